@@ -13,7 +13,7 @@ use parking_lot::Mutex;
 use server::allocator::Mimalloc;
 use storage::dataset::{Checkpoint, CheckpointDone, Dataset};
 use storage::engine::lsm::{LsmEngine, LsmOptions};
-use storage::engine::{Durability, Engine, Reader, Scan, SortedRecords, WriteBatch};
+use storage::engine::{Durability, Engine, FallibleRecords, Reader, Scan, WriteBatch};
 
 /// What the server uses.
 #[global_allocator]
@@ -56,8 +56,10 @@ impl Engine for Recorder {
         Sink.sync()
     }
 
-    fn ingest(&self, records: SortedRecords<'_>) -> storage::Result<()> {
-        self.records.lock().extend(records);
+    fn try_ingest(&self, records: FallibleRecords<'_>) -> storage::Result<()> {
+        self.records
+            .lock()
+            .extend(records.collect::<storage::Result<Vec<_>>>()?);
         Ok(())
     }
 

@@ -6,7 +6,7 @@ use std::sync::Arc;
 
 use bytes::Bytes;
 use storage::dataset::{Dataset, DatasetOptions, Expiry};
-use storage::engine::{Durability, Engine, Reader, Scan, SortedRecords, WriteBatch};
+use storage::engine::{Durability, Engine, FallibleRecords, Reader, Scan, WriteBatch};
 use storage::ids::{FIRST_REGION, LogIndex, Term};
 
 /// What is set.
@@ -102,7 +102,7 @@ impl Engine for Sink {
         Ok(())
     }
 
-    fn ingest(&self, records: SortedRecords<'_>) -> storage::Result<()> {
+    fn try_ingest(&self, records: FallibleRecords<'_>) -> storage::Result<()> {
         records.for_each(|record| drop(black_box(record)));
         Ok(())
     }

@@ -25,9 +25,6 @@ pub enum Time {
     LongIf(fn(&[&[u8]]) -> bool),
 }
 
-/// Tells bytes from arguments, the name first.
-pub type LengthFn = fn(&[&[u8]]) -> usize;
-
 /// See the module.
 #[derive(Clone, Copy, Debug)]
 pub struct Conduct {
@@ -57,8 +54,8 @@ pub struct Conduct {
     pub publishes: bool,
     /// Whether it may take long.
     pub time: Time,
-    /// The bytes of the longest value that it makes of its arguments, if they may be more than those have.
-    pub longest: Option<LengthFn>,
+    /// The position of an argument that is a payload of DUMP.
+    pub payload: Option<usize>,
     /// How it waits when it finds nothing.
     pub waits: Option<Waits>,
     /// It takes away what others wait for: they are told.
@@ -81,7 +78,7 @@ impl Conduct {
         answers_with_pushes: false,
         publishes: false,
         time: Time::AsFlagged,
-        longest: None,
+        payload: None,
         waits: None,
         ends_waits: false,
     };
@@ -173,9 +170,9 @@ impl<H: Copy> Command<H> {
         self
     }
 
-    /// See [`Conduct::longest`].
-    pub const fn longest(mut self, longest: LengthFn) -> Self {
-        self.conduct.longest = Some(longest);
+    /// See [`Conduct::payload`].
+    pub const fn payload(mut self, position: usize) -> Self {
+        self.conduct.payload = Some(position);
         self
     }
 }

@@ -12,6 +12,7 @@ use super::eviction::{self, is_out_of_memory};
 use super::loading;
 use super::outcome::{self, Failure, Refusal};
 use super::pause;
+use super::payloads;
 use super::pubsub;
 use super::routing::read_here;
 use super::running_script;
@@ -94,9 +95,18 @@ pub fn run(shared: &Arc<Shared>, request: Request, reply: ForwardReply) {
                 }
             });
         }
-        Ok(false) if loading::may_need(shared) || eviction::is_behind(shared) => {
+        Ok(false)
+            if loading::may_need(shared)
+                || eviction::is_behind(shared)
+                || payloads::has_large(&request) =>
+        {
             let own = Arc::clone(shared);
             shared.background.spawn(async move {
+                let offers = payloads::prepare(&own, &request).await;
+                let reply = Box::new(move |answer| {
+                    drop(offers);
+                    reply(answer);
+                });
                 loading::settle(&own, &request).await;
                 eviction::settle(&own, &request).await;
                 propose(&own, request, reply);

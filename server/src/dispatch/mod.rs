@@ -54,6 +54,7 @@ pub mod notices;
 pub mod others;
 pub mod outcome;
 pub mod pause;
+pub mod payloads;
 pub mod pubsub;
 pub mod reader;
 pub mod redirect;

@@ -10,6 +10,7 @@ use storage::proto::command::{MembershipChange, RaftCmdResponse, Request};
 use tokio::sync::oneshot;
 
 use super::outcome::{Failure, Refusal};
+use super::payloads;
 use super::reader::OnDisk;
 use super::segment::{Segment, counts_keys, is_of_one_key, run_reads};
 use super::shared::Shared;
@@ -276,6 +277,7 @@ pub async fn propose(
     shared: &Shared,
     request: &Request,
 ) -> Result<RaftCmdResponse, raftstore::Error> {
+    let _offers = payloads::prepare(shared, request).await;
     loading::settle(shared, request).await;
     eviction::settle(shared, request).await;
     let (callback, answer) = mailbox::expect();

@@ -134,12 +134,18 @@ pub fn longest(request: &Request) -> usize {
     if bytes <= batch::MAX_BYTES / rdb::MOST_COMPRESSION {
         return bytes;
     }
-    let made = batch::iter(&request.commands).filter_map(|args| {
+    payloads(request)
+        .map(rdb::longest_string)
+        .fold(bytes, usize::max)
+}
+
+/// The payloads of DUMP among the arguments of a request.
+pub fn payloads(request: &Request) -> impl Iterator<Item = &[u8]> {
+    batch::iter(&request.commands).filter_map(|args| {
         let args = args.ok()?;
-        let longest = Call::find(&args)?.command.conduct.longest?;
-        Some(longest(&args))
-    });
-    made.fold(bytes, usize::max)
+        let position = Call::find(&args)?.command.conduct.payload?;
+        args.get(position).copied()
+    })
 }
 
 /// Whether a command of a request may need more memory.

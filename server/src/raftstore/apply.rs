@@ -48,8 +48,8 @@ const UPKEEP_INTERVAL: Duration = Duration::from_millis(5);
 /// make known at once.
 const RECLAIM_INTERVAL: Duration = Duration::from_secs(60);
 
-/// A flush waits no longer than this after the last checkpoint: only when it is durable is the disk given back.
-const FLUSH_INTERVAL: Duration = Duration::from_secs(1);
+/// A flush or a pending copy waits no longer than this after the last checkpoint: both hold disk space until they are durable.
+const URGENT_INTERVAL: Duration = Duration::from_secs(1);
 
 /// A cache that lacks keys after all were looked at, because some had changed just then, looks again after so long.
 const RELOAD_INTERVAL: Duration = Duration::from_secs(1);
@@ -77,6 +77,7 @@ impl CommittedEntry {
     /// Executes it, and answers its requests while others are executed. An error is fatal: a replica that cannot apply must not
     /// skip.
     fn execute(self, dataset: &mut Dataset, machine: &Machine) -> storage::Result<Applied> {
+        let takes_long = self.takes_long();
         let Self {
             entry,
             callbacks,
@@ -107,6 +108,10 @@ impl CommittedEntry {
         if answered != asked {
             let detail = format!("{answered} answers to {asked} requests at {index}");
             return Err(storage::Error::corrupt("Raft entry", detail));
+        }
+        if takes_long {
+            // The copy of a large collection is not in memory at first.
+            machine.note_cold(dataset);
         }
         machine.pressure().look(dataset);
         machine.waits().look(dataset)?;
@@ -480,21 +485,21 @@ impl ApplyWorker {
         if self.checkpointing || self.replacing {
             return;
         }
-        let (bytes, changed, flushed, limit, configured) = {
+        let (bytes, changed, is_urgent, limit, configured) = {
             let dataset = self.dataset().read();
             let limit = dataset.checkpoint_bytes(self.options.checkpoint_bytes);
             let flushed = dataset.has_new_flush();
             (
                 dataset.write_set_bytes(),
                 dataset.write_set_records() > 0 || flushed,
-                flushed,
+                flushed || dataset.has_pending_copy(),
                 limit,
                 dataset.has_new_configuration(),
             )
         };
         let mut interval = self.options.checkpoint_interval;
-        if flushed {
-            interval = interval.min(FLUSH_INTERVAL);
+        if is_urgent {
+            interval = interval.min(URGENT_INTERVAL);
         }
         let now = Instant::now();
         let aged = changed && now.duration_since(self.last_checkpoint) >= interval;
@@ -527,7 +532,6 @@ impl ApplyWorker {
     fn on_checkpoint_done(&mut self, done: CheckpointDone) {
         self.has_clean = true;
         let (index, flushed) = {
-            self.has_clean = true;
             let mut dataset = self.machine.change();
             let flushed = dataset.checkpoint_done(done);
             (dataset.checkpoint_index(), flushed)

@@ -7,10 +7,9 @@ use bytes::Bytes;
 use prost::Message;
 
 use super::Dataset;
-use super::ranks::RankRecords;
 use super::record::{self, ParsedKey, PhysicalDb, RecordKey};
 use super::system;
-use super::write_set::{FrozenSet, Pending, WriteSet};
+use super::write_set::{FrozenSet, Pending, WriteSet, rank_records};
 use crate::engine::Engine;
 use crate::ids::{DB_COUNT, LogIndex};
 use crate::proto::store::{PeerState, RegionLocalState};
@@ -36,8 +35,17 @@ impl Frozen {
         self.sets.get(usize::from(db.0))
     }
 
-    pub(super) fn size_bytes(&self) -> usize {
-        self.sets.iter().map(FrozenSet::size_bytes).sum()
+    pub(super) fn memory_bytes(&self) -> usize {
+        let sets = self.sets.iter();
+        sets.map(|set| set.size_bytes() + set.copies.memory_bytes())
+            .sum()
+    }
+
+    /// An estimate of what the checkpoint writes.
+    fn disk_bytes(&self) -> usize {
+        let sets = self.sets.iter();
+        sets.map(|set| set.size_bytes() + set.copies.disk_bytes())
+            .sum()
     }
 }
 
@@ -66,7 +74,7 @@ impl Checkpoint {
     /// Writes all records and RaftApplyState, atomically and durably, by one ingestion into the kv engine. An error other
     /// than [`crate::Error::Full`] is fatal; after that one it may be run again.
     pub fn run(&self, engine: &dyn Engine) -> Result<CheckpointDone> {
-        engine.check_room(self.frozen.size_bytes() as u64)?;
+        engine.check_room(self.frozen.disk_bytes() as u64)?;
         let sets = &self.frozen.sets;
         let mut order: Vec<_> = sets
             .iter()
@@ -77,18 +85,16 @@ impl Checkpoint {
                 .cmp(&b.order())
                 .then_with(|| a_set.key(*a).cmp(b_set.key(*b)))
         });
-        let mut data = order
-            .into_iter()
-            .map(|(record, set)| set.record(record))
-            .peekable();
-        let mut ranks = RankRecords::of(sets).peekable();
-        let data = std::iter::from_fn(|| match (data.peek(), ranks.peek()) {
-            (Some((key, _)), Some((rank, _))) if rank < key => ranks.next(),
-            (None, _) => ranks.next(),
-            _ => data.next(),
-        });
+        let data = order.into_iter().map(|(record, set)| set.record(record));
+        let ranks = rank_records(sets);
+        let mut copies: Vec<_> = sets.iter().flat_map(|set| set.copies.iter()).collect();
+        copies.sort_unstable_by_key(|copy| copy.place);
+        let copied = copies.into_iter().flat_map(|copy| copy.records());
+        let copied = copied.map(|record| record.map(|(key, value)| (key, Some(value))));
+        let data = overlay(data, overlay(ranks.range(&[], &[]), copied));
         // The system's keys come before all data.
-        engine.ingest(&mut self.frozen.system.iter().cloned().chain(data))?;
+        let system = self.frozen.system.iter().cloned().map(Ok);
+        engine.try_ingest(&mut system.chain(data))?;
         Ok(CheckpointDone {
             index: self.frozen.index,
             flushed_at: self.frozen.flushed_at,
@@ -96,27 +102,47 @@ impl Checkpoint {
     }
 }
 
+/// Joins two ascending sequences of records. Where both have a key, `newer` wins. Deletions are kept, for the disk.
+fn overlay(
+    newer: impl Iterator<Item = (Bytes, Option<Bytes>)>,
+    older: impl Iterator<Item = Result<(Bytes, Option<Bytes>)>>,
+) -> impl Iterator<Item = Result<(Bytes, Option<Bytes>)>> {
+    let (mut newer, mut older) = (newer.peekable(), older.peekable());
+    std::iter::from_fn(move || {
+        if let Some(old) = older.peek() {
+            match (newer.peek(), old) {
+                (Some((new, _)), Ok((old, _))) if new < old => {}
+                (Some((new, _)), Ok((old, _))) if new == old => drop(older.next()),
+                _ => return older.next(),
+            }
+        }
+        newer.next().map(Ok)
+    })
+}
+
 impl Dataset {
     /// Bytes of the records that changed since the last freeze.
     pub fn write_set_bytes(&self) -> usize {
-        self.databases
-            .iter()
-            .map(|database| database.write_set.size_bytes())
+        let sets = self.write_sets();
+        sets.map(|set| set.size_bytes() + set.copies.backlog_bytes())
             .sum()
+    }
+
+    fn write_sets(&self) -> impl Iterator<Item = &WriteSet> {
+        self.databases.iter().map(|database| &database.write_set)
     }
 
     /// What has changed and is in no durable checkpoint, about.
     pub fn unsaved_bytes(&self) -> usize {
-        let frozen = self.frozen.as_ref().map_or(0, |frozen| frozen.size_bytes());
-        self.write_set_bytes() + frozen
+        let frozen = self.frozen.as_ref().map_or(0, |frozen| frozen.disk_bytes());
+        let sets = self.write_sets();
+        let newest = sets.map(|set| set.size_bytes() + set.copies.disk_bytes());
+        newest.sum::<usize>() + frozen
     }
 
     /// Number of the records that changed since the last freeze.
     pub fn write_set_records(&self) -> usize {
-        self.databases
-            .iter()
-            .map(|database| database.write_set.len())
-            .sum()
+        self.write_sets().map(WriteSet::len).sum()
     }
 
     /// Takes what changed since the last call as a checkpoint to be run. None when no entry was applied since, or while
@@ -175,9 +201,12 @@ impl Dataset {
                 .is_some_and(|frozen| frozen.index == done.index)
         );
         self.frozen = None;
-        self.databases
-            .iter_mut()
-            .for_each(super::database::Database::give_back);
+        for database in &mut self.databases {
+            database
+                .unsaved_cold_keys
+                .retain(|_, written| *written > done.index);
+            database.give_back();
+        }
         self.checkpoint_index = done.index;
         self.cleaning.burials_are_durable();
         self.obsolete.set(&done.flushed_at)
@@ -190,6 +219,11 @@ impl Dataset {
         self.databases
             .iter()
             .any(|database| database.flushed_at > since)
+    }
+
+    /// Whether the next checkpoint has a large collection to copy. Its source holds memory and old files until then.
+    pub fn has_pending_copy(&self) -> bool {
+        self.write_sets().any(|set| set.copies.iter().len() > 0)
     }
 
     /// Whether a checkpoint was frozen and is not durable yet.

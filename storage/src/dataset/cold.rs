@@ -12,10 +12,8 @@ use super::collection::Collected;
 use super::database::{Database, SlotTable};
 use super::entry::{Entry, Flat, Value};
 use super::loading::LOADED_PARTS;
-use super::part::elements_of;
 use super::position::Position;
-use super::record::{self, ElementPlace, ParsedKey, PhysicalDb, RecordKey, Stored};
-use crate::engine::Reader;
+use super::record::{self, ElementPlace, ParsedKey, PhysicalDb, RecordKey, Stored, elements_of};
 use crate::ids::{DB_COUNT, LogIndex, SLOT_COUNT};
 use crate::{Error, Result, keys, random};
 
@@ -33,13 +31,13 @@ const LOOKS_PER_DROP: usize = 32;
 
 /// Keys on disk that are to be loaded, because they were used.
 #[derive(Default)]
-pub(super) struct Wanted {
+pub(super) struct Promotions {
     keys: Mutex<Vec<(PhysicalDb, Box<[u8]>)>>,
     /// How many uses there were: the number by which it is drawn which of them load their keys.
     uses: AtomicU64,
 }
 
-impl Wanted {
+impl Promotions {
     /// True once in `uses` calls, on average.
     fn is_drawn(&self, uses: u64) -> bool {
         let mut state = self.uses.fetch_add(1, Ordering::Relaxed);
@@ -140,8 +138,8 @@ impl Dataset {
 
     /// Notes that all of what is at a key was read from the disk. Chance decides whether it is loaded.
     pub(super) fn note_cold_use(&self, db: PhysicalDb, key: &[u8]) {
-        if self.wanted.is_drawn(USES_PER_LOAD) {
-            self.wanted.push(db, key);
+        if self.promotions.is_drawn(USES_PER_LOAD) {
+            self.promotions.push(db, key);
         }
     }
 
@@ -152,11 +150,11 @@ impl Dataset {
         };
         let elements = elements_of(meta);
         if self
-            .wanted
+            .promotions
             .is_drawn((elements / ELEMENTS_PER_USE).max(USES_PER_LOAD))
             && self.has_room_for(elements, LOADED_PARTS)
         {
-            self.wanted.push(db, key);
+            self.promotions.push(db, key);
         }
     }
 
@@ -215,15 +213,15 @@ impl Dataset {
         stored: &Stored,
     ) -> Result<(ElementPlace, Collected)> {
         let (place, meta) = stored.elements(db, slot)?;
-        let nodes = self.nodes(place, stored);
-        let object = Collected::load(stored.kind, meta, &mut nodes.elements_from(0))?;
+        let reader = self.reader(place, stored);
+        let object = Collected::load(stored.kind, meta, &mut reader.elements_from(0))?;
         Ok((place, object))
     }
 
     /// Loads objects that were used on disk and drawn, at most `budget`. Answers how many keys were looked at.
     pub fn promote(&mut self, budget: usize) -> Result<usize> {
         let wanted: Vec<_> = {
-            let keys = self.wanted.keys.get_mut();
+            let keys = self.promotions.keys.get_mut();
             keys.drain(..budget.min(keys.len())).collect()
         };
         for (db, key) in &wanted {
@@ -362,7 +360,7 @@ impl Dataset {
     /// the engines, the log, buffers, what the allocator holds. Objects are dropped above it; keys are evicted only
     /// above the limit itself.
     pub fn set_room(&mut self, bytes: u64) {
-        self.room_bytes = bytes;
+        self.data_budget_bytes = bytes;
     }
 
     /// Drops up to `budget` objects from memory that are on disk as they are and were not used for long, while memory
@@ -477,14 +475,14 @@ impl Dataset {
             databases,
             hasher,
             frozen,
-            engine,
+            applied,
             ..
         } = self;
         let Some(database) = databases.get_mut(usize::from(db.0)) else {
             return 0;
         };
-        let flushed_at = database.flushed_at;
-        Database::drop_entries(database, slot, |write_set, entry| {
+        let mut unsaved = Vec::new();
+        let dropped = Database::drop_entries(database, slot, |write_set, entry| {
             let key = RecordKey::new(
                 hasher,
                 db,
@@ -494,38 +492,25 @@ impl Dataset {
                 },
                 entry.key(),
             );
-            let has_parts = || is_findable(engine.as_ref(), &key, entry, flushed_at);
             let is_clean = || {
                 write_set.pending(&key).is_none()
                     && frozen
                         .as_ref()
                         .is_none_or(|frozen| frozen.pending(db, &key).is_none())
             };
-            goes(entry) && (is_clean() || has_parts())
-        })
+            if !goes(entry) {
+                return false;
+            }
+            if is_clean() {
+                return true;
+            }
+            let has_parts = entry.collected().is_some();
+            if has_parts {
+                unsaved.push((key.to_vec(), LogIndex(applied.applied_index)));
+            }
+            has_parts
+        });
+        database.unsaved_cold_keys.extend(unsaved);
+        dropped
     }
-}
-
-/// True of a large collection whose key is on disk as it was before: whoever walks over the records finds the key there, and its
-/// newest records where they wait to be written.
-fn is_findable(
-    engine: &dyn Reader,
-    key: &RecordKey<'_>,
-    entry: &Entry,
-    flushed_at: LogIndex,
-) -> bool {
-    let Some((place, object)) = entry.collected() else {
-        return false;
-    };
-    // What cannot be read is not dropped; the next write meets the error.
-    let stored = engine.get(&key.to_vec()).ok().flatten();
-    let Some(stored) = stored.and_then(|value| Stored::decode(&value).ok()) else {
-        return false;
-    };
-    let own = stored.elements(place.db, key.position.slot);
-    let same = own.is_ok_and(|(own, _)| own == place);
-    same && !stored.encoding.is_flat()
-        && stored.kind == object.kind()
-        && stored.index >= flushed_at
-        && stored.expire_at_ms == entry.expire_at_ms()
 }

@@ -48,13 +48,12 @@ macro_rules! collected {
             }
 
             /// What the key's own record holds behind the incarnation.
-            fn meta(&self, out: &mut Vec<u8>) {
+            pub(super) fn meta(&self, out: &mut Vec<u8>) {
                 match self { $(Self::$name(object) => object.meta(out),)* }
             }
 
-            /// Puts every element's record, of a new incarnation.
+            /// Puts every element's record.
             pub(super) fn write_all(&self, edit: &mut Edit<'_>) {
-                edit.begin();
                 match self { $(Self::$name(object) => object.write_all(edit),)* }
             }
 
@@ -191,6 +190,13 @@ const IN_OTHER_SLOT: u64 = 1;
 
 /// The payload of the own record of a key in a slot.
 pub(super) fn payload(place: ElementPlace, slot: u16, object: &Collected) -> Vec<u8> {
+    let mut out = payload_head(place, slot);
+    object.meta(&mut out);
+    out
+}
+
+/// The start of that payload: where the elements are.
+pub(super) fn payload_head(place: ElementPlace, slot: u16) -> Vec<u8> {
     let mut out = Vec::with_capacity(32);
     if place.slot == slot {
         record::put_varint(&mut out, place.incarnation.0);
@@ -198,7 +204,6 @@ pub(super) fn payload(place: ElementPlace, slot: u16, object: &Collected) -> Vec
         record::put_varint(&mut out, place.incarnation.0 | IN_OTHER_SLOT);
         out.extend_from_slice(&place.slot.to_be_bytes());
     }
-    object.meta(&mut out);
     out
 }
 
@@ -342,7 +347,7 @@ impl Records for ElementRecords<'_> {
 
     fn put_expiry(&mut self, at_ms: u64, hash: u32, rest: &[u8]) {
         if let Some(place) = self.place {
-            let (hash, rest) = record::expiry_key(at_ms, hash, rest);
+            let (hash, rest) = record::order::expiry_key(at_ms, hash, rest);
             let key = RecordKey::element(self.hasher, place.expiries(), hash, &rest);
             self.write_set.put(&key, &[&record::element_head(&rest)]);
         }
@@ -350,7 +355,7 @@ impl Records for ElementRecords<'_> {
 
     fn delete_expiry(&mut self, at_ms: u64, hash: u32, rest: &[u8]) {
         if let Some(place) = self.place {
-            let (hash, rest) = record::expiry_key(at_ms, hash, rest);
+            let (hash, rest) = record::order::expiry_key(at_ms, hash, rest);
             let key = RecordKey::element(self.hasher, place.expiries(), hash, &rest);
             self.write_set.delete(&key);
         }

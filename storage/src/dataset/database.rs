@@ -1,5 +1,7 @@
 //! One physical database: what of it is in memory, how many keys it has, and what changed since the last checkpoint.
 
+use std::collections::BTreeMap;
+
 use super::access::Access;
 use super::collection;
 use super::counts::Counts;
@@ -17,8 +19,8 @@ pub(super) type SlotTable = Table<Entry>;
 /// Objects of more elements are freed elsewhere: their garbage is worth a message.
 const GARBAGE_MIN_ELEMENTS: usize = 64;
 
-/// Invariants: memory holds a subset of the keys; a key whose record is in the write set or in the checkpoint under way,
-/// and not as a deletion, is in memory; `counts` and `expiring` count all keys, in memory or not.
+/// Invariants: memory holds a subset of the keys. Every other key is on disk or in `unsaved_cold_keys`. A flat value stays in memory
+/// until a checkpoint has written it. `counts` and `expiring` count all keys, in memory or not.
 #[derive(Default)]
 pub(super) struct Database {
     /// By slot; empty until the first key.
@@ -32,6 +34,9 @@ pub(super) struct Database {
     /// Records on disk that were written before this entry are not there.
     pub(super) flushed_at: LogIndex,
     pub(super) write_set: WriteSet,
+    /// Engine keys of large collections that may be neither in memory nor on disk, so that walks find them. Each stays until a checkpoint
+    /// has the entry of this index.
+    pub(super) unsaved_cold_keys: BTreeMap<Vec<u8>, LogIndex>,
     /// Large collections that are gone since the last freeze, whose elements' records are not.
     pub(super) dead: Vec<ElementPlace>,
     /// Large objects that are gone, to be freed where it disturbs nobody.
@@ -167,8 +172,15 @@ impl Database {
 
     /// Notes that the elements of an entry are gone.
     pub(super) fn bury(&mut self, entry: &Entry) {
-        let place = entry.collected().map(|(place, _)| place);
-        self.dead.extend(place);
+        if let Some((place, _)) = entry.collected() {
+            self.bury_elements(place);
+        }
+    }
+
+    /// Notes that the elements at a place are gone.
+    pub(super) fn bury_elements(&mut self, place: ElementPlace) {
+        self.write_set.copies.remove(place);
+        self.dead.push(place);
     }
 
     /// Changes an entry in memory, and keeps the accounts.
@@ -312,6 +324,7 @@ impl Database {
         self.flushed_at = index;
         // What was written of them before is hidden by the flush like everything else.
         self.dead.clear();
+        self.unsaved_cold_keys.clear();
         self.resident = 0;
         self.entry_bytes = 0;
         self.table_bytes = 0;

@@ -187,7 +187,7 @@ impl Dataset {
     /// Takes over limits and policy of the data set whose place it takes. What this one holds came from another Store.
     pub fn succeed(&mut self, before: &Self) {
         self.set_maxmemory(before.maxmemory_bytes);
-        self.room_bytes = before.room_bytes;
+        self.data_budget_bytes = before.data_budget_bytes;
         self.eviction = Eviction {
             policy: before.eviction.policy,
             agreed: before.eviction.agreed,
@@ -266,7 +266,7 @@ impl Dataset {
             true if self.is_cache() && self.eviction.chooses => u64::MAX,
             true => limit.saturating_add(limit / SLACK_PARTS),
             false => limit
-                .min(self.room_bytes)
+                .min(self.data_budget_bytes)
                 .saturating_sub(self.headroom_bytes()),
         }
     }

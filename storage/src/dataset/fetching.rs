@@ -5,8 +5,7 @@ use bytes::Bytes;
 
 use super::Dataset;
 use super::object::ReadValue;
-use super::part::{ELEMENT_BYTES, Focus, LongSelection, walked};
-use super::ranks::Effort;
+use super::part::{ELEMENT_BYTES, Effort, Focus, LongSelection, walked};
 use super::record::{PhysicalDb, RecordKey, Stored};
 use super::snapshot::CollectionSnapshot;
 use crate::Result;
@@ -65,12 +64,12 @@ impl Fetch {
 
     fn part(&self) -> Result<Option<(super::collection::Collected, u64)>> {
         let stored = &self.collection.stored;
-        let (meta, nodes) = (stored.meta()?, self.collection.nodes());
+        let (meta, reader) = (stored.meta()?, self.collection.reader());
         let found = match &self.selection {
-            LongSelection::Ranks(selection) => nodes.of_ranks(meta, selection, self.effort)?,
+            LongSelection::Ranks(selection) => reader.of_ranks(meta, selection, self.effort)?,
             &LongSelection::Walk { cursor, count } if count <= self.effort.members => {
                 match u32::try_from(cursor) {
-                    Ok(from) => Some(walked(nodes.elements_from(from), count)?),
+                    Ok(from) => Some(walked(reader.elements_from(from), count)?),
                     Err(_) => None,
                 }
             }
@@ -93,8 +92,8 @@ impl Fetch {
 impl Fetched {
     /// Whether it is what somebody looks for.
     pub(super) fn is_for(&self, db: PhysicalDb, key: &[u8], focus: Option<&Focus>) -> bool {
-        let asked = focus.and_then(|focus| focus.long_selection(&self.found.stored));
-        (self.db, &*self.key) == (db, key) && asked.as_ref() == Some(&self.selection)
+        let selection = focus.and_then(|focus| focus.long_selection(&self.found.stored));
+        (self.db, &*self.key) == (db, key) && selection.as_ref() == Some(&self.selection)
     }
 
     /// Whether the collection is still as it was, according to its newest record.

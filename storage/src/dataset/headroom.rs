@@ -40,7 +40,7 @@ impl Dataset {
 
     /// Bytes below the limit of memory that must be free.
     pub(super) fn headroom_bytes(&self) -> u64 {
-        let asked = self.headroom.load(Ordering::Relaxed);
-        asked.min(self.maxmemory_bytes / MOST_PARTS)
+        let reserved = self.headroom.load(Ordering::Relaxed);
+        reserved.min(self.maxmemory_bytes / MOST_PARTS)
     }
 }

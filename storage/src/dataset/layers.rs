@@ -1,21 +1,18 @@
-//! The newest record of each key, wherever it is. It may wait to be written, be on its way to the disk with a checkpoint, or be there:
-//! nothing else knows of these three places.
+//! Finds the newest record of a key: in the write set, in the checkpoint under way, or on disk.
 
-use std::collections::BTreeMap;
-use std::iter::Peekable;
 use std::ops::Bound;
 use std::sync::Arc;
 
 use bytes::Bytes;
 
 use super::Dataset;
+use super::copies::{PendingCopy, Snapshot};
+use super::merge::{Merge, Overrides, directed};
 use super::record::{ElementPlace, ElementsPrefix, PhysicalDb, RecordKey};
+use super::run::RunBuilder;
 use super::write_set::{FrozenSet, KeyRange, WriteSet};
 use crate::Result;
-use crate::engine::{Reader, Scan};
-
-/// Engine keys and records in order, or in opposite order; no record: it is deleted.
-type Waiting<'d> = Box<dyn Iterator<Item = (Bytes, Option<Bytes>)> + 'd>;
+use crate::engine::Reader;
 
 /// Records that are newer than those below them.
 #[derive(Clone, Copy)]
@@ -24,7 +21,6 @@ enum Layer<'d> {
     Nothing,
     Newest(&'d WriteSet),
     Frozen(&'d FrozenSet),
-    Copied(&'d Copied),
 }
 
 /// In which order of a collection's records something is looked for.
@@ -36,13 +32,6 @@ pub(super) enum By {
     Score,
 }
 
-/// Changed records of one collection, copied.
-#[derive(Default)]
-struct Copied {
-    by_key: BTreeMap<Bytes, Option<Bytes>>,
-    by_score: BTreeMap<Bytes, Option<Bytes>>,
-}
-
 impl<'d> Layer<'d> {
     /// An inner none: it is deleted.
     fn get(self, key: &RecordKey<'_>) -> Option<Option<Bytes>> {
@@ -50,7 +39,6 @@ impl<'d> Layer<'d> {
             Self::Nothing => None,
             Self::Newest(set) => set.get(key),
             Self::Frozen(set) => set.get(key),
-            Self::Copied(copied) => copied.by_key.get(&key.to_vec()[..]).cloned(),
         }
     }
 
@@ -60,35 +48,37 @@ impl<'d> Layer<'d> {
         by: By,
         range: KeyRange<'_>,
         backwards: bool,
-    ) -> Option<Waiting<'d>> {
-        fn turned<'d>(
-            found: impl DoubleEndedIterator<Item = (Bytes, Option<Bytes>)> + 'd,
-            backwards: bool,
-        ) -> Waiting<'d> {
-            match backwards {
-                true => Box::new(found.rev()),
-                false => Box::new(found),
-            }
-        }
+    ) -> Option<Overrides<'d>> {
         match (self, by) {
             (Self::Nothing, _) => None,
-            (Self::Newest(set), By::Key) => Some(turned(set.range(collection, range)?, backwards)),
+            (Self::Newest(set), By::Key) => {
+                Some(directed(set.range(collection, range)?, backwards))
+            }
             (Self::Newest(set), By::Score) => {
-                Some(turned(set.by_score(collection, range)?, backwards))
+                Some(directed(set.by_score(collection, range)?, backwards))
             }
-            (Self::Frozen(set), By::Key) => Some(turned(set.range(collection, range)?, backwards)),
+            (Self::Frozen(set), By::Key) => {
+                Some(directed(set.range(collection, range)?, backwards))
+            }
             (Self::Frozen(set), By::Score) => {
-                Some(turned(set.by_score(collection, range)?, backwards))
+                Some(directed(set.by_score(collection, range)?, backwards))
             }
-            (Self::Copied(copied), by) => {
-                let records = match by {
-                    By::Key => &copied.by_key,
-                    By::Score => &copied.by_score,
-                };
-                let found = records.range::<[u8], _>(range);
-                let found = found.map(|(key, value)| (key.clone(), value.clone()));
-                Some(turned(found, backwards))
-            }
+        }
+    }
+
+    fn pending_copy(self, place: ElementPlace) -> Option<&'d PendingCopy> {
+        match self {
+            Self::Nothing => None,
+            Self::Newest(set) => set.copies.get(place),
+            Self::Frozen(set) => set.copies.get(place),
+        }
+    }
+
+    fn export(self, place: ElementPlace, run: &mut RunBuilder) {
+        match self {
+            Self::Nothing => {}
+            Self::Newest(set) => set.export(place, run),
+            Self::Frozen(set) => set.export(place, run),
         }
     }
 }
@@ -111,16 +101,47 @@ impl Dataset {
             disk: self.engine.as_ref(),
         }
     }
+
+    /// The records of a large collection as they are now. Copies those that changed since the last checkpoint, and nothing else.
+    pub(super) fn snapshot_elements(&self, place: ElementPlace) -> Arc<Snapshot> {
+        let layers = self.layers(place.db);
+        let mut changes = RunBuilder::default();
+        layers.frozen.export(place, &mut changes);
+        layers.newest.export(place, &mut changes);
+        match layers.pending_copy(place) {
+            Some(copy) => copy.snapshot(changes),
+            None => Snapshot::new(place, changes, self.disk_view()),
+        }
+    }
 }
 
 impl<'d> Layers<'d> {
-    /// Only the disk: nothing of what is looked for has changed since the last checkpoint.
-    pub(super) fn settled(self) -> Self {
+    /// A reader that has the newest records by itself.
+    pub(super) fn only(disk: &'d dyn Reader) -> Self {
         Self {
             newest: Layer::Nothing,
             frozen: Layer::Nothing,
-            ..self
+            disk,
         }
+    }
+
+    /// Only the disk, for records that have not changed since the last checkpoint.
+    pub(super) fn settled(self) -> Self {
+        Self::only(self.disk)
+    }
+
+    /// The layers of one collection. The source of a copy takes the place of the disk until the copy is written.
+    pub(super) fn of_collection(self, place: ElementPlace) -> Self {
+        match self.pending_copy(place) {
+            Some(disk) => Self { disk, ..self },
+            None => self,
+        }
+    }
+
+    /// The copy that made this collection, if no checkpoint has written it yet.
+    pub(super) fn pending_copy(&self, place: ElementPlace) -> Option<&'d PendingCopy> {
+        let newest = self.newest.pending_copy(place);
+        newest.or_else(|| self.frozen.pending_copy(place))
     }
 
     /// The record that waits to be written under this key; an inner none: its deletion.
@@ -146,113 +167,15 @@ impl<'d> Layers<'d> {
     ) -> Merge<'d> {
         let range = (Bound::Included(start), Bound::Excluded(end));
         if start >= end {
-            return Merge {
-                waiting: [None, None],
-                disk: (Box::new(std::iter::empty()) as Scan<'d>).peekable(),
-                backwards,
-            };
+            return Merge::new([None, None], Box::new(std::iter::empty()), backwards);
         }
         let collection = place.prefix();
-        let waiting = [self.newest, self.frozen].map(|layer| {
-            let found = layer.range(&collection, by, range, backwards)?;
-            let mut found = found.peekable();
-            found.peek().is_some().then_some(found)
-        });
+        let waiting =
+            [self.newest, self.frozen].map(|layer| layer.range(&collection, by, range, backwards));
         let disk = match backwards {
             true => self.disk.scan_back(start, end),
             false => self.disk.scan(start, end),
         };
-        Merge {
-            waiting,
-            disk: disk.peekable(),
-            backwards,
-        }
-    }
-}
-
-/// The newest records of a range, each once.
-pub(super) struct Merge<'d> {
-    /// The newest first.
-    waiting: [Option<Peekable<Waiting<'d>>>; 2],
-    disk: Peekable<Scan<'d>>,
-    backwards: bool,
-}
-
-impl Iterator for Merge<'_> {
-    type Item = Result<(Bytes, Bytes)>;
-
-    fn next(&mut self) -> Option<Self::Item> {
-        loop {
-            let mut waiting = self.waiting.iter_mut().flatten();
-            let mut first = waiting.next().and_then(Peekable::peek).map(|(key, _)| key);
-            for other in waiting.filter_map(Peekable::peek).map(|(key, _)| key) {
-                if first.is_none_or(|first| (other < first) != self.backwards && other != first) {
-                    first = Some(other);
-                }
-            }
-            let Some(first) = first.cloned() else {
-                return self.disk.next();
-            };
-            if let Some(found) = self.disk.next_if(|found| match found {
-                Ok((key, _)) => (*key < first) != self.backwards && *key != first,
-                Err(_) => true,
-            }) {
-                return Some(found);
-            }
-            // Older records of the same key are passed over.
-            self.disk
-                .next_if(|found| found.as_ref().is_ok_and(|(key, _)| *key == first));
-            let mut newest = None;
-            for waiting in self.waiting.iter_mut().flatten() {
-                let found = waiting.next_if(|(key, _)| *key == first);
-                newest = newest.or(found);
-            }
-            if let Some((key, Some(value))) = newest {
-                return Some(Ok((key, value)));
-            }
-        }
-    }
-}
-
-/// One collection as it is now, to be read without the lock.
-pub(super) struct Snapshot {
-    copied: Copied,
-    disk: Arc<dyn Reader>,
-}
-
-impl Snapshot {
-    /// Copies what has changed in a collection; `disk` is as it is now, whatever is written meanwhile.
-    pub(super) fn new(
-        layers: &Layers<'_>,
-        place: ElementPlace,
-        has_scores: bool,
-        disk: Arc<dyn Reader>,
-    ) -> Self {
-        let copy = |by: By, place_in_order: ElementPlace| {
-            let (start, end) = (place_in_order.prefix(), place_in_order.end());
-            let range = (Bound::Included(&start[..]), Bound::Excluded(&end[..]));
-            let layers = [layers.frozen, layers.newest].into_iter();
-            let records = layers.filter_map(|layer| layer.range(&place.prefix(), by, range, false));
-            records.flatten().collect()
-        };
-        Self {
-            copied: Copied {
-                by_key: copy(By::Key, place),
-                by_score: match has_scores {
-                    true => copy(By::Score, place.ranks()),
-                    false => BTreeMap::new(),
-                },
-            },
-            disk,
-        }
-    }
-
-    /// To read it.
-    pub(super) fn layers(&self) -> Layers<'_> {
-        Layers {
-            newest: Layer::Copied(&self.copied),
-            frozen: Layer::Nothing,
-            disk: self.disk.as_ref(),
-        }
+        Merge::new(waiting, disk, backwards)
     }
 }

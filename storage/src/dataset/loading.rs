@@ -11,8 +11,8 @@ use bytes::Bytes;
 use super::Dataset;
 use super::collection::Collected;
 use super::object::is_expired;
-use super::part::{ELEMENT_BYTES, Focus, LOADED_MAX_ELEMENTS, Point, Selection, elements_of};
-use super::record::{self, ELEMENTS_PREFIX_BYTES, PhysicalDb, RecordKey, Stored};
+use super::part::{ELEMENT_BYTES, Focus, LOADED_MAX_ELEMENTS, Point, Selection};
+use super::record::{self, ELEMENTS_PREFIX_BYTES, PhysicalDb, RecordKey, Stored, elements_of};
 use super::snapshot::CollectionSnapshot;
 use super::write_set::Followed;
 use crate::Result;
@@ -74,8 +74,8 @@ impl Load {
     pub fn read(self, mut progress: impl FnMut(u64)) -> Result<Loaded> {
         let stored = &self.collection.stored;
         let (mut read, mut told) = (0, 0);
-        let nodes = self.collection.nodes();
-        let mut elements = nodes.elements_from(0).inspect(|element| {
+        let reader = self.collection.reader();
+        let mut elements = reader.elements_from(0).inspect(|element| {
             let bytes = |(key, value): &(Bytes, Bytes)| (key.len() + value.len()) as u64;
             read += element.as_ref().map_or(0, bytes);
             if read - told >= PROGRESS_BYTES {

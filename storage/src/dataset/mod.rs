@@ -55,25 +55,24 @@ mod checkpoint;
 mod cleanup;
 mod cold;
 mod collection;
+mod copies;
 mod counts;
 mod database;
 mod entry;
 mod evict;
-mod expiries;
 mod expiry;
 mod fetching;
 mod headroom;
 mod layers;
 mod loading;
-mod nodes;
+mod merge;
 mod object;
 mod part;
-mod pieces;
 mod position;
+mod prepared;
 mod programs;
-mod ranks;
 mod record;
-mod scores;
+mod run;
 mod snapshot;
 mod stats;
 mod sweep;
@@ -105,6 +104,7 @@ pub use part::{
     LongSelection, Members, Point, RankSelection, RankSpan, Search, Searched, Selection,
 };
 pub use position::slot_of;
+pub use prepared::{Offer, Preparation, PreparedValue};
 pub use programs::{Digest, Program, Programs};
 pub use stats::DatasetStats;
 pub use sweep::{SweepCursor, Swept};
@@ -147,7 +147,7 @@ pub struct Dataset {
     hasher: KeyHasher,
     maxmemory_bytes: u64,
     /// What the data may take of it: see [`Self::set_room`].
-    room_bytes: u64,
+    data_budget_bytes: u64,
     /// Of all that is asked for: see [`Headroom`].
     headroom: Arc<AtomicU64>,
     /// See [`DatasetOptions`].
@@ -167,7 +167,7 @@ pub struct Dataset {
     configured: Option<Region>,
     frozen: Option<Arc<checkpoint::Frozen>>,
     obsolete: Obsolete,
-    wanted: cold::Wanted,
+    promotions: cold::Promotions,
     warm_up: cold::WarmUp,
     hand: cold::Hand,
     garbage: Vec<Garbage>,
@@ -176,8 +176,9 @@ pub struct Dataset {
     scratch: Vec<u8>,
     events: Option<Vec<Event>>,
     changes: Option<Vec<Changed>>,
-    recent: watch::Recent,
+    recent: watch::RecentChanges,
     programs: programs::Programs,
+    prepared: Arc<prepared::Offers>,
     watchers: Arc<watch::Watchers>,
     counters: stats::Counters,
 }
@@ -205,11 +206,15 @@ impl Dataset {
     /// The state as of the last checkpoint, for reading: a data set of its own, with nothing in memory, that nothing changes. It
     /// holds back the removal of old files.
     pub fn durable(&self) -> Result<Self> {
-        let view = match &self.source {
+        Self::read(self.region, self.disk_view(), self.hasher.clone())
+    }
+
+    /// The kv engine as it is now, whatever is written later.
+    fn disk_view(&self) -> Arc<dyn Reader> {
+        match &self.source {
             Some(engine) => engine.view(),
             None => Arc::clone(&self.engine),
-        };
-        Self::read(self.region, view, self.hasher.clone())
+        }
     }
 
     fn read(region: RegionId, engine: Arc<dyn Reader>, hasher: KeyHasher) -> Result<Self> {
@@ -225,7 +230,7 @@ impl Dataset {
             source: None,
             hasher,
             maxmemory_bytes: 0,
-            room_bytes: u64::MAX,
+            data_budget_bytes: u64::MAX,
             headroom: Arc::default(),
             preload_from_elements: 0,
             eviction: evict::Eviction::default(),
@@ -238,7 +243,7 @@ impl Dataset {
             configured: None,
             frozen: None,
             obsolete: Obsolete::default(),
-            wanted: cold::Wanted::default(),
+            promotions: cold::Promotions::default(),
             warm_up: cold::WarmUp::default(),
             hand: cold::Hand::default(),
             garbage: Vec::new(),
@@ -246,8 +251,9 @@ impl Dataset {
             scratch: Vec::new(),
             events: None,
             changes: None,
-            recent: watch::Recent::default(),
+            recent: watch::RecentChanges::default(),
             programs: programs::Programs::default(),
+            prepared: Arc::default(),
             watchers: Arc::default(),
             counters: stats::Counters::default(),
         };

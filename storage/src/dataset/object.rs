@@ -5,8 +5,7 @@ use std::ops::Deref;
 
 use super::collection::{Collected, IsCollected};
 use super::entry::Entry;
-use super::part::elements_of;
-use super::record::Stored;
+use super::record::{Stored, elements_of};
 use crate::types::stream::{Stream, StreamRef};
 use crate::types::{
     Encoding, Hash, HashRef, Kind, List, ListRef, Set, SetRef, SortedSet, SortedSetRef, StringRef,

@@ -3,27 +3,28 @@
 use std::sync::Arc;
 
 use super::Dataset;
-use super::layers::Snapshot;
-use super::nodes::Nodes;
+use super::copies::Snapshot;
+use super::layers::Layers;
+use super::part::ElementReader;
 use super::record::{ElementPlace, PhysicalDb, Stored};
 use crate::Result;
-use crate::types::{KeyHasher, Kind};
+use crate::types::KeyHasher;
 
 /// See the module's page.
 pub(super) struct CollectionSnapshot {
     pub(super) key: Box<[u8]>,
     pub(super) stored: Stored,
     pub(super) place: ElementPlace,
-    elements: Snapshot,
+    elements: Arc<Snapshot>,
     hasher: KeyHasher,
 }
 
 impl CollectionSnapshot {
-    pub(super) fn nodes(&self) -> Nodes<'_> {
-        Nodes {
-            layers: self.elements.layers(),
+    pub(super) fn reader(&self) -> ElementReader<'_> {
+        ElementReader {
+            layers: Layers::only(&*self.elements),
             hasher: &self.hasher,
-            place: self.place,
+            place: self.elements.place(),
         }
     }
 }
@@ -38,14 +39,9 @@ impl Dataset {
         stored: Stored,
     ) -> Result<CollectionSnapshot> {
         let (place, _) = stored.elements(db, slot)?;
-        let disk = match &self.source {
-            Some(engine) => engine.view(),
-            None => Arc::clone(&self.engine),
-        };
-        let layers = self.nodes(place, &stored).layers;
         Ok(CollectionSnapshot {
             key: key.into(),
-            elements: Snapshot::new(&layers, place, stored.kind == Kind::ZSet, disk),
+            elements: self.snapshot_elements(place),
             stored,
             place,
             hasher: self.hasher.clone(),

@@ -83,7 +83,7 @@ impl Dataset {
     pub(super) fn waiting_bytes(&self) -> u64 {
         let sets = self.databases.iter();
         let waiting: usize = sets.map(|database| database.write_set.memory_bytes()).sum();
-        let frozen = self.frozen.as_deref().map_or(0, Frozen::size_bytes);
+        let frozen = self.frozen.as_deref().map_or(0, Frozen::memory_bytes);
         (waiting + frozen) as u64
     }
 

@@ -15,7 +15,7 @@ use super::Dataset;
 use super::cleanup;
 use super::programs::{LIBRARY, SCRIPT};
 use super::record::{PhysicalDb, put_varint, take_varint};
-use super::watch::Recent;
+use super::watch::RecentChanges;
 use crate::ids::{DB_COUNT, LogIndex, RegionId};
 use crate::{Error, Result, keys, level};
 
@@ -75,7 +75,7 @@ pub(super) fn load(dataset: &mut Dataset) -> Result<()> {
         match name(region, &key) {
             Some(STATE) => decode_state(dataset, &value)?,
             Some(RECENT) => {
-                dataset.recent = Recent::decode(&value).ok_or_else(|| {
+                dataset.recent = RecentChanges::decode(&value).ok_or_else(|| {
                     Error::corrupt("newest changes", format!("{} bytes", value.len()))
                 })?;
             }

@@ -6,6 +6,7 @@ mod keyspace;
 mod parts;
 mod recent;
 mod strings;
+mod transfer;
 
 use std::sync::Arc;
 
@@ -71,12 +72,12 @@ pub struct Txn<'a> {
     incarnations: Incarnations,
     /// Expired fields that this entry may still remove because it was asked to.
     removable_fields: usize,
-    recent: recent::Recent,
+    recent: recent::PositionCache,
     /// The collection whose own record is still to be written.
     unwritten: Option<recent::Unwritten>,
     /// What the command at work looks at, of keys that are only on disk.
     focus: Vec<Focus>,
-    seen: Option<parts::Seen>,
+    cached_part: Option<parts::CachedPart>,
 }
 
 impl Drop for Txn<'_> {
@@ -105,10 +106,10 @@ impl<'a> Txn<'a> {
             limits: Limits::default(),
             incarnations: Incarnations { index, begun: 0 },
             removable_fields: fields::REMOVED_FIELDS,
-            recent: recent::Recent::default(),
+            recent: recent::PositionCache::default(),
             unwritten: None,
             focus: Vec::new(),
-            seen: None,
+            cached_part: None,
         };
         txn.set_limits(Limits::default());
         txn

@@ -9,6 +9,7 @@ use siphasher::sip::SipHasher13;
 use super::Dataset;
 use super::database::SlotTable;
 use super::entry::Entry;
+use super::merge::Merge;
 use super::object::Object;
 use super::position::Position;
 use super::record::{self, ParsedKey, PhysicalDb, RecordKey, Stored};
@@ -51,7 +52,7 @@ pub(super) fn walk_slot<'a>(
         .peekable();
     let mut disk = None;
     if !database.is_complete(range.from.slot) {
-        disk = Some(Cold::new(dataset, range)?);
+        disk = Some(ColdKeys::new(dataset, range)?);
     }
     let mut group = Group::new();
     loop {
@@ -114,25 +115,31 @@ fn in_memory(slot: &SlotTable, range: Range) -> impl Iterator<Item = &Entry> {
 }
 
 /// The keys of a slot that are only on disk, in order.
-struct Cold<'a> {
+struct ColdKeys<'a> {
     dataset: &'a Dataset,
     range: Range,
-    scan: crate::engine::Scan<'a>,
+    scan: Merge<'a>,
     next: Option<(u32, WalkedKey<'a>)>,
 }
 
-impl<'a> Cold<'a> {
+impl<'a> ColdKeys<'a> {
     fn new(dataset: &'a Dataset, range: Range) -> Result<Self> {
         let start = record::prefix(range.db, range.from);
         let slot = range.from.slot;
-        let scan = match range.last_hash.checked_add(1) {
-            Some(hash) => dataset
-                .engine
-                .scan(&start, &record::prefix(range.db, Position { slot, hash })),
-            None => dataset
-                .engine
-                .scan(&start, &record::slot_end(range.db, slot)),
+        let end = match range.last_hash.checked_add(1) {
+            Some(hash) => record::prefix(range.db, Position { slot, hash }).to_vec(),
+            None => record::slot_end(range.db, slot).to_vec(),
         };
+        let disk = dataset.engine.scan(&start, &end);
+        let unsaved = &dataset.database(range.db).unsaved_cold_keys;
+        let layers = dataset.layers(range.db);
+        let unsaved = unsaved
+            .range(start.to_vec()..end)
+            .filter_map(move |(key, _)| {
+                let newest = layers.waiting(&RecordKey::of_key(key)?)?;
+                Some((key.clone().into(), newest))
+            });
+        let scan = Merge::new([Some(Box::new(unsaved)), None], disk, false);
         let mut cold = Self {
             dataset,
             range,

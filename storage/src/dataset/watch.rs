@@ -4,7 +4,7 @@
 //!
 //! - [`Watchers`], this Store's own, follow the keys that its clients watch, entry by entry. They answer for any time, up to the last
 //!   entry that was executed here when EXEC arrives.
-//! - [`Recent`] holds the newest changes of all keys. Every replica has the same, because it is part of the state: it is written
+//! - [`RecentChanges`] holds the newest changes of all keys. Every replica has the same, because it is part of the state: it is written
 //!   by checkpoints and travels with snapshots. So all replicas decide alike about the few entries between EXEC's arrival and its
 //!   own. Where it does not reach back far enough, the answer is that a key may have changed.
 //!
@@ -29,7 +29,7 @@ use crate::Result;
 use crate::ids::{DbIndex, LogIndex};
 use crate::proto::command::WatchedKey;
 
-/// Changes that [`Recent`] holds at most, and entries that it reaches back: a leader under full load has fewer between it and the
+/// Changes that [`RecentChanges`] holds at most, and entries that it reaches back: a leader under full load has fewer between it and the
 /// slowest follower that serves clients.
 const MOST_CHANGES: usize = 16 << 10;
 const MOST_ENTRIES: u64 = 4 << 10;
@@ -90,13 +90,13 @@ pub struct Place(u64);
 
 /// The newest changes, and the entries that made them.
 #[derive(Debug, Default)]
-pub(super) struct Recent {
+pub(super) struct RecentChanges {
     changes: VecDeque<(LogIndex, Change)>,
     /// All changes after this entry are there.
     known_since: LogIndex,
 }
 
-impl Recent {
+impl RecentChanges {
     /// Begins here: what was before is not known to all replicas.
     pub(super) fn begin(&mut self, index: LogIndex) {
         self.changes.clear();
@@ -408,7 +408,7 @@ mod tests {
 
     #[test]
     fn a_deletion_is_news_only_for_who_saw_the_key() {
-        let mut recent = Recent::default();
+        let mut recent = RecentChanges::default();
         recent.note(LogIndex(5), Change::new(DB, at(1), Happened::Deleted));
         let key = place(DB, at(1));
         assert!(recent.has_changed(LogIndex(4), key, true));
@@ -422,7 +422,7 @@ mod tests {
 
     #[test]
     fn what_concerns_a_database_concerns_its_keys() {
-        let mut recent = Recent::default();
+        let mut recent = RecentChanges::default();
         let (key, other) = (place(DB, at(1)), place(DbIndex(4), at(1)));
         recent.note(LogIndex(5), Change::of_database(DB, Happened::Flushed));
         assert!(recent.has_changed(LogIndex(4), key, true));
@@ -434,7 +434,7 @@ mod tests {
 
     #[test]
     fn what_is_not_known_any_more_may_have_changed() {
-        let mut recent = Recent::default();
+        let mut recent = RecentChanges::default();
         for index in 1..=MOST_ENTRIES + 100 {
             recent.note(
                 LogIndex(index),
@@ -446,10 +446,10 @@ mod tests {
         assert_eq!(known_since, LogIndex(99));
         assert!(!recent.has_changed(known_since, other, true));
         assert!(recent.has_changed(LogIndex(known_since.get() - 1), other, true));
-        let copy = Recent::decode(&recent.encode()).expect("what was encoded");
+        let copy = RecentChanges::decode(&recent.encode()).expect("what was encoded");
         assert_eq!(copy.known_since, recent.known_since);
         assert_eq!(copy.changes, recent.changes);
-        assert!(Recent::decode(&recent.encode()[..9]).is_none());
+        assert!(RecentChanges::decode(&recent.encode()[..9]).is_none());
         // One entry may change more than is kept.
         for key in 0..2 * MOST_CHANGES as u32 {
             recent.note(

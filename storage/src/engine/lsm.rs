@@ -58,7 +58,7 @@ use parking_lot::RwLock;
 
 use super::reserve::{Claim, Reserve};
 use super::{
-    Durability, Engine, MAX_KEY_BYTES, MAX_VALUE_BYTES, Reader, Scan, SortedRecords, WriteBatch,
+    Durability, Engine, FallibleRecords, MAX_KEY_BYTES, MAX_VALUE_BYTES, Reader, Scan, WriteBatch,
 };
 use crate::error::ADVICE;
 use crate::{Error, Result};
@@ -283,7 +283,7 @@ impl LsmEngine {
         commit.commit()
     }
 
-    fn ingest_all(&self, records: SortedRecords<'_>) -> Result<()> {
+    fn ingest_all(&self, records: FallibleRecords<'_>) -> Result<()> {
         let Some(compactor) = &self.compactor else {
             return self.ingest_records(records);
         };
@@ -300,11 +300,12 @@ impl LsmEngine {
         ingested
     }
 
-    fn ingest_records(&self, records: SortedRecords<'_>) -> Result<()> {
+    fn ingest_records(&self, records: FallibleRecords<'_>) -> Result<()> {
         let mut writeback = Writeback::new(tables(&self.keyspace));
         let mut ingestion = self.keyspace.start_ingestion().map_err(engine_error)?;
         let mut unclaimed_bytes = 0;
-        for (key, value) in records {
+        for record in records {
+            let (key, value) = record?;
             let bytes = key.len() + value.as_ref().map_or(0, Bytes::len);
             check_lengths(&key, value.as_ref())?;
             writeback.wrote(bytes);
@@ -392,7 +393,7 @@ impl Engine for LsmEngine {
         synced.map_err(|error| self.failure.record(error.into()))
     }
 
-    fn ingest(&self, records: SortedRecords<'_>) -> Result<()> {
+    fn try_ingest(&self, records: FallibleRecords<'_>) -> Result<()> {
         self.failure.check()?;
         self.check_room(LOOK_BYTES)?;
         self.ingest_all(records).map_err(|error| match error {

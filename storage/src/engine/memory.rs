@@ -12,7 +12,7 @@ use std::sync::Arc;
 use bytes::Bytes;
 use parking_lot::Mutex;
 
-use super::{Durability, Engine, Reader, Scan, SortedRecords, WriteBatch};
+use super::{Durability, Engine, FallibleRecords, Reader, Scan, WriteBatch};
 use crate::{Error, Result};
 
 type Map = BTreeMap<Bytes, Bytes>;
@@ -196,9 +196,10 @@ impl Engine for MemoryEngine {
         }
     }
 
-    fn ingest(&self, records: SortedRecords<'_>) -> Result<()> {
+    fn try_ingest(&self, records: FallibleRecords<'_>) -> Result<()> {
         let mut ops: Ops = Vec::new();
-        for (key, value) in records {
+        for record in records {
+            let (key, value) = record?;
             assert!(
                 ops.last().is_none_or(|(last, _)| *last < key),
                 "records to ingest are not in ascending key order"

@@ -90,6 +90,9 @@ pub type Scan<'a> = Box<dyn Iterator<Item = Result<(Bytes, Bytes)>> + 'a>;
 /// Records in strictly ascending key order; `None` deletes the key.
 pub type SortedRecords<'a> = &'a mut dyn Iterator<Item = (Bytes, Option<Bytes>)>;
 
+/// The same from a source that may fail.
+pub type FallibleRecords<'a> = &'a mut dyn Iterator<Item = Result<(Bytes, Option<Bytes>)>>;
+
 /// Reads of one consistent state.
 pub trait Reader: Send + Sync {
     /// The value of `key`. It may share memory with the block that it was read from: copy what is kept for long.
@@ -115,7 +118,11 @@ pub trait Engine: Reader + 'static {
     }
     /// Adds sorted records, atomically and durably when it returns, together with everything written before, over
     /// which they win. Errors as [`Engine::write`].
-    fn ingest(&self, records: SortedRecords<'_>) -> Result<()>;
+    fn ingest(&self, records: SortedRecords<'_>) -> Result<()> {
+        self.try_ingest(&mut records.map(Ok))
+    }
+    /// Like [`Engine::ingest`]. If the source fails, nothing is added and its error is returned.
+    fn try_ingest(&self, records: FallibleRecords<'_>) -> Result<()>;
     /// An error when the engine has failed in the background. [`crate::Error::Full`] when nothing more should be written for now than what
     /// deletes: the engine does not get to clearing up.
     fn check(&self) -> Result<()> {

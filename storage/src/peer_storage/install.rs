@@ -163,13 +163,9 @@ impl Installation<'_> {
             old: old_records.peekable(),
             new: self.file.records()?,
             next: None,
-            failed: None,
         };
-        self.engines.kv.ingest(&mut replacement)?;
-        match replacement.failed {
-            Some(error) => Err(error),
-            None => Ok(()),
-        }
+        let mut records = std::iter::from_fn(|| replacement.step().transpose());
+        self.engines.kv.try_ingest(&mut records)
     }
 
     fn mark_normal(&self) -> Result<()> {
@@ -195,14 +191,12 @@ fn union([system, old]: Ranges, [_, new]: Ranges) -> Ranges {
 }
 
 /// Merges the old keys and the new records, both ascending: a new record replaces, an old key without one is deleted.
-/// After an error it ends early and leaves the error in `failed`; the state is then still Applying.
 struct Replacement<'a> {
     head: Option<(Bytes, Bytes)>,
     old: Peekable<Scan<'a>>,
     new: SnapshotRecords,
     /// The record read ahead; `Some(None)` at the end.
     next: Option<Option<(Bytes, Bytes)>>,
-    failed: Option<Error>,
 }
 
 impl Replacement<'_> {
@@ -228,22 +222,5 @@ impl Replacement<'_> {
         }
         self.next = Some(new);
         Ok(old.map(|(key, _)| (key, None)))
-    }
-}
-
-impl Iterator for Replacement<'_> {
-    type Item = (Bytes, Option<Bytes>);
-
-    fn next(&mut self) -> Option<Self::Item> {
-        if self.failed.is_some() {
-            return None;
-        }
-        match self.step() {
-            Ok(item) => item,
-            Err(error) => {
-                self.failed = Some(error);
-                None
-            }
-        }
     }
 }

@@ -14,10 +14,14 @@ mod value;
 
 use std::fmt;
 
+use std::sync::Arc;
+
+use bytes::Bytes;
 use crc::{CRC_64_REDIS, Crc, Table};
 
-use crate::dataset::Object;
+use crate::dataset::{Object, Offer, Preparation};
 use crate::level::{Level, NEWER_PAYLOADS};
+use crate::types::Limits;
 use crate::types::stream::StreamRef;
 
 pub use value::{ExpiringField, Value};
@@ -137,6 +141,20 @@ pub fn restore(payload: &[u8], level: Level) -> Result<Value, PayloadError> {
         _ => object::read(kind, &mut input),
     };
     value.ok_or(PayloadError::Format)
+}
+
+/// Builds the collection in a payload ahead of its RESTORE. `None` if there is none, or the payload is wrong: the command tells why.
+pub fn prepare(
+    preparation: Preparation,
+    payload: &Bytes,
+    limits: Limits,
+) -> crate::Result<Option<Arc<Offer>>> {
+    if payload.first() == Some(&object::STRING) {
+        return Ok(None);
+    }
+    preparation.offer(payload.clone(), limits, |txn, key| {
+        restore(payload, txn.level()).map_or(Ok(()), |value| value.store(txn, key, None))
+    })
 }
 
 fn is_known(version: u16, level: Level) -> bool {

@@ -6,7 +6,7 @@ use std::sync::atomic::{AtomicU64, Ordering};
 use bytes::Bytes;
 use storage::dataset::{Dataset, Expiry, Obsolete, Point, SweepCursor};
 use storage::engine::memory::MemoryEngine;
-use storage::engine::{Durability, Engine, Reader, Scan, SortedRecords, WriteBatch};
+use storage::engine::{Durability, Engine, FallibleRecords, Reader, Scan, WriteBatch};
 use storage::ids::{DbIndex, FIRST_REGION};
 
 use super::support::Bench;
@@ -41,8 +41,8 @@ impl Engine for Counting {
         self.inner.sync()
     }
 
-    fn ingest(&self, records: SortedRecords<'_>) -> storage::Result<()> {
-        self.inner.ingest(records)
+    fn try_ingest(&self, records: FallibleRecords<'_>) -> storage::Result<()> {
+        self.inner.try_ingest(records)
     }
 
     fn check_room(&self, bytes: u64) -> storage::Result<()> {

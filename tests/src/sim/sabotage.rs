@@ -8,7 +8,7 @@ use std::sync::atomic::{AtomicU64, Ordering};
 use bytes::Bytes;
 use prost::Message as _;
 use storage::engine::memory::MemoryEngine;
-use storage::engine::{Durability, Engine, Reader, Scan, SortedRecords, WriteBatch};
+use storage::engine::{Durability, Engine, FallibleRecords, Reader, Scan, WriteBatch};
 use storage::ids::FIRST_REGION;
 use storage::proto::store::{PeerState, RaftLocalState, RegionLocalState};
 use storage::{Error, Result, keys};
@@ -198,13 +198,14 @@ impl Engine for Disk {
         }
     }
 
-    fn ingest(&self, records: SortedRecords<'_>) -> Result<()> {
+    fn try_ingest(&self, records: FallibleRecords<'_>) -> Result<()> {
         self.check_power()?;
         if self.sabotage != Sabotage::CompactBeyondCheckpoint {
-            return self.engine.ingest(records);
+            return self.engine.try_ingest(records);
         }
         let mut batch = WriteBatch::new();
-        for (key, value) in records {
+        for record in records {
+            let (key, value) = record?;
             match value {
                 Some(value) => batch.put(key, value),
                 None => batch.delete(key),

@@ -1,6 +1,7 @@
 //! Values that travel: DUMP RESTORE.
 
 use resp::Writer;
+use storage::dataset::PreparedValue;
 use storage::rdb;
 
 use crate::commands::args::Args;
@@ -59,10 +60,10 @@ impl Options {
     }
 }
 
-/// The bytes of the longest value that a RESTORE makes: its payload may be compressed.
-pub(super) fn longest(args: &[&[u8]]) -> usize {
-    args.get(3)
-        .map_or(0, |payload| rdb::longest_string(payload))
+/// The value of a payload.
+enum Restored {
+    Prepared(PreparedValue),
+    Decoded(rdb::Value),
 }
 
 /// RESTORE key ttl serialized-value [REPLACE] [ABSTTL] [IDLETIME seconds] [FREQ frequency]
@@ -80,8 +81,12 @@ pub(super) fn restore(
     if ttl_ms < 0 {
         return Err(CommandError::reply("ERR Invalid TTL value, must be >= 0"));
     }
-    let value = rdb::restore(serialized, ctx.txn.level());
-    let value = value.map_err(|error| CommandError::reply(error.to_string()))?;
+    let value = match ctx.txn.take_prepared(serialized) {
+        Some(value) => Restored::Prepared(value),
+        None => rdb::restore(serialized, ctx.txn.level())
+            .map(Restored::Decoded)
+            .map_err(|error| CommandError::reply(error.to_string()))?,
+    };
     let now_ms = ctx.txn.now_ms();
     let expire_at_ms = match ttl_ms {
         0 => None,
@@ -94,7 +99,10 @@ pub(super) fn restore(
             ctx.txn.notify("del", key);
         }
     } else {
-        value.store(ctx.txn, key, expire_at_ms)?;
+        match value {
+            Restored::Prepared(value) => value.store(ctx.txn, key, expire_at_ms)?,
+            Restored::Decoded(value) => value.store(ctx.txn, key, expire_at_ms)?,
+        }
         if options.idle_seconds.is_some() || options.frequency.is_some() {
             let idle_ms = options
                 .idle_seconds

@@ -74,12 +74,19 @@ pub static COMMANDS: &[DataCommand] = &[
     DataCommand::write("persist", 2, KEY, Keys::FIRST, expire::persist)
         .selecting(points::key_itself)
         .fast(),
-    DataCommand::write("rename", 3, KEY, Keys::TWO, rename::rename).overwrites(1),
+    DataCommand::write("rename", 3, KEY, Keys::TWO, rename::rename)
+        .selecting(points::key_itself)
+        .overwrites(1),
     DataCommand::write("renamenx", 3, KEY, Keys::TWO, rename::renamenx)
+        .selecting(points::keys_themselves)
         .time(Time::Long)
         .fast(),
-    DataCommand::write("copy", -3, KEY, Keys::TWO, rename::copy).deny_oom(),
+    DataCommand::write("copy", -3, KEY, Keys::TWO, rename::copy)
+        .selecting(points::key_itself)
+        .overwrites(1)
+        .deny_oom(),
     DataCommand::write("move", 3, KEY, Keys::FIRST, rename::move_key)
+        .selecting(points::key_itself)
         .time(Time::Long)
         .fast(),
     DataCommand::read("keys", 2, KEY, Keys::NONE, walk::keys),
@@ -93,7 +100,8 @@ pub static COMMANDS: &[DataCommand] = &[
     DataCommand::write("swapdb", 3, SERVER, Keys::NONE, database::swapdb).fast(),
     DataCommand::read("dump", 2, KEY, Keys::FIRST, dump::dump),
     DataCommand::write("restore", -4, KEY, Keys::FIRST, dump::restore)
-        .longest(dump::longest)
+        .selecting(points::key_itself)
+        .payload(3)
         .deny_oom(),
     DataCommand::container("object", KEY, OBJECT),
     DataCommand::container("memory", SERVER, MEMORY),

@@ -7,9 +7,8 @@ use super::Txn;
 use super::parts::Part;
 use crate::Result;
 use crate::dataset::object::is_expired;
-use crate::dataset::part::elements_of;
 use crate::dataset::position::Position;
-use crate::dataset::record::{PhysicalDb, Stored};
+use crate::dataset::record::{PhysicalDb, Stored, elements_of};
 use crate::types::{Edit, Hash};
 
 /// Fields that a write removes which meets them: what it does itself must not wait for more. Those that are left stay

@@ -2,27 +2,18 @@
 
 use super::Txn;
 use crate::Result;
-use crate::dataset::access::Access;
 use crate::dataset::changed::Changed;
-use crate::dataset::collection::{Collected, ElementRecords};
-use crate::dataset::entry::{Entry, Value};
 use crate::dataset::object::is_expired;
-use crate::dataset::position::Position;
-use crate::dataset::record::{ElementPlace, PhysicalDb};
+use crate::dataset::record::PhysicalDb;
 use crate::dataset::watch::Happened;
 use crate::ids::DbIndex;
-use crate::level;
-use crate::types::Edit;
 
 impl Txn<'_> {
     /// Deletes `key`. True when it was there.
     pub fn remove(&mut self, key: &[u8]) -> Result<bool> {
         let at = self.position(key);
-        let database = self.dataset.database(self.physical);
-        if database.find(at, key).is_none()
-            && !database.is_complete(at.slot)
-            && self.remove_cold(at, key)?
-        {
+        if let Some(stored) = self.cold_collection(at, key)? {
+            self.erase_cold(self.physical, at, key, &stored)?;
             self.note_change(self.physical, at, key, Happened::Deleted);
             return Ok(true);
         }
@@ -115,172 +106,6 @@ impl Txn<'_> {
             object.pretend_use(idle_ms, frequency);
         }
         Ok(())
-    }
-
-    /// Gives the value and expiry of `from` to `to`, replacing what was there. False when `from` is not there.
-    pub fn rename(&mut self, from: &[u8], to: &[u8]) -> Result<bool> {
-        let at = self.position(from);
-        if !self.bring(self.physical, at, from)? {
-            return Ok(false);
-        }
-        if from != to {
-            self.transfer(at, from, self.physical, to)?;
-        }
-        Ok(true)
-    }
-
-    /// Gives a copy of value and expiry of `from` to `to` in database `to_db`, replacing what was there. False when `from`
-    /// is not there. Source and destination must differ.
-    pub fn copy(&mut self, from: &[u8], to: &[u8], to_db: DbIndex) -> Result<bool> {
-        let at = self.position(from);
-        if !self.bring(self.physical, at, from)? {
-            return Ok(false);
-        }
-        let to_db = self.dataset.physical(to_db);
-        if from != to || to_db != self.physical {
-            self.duplicate(at, from, to_db, to)?;
-        }
-        Ok(true)
-    }
-
-    /// Moves `key` to another database. False when it is not there, or there already is one.
-    pub fn move_to(&mut self, key: &[u8], to_db: DbIndex) -> Result<bool> {
-        let at = self.position(key);
-        let to_db = self.dataset.physical(to_db);
-        if to_db == self.physical
-            || !self.bring(self.physical, at, key)?
-            || self.bring(to_db, at, key)?
-        {
-            return Ok(false);
-        }
-        self.transfer(at, key, to_db, key)?;
-        Ok(true)
-    }
-
-    /// Makes room for a key that is to be stored.
-    fn clear(&mut self, db: PhysicalDb, key: &[u8]) -> Result<Position> {
-        let at = self.position(key);
-        if db == self.physical {
-            self.remove(key)?;
-        } else if self.bring(db, at, key)? {
-            self.erase(db, at, key)?;
-            self.note_change(db, at, key, Happened::Deleted);
-        }
-        Ok(at)
-    }
-
-    /// Copies an entry that is in memory over another key.
-    fn duplicate(&mut self, at: Position, from: &[u8], to_db: PhysicalDb, to: &[u8]) -> Result<()> {
-        self.write_back_now();
-        let to_at = self.clear(to_db, to)?;
-        let access = Access::new(self.now_ms);
-        let Some(source) = self.dataset.database(self.physical).find(at, from) else {
-            return Ok(());
-        };
-        let expire_at_ms = source.expire_at_ms();
-        let entry = match source.collected() {
-            Some((_, object)) => {
-                let object = object.duplicate();
-                self.settle(to_db, to_at, to, object, expire_at_ms)
-            }
-            None => source.with_key(to_at.hash, to, access),
-        };
-        self.place(to_db, to_at, to, entry);
-        Ok(())
-    }
-
-    /// Moves an entry that is in memory over another key.
-    fn transfer(&mut self, at: Position, from: &[u8], to_db: PhysicalDb, to: &[u8]) -> Result<()> {
-        self.write_back_now();
-        let to_at = self.clear(to_db, to)?;
-        let (db, access) = (self.physical, Access::new(self.now_ms));
-        let record_key = self.record_key(db, at, from);
-        let database = self.dataset.database_mut(db);
-        let Some(entry) = database.take(at, from) else {
-            return Ok(());
-        };
-        database.counts.subtract(at.slot);
-        database.count_expiring(entry.expire_at_ms(), None);
-        database.write_set.delete(&record_key);
-        self.note_change(db, at, from, Happened::Deleted);
-        let mut entry = entry.rekeyed(to_at.hash, to, access);
-        // Elements' records belong to a slot of a database, not to a key. A flush of a database takes all that are in it; the slot need
-        // not be that of the key.
-        let stays = db == to_db
-            && (at.slot == to_at.slot || self.level() >= level::ELEMENTS_IN_OTHER_SLOTS);
-        if !stays && entry.collected().is_some() {
-            self.dataset.database_mut(db).bury(&entry);
-            self.resettle(to_db, to_at, &mut entry);
-        }
-        self.place(to_db, to_at, to, Some(entry));
-        Ok(())
-    }
-
-    /// Writes all elements of a large collection for another place, and makes its entry.
-    fn settle(
-        &mut self,
-        db: PhysicalDb,
-        at: Position,
-        key: &[u8],
-        object: Collected,
-        expire_at_ms: Option<u64>,
-    ) -> Option<Entry> {
-        let place = ElementPlace {
-            slot: at.slot,
-            db,
-            incarnation: self.incarnations.next(),
-        };
-        let value = Value::Collected { place, object };
-        let access = Access::new(self.now_ms);
-        let mut entry = Entry::large(at.hash, key, value, expire_at_ms, access);
-        self.resettle(db, at, &mut entry);
-        Some(entry)
-    }
-
-    /// Writes all elements of a large collection under a new incarnation.
-    fn resettle(&mut self, db: PhysicalDb, at: Position, entry: &mut Entry) {
-        let now_ms = self.now_ms;
-        let Self {
-            dataset,
-            incarnations,
-            limits,
-            ..
-        } = self;
-        let hasher = &dataset.hasher;
-        let Some(database) = dataset.databases.get_mut(usize::from(db.0)) else {
-            return;
-        };
-        let mut records = ElementRecords {
-            write_set: &mut database.write_set,
-            dead: &mut database.dead,
-            hasher,
-            incarnations,
-            db,
-            slot: at.slot,
-            place: None,
-        };
-        if let Some((own, object)) = entry.collected_mut() {
-            object.write_all(&mut Edit::new(limits, hasher, now_ms, &mut records));
-            if let Some(place) = records.place {
-                *own = place;
-            }
-        }
-    }
-
-    /// Takes an entry into memory that did not exist, and writes its record.
-    fn place(&mut self, db: PhysicalDb, at: Position, key: &[u8], entry: Option<Entry>) {
-        let Some(entry) = entry else {
-            return;
-        };
-        let index = self.index;
-        let record_key = self.record_key(db, at, key);
-        let database = self.dataset.database_mut(db);
-        database.counts.add(at.slot);
-        database.count_expiring(None, entry.expire_at_ms());
-        database.insert(at, entry);
-        database.write_back(&record_key, key, index);
-        self.note_new(db, key);
-        self.note_change(db, at, key, Happened::Written);
     }
 
     /// Deletes all keys of the database at work. O(1); memory is freed by who takes the garbage.

@@ -20,7 +20,7 @@ pub(super) struct Part {
 }
 
 /// The part that a command has looked at, which it may change next.
-pub(super) struct Seen {
+pub(super) struct CachedPart {
     db: PhysicalDb,
     key: Box<[u8]>,
     place: ElementPlace,
@@ -52,7 +52,7 @@ impl Txn<'_> {
     /// The command looks at whatever it likes.
     pub fn unfocus(&mut self) {
         self.focus.clear();
-        self.seen = None;
+        self.cached_part = None;
     }
 
     /// What the focus shows of `key`, if it is a large collection that is only on disk.
@@ -61,7 +61,7 @@ impl Txn<'_> {
     #[cold]
     pub(super) fn part(&mut self, at: Position, key: &[u8]) -> Result<Option<Part>> {
         let db = self.physical;
-        if let Some(part) = self.take_seen(key) {
+        if let Some(part) = self.take_cached_part(key) {
             return Ok(Some(part));
         }
         let Some(nth) = self.focus.iter().position(|focus| *focus.key == *key) else {
@@ -85,8 +85,8 @@ impl Txn<'_> {
         if is_expired(next, self.now_ms) {
             // Whether a part is made is known before anything is removed: else what comes instead would remove more.
             let (place, meta) = stored.elements(db, at.slot)?;
-            let nodes = self.dataset.nodes(place, &stored);
-            if nodes.has_many_over(meta, self.now_ms)? {
+            let reader = self.dataset.reader(place, &stored);
+            if reader.has_many_over(meta, self.now_ms)? {
                 return Ok(None);
             }
             self.remove_fields_of_part(at, key, stored, MET_FIELDS)?;
@@ -117,21 +117,21 @@ impl Txn<'_> {
             stored: part.stored,
             object: Some(part.object),
         };
-        let seen = self.seen.insert(Seen {
+        let cached_part = self.cached_part.insert(CachedPart {
             db: self.physical,
             key: key.into(),
             place: part.place,
             found,
         });
-        Object::fetched(&seen.found, self.now_ms)
+        Object::fetched(&cached_part.found, self.now_ms)
     }
 
-    fn take_seen(&mut self, key: &[u8]) -> Option<Part> {
+    fn take_cached_part(&mut self, key: &[u8]) -> Option<Part> {
         let (db, now_ms) = (self.physical, self.now_ms);
-        let Seen { place, found, .. } = self.seen.take_if(|seen| {
-            let (next, _) = seen.found.stored.field_expiries_ms();
+        let CachedPart { place, found, .. } = self.cached_part.take_if(|cached_part| {
+            let (next, _) = cached_part.found.stored.field_expiries_ms();
             // Every look at a hash removes some of the fields that have expired.
-            (seen.db, &*seen.key) == (db, key) && !is_expired(next, now_ms)
+            (cached_part.db, &*cached_part.key) == (db, key) && !is_expired(next, now_ms)
         })?;
         Some(Part {
             stored: found.stored,
@@ -148,7 +148,7 @@ impl Txn<'_> {
         part: Part,
         change: impl FnOnce(&mut C, &mut Edit<'_>) -> R,
     ) -> Result<R> {
-        self.seen = None;
+        self.cached_part = None;
         let (db, now_ms, index) = (self.physical, self.now_ms, self.index);
         let record_key = self.record_key(db, at, key);
         let Part {
@@ -216,7 +216,7 @@ impl Txn<'_> {
         part: &Part,
         expire_at_ms: Option<u64>,
     ) {
-        self.seen = None;
+        self.cached_part = None;
         let (db, index) = (self.physical, self.index);
         let record_key = self.record_key(db, at, key);
         let head = Head {
@@ -241,7 +241,7 @@ impl Txn<'_> {
         key: &[u8],
         stored: &Stored,
     ) -> Result<()> {
-        self.seen = None;
+        self.cached_part = None;
         let record_key = self.record_key(db, at, key);
         let dead = if stored.encoding.is_flat() {
             None
@@ -252,33 +252,36 @@ impl Txn<'_> {
         database.counts.subtract(at.slot);
         database.count_expiring(stored.expire_at_ms, None);
         database.write_set.delete(&record_key);
-        database.dead.extend(dead);
+        if let Some(place) = dead {
+            database.bury_elements(place);
+        }
         Ok(())
     }
 
-    /// Deletes `key` if it is a large collection that is only on disk and has not expired; true if so.
-    #[cold]
-    pub(super) fn remove_cold(&mut self, at: Position, key: &[u8]) -> Result<bool> {
+    /// The record of `key`, if it is a large collection that is only on disk and has not expired. Like every write that meets a hash, it
+    /// removes some expired fields first.
+    #[inline]
+    pub(super) fn cold_collection(&mut self, at: Position, key: &[u8]) -> Result<Option<Stored>> {
         let db = self.physical;
-        let Some(stored) = self.dataset.read_cold(db, &self.record_key(db, at, key))? else {
-            return Ok(false);
+        let database = self.dataset.database(db);
+        if database.is_complete(at.slot) || database.find(at, key).is_some() {
+            return Ok(None);
+        }
+        let record_key = self.record_key(db, at, key);
+        let Some(stored) = self.dataset.read_cold(db, &record_key)? else {
+            return Ok(None);
         };
         let (next, last) = stored.field_expiries_ms();
-        let simple = !stored.encoding.is_flat()
-            && !is_expired(stored.expire_at_ms, self.now_ms)
-            && !is_expired(last, self.now_ms);
-        if !simple {
-            return Ok(false);
+        if stored.encoding.is_flat()
+            || is_expired(stored.expire_at_ms, self.now_ms)
+            || is_expired(last, self.now_ms)
+        {
+            return Ok(None);
         }
-        if is_expired(next, self.now_ms) {
-            self.remove_fields_of_part(at, key, stored, MET_FIELDS)?;
-            let rest = self.dataset.read_cold(db, &self.record_key(db, at, key))?;
-            if let Some(rest) = rest {
-                self.erase_cold(db, at, key, &rest)?;
-            }
-        } else {
-            self.erase_cold(db, at, key, &stored)?;
+        if !is_expired(next, self.now_ms) {
+            return Ok(Some(stored));
         }
-        Ok(true)
+        self.remove_fields_of_part(at, key, stored, MET_FIELDS)?;
+        self.dataset.read_cold(db, &record_key)
     }
 }

@@ -15,18 +15,18 @@ const KEY_MAX_BYTES: usize = 32;
 
 /// The positions of the keys that were announced, or of the one that was asked for last.
 #[derive(Default)]
-pub(super) struct Recent {
-    known: SmallVec<[Known; WARM_KEYS]>,
+pub(super) struct PositionCache {
+    known: SmallVec<[KnownPosition; WARM_KEYS]>,
     /// Which of them was asked for last.
     current: usize,
 }
 
-struct Known {
+struct KnownPosition {
     key: SmallVec<[u8; KEY_MAX_BYTES]>,
     at: Position,
 }
 
-impl Recent {
+impl PositionCache {
     /// Nothing is known any more.
     pub(super) fn forget(&mut self) {
         self.known.clear();
@@ -38,7 +38,7 @@ impl Recent {
     pub(super) fn announce(&mut self, key: &[u8], at: Position) {
         if key.len() <= KEY_MAX_BYTES && self.known.last().is_none_or(|known| *known.key != *key) {
             let key = SmallVec::from_slice(key);
-            self.known.push(Known { key, at });
+            self.known.push(KnownPosition { key, at });
         }
     }
 

@@ -25,10 +25,10 @@ pub(super) type RecordPlaces = BTreeMap<Bytes, RecordPlace>;
 pub(super) type Written = BTreeMap<Bytes, Option<Bytes>>;
 
 /// The changed records of one collection.
-pub(super) struct Changed {
+pub(super) struct ChangedRecords {
     prefix: ElementsPrefix,
     /// Whether these are members with scores.
-    is_scored: bool,
+    has_scores: bool,
     /// One that has moved is here twice, and the last place counts.
     places: SmallVec<[RecordPlace; 2]>,
     in_order: OnceLock<Box<RecordPlaces>>,
@@ -39,7 +39,7 @@ pub(super) struct Changed {
 /// The changed records of all large collections.
 #[derive(Default)]
 pub(super) struct Collections {
-    table: HashTable<Changed>,
+    table: HashTable<ChangedRecords>,
     places: usize,
     /// Collections whose changes have an order of scores.
     by_score: AtomicUsize,
@@ -54,12 +54,12 @@ fn hash_of(prefix: &ElementsPrefix) -> u64 {
 }
 
 impl Collections {
-    fn get(&self, prefix: &ElementsPrefix) -> Option<&Changed> {
+    fn get(&self, prefix: &ElementsPrefix) -> Option<&ChangedRecords> {
         self.table
             .find(hash_of(prefix), |changed| changed.prefix == *prefix)
     }
 
-    fn get_mut(&mut self, prefix: &ElementsPrefix) -> Option<&mut Changed> {
+    fn get_mut(&mut self, prefix: &ElementsPrefix) -> Option<&mut ChangedRecords> {
         self.table
             .find_mut(hash_of(prefix), |changed| changed.prefix == *prefix)
     }
@@ -70,7 +70,7 @@ impl Collections {
         &mut self,
         prefix: &ElementsPrefix,
         place: RecordPlace,
-        is_scored: bool,
+        has_scores: bool,
         key: impl FnOnce() -> Vec<u8>,
     ) {
         let changed = self
@@ -80,9 +80,9 @@ impl Collections {
                 |changed| changed.prefix == *prefix,
                 |changed| hash_of(&changed.prefix),
             )
-            .or_insert_with(|| Changed {
+            .or_insert_with(|| ChangedRecords {
                 prefix: *prefix,
-                is_scored,
+                has_scores,
                 places: SmallVec::new(),
                 in_order: OnceLock::new(),
                 by_score: OnceLock::new(),
@@ -95,6 +95,14 @@ impl Collections {
             *self.ordered_bytes.get_mut() += key.len() + ORDERED_BYTES;
             order.insert(key.into(), place);
         }
+    }
+
+    /// The changed records of a collection, oldest first, and whether they are members with scores.
+    pub(super) fn places(&self, prefix: &ElementsPrefix) -> (&[RecordPlace], bool) {
+        let changed = self.get(prefix);
+        changed.map_or((&[], false), |changed| {
+            (&changed.places, changed.has_scores)
+        })
     }
 
     /// The records of a collection in order; `key_of` gives the engine key of one.
@@ -121,7 +129,7 @@ impl Collections {
         prefix: &ElementsPrefix,
         written: impl Fn(RecordPlace) -> I,
     ) -> Option<&Written> {
-        let changed = self.get(prefix).filter(|changed| changed.is_scored)?;
+        let changed = self.get(prefix).filter(|changed| changed.has_scores)?;
         let order = changed.by_score.get_or_init(|| {
             let order: Written = changed.places.iter().copied().flat_map(written).collect();
             self.add_ordered(order.keys());
@@ -161,9 +169,9 @@ impl Collections {
     }
 
     /// Where the records of members with scores are, in no particular order.
-    pub(super) fn scored(&self) -> impl Iterator<Item = RecordPlace> {
-        let scored = self.table.iter().filter(|changed| changed.is_scored);
-        scored.flat_map(|changed| changed.places.iter().copied())
+    pub(super) fn places_with_scores(&self) -> impl Iterator<Item = RecordPlace> {
+        let sorted_sets = self.table.iter().filter(|changed| changed.has_scores);
+        sorted_sets.flat_map(|changed| changed.places.iter().copied())
     }
 
     /// Bytes allocated, about.

@@ -6,6 +6,7 @@
 
 mod changed;
 mod followed;
+mod frozen;
 #[cfg(test)]
 mod tests;
 
@@ -20,9 +21,12 @@ use smallvec::SmallVec;
 
 use self::changed::Collections;
 pub(super) use self::followed::Followed;
+pub(super) use self::frozen::{FrozenSet, rank_records};
+use super::copies::PendingCopies;
 use super::position::spread;
-use super::record::{ElementsPrefix, RecordKey};
-use super::scores::Scored;
+use super::record::order::ScoreChange;
+use super::record::{ElementPlace, ElementsPrefix, RecordKey};
+use super::run::RunBuilder;
 use crate::prefetch::{self, WARM_KEYS};
 
 /// Values above this are marked instead of copied at every write.
@@ -132,19 +136,40 @@ impl<C: AsRef<[u8]>> Records<C> {
 }
 
 impl<C: AsRef<[u8]>> Records<C> {
-    /// A record's value, copied; none: deleted, or only marked, which is in memory.
-    fn value(&self, place: RecordPlace) -> Option<Bytes> {
+    /// A record's value in two parts. `None` if it is deleted, or only marked and therefore in memory.
+    fn value_parts(&self, place: RecordPlace) -> Option<[&[u8]; 2]> {
         let lengths = self.lengths(place)?;
         if lengths.value == TOMBSTONE || lengths.value == LARGE {
             return None;
         }
         if lengths.value == SHARED {
-            return self.shared.get(&place).map(LargeValue::to_bytes);
+            let shared = self.shared.get(&place)?;
+            return Some([&shared.head, &shared.bytes]);
         }
         let start = place.offset as usize + LENGTHS_BYTES + lengths.key;
         let chunk = self.chunks.get(place.chunk as usize)?.as_ref();
-        let value = chunk.get(start..start + lengths.value as usize)?;
-        Some(Bytes::copy_from_slice(value))
+        Some([chunk.get(start..start + lengths.value as usize)?, &[]])
+    }
+
+    fn value(&self, place: RecordPlace) -> Option<Bytes> {
+        Some(self.value_parts(place)?.concat().into())
+    }
+
+    /// Adds the changed records of a collection to `run`, with their records of order.
+    fn export(&self, collection: ElementPlace, run: &mut RunBuilder) {
+        for prefix in [collection.prefix(), collection.expiries().prefix()] {
+            let (places, has_scores) = self.collections.places(&prefix);
+            let lengths = places.iter().filter_map(|&place| self.lengths(place));
+            let bytes: usize = lengths.map(|lengths| lengths.key + lengths.room).sum();
+            let times = 1 + usize::from(has_scores);
+            run.reserve(places.len() * times, bytes * times);
+            for &place in places {
+                run.push(self.key(place).unwrap_or_default(), self.value_parts(place));
+                if has_scores && let Some(member) = self.score_change_at(place) {
+                    run.push_ranks(&member);
+                }
+            }
+        }
     }
 
     fn get(&self, key: &RecordKey<'_>) -> Option<Option<Bytes>> {
@@ -178,12 +203,12 @@ impl<C: AsRef<[u8]>> Records<C> {
     }
 
     fn rank_records(&self, place: RecordPlace) -> SmallVec<[(Bytes, Option<Bytes>); 2]> {
-        let scored = self.scored_at(place);
-        let records = scored.iter().flat_map(Scored::rank_records);
+        let member = self.score_change_at(place);
+        let records = member.iter().flat_map(ScoreChange::rank_records);
         records.collect()
     }
 
-    fn scored_at(&self, place: RecordPlace) -> Option<Scored<'_>> {
+    fn score_change_at(&self, place: RecordPlace) -> Option<ScoreChange<'_>> {
         let lengths = self.lengths(place)?;
         let chunk = self.chunks.get(place.chunk as usize)?.as_ref();
         let record = chunk.get(place.offset as usize + LENGTHS_BYTES..)?;
@@ -194,7 +219,7 @@ impl<C: AsRef<[u8]>> Records<C> {
             TOMBSTONE => None,
             length => Some(room.get(..length as usize)?),
         };
-        Some(Scored {
+        Some(ScoreChange {
             key,
             value,
             was: (!was.is_nan()).then_some(was),
@@ -220,6 +245,7 @@ pub(super) struct WriteSet {
     followed: Vec<Followed>,
     /// What the records of members with scores will take on disk in the order of scores, at most.
     ranks_bytes: usize,
+    pub(super) copies: PendingCopies,
 }
 
 impl Default for WriteSet {
@@ -237,6 +263,7 @@ impl Default for WriteSet {
             large_bytes: 0,
             followed: Vec::new(),
             ranks_bytes: 0,
+            copies: PendingCopies::default(),
         }
     }
 }
@@ -286,7 +313,10 @@ impl WriteSet {
     /// Bytes allocated here.
     pub(super) fn memory_bytes(&self) -> usize {
         let chunks: usize = self.records.chunks.iter().map(Vec::capacity).sum();
-        chunks + self.records.index.allocation_size() + self.records.collections.memory_bytes()
+        chunks
+            + self.records.index.allocation_size()
+            + self.records.collections.memory_bytes()
+            + self.copies.memory_bytes()
     }
 
     /// Asks for the records of the keys with these hashes, at most [`WARM_KEYS`]: for their places first, so that the records
@@ -334,6 +364,11 @@ impl WriteSet {
         self.records.by_score(collection, range)
     }
 
+    /// Adds the changed records of a collection to `run`.
+    pub(super) fn export(&self, collection: ElementPlace, run: &mut RunBuilder) {
+        self.records.export(collection, run);
+    }
+
     /// The collection is in memory: nobody looks for its records in order any more.
     pub(super) fn forget_orders(&mut self, collection: &ElementsPrefix) {
         self.records.collections.forget_orders(collection);
@@ -348,7 +383,7 @@ impl WriteSet {
         old: Option<f64>,
     ) {
         let length = head.len() + SCORE_BYTES;
-        let place = self.scored_place(key, length, old);
+        let place = self.member_place(key, length, old);
         self.change_rank(key, place, |set| {
             let score = score.to_le_bytes();
             set.write_value(place, length as u32, &[head, &score], key.len());
@@ -357,7 +392,7 @@ impl WriteSet {
 
     /// The record of a member that had the score `old` is to be deleted; `head_bytes` stand before the score.
     pub(super) fn delete_score(&mut self, key: &RecordKey<'_>, head_bytes: usize, old: f64) {
-        let place = self.scored_place(key, head_bytes + SCORE_BYTES, Some(old));
+        let place = self.member_place(key, head_bytes + SCORE_BYTES, Some(old));
         self.change_rank(key, place, |set| {
             set.write_value(place, TOMBSTONE, &[], key.len());
         });
@@ -391,7 +426,7 @@ impl WriteSet {
     }
 
     /// The place of a member's record, which always takes `length` bytes. The first time, `old` is noted.
-    fn scored_place(
+    fn member_place(
         &mut self,
         key: &RecordKey<'_>,
         length: usize,
@@ -518,10 +553,10 @@ impl WriteSet {
 
     /// The records of elements are also found by their collections.
     #[inline]
-    fn note_element(&mut self, key: &RecordKey<'_>, place: RecordPlace, is_scored: bool) {
+    fn note_element(&mut self, key: &RecordKey<'_>, place: RecordPlace, has_scores: bool) {
         if let Some(prefix) = key.elements_prefix() {
             let collections = &mut self.records.collections;
-            collections.note(prefix, place, is_scored, || key.to_vec());
+            collections.note(prefix, place, has_scores, || key.to_vec());
         }
     }
 
@@ -605,6 +640,7 @@ impl WriteSet {
             },
             large,
             size_bytes: self.arena_bytes + self.large_bytes + self.ranks_bytes,
+            copies: self.copies,
         }
     }
 }
@@ -618,110 +654,5 @@ pub(super) struct LargeValue {
 impl LargeValue {
     fn to_bytes(&self) -> Bytes {
         [&self.head[..], &self.bytes].concat().into()
-    }
-}
-
-/// A database's part of a checkpoint.
-pub(super) struct FrozenSet {
-    records: Records<Bytes>,
-    large: BTreeMap<RecordPlace, LargeValue>,
-    size_bytes: usize,
-}
-
-/// Where a frozen record is, and the part of its engine key that tells nearly all apart.
-#[derive(Clone, Copy)]
-pub(super) struct FrozenRecord {
-    order: u128,
-    place: RecordPlace,
-}
-
-impl FrozenRecord {
-    /// Slot, database, kind; then hash and start of the key, or incarnation and hash of the element.
-    pub(super) fn order(self) -> u128 {
-        self.order
-    }
-}
-
-impl FrozenSet {
-    /// The last record of a key; none: not written since; an inner none: deleted.
-    pub(super) fn get(&self, key: &RecordKey<'_>) -> Option<Option<Bytes>> {
-        self.records.get(key)
-    }
-
-    /// See [`WriteSet::range`].
-    pub(super) fn range<'s>(
-        &'s self,
-        collection: &ElementsPrefix,
-        range: KeyRange<'_>,
-    ) -> Option<impl DoubleEndedIterator<Item = (Bytes, Option<Bytes>)> + use<'s>> {
-        self.records.range(collection, range)
-    }
-
-    /// See [`WriteSet::by_score`].
-    pub(super) fn by_score<'s>(
-        &'s self,
-        collection: &ElementsPrefix,
-        range: KeyRange<'_>,
-    ) -> Option<impl DoubleEndedIterator<Item = (Bytes, Option<Bytes>)> + use<'s>> {
-        self.records.by_score(collection, range)
-    }
-
-    /// The records of all sorted sets' members, in no particular order.
-    pub(super) fn all_scored(&self) -> impl Iterator<Item = Scored<'_>> {
-        let places = self.records.collections.scored();
-        places.filter_map(|place| self.records.scored_at(place))
-    }
-
-    pub(super) fn pending(&self, key: &RecordKey<'_>) -> Option<Pending> {
-        self.records.pending(key)
-    }
-
-    pub(super) fn len(&self) -> usize {
-        self.records.index.len()
-    }
-
-    pub(super) fn size_bytes(&self) -> usize {
-        self.size_bytes
-    }
-
-    /// All records, in no particular order.
-    pub(super) fn records(&self) -> impl Iterator<Item = FrozenRecord> {
-        self.records.index.iter().map(|at| {
-            let key = self.records.key(at.place).unwrap_or_default();
-            // Behind the first byte, which all share.
-            let mut order = [0; size_of::<u128>()];
-            for (to, &from) in order.iter_mut().zip(key.iter().skip(1)) {
-                *to = from;
-            }
-            FrozenRecord {
-                order: u128::from_be_bytes(order),
-                place: at.place,
-            }
-        })
-    }
-
-    /// The engine key of one of [`Self::records`].
-    pub(super) fn key(&self, record: FrozenRecord) -> &[u8] {
-        self.records.key(record.place).unwrap_or_default()
-    }
-
-    /// Engine key and value of one of [`Self::records`]; no value: the key is to be deleted.
-    pub(super) fn record(&self, record: FrozenRecord) -> (Bytes, Option<Bytes>) {
-        let place = record.place;
-        let (Some(lengths), Some(chunk)) = (
-            self.records.lengths(place),
-            self.records.chunks.get(place.chunk as usize),
-        ) else {
-            return (Bytes::new(), None);
-        };
-        let start = place.offset as usize + LENGTHS_BYTES;
-        let end = start + lengths.key;
-        let value = match lengths.value {
-            TOMBSTONE => None,
-            LARGE => self.large.get(&place).map(LargeValue::to_bytes),
-            SHARED => self.records.shared.get(&place).map(LargeValue::to_bytes),
-            length => Some(chunk.slice(end..end + length as usize)),
-        };
-        (chunk.slice(start..end), value)
     }
 }

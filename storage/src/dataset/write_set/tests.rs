@@ -119,7 +119,7 @@ const PLACE: ElementPlace = ElementPlace {
     incarnation: Incarnation(4),
 };
 
-type Found = Vec<(Bytes, Option<Bytes>)>;
+type RecordList = Vec<(Bytes, Option<Bytes>)>;
 
 const ALL: KeyRange<'static> = (Bound::Unbounded, Bound::Unbounded);
 
@@ -131,7 +131,8 @@ fn elements_are_in_order_once_somebody_asks_and_cost_no_memory_when_written_agai
         let key = RecordKey::element(&hasher, PLACE, number.wrapping_mul(0x9e37_79b9), b"m");
         set.put(&key, &[value]);
     };
-    let elements = |set: &WriteSet| -> Found { set.range(&PLACE.prefix(), ALL).unwrap().collect() };
+    let elements =
+        |set: &WriteSet| -> RecordList { set.range(&PLACE.prefix(), ALL).unwrap().collect() };
     assert!(set.range(&PLACE.prefix(), ALL).is_none());
     (0..100).for_each(|number| write(&mut set, number, b"1"));
     assert_eq!(elements(&set).len(), 100);
@@ -165,7 +166,7 @@ fn elements_are_in_order_once_somebody_asks_and_cost_no_memory_when_written_agai
 fn the_order_of_scores_is_what_a_checkpoint_writes() {
     let hasher = KeyHasher::new(&[2; 16]);
     let mut sets = [WriteSet::default(), WriteSet::default()];
-    let by_score = |set: &WriteSet| -> Found {
+    let by_score = |set: &WriteSet| -> RecordList {
         let found = set.by_score(&PLACE.prefix(), ALL);
         found.into_iter().flatten().collect()
     };
@@ -194,6 +195,6 @@ fn the_order_of_scores_is_what_a_checkpoint_writes() {
     assert!(expected.len() > 40, "{}", expected.len());
     assert_eq!(by_score(&late), expected);
     let frozen = late.freeze(|_| None);
-    let written: Found = crate::dataset::ranks::RankRecords::of(&[frozen]).collect();
+    let written: RecordList = super::rank_records(&[frozen]).range(&[], &[]).collect();
     assert_eq!(written, expected);
 }

@@ -8,23 +8,35 @@
 //! in memory or not. From then on until the next checkpoint the newest record of a key that is not in memory may be in
 //! the write set, or in the checkpoint under way: all reads of records ask there first.
 
+mod expiries;
+mod list;
+mod pieces;
+mod ranks;
+mod reader;
+mod search;
+mod selection;
+mod stream;
+
 use std::collections::BTreeSet;
-use std::ops::RangeInclusive;
 
 use bytes::Bytes;
-use smallvec::SmallVec;
 
+pub(super) use self::ranks::Effort;
+pub use self::ranks::{RankSelection, RankSpan};
+pub(super) use self::reader::ElementReader;
+use self::reader::PartElements;
+pub use self::search::{Search, Searched};
+pub(super) use self::selection::Focus;
+use self::selection::{DRAWN_MAX, WALKED_MAX};
+pub use self::selection::{LongSelection, Members, Point, Selection};
 use super::Dataset;
 use super::collection::Collected;
-use super::nodes::{Nodes, PartNodes};
 use super::position::Position;
-use super::ranks::Effort;
-pub use super::ranks::{RankSelection, RankSpan, Search, Searched};
-use super::record::{self, ElementPlace, PhysicalDb, RecordKey, Stored};
+use super::record::{self, ElementPlace, PhysicalDb, RecordKey, Stored, elements_of};
 use crate::Result;
-use crate::types::stream::{Keep, Shape, StreamId};
+use crate::types::stream::Shape;
 use crate::types::table::HashRange;
-use crate::types::{Draw, Drawn, End, Kind, Limits, ListEnds, split_key};
+use crate::types::{Draw, Drawn, Kind, ListEnds, split_key};
 
 /// Larger collections are not loaded under the lock: it would take tens of milliseconds. See [`super::loading`].
 pub(super) const LOADED_MAX_ELEMENTS: u64 = 20_000;
@@ -33,204 +45,18 @@ pub(super) const ELEMENT_BYTES: u64 = 128;
 /// A collection that takes more than one part in so many of the memory is not loaded for the ranks of a few members.
 const READ_PARTS: u64 = 2;
 
-/// No more elements are read under the lock for a step of a walk: it takes a few milliseconds.
-const WALKED_MAX: usize = 2048;
-
-/// No more elements than these are drawn from a part: each takes a few reads.
-const DRAWN_MAX: usize = 32;
 /// Of a collection that memory has no room for; it may take tens of milliseconds.
 const DRAWN_MAX_WITHOUT_ROOM: usize = 128;
 /// And no more places are looked at.
 const DRAWN_MAX_WINDOWS: usize = 1024;
 
-/// Elements that a command names.
-pub type Members<'a> = SmallVec<[&'a [u8]; 4]>;
-
-/// A key of a command and what it looks at there, besides how many elements there are.
-#[derive(Clone, Debug, PartialEq)]
-pub struct Point<'a> {
-    /// The key.
-    pub key: &'a [u8],
-    /// All that is looked at or changed.
-    pub selection: Selection<Members<'a>>,
-}
-
-/// What of a collection a command looks at. What does not fit the type of the collection means nothing but its size.
-#[derive(Clone, Debug, PartialEq)]
-pub enum Selection<M = Vec<Box<[u8]>>> {
-    /// These members or fields.
-    Elements(M),
-    /// Where elements are added to a list or, at its tail, to a stream.
-    Add(End),
-    /// About so many elements of a hash, set or sorted set that follow a cursor of a walk over them.
-    Walk {
-        /// The cursor, 0 at the start.
-        cursor: u64,
-        /// How many elements the walk asks for.
-        count: usize,
-    },
-    /// Members of a sorted set by their order.
-    Ranks(RankSelection),
-    /// Elements of a hash, set or sorted set that are drawn at random.
-    Draw(Drawn),
-    /// Elements of a list, or bytes of a string, from a first to a last position, negative ones counted from the end.
-    Range {
-        /// The first one.
-        start: i64,
-        /// The last one, included.
-        stop: i64,
-    },
-    /// So many elements at either end of a list, which go.
-    Take {
-        /// At the first.
-        head: usize,
-        /// At the last.
-        tail: usize,
-    },
-    /// What is outside of this range of a list, and goes.
-    KeepRange {
-        /// The first position that stays.
-        start: i64,
-        /// The last one, included.
-        stop: i64,
-    },
-    /// The first entries of a stream with these ids, or the last.
-    Entries {
-        /// Which entries.
-        ids: RangeInclusive<StreamId>,
-        /// How many of them at most.
-        count: usize,
-        /// From the last on.
-        backwards: bool,
-    },
-    /// These entries of a stream, which go.
-    Delete(Vec<StreamId>),
-    /// The first entries of a stream, which go, when one may have been added.
-    KeepEntries {
-        /// What stays.
-        keep: Keep,
-        /// How many go at most; 0: any number.
-        limit: usize,
-    },
-}
-
-impl<M> Selection<M> {
-    /// Whether it takes a few reads of the disk only.
-    pub fn is_small(&self) -> bool {
-        match self {
-            Self::Elements(_) | Self::Add(_) => true,
-            Self::Walk { count, .. } => *count <= WALKED_MAX,
-            Self::Draw(drawn) => drawn.count() <= DRAWN_MAX,
-            _ => false,
-        }
-    }
-}
-
-impl<'a> Point<'a> {
-    /// Of members or fields.
-    pub fn new(key: &'a [u8], members: impl IntoIterator<Item = &'a [u8]>) -> Self {
-        Self {
-            key,
-            selection: Selection::Elements(members.into_iter().collect()),
-        }
-    }
-}
-
-/// What takes too long to be read under the lock, though it is not all of a collection.
-#[derive(Clone, Debug, PartialEq)]
-pub enum LongSelection {
-    /// Members of a sorted set by their order.
-    Ranks(RankSelection),
-    /// See [`Selection::Walk`].
-    Walk {
-        /// The cursor.
-        cursor: u64,
-        /// How many elements are asked for.
-        count: usize,
-    },
-}
-
-/// A [`Point`] of a key that is only on disk.
-#[derive(Clone, Debug)]
-pub(super) struct Focus {
-    pub(super) key: Box<[u8]>,
-    selection: Selection,
-    /// Of an entry at work: when a list becomes flat.
-    limits: Limits,
-    /// Of a command: where the numbers begin by which it draws.
-    seed: u64,
-    /// Whether the part may be changed: then the collection's own record has to be known without the elements that it holds.
-    changes: bool,
-}
-
-impl Focus {
-    /// Of a command that changes what it looks at.
-    pub(super) fn to_change(point: Point<'_>, limits: &Limits, seed: u64) -> Self {
-        Self {
-            limits: *limits,
-            changes: true,
-            ..Self::to_read(point, seed)
-        }
-    }
-
-    /// Of a command that only reads.
-    pub(super) fn to_read(point: Point<'_>, seed: u64) -> Self {
-        let selection = match point.selection {
-            Selection::Elements(members) => {
-                Selection::Elements(members.into_iter().map(Box::from).collect())
-            }
-            Selection::Add(end) => Selection::Add(end),
-            Selection::Walk { cursor, count } => Selection::Walk { cursor, count },
-            Selection::Ranks(selection) => Selection::Ranks(selection),
-            Selection::Draw(drawn) => Selection::Draw(drawn),
-            Selection::Range { start, stop } => Selection::Range { start, stop },
-            Selection::Take { head, tail } => Selection::Take { head, tail },
-            Selection::KeepRange { start, stop } => Selection::KeepRange { start, stop },
-            Selection::Entries {
-                ids,
-                count,
-                backwards,
-            } => Selection::Entries {
-                ids,
-                count,
-                backwards,
-            },
-            Selection::Delete(ids) => Selection::Delete(ids),
-            Selection::KeepEntries { keep, limit } => Selection::KeepEntries { keep, limit },
-        };
-        Self {
-            key: point.key.into(),
-            selection,
-            limits: Limits::default(),
-            seed,
-            changes: false,
-        }
-    }
-
-    /// What it looks at of a collection with this record, if that may be read without the lock.
-    pub(super) fn long_selection(&self, stored: &Stored) -> Option<LongSelection> {
-        match (&self.selection, stored.kind) {
-            (Selection::Ranks(selection), Kind::ZSet) => {
-                Some(LongSelection::Ranks(selection.clone()))
-            }
-            // Of a hash whose fields expire a part knows more than it is told there.
-            (&Selection::Walk { cursor, count }, Kind::Hash | Kind::Set | Kind::ZSet)
-                if count > WALKED_MAX && stored.field_expiries_ms().0.is_none() =>
-            {
-                Some(LongSelection::Walk { cursor, count })
-            }
-            _ => None,
-        }
-    }
-}
-
-impl PartNodes {
+impl PartElements {
     /// Adds the elements with some hashes.
-    fn complete(&mut self, nodes: &Nodes<'_>, hashes: HashRange) -> Result<()> {
+    fn complete(&mut self, reader: &ElementReader<'_>, hashes: HashRange) -> Result<()> {
         if self.missing.complete.contains(&hashes) {
             return Ok(());
         }
-        for element in nodes.elements_from(hashes.first) {
+        for element in reader.elements_from(hashes.first) {
             let (key, value) = element?;
             let (hash, _) = split_key(&key)?;
             if hash > hashes.last {
@@ -243,10 +69,10 @@ impl PartNodes {
     }
 }
 
-impl Nodes<'_> {
+impl ElementReader<'_> {
     /// The elements that a command names.
-    fn named(&self, selection: &Selection) -> Result<PartNodes> {
-        let mut found = PartNodes::default();
+    fn named(&self, selection: &Selection) -> Result<PartElements> {
+        let mut found = PartElements::default();
         let Selection::Elements(members) = selection else {
             return Ok(found);
         };
@@ -265,21 +91,21 @@ impl Nodes<'_> {
 
 /// Makes the part of what was found; none if all is needed to know what it has to know of the others.
 fn load(
-    nodes: &Nodes<'_>,
+    reader: &ElementReader<'_>,
     stored: &Stored,
     meta: &[u8],
-    found: &mut PartNodes,
+    found: &mut PartElements,
     (now_ms, changes): (u64, bool),
 ) -> Result<Option<Collected>> {
     if stored.field_expiries_ms().0.is_some() {
-        let Some(expiries) = nodes.missing_expiries(meta, &found.records, now_ms, true)? else {
+        let Some(expiries) = reader.missing_expiries(meta, &found.records, now_ms, true)? else {
             return Ok(None);
         };
         found.missing.expiries = expiries;
     }
     if stored.kind == Kind::ZSet {
         if changes {
-            found.know_scores(nodes, meta)?;
+            found.know_scores(reader, meta)?;
         } else {
             found.missing.scores.get_or_insert_default();
         }
@@ -292,8 +118,8 @@ fn load(
 pub(super) fn walked(
     elements: impl Iterator<Item = Result<(Bytes, Bytes)>>,
     count: usize,
-) -> Result<PartNodes> {
-    let mut found = PartNodes::default();
+) -> Result<PartElements> {
+    let mut found = PartElements::default();
     let mut last = None;
     for element in elements {
         let (key, value) = element?;
@@ -308,11 +134,6 @@ pub(super) fn walked(
     Ok(found)
 }
 
-/// How many elements a record says that its collection has.
-pub(super) fn elements_of(meta: &[u8]) -> u64 {
-    meta.first_chunk().map_or(0, |len| u64::from_le_bytes(*len))
-}
-
 impl Dataset {
     /// Whether reading all elements takes so long that others should not wait for it.
     pub(super) fn takes_long(&self, stored: &Stored) -> Result<bool> {
@@ -323,13 +144,13 @@ impl Dataset {
     }
 
     /// The elements of a large collection that is only on disk.
-    pub(super) fn nodes(&self, place: ElementPlace, stored: &Stored) -> Nodes<'_> {
+    pub(super) fn reader(&self, place: ElementPlace, stored: &Stored) -> ElementReader<'_> {
         let layers = self.layers(place.db);
         // Whoever changes an element writes the key's own record too.
         let has_changed = stored.index > self.checkpoint_index;
-        Nodes {
+        ElementReader {
             layers: if has_changed {
-                layers
+                layers.of_collection(place)
             } else {
                 layers.settled()
             },
@@ -348,26 +169,26 @@ impl Dataset {
         now_ms: u64,
     ) -> Result<Option<(ElementPlace, Collected)>> {
         let (place, meta) = stored.elements(db, slot)?;
-        let nodes = self.nodes(place, stored);
+        let reader = self.reader(place, stored);
         let found = match stored.kind {
             Kind::List => match ListEnds::of(meta) {
-                Some(ends) => nodes.of_list(&ends, &focus.selection, &focus.limits)?,
+                Some(ends) => reader.of_list(&ends, &focus.selection, &focus.limits)?,
                 None => None,
             },
             Kind::Stream => match Shape::of(meta) {
-                Some(shape) => nodes.of_stream(&shape, &focus.selection)?,
+                Some(shape) => reader.of_stream(&shape, &focus.selection)?,
                 None => None,
             },
-            Kind::String => nodes.of_string(meta, &focus.selection)?,
+            Kind::String => reader.of_string(meta, &focus.selection)?,
             kind => Some(match &focus.selection {
                 &Selection::Walk { cursor, count } => match u32::try_from(cursor) {
                     Ok(_) if count > WALKED_MAX => return Ok(None),
-                    Ok(from) => walked(nodes.elements_from(from), count)?,
+                    Ok(from) => walked(reader.elements_from(from), count)?,
                     // No step gave it.
-                    Err(_) => PartNodes::default(),
+                    Err(_) => PartElements::default(),
                 },
                 Selection::Ranks(selection) if kind == Kind::ZSet => {
-                    match nodes.of_ranks(meta, selection, Effort::UNDER_LOCK)? {
+                    match reader.of_ranks(meta, selection, Effort::UNDER_LOCK)? {
                         Some(found) => found,
                         None => return Ok(None),
                     }
@@ -378,16 +199,16 @@ impl Dataset {
                         drawn,
                         now_ms,
                     };
-                    let drawn = self.drawn(&nodes, stored, meta, draw, focus.changes)?;
+                    let drawn = self.drawn(&reader, stored, meta, draw, focus.changes)?;
                     return Ok(drawn.map(|part| (place, part)));
                 }
-                selection => nodes.named(selection)?,
+                selection => reader.named(selection)?,
             }),
         };
         let Some(mut found) = found else {
             return Ok(None);
         };
-        let part = load(&nodes, stored, meta, &mut found, (now_ms, focus.changes))?;
+        let part = load(&reader, stored, meta, &mut found, (now_ms, focus.changes))?;
         let part = part.filter(|part| focus.selection.keeps_large(part, &focus.limits));
         Ok(part.map(|part| (place, part)))
     }
@@ -405,7 +226,7 @@ impl Dataset {
     /// The elements among which some are drawn.
     fn drawn(
         &self,
-        nodes: &Nodes<'_>,
+        reader: &ElementReader<'_>,
         stored: &Stored,
         meta: &[u8],
         draw: Draw,
@@ -414,9 +235,9 @@ impl Dataset {
         if !self.may_draw(meta, draw.drawn) {
             return Ok(None);
         }
-        let mut found = PartNodes::default();
+        let mut found = PartElements::default();
         while found.missing.complete.len() < DRAWN_MAX_WINDOWS {
-            let Some(part) = load(nodes, stored, meta, &mut found, (draw.now_ms, changes))? else {
+            let Some(part) = load(reader, stored, meta, &mut found, (draw.now_ms, changes))? else {
                 return Ok(None);
             };
             let missing = part.missing_for(draw);
@@ -427,7 +248,7 @@ impl Dataset {
                 return Ok(None);
             }
             for hashes in missing {
-                found.complete(nodes, hashes)?;
+                found.complete(reader, hashes)?;
             }
         }
         Ok(None)
@@ -443,9 +264,9 @@ impl Dataset {
         limit: usize,
     ) -> Result<Option<(ElementPlace, Collected)>> {
         let (place, meta) = stored.elements(db, slot)?;
-        let nodes = self.nodes(place, stored);
-        let mut found = nodes.expired_fields(meta, now_ms, limit)?;
-        let expiries = nodes.missing_expiries(meta, &found.records, now_ms, false)?;
+        let reader = self.reader(place, stored);
+        let mut found = reader.expired_fields(meta, now_ms, limit)?;
+        let expiries = reader.missing_expiries(meta, &found.records, now_ms, false)?;
         found.missing.expiries = expiries.flatten();
         let part = found.load(stored.kind, meta)?;
         Ok(part.map(|part| (place, part)))

@@ -3,9 +3,9 @@
 
 use bytes::Bytes;
 
-use super::nodes::{Nodes, PartNodes, PartRecords};
-use super::object::is_expired;
-use super::record::TIME_BYTES;
+use super::reader::{ElementReader, PartElements, PartRecords};
+use crate::dataset::object::is_expired;
+use crate::dataset::record::TIME_BYTES;
 use crate::types::{MissingExpiries, expiry_bounds_of_meta, record_without_value};
 use crate::{Error, Result};
 
@@ -20,14 +20,14 @@ fn parse(key: &Bytes) -> Result<(u64, Bytes)> {
     }
 }
 
-impl Nodes<'_> {
+impl ElementReader<'_> {
     /// When fields expire, from the first or the last time on, with their keys. `meta` tells both times: what was removed before and
     /// behind them, often thousands of records, need not be looked through.
     fn expiries(&self, meta: &[u8], backwards: bool) -> impl Iterator<Item = Result<(u64, Bytes)>> {
         let walk = expiry_bounds_of_meta(meta).map(|(next, latest)| {
             let (from, behind) = (next.to_be_bytes(), latest.saturating_add(1).to_be_bytes());
             let place = self.place.expiries();
-            Nodes { place, ..*self }.walk(&from, &behind, backwards)
+            ElementReader { place, ..*self }.walk(&from, &behind, backwards)
         });
         walk.into_iter().flatten().map(|pair| parse(&pair?.0))
     }
@@ -71,8 +71,8 @@ impl Nodes<'_> {
         meta: &[u8],
         now_ms: u64,
         limit: usize,
-    ) -> Result<PartNodes> {
-        let mut found = PartNodes::default();
+    ) -> Result<PartElements> {
+        let mut found = PartElements::default();
         for expiry in self.expiries(meta, false).take(limit) {
             let (at_ms, field) = expiry?;
             if !is_expired(Some(at_ms), now_ms) {
@@ -84,7 +84,7 @@ impl Nodes<'_> {
     }
 
     /// Whether more fields have expired at `now_ms` than a part counts.
-    pub(super) fn has_many_over(&self, meta: &[u8], now_ms: u64) -> Result<bool> {
+    pub(in crate::dataset) fn has_many_over(&self, meta: &[u8], now_ms: u64) -> Result<bool> {
         let nth = self.expiries(meta, false).nth(PART_MAX_OVER).transpose()?;
         Ok(nth.is_some_and(|(at_ms, _)| is_expired(Some(at_ms), now_ms)))
     }

@@ -4,12 +4,12 @@ use std::ops::Bound;
 
 use bytes::Bytes;
 
+use super::reader::{ElementReader, PartElements, PartRecords, resolve};
 use super::search::Searched;
 use crate::Result;
-use crate::dataset::nodes::{Nodes, PartNodes, PartRecords, resolve};
-use crate::dataset::part::elements_of;
-use crate::dataset::record::{self, LONG_KEY_BYTES};
-use crate::dataset::scores::{RankPlace, before_score, place_of};
+use crate::dataset::layers::By;
+use crate::dataset::record::order::{self, RankPlace, before_score, place_of};
+use crate::dataset::record::{self, LONG_KEY_BYTES, RecordKey, elements_of};
 use crate::types::{MissingScores, score_bounds_of_meta};
 
 /// So many are counted from one end before the other end is tried.
@@ -71,11 +71,15 @@ pub enum RankSpan {
 /// Members of a part, in order.
 type ScoredMembers = Vec<(f64, Bytes)>;
 
-impl PartNodes {
+impl PartElements {
     /// Takes note of the scores of the members of a sorted set that the part does not have.
-    pub(in crate::dataset) fn know_scores(&mut self, nodes: &Nodes<'_>, meta: &[u8]) -> Result<()> {
+    pub(in crate::dataset) fn know_scores(
+        &mut self,
+        reader: &ElementReader<'_>,
+        meta: &[u8],
+    ) -> Result<()> {
         let known = self.missing.scores.unwrap_or_default();
-        let ends = nodes.missing_scores(meta, &self.records)?;
+        let ends = reader.missing_scores(meta, &self.records)?;
         self.missing.scores = ends.map(|(first, last)| MissingScores {
             first,
             last,
@@ -85,14 +89,34 @@ impl PartNodes {
     }
 }
 
-impl Nodes<'_> {
+impl<'d> ElementReader<'d> {
+    fn member_key<'m>(&self, member: &'m [u8]) -> RecordKey<'m> {
+        RecordKey::element(self.hasher, self.place, self.hasher.hash(member), member)
+    }
+
+    /// Members with their scores from one place to before another, in order or in opposite order.
+    fn ranked(
+        &self,
+        (from, to): &(RankPlace, RankPlace),
+        backwards: bool,
+    ) -> impl Iterator<Item = Result<(f64, Bytes)>> + use<'d> {
+        let prefix = self.place.ranks().prefix();
+        let (start, end) = ([&prefix[..], from].concat(), [&prefix[..], to].concat());
+        let layers = &self.layers;
+        let found = layers.range(self.place, By::Score, (&start, &end), backwards);
+        found.map(|record| {
+            let (key, value) = record?;
+            order::decode(&key, &value)
+        })
+    }
+
     /// The members that a command looks at, and where they stand among the others; none if it takes more than this.
     pub(in crate::dataset) fn of_ranks(
         &self,
         meta: &[u8],
         selection: &RankSelection,
         effort: Effort,
-    ) -> Result<Option<PartNodes>> {
+    ) -> Result<Option<PartElements>> {
         let Some((first, last)) = score_bounds_of_meta(meta) else {
             return Ok(None);
         };
@@ -101,7 +125,7 @@ impl Nodes<'_> {
         match selection {
             &RankSelection::Ranks { start, stop } => {
                 let Some((from, to)) = resolve(start, stop, len) else {
-                    return Ok(Some(PartNodes::default()));
+                    return Ok(Some(PartElements::default()));
                 };
                 let backwards = to > len - from;
                 let skipped = if backwards { len - to } else { from };
@@ -126,8 +150,8 @@ impl Nodes<'_> {
                     return Ok(None);
                 };
                 let span = clamp(from, to, &all);
-                let asked = (*most).min(effort.members + 1);
-                let members = self.members(&span, *backwards, 0, asked)?;
+                let limit = (*most).min(effort.members + 1);
+                let members = self.members(&span, *backwards, 0, limit)?;
                 let members = members.filter(|members| members.len() <= effort.members);
                 Ok(members.map(|members| self.part_of(&members, 0, 0)))
             }
@@ -175,9 +199,9 @@ impl Nodes<'_> {
         skipped: usize,
         most: usize,
     ) -> Result<Option<ScoredMembers>> {
-        let asked = skipped.saturating_add(most);
+        let limit = skipped.saturating_add(most);
         let mut members = ScoredMembers::new();
-        let walk = self.ranked(span, backwards).take(asked);
+        let walk = self.ranked(span, backwards).take(limit);
         for (nth, found) in walk.enumerate() {
             let (score, member) = found?;
             // Long ones lie in the order of what keys have of them.
@@ -195,8 +219,13 @@ impl Nodes<'_> {
     }
 
     /// A part of these members, before which so many others stand, and so many behind the first.
-    fn part_of(&self, members: &[(f64, Bytes)], before: usize, behind_first: usize) -> PartNodes {
-        let mut part = PartNodes::default();
+    fn part_of(
+        &self,
+        members: &[(f64, Bytes)],
+        before: usize,
+        behind_first: usize,
+    ) -> PartElements {
+        let mut part = PartElements::default();
         let records = members.iter();
         let records = records.map(|(score, member)| {
             let score = Bytes::copy_from_slice(&score.to_le_bytes());
@@ -234,7 +263,7 @@ impl Nodes<'_> {
         &self,
         span: &(RankPlace, RankPlace),
         most_steps: usize,
-    ) -> Result<Option<PartNodes>> {
+    ) -> Result<Option<PartElements>> {
         let Some(count) = self.count(span, false, most_steps)? else {
             return Ok(None);
         };
@@ -257,8 +286,8 @@ impl Nodes<'_> {
         all: &(RankPlace, RankPlace),
         searched: &Searched,
         effort: Effort,
-    ) -> Result<Option<PartNodes>> {
-        let mut named = PartNodes::default();
+    ) -> Result<Option<PartElements>> {
+        let mut named = PartElements::default();
         let mut around = None;
         for member in &searched.members {
             let Some(record) = self.layers.get(&self.member_key(member))? else {
@@ -303,9 +332,9 @@ impl Nodes<'_> {
         member: &[u8],
         len: usize,
         most_steps: usize,
-    ) -> Result<Option<PartNodes>> {
+    ) -> Result<Option<PartElements>> {
         let Some(record) = self.layers.get(&self.member_key(member))? else {
-            return Ok(Some(PartNodes::default()));
+            return Ok(Some(PartElements::default()));
         };
         let score = record.split_last_chunk();
         let score = score.map(|(_, score)| f64::from_le_bytes(*score));

@@ -1,16 +1,21 @@
-//! Keys and records of members in the order of their scores: see [`super::ranks`].
+//! Records of order: members of sorted sets by score, and fields of hashes by expiry. Both lie under the incarnation after that of the
+//! elements.
+//!
+//! A command writes the record of an expiry itself. It does not write the record of a score, because ZADD would write three records in
+//! place of one. The write set notes a member's score before its first change, and the checkpoint derives the records from that
+//! ([`ScoreChange`]). Readers see these future records above those on disk, like any other change.
 
 use bytes::Bytes;
 use smallvec::SmallVec;
 
-use super::record::{self, ELEMENTS_PREFIX_BYTES, LONG_MEMBER};
+use crate::dataset::record::{self, ELEMENTS_PREFIX_BYTES, LONG_MEMBER};
 use crate::{Error, Result};
 
 /// In a record: the score is -0, which has the place of 0.
 const NEGATIVE_ZERO: u8 = 1;
 
 /// A place in the order of one set's members: what follows the incarnation in a key. A place need not be that of a member.
-pub(super) type RankPlace = SmallVec<[u8; 32]>;
+pub(in crate::dataset) type RankPlace = SmallVec<[u8; 32]>;
 
 /// Scores in order as numbers in order; the two zeros are one.
 fn sortable(score: f64) -> u64 {
@@ -32,19 +37,19 @@ fn score_of(sortable: u64) -> f64 {
 }
 
 /// The place before all members with this score, or its next greater one.
-pub(super) fn before_score(score: f64, next: bool) -> RankPlace {
+pub(in crate::dataset) fn before_score(score: f64, next: bool) -> RankPlace {
     SmallVec::from_slice(&(sortable(score) + u64::from(next)).to_be_bytes())
 }
 
 /// The place of a member.
-pub(super) fn place_of(score: f64, member: &[u8]) -> RankPlace {
+pub(in crate::dataset) fn place_of(score: f64, member: &[u8]) -> RankPlace {
     let mut place = before_score(score, false);
     place.extend_from_slice(member);
     place
 }
 
 /// Score and member of a record.
-pub(super) fn decode(key: &Bytes, value: &Bytes) -> Result<(f64, Bytes)> {
+pub(in crate::dataset) fn decode(key: &Bytes, value: &Bytes) -> Result<(f64, Bytes)> {
     let decode = || {
         let (_, rest) = key.split_at_checked(ELEMENTS_PREFIX_BYTES)?;
         let (score, member) = rest.split_first_chunk()?;
@@ -64,24 +69,24 @@ pub(super) fn decode(key: &Bytes, value: &Bytes) -> Result<(f64, Bytes)> {
 }
 
 /// A member's record that was written since the last freeze.
-pub(super) struct Scored<'a> {
+pub(in crate::dataset) struct ScoreChange<'a> {
     /// The engine key.
-    pub(super) key: &'a [u8],
+    pub(in crate::dataset) key: &'a [u8],
     /// The record, which ends with the score; none: the member is gone.
-    pub(super) value: Option<&'a [u8]>,
+    pub(in crate::dataset) value: Option<&'a [u8]>,
     /// The score before.
-    pub(super) was: Option<f64>,
+    pub(in crate::dataset) was: Option<f64>,
 }
 
 /// What a checkpoint writes at one place of the order: a record in two parts, or a deletion.
-pub(super) struct RankChange<'a> {
-    pub(super) score: f64,
-    pub(super) value: Option<[&'a [u8]; 2]>,
+pub(in crate::dataset) struct RankChange<'a> {
+    pub(in crate::dataset) score: f64,
+    pub(in crate::dataset) value: Option<[&'a [u8]; 2]>,
 }
 
-impl<'a> Scored<'a> {
+impl<'a> ScoreChange<'a> {
     /// The place that the member had is left, and the one that it has now is taken.
-    pub(super) fn changes(&self) -> impl Iterator<Item = RankChange<'a>> + use<'a> {
+    pub(in crate::dataset) fn changes(&self) -> impl Iterator<Item = RankChange<'a>> + use<'a> {
         let now = self.value.and_then(<[u8]>::split_last_chunk);
         let now = now.map(|(head, score)| (f64::from_le_bytes(*score), head));
         let has_moved = |was: f64| now.is_none_or(|(now, _)| sortable(now) != sortable(was));
@@ -103,7 +108,7 @@ impl<'a> Scored<'a> {
     }
 
     /// Appends the engine key of the member's place with this score.
-    pub(super) fn write_rank_key(&self, score: f64, out: &mut Vec<u8>) {
+    pub(in crate::dataset) fn write_rank_key(&self, score: f64, out: &mut Vec<u8>) {
         let (elements, rest) = self.key.split_at(ELEMENTS_PREFIX_BYTES);
         // An incarnation is even: the one behind it differs in the last bit.
         if let Some((last, others)) = elements.split_last() {
@@ -115,11 +120,24 @@ impl<'a> Scored<'a> {
     }
 
     /// [`Self::changes`] with their engine keys.
-    pub(super) fn rank_records(&self) -> impl Iterator<Item = (Bytes, Option<Bytes>)> {
+    pub(in crate::dataset) fn rank_records(&self) -> impl Iterator<Item = (Bytes, Option<Bytes>)> {
         self.changes().map(|change| {
             let mut key = Vec::with_capacity(self.key.len() + size_of::<u32>());
             self.write_rank_key(change.score, &mut key);
             (key.into(), change.value.map(|parts| parts.concat().into()))
         })
     }
+}
+
+/// Hash and rest of the record, in [`super::ElementPlace::expiries`], that tells when an element expires.
+pub(in crate::dataset) fn expiry_key(
+    at_ms: u64,
+    hash: u32,
+    rest: &[u8],
+) -> (u32, SmallVec<[u8; 64]>) {
+    let mut key = SmallVec::new();
+    key.extend_from_slice(&(at_ms as u32).to_be_bytes());
+    key.extend_from_slice(&hash.to_be_bytes());
+    key.extend_from_slice(rest);
+    ((at_ms >> 32) as u32, key)
 }

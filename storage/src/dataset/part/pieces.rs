@@ -1,23 +1,23 @@
 //! The pieces of a large string that a command looks at, when it is only on disk.
 
-use super::nodes::{Nodes, PartNodes};
-use super::part::Selection;
-use super::record::{self, RecordKey};
+use super::reader::{ElementReader, PartElements};
+use super::selection::Selection;
 use crate::Result;
+use crate::dataset::record::{self, RecordKey};
 use crate::types::table::HashRange;
 use crate::types::{len_of_meta, numbers};
 
 /// A part has no more pieces than these: what needs more needs the whole. Reading so many takes a few milliseconds.
 const PART_MAX_PIECES: usize = 1024;
 
-impl Nodes<'_> {
+impl ElementReader<'_> {
     /// Reads the pieces that a command looks at; none if they are too many.
     pub(super) fn of_string(
         &self,
         meta: &[u8],
         selection: &Selection,
-    ) -> Result<Option<PartNodes>> {
-        let mut found = PartNodes::default();
+    ) -> Result<Option<PartElements>> {
+        let mut found = PartElements::default();
         let &Selection::Range { start, stop } = selection else {
             // Its length is all that is asked for.
             return Ok(Some(found));

@@ -21,6 +21,8 @@
 //!
 //! A record whose write index, or the index in whose incarnation, is below its database's `flushed_at` is not there.
 
+pub(super) mod order;
+
 use std::borrow::Cow;
 
 use bytes::Bytes;
@@ -107,13 +109,26 @@ impl<'a> RecordKey<'a> {
         position: Position,
         key: &'a [u8],
     ) -> Self {
+        Self::at(db, position, bounded(hasher, key))
+    }
+
+    #[inline]
+    fn at(db: PhysicalDb, position: Position, rest: Cow<'a, [u8]>) -> Self {
         let [a, b, c, d, e, f, g, h, i] = prefix(db, position);
         Self {
             head: [a, b, c, d, e, f, g, h, i, 0, 0, 0, 0, 0, 0, 0, 0],
             head_bytes: PREFIX_BYTES as u8,
-            rest: bounded(hasher, key),
+            rest,
             position,
         }
+    }
+
+    /// Of the key with this engine key; `None` if it is an element's.
+    pub(super) fn of_key(key: &'a [u8]) -> Option<Self> {
+        let ParsedKey::Meta { db, position, rest } = parse_key(key).ok()? else {
+            return None;
+        };
+        Some(Self::at(db, position, Cow::Borrowed(rest)))
     }
 
     /// Of an element.
@@ -227,12 +242,12 @@ impl ElementPlace {
         self.behind(INCARNATION_STEP).prefix()
     }
 
-    /// Where the elements' expiries are: see [`expiry_key`].
+    /// Where the elements' expiries are: see [`order`].
     pub(super) fn expiries(self) -> Self {
         self.behind(1)
     }
 
-    /// Where a sorted set's members are in their order: see [`super::ranks`].
+    /// Where a sorted set's members are in their order: see [`order`].
     pub(super) fn ranks(self) -> Self {
         self.behind(1)
     }
@@ -243,15 +258,6 @@ impl ElementPlace {
             ..self
         }
     }
-}
-
-/// Hash and rest of the record, in [`ElementPlace::expiries`], that tells when an element expires.
-pub(super) fn expiry_key(at_ms: u64, hash: u32, rest: &[u8]) -> (u32, SmallVec<[u8; 64]>) {
-    let mut key = SmallVec::new();
-    key.extend_from_slice(&(at_ms as u32).to_be_bytes());
-    key.extend_from_slice(&hash.to_be_bytes());
-    key.extend_from_slice(rest);
-    ((at_ms >> 32) as u32, key)
 }
 
 /// An element as read from the disk: its key without the incarnation (hash and rest), and its payload.
@@ -449,6 +455,19 @@ impl Stored {
             payload: value.slice_ref(input),
         })
     }
+}
+
+/// How many elements a record says that its collection has.
+pub(super) fn elements_of(meta: &[u8]) -> u64 {
+    meta.first_chunk().map_or(0, |len| u64::from_le_bytes(*len))
+}
+
+/// The first bytes of an engine key as a number, which sorts nearly all keys without a look at their bytes.
+pub(super) fn sort_prefix(key: &[u8]) -> u128 {
+    // All keys share the first byte.
+    let key = key.get(1..).unwrap_or_default();
+    let padded = || std::array::from_fn(|at| key.get(at).copied().unwrap_or(0));
+    u128::from_be_bytes(key.first_chunk().copied().unwrap_or_else(padded))
 }
 
 /// The write index of a record's value, without decoding the rest.

@@ -1,0 +1,223 @@
+//! Parts of streams: the nodes that hold a range of ids, and the records of their deleted entries.
+
+use std::ops::RangeInclusive;
+
+use bytes::Bytes;
+
+use super::reader::{ElementReader, PART_MAX_NODES, PartElements, PartRecords};
+use super::selection::Selection;
+use crate::Result;
+use crate::types::Missing;
+use crate::types::stream::{Keep, Shape, StreamId};
+
+impl ElementReader<'_> {
+    /// The nodes of a stream that a command looks at, and the records of their deleted entries; none if these are too many.
+    pub(super) fn of_stream(
+        &self,
+        shape: &Shape,
+        selection: &Selection,
+    ) -> Result<Option<PartElements>> {
+        let mut part = StreamPart {
+            reader: self,
+            shape,
+            records: PartRecords::new(),
+            deleted: &[],
+        };
+        if let Selection::Delete(ids) = selection {
+            part.deleted = ids;
+        }
+        let found = match selection {
+            Selection::Entries {
+                ids,
+                count,
+                backwards,
+            } => part.entries(ids, *count, *backwards)?,
+            Selection::Delete(ids) => part.ends()? && part.around(ids)?,
+            Selection::KeepEntries { keep, limit } => {
+                part.ends()? && part.trimmed(*keep, *limit)?
+            }
+            Selection::Add(_) => part.tail()?,
+            _ => true,
+        };
+        Ok(found.then_some(PartElements {
+            records: part.records,
+            missing: Missing::default(),
+        }))
+    }
+}
+
+/// A part of a stream, being gathered.
+struct StreamPart<'n, 'd> {
+    reader: &'n ElementReader<'d>,
+    shape: &'n Shape,
+    records: PartRecords,
+    /// Entries that are about to be deleted: nodes without any stay, and are what the ends are known by.
+    deleted: &'n [StreamId],
+}
+
+impl StreamPart<'_, '_> {
+    fn walk(
+        &self,
+        ids: RangeInclusive<StreamId>,
+        backwards: bool,
+    ) -> impl Iterator<Item = Result<(Bytes, Bytes)>> + use<'_> {
+        let (start, end) = ids.into_inner();
+        let (from, to) = (Shape::node_key(start), Shape::node_key(end));
+        self.reader.walk(&from, &to, backwards)
+    }
+
+    /// Takes nodes until `is_enough`, told of each its first id and the bytes; false if these are too many.
+    fn take(
+        &mut self,
+        ids: RangeInclusive<StreamId>,
+        backwards: bool,
+        mut is_enough: impl FnMut(StreamId, &[u8]) -> bool,
+    ) -> Result<bool> {
+        let mut taken: Vec<(StreamId, Bytes, Bytes)> = Vec::new();
+        let mut done = false;
+        for pair in self.walk(ids, backwards) {
+            if taken.len() >= PART_MAX_NODES {
+                return Ok(false);
+            }
+            let (key, value) = pair?;
+            let first = Shape::first_of(&key)?;
+            done = is_enough(first, &value);
+            taken.push((first, key, value));
+            if done {
+                break;
+            }
+        }
+        if backwards {
+            taken.reverse();
+        }
+        if let (Some((first, ..)), Some((last, _, bytes))) = (taken.first(), taken.last()) {
+            self.take_deletions(*first, Shape::last_in(*last, bytes))?;
+        }
+        let nodes = taken.into_iter().map(|(_, key, value)| (key, value));
+        self.records.extend(nodes);
+        Ok(done || self.records.len() < PART_MAX_NODES)
+    }
+
+    /// Takes the records of entries between two ids that were deleted alone.
+    fn take_deletions(&mut self, first: StreamId, last: StreamId) -> Result<()> {
+        if self.shape.max_deleted_id < first {
+            return Ok(());
+        }
+        let (from, to) = (Shape::deletion_key(first), Shape::deletion_key(last));
+        for pair in self.reader.walk(&from, &to, false) {
+            let (key, value) = pair?;
+            self.records.insert(key, value);
+        }
+        Ok(())
+    }
+
+    /// A node that is there.
+    fn node(&mut self, first: StreamId) -> Result<()> {
+        let (key, value) = self.reader.element(&Shape::node_key(first))?;
+        self.take_deletions(first, Shape::last_in(first, &value))?;
+        self.records.insert(key, value);
+        Ok(())
+    }
+
+    /// The last node, to which entries are added. Old records do not tell the first: then that one, too.
+    fn tail(&mut self) -> Result<bool> {
+        match (self.shape.first, self.shape.last) {
+            (Some(_), Some(last)) => self.node(last).map(|()| true),
+            _ => self.ends(),
+        }
+    }
+
+    /// The first and the last node that will be there when the command is done, and those before and behind these.
+    fn ends(&mut self) -> Result<bool> {
+        if let (true, Some(first), Some(last)) =
+            (self.deleted.is_empty(), self.shape.first, self.shape.last)
+        {
+            self.node(first)?;
+            self.node(last)?;
+            return Ok(true);
+        }
+        let deleted = self.deleted;
+        let mut behind = StreamId::MAX;
+        let last = self.take(StreamId::MIN..=StreamId::MAX, true, |first, _| {
+            let stays = !deleted.iter().any(|id| (first..=behind).contains(id));
+            behind = first;
+            stays
+        })?;
+        let first = self.shape.first.unwrap_or(StreamId::MIN);
+        let head = self.take(first..=StreamId::MAX, false, |first, bytes| {
+            let ids = first..=Shape::last_in(first, bytes);
+            !deleted.iter().any(|id| ids.contains(id))
+        })?;
+        Ok(last && head)
+    }
+
+    /// The first id of the node that an id is in, or would be.
+    fn node_of(&self, id: StreamId) -> Result<Option<StreamId>> {
+        let mut nodes = self.walk(StreamId::MIN..=id, true);
+        let node = nodes.next().transpose()?;
+        node.map(|(key, _)| Shape::first_of(&key)).transpose()
+    }
+
+    /// So many entries of these ids, from one end.
+    fn entries(
+        &mut self,
+        ids: &RangeInclusive<StreamId>,
+        count: usize,
+        backwards: bool,
+    ) -> Result<bool> {
+        let (&start, &end) = (ids.start(), ids.end());
+        if start > end || count == 0 || start > self.shape.last_id {
+            return Ok(true);
+        }
+        let mut found = 0;
+        // Deletions that have records of their own are not counted: as many nodes more are read as entries may be missing.
+        let mut count_in = |first: StreamId, bytes: &[u8], shape: &Shape| {
+            found += shape.live_at_least(first, bytes, start..=end);
+            found >= count
+        };
+        let shape = self.shape;
+        if backwards {
+            return self.take(StreamId::MIN..=end, true, |first, bytes| {
+                count_in(first, bytes, shape) || first <= start
+            });
+        }
+        let from = match self.node_of(start)? {
+            Some(from) => from,
+            None => self.shape.first.unwrap_or(StreamId::MIN),
+        };
+        self.take(from..=end, false, |first, bytes| {
+            count_in(first, bytes, shape)
+        })
+    }
+
+    /// The nodes of these ids.
+    fn around(&mut self, ids: &[StreamId]) -> Result<bool> {
+        for &id in ids {
+            self.take(StreamId::MIN..=id, true, |_, _| true)?;
+        }
+        Ok(self.records.len() < PART_MAX_NODES)
+    }
+
+    /// The nodes that are trimmed, and one more.
+    fn trimmed(&mut self, keep: Keep, limit: usize) -> Result<bool> {
+        let first = self.shape.first.unwrap_or(StreamId::MIN);
+        let most = if limit == 0 { usize::MAX } else { limit };
+        // An entry may be added before.
+        let excess = match keep {
+            Keep::Last(kept) => (self.shape.len + 1).saturating_sub(kept),
+            Keep::From(_) => usize::MAX,
+        };
+        if excess == 0 {
+            return Ok(true);
+        }
+        let excess = excess.min(most);
+        let (mut live, mut spare) = (0, 0);
+        let shape = self.shape;
+        self.take(first..=StreamId::MAX, false, |first, bytes| {
+            let stays = live > excess || matches!(keep, Keep::From(id) if first >= id);
+            spare += usize::from(stays);
+            live += shape.live_at_least(first, bytes, StreamId::MIN..=StreamId::MAX);
+            spare > 1
+        })
+    }
+}

@@ -1,0 +1,136 @@
+//! A run: records in one buffer, gathered in any order and sorted once.
+
+use std::ops::Range;
+
+use bytes::Bytes;
+
+use super::record::order::ScoreChange;
+use super::record::sort_prefix;
+
+/// In place of a value's length: the key is deleted.
+const TOMBSTONE: u32 = u32::MAX;
+
+/// Where a record is in the buffer. The value follows the key.
+#[derive(Clone, Copy)]
+struct Extent {
+    start: usize,
+    key_bytes: u32,
+    value_bytes: u32,
+}
+
+impl Extent {
+    fn key_range(self) -> Range<usize> {
+        self.start..self.start + self.key_bytes as usize
+    }
+
+    fn key(self, buffer: &[u8]) -> &[u8] {
+        buffer.get(self.key_range()).unwrap_or_default()
+    }
+}
+
+/// Gathers records. The last record of a key wins.
+#[derive(Default)]
+pub(super) struct RunBuilder {
+    buffer: Vec<u8>,
+    extents: Vec<Extent>,
+}
+
+impl RunBuilder {
+    /// Adds a record whose value is given in two parts; `None` deletes the key.
+    pub(super) fn push(&mut self, key: &[u8], value: Option<[&[u8]; 2]>) {
+        let start = self.buffer.len();
+        self.buffer.extend_from_slice(key);
+        self.end_record(start, value);
+    }
+
+    /// Adds the records that move a member in the order of scores.
+    pub(super) fn push_ranks(&mut self, member: &ScoreChange<'_>) {
+        for change in member.changes() {
+            let start = self.buffer.len();
+            member.write_rank_key(change.score, &mut self.buffer);
+            self.end_record(start, change.value);
+        }
+    }
+
+    fn end_record(&mut self, start: usize, value: Option<[&[u8]; 2]>) {
+        self.extents.push(Extent {
+            start,
+            key_bytes: (self.buffer.len() - start) as u32,
+            value_bytes: value.map_or(TOMBSTONE, |[a, b]| (a.len() + b.len()) as u32),
+        });
+        for part in value.into_iter().flatten() {
+            self.buffer.extend_from_slice(part);
+        }
+    }
+
+    /// Makes room for more records, whose keys and values take `bytes` together.
+    pub(super) fn reserve(&mut self, records: usize, bytes: usize) {
+        self.extents.reserve(records);
+        self.buffer.reserve(bytes);
+    }
+
+    pub(super) fn is_empty(&self) -> bool {
+        self.extents.is_empty()
+    }
+
+    pub(super) fn memory_bytes(&self) -> usize {
+        self.buffer.len() + size_of_val(self.extents.as_slice())
+    }
+
+    pub(super) fn sort(self) -> Run {
+        let buffer = self.buffer;
+        let with_prefix = |extent: Extent| (sort_prefix(extent.key(&buffer)), extent);
+        let mut order: Vec<_> = self.extents.into_iter().map(with_prefix).collect();
+        // Of equal keys the newest comes first, and stays.
+        order.sort_unstable_by(|(a_prefix, a), (b_prefix, b)| {
+            let by_key = || (a.key(&buffer), b.start).cmp(&(b.key(&buffer), a.start));
+            a_prefix.cmp(b_prefix).then_with(by_key)
+        });
+        order.dedup_by(|a, b| a.0 == b.0 && a.1.key(&buffer) == b.1.key(&buffer));
+        Run {
+            extents: order.iter().map(|&(_, extent)| extent).collect(),
+            buffer: buffer.into(),
+        }
+    }
+}
+
+/// Records in order of their keys, each key once.
+pub(super) struct Run {
+    buffer: Bytes,
+    extents: Vec<Extent>,
+}
+
+impl Run {
+    /// The record of a key; an inner `None` if the run deletes it.
+    pub(super) fn get(&self, key: &[u8]) -> Option<Option<Bytes>> {
+        let (found, value) = self.range(key, &[]).next()?;
+        (found == key).then_some(value)
+    }
+
+    /// The records with `start <= key < end`. An empty `end` means no upper bound.
+    pub(super) fn range(
+        &self,
+        start: &[u8],
+        end: &[u8],
+    ) -> impl DoubleEndedIterator<Item = (Bytes, Option<Bytes>)> + use<'_> {
+        let before = |key: &[u8]| {
+            self.extents
+                .partition_point(|extent| extent.key(&self.buffer) < key)
+        };
+        let end = if end.is_empty() {
+            self.extents.len()
+        } else {
+            before(end)
+        };
+        let extents = self.extents.get(before(start)..end).unwrap_or_default();
+        extents.iter().map(|extent| {
+            let key = extent.key_range();
+            let value = || {
+                self.buffer
+                    .slice(key.end..key.end + extent.value_bytes as usize)
+            };
+            let value = (extent.value_bytes != TOMBSTONE).then(value);
+            (self.buffer.slice(key), value)
+        })
+    }
+}

@@ -1,0 +1,358 @@
+//! Gives a value to another key: RENAME, MOVE, COPY, and RESTORE of a prepared value.
+//!
+//! None of them reads or writes the elements of a very large collection. RENAME leaves them where they are. The others need a new
+//! incarnation, which the next checkpoint writes ([`crate::dataset::copies`]). MOVE is among them because a flush drops all records of
+//! its database.
+
+use std::sync::Arc;
+
+use super::Txn;
+use crate::dataset::access::Access;
+use crate::dataset::collection::{self, Collected, ElementRecords};
+use crate::dataset::copies::{PendingCopy, Snapshot};
+use crate::dataset::entry::{Entry, Value};
+use crate::dataset::part::{ELEMENT_BYTES, LOADED_MAX_ELEMENTS};
+use crate::dataset::position::Position;
+use crate::dataset::record::{ElementPlace, Head, PhysicalDb, Stored, elements_of};
+use crate::dataset::watch::Happened;
+use crate::ids::DbIndex;
+use crate::types::{Edit, Encoding, Kind};
+use crate::{Result, level};
+
+/// Where the value of a key that exists is.
+enum Residence {
+    Memory,
+    /// A collection that is too large to be loaded under the lock.
+    Disk(Outline),
+}
+
+/// A large collection without its elements.
+struct Outline {
+    kind: Kind,
+    encoding: Encoding,
+    expire_at_ms: Option<u64>,
+    place: ElementPlace,
+    meta: Vec<u8>,
+}
+
+impl Outline {
+    fn of_record(stored: &Stored, db: PhysicalDb, slot: u16) -> Result<Self> {
+        let (place, meta) = stored.elements(db, slot)?;
+        Ok(Self {
+            kind: stored.kind,
+            encoding: stored.encoding,
+            expire_at_ms: stored.expire_at_ms,
+            place,
+            meta: meta.to_vec(),
+        })
+    }
+
+    fn of_object(object: &Collected, place: ElementPlace, expire_at_ms: Option<u64>) -> Self {
+        let mut meta = Vec::new();
+        object.meta(&mut meta);
+        Self {
+            kind: object.kind(),
+            encoding: object.encoding(),
+            expire_at_ms,
+            place,
+            meta,
+        }
+    }
+
+    fn estimated_bytes(&self) -> usize {
+        (elements_of(&self.meta) * ELEMENT_BYTES) as usize
+    }
+}
+
+/// A key that does not exist, and is about to get a value.
+#[derive(Clone, Copy)]
+struct Destination<'k> {
+    db: PhysicalDb,
+    at: Position,
+    key: &'k [u8],
+}
+
+impl Txn<'_> {
+    /// Gives the value and expiry of `from` to `to`, replacing what was there. False when `from` is not there.
+    pub fn rename(&mut self, from: &[u8], to: &[u8]) -> Result<bool> {
+        let Some(residence) = self.residence(from)? else {
+            return Ok(false);
+        };
+        if from != to {
+            let to = self.clear(self.db, to)?;
+            self.transfer(from, residence, to);
+        }
+        Ok(true)
+    }
+
+    /// Moves `key` to another database. False when it is not there, or there already is one.
+    pub fn move_to(&mut self, key: &[u8], to_db: DbIndex) -> Result<bool> {
+        if to_db == self.db {
+            return Ok(false);
+        }
+        let Some(residence) = self.residence(key)? else {
+            return Ok(false);
+        };
+        if self.in_database(to_db, |txn| txn.residence(key))?.is_some() {
+            return Ok(false);
+        }
+        let to = self.clear(to_db, key)?;
+        self.transfer(key, residence, to);
+        Ok(true)
+    }
+
+    /// Gives a copy of value and expiry of `from` to `to` in database `to_db`, replacing what was there. False when `from`
+    /// is not there. Source and destination must differ.
+    pub fn copy(&mut self, from: &[u8], to: &[u8], to_db: DbIndex) -> Result<bool> {
+        let Some(residence) = self.residence(from)? else {
+            return Ok(false);
+        };
+        if from != to || to_db != self.db {
+            let to = self.clear(to_db, to)?;
+            match residence {
+                Residence::Memory => self.copy_from_memory(from, to),
+                Residence::Disk(outline) => self.copy_outline(outline, to),
+            }
+        }
+        Ok(true)
+    }
+
+    /// Sets `key` to a large collection that was built aside, with the snapshot of its records.
+    pub(in crate::dataset) fn adopt(
+        &mut self,
+        key: &[u8],
+        object: Collected,
+        records: Arc<Snapshot>,
+    ) -> Result<()> {
+        let to = self.clear(self.db, key)?;
+        let place = self.write_later(records, object.memory_bytes(), to);
+        self.create_collection(to, place, object, None);
+        Ok(())
+    }
+
+    /// Finds `key`, and loads it if that is quick. `None` if it does not exist.
+    fn residence(&mut self, key: &[u8]) -> Result<Option<Residence>> {
+        let (db, at) = (self.physical, self.position(key));
+        self.cached_part = None;
+        let Some(stored) = self.cold_collection(at, key)? else {
+            return Ok(self.bring(db, at, key)?.then_some(Residence::Memory));
+        };
+        let outline = Outline::of_record(&stored, db, at.slot)?;
+        if self.dataset.takes_long(&stored)? && self.may_be_source(outline.place) {
+            return Ok(Some(Residence::Disk(outline)));
+        }
+        self.dataset.admit(db, at, key, &stored)?;
+        Ok(Some(Residence::Memory))
+    }
+
+    fn in_database<R>(&mut self, db: DbIndex, run: impl FnOnce(&mut Self) -> R) -> R {
+        let before = self.db;
+        self.select(db);
+        let result = run(self);
+        self.select(before);
+        result
+    }
+
+    /// Deletes the old value of a destination, and brings the records of the source up to date.
+    fn clear<'k>(&mut self, db: DbIndex, key: &'k [u8]) -> Result<Destination<'k>> {
+        self.write_back_now();
+        self.in_database(db, |txn| txn.remove(key))?;
+        // Removing a hash may have noted it for later.
+        self.write_back_now();
+        Ok(Destination {
+            db: self.dataset.physical(db),
+            at: self.position(key),
+            key,
+        })
+    }
+
+    /// Takes the value away from `from`.
+    fn transfer(&mut self, from: &[u8], residence: Residence, to: Destination<'_>) {
+        let (db, at) = (self.physical, self.position(from));
+        let elements_stay = db == to.db
+            && (at.slot == to.at.slot || self.level() >= level::ELEMENTS_IN_OTHER_SLOTS);
+        if let Residence::Disk(outline) = residence {
+            self.delete_name(at, from, outline.expire_at_ms);
+            if elements_stay {
+                return self.create_cold(to, &outline);
+            }
+            let old = outline.place;
+            self.copy_outline(outline, to);
+            return self.dataset.database_mut(db).bury_elements(old);
+        }
+        let Some(entry) = self.dataset.database_mut(db).take(at, from) else {
+            return;
+        };
+        self.delete_name(at, from, entry.expire_at_ms());
+        let mut entry = entry.rekeyed(to.at.hash, to.key, Access::new(self.now_ms));
+        if !elements_stay && let Some((place, object)) = entry.collected_mut() {
+            let old = *place;
+            *place = self.write_elements(object, old, to);
+            self.dataset.database_mut(db).bury_elements(old);
+        }
+        self.create(to, entry);
+    }
+
+    /// Deletes a key whose value lives on.
+    fn delete_name(&mut self, at: Position, key: &[u8], expire_at_ms: Option<u64>) {
+        let record_key = self.record_key(self.physical, at, key);
+        let database = self.dataset.database_mut(self.physical);
+        database.counts.subtract(at.slot);
+        database.count_expiring(expire_at_ms, None);
+        database.write_set.delete(&record_key);
+        self.note_change(self.physical, at, key, Happened::Deleted);
+    }
+
+    fn copy_from_memory(&mut self, from: &[u8], to: Destination<'_>) {
+        let at = self.position(from);
+        let Some(source) = self.dataset.database(self.physical).find(at, from) else {
+            return;
+        };
+        let expire_at_ms = source.expire_at_ms();
+        let Some((place, object)) = source.collected() else {
+            if let Some(entry) = source.with_key(to.at.hash, to.key, Access::new(self.now_ms)) {
+                self.create(to, entry);
+            }
+            return;
+        };
+        if object.len() as u64 > LOADED_MAX_ELEMENTS && self.is_written_later(object, place) {
+            // Even a copy in memory takes too long.
+            return self.copy_outline(Outline::of_object(object, place, expire_at_ms), to);
+        }
+        let object = object.duplicate();
+        let place = self.write_elements(&object, place, to);
+        self.create_collection(to, place, object, expire_at_ms);
+    }
+
+    /// Makes a copy that is not in memory.
+    fn copy_outline(&mut self, outline: Outline, to: Destination<'_>) {
+        let source = self.dataset.snapshot_elements(outline.place);
+        let place = self.write_later(source, outline.estimated_bytes(), to);
+        self.create_cold(to, &Outline { place, ..outline });
+    }
+
+    fn may_be_source(&self, place: ElementPlace) -> bool {
+        let copy = self.dataset.layers(place.db).pending_copy(place);
+        copy.is_none_or(PendingCopy::may_be_source)
+    }
+
+    /// Whether a copy of this object is left to the checkpoint. A string is not: the write set shares its pieces.
+    fn is_written_later(&self, object: &Collected, place: ElementPlace) -> bool {
+        object.kind() != Kind::String
+            && object.len() as u64 >= self.dataset.preload_from_elements
+            && self.may_be_source(place)
+    }
+
+    /// Gives the elements of an object, whose records are at `from`, a new incarnation. Returns its place.
+    fn write_elements(
+        &mut self,
+        object: &Collected,
+        from: ElementPlace,
+        to: Destination<'_>,
+    ) -> ElementPlace {
+        if self.is_written_later(object, from) {
+            let source = self.dataset.snapshot_elements(from);
+            return self.write_later(source, object.memory_bytes(), to);
+        }
+        let place = self.new_place(to);
+        let hasher = self.dataset.hasher.clone();
+        let database = self.dataset.database_mut(to.db);
+        let mut records = ElementRecords {
+            write_set: &mut database.write_set,
+            dead: &mut database.dead,
+            hasher: &hasher,
+            incarnations: &mut self.incarnations,
+            db: to.db,
+            slot: to.at.slot,
+            place: Some(place),
+        };
+        object.write_all(&mut Edit::new(
+            &self.limits,
+            &hasher,
+            self.now_ms,
+            &mut records,
+        ));
+        place
+    }
+
+    fn write_later(
+        &mut self,
+        source: Arc<Snapshot>,
+        disk_bytes: usize,
+        to: Destination<'_>,
+    ) -> ElementPlace {
+        let place = self.new_place(to);
+        let copies = &mut self.dataset.database_mut(to.db).write_set.copies;
+        copies.insert(PendingCopy {
+            source,
+            place,
+            disk_bytes,
+        });
+        place
+    }
+
+    fn new_place(&mut self, to: Destination<'_>) -> ElementPlace {
+        ElementPlace {
+            slot: to.at.slot,
+            db: to.db,
+            incarnation: self.incarnations.next(),
+        }
+    }
+
+    fn create_collection(
+        &mut self,
+        to: Destination<'_>,
+        place: ElementPlace,
+        object: Collected,
+        expire_at_ms: Option<u64>,
+    ) {
+        let value = Value::Collected { place, object };
+        let access = Access::new(self.now_ms);
+        self.create(
+            to,
+            Entry::large(to.at.hash, to.key, value, expire_at_ms, access),
+        );
+    }
+
+    /// Creates a key in memory, and writes its record.
+    fn create(&mut self, to: Destination<'_>, entry: Entry) {
+        self.count_new(to, entry.expire_at_ms());
+        let record_key = self.record_key(to.db, to.at, to.key);
+        let database = self.dataset.database_mut(to.db);
+        database.insert(to.at, entry);
+        database.write_back(&record_key, to.key, self.index);
+    }
+
+    /// Creates a key by its record alone.
+    fn create_cold(&mut self, to: Destination<'_>, outline: &Outline) {
+        self.count_new(to, outline.expire_at_ms);
+        let record_key = self.record_key(to.db, to.at, to.key);
+        let head = Head {
+            kind: outline.kind,
+            encoding: outline.encoding,
+            index: self.index,
+            expire_at_ms: outline.expire_at_ms,
+            key: to.key,
+        };
+        let place = collection::payload_head(outline.place, to.at.slot);
+        let database = self.dataset.database_mut(to.db);
+        database
+            .write_set
+            .put(&record_key, &[&head.encode(), &place, &outline.meta]);
+        database
+            .unsaved_cold_keys
+            .insert(record_key.to_vec(), self.index);
+        // A cache, and a store without a limit, keep all keys in memory.
+        if self.dataset.process_limit_bytes() == 0 {
+            self.dataset.load_later(to.db, to.key);
+        }
+    }
+
+    fn count_new(&mut self, to: Destination<'_>, expire_at_ms: Option<u64>) {
+        let database = self.dataset.database_mut(to.db);
+        database.counts.add(to.at.slot);
+        database.count_expiring(None, expire_at_ms);
+        self.note_new(to.db, to.key);
+        self.note_change(to.db, to.at, to.key, Happened::Written);
+    }
+}

@@ -1,0 +1,128 @@
+//! A write set that no longer changes. A checkpoint writes it, and readers use it until then.
+
+use std::collections::BTreeMap;
+
+use bytes::Bytes;
+
+use super::{
+    KeyRange, LARGE, LENGTHS_BYTES, LargeValue, Pending, RecordPlace, Records, SHARED, TOMBSTONE,
+};
+use crate::dataset::copies::PendingCopies;
+use crate::dataset::record::order::ScoreChange;
+use crate::dataset::record::{ElementPlace, ElementsPrefix, RecordKey, sort_prefix};
+use crate::dataset::run::{Run, RunBuilder};
+
+/// A database's part of a checkpoint.
+pub(in crate::dataset) struct FrozenSet {
+    pub(super) records: Records<Bytes>,
+    pub(super) large: BTreeMap<RecordPlace, LargeValue>,
+    pub(super) size_bytes: usize,
+    pub(in crate::dataset) copies: PendingCopies,
+}
+
+/// Where a frozen record is, and the part of its engine key that tells nearly all apart.
+#[derive(Clone, Copy)]
+pub(in crate::dataset) struct FrozenRecord {
+    order: u128,
+    place: RecordPlace,
+}
+
+impl FrozenRecord {
+    /// Slot, database, kind; then hash and start of the key, or incarnation and hash of the element.
+    pub(in crate::dataset) fn order(self) -> u128 {
+        self.order
+    }
+}
+
+impl FrozenSet {
+    /// The last record of a key; none: not written since; an inner none: deleted.
+    pub(in crate::dataset) fn get(&self, key: &RecordKey<'_>) -> Option<Option<Bytes>> {
+        self.records.get(key)
+    }
+
+    /// See [`super::WriteSet::range`].
+    pub(in crate::dataset) fn range<'s>(
+        &'s self,
+        collection: &ElementsPrefix,
+        range: KeyRange<'_>,
+    ) -> Option<impl DoubleEndedIterator<Item = (Bytes, Option<Bytes>)> + use<'s>> {
+        self.records.range(collection, range)
+    }
+
+    /// See [`super::WriteSet::by_score`].
+    pub(in crate::dataset) fn by_score<'s>(
+        &'s self,
+        collection: &ElementsPrefix,
+        range: KeyRange<'_>,
+    ) -> Option<impl DoubleEndedIterator<Item = (Bytes, Option<Bytes>)> + use<'s>> {
+        self.records.by_score(collection, range)
+    }
+
+    /// See [`super::WriteSet::export`].
+    pub(in crate::dataset) fn export(&self, collection: ElementPlace, run: &mut RunBuilder) {
+        self.records.export(collection, run);
+    }
+
+    /// The records of all sorted sets' members, in no particular order.
+    pub(in crate::dataset) fn score_changes(&self) -> impl Iterator<Item = ScoreChange<'_>> {
+        let places = self.records.collections.places_with_scores();
+        places.filter_map(|place| self.records.score_change_at(place))
+    }
+
+    pub(in crate::dataset) fn pending(&self, key: &RecordKey<'_>) -> Option<Pending> {
+        self.records.pending(key)
+    }
+
+    pub(in crate::dataset) fn len(&self) -> usize {
+        self.records.index.len()
+    }
+
+    pub(in crate::dataset) fn size_bytes(&self) -> usize {
+        self.size_bytes
+    }
+
+    /// All records, in no particular order.
+    pub(in crate::dataset) fn records(&self) -> impl Iterator<Item = FrozenRecord> {
+        self.records.index.iter().map(|at| {
+            let key = self.records.key(at.place).unwrap_or_default();
+            FrozenRecord {
+                order: sort_prefix(key),
+                place: at.place,
+            }
+        })
+    }
+
+    /// The engine key of one of [`Self::records`].
+    pub(in crate::dataset) fn key(&self, record: FrozenRecord) -> &[u8] {
+        self.records.key(record.place).unwrap_or_default()
+    }
+
+    /// Engine key and value of one of [`Self::records`]; no value: the key is to be deleted.
+    pub(in crate::dataset) fn record(&self, record: FrozenRecord) -> (Bytes, Option<Bytes>) {
+        let place = record.place;
+        let (Some(lengths), Some(chunk)) = (
+            self.records.lengths(place),
+            self.records.chunks.get(place.chunk as usize),
+        ) else {
+            return (Bytes::new(), None);
+        };
+        let start = place.offset as usize + LENGTHS_BYTES;
+        let end = start + lengths.key;
+        let value = match lengths.value {
+            TOMBSTONE => None,
+            LARGE => self.large.get(&place).map(LargeValue::to_bytes),
+            SHARED => self.records.shared.get(&place).map(LargeValue::to_bytes),
+            length => Some(chunk.slice(end..end + length as usize)),
+        };
+        (chunk.slice(start..end), value)
+    }
+}
+
+/// The records by which a checkpoint changes the order of scores on disk.
+pub(in crate::dataset) fn rank_records(sets: &[FrozenSet]) -> Run {
+    let mut run = RunBuilder::default();
+    for member in sets.iter().flat_map(FrozenSet::score_changes) {
+        run.push_ranks(&member);
+    }
+    run.sort()
+}
