@@ -13,8 +13,8 @@
 //! - `Err(ProtocolError)`: what follows cannot be understood. The text is what Redis sends, the connection is to be closed
 //!   after it, and the parser must not be used again.
 //!
-//! What a peer can make us spend is bounded by [`Limits`]: an announced count or length reserves nothing, memory is a multiple of the
-//! bytes that really arrived, and those are bounded by [`Limits::query_buffer_limit`].
+//! [`Limits`] bounds the resources that a peer can use. An announced count or length reserves nothing. Memory use is a multiple of the
+//! bytes that really arrived, and [`Limits::query_buffer_limit`] bounds these bytes.
 //!
 //! # A reply
 //!
@@ -37,7 +37,8 @@
 //!
 //! The request path is our own because it hands out spans instead of building frames; `benches/benches/resp.rs` compares the two.
 //!
-//! Rules that are not in the protocol's specification (<https://redis.io/docs/latest/develop/reference/protocol-spec/>) are those of Redis 7.2.
+//! Where the protocol's specification (<https://redis.io/docs/latest/develop/reference/protocol-spec/>) has no rule, this crate follows
+//! Redis 7.2.
 #![deny(clippy::unwrap_used, clippy::expect_used, clippy::indexing_slicing)]
 #![cfg_attr(
     test,

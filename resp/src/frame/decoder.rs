@@ -1,7 +1,7 @@
 //! Bytes to [`Frame`]s, resuming where it stopped.
 //!
-//! Scalars are decoded by `redis-protocol`, RESP3's decoder first and RESP2's for `$-1` and `*-1`. Aggregates are gathered here, on a stack of
-//! our own: `redis-protocol` would recurse as deep as the peer says, start again from the first byte whenever one is missing, forget the
+//! Scalars are decoded by `redis-protocol`, RESP3's decoder first and RESP2's for `$-1` and `*-1`. Aggregates are gathered here, on a stack
+//! of our own: `redis-protocol` would recurse as deep as the peer says, start again from the first byte whenever one is missing, forget the
 //! order of maps, and refuse a null of RESP2 within an array.
 
 use super::Frame;
