@@ -2,15 +2,15 @@
 //!
 //! # Errors jump
 //!
-//! Most methods of [`Stack`] can raise a Lua error: memory may run out, the steps may be used up. An error jumps to the protected call
-//! around it, over all frames between, and nothing in them is dropped. So a function that Lua calls must not own anything that has a
-//! destructor while it uses its [`Stack`]: no `Vec`, no `String`. [`Buffer`](crate::buffer::Buffer) grows in Lua's own memory; what must
-//! be Rust's belongs to the [`Call`], which lives outside the protected call.
+//! Most methods of [`Stack`] can raise a Lua error, because memory or steps may run out. An error jumps to the enclosing protected call. It
+//! skips all frames in between and drops nothing in them. So a function that Lua calls must not own a value with a destructor while it uses
+//! its [`Stack`]: no `Vec`, no `String`. [`Buffer`](crate::buffer::Buffer) grows in Lua's own memory. Values that Rust must own belong to
+//! the [`Call`], which lives outside the protected call.
 //!
 //! # Where a `Stack` comes from
 //!
-//! Lua gives one to each function that it calls, and there is no other way to get one. So every use is within a protected call, and in the
-//! thread that has the state.
+//! Lua passes a `Stack` to each function that it calls, and there is no other way to get one. So every use is inside a protected call, on
+//! the thread that owns the state.
 
 use crate::arena;
 use crate::call::Call;

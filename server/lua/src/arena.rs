@@ -1,8 +1,8 @@
 //! Memory for one Lua state, at an address whose lower half is 0.
 //!
-//! Lua orders tables and functions by the lower half of their addresses, so `pairs` goes the same way in every process. What the arena
-//! held at some moment is kept as an [`Image`], and put back before each run: so nothing that an earlier script left is seen, and there
-//! is nothing to free.
+//! Lua orders tables and functions by the lower half of their addresses, so `pairs` has the same order in every process. An [`Image`] is a
+//! saved copy of the arena's contents, and is restored before each run. So a script sees nothing that an earlier script left, and there is
+//! nothing to free.
 
 use crate::ffi;
 use std::ffi::c_void;

@@ -1,4 +1,4 @@
-//! Lua's basic functions: those that Lua's own library has wrong, too powerful or dependent on the machine.
+//! Lua's basic functions, where the originals are wrong, too powerful or machine-dependent.
 
 use crate::api::{ALL_RESULTS, Collect, GLOBALS, Kind, Stack};
 use crate::buffer::Buffer;

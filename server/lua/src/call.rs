@@ -1,4 +1,4 @@
-//! What the functions that Lua calls know about the running script.
+//! The state of the running script, for the functions that Lua calls.
 
 use crate::api::Stack;
 use crate::ffi::{self, script_get_steps, script_set_steps};

@@ -1,4 +1,4 @@
-//! Compiled code, which is what compiling it changed in an arena.
+//! Compiled code, stored as the changes that the compiler made to an arena.
 
 use crate::arena::{Arena, Image};
 use std::sync::{Arc, Mutex, PoisonError};

@@ -33,16 +33,16 @@
 //! The same script with the same [`Run`] and the same answers of the [`Host`] gives the same reply, the same commands and the same number
 //! of steps: in every process, on every machine, whatever ran before. So:
 //!
-//! - Each run begins with the state that compiling left. What a script changes is gone afterwards, settings of `cjson` and local variables
-//!   of a library included.
-//! - A script is ended by counting its steps, never by a clock. [`Host::pause`] may end it otherwise: only while it has written nothing.
-//! - Another version of this crate may count differently. Members that execute the same log must have the same one.
+//! - Each run starts from the state right after compilation. A script's changes are discarded afterwards, including settings of `cjson` and
+//!   local variables of a library.
+//! - A step limit ends a script, never a clock. [`Host::pause`] may also end it, but only before its first write.
+//! - Another version of this crate may count steps differently. Members that execute the same log must run the same version.
 //!
 //! # How it works
 //!
-//! Lua 5.1.5 is built from the package `lua-src` with options that count its steps (`c/limits.h`). It lives in an arena of its own (`arena`),
-//! which is put back to an image before each run: that costs less than collecting garbage, and a compiled [`Script`] is just what compiling
-//! changed there. Lua's libraries are written anew in Rust, since the loops of the originals take no steps.
+//! Lua 5.1.5 is built from the package `lua-src`, with options that count its steps (`c/limits.h`). It lives in its own arena (`arena`),
+//! which is reset to an image before each run. That is cheaper than garbage collection. A compiled [`Script`] is just the changes that the
+//! compiler made to the arena. Lua's libraries are reimplemented in Rust, because the loops of the originals count no steps.
 #![allow(unsafe_code)]
 
 mod api;

@@ -1,6 +1,6 @@
 //! Libraries: what FUNCTION LOAD loads and FCALL runs.
 //!
-//! While a library is loaded it sees the global `redis` alone, with `register_function` and what logs. Its functions see all globals but
+//! While a library is loading, it sees only the global `redis`, with `register_function` and logging. Its functions see all globals except
 //! `KEYS` and `ARGV`, which they get as arguments.
 
 use crate::api::{GLOBALS, Kind, REGISTRY, Stack};

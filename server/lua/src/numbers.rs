@@ -1,4 +1,4 @@
-//! Numbers that are the same on every machine: what Lua's core leaves to C's library.
+//! The number operations that Lua's core leaves to the C library. Here they give the same results on every machine.
 
 use crate::ffi::script_charge;
 use std::ffi::{c_char, c_int};

@@ -10,7 +10,7 @@
 //! | other table | array of the elements 1, 2 … up to the first `nil` |
 //! | everything else | null |
 //!
-//! Tables may be nested as deep as Lua's stack allows. So the ones that are not finished are on a list, not on the stack of Rust.
+//! Tables may be nested as deep as Lua's stack allows. So unfinished tables are kept in a list, not on the Rust stack.
 
 use crate::api::{Kind, Stack};
 use crate::errors;

@@ -1,7 +1,7 @@
 //! Libraries that scripts find as globals.
 //!
-//! They are written anew, since the loops of the originals take no steps, and some can end the process. What they answer is what the
-//! originals answer in Redis 7.2, errors included.
+//! They are reimplemented, because the loops of the originals count no steps, and some originals can end the process. Results and errors
+//! match the originals in Redis 7.2.
 
 mod bit;
 mod json;

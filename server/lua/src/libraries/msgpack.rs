@@ -1,4 +1,4 @@
-//! `cmsgpack`: values of Lua as MessagePack and back, in the kinds that its version 0.4 knows.
+//! `cmsgpack`: Lua values to MessagePack and back, with the types that its version 0.4 supports.
 
 use crate::api::{Function, GLOBALS, Kind, Stack};
 use crate::buffer::Buffer;

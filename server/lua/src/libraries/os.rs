@@ -1,4 +1,4 @@
-//! `os`, of which scripts have `clock` alone.
+//! `os`. Scripts get only `clock`.
 
 use crate::api::{Function, Stack};
 use std::ffi::{CStr, c_int};

@@ -1,4 +1,4 @@
-//! `table`: Lua's own functions, which take steps for what they move.
+//! `table`: Lua's own functions, which count steps for the elements that they move.
 
 use crate::api::{Function, Kind, Stack};
 use crate::buffer::Buffer;

@@ -1,4 +1,4 @@
-//! What scripts can set. Each function answers the setting, and changes it if it is given one.
+//! Settings that scripts can change. Each function returns its setting, and changes it when given a value.
 
 use crate::api::{Kind, Stack, upvalue};
 use std::ffi::{CStr, c_int};
