@@ -1,4 +1,4 @@
-//! Directories that a power cut does not take away, and that nobody but their owner can look into.
+//! Directories that survive a power cut and are private to their owner.
 
 use std::fs::{self, DirBuilder, File};
 use std::io;

@@ -1,9 +1,9 @@
 //! The Region's time and Unix time.
 //!
-//! Keys expire by the Region's time, which never goes back. When a wall clock that it has followed was ahead and is set right, the Region's
-//! time is ahead of Unix time for a while, and goes one part in [`SLOWER_BY`] slower until they agree again. What clients say in Unix
-//! time is told in the Region's meanwhile, and back. Both follow from the lead at one moment, because it shrinks at a known speed: a key
-//! that is to expire at a Unix time does so then.
+//! Keys expire by the Region's time, which never goes back. It may have followed a wall clock that was ahead and is then corrected. The
+//! Region's time is then ahead of Unix time, and runs one part in [`SLOWER_BY`] slower until they agree. Meanwhile, clients' Unix times are
+//! converted to the Region's time and back. The lead shrinks at a known rate, so its value at one moment is enough for both conversions. A
+//! key that is set to expire at a Unix time does expire then.
 
 /// While it is ahead, the Region's time is slower by one part in so many: what is to last an hour lasts four seconds longer.
 pub const SLOWER_BY: u64 = 1_000;

@@ -1,8 +1,8 @@
 //! Asks the processor for memory that will be read soon, without waiting for it.
 //!
-//! A read that the caches do not hold is begun early by a processor that looks ahead, but it keeps everything behind it from being
-//! completed, so that few are under way at a time. A prefetch is complete at once: dozens of them are. On processors other than
-//! x86-64 and AArch64 nothing happens.
+//! A processor starts an ordinary read early too. But a read that misses the caches keeps all later instructions from completing, so few
+//! such reads are in flight at a time. A prefetch completes at once, so dozens can be in flight. On processors other than x86-64 and
+//! AArch64 this module does nothing.
 
 /// Bytes that a processor's caches fetch at a time.
 const LINE_BYTES: usize = 64;

@@ -1,12 +1,12 @@
-//! Space on the disk that belongs to this process, for what must go on when the disk is full.
+//! Disk space that this process reserves for work that must continue when the disk is full.
 //!
-//! Whoever deletes to make room needs room: a deletion is an entry of the log, then part of a checkpoint, and a compaction
-//! gives the space back. A number that is looked at now and then does not keep it free: a fast load or another program takes in a
-//! second what was there a moment ago. So it is a file whose blocks are allocated. It is cut, a step at a time, when one of these three
-//! finds no free space, and grows again when there is some to spare.
+//! Deleting data needs space first: for the log entry, for the checkpoint, and for the compaction that finally frees the data. Polling the
+//! free space does not keep it free, because a fast load or another program can use it up in a second. So the reserve is a file with
+//! allocated blocks. It shrinks step by step when one of these three finds no free space, and grows again when there is space to spare.
 //!
-//! Its size is what a compaction may have to write before it can delete anything: it grows with the data ([`Reserve::want`]) where there is
-//! much free space. Everything else may only be written while [`Reserve::headroom_bytes`] is not 0, which takes the least size.
+//! Its size is the amount that a compaction may have to write before it can delete anything. It grows with the data ([`Reserve::want`]) if
+//! much space is free. Other writes are allowed only while [`Reserve::headroom_bytes`] is above 0, which requires the reserve to have its
+//! minimum size.
 
 use std::fs::{File, OpenOptions};
 use std::io;

@@ -1,5 +1,4 @@
-//! What must not be forgotten about who founded the cluster; what it is for is told by the module `founding` of the server's
-//! `raftstore`.
+//! The durable record of the cluster's founders. The module `founding` of the server's `raftstore` explains its purpose.
 
 use prost::Message;
 

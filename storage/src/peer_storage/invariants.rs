@@ -1,4 +1,4 @@
-//! What must hold between the positions of a log, checked when a Store opens and asserted on every change.
+//! The invariants between the positions of a log, checked when a Store opens and asserted on every change.
 
 use crate::ids::LogIndex;
 

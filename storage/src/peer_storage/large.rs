@@ -1,8 +1,8 @@
-//! Entries of many megabytes, which the log keeps where they were received or encoded.
+//! Entries of many megabytes. The log keeps them in the buffer in which they were received or encoded.
 //!
-//! A value of the log begins with a head ([`super::entry`]), so an entry's data is copied behind one as a rule. Copying 150 MB takes
-//! long enough for others to notice. Whoever makes such an entry leaves room for the head before its data, and hands the whole over
-//! before Raft gets the entry.
+//! A log value starts with a head ([`super::entry`]), so an entry's data is normally copied behind one. Copying 150 MB causes a noticeable
+//! delay. So the creator of such an entry leaves room for the head before the data, and hands over the whole buffer before Raft gets the
+//! entry.
 
 use std::ops::Range;
 

@@ -1,13 +1,14 @@
-//! What a log knows of its own gaps.
+//! Marks that show whether a log may have lost entries.
 //!
-//! Where entries are not synced one by one ([`Durability::Buffered`]), a machine that loses power loses the last of them, though they
-//! were acknowledged. A process that ends loses nothing: the system has what it wrote. So RaftLocalState tells
+//! If entries are not synced one by one ([`Durability::Buffered`]), a power cut loses the last ones, although they were acknowledged. A
+//! process that ends loses nothing, because the operating system has its writes. So RaftLocalState records:
 //!
-//! - in which boot of the machine entries were written without a sync (`unsynced_boot`); a log that is opened in another boot may
-//!   lack its end. The mark is durable before the first such entry, and goes when a process ends in order or syncs each entry;
-//! - that the log may lack something (`forgotten_term`), until whoever can know says otherwise: nothing of a later term can be missing.
+//! - The boot of the machine in which entries were written without a sync (`unsynced_boot`). A log that is opened in another boot may have
+//!   lost its end. The mark is durable before the first such entry. It is cleared when a process shuts down cleanly or syncs each entry.
+//! - That entries may be missing (`forgotten_term`), but none of a later term. The mark stays until the caller knows that the log is
+//!   complete.
 //!
-//! What follows from it for votes is told by the module `forgetful` of the server's `raftstore`.
+//! The module `forgetful` of the server's `raftstore` explains the effect on votes.
 
 use crate::Result;
 use crate::engine::{Durability, WriteBatch};

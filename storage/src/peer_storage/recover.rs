@@ -1,4 +1,4 @@
-//! A majority is lost for good: what one Store has becomes a cluster of its own.
+//! Turns one Store's data into a cluster of its own, after a majority is lost for good.
 
 use prost::Message;
 use raft::eraftpb::EntryType;

@@ -1,4 +1,4 @@
-//! A Store that holds nothing yet may still belong to another cluster than the one it was made for.
+//! A Store that holds nothing yet may still move to a different cluster than it was created for.
 
 use prost::Message;
 use raft::eraftpb::EntryType;

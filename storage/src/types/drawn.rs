@@ -1,5 +1,5 @@
-//! Elements that a command draws at random, and what it looks at for that. The numbers by which it draws follow from a seed, so what it will
-//! look at is known before.
+//! The elements that a command draws at random, and the data that it reads to draw them. The random numbers follow from a seed, so that
+//! data is known in advance.
 
 use std::collections::BTreeSet;
 

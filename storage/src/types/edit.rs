@@ -1,4 +1,4 @@
-//! What a change of a collection is told, and tells.
+//! The context for changing a collection: it supplies limits, the hash and the time, and receives the changed records.
 
 use std::sync::Arc;
 

@@ -11,7 +11,7 @@
 //! An entry begins with `0xxxxxxx` (number 0 to 127), `10xxxxxx` (string, length in 6 bits), `110xxxxx` (number of 13 bits),
 //! `1110xxxx` (string, length in 12 bits), `f0` (string, length u32), `f1` to `f4` (numbers of 16, 24, 32, 64 bits).
 //!
-//! What is read here was written here, or checked by [`ListpackRef::validate`]: bytes that make no sense end an iteration early.
+//! Every listpack that this module reads was written here or checked by [`ListpackRef::validate`]. Invalid bytes end an iteration early.
 
 use super::Item;
 

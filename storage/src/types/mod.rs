@@ -1,11 +1,11 @@
 //! The data types behind keys, in memory: small collections in one flat buffer, large ones in structures of their own.
 //!
-//! A collection begins flat: a listpack or an intset, byte for byte as Redis has it, kept with its key like a short string and
-//! one record on disk. Beyond its [`Limits`] it becomes large: a table, a tree, a deque; then each element (of a list or stream:
-//! each node of a few) is a record of its own, and the key's record holds only counts and the like.
+//! A collection starts flat: a listpack or an intset, byte for byte as in Redis. It is kept with its key like a short string, and is one
+//! record on disk. Beyond its [`Limits`] it becomes large: a table, a tree or a deque. Each element then has its own record; lists and
+//! streams have one per node of a few elements. The key's record holds only counts and the like.
 //!
-//! Reads are methods of a type's `Ref`, changes methods of the type itself; they tell an [`Edit`] what changed. Nothing
-//! here knows of keys, databases or engines, and nothing reads a clock.
+//! Reads are methods of a type's `Ref`. Changes are methods of the type itself, and are reported to an [`Edit`]. Nothing here knows of
+//! keys, databases or engines, and nothing reads a clock.
 //!
 //! | module | what it holds |
 //! |---|---|

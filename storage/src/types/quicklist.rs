@@ -1,14 +1,14 @@
 //! Large lists: a deque of nodes, each a listpack of about a kilobyte, which is also a record on disk.
 //!
-//! A node has an id, and ids ascend: they are the nodes' order on disk. The first id is in the middle of all numbers, further
-//! ones at the ends are [`ID_STEP`] apart, and a node that is split shares the gap behind it with its other half. Where
-//! no gap is left, the nodes around get new ids.
+//! Nodes have ascending ids, which give their order on disk. The first id is in the middle of the number range. New nodes at the ends get
+//! ids [`ID_STEP`] apart. When a node splits, its second half gets an id in the gap behind it. If no gap is left, the nearby nodes are
+//! renumbered.
 //!
-//! The list's own record tells the first and the last id, so that elements at the ends of a list that is only on disk can be
-//! looked at, added and removed: nodes from one end on, or from both, are a part of the list that counts the other elements, too, and
-//! otherwise behaves as if they were there.
+//! The list's own record holds the first and the last id. So commands can read, add and remove elements at the ends of a list that is only
+//! on disk. The nodes loaded from one or both ends form a partial list. It counts the elements that are not loaded too, and otherwise
+//! behaves as if they were there.
 //!
-//! The record of the node that was changed last is put later: when another one changes, or by [`Large::write_unwritten`].
+//! The record of the most recently changed node is written later: when another node changes, or by [`Large::write_unwritten`].
 
 mod follow;
 

@@ -1,11 +1,10 @@
 //! Entries by keyed hash, walked in order of hashes: extendible hashing (Fagin and others, 1979) over small segments. The keys
 //! of a slot are in such a table, and so are the members of large sets, hashes and sorted sets.
 //!
-//! A table begins as one segment, a pair of dense arrays that grow by a little at a time: tables of a power of two would
-//! leave a third of their places empty on average, and what they outgrow is too small to be used again. A segment that
-//! is full splits in two by the next upper bit of the hash, so growing never costs more than moving one segment, even when
-//! all keys of a cluster share a hash tag; and the segments in order of their prefixes are the table in order of hashes, which
-//! is what SCAN and its kin walk.
+//! A table starts as one segment: a pair of dense arrays that grow in small steps. Power-of-two tables would leave a third of their places
+//! empty on average, and their outgrown allocations are too small to reuse. A full segment splits in two by the next upper bit of the hash.
+//! So growth never moves more than one segment, even when all keys of a cluster share a hash tag. The segments in prefix order give the
+//! table in hash order, which SCAN and related commands follow.
 
 mod draw;
 

@@ -1,11 +1,12 @@
-//! Looks at manifests and at the ends of tables before fjall does, for damage that it would not notice.
+//! Checks manifests and the ends of tables before fjall opens them, for damage that fjall would miss.
 //!
-//! A **manifest** (`v` and its number) says which tables count, in which order, and from which number on each hides what is older. The file
-//! `current` has its number and its checksum, which is written and never compared: a changed byte made old values come back.
+//! A **manifest** (`v` and its number) lists the live tables, their order, and the number from which each table hides older data. The file
+//! `current` holds the manifest's number and checksum. fjall writes that checksum but never verifies it, so a changed byte can bring old
+//! values back.
 //!
-//! **Tables** and manifests are archives: sections, then a table of contents ("TOC!", how many entries, the entries), then a trailer
-//! that says where that table begins. The reader makes room for as many entries as that number says before it compares the
-//! checksum; where a byte of it has changed that is up to 200 GB, and the process ends without a word about the disk.
+//! **Tables** and manifests are archives: sections, a table of contents ("TOC!", the entry count, the entries), and a trailer that points
+//! to the table of contents. The reader allocates for the entry count before it verifies the checksum. A changed byte in the count can ask
+//! for up to 200 GB, and the process dies with no message about the disk.
 
 use std::fs::{self, File};
 use std::io::{ErrorKind, Read, Seek, SeekFrom};

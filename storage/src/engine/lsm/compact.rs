@@ -1,12 +1,12 @@
 //! Compactions of an engine that is written by ingestions, on a thread of this crate.
 //!
-//! fjall runs them on a thread of its own, which the first error ends, for good. Nobody would notice: ingestions go on, each adds a
-//! run of tables, and a manifest has one byte for the number of runs, so that with 256 of them the directory never opens again. An engine
-//! that is written by ingestions needs nothing else of that thread, and is opened without it.
+//! fjall compacts on its own thread, which stops for good at the first error. That would go unnoticed, because ingestions continue. Each
+//! ingestion adds a run of tables, and a manifest counts runs in one byte. With 256 runs the directory never opens again. An engine that is
+//! written by ingestions needs that thread for nothing else, so it is opened without it.
 //!
-//! Here a compaction that fails is said and tried again: nothing has changed but that tables were begun, which are removed. Reads go
-//! on, and so do checkpoints, until [`MANY_RUNS`] wait: then [`State::check`] asks for writes to be refused. At [`MOST_RUNS`] an ingestion
-//! waits. Where a compaction finds no room on the disk it is broken off likewise.
+//! Here a failed compaction is logged and retried. It leaves only unfinished tables, which are removed. Reads continue. Checkpoints
+//! continue too, until [`MANY_RUNS`] runs are waiting: then [`State::check`] asks for writes to be refused. At [`MOST_RUNS`] an ingestion
+//! waits. A compaction that runs out of disk space is aborted in the same way.
 
 use std::collections::BTreeSet;
 use std::fs;

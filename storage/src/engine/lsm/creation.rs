@@ -1,11 +1,10 @@
-//! Removes what an interrupted creation of a database left.
+//! Cleans up after an interrupted creation of a database.
 //!
-//! fjall writes its version file last, when journal and folders are there, and takes a directory without it for a new
-//! one; but then the journal that is there already makes it fail. A process that was killed in the first milliseconds of
-//! its life would never start again.
+//! fjall writes its version file last, after the journal and the folders. It treats a directory without that file as new, but then fails on
+//! the existing journal. So a server that was killed in its first milliseconds would never start again.
 //!
-//! It also syncs what is in the directories that it makes, but not the names of some of them in their parents: a power cut
-//! could take a whole keyspace, and everything acknowledged with it.
+//! fjall also syncs the contents of the directories that it creates, but not all of their entries in the parent directories. A power cut
+//! could remove a whole keyspace, with all acknowledged writes in it.
 
 use std::fs::{self, File};
 use std::io::Read;

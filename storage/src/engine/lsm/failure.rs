@@ -1,4 +1,4 @@
-//! The first failure of an engine. What comes after it is refused.
+//! The first failure of an engine. Later operations are refused.
 
 use std::sync::atomic::{AtomicBool, Ordering};
 

@@ -1,13 +1,12 @@
-//! Keeping deleted files open for a moment, so that the disk's work of freeing them falls on a thread that nobody waits for, in small
-//! pieces.
+//! Keeps deleted files open briefly, so that a background thread frees their blocks in small pieces.
 //!
-//! fjall deletes the tables that a compaction has replaced while it holds the lock that every read takes. Taking the name away
-//! is quick; freeing the blocks, when the last descriptor is closed, takes a disk tens of milliseconds for each table
-//! (mounted with `discard`; reads waited for up to 190 ms). With a descriptor of ours still open, that happens when we let go of it.
+//! fjall deletes the tables that a compaction replaced while it holds a lock that every read takes. Unlinking is quick. But closing the
+//! last descriptor frees the blocks, which takes tens of milliseconds per table (mounted with `discard`; reads waited up to 190 ms). This
+//! module holds another descriptor, so the blocks stay until it releases them.
 //!
-//! The file system's own journal then commits what was freed, and tells the disk, before it commits anything else: an `fdatasync` of the
-//! log beside the end of a file of 64 MB took up to 11 ms, 0.4 otherwise. So a file is cut shorter by and by, with others'
-//! commits in between: 3.6 ms at most, measured with 4 MB every 5 ms.
+//! The file system's journal then commits the freed blocks and reports them to the disk before it commits anything else. An `fdatasync` of
+//! the log took up to 11 ms while a 64 MB file was freed, and 0.4 ms otherwise. So a file is truncated in steps, with other commits in
+//! between. With 4 MB every 5 ms, the sync took at most 3.6 ms.
 
 use std::collections::{BTreeMap, BTreeSet, VecDeque};
 use std::fs::{File, OpenOptions};

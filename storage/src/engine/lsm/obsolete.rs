@@ -1,9 +1,8 @@
-//! Removal of pairs that nobody can see any more, while the LSM compacts anyway.
+//! Drops unreachable pairs during the LSM's normal compactions.
 //!
-//! Log entries that a table holds are removed this way: a filter costs nothing until a compaction reads the entry, and then
-//! saves writing it. Those still in memory are deleted by [`super::trim`], so that few get into a table at all. Either
-//! is correct because reads below the truncated index are refused before they reach the engine, so it does not matter
-//! when, or whether, an entry disappears.
+//! Log entries in tables are removed this way. A filter costs nothing until a compaction reads the entry, and then saves writing it.
+//! [`super::trim`] deletes entries that are still in memory, so few reach a table at all. Both are safe, because reads below the truncated
+//! index are refused before they reach the engine. So it does not matter when, or whether, an entry disappears.
 
 use std::collections::BTreeMap;
 use std::io::{self, ErrorKind};

@@ -1,9 +1,9 @@
-//! Bringing most of the journal to the disk without its lock.
+//! Syncs most of the journal without holding its lock.
 //!
-//! Where writes are not synced one by one (`appendfsync everysec`), a sync finds up to a second's worth of them, and fjall holds
-//! the lock of the journal while it waits for the disk: 30 to 77 ms under MSET at -P 16, in which nothing can be appended. A flush of the
-//! memtable begins with such a sync, too. So before either, the file is synced through a descriptor of its own, while writes go
-//! on; what is left for fjall is what was written meanwhile. fjall's own sync is the one that counts.
+//! With `appendfsync everysec`, one sync covers up to a second of writes. fjall holds the journal's lock while it waits for the disk, which
+//! blocks appends for 30 to 77 ms under MSET at -P 16. A memtable flush starts with such a sync too. So before either, this module syncs
+//! the file through a separate descriptor while writes continue. fjall then only has to sync the writes made meanwhile. Durability still
+//! depends on fjall's own sync.
 
 use std::fs::File;
 use std::io::{self, ErrorKind};

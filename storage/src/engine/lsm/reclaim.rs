@@ -1,9 +1,8 @@
-//! Giving back the space of what nobody can see any more.
+//! Reclaims the disk space of dead data.
 //!
-//! A flush only hides records, and a deletion is a pair more on the disk until a compaction meets what it deletes. fjall compacts
-//! when something is written, so an engine at rest would keep all of it for ever. The thread that compacts therefore puts
-//! everything into the last level once half of it is dead: that reads each dead pair once, and writes no more than there was
-//! dead.
+//! A flush only hides records. A deletion adds a pair on disk until a compaction merges it with the deleted pair. fjall compacts only after
+//! writes, so an idle engine would keep dead data for ever. The compaction thread therefore merges everything into the last level once half
+//! of the data is dead. That reads each dead pair once, and writes no more than it reclaims.
 
 use std::cell::RefCell;
 use std::io::{self, ErrorKind};

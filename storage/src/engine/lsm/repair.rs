@@ -1,19 +1,19 @@
-//! Looks through the journals before fjall does, and tells a write that did not finish from damage.
+//! Checks the journals before fjall opens them, and distinguishes an unfinished write from damage.
 //!
-//! fjall's recovery takes nearly everything that does not decode for the journal's end and cuts the rest off. That is right
-//! for the last write, when a power cut came before its fsync returned: nobody was told that it is done. It is wrong for a
-//! byte that has changed in the middle: acknowledged entries and votes behind it would be gone, and nothing would show it.
+//! fjall's recovery treats nearly any decoding error as the end of the journal, and truncates there. That is right for the last write if
+//! the power failed before its fsync returned, because that write was never acknowledged. It is wrong for a changed byte in the middle: the
+//! acknowledged entries and votes after it would be lost silently.
 //!
-//! **What must hold** where every write is synced before the next one begins (`unsynced_tail: false`): whatever has a whole
-//! batch behind it is on the disk, all but the newest journal are whole, and numbers rise from batch to batch.
+//! **Invariants** when every write is synced before the next begins (`unsynced_tail: false`): all data before a complete batch is on disk,
+//! all journals but the newest are complete, and sequence numbers rise from batch to batch.
 //!
-//! **The last batch.** Of a write that did not finish, sectors of 512 bytes, or everything from some place on, are still zeros
-//! or beyond the file's end. A last batch that is bad and does not look like that was finished, synced and acknowledged: it
-//! is damaged. What cannot be told from an unfinished write, and is cut off, is damage of a last batch that has at least 8
-//! zeros in front of a sector's end anyway, and the last byte of all turned to zero where a sector begins with it.
+//! **The last batch.** An unfinished write lacks some 512-byte sectors, or everything from some offset on. The missing bytes are zeros or
+//! lie beyond the end of the file. A bad last batch that looks different was finished, synced and acknowledged, so it is damaged. Two kinds
+//! of damage look like an unfinished write and are truncated. One is damage to a last batch that already has at least 8 zeros at the end of
+//! a sector. The other is a final byte that turned to zero and is the first byte of a sector.
 //!
-//! **What else cannot be seen here:** the number of a journal's first batch that was changed, but not beyond that of its
-//! neighbour. Only an error of a few is possible, and matters when the batch is the oldest of all and follows a flush.
+//! **Also undetected:** a changed sequence number in a journal's first batch, if it does not pass its neighbour's number. Such an error can
+//! only be small. It matters when the batch is the oldest of all and follows a flush.
 
 use std::fs::{File, OpenOptions};
 use std::io::{BufRead, BufReader, Read, Seek, SeekFrom};

@@ -1,13 +1,12 @@
-//! Looks past the system's memory at what an earlier process has written.
+//! Rereads an earlier process's writes from the disk, bypassing the page cache.
 //!
-//! A disk that fails is told once: the fsync returns an error, and Linux takes the pages for written from then on. The process stops. The next one
-//! would read those pages, count them as durable, because an fsync finds nothing left to do, and acknowledge what depends on them; a power
-//! cut would take all of it. (Rebello et al., "Can Applications Recover from fsync Failures?", 2020.)
+//! Linux reports a disk failure only once: the fsync returns an error, and the pages count as written from then on. The process stops. The
+//! next process would read those cached pages and consider them durable, because an fsync finds nothing to do. It would acknowledge writes
+//! that depend on them, and a power cut would lose all of it. (Rebello et al., "Can Applications Recover from fsync Failures?", 2020.)
 //!
-//! So a process that finds an engine which nobody has closed since the machine was started reads the journals twice: as everybody does, and past
-//! that memory. Where the two differ it writes the first once more: nothing that was written is lost, and it is on the disk now. If
-//! the disk does not take it, the engine refuses to open. Other files cannot be meant: tables and manifests are named by something
-//! only after they were synced.
+//! So if an engine has not been closed since the machine booted, the journals are read twice: through the page cache and past it. Where the
+//! two differ, the cached data is written again. No write is lost, and the data is now on disk. If the disk rejects it, the engine refuses
+//! to open. Other files are not affected, because tables and manifests are referenced only after they are synced.
 
 use std::fs::{self, File, OpenOptions};
 use std::io;

@@ -1,4 +1,4 @@
-//! Room for what an engine writes: noticed to be missing before a write fails on it.
+//! Detects a lack of disk space before an engine's write fails on it.
 
 use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};

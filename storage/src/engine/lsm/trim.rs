@@ -1,13 +1,12 @@
 //! Deleting forgotten pairs while they are still in memory.
 //!
-//! A log entry lives for seconds: written, applied, and behind a checkpoint. A memtable that is flushed with it in it
-//! writes it to a table for nothing, and that write competes with the fsync of the log for the disk (8 to 10 ms of every
-//! 350 under SET -P 16). So whenever a range is forgotten, a thread of its own deletes what of it the engine has, and
-//! flushes the memtable right then, when nearly everything in it is dead: the flush drops a deleted pair together with
-//! its value, and writes what is left.
+//! A log entry lives for seconds: it is written, applied, and then covered by a checkpoint. Flushing it to a table is wasted work, and
+//! competes for the disk with the log's fsync (8 to 10 ms of every 350 ms under SET -P 16). So whenever a range is forgotten, a separate
+//! thread deletes the engine's pairs in that range. It then flushes the memtable at once, while nearly all of it is dead. The flush drops
+//! each deleted pair with its value, and writes the rest.
 //!
-//! fjall keeps the state before a flush, with the memtable in it, until the next one, which is one checkpoint later: up to
-//! as much memory again as the log between two checkpoints takes. So the thread lets go of it once the flush is done.
+//! fjall keeps the state from before a flush, including the memtable, until the next flush, one checkpoint later. That can take as much
+//! extra memory as the log between two checkpoints. So the thread releases that state once the flush is done.
 
 use std::sync::Arc;
 use std::sync::mpsc::{Receiver, RecvTimeoutError, Sender, channel};

@@ -1,9 +1,8 @@
 //! Tables go to the disk while they are written.
 //!
-//! lsm-tree syncs a table when an ingestion or a compaction has completed it. All of its megabytes are to be written then,
-//! and a sync of the log, which the acknowledgement of every write waits for, waits behind them: 22 ms instead of 0.5 behind
-//! a checkpoint's 16 MB. So after every piece the system is told to begin writing what is there. Only speed depends on it:
-//! the sync at the end comes as ever.
+//! lsm-tree syncs a table when an ingestion or a compaction completes it. The whole table would go to disk then, and delay the log's sync,
+//! which every acknowledgement waits for. That sync takes 22 ms instead of 0.5 ms behind a 16 MB checkpoint. So this module asks the system
+//! to start writeback after every piece. This affects only speed: the final sync still happens.
 
 use std::collections::BTreeMap;
 use std::fs::File;

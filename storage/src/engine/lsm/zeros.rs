@@ -1,18 +1,18 @@
 //! Writing zeros ahead of the journal's end, so that the fsync of a write has only that write to bring to the disk.
 //!
-//! fjall makes a journal as a hole of 64 MB. A write into a hole needs blocks, and its `fdatasync` must commit the file
-//! system's own journal for them: 300 to 420 µs for 4.8 KB, against 190 to 260 into blocks that were written before. So a
-//! thread of its own fills the hole a little ahead of the writes.
+//! fjall creates a journal as a 64 MB hole. A write into a hole allocates blocks, so its `fdatasync` must also commit the file system's
+//! journal. That takes 300 to 420 µs for 4.8 KB, against 190 to 260 µs for blocks that were written before. So a separate thread fills the
+//! hole a little ahead of the writes.
 //!
-//! It may never overwrite what was written, and nobody may notice it:
+//! The thread must never overwrite data or have a visible effect:
 //!
 //! - A hole reads as zeros, so filling it with zeros changes nothing that a recovery could see.
-//! - Where the hole begins is asked of the file system, and the zeros are written, under the lock that all of this engine's
-//!   writes into the journal take: between the two nothing is written. What is filled is read first; if anything is there,
-//!   the file system does not tell the truth, and the thread ends.
-//! - Never beyond the file's end: a journal that was recovered has been cut to what it holds, and fjall appends to it. Such
-//!   a journal has no hole, and is left alone; its successor has one.
-//! - Only where the file system is known to answer truly, and overwrites in place ([`FILE_SYSTEMS`]).
+//! - The thread asks the file system where the hole begins, and then writes the zeros. It does both under the lock that all of this
+//!   engine's journal writes take, so no write comes in between. It reads the range before filling it. If there is data, the file system's
+//!   answer was wrong, and the thread stops.
+//! - It never writes beyond the end of the file. A recovered journal is truncated to its contents, and fjall appends to it. Such a journal
+//!   has no hole and is left alone. The next journal has a hole again.
+//! - It runs only on file systems that are known to report holes correctly and to overwrite in place ([`FILE_SYSTEMS`]).
 
 use std::fs::{File, OpenOptions};
 use std::io;

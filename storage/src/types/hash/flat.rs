@@ -1,5 +1,5 @@
-//! Flat hashes of which some fields expire: field, value and expiry in turn. The earliest expiry comes first; fields that never
-//! expire have 0 for it and come last. Byte for byte Redis's `listpackex`.
+//! Flat hashes with expiring fields: triples of field, value and expiry. The earliest expiry comes first. Fields that never expire have
+//! expiry 0 and come last. The format is Redis's `listpackex`, byte for byte.
 
 use super::is_over;
 use crate::types::item::Item;

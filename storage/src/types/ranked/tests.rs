@@ -1,4 +1,4 @@
-//! Against a sorted vector; and after every change, all that is said about nodes.
+//! Compares the tree with a sorted vector, and checks all node invariants after every change.
 
 use proptest::prelude::*;
 

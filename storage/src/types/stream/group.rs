@@ -1,4 +1,4 @@
-//! Consumer groups: who has read what, and what was not acknowledged.
+//! Consumer groups: the entries that consumers have read, and the ones not yet acknowledged.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;

@@ -1,4 +1,4 @@
-//! The records of a stream, and the stream of its records.
+//! Encodes a stream as records, and rebuilds it from them.
 
 use std::collections::BTreeMap;
 use std::ops::RangeInclusive;

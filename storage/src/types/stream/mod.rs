@@ -1,8 +1,8 @@
 //! Streams: entries by ascending id, and groups of consumers that read them.
 //!
-//! Records: one for each node of entries, each group, each consumer, each pending entry. The first four bytes of a record's key
-//! tell which: of a node 0 and the beginning of its first id, of the others 1, 2, 3 in the first byte. An entry that is deleted
-//! alone has a record (4), so that its node need not be written again, until many of a node are.
+//! Each node of entries, each group, each consumer and each pending entry has a record. The first four bytes of a record's key give its
+//! kind. For a node they are 0 and the start of its first id. For the other kinds the first byte is 1, 2 or 3. An individually deleted
+//! entry gets a record too (4). So its node need not be rewritten until many of the node's entries are deleted.
 
 mod follow;
 mod group;

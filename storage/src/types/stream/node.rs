@@ -1,8 +1,10 @@
 //! Some consecutive entries of a stream, in Redis's own layout, in one listpack.
 //!
-//! First the master entry: number of entries, number of deleted ones, number of fields, the fields' names, 0. Then each
-//! entry: flags (1: deleted, 2: it has the master's fields), milliseconds and count beyond the node's first id; with the
-//! master's fields: the values; otherwise number of fields, and names and values in turn; at last how many elements that were.
+//! The master entry comes first: number of entries, number of deleted entries, number of fields, the field names, 0.
+//!
+//! Each entry starts with flags (1: deleted, 2: has the master's fields), then its milliseconds and count relative to the node's first id.
+//! An entry with the master's fields continues with the values. Any other entry continues with the number of fields, then names and values
+//! in turn. Each entry ends with its number of listpack elements.
 
 use super::id::StreamId;
 use crate::types::Item;

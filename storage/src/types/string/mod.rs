@@ -1,4 +1,4 @@
-//! Strings: bytes in one buffer, or in pieces if there are many.
+//! Strings: in one buffer, or in pieces if they are large.
 
 mod pieces;
 #[cfg(test)]

@@ -1,10 +1,10 @@
-//! Large strings: pieces with records of their own, so that a write costs what the pieces cost that it changes.
+//! Large strings, in pieces that each have a record. A write pays only for the pieces that it changes.
 //!
-//! What a piece does not have is zeros: there is no piece at all, or it ends before the string does. So what lies between the end of a
-//! string and bytes that are written far behind it takes no memory and no record.
+//! Missing bytes read as zeros: a piece may be absent or end early. So a write far beyond the end of a string needs no memory and no record
+//! for the gap.
 //!
-//! A piece is shared with the records that wait to be written, and with copies of the string. A write copies it first if it is. The
-//! record of the piece that was changed last is put when another one changes, or by [`Large::write_unwritten`].
+//! A piece may be shared with pending records and with copies of the string. A write copies a shared piece first. The record of the most
+//! recently changed piece is written when another piece changes, or by [`Large::write_unwritten`].
 
 use std::ops::Range;
 use std::sync::Arc;

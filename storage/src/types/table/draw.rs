@@ -1,4 +1,4 @@
-//! Entries drawn at random, the same by the same numbers on every replica.
+//! Draws entries at random. The same random numbers give the same entries on every replica.
 
 use smallvec::SmallVec;
 
