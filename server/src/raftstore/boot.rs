@@ -1,4 +1,4 @@
-//! Which boot of the machine this is.
+//! Identifies the current boot of the machine.
 
 use storage::peer_storage::marks::Boot;
 

@@ -1,4 +1,4 @@
-//! The checkpoint thread: what takes long and need not be waited for.
+//! The checkpoint thread: slow work that can run in the background.
 
 use std::sync::Arc;
 use std::time::{Duration, Instant};

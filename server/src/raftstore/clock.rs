@@ -1,4 +1,4 @@
-//! The two clocks that the Raft core is given from outside, which it never reads itself. What the Region makes of them: `super::time`.
+//! The two clocks that the caller passes to the Raft core, which never reads a clock itself. `super::time` derives the Region's time.
 
 use std::time::{SystemTime, UNIX_EPOCH};
 

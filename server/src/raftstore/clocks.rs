@@ -1,15 +1,14 @@
-//! The wall clocks of the other nodes, as this one knows them, and which time they make of it together.
+//! This node's estimates of the other nodes' wall clocks, and the common time that follows from them.
 //!
-//! Voters tell theirs with what they answer to heartbeats. The leader knows when it sent what they answer, so a round trip bounds
-//! the error; with its heartbeats it tells everybody how far each clock is from its own. So every node knows them all, and by the same
-//! rule:
+//! Voters report their clocks in heartbeat responses. The leader knows when it sent the heartbeat, so the round trip bounds the error. Its
+//! heartbeats carry each clock's offset from its own. So every node knows all clocks, and applies the same rule:
 //!
-//! **Time follows the median of the voters' clocks; of an even number, the earlier one of the middle two.** One clock of three that
-//! is wrong changes nothing, whoever leads. Of two the earlier one counts: keys may stay too long, but are not gone too soon. A voter
-//! whose clock is not known yet does not count, nor does one whose release does not tell it. Within the error of what is
-//! known the own clock counts, so that time does not tremble.
+//! **Time follows the median of the voters' clocks. With an even number, it follows the earlier of the middle two.** One wrong clock in
+//! three has no effect, whichever node leads. With two clocks the earlier one counts, so keys may expire late but not early. A voter is
+//! ignored if its clock is not known yet, or its release does not report it. A node uses its own clock if that is within the error of the
+//! estimate, so that time does not jitter.
 //!
-//! A clock is noted as its distance from this node's monotonic clock: when the own wall clock is set, the others stay where they are.
+//! Each clock is stored as an offset from this node's monotonic clock. So setting the local wall clock does not move the others.
 
 use std::collections::BTreeMap;
 

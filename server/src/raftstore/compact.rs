@@ -1,4 +1,4 @@
-//! Forgetting the log behind a durable checkpoint.
+//! Truncates the log behind a durable checkpoint.
 
 use std::collections::BTreeMap;
 

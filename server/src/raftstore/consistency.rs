@@ -1,9 +1,9 @@
-//! Whether the replicas agree: the leader has all of them digest a part of the data now and then, and compares what they found.
+//! Checks that the replicas agree. The leader periodically has all replicas digest a part of the data, and compares the digests.
 //!
-//! A check is an entry, so every replica makes it of the same state ([`storage::dataset::Dataset::check`]). Members tell what they
-//! found in what they answer to heartbeats. When one is missing or found something else, the next check says what a majority of the
-//! voters has found, and a replica that found something else stops. The leader is no judge: it may be the one that has gone wrong;
-//! nor are learners, but they are judged, before they vote.
+//! A check is a log entry, so every replica runs it on the same state ([`storage::dataset::Dataset::check`]). Members report their digests
+//! in heartbeat responses. If a digest is missing or differs, the next check carries the digest of a majority of the voters. A replica with
+//! a different digest then stops. The leader does not decide alone, because it may be the faulty replica. Learners do not count towards the
+//! majority, but they are checked before they become voters.
 
 use std::collections::BTreeMap;
 

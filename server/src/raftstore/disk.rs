@@ -1,12 +1,12 @@
-//! How the disks of the voters are: a leader whose own has become slow, or nearly full, hands over to a voter whose is not.
+//! The health of the voters' disks. A leader whose disk is slow or nearly full hands over to a voter with a healthy disk.
 //!
-//! A disk that stalls for longer than an election time-out costs the leader its leadership anyway: it sends no heartbeats while it
-//! waits. This is about one that is slow all the time, or was until just now, and about `everysec`, where nobody waits for the disk.
+//! A leader sends no heartbeats while it waits for its disk. So a stall longer than an election timeout ends its leadership anyway. This
+//! module handles a disk that is constantly slow, or was until just now. It also handles `everysec`, where nothing waits for the disk.
 //!
-//! Room ends in two steps. From [`DiskRoom::Low`] on the leader refuses what would take more of it, and proposes only what deletes, so
-//! that users can make room; so it does when a majority of the voters is that low, because without them nothing is committed. What
-//! deletions need is kept for them: [`storage::engine::reserve`]. At [`DiskRoom::None`], when others have taken even that, it proposes
-//! nothing. Then the engines refuse to write, and the Peer waits: [`Unsaved`].
+//! Space runs out in two steps. From [`DiskRoom::Low`] on, the leader refuses writes that need more space. It proposes only deletions, so
+//! that users can make room. It does the same when a majority of the voters is that low, because a commit needs them. Space for deletions
+//! is reserved: [`storage::engine::reserve`]. At [`DiskRoom::None`] even that space is taken, and the leader proposes nothing. The engines
+//! then refuse to write, and the Peer waits: [`Unsaved`].
 
 use std::collections::BTreeMap;
 use std::sync::Arc;

@@ -1,5 +1,5 @@
-//! Drives the Peer: hands it what arrived, and lets what it decides happen. No async here: the disk blocks the thread that
-//! drives, and that is how everything that arrives meanwhile shares the next fsync.
+//! Drives the Peer: passes it the incoming events and carries out its decisions. Nothing here is async. The disk blocks the driving thread,
+//! so everything that arrives meanwhile shares the next fsync.
 
 use std::sync::Arc;
 use std::sync::atomic::Ordering;

@@ -1,4 +1,4 @@
-//! When a Peer that hears from no leader campaigns.
+//! Decides when a Peer campaigns if it hears from no leader.
 //!
 //! | what is known | it campaigns |
 //! |---|---|
@@ -7,18 +7,20 @@
 //! | this Peer led, and lost touch with its majority | soon, and again |
 //! | such a quick attempt failed | soon, and again, a few times |
 //!
-//! The *loyalty* (`election-timeout-min-ms`) is the time for which a voter that has heard from a leader neither campaigns nor votes
-//! for another; leases are shorter ([`super::lease`]). The *patience* (`election-timeout-ms`) is how long a leader may be silent
-//! before others act. It adapts: to ten times the round trip that the leader measures and tells with its heartbeats, and to twice
-//! the longest silence after which the leader was heard again lately, up to [`MAX_GROWTH`] times what is configured. So a
-//! crashed process is replaced quickly, and a busy machine or a long line does not cause elections.
+//! After a voter hears from a leader, it neither campaigns nor votes for another candidate for some time. This time is the *loyalty*
+//! (`election-timeout-min-ms`). Leases are shorter ([`super::lease`]).
 //!
-//! Heartbeats adapt, too. A lease counts from when a heartbeat was sent, so what a round trip takes is missing at its end: a leader
-//! tells that it is there [`HEARTBEATS_IN_LEASE`] times in what is left, though no more often than `heartbeat-interval-min-ms`
-//! and no more rarely than `heartbeat-interval-ms` says.
+//! The *patience* (`election-timeout-ms`) is how long a leader may be silent before the voters act. It grows to ten times the round trip,
+//! which the leader measures and sends in its heartbeats. It also grows to twice the longest recent silence after which the leader was
+//! heard again. Its limit is [`MAX_GROWTH`] times the configured value. So a crashed process is replaced quickly, but a busy machine or a
+//! slow link causes no elections.
 //!
-//! Nothing here is a matter of safety but the rule that nobody campaigns within its loyalty, which [`Election::is_due`] asserts.
-//! That a process is gone is a hint, which may be wrong: pre-vote asks the other voters, who keep their own loyalty.
+//! Heartbeats adapt too. A lease starts when a heartbeat is sent, so the round trip uses up part of it. The leader sends
+//! [`HEARTBEATS_IN_LEASE`] heartbeats in the remaining time. The interval stays between `heartbeat-interval-min-ms` and
+//! `heartbeat-interval-ms`.
+//!
+//! Only one rule here matters for safety: a Peer never campaigns within its loyalty. [`Election::is_due`] asserts it. A report that a
+//! process is gone is only a hint and may be wrong. Pre-vote asks the other voters, which keep their own loyalty.
 
 use std::collections::BTreeMap;
 

@@ -1,9 +1,9 @@
-//! Who executes committed entries: as a rule the apply worker, and whoever drives the Peer for a group that is over in a moment.
-//! That spares two changes of thread, and those who wait get their answers as early.
+//! Chooses the thread that executes committed entries. Normally that is the apply worker. The Peer's driver executes a quick group of
+//! entries itself. This saves two thread switches, and clients get their replies just as early.
 //!
-//! The driver of a leader has to tell the others that it leads, and that of a follower to hear it. So it executes nothing that may
-//! take long, does not wait long for readers, and where there are others does not read from the disk: SPOP of a large set
-//! that is only there loads all of it.
+//! A leader's driver must send heartbeats, and a follower's driver must receive them. So the driver executes nothing that may be slow, and
+//! waits only briefly for readers. If there are other Stores, it does not read from disk either: SPOP on a large set that is only on disk
+//! loads the whole set.
 
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, AtomicUsize, Ordering};

@@ -1,7 +1,7 @@
-//! When a leader looks for keys and fields whose time has come.
+//! Schedules the leader's search for expired keys and fields.
 //!
-//! Every [`INTERVAL`], as a rule. Where many expire, that would fall behind: so after a look that left something to be found it
-//! looks again as soon as what it found is gone, at most every [`BUSY_INTERVAL`], so that commands are executed in between.
+//! The search normally runs every [`INTERVAL`]. That is too slow when many keys expire. So if a search leaves some behind, the next one
+//! starts as soon as the keys already found are removed. It runs at most every [`BUSY_INTERVAL`], so that commands are executed in between.
 
 use std::time::{Duration, Instant};
 

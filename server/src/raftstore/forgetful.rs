@@ -1,25 +1,25 @@
-//! Voters whose log may lack its end.
+//! Voters that may have lost the end of their log.
 //!
-//! With `appendfsync everysec` or `no` a voter acknowledges what is in its log, not what is on its disk. A machine that loses power
-//! forgets the last of it, and Raft's proof rests on voters that forget nothing: a majority that has an entry and a majority that
-//! elects have a voter in common, *and that voter still has the entry*. So a Store tells at its start whether the end of its log may be
-//! lost (`storage::peer_storage::marks`); a process that was killed loses nothing, and terms and votes are always synced. Such a Peer
-//! has a *gap*, and this module keeps the proof whole.
+//! With `appendfsync everysec` or `no`, a voter acknowledges entries before they are on its disk. A power cut loses the last of them. But
+//! Raft's proof assumes that voters forget nothing: a majority that has an entry and a majority that elects share a voter, *and that voter
+//! still has the entry*. So a Store checks at startup whether the end of its log may be lost (`storage::peer_storage::marks`). If so, its
+//! Peer has a *gap*, and this module keeps the proof valid. A killed process loses nothing, and terms and votes are always synced.
 //!
-//! **The rule.** A Peer with a gap neither votes nor campaigns until its log has everything again that it may have acknowledged. It
-//! goes on to follow a leader, and what it acknowledges now it has. `T` is its term at the start: it acknowledged nothing in a later one.
+//! **The rule.** A Peer with a gap neither votes nor campaigns until its log again has every entry that it may have acknowledged. It still
+//! follows a leader, and its new acknowledgements are valid. `T` is its term at startup: it acknowledged nothing in a later term.
 //!
-//! **The gap is closed** by a log that has
+//! **The gap is closed** when the log has
 //!
-//! - everything up to the index that a leader has told for this gap: its last one at that moment. Whatever this Peer acknowledged
-//!   is committed there or before, or nowhere. A number, drawn for each gap, tells the answer from one to an earlier gap;
-//! - or an entry of a term after `T`: that term's leader had all that was committed before.
+//! - all entries up to the index that a leader reported for this gap, which was the leader's last index at that moment. An entry that this
+//!   Peer acknowledged is committed at or before that index, or not at all. Each gap has a random number, which distinguishes this answer
+//!   from an answer about an earlier gap;
+//! - or an entry of a term after `T`: that term's leader had all entries that were committed before.
 //!
-//! The leader forgets what it believed this Peer to have, and probes. Its heartbeats may name a commit index that the
-//! log does not reach any more, or reaches with other entries; until the gap is closed only appends move it. A Peer that
-//! knows of no gap and is told of such an index has found one: its disk, or an earlier release, has lost entries unnoticed.
+//! The leader resets its record of this Peer's progress, and probes. Its heartbeats may carry a commit index that the Peer's log no longer
+//! reaches, or reaches with different entries. So only appends advance the commit index until the gap is closed. A Peer without a known gap
+//! that receives such an index has discovered a gap: its disk, or an earlier release, has silently lost entries.
 //!
-//! **Votes in spite of a gap** go to a candidate that certainly has what was forgotten, or where nobody can know more:
+//! **A Peer votes in spite of a gap** if the candidate certainly has the lost entries, or if no voter can know more:
 //!
 //! | the candidate | why |
 //! |---|---|
@@ -28,16 +28,18 @@
 //! | has the newest log of those that are there, and the others are waited for no longer | see below |
 //! | belongs to a release that does not know this rule | it would go on without it, as before |
 //!
-//! **Nobody knows more** when all voters have answered in one round, nobody has a leader, and those without a gap are no majority; or when
-//! there was no leader anywhere for [`PATIENCE_MS`]. Then the one with the newest log is to lead, Peers with a gap included. Acknowledged
-//! writes can be lost here and only here: those of the last second before the power failed (with `no`, of what the system had not
-//! written), if no disk of those that are there has them. The log says so. A Store that returns later, and has executed an entry in
-//! whose place the others have another one, stops and says how to replace it.
+//! **No voter knows more** in two cases. In the first, all voters have answered in one round, none has a leader, and the voters without a
+//! gap are not a majority. In the second, there was no leader anywhere for [`PATIENCE_MS`]. The Peer with the newest log should then lead,
+//! even if it has a gap.
 //!
-//! **Leases** count a Peer with a gap: it owes loyalty to the leader that it hears as everybody does, and votes for fewer, not for more.
+//! Acknowledged writes can be lost here and only here. At risk are the writes of the last second before the power cut (with `no`, all that
+//! the system had not written out). They are lost if no reachable voter has them on disk. A log message says so. A Store that returns later
+//! may have executed an entry that the others have replaced. It then stops, and tells the operator how to replace the Store.
 //!
-//! **A leader of an older release** tells no index. Once it had [`TELLING_MS`] for it, the gap is closed by one of its appends that leaves
-//! nothing out that it calls committed. It would not probe by itself, but for the connection that has broken when the power failed.
+//! **Leases** count a Peer with a gap. It owes loyalty to its leader like any voter, and a gap only restricts its votes.
+//!
+//! **A leader of an older release** reports no index. The Peer waits [`TELLING_MS`] for one. After that, an append that reaches the
+//! leader's commit index closes the gap. Such a leader probes only because the power cut broke the connection.
 
 use std::collections::BTreeMap;
 

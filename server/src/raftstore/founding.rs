@@ -1,31 +1,31 @@
 //! Which founders take part: a voter that has lost its disk must not come back as a voter that remembers nothing.
 //!
-//! The Stores of `cluster-peers` begin with the same first index and no entry, each on its own. One whose directory was lost looks
-//! like one that starts for the first time, and would vote although it has forgotten what it had acknowledged. So a founder
-//! neither votes, acknowledges nor campaigns before it is *admitted*, which happens once and is durable.
+//! The Stores of `cluster-peers` start independently, with the same first index and no entry. A Store that lost its directory looks like a
+//! new one. It would vote although it has forgotten entries that it acknowledged. So a founder does not vote, acknowledge or campaign until
+//! it is *admitted*. Admission happens once and is durable.
 //!
-//! Each Store draws a number when its directory is made, its *birth*. A founder that is not admitted asks the others; who is asked
-//! remembers the birth, durably and for good, before it answers. An answer that tells of another birth proves that this Store's
-//! data is lost: it stops, and says how to replace it. Of `n` founders, others must have remembered the birth:
+//! Each Store draws a random number, its *birth*, when its directory is created. A founder that is not admitted asks the other founders.
+//! Each of them records the birth, durably and permanently, before it answers. An answer with a different birth proves that this Store has
+//! lost its data. The Store then stops, and tells the operator how to replace it. With `n` founders, admission needs this many others to
+//! have recorded the birth:
 //!
 //! | who | how many | then this Store |
 //! |---|---|---|
 //! | any | ⌈n/2⌉ | was late |
 //! | founders that are not admitted and know of no founding, or that have founded the cluster with this Store | ⌊n/2⌋ | founds the cluster, with them |
 //!
-//! The cluster is founded when all have answered, or after [`PATIENCE_ROUNDS`] without those that have not. Whom it was founded with
-//! need not wait.
+//! The cluster is founded when all founders have answered, or after [`PATIENCE_ROUNDS`] without the silent ones. A Store need not wait if
+//! another Store has already founded the cluster with it.
 //!
-//! A Store that has lost its disk finds ⌈n/2⌉ in no other way than with one of those that remember its first birth, because that
-//! many and those of its first admission are more than the `n - 1` others. It finds ⌊n/2⌋ that take no part only among Stores that
-//! nobody who takes part has ever reached, and these are then, with it, a majority that cannot know of the others. Of three, one of
-//! them must never have been there, one be lost with its disk and one be unreachable; whoever wants to exclude that waits for all
-//! when a cluster is founded.
+//! A Store may lose its disk and ask again. Any ⌈n/2⌉ others then include one that remembers its first birth, because ⌈n/2⌉ plus the Stores
+//! of its first admission are more than the `n - 1` others. It can find ⌊n/2⌋ unadmitted founders only among Stores that no admitted Store
+//! has ever reached. Together with it, they are a majority that cannot know of the rest. With three founders, this needs one that was never
+//! there, one that lost its disk and one that is unreachable. To rule that out, wait for all founders when you found a cluster.
 //!
-//! One that is not admitted may still become a founder of another cluster, when its configuration is corrected. It keeps what it
-//! remembers, because others may count on it (`storage::peer_storage::vacant`).
+//! A Store that is not admitted may still found another cluster after its configuration is corrected. It keeps the recorded births, because
+//! other Stores may rely on them (`storage::peer_storage::vacant`).
 //!
-//! A Store that joins later is admitted from the beginning: it votes because the log says so, and ids are not given twice.
+//! A Store that joins later is admitted from the start: the log makes it a voter, and ids are never reused.
 
 use std::collections::BTreeMap;
 

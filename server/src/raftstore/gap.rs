@@ -1,5 +1,5 @@
-//! What a Peer whose log may lack its end has found out: from its leader, and where there is none from the other voters. The rule is
-//! told by the module `forgetful`.
+//! The state of a Peer that may have lost the end of its log. It holds the answers of the leader, or of the other voters if there is no
+//! leader. The module `forgetful` explains the rule.
 
 use std::collections::BTreeMap;
 

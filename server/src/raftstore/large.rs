@@ -1,9 +1,9 @@
 //! Entries of many megabytes, which keep links and disks busy for seconds.
 //!
-//! Meanwhile a leader sends no heartbeats, and its followers answer none. Nobody is lost, so nobody is to act as if: before such an
-//! entry, the leader tells its followers by a heartbeat with a longer round trip to be more patient ([`super::election`]), and it
-//! does not step down because they are silent, until the entry is committed or has had its time. Leases are not longer for it: they count
-//! from heartbeats that were answered.
+//! During that time the leader sends no heartbeats, and its followers answer none. This must not be mistaken for a failure. So before such
+//! an entry, the leader sends a heartbeat that reports a longer round trip, which raises the followers' patience ([`super::election`]). The
+//! leader does not step down over silent followers until the entry is committed or its time is up. Leases do not get longer: they count
+//! from answered heartbeats.
 
 use bytes::{BufMut, BytesMut};
 use prost::Message as _;

@@ -6,9 +6,9 @@
 //! has echoed: from when the message was *sent*, which is before it was received. No clock is compared with another
 //! Store's; only their rates matter, and [`LEASE_MARGIN_PERCENT`] covers their drift.
 //!
-//! What the lease does not survive: a transfer of leadership in the same term (the target is told to campaign at once,
-//! and voters obey), and a voter that restarts and forgets whom it heard (it therefore refuses to vote for one election
-//! time-out, see `Peer::may_vote`).
+//! Two events break the lease. One is a leadership transfer in the same term: the target is told to campaign at once, and the voters obey.
+//! The other is a voter that restarts and forgets its leader. A restarted voter therefore refuses to vote for one election timeout (see
+//! `Peer::may_vote`).
 
 use std::collections::BTreeMap;
 use std::sync::atomic::{AtomicU64, Ordering};

@@ -1,8 +1,8 @@
 //! When new commands may enter the log: see [`storage::level`].
 //!
-//! The leader brings a level into force as soon as all members, learners included, have told in its term that they execute it. A
-//! member that is down keeps the next level waiting, not the one in force. While it is being found out, requests that need more
-//! are sent again by whoever waits; after that they are refused with the names of the nodes that hold it up.
+//! The leader activates a level once all members, including learners, have reported in its term that they support it. A member that is down
+//! delays the next level, but does not affect the current one. While the leader collects the reports, callers retry requests that need a
+//! higher level. After that, such requests are refused with the names of the nodes that block the level.
 
 use std::collections::BTreeMap;
 

@@ -1,9 +1,9 @@
-//! Telling followers of a commit at once, where clients wait to hear of it.
+//! Notifies followers of a commit at once if their clients listen for changes.
 //!
-//! A follower hears of a commit with the next append or heartbeat: a message of its own for each one would be half of all messages. While
-//! nobody writes, that is up to a heartbeat interval later. Clients that keep copies, or listen to keyspace notifications, would hear of a
-//! change so much later on one Store than on another. So a follower tells that it has such clients, with what it answers to heartbeats,
-//! and the leader sends a heartbeat as soon as it has nothing else to do. Under load the next append comes sooner.
+//! A follower normally learns of a commit from the next append or heartbeat, because a separate message per commit would be half of all
+//! messages. Without further writes, the delay is up to one heartbeat interval. Invalidations and keyspace notifications would arrive that
+//! much later on one Store than on another. So a follower reports in its heartbeat responses that it has clients for them. The leader then
+//! sends a heartbeat as soon as it is idle. Under load the next append comes sooner.
 
 use std::collections::BTreeSet;
 

@@ -1,4 +1,4 @@
-//! Large collections that nobody waits for come into memory on a thread of their own.
+//! A background thread that loads large collections when no client waits for them.
 
 use std::thread::JoinHandle;
 

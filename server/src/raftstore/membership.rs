@@ -1,12 +1,11 @@
-//! Who belongs to the Region: a change of its members, from the request to the entry's effect.
+//! Membership changes of the Region, from the request to the entry's effect.
 //!
-//! A Peer has the id of its Store: a Store has one Peer, and ids are not given twice. Raft's ConfState says who votes; the
-//! Region's descriptor says who there is and where, and its `conf_ver` counts the changes. Both are functions of the log, and
-//! take effect when the entry is handed over to be executed, in log order, on every replica.
+//! A Peer has the id of its Store: a Store has one Peer, and ids are never reused. Raft's ConfState lists the voters. The Region's
+//! descriptor lists the members and their addresses, and its `conf_ver` counts the changes. Both follow from the log alone. A change takes
+//! effect when its entry is handed over for execution, in log order, on every replica.
 //!
-//! A new member joins as a learner, gets a snapshot, and is promoted by the leader when its log is nearly whole
-//! ([`Peer::promote_learner`]). One change is under way at a time; a change of several members is joint, and Raft leaves the
-//! joint configuration by itself.
+//! A new member joins as a learner and gets a snapshot. The leader promotes it when it has nearly caught up ([`Peer::promote_learner`]).
+//! One change runs at a time. A change of several members uses a joint configuration, which Raft leaves by itself.
 
 use std::sync::Arc;
 

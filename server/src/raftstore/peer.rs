@@ -1,5 +1,5 @@
-//! A Region's replica on this Store: its fields, its inputs, and what follows every one of them. The verbs are in the
-//! neighbouring files: `propose`, `read`, `ready`, `compact`.
+//! A Region's replica on this Store: its fields, its inputs, and the work after each input. The operations are in the neighbouring files:
+//! `propose`, `read`, `ready`, `compact`.
 
 use std::collections::VecDeque;
 use std::sync::Arc;

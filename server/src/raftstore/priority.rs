@@ -1,8 +1,8 @@
 //! Which Store should lead (`leader-priority`): a leader hands over to a voter of higher priority that has caught up.
 //!
-//! The `raft` crate has priorities of its own, which are not used: a voter refuses a candidate of lower priority unless its log has a
-//! higher index, whatever its term. A voter with a longer log of an older term then refuses the only one that could be elected, for
-//! ever; the simulated world found it.
+//! The `raft` crate's own priorities are not used. With them, a voter refuses a candidate of lower priority unless the candidate's log has
+//! a higher index, regardless of its term. A voter with a longer log from an older term would then refuse the only electable candidate for
+//! ever.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;

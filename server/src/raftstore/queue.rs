@@ -1,5 +1,5 @@
-//! A queue between threads whose consumer takes everything at once and sleeps without spinning: on a machine with few
-//! cores a spinning consumer takes the time of those whom it waits for.
+//! A queue between threads. The consumer takes all items at once and sleeps without spinning. On a machine with few cores, a spinning
+//! consumer would take CPU time from the producers.
 
 use std::time::Duration;
 

@@ -1,4 +1,4 @@
-//! What Raft has decided: to be persisted, sent and applied, in an order that matters.
+//! Handles Raft's Ready: persists, sends and applies it. The order matters.
 
 use raft::Ready;
 use raft::eraftpb::{Entry, EntryType, Message};

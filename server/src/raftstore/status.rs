@@ -1,4 +1,4 @@
-//! What INFO, ROLE and WAIT are told of the Raft core: a copy, published by the store thread.
+//! The status of the Raft core for INFO, ROLE and WAIT: a copy that the store thread publishes.
 
 use std::sync::Arc;
 

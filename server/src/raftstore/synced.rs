@@ -1,8 +1,8 @@
-//! Up to where logs are on disks: what WAITAOF answers from.
+//! Tracks how far the logs are synced to disk, for WAITAOF.
 //!
-//! With `appendfsync always` that is wherever they end. In the weaker modes an acknowledgement says that a majority has an entry in
-//! its log; a sync in the background makes it durable, every second or when somebody wants it. Voters tell the leader in what they
-//! answer to it, and the leader tells in its heartbeats what a majority has, so that every Store can answer.
+//! With `appendfsync always`, a log is synced to its end. In the weaker modes, an acknowledgement means only that a majority has the entry
+//! in its log. A background sync makes it durable, every second or on request. Voters report their synced index in their responses to the
+//! leader. The leader's heartbeats carry the index that a majority has synced, so every Store can answer.
 
 use std::collections::BTreeMap;
 

@@ -1,7 +1,6 @@
 //! The Region's logical time, by which keys expire.
 //!
-//! It goes on by the monotonic clock and follows what the wall clocks show (the own one, held to the others' by
-//! [`super::clocks`]):
+//! It advances with the monotonic clock and follows the local wall clock, which [`super::clocks`] corrects by the other nodes' clocks:
 //!
 //! | the wall clock is | the Region's time |
 //! |---|---|
@@ -10,12 +9,11 @@
 //! | further ahead, for longer | follows: the clock was wrong before |
 //! | behind | goes on, one part in a thousand slower, until the wall clock has caught up |
 //!
-//! It never goes back, so what has expired does not come back, and never stands still, so a lock of ten seconds lasts ten seconds. By
-//! how much it is ahead of the wall clock, its *lead*, is known: times of expiry that clients give in Unix time are moved by it
-//! ([`storage::lead`]).
+//! It never goes back, so expired keys do not return. It never stops, so a ten-second lock lasts ten seconds. Its *lead* is how far it is
+//! ahead of the wall clock. Expiry times that clients give in Unix time are shifted by the lead ([`storage::lead`]).
 //!
-//! The monotonic clock counts while the machine sleeps. A virtual machine that was halted by its host has lost that time on both clocks;
-//! when its wall clock is set right, that looks like any other correction, and is followed after ten seconds.
+//! The monotonic clock keeps counting while the machine sleeps. But a virtual machine that its host pauses loses that time on both clocks.
+//! Resetting its wall clock looks like any other correction, and the Region's time follows after ten seconds.
 
 use std::sync::atomic::{AtomicI64, AtomicU64, Ordering};
 
