@@ -1,8 +1,8 @@
-//! Who is at the other end: the hello, the proofs of the cluster secret, and the refusals.
+//! Authenticates the other end: the hello, the proofs of the cluster secret, and the refusals.
 //!
-//! A proof is HMAC-SHA256 under the cluster secret over a label that names the role, the whole hello (protocol version,
-//! purpose, cluster id, both store ids, the dialer's nonce) and the acceptor's nonce. So it is worth nothing on another
-//! connection (nonces), for another purpose or between other Stores, or sent back to whoever made it (role and ids).
+//! A proof is an HMAC-SHA256 keyed with the cluster secret. It covers a label for the role, the whole hello (protocol version, purpose,
+//! cluster id, both store ids, the dialer's nonce) and the acceptor's nonce. So it cannot be replayed on another connection (nonces), for
+//! another purpose or between other Stores. Nor can it be reflected to its sender (role and ids).
 
 use bytes::{Buf, BufMut};
 use hmac::{Hmac, Mac};

@@ -1,4 +1,4 @@
-//! The other Stores: who they are, where they are, and the links to them. Changes when the members change.
+//! The other Stores: their ids, their addresses and the links to them. It changes with the membership.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;

@@ -1,9 +1,8 @@
 //! Forwarded requests, the asking side: many in flight on one connection, answered in any order.
 //!
-//! The one thing that must never happen is that a write is sent twice because somebody believed that the first time did
-//! not count. So a request is `NotSent` only while its frame's last byte has not been given to the kernel and never will
-//! be; whoever has received less than a whole frame has received nothing. From then on only the other side can say
-//! what became of it, and without its word the outcome is `Unknown`.
+//! A write must never be sent twice on the wrong assumption that the first attempt failed. So a request is `NotSent` only if the last byte
+//! of its frame has not reached the kernel and never will. The receiver ignores an incomplete frame. After that byte, only the receiver
+//! knows the outcome. Without its answer the outcome is `Unknown`.
 
 use std::collections::{HashMap, VecDeque};
 

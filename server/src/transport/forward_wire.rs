@@ -1,5 +1,5 @@
-//! Forwarded requests and their answers as bytes. The bulk of either goes last in its message, and is referred to, not
-//! copied, in both directions.
+//! The encoding of forwarded requests and their answers. The payload comes last in each message. It is referenced, not copied, in both
+//! directions.
 
 use bytes::{Buf, BufMut, Bytes, BytesMut};
 use prost::Message;

@@ -4,8 +4,8 @@
 //! kind u8 | length u32 LE | crc32 u32 LE, over kind, length and payload | payload
 //! ```
 //!
-//! A frame's kind fixes how long it may be, and a length is never believed before the bytes are there: the read buffer
-//! grows with what has arrived, at most to twice that.
+//! A frame's kind sets its maximum length. The length field is not trusted before the bytes arrive: the read buffer grows to at most twice
+//! the bytes received.
 
 use bytes::{BufMut, Bytes, BytesMut};
 use thiserror::Error;

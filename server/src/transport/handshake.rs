@@ -1,6 +1,6 @@
 //! The four frames that open a link, on both sides.
 //!
-//! Reads are of exact length into arrays on the stack: whoever has not proved the secret makes this Store allocate nothing.
+//! Reads have an exact length and go into arrays on the stack. So a peer causes no allocation until it has proved the secret.
 
 use std::io;
 

@@ -1,7 +1,7 @@
-//! A node that wants to join proves the cluster secret where it asks: on the port of clients.
+//! A joining node proves the cluster secret on the client port, where it asks to join.
 //!
-//! The proof is `nonce:HMAC-SHA256`, both hexadecimal, over the nonce and the address that the node gives. It tells a listener no
-//! more than the handshake of a link does.
+//! The proof is `nonce:HMAC-SHA256`, both hexadecimal, over the nonce and the address that the node gives. It reveals no more to an
+//! eavesdropper than a link's handshake does.
 
 use hmac::{Hmac, Mac};
 use sha2::Sha256;

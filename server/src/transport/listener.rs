@@ -1,4 +1,4 @@
-//! The accepting side of every link: a bounded number of strangers, one connection per peer and purpose.
+//! The accepting side of every link: a bounded number of unauthenticated connections, and one connection per peer and purpose.
 
 use std::collections::{HashMap, VecDeque};
 use std::net::SocketAddr;

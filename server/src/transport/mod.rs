@@ -9,8 +9,8 @@
 //! | forward | one per peer, kept standing | requests with an id | answers, in any order | [`ForwardError::NotSent`] |
 //! | snapshot | one per snapshot | the MsgSnapshot, chunks at a bounded rate | one acknowledgement | [`Handler::snapshot_sent`] with false |
 //!
-//! A message from the store thread goes into a queue and wakes the link's task, which encodes all that waits and writes
-//! it with one system call; nothing lies between. What arrives is handed to the [`Handler`] by the task that read it.
+//! A message from the store thread goes straight into a queue and wakes the link's task. The task encodes all queued messages and writes
+//! them with one system call. The task that reads an incoming message passes it to the [`Handler`].
 //!
 //! # The wire
 //!
@@ -29,53 +29,52 @@
 //! | E2 chunk | sequence, crc32, whether it is the last, bytes | 1 MiB | chunks have 512 KiB |
 //! | E3 end | ok, text | 256 bytes | it is for a log line |
 //!
-//! An unknown or unexpected kind, a length beyond the kind's limit or a wrong checksum ends the connection. Buffers grow
-//! with what has arrived, to at most twice that: a length alone moves nothing.
+//! An unknown or unexpected kind, a length above the kind's limit or a wrong checksum closes the connection. Buffers grow to at most twice
+//! the bytes received, so a length field alone allocates nothing.
 //!
 //! # The handshake
 //!
-//! 1. The dialer sends hello: who it is, whom it wants, of which cluster, for which purpose, and a nonce of 32 bytes.
+//! 1. The dialer sends hello: its own id, the acceptor's id, the cluster, the purpose, and a nonce of 32 bytes.
 //! 2. The acceptor refuses another version, an unknown store id, its own id, or a hello meant for another Store; else it answers
 //!    with a nonce of its own.
 //! 3. The dialer proves the cluster secret: HMAC-SHA256 over its role, the whole hello and the acceptor's nonce.
-//! 4. The acceptor compares in constant time, refuses a dialer of another cluster (whose mistake it believes now:
-//!    [`Handler::mistaken`]), and proves the secret in the same way in its own role.
+//! 4. The acceptor compares the proof in constant time. It refuses a dialer of another cluster, and can now trust that the mistake is real
+//!    ([`Handler::mistaken`]). Otherwise it proves the secret in the same way, in its own role.
 //!
-//! While operators change the secret, a Store knows several: it accepts each, answers with the one that the dialer has proved, and
-//! as a dialer tries them by turns where it is refused ([`Transport::set_secrets`]).
+//! A Store knows several secrets while operators rotate them. As an acceptor it takes any of them, and answers with the one that the dialer
+//! proved. As a dialer it tries them in turn when it is refused ([`Transport::set_secrets`]).
 //!
-//! A nonce holds the number of its sender's process, drawn at its start, and 16 random bytes (all 32 are random with the first
-//! release). A second process of a Store is refused while the first one answers, and stops ([`Handler::twin`]); see `pulse`.
+//! A nonce holds a number that the sender's process drew at startup, and 16 random bytes. (Nodes of the first release send 32 random
+//! bytes.) While a Store's first process answers, a second process is refused and stops ([`Handler::twin`]); see `pulse`.
 //!
-//! Both nonces make a recording worthless; role, store ids and purpose in the proof make it worthless elsewhere and in the
-//! other direction. The caller proves first, so that the port tells strangers nothing to guess secrets with. What this
-//! does not do: hide the traffic, or protect it from someone who can change packets after the handshake. That is what
-//! `tls-cluster` is for ([`crate::tls`]); links without it belong on a network that is trusted that far, and the secret should
-//! be long and random.
+//! The two nonces prevent replay. The role, store ids and purpose make a proof useless on other links and in the other direction. The
+//! dialer proves first, so the port gives strangers no material for guessing the secret. The handshake does not encrypt the traffic or
+//! protect later packets from tampering. `tls-cluster` does that ([`crate::tls`]). Without it, links need a trusted network, and the secret
+//! should be long and random.
 //!
-//! With TLS, its handshake comes before the hello. The acceptor knows it by the first byte. One that must have TLS refuses a
-//! plain hello with a code that makes a dialer with certificates come again with TLS, so that a cluster can be changed over node
-//! by node; nothing ever falls back to a plain link.
+//! With TLS, the TLS handshake comes before the hello. The acceptor detects it by the first byte. An acceptor that requires TLS refuses a
+//! plain hello with a special code, and a dialer with certificates then reconnects with TLS. So a cluster can switch to TLS node by node. A
+//! link never falls back to plain text.
 //!
-//! A handshake has [`TransportOptions::handshake_timeout`]; of the strangers under way only
-//! [`TransportOptions::unauthenticated_connections`] may be there, beyond that the oldest goes. Every refusal leaves a
-//! log line that says what to check (a flood of them becomes a count). A client of another protocol gets a line of text.
+//! A handshake must finish within [`TransportOptions::handshake_timeout`]. At most [`TransportOptions::unauthenticated_connections`]
+//! handshakes may be in progress; beyond that the oldest is closed. Every refusal logs a line that says what to check, and a flood of
+//! refusals is logged as a count. A client of another protocol gets a line of text.
 //!
 //! # Life of a link
 //!
-//! The dialer pings every [`TransportOptions::ping_interval`]; whoever hears nothing for
-//! [`TransportOptions::silence_limit`] gives the connection up, so that a peer that vanished without a word is noticed
-//! long before TCP would. After a break the dialer waits, exponentially longer and with jitter, up to
-//! [`TransportOptions::backoff_longest`], or until that peer dials us. An acceptor's newer connection of a peer and purpose
-//! replaces the older. While there is no link, raft messages wait for the running attempt and are dropped when it fails.
+//! The dialer pings every [`TransportOptions::ping_interval`]. Either side closes the connection when it receives nothing for
+//! [`TransportOptions::silence_limit`]. This detects a vanished peer long before TCP would. After a break, the dialer backs off
+//! exponentially with jitter, up to [`TransportOptions::backoff_longest`], or until that peer dials this Store. At the acceptor, a new
+//! connection replaces the old one of the same peer and purpose. While there is no link, raft messages wait for the current connection
+//! attempt, and are dropped if it fails.
 //!
 //! # Forwarding
 //!
-//! [`ForwardError`] says what may be done with a request; a write is never sent twice. `NotSent` is said only while the
-//! last byte of its frame has not been given to the kernel: the queue was full, no link stood, or it broke before. The
-//! overall time-out has the grain of the ping interval.
+//! [`ForwardError`] tells the caller what it may do with a request; a write is never sent twice. `NotSent` is returned only if the last
+//! byte of the frame has not reached the kernel: the queue was full, there was no link, or the link broke first. The overall timeout has
+//! the resolution of the ping interval.
 //!
-//! Everything here is for a Store with peers. Without any there is no listener, no task, and nothing to send to.
+//! All of this applies to a Store with peers. A Store without peers has no listener, no task and no destination.
 
 mod auth;
 mod connection;

@@ -1,4 +1,4 @@
-//! What a transport is started with, and its limits.
+//! The options and limits of a transport.
 
 use std::fmt;
 use std::io;

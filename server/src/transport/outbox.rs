@@ -1,4 +1,4 @@
-//! What is to be written: many small frames gathered for one system call, large payloads referred to, not copied.
+//! Pending output. Many small frames are gathered for one system call. Large payloads are referenced, not copied.
 
 use std::collections::VecDeque;
 use std::io::IoSlice;

@@ -1,4 +1,4 @@
-//! How far a snapshot is on its way, for operators.
+//! The progress of a snapshot transfer, for operators.
 
 use parking_lot::Mutex;
 

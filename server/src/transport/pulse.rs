@@ -1,10 +1,11 @@
-//! Which process of a Store answers, so that another one with its id is known for what it is.
+//! Tracks which process of a Store is alive, to detect a second process with the same id.
 //!
-//! A machine may start with the id of a living Store: by mistake, or because its data directory is a copy. Were its connections to
-//! take the place of the older ones, as those of a Store that has started again do, the two would take turns. So each process draws
-//! a number when it starts, which the handshake tells, and the connection that this Store has made to another one decides: when a
-//! ping that leaves after the newcomer has come is answered, the process there lives. One that has ended, or whose machine is
-//! gone, answers nothing, however long its connection seems to stand.
+//! A machine may start with the id of a live Store, by mistake or because its data directory is a copy. A restarted Store's connections
+//! replace the older ones. If a duplicate's connections did so too, the two processes would keep displacing each other.
+//!
+//! So each process draws a random number at startup and sends it in the handshake. This Store's outgoing connection decides which process
+//! counts. The process at its other end is alive if it answers a ping that was sent after the newcomer arrived. A process that has ended,
+//! or whose machine is gone, never answers, even if its connection still looks open.
 
 use tokio::sync::watch;
 use tokio::time::{Duration, timeout};
