@@ -1,5 +1,5 @@
-//! Tells the cluster where this Store is, when its own configuration says something else than the cluster knows: after a
-//! restart at another address. While there is no leader to tell, every member is.
+//! Announces this Store's configured address when the cluster knows a different one, as after a restart at a new address. While there is no
+//! leader, the Store sends its address to every member.
 
 use std::convert::Infallible;
 use std::sync::Arc;

@@ -1,9 +1,9 @@
-//! Commands that wait until they find something: BLPOP and its kin, XREAD and XREADGROUP with BLOCK.
+//! Blocking commands: BLPOP and related commands, XREAD and XREADGROUP with BLOCK.
 //!
-//! The clients of all Stores wait in one queue, at the leader ([`crate::machine::waits`]). So who came first is served first, and what a
-//! client takes is in the same log entry as what brought it. A client's own Store comes again to the next leader, with the time that the
-//! client has waited. Nothing is taken twice or lost on the way: as for any forwarded write, the log tells what became of a request whose
-//! leader does not answer.
+//! The clients of all Stores wait in one queue at the leader ([`crate::machine::waits`]). So they are served in order of arrival, and a
+//! client's command shares a log entry with the write that supplied its data. After a leader change, the client's Store resends the request
+//! with the time already waited. No element is taken twice or lost. If the leader does not answer, the log shows the outcome of the
+//! request, as for any forwarded write.
 
 use std::cell::Cell;
 use std::future::Future;

@@ -1,6 +1,6 @@
-//! What a web browser sends. A page may make its visitor's browser send an HTTP request to any port of the visitor's machine;
-//! the lines of its body would be executed as commands. No command is named as a request's first line or header is, so a
-//! connection that sends one is closed before the body is looked at, as Redis does.
+//! Detects requests from web browsers. A page can make a browser send an HTTP request to any port of the visitor's machine, and the lines
+//! of the body would run as commands. An HTTP request line or header matches no command name. So the server closes a connection that sends
+//! one before it looks at the body, as Redis does.
 
 use crate::logging::Recurring;
 use crate::session::Client;

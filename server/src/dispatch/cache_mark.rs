@@ -1,5 +1,5 @@
-//! A file in the data directory that says: what is here a cache has taken in, and may be deleted to make room. A start that finds
-//! more than `maxmemory` there, because the limit is lower now, need not ask.
+//! A marker file in the data directory. It says that the data belongs to a cache and may be evicted. If the server starts with a lower
+//! `maxmemory` and finds more data than that, it may evict without asking the operator.
 
 use std::fs::{self, File};
 use std::io;

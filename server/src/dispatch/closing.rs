@@ -1,5 +1,5 @@
-//! Clients that the server closes on its own: those that say nothing for too long (`timeout`), and those that take most memory while all
-//! together take too much (`maxmemory-clients`). Others that are idle only give their buffers back.
+//! Closes clients that are idle for too long (`timeout`). Also closes the clients that use the most memory when all clients together use
+//! too much (`maxmemory-clients`). Other idle clients only release their buffers.
 
 use std::cmp::Reverse;
 use std::sync::atomic::Ordering;

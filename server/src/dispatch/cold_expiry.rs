@@ -1,8 +1,8 @@
 //! Removal of expired keys that are only on disk, while memory does not hold all keys.
 //!
-//! Such a key is invisible from its time on and vanishes when it is asked for. Nobody may ever ask; so the leader walks the
-//! records of the kv engine, slowly, and faster where many have expired. A large hash of which some fields have expired stays on
-//! disk: it loses them a bounded number at a time, as one in memory does.
+//! Such a key is invisible once it expires, and is removed when a client accesses it. That may never happen, so the leader scans the
+//! records of the kv engine. The scan is slow, and speeds up where many keys have expired. A large hash with some expired fields stays on
+//! disk. These fields are removed in bounded batches, as for a hash in memory.
 
 use std::convert::Infallible;
 use std::sync::Arc;

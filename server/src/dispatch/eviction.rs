@@ -1,11 +1,11 @@
 //! Making room in a cache: while its data exceeds `maxmemory`, the leader proposes the deletion of keys.
 //!
-//! Choosing and deleting happen beside the commands that fill the memory. They begin as soon as an entry has exceeded the limit, and
-//! who writes waits when they lag behind ([`settle`]), so that the limit is exceeded by little. When nothing may be deleted,
-//! commands that may need memory are refused ([`is_out_of_memory`]).
+//! Eviction runs concurrently with the commands that fill memory, and starts as soon as an entry exceeds the limit. Writers wait when it
+//! lags behind ([`settle`]), so the excess stays small. When no key may be evicted, commands that may need memory are refused
+//! ([`is_out_of_memory`]).
 //!
-//! What a store has taken in is not deleted unless the operator agrees: [`storage::dataset`] tells the two apart, a mark in the
-//! directory ([`cache_mark`]) remembers it, and the log says what to do.
+//! Data that was written while the server was a store, not a cache, is evicted only if the operator agrees. [`storage::dataset`]
+//! distinguishes the two cases, a marker file ([`cache_mark`]) records which one applies, and a log message says what to do.
 
 use std::convert::Infallible;
 use std::sync::Arc;

@@ -1,4 +1,4 @@
-//! The leader's end of forwarding: runs what another Store's connection sent, or says who leads.
+//! The leader's end of forwarding: runs a request from another Store's connection, or names the leader.
 
 use std::sync::Arc;
 

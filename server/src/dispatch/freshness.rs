@@ -1,8 +1,8 @@
-//! How old this Store's memory may be: what makes stale reads bounded.
+//! Tracks how stale this Store's memory may be, to bound stale reads.
 //!
-//! A round of ReadIndex that has ended proves that memory reflects everything that was acknowledged before the round began,
-//! anywhere. So memory is never older than the beginning of the last round that succeeded. Reads that accept a bound start
-//! a round when half of it has passed, and wait only when all of it has.
+//! A completed ReadIndex round proves that memory has every write that any Store acknowledged before the round began. So memory is never
+//! older than the start of the last successful round. A read with a staleness bound starts a round when half of the bound has passed. It
+//! waits only when the whole bound has passed.
 
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};

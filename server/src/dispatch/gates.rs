@@ -1,5 +1,5 @@
-//! The chain of checks before every command. Their order is observable, and is Redis's (`processCommand`): a command that
-//! does not exist is told so before a password is asked for, and a wrong number of arguments before that.
+//! The chain of checks before every command. Clients can observe their order, which is Redis's (`processCommand`). An unknown command is
+//! reported first, then a wrong number of arguments, then a missing password.
 
 use super::eviction::is_out_of_memory;
 use super::pause;

@@ -1,5 +1,5 @@
-//! The kinds of handlers besides data commands. A handler's type says what it may touch: a session command the connection
-//! and no data, an admin command everything that is shared, asynchronously.
+//! The kinds of handlers other than data commands. A handler's type says what it may touch. A session command gets the connection and no
+//! data. An admin command gets all shared state and is asynchronous.
 
 use std::future::Future;
 use std::pin::Pin;

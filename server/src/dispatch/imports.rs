@@ -1,4 +1,4 @@
-//! What is known of RDB files that this Store loads through the log: one at a time.
+//! The status of this Store's RDB imports through the log. One import runs at a time.
 
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};

@@ -1,10 +1,12 @@
 //! Removal of expired keys that reads meet.
 //!
-//! A key is invisible from its time on, but it takes room, is counted, and nobody has been told that it expired, until an
-//! entry removes it. The leader's own search finds keys within tens of milliseconds; a key that a client asks for is to
-//! vanish at once, also where that search is switched off or has not got to it. So a read that meets one has its removal
-//! proposed, and does not wait for it. Only what counts keys (DBSIZE, INFO) waits, so that a client that met an expired
-//! key and then counts does not find it. The same goes for a hash of which fields have expired ([`ExpiredKey::fields`]).
+//! A key is invisible once it expires. But until an entry removes it, it takes space, is counted, and its expiry is not announced. The
+//! leader's own search finds expired keys within tens of milliseconds. A key that a client accesses should vanish at once, even if that
+//! search is off or has not reached it.
+//!
+//! So a read that meets an expired key has its removal proposed, and does not wait for it. Only commands that count keys (DBSIZE, INFO)
+//! wait, so a client's count never includes an expired key that it has met. The same applies to a hash with expired fields
+//! ([`ExpiredKey::fields`]).
 
 use std::collections::BTreeSet;
 use std::sync::Arc;

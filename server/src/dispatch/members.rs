@@ -1,6 +1,6 @@
-//! The Stores of the cluster as clients know them: where they are, who leads, and the names that Redis's dialects give them.
+//! The Stores of the cluster as clients see them: their addresses, the leader, and their names in Redis's dialects.
 //!
-//! The one place that answers this, for redirects, CLUSTER, ROLE, INFO and the Sentinel port.
+//! Redirects, CLUSTER, ROLE, INFO and the Sentinel port all get these facts from here.
 
 use std::fmt::Write as _;
 use std::time::Duration;

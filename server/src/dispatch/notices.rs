@@ -1,5 +1,5 @@
-//! Keyspace notifications, and messages that scripts publish: every Store tells its own subscribers of the entries that it executes. So they
-//! are heard on every node, once they are committed, and cost no message between them.
+//! Keyspace notifications, and messages that scripts publish. Every Store notifies its own subscribers as it executes entries. So
+//! subscribers on every node get them after the commit, without any message between nodes.
 //!
 //! Only the Store that answers a read knows that a key was missed. It publishes that event to all.
 

@@ -1,7 +1,7 @@
-//! Questions to other Stores about what is not in the log: their subscribers and clients.
+//! Queries to other Stores about state that is not in the log: their subscribers and clients.
 //!
-//! They travel as forwarded requests with a mark of their own, and hold commands that are no data commands. So a Store of an older version,
-//! which does not know the mark, refuses them, and nothing breaks.
+//! A query travels as a forwarded request with a special mark, and its commands are not data commands. So a Store of an older version,
+//! which does not know the mark, safely refuses it.
 
 use std::future::poll_fn;
 use std::task::Poll;

@@ -1,7 +1,7 @@
 //! The only place where an error of the Raft core or of forwarding becomes a reply.
 //!
-//! Client libraries resend a command on TRYAGAIN, LOADING, CLUSTERDOWN, READONLY, MASTERDOWN and NOREPLICAS. None of them
-//! may therefore be said of a command that may have been appended: it could run twice.
+//! Client libraries resend a command on TRYAGAIN, LOADING, CLUSTERDOWN, READONLY, MASTERDOWN and NOREPLICAS. So a command that may have
+//! been appended must never get one of these errors: it could run twice.
 
 use std::time::Duration;
 

@@ -1,9 +1,9 @@
-//! The pause of one Store: commands of its clients wait, and nothing here expires or is evicted meanwhile. CLIENT PAUSE has all Stores pause
+//! The pause of one Store: its clients' commands wait, and nothing here expires or is evicted meanwhile. CLIENT PAUSE pauses all Stores
 //! ([`super::clients`]).
 //!
-//! Whether a command waits is decided behind the gates, so that what is refused is refused at once. A write that has begun before the
-//! pause goes on, and CLIENT PAUSE waits for it: once that is answered, this Store's clients change nothing. For this a connection first notes
-//! that it writes and then looks for a pause, and a pause first begins and then looks who writes ([`settled`]).
+//! The pause check comes after the gates, so a refused command gets its error at once. A write that began before the pause continues, and
+//! CLIENT PAUSE waits for it. Once CLIENT PAUSE has replied, this Store's clients change nothing. To ensure this, a connection first
+//! registers as a writer and then checks for a pause. A pause first takes effect and then checks for writers ([`settled`]).
 
 use std::collections::BTreeSet;
 use std::sync::Arc;

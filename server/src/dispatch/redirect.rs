@@ -1,7 +1,7 @@
-//! Who is sent to the leader instead of being forwarded: clients of Redis Cluster's dialect, and those that said
+//! Redirects some clients to the leader instead of forwarding their commands: clients of Redis Cluster's dialect, and clients that sent
 //! `CLIENT CAPA redirect`.
 //!
-//! While no leader is known nobody is sent away: the command waits for one, as every client's does.
+//! While the leader is unknown, the command is not redirected. It waits for a leader, like any other client's command.
 
 use storage::dataset::slot_of;
 use storage::ids::{Slot, StoreId};

@@ -1,7 +1,7 @@
-//! The script that runs for long: who is told of it, who ends it, and through which Store.
+//! A long-running script: the errors that other clients get, and how to kill it through any Store.
 //!
-//! A script that only reads runs at the leader. So SCRIPT KILL, FUNCTION KILL and FUNCTION STATS are answered there, whichever Store a client
-//! is connected to, and what others forward meanwhile is refused as here.
+//! A read-only script runs at the leader. So the leader answers SCRIPT KILL, FUNCTION KILL and FUNCTION STATS for the clients of all
+//! Stores. Meanwhile it refuses forwarded requests just as it refuses local ones.
 
 use std::time::Duration;
 

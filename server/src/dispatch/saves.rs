@@ -1,4 +1,4 @@
-//! What is known of RDB files that this Store wrote: one at a time.
+//! The status of this Store's RDB saves. One save runs at a time.
 
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};

@@ -1,8 +1,8 @@
-//! Scripts that read for long, on a thread of their own; and scripts that another Store forwards.
+//! Runs long read-only scripts on their own thread. Also runs scripts that another Store forwards.
 //!
-//! A connection's thread runs a script for a moment only ([`crate::machine`]). One that goes on is run again here, from its beginning,
-//! until it ends, writes, or is killed. What it reads stays as it is meanwhile: writes wait, others read beside it, and after
-//! `busy-reply-threshold` everybody is told.
+//! A connection's thread runs a script only briefly ([`crate::machine`]). A script that takes longer restarts here, and runs until it ends,
+//! writes or is killed. Its data does not change meanwhile: writers wait, and other readers continue. After `busy-reply-threshold`, clients
+//! get a BUSY error.
 
 use std::hash::Hasher;
 use std::sync::Arc;

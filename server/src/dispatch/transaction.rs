@@ -1,8 +1,7 @@
 //! MULTI, EXEC and WATCH, as far as they concern data.
 //!
-//! The commands between MULTI and EXEC wait in the session. EXEC makes one request of those that touch data, which is executed as one
-//! step ([`crate::machine::transaction`]), or read under one lock if none of them writes. What a client watches is
-//! explained in `storage::dataset::watch`.
+//! The session queues the commands between MULTI and EXEC. EXEC combines the data commands into one request. The request is executed as one
+//! step ([`crate::machine::transaction`]), or read under one lock if no command writes. `storage::dataset::watch` explains WATCH.
 
 use bytes::{Bytes, BytesMut};
 use prost::Message;

@@ -1,4 +1,4 @@
-//! What a command about clients says, and doing it among this Store's own.
+//! A parsed command about clients, and its execution on this Store's own clients.
 
 use std::fmt::Write;
 use std::sync::Arc;

@@ -1,5 +1,5 @@
-//! Stores that a pause has not reached, or its end, are told later: whether clients wait by then. Otherwise a Store that was out of reach for a
-//! moment would let its clients wait for all the time that was named, long after CLIENT UNPAUSE.
+//! Resends the current pause state to Stores that missed the start or the end of a pause. Otherwise a Store that was briefly unreachable
+//! would pause its clients for the full timeout, long after CLIENT UNPAUSE.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;

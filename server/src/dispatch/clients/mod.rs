@@ -1,10 +1,10 @@
-//! The clients of all Stores: CLIENT LIST, KILL, UNBLOCK, PAUSE and UNPAUSE reach them through any of them.
+//! CLIENT LIST, KILL, UNBLOCK, PAUSE and UNPAUSE reach the clients of all Stores, through any Store.
 //!
-//! A Store does what a command says among its own clients, and sends the command to the others, which do the same among theirs. Nothing of it
-//! enters the log. An id tells its Store ([`crate::session::ids`]), so only that one is asked.
+//! A Store runs the command on its own clients and sends it to the other Stores, which do the same. Nothing enters the Raft log. A client
+//! id identifies its Store ([`crate::session::ids`]), so a command with an id goes only to that Store.
 //!
-//! Who does not answer in time is left out, and the log says so. With `cluster-enabled` each Store keeps to its own clients, as in Redis
-//! Cluster, whose clients ask every node.
+//! A Store that does not answer in time is skipped, and this is logged. With `cluster-enabled`, each Store handles only its own clients, as
+//! in Redis Cluster, whose clients ask every node.
 //!
 //! | file | what it holds |
 //! |---|---|

@@ -1,11 +1,11 @@
 //! A pause that holds for all Stores: once CLIENT PAUSE is answered, no client changes anything.
 //!
-//! Each Store lets its own clients wait. One that does not answer, or that is of an older version, cannot be told to. What its clients write
-//! goes through the leader, though. So the other Stores are told whom the pause has not reached, and the one that leads holds back what comes
-//! from there. The same is done for a Store that was down, and starts while the pause lasts. Whoever answers again is told then (`late`).
+//! Each Store pauses its own clients. A Store misses the pause if it does not answer or runs an older version. But its clients' writes
+//! still go through the leader. So the other Stores learn which Stores missed the pause, and the leader holds back their requests. The same
+//! applies to a Store that was down and starts during the pause. A Store is notified as soon as it answers again (`late`).
 //!
-//! Where the leader itself cannot be told, its clients may go on, and the command answers that. A Store that was not told and comes to lead
-//! later lets its clients write, too.
+//! If the leader itself misses the pause, its clients may continue, and the command's reply says so. A Store that missed the pause and
+//! later becomes leader also lets its clients write.
 
 use std::sync::Arc;
 use std::time::{Duration, Instant};

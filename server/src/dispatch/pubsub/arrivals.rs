@@ -1,5 +1,5 @@
-//! Requests of other Stores. The thread that hears them answers heartbeats too, so what may take longer is done on another one, in the order
-//! in which it has come.
+//! Requests from other Stores. The thread that receives them also answers heartbeats. So requests that may be slow run on another thread,
+//! in order of arrival.
 
 use std::sync::atomic::{AtomicUsize, Ordering};
 use std::sync::{Arc, OnceLock};

@@ -1,16 +1,16 @@
-//! What happens when a Store misses messages: its subscribers are disconnected. A subscriber that hears nothing takes that for silence;
-//! one whose connection breaks subscribes again, and knows that it may have missed something.
+//! A Store that misses messages disconnects its subscribers. A subscriber that receives nothing assumes that nothing was published. A
+//! disconnected subscriber subscribes again, and knows that it may have missed messages.
 //!
 //! Both ends notice it.
 //!
-//! - **The publisher's Store** gets no answer to a message. From then on it sends nothing to that Store, so that nobody waits for it, and
-//!   tries to tell it that it has missed messages. Messages are sent again when the attempt begins, behind that notice. If the notice or
-//!   a message gets no answer either, the next attempt follows.
-//! - **The subscriber's Store** hears nothing of another one, as long as links wait before they break. Its clients may have missed
-//!   messages, and would miss more; elsewhere they may find a Store that is not cut off.
+//! - **The publisher's Store** gets no answer to a message. It stops sending to that Store, so that no publisher waits for it. It then
+//!   tries to send a notice that messages were missed. Sending resumes with that attempt, behind the notice. If the notice or a message
+//!   again gets no answer, another attempt follows.
+//! - **The subscriber's Store** hears nothing from another Store until the link times out. Its clients may have missed messages and would
+//!   miss more. By reconnecting they may find a Store that is not cut off.
 //!
-//! When a process ends, its host refuses connections: nothing was missed, because whoever publishes there has no answer. So restarts and
-//! crashes of other Stores disturb no subscriber, and a Store without others never disconnects any.
+//! When a process ends, its host refuses connections. No message counts as missed then, because publishers on that Store get no reply. So
+//! restarts and crashes of other Stores disturb no subscriber. A Store without peers never disconnects subscribers in this way.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;

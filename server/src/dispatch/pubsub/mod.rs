@@ -1,7 +1,7 @@
-//! Pub/Sub over the whole cluster: whichever Store a client is connected to, it is reached.
+//! Pub/Sub across the cluster: a message reaches subscribers on every Store.
 //!
-//! PUBLISH puts a message into the mailboxes of this Store's subscribers (see [`crate::pubsub`]), sends it to every other Store, and
-//! answers when they have said how many it has reached there. Nothing of it enters the Raft log.
+//! PUBLISH puts a message into the mailboxes of this Store's subscribers (see [`crate::pubsub`]) and sends it to every other Store. It
+//! replies once these Stores have reported their numbers of receivers. Nothing enters the Raft log.
 //!
 //! | file | what it does |
 //! |---|---|
@@ -12,10 +12,10 @@
 //!
 //! # Order
 //!
-//! - Subscribers get the messages of one publisher in their order: a connection publishes its next message when the last one has arrived
-//!   everywhere, and a link keeps the order of what is sent together.
-//! - Whoever gets a message sees what its publisher had written before. The publisher's writes are acknowledged when a majority has them,
-//!   the message leaves after that, and a read that begins when it has arrived is linearizable: it finds them on any Store.
+//! - Subscribers get one publisher's messages in order. A connection publishes its next message only after the previous one has arrived
+//!   everywhere, and a link keeps the order of messages that are sent together.
+//! - A subscriber that gets a message sees the publisher's earlier writes. These writes are acknowledged when a majority has them, and the
+//!   message leaves after that. Reads are linearizable, so a read that starts after the message arrived finds the writes on any Store.
 
 mod arrivals;
 mod contact;
