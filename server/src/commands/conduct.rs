@@ -1,5 +1,5 @@
-//! What is special about how a command runs, besides its handler: a part of its row. Whoever runs commands asks the row, and never
-//! compares names.
+//! Special rules for running a command, kept in its row beside the handler. Code that runs commands reads the row and never compares
+//! command names.
 
 use storage::dataset::{Point, Taken};
 use storage::level::{Level, WAITS};

@@ -1,5 +1,5 @@
-//! Data commands: one file or folder a family, each with its table first. What a handler may touch is in [`context`], what
-//! it may answer in [`error`], what is known of it in [`spec`].
+//! Data commands: one file or folder per family, each starting with its table. [`context`] defines what a handler may touch, [`error`] its
+//! error replies, and [`spec`] its metadata.
 //!
 //! A handler parses all its arguments, makes one call into the types, and writes the reply, in this order: an error must
 //! not leave a change behind.

@@ -1,8 +1,8 @@
-//! Which part of the collections at its keys a command looks at, told from its arguments, which begin with the name. Of a large
-//! collection that is only on disk, that part is read, and the rest of it stays there: see [`storage::dataset::Txn::focus`].
+//! The part of a collection that a command needs, derived from its arguments. The arguments start with the command's name. If a large
+//! collection is only on disk, only that part is read: see [`storage::dataset::Txn::focus`].
 //!
-//! A row names one of these functions ([`super::conduct::Conduct::selection`]); families whose elements have an order have more of them.
-//! Whether the arguments make sense is the command's business.
+//! A row names one of these functions ([`super::conduct::Conduct::selection`]). Families with ordered elements define more such functions.
+//! The command itself validates the arguments.
 
 use smallvec::{SmallVec, smallvec};
 use storage::dataset::{Members, Point, Selection};

@@ -1,4 +1,4 @@
-//! What is known of a command besides what it does: one row of a family's table.
+//! A command's metadata: one row of a family's table.
 
 use resp::Writer;
 use storage::level::{self, Level};

@@ -1,4 +1,4 @@
-//! The arguments of LMPOP, ZMPOP and their waiting kin: numkeys key [key ...] END [COUNT count].
+//! The arguments of LMPOP, ZMPOP and their blocking variants: numkeys key [key ...] END [COUNT count].
 
 use super::args::Args;
 use super::error::{CommandError, CommandResult};

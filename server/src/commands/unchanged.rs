@@ -1,8 +1,8 @@
-//! Writes that change nothing: adding a member that is there, taking from a key that is not, SET NX on a lock that is held.
+//! Writes that change nothing: adding an existing member, removing from a missing key, SET NX on a lock that is held.
 //!
-//! Such a write has no need of the log: a leader answers it from memory under its lease, at the cost of a read. A row names
-//! a probe ([`super::spec::Command::probe`]), which is asked first. A probe only ever says "nothing would change, and this is
-//! the answer" when that is certain; whatever is doubtful, errors included, it leaves to the write itself.
+//! Such a write does not need the log. The leader answers it from memory under its lease, at the cost of a read. A row names a probe
+//! ([`super::spec::Command::probe`]), which runs first. The probe replies only when it is certain that nothing would change. It leaves all
+//! doubtful cases, including errors, to the write itself.
 
 use resp::Writer;
 use storage::dataset::Object;

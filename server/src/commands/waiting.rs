@@ -1,7 +1,7 @@
-//! Commands that wait when they find nothing: BLPOP and its kin, XREAD and XREADGROUP with BLOCK.
+//! Blocking commands: BLPOP and related commands, XREAD and XREADGROUP with BLOCK.
 //!
-//! Their handlers never wait: inside a transaction or a script they answer null at once. Who waits, and where, is decided by
-//! `dispatch::blocking`, which learns from a row ([`Waits`]) for which keys, for how long, and when there is something.
+//! Their handlers never block: inside a transaction or a script they return null at once. `dispatch::blocking` decides which clients wait,
+//! and where. The command's row ([`Waits`]) gives it the keys, the timeout, and the test for available data.
 
 use storage::types::Kind;
 

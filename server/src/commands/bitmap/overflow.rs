@@ -1,4 +1,4 @@
-//! Integers of any width up to 64 bits, and what becomes of those that do not fit.
+//! Integers of any width up to 64 bits, and how they overflow.
 
 /// An integer of so many bits: signed up to 64, unsigned up to 63.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]

@@ -1,4 +1,4 @@
-//! What commands of bitmaps look at: the bytes in which their bits are.
+//! The bytes that a bitmap command needs: the ones that hold its bits.
 
 use std::ops::Range;
 

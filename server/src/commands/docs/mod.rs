@@ -1,7 +1,7 @@
-//! What COMMAND DOCS and COMMAND INFO tell of a command beyond its row: one table for each group, in order of name.
+//! The documentation for COMMAND DOCS and COMMAND INFO that a command's row lacks: one table per group, sorted by name.
 //!
-//! Kept apart from the rows because it is only ever read for people and client libraries, and would bury the rows. A
-//! command that has no documentation is still listed, with what its row tells.
+//! It is kept apart because only people and client libraries need it, and it would bury the rows. A command without documentation is still
+//! listed, with the facts from its row.
 //!
 //! Names, types, tokens, key specifications, tips and categories are those of Redis 7.2, on which clients rely.
 

@@ -1,5 +1,5 @@
-//! Points on the globe, and geohashes: cells of halves of halves of the globe, whose bits tell by turns which half in longitude
-//! and which in latitude.
+//! Points on the globe, and geohashes. A geohash names a cell that results from halving the globe repeatedly. Its bits choose a half in
+//! longitude and in latitude alternately.
 
 /// Bits of each coordinate in a score.
 pub(super) const MAX_STEP: u32 = 26;

@@ -1,5 +1,5 @@
-//! Arguments of GEOSEARCH, GEORADIUS and their kin. Redis looks at the key before them, and at a member as soon as it is named,
-//! which decides which of several errors is answered.
+//! Arguments of GEOSEARCH, GEORADIUS and related commands. Redis checks the key before the arguments, and looks up a member as soon as it
+//! is named. That order decides which of several errors is returned.
 
 use super::super::args::Args;
 use super::super::error::{CommandError, CommandResult};

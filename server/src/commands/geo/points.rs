@@ -1,5 +1,5 @@
-//! What searches for places look at, told from their arguments: of a large sorted set that is only on disk, the members in the cells
-//! that cover the shape, and not the others.
+//! The members that a geo search needs, derived from its arguments. If a large sorted set is only on disk, the search reads only the
+//! members in the cells that cover the shape.
 
 use std::any::Any;
 use std::cell::RefCell;

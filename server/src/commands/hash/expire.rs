@@ -1,7 +1,7 @@
 //! When fields expire: HEXPIRE HPEXPIRE HEXPIREAT HPEXPIREAT HPERSIST, HTTL HPTTL HEXPIRETIME HPEXPIRETIME.
 //!
-//! A field whose time has passed is invisible at once to every command, because each runs at a logical time, and is removed by
-//! an entry that the leader proposes: `storage::dataset` finds it, as it finds keys.
+//! An expired field is invisible to every command at once, because each command runs at a logical time. The leader proposes an entry that
+//! removes the field. `storage::dataset` finds expired fields the way it finds expired keys.
 
 use resp::Writer;
 use storage::types::{Edit, Hash};

@@ -1,4 +1,4 @@
-//! Values and expiries of fields at once: HGETEX HGETDEL HSETEX.
+//! Commands on both the values and the expiry times of fields: HGETEX HGETDEL HSETEX.
 
 use resp::Writer;
 use storage::types::{Edit, Hash, HashRef};

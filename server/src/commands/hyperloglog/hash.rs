@@ -1,4 +1,4 @@
-//! MurmurHash64A, as HyperLogLogs have always used it, and what it says of an element.
+//! MurmurHash64A, the hash of HyperLogLogs, and the register and rank that it gives an element.
 
 use super::{REGISTER_BITS, REGISTERS};
 

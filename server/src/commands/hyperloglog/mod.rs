@@ -1,10 +1,11 @@
 //! HyperLogLogs: strings that estimate how many different elements were added, to within 0.81 percent.
 //!
-//! The bytes are those of Redis, so that GET, DUMP and RESTORE agree with it: a header of 16 bytes (`HYLL`, the encoding,
-//! three zeros, and the cached estimate, 8 bytes in little endian whose highest bit tells that it is out of date), then 16384
-//! registers, sparse or dense. An element's hash chooses a register and, by its trailing zeros, a rank; a register
-//! holds the greatest rank that it met. PFCOUNT of one key writes its estimate into the header when that is out of date, as
-//! Redis does: then it is an entry of the log, and a read otherwise.
+//! The format is Redis's, so GET, DUMP and RESTORE agree with Redis. A 16-byte header is followed by 16384 registers, sparse or dense. The
+//! header holds `HYLL`, the encoding, three zeros and the cached estimate. The estimate has 8 bytes, little endian, and its highest bit
+//! marks it as stale.
+//!
+//! An element's hash chooses a register, and its trailing zeros give a rank. A register holds the greatest rank seen. As in Redis, PFCOUNT
+//! of one key updates a stale estimate in the header. In that case it goes through the log; otherwise it is a read.
 
 mod debug;
 mod dense;

@@ -1,4 +1,4 @@
-//! Taking what comes: BLPOP BRPOP BLMPOP BLMOVE BRPOPLPUSH. Where they wait is told in [`super::super::waiting`].
+//! Blocking list commands: BLPOP BRPOP BLMPOP BLMOVE BRPOPLPUSH. [`super::super::waiting`] explains where they wait.
 
 use resp::Writer;
 use storage::types::{End, Kind};

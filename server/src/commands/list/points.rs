@@ -1,4 +1,4 @@
-//! What commands of lists look at: positions, and elements that go from the ends.
+//! The elements that a list command needs: by position, or popped from the ends.
 
 use smallvec::smallvec;
 use storage::dataset::{Members, Point, Selection};

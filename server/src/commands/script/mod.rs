@@ -1,6 +1,6 @@
 //! EVAL EVALSHA EVAL_RO EVALSHA_RO FCALL FCALL_RO SCRIPT FUNCTION.
 //!
-//! What runs a script is a module of the machine, since a script runs commands. Here are the rows, the arguments, and the scripts that
+//! A module of the machine runs the scripts, because a script runs commands. This module has the rows, the arguments, and the scripts that
 //! the Region keeps.
 
 mod compiled;

@@ -1,6 +1,6 @@
-//! Sets of several sets: SINTER SINTERCARD SINTERSTORE SUNION SUNIONSTORE SDIFF SDIFFSTORE.
+//! Operations on several sets: SINTER SINTERCARD SINTERSTORE SUNION SUNIONSTORE SDIFF SDIFFSTORE.
 //!
-//! The sets are read where they are; only a result that is stored is copied, because its destination may be one of them.
+//! The sets are read in place. Only a stored result is copied, because its destination may be one of the inputs.
 
 use std::collections::HashSet;
 use std::ops::{ControlFlow, Range};

@@ -1,5 +1,5 @@
-//! Elements of a list, a set or a sorted set in an order of their own: SORT SORT_RO. The table first; options, values that
-//! other keys give, and the order itself in the files below.
+//! Sorting a list, a set or a sorted set: SORT SORT_RO. The table comes first. The files below hold the options, the lookups in other keys,
+//! and the ordering.
 
 mod options;
 mod order;

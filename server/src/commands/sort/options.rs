@@ -1,4 +1,4 @@
-//! What is asked for.
+//! The options of SORT.
 
 use std::ops::Range;
 

@@ -1,7 +1,7 @@
-//! The order: by numbers or by texts, of the elements or of what they stand for.
+//! The sort order: numeric or by text, of the elements or of their weights.
 //!
-//! What Redis leaves to the moment is fixed here, because all replicas must store the same: elements whose weights are the
-//! same texts stay in the order in which they were collected.
+//! Elements whose weights are equal texts stay in the order in which they were collected. Redis leaves that order undefined, but here all
+//! replicas must store the same result.
 
 use std::cmp::Ordering;
 use std::ops::Range;

@@ -1,4 +1,4 @@
-//! What other keys say of elements.
+//! The values that SORT looks up in other keys for each element.
 
 use storage::dataset::{Object, Txn, View};
 

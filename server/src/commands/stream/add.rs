@@ -1,4 +1,4 @@
-//! Entries that come and go: XADD XTRIM XDEL XSETID.
+//! Adding and removing entries: XADD XTRIM XDEL XSETID.
 
 use resp::Writer;
 use storage::types::Limits;

@@ -1,4 +1,4 @@
-//! What was delivered and not acknowledged: XACK XPENDING XCLAIM XAUTOCLAIM.
+//! Pending entries, delivered but not acknowledged: XACK XPENDING XCLAIM XAUTOCLAIM.
 
 use std::ops::Bound::{Included, Unbounded};
 

@@ -1,4 +1,4 @@
-//! What commands of streams look at, told from their arguments.
+//! The part of a stream that a command needs, derived from its arguments.
 
 use storage::dataset::{Members, Point, Selection};
 use storage::types::stream::StreamId;

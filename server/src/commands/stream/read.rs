@@ -1,4 +1,4 @@
-//! What is new: XREAD XREADGROUP.
+//! Reading new entries: XREAD XREADGROUP.
 
 use resp::Writer;
 use storage::dataset::Object;

@@ -1,4 +1,4 @@
-//! What commands of strings look at: bytes from a first to a last one.
+//! The byte range that a string command needs.
 
 use smallvec::SmallVec;
 use storage::dataset::Selection;

@@ -1,4 +1,4 @@
-//! Sorted sets of several: ZUNION ZUNIONSTORE ZINTER ZINTERSTORE ZINTERCARD ZDIFF ZDIFFSTORE. Plain sets count as sorted sets
+//! Operations on several sorted sets: ZUNION ZUNIONSTORE ZINTER ZINTERSTORE ZINTERCARD ZDIFF ZDIFFSTORE. Plain sets count as sorted sets
 //! whose scores are all 1.
 
 use std::collections::HashMap;

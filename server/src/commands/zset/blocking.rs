@@ -1,4 +1,4 @@
-//! Taking what comes: BZPOPMIN BZPOPMAX BZMPOP. Where they wait is told in [`super::super::waiting`].
+//! Blocking pops: BZPOPMIN BZPOPMAX BZMPOP. [`super::super::waiting`] explains where they wait.
 
 use resp::Writer;
 use storage::types::Kind;

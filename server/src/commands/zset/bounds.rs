@@ -1,4 +1,4 @@
-//! The ends of ranges, as they stand in arguments.
+//! Range bounds, as written in arguments.
 
 use std::ops::Bound;
 

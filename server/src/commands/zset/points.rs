@@ -1,4 +1,4 @@
-//! What commands of sorted sets look at by the order of members, told from their arguments.
+//! The ranges of members that a sorted set command needs, derived from its arguments.
 
 use std::ops::Bound;
 
