@@ -1,4 +1,4 @@
-//! What surrounds a serving process: refusing to die silently, the pid file, signals.
+//! Process setup around the server: logging a panic and stopping, the pid file, signals.
 
 use std::backtrace::Backtrace;
 use std::fs;

@@ -1,5 +1,5 @@
-//! The RDB file in the data directory (`dir` and `dbfilename`): whose it is. What this server did not write it never replaces,
-//! because it may be all that somebody has brought along.
+//! Tracks whether this server wrote the RDB file in the data directory (`dir` and `dbfilename`). The server never replaces a foreign file,
+//! because it may be a user's only copy of the data.
 
 use std::fs::{self, File};
 use std::io;

@@ -1,4 +1,4 @@
-//! Whose data directory this is: made at the first start, checked at every later one.
+//! The identity of the data directory: created at the first start, checked at every later start.
 
 use std::path::{Path, PathBuf};
 

@@ -1,5 +1,5 @@
-//! What the next start is to do first, noted in the data directory by a process that then ends to let it happen: it is about the
-//! directory itself, which a running Store has open.
+//! A task that the next start must do first. A process records the task in the data directory and then ends. The task needs a restart
+//! because it affects the directory itself, which a running Store has open.
 
 use std::fs::{self, File};
 use std::io::{self, Write};

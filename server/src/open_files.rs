@@ -1,8 +1,8 @@
-//! How many files and sockets this process may have open (`ulimit -n`), and who gets them.
+//! The limit on open files and sockets (`ulimit -n`), and how it is divided.
 //!
-//! An engine opens a table when it needs it, and a Store whose engine cannot stops. So the last descriptors never go to clients:
-//! the limit is raised to what all need if the system allows it, and otherwise `maxclients` is lowered, as Redis does. Tables
-//! that are not open are opened again, so the engines go on with fewer; they get a third of a small limit.
+//! An engine opens tables on demand, and the Store stops if that fails. So clients never get the last descriptors. The limit is raised to
+//! the total need if the system allows it. Otherwise `maxclients` is lowered, as in Redis. The engines reopen closed tables, so they can
+//! work with fewer descriptors. They get a third of a small limit.
 
 use crate::config::{Config, Settings};
 use crate::server::io_threads;

@@ -1,9 +1,9 @@
-//! Who can read the data. Directories that this server makes are their owner's; what it writes beside them is as open as the
-//! directory that it lies in.
+//! File permissions of the data. Directories that this server creates are private to their owner. A file that it writes next to them is as
+//! readable as the directory that holds it.
 //!
-//! Releases before made directories that everybody could look into. The first start after one closes them: those of the engines
-//! always, and `dir` itself if it looks as such a release made it, with nothing else in it. It is done once: who opens them again
-//! does so on purpose. A `dir` that an operator has made stays as it is.
+//! A directory from an older release may be world-readable. The first start after such a release makes the engines' directories private. It
+//! does the same for `dir` if that release seems to have created it and it holds nothing else. This happens only once, because an operator
+//! who opens them again does so on purpose. A `dir` that an operator created is left unchanged.
 
 use std::fs::{self, File, OpenOptions};
 use std::io;

@@ -1,5 +1,5 @@
-//! What a data directory that holds nothing may become, so that a mistake at the first start, or a lost disk, costs the operator no more
-//! than the correction.
+//! Decides which new role a data directory without data may take. After a mistake at the first start or a lost disk, the operator then only
+//! has to correct the cause.
 
 use std::convert::Infallible;
 use std::sync::Arc;

@@ -1,5 +1,5 @@
-//! SIGHUP: the log file is opened anew, and the files of TLS and of the cluster secret are read again. Nothing stops meanwhile, and
-//! what cannot be used leaves the former state in force.
+//! SIGHUP: reopens the log file, and rereads the TLS files and the cluster secret's file. The server keeps running. If a file cannot be
+//! used, the previous state stays in force.
 
 use std::sync::Arc;
 

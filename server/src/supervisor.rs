@@ -1,6 +1,6 @@
-//! Tells systemd what the server does (`supervised`): a unit with `Type=notify` counts as started when the server says so, and is
-//! stopped, and started again, when it does not in time. One with `WatchdogSec` wants to hear from the server all the time. The
-//! protocol is that of sd_notify(3): a datagram with lines to the socket that `NOTIFY_SOCKET` names.
+//! Reports the server's state to systemd (`supervised`). A unit with `Type=notify` counts as started when the server reports it. systemd
+//! stops and restarts the unit if that report is late. A unit with `WatchdogSec` expects regular reports. The protocol is sd_notify(3): a
+//! datagram of lines, sent to the socket in `NOTIFY_SOCKET`.
 
 use std::convert::Infallible;
 use std::env;

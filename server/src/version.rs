@@ -1,4 +1,4 @@
-//! What this server says it is.
+//! The versions that this server reports.
 
 /// The version of Redis whose commands, replies and errors TinyKV follows. INFO and HELLO report it, and clients and
 /// frameworks decide by it.

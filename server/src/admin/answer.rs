@@ -1,4 +1,4 @@
-//! From a handler that does not wait to the encoded reply that the dispatch expects.
+//! Turns the result of a synchronous handler into the encoded reply that dispatch expects.
 
 use bytes::BytesMut;
 use resp::Writer;

@@ -1,5 +1,5 @@
-//! CLIENT LIST, KILL, UNBLOCK, PAUSE and UNPAUSE: they reach the clients of all Stores. What concerns the asking connection alone is in
-//! [`crate::connection::client`].
+//! CLIENT LIST, KILL, UNBLOCK, PAUSE and UNPAUSE: they reach the clients of all Stores. Subcommands that affect only the caller's
+//! connection are in [`crate::connection::client`].
 
 use bytes::BytesMut;
 

@@ -1,4 +1,4 @@
-//! What the operating system says about this process and its machine. Where it says nothing, the answer is 0.
+//! The operating system's figures for this process and its machine. A figure that is not available is 0.
 
 use std::fs;
 use std::time::Duration;

@@ -1,9 +1,9 @@
 //! The other voters as a Redis client sees them: INFO's `connected_slaves`, ROLE's list and WAIT's answer come from here, so
 //! that they agree with one another.
 //!
-//! Every Store serves every client, so every Store says that it is the master, and the replicas are the voters besides the
-//! leader. Only the leader knows how far each voter is. Another Store knows one thing for certain: what was acknowledged
-//! is on a majority of voters. It therefore reports as many replicas as a majority has besides the leader, and no list.
+//! Every Store serves every client, so every Store reports itself as the master. The replicas are the voters other than the leader. Only
+//! the leader knows each voter's progress. Any other Store knows only that acknowledged writes are on a majority of voters. So its replica
+//! count is the size of a majority minus the leader, and it reports no list.
 
 use storage::ids::{LogIndex, StoreId};
 

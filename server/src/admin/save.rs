@@ -1,9 +1,11 @@
 //! SAVE, BGSAVE, LASTSAVE, BGREWRITEAOF: the data set as an RDB file, for redis-server and for backups that its tools read.
 //!
-//! Nothing here depends on such files. One holds the state as of a checkpoint that begins after the command arrived, read from a
-//! view of the kv engine: no fork, no lock held, whatever is written meanwhile, and only one key and its value in memory at a
-//! time. It is written beside its place, made durable, and moved there: the old file stays until the new one is complete. What this
-//! server did not write is never replaced ([`dump_file`]).
+//! The server does not depend on these files. A file holds the state of a checkpoint that begins after the command arrived. The data is
+//! read from a view of the kv engine, so concurrent writes do not affect it. There is no fork and no lock, and only one key and its value
+//! are in memory at a time.
+//!
+//! The file is written next to its destination, synced and then renamed, so the old file stays until the new one is complete. A file that
+//! this server did not write is never replaced ([`dump_file`]).
 
 use std::fs::{self, File};
 use std::io::{BufWriter, IntoInnerError};

@@ -1,6 +1,7 @@
-//! SYNC and REPLCONF, as far as `redis-cli --rdb` speaks them: all data as an RDB file on the connection, which ends with it.
+//! SYNC and REPLCONF, as far as `redis-cli --rdb` uses them. The server sends all data as an RDB file, then closes the connection.
 //!
-//! A replica of Redis would want every later write too, which here only voters get; it says who it is by its port, and is refused.
+//! A Redis replica would also expect every later write, which only voters get here. A replica identifies itself by announcing its port, and
+//! is refused.
 
 use std::fs::{self, File};
 use std::path::Path;

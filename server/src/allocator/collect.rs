@@ -1,9 +1,9 @@
-//! Memory that another thread has freed comes back.
+//! Reclaims memory that another thread has freed.
 //!
-//! mimalloc gives a page back when the thread that has allocated it looks at it again, which a thread that has nothing more to do
-//! never does: after DEL of a huge set, which the checkpoint thread frees, all of it stayed resident. So whoever frees much that
-//! others have allocated asks all to look, and each does so when it is about to wait, but for no more than a hundredth of its time:
-//! it looks at every page that it has, a few milliseconds for 10 GB.
+//! mimalloc releases a page only when the thread that allocated it visits it again, and an idle thread never does. For example, the
+//! checkpoint thread frees a huge set after DEL, and all of it would stay resident. So a thread that frees much memory of other threads
+//! asks all threads to collect. Each thread collects when it is about to wait, for at most 1% of its time. A collection visits all pages of
+//! the thread, which takes a few milliseconds for 10 GB.
 
 use std::cell::Cell;
 use std::sync::OnceLock;

@@ -1,6 +1,6 @@
 //! Transparent huge pages, which the system may give to any process.
 //!
-//! mimalloc is built so that it never asks for them. Where the system gives them to all, only the process can refuse them.
+//! mimalloc is built never to ask for them. If the system enables them for all processes, only the process itself can opt out.
 #![expect(unsafe_code, reason = "prctl has no safe form in the standard library")]
 
 use std::io;

@@ -1,8 +1,10 @@
-//! Blocks of many megabytes, each mapped by itself: one that grows moves its pages instead of its bytes.
+//! Blocks of many megabytes, each in its own mapping. A growing block remaps its pages instead of copying its bytes.
 //!
-//! Buffers that receive a value of 150 MB double again and again. Each time the new half, and the copy of the old one, would be fresh
-//! pages, which cost the system more than the copying. Without huge pages here too: on virtual machines whose host takes back free
-//! memory, it takes that which could become huge pages, and gets it back slowly.
+//! A buffer that receives a 150 MB value doubles many times. Without remapping, the new half and the copy of the old half would need fresh
+//! pages each time, which cost the system more than the copy does.
+//!
+//! These blocks do not use huge pages either. When the host of a virtual machine reclaims free memory, it takes the memory that could
+//! become huge pages, and getting it back is slow.
 #![expect(unsafe_code, reason = "the system's memory cannot be had without")]
 
 use std::ptr;

@@ -1,9 +1,10 @@
 //! mimalloc, as the program's allocator.
 //!
-//! Not by the crate of that name, which asks for every allocation with its alignment. mimalloc meets that by taking a larger size
-//! class whenever the right one has nothing free at hand, although blocks of every class are aligned to 16 bytes: 192 bytes for
-//! nearly all allocations of 160 with an alignment of 4 (its issue 889). And it leaves what is made smaller where it is, up to half
-//! of it unused, although `shrink_to_fit` is called by those who want that half back.
+//! The crate of that name is not used, because it passes the alignment with every allocation. mimalloc then takes a larger size class
+//! whenever the right class has no free block at hand, although blocks of every class are aligned to 16 bytes. Nearly all allocations of
+//! 160 bytes with an alignment of 4 take 192 bytes that way.
+//!
+//! mimalloc also leaves a shrunk block in place, with up to half of it unused, although callers of `shrink_to_fit` want that half back.
 
 use std::alloc::{GlobalAlloc, Layout};
 use std::ffi::{c_long, c_void};

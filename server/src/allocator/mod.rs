@@ -1,4 +1,4 @@
-//! Memory of the process: who gives it out, and how what was freed comes back.
+//! The memory of the process: the allocator, and how freed memory is reclaimed.
 
 mod collect;
 pub mod huge_pages;

@@ -1,4 +1,4 @@
-//! What is resident, and what should be.
+//! The resident memory of the process, and its target.
 
 /// The target, in parts of `maxmemory`. A quarter may be above it: most of that is left for what happens between two looks.
 const TARGET_PARTS: (u64, u64) = (17, 16);

@@ -1,6 +1,6 @@
-//! Directives of Redis that tools set and read, and on which nothing depends here: they are shown as they were set.
+//! Redis directives that tools set and read, but that have no effect here. They are shown as they were set.
 //!
-//! One belongs here only when a server that does not heed it keeps every promise that the value asks for.
+//! A directive belongs here only if the server can ignore it and still give every guarantee that the value asks for.
 
 use super::directives::Directive;
 use super::kind::{Choice, Kind};

@@ -1,4 +1,4 @@
-//! Values with a form of their own: how their words are read and printed.
+//! Values with their own syntax: how they are parsed and printed.
 
 use super::kind;
 use super::settings::{Limit, OutputLimits, Settings};

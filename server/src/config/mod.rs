@@ -3,9 +3,9 @@
 //! [`directives`] is the table. A row serves reading `tinykv.conf` and the command line, CONFIG GET, SET and REWRITE, and
 //! the text of `tinykv.conf` itself. [`Settings`] holds the parsed values, one typed field per row that has a value.
 //!
-//! The values in force are one immutable [`Settings`] behind an atomic pointer: [`Config::load`] takes no lock and sees all
-//! values of one moment. CONFIG SET builds a changed copy, validates it as a whole, lets those who must act agree
-//! ([`Config::on_set`]), and then exchanges the pointer.
+//! The values in force are one immutable [`Settings`] behind an atomic pointer. [`Config::load`] takes no lock and sees a consistent set of
+//! values. CONFIG SET builds a changed copy and validates it as a whole. It asks the components that must act on the change to accept it
+//! ([`Config::on_set`]), and then swaps the pointer.
 //!
 //! | module | what it holds |
 //! |---|---|

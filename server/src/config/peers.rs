@@ -1,6 +1,6 @@
 //! The list of `cluster-peers`: `1@10.0.0.1:6379,2@10.0.0.2:6379,3@[fe80::3]:6379@17000`.
 //!
-//! The addresses are those of clients; other Stores connect to the port 10000 higher, or to the one after a second `@`.
+//! Clients connect to these addresses. Other Stores connect to the port 10000 higher, or to the port after a second `@`.
 
 use std::fmt;
 

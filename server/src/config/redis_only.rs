@@ -1,8 +1,8 @@
 //! Redis's directives that a redis.conf may contain and that TinyKV has no use for.
 //!
-//! A directive may be passed over when a server without it keeps every promise that the file asks for. What would take away
-//! protection or change what clients see is refused, with advice. Most are named together in one line of the log; a value that
-//! somebody may count on has a line of its own, which says why it has no effect.
+//! A directive may be ignored if the server still gives every guarantee that the file asks for. It is refused, with advice, if ignoring it
+//! would remove protection or change what clients see. One log line lists most of the ignored directives. A value that an operator may rely
+//! on gets its own line, which says why it has no effect.
 
 /// What becomes of a line.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]

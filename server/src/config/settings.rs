@@ -1,4 +1,4 @@
-//! The parsed values, and the check of them together.
+//! The parsed values, and their validation as a whole.
 
 use std::fmt;
 use std::net::{SocketAddr, ToSocketAddrs};

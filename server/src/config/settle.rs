@@ -1,4 +1,4 @@
-//! From lines to values: defaults, then every line in order. All that is wrong is told, and what is not heeded.
+//! Turns lines into values: first the defaults, then every line in order. Reports all errors and all ignored lines.
 
 use std::collections::HashMap;
 

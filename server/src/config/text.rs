@@ -1,5 +1,5 @@
-//! Files as people save them. Comments may be in any encoding; what cannot be meant as a line of a configuration is refused
-//! with its cause, because a file that reads as one long comment would start a server without its password.
+//! Reads configuration files as people save them. Comments may be in any encoding. Text that cannot be a configuration line is refused with
+//! the reason. Otherwise a file that reads as one long comment would start a server without its password.
 
 use std::borrow::Cow;
 

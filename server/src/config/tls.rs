@@ -1,4 +1,4 @@
-//! The directives of TLS, for clients and for the links between nodes. What becomes of the files is in [`crate::tls`].
+//! The TLS directives, for clients and for the links between nodes. [`crate::tls`] loads the files.
 
 use super::directives::Directive;
 use super::kind::{Choice, Kind};

@@ -1,5 +1,5 @@
-//! `user` lines of Redis's access lists. There is only the user "default" here, with `requirepass` for its password; CONFIG
-//! REWRITE of Redis, which every Sentinel asks for, writes a line that says just that.
+//! `user` lines of Redis's access lists. TinyKV has only the user "default", whose password is `requirepass`. Redis writes a line that says
+//! just that on CONFIG REWRITE, which every Sentinel sends.
 
 use sha2::{Digest, Sha256};
 

@@ -1,4 +1,4 @@
-//! CLIENT, as far as it is about the connection itself. What reaches others is in `admin::clients`.
+//! The CLIENT subcommands that affect only the caller's connection. Subcommands that reach other clients are in `admin::clients`.
 //!
 //! | file | what it holds |
 //! |---|---|

@@ -1,4 +1,4 @@
-//! What happens again and again is told when it begins, now and then with a count, and when it has ended.
+//! Logs a recurring event when it begins, periodically with a count, and when it ends.
 
 use std::collections::BTreeMap;
 use std::fmt::Display;

@@ -1,4 +1,4 @@
-//! What scripts call: counted for INFO as if a client of this Store had sent it.
+//! Counts the commands that scripts call. INFO shows them as if a client of this Store had sent them.
 
 use std::collections::BTreeMap;
 use std::ops::AddAssign;

@@ -1,8 +1,8 @@
 //! Room in memory for a collection that is being loaded, and for the reply that holds all of it.
 //!
-//! Others are dropped for it, by what the data set counts. But what is dropped leaves holes, which the allocator cannot give back
-//! while anything in the same page lives, and what it can give back takes its time. So the load waits for what is resident, and more
-//! is dropped meanwhile: only the client that asked notices.
+//! Other objects are dropped from memory to make room, based on the data set's accounting. But dropped objects leave holes: the allocator
+//! cannot release a page that still holds live data. Releasing free pages also takes time. So the load waits for resident memory to fall,
+//! and more objects are dropped meanwhile. Only the requesting client notices.
 
 use std::thread;
 use std::time::Duration;

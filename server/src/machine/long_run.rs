@@ -1,7 +1,7 @@
-//! A script that runs for long: whoever waits for it can find out, and may end it while it has written nothing.
+//! A long-running script. Waiting clients can detect it, and may kill it before its first write.
 //!
-//! One that only reads holds the shared lock of the Region's memory, on a thread of its own. Others go on reading beside it. A writer that
-//! waited for the lock would keep them out, so writers wait here instead ([`LongRun::wait`]).
+//! A read-only script holds the shared lock of the Region's memory, on its own thread. Other readers continue. A writer waiting for the
+//! lock would block them, so writers wait here instead ([`LongRun::wait`]).
 
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::{Duration, Instant};

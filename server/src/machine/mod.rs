@@ -1,8 +1,7 @@
 //! The state machine of the Raft core: executes the commands of committed entries on the Region's memory.
 //!
-//! Deterministic: everything that an execution may know of the moment and of chance is in the entry's header. An error of
-//! this module is fatal, because a replica that cannot execute an entry must not skip it; an error of a command is its
-//! reply, the same on every replica.
+//! Execution is deterministic: time and randomness come only from the entry's header. An error of this module is fatal, because a replica
+//! that cannot execute an entry must not skip it. An error of a command is its reply, and is the same on every replica.
 
 pub mod batch;
 pub mod clearing;

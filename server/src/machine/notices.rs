@@ -1,4 +1,4 @@
-//! What subscribers are to hear of the entries that are executed here: events of keys, and messages that scripts publish.
+//! Messages for subscribers from the entries executed here: key events, and messages that scripts publish.
 
 use std::pin::pin;
 use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};

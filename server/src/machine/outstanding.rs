@@ -1,10 +1,10 @@
-//! Requests that this Store has forwarded, recognised in the log: what became of them is known although the leader that they
-//! were sent to answers no more.
+//! Recognises this Store's forwarded requests in the log. So their outcome is known even if the leader stops answering.
 //!
-//! A forwarded request names its origin: the Store, a number, and the term in which alone it may be appended. Every replica
-//! executes every entry, so the origin meets its own request there, and makes the replies that the leader would have sent. When
-//! an entry of a later term is executed first, the request is not in the log and never will be: terms only grow along
-//! the log, and whoever leads in a later term refuses it. Then it may be sent again.
+//! A forwarded request carries its origin: the Store, a number, and the only term in which it may be appended. Every replica executes every
+//! entry. So the origin finds its own request in the log, and builds the replies that the leader would have sent.
+//!
+//! If an entry of a later term is executed first, the request is not in the log and never will be. Terms only grow along the log, and the
+//! leader of a later term refuses the request. It may then be sent again.
 
 use std::collections::HashMap;
 use std::sync::Arc;

@@ -1,5 +1,5 @@
-//! How much a cache exceeds its limit of memory, as whoever executes an entry sees it: keys are deleted as soon as it does, and
-//! writers wait when that lags behind.
+//! How far a cache exceeds its memory limit, as seen by the thread that executes an entry. Eviction starts as soon as the limit is
+//! exceeded, and writers wait when eviction lags behind.
 
 use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
 

@@ -1,11 +1,11 @@
 //! Runs scripts, whose commands run as a client's do.
 //!
-//! On the leader a script is run as a read first ([`read`]), under the shared lock. What only reads is answered so, and needs no entry of
-//! the log. At its first write that run is given up, and every replica runs the script from its beginning when the entry is executed
-//! ([`apply`]): as one step, at the entry's time, with its seed.
+//! The leader first runs a script as a read ([`read`]), under the shared lock. A read-only script is answered from that run and needs no
+//! log entry. The first write aborts the run. Every replica then runs the script from the start when it executes the entry ([`apply`]): as
+//! one step, with the entry's time and seed.
 //!
-//! A script is ended when it has taken [`MOST_STEPS`], on all replicas at the same one. What it has written stays, as an error inside a
-//! transaction undoes nothing either.
+//! A script is stopped after [`MOST_STEPS`], at the same step on all replicas. Its writes stay, just as an error inside a transaction
+//! undoes nothing.
 
 use std::sync::Arc;
 use std::time::Instant;

@@ -1,4 +1,4 @@
-//! Commands by name, whatever its case, without allocation: the table of the data commands is on every hot path.
+//! Looks up commands by name, ignoring case and without allocation: the table of data commands is on every hot path.
 
 use std::sync::LazyLock;
 

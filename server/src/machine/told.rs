@@ -1,4 +1,4 @@
-//! What the execution of an entry tells clients that keep copies: see [`crate::tracking`].
+//! The invalidations that executing an entry sends to tracking clients: see [`crate::tracking`].
 
 use std::sync::Arc;
 

@@ -1,8 +1,8 @@
-//! Commands that tell Unix time, told in the Region's time: while that is ahead ([`storage::lead`]), a leader changes them before they
-//! go into the log.
+//! Translates Unix times in commands to the Region's time. While the Region's time is ahead ([`storage::lead`]), the leader rewrites such
+//! commands before they enter the log.
 //!
-//! So every replica executes the same, of whatever release it is. Redis does the like when it passes commands on to replicas: what is
-//! executed is PXAT and its like, whatever the client has said.
+//! So every replica executes the same command, whatever its release. Redis does something similar: its replicas get PXAT and the like,
+//! whichever form the client sent.
 
 use std::borrow::Cow;
 

@@ -1,11 +1,11 @@
-//! Clients that wait for keys, at the Store that leads, in the order in which they came.
+//! The leader's queue of clients that are blocked on keys, in order of arrival.
 //!
-//! A command that waits is a request like any other, with [`Request::waiting`]. It is proposed only when there is something for it: behind
-//! the write that brings it, in the same entry ([`Waits::behind`]), or after an entry has changed one of its keys ([`Waits::look`]). All
-//! replicas then execute it, or find that somebody else was quicker and leave it waiting.
+//! A blocking command is an ordinary request with [`Request::waiting`]. It is proposed only when data is available for it. It either
+//! follows the write that supplies the data, in the same entry ([`Waits::behind`]), or follows an entry that changed one of its keys
+//! ([`Waits::look`]). All replicas then execute it, or find that another client was faster and leave it waiting.
 //!
-//! The queue itself is not replicated. When this Store leads no more, everybody in it is told so, and comes to the next leader with the time
-//! that he has waited.
+//! The queue is not replicated. When this Store loses leadership, it notifies all waiters. Each goes to the next leader with the time that
+//! it has already waited.
 
 use std::collections::{BTreeMap, BTreeSet, HashMap};
 use std::sync::Arc;

@@ -1,7 +1,7 @@
-//! MONITOR: what this Store executes for its clients, as lines for those who watch.
+//! MONITOR: streams the commands that this Store executes for its clients, one line each.
 //!
-//! Whoever executes a command puts its line into a feed for each monitor, and never waits for one. The monitor's connection sends
-//! what is in its feed. One that reads too slowly is closed (`client-output-buffer-limit`, 64 MB at most).
+//! The thread that executes a command adds the line to each monitor's feed, and never waits for a monitor. The monitor's connection sends
+//! the feed. A monitor that reads too slowly is closed (`client-output-buffer-limit`, 64 MB at most).
 
 mod line;
 

@@ -1,4 +1,4 @@
-//! A connection's commands that wait until they find something.
+//! A connection's blocking commands.
 
 use std::io;
 use std::sync::Arc;

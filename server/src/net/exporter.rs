@@ -1,8 +1,8 @@
-//! What the process counts of itself besides INFO, for Prometheus: `GET /metrics` at `metrics-port`. There too load balancers ask
-//! how this node is (`health`).
+//! Serves metrics beyond INFO to Prometheus: `GET /metrics` at `metrics-port`. Load balancers check the node's health on the same port
+//! (`health`).
 //!
-//! The crate `metrics` keeps the counters; without `metrics-port` they are not kept at all. HTTP is spoken as far as a scraper
-//! needs it: one request, one answer, and the end of the connection.
+//! The crate `metrics` keeps the counters, and only if `metrics-port` is set. HTTP support is just enough for a scraper: one request, one
+//! response, then the connection closes.
 
 use std::sync::Arc;
 use std::time::Duration;

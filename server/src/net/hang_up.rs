@@ -1,7 +1,7 @@
-//! Tells connections that wait for something else when their clients are gone.
+//! Notifies a waiting connection when its client disconnects.
 //!
-//! The runtime watches sockets for input, which may be there and stay unread while a command waits. So there is an epoll besides, with a thread
-//! of its own, which wakes for nothing but the other end's close.
+//! The runtime watches sockets for input, but input may stay unread while a command waits. So a separate epoll runs on its own thread, and
+//! wakes only when the other end closes.
 
 use std::collections::HashMap;
 use std::future::poll_fn;

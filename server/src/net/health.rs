@@ -1,5 +1,5 @@
-//! What load balancers and service managers ask at `metrics-port`: `/healthz`, `/readyz`, `/leader`. 200 is yes, 503 no; a line of
-//! text says why.
+//! Health checks for load balancers and service managers at `metrics-port`: `/healthz`, `/readyz`, `/leader`. 200 means yes and 503 means
+//! no. A line of text gives the reason.
 
 use std::sync::atomic::Ordering;
 use std::time::Duration;

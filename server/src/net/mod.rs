@@ -1,7 +1,7 @@
 //! Clients' connections.
 //!
-//! A few threads, each with a runtime of its own that runs on it alone: a connection stays where it was accepted, so
-//! nothing it owns crosses a thread, and no work is stolen. `io-threads` says how many.
+//! A few I/O threads (`io-threads`) each run their own single-threaded runtime. A connection stays on its first I/O thread. So its state
+//! never crosses threads, and there is no work stealing.
 //!
 //! The life of a round ([`connection`]): everything that has arrived is parsed in place; leading reads run at once under the
 //! leader's lease; from the first write on, consecutive data commands travel as one segment; then one write sends all

@@ -1,4 +1,4 @@
-//! Encoded replies, one after the other: where each ends.
+//! Finds where each reply ends in a sequence of encoded replies.
 
 /// The replies in `encoded`, which this process or another Store has written. What is cut short is one reply.
 pub(super) fn iter(encoded: &[u8]) -> impl Iterator<Item = &[u8]> {

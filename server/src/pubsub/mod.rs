@@ -1,4 +1,4 @@
-//! Who of this Store's clients has subscribed to what, and the way of a message to them.
+//! The subscriptions of this Store's clients, and message delivery to them.
 //!
 //! | module | what it holds |
 //! |---|---|
@@ -7,14 +7,14 @@
 //! | [`broker`] | the mailboxes by channel and pattern |
 //! | [`subscriptions`] | what one connection has subscribed to |
 //!
-//! # The way of a message
+//! # Delivery
 //!
-//! PUBLISH encodes a message once. Its bytes are shared by the mailboxes of all subscribers, and each connection's own task writes them:
-//! the publisher waits for nobody. A mailbox wakes its task when the first message comes, not for those behind it.
+//! PUBLISH encodes a message once, and the mailboxes of all subscribers share the bytes. Each connection's own task writes them, so the
+//! publisher never waits. Only the first message in a mailbox wakes its task.
 //!
-//! A mailbox grows up to `client-output-buffer-limit pubsub`. Whoever reads more slowly than that is disconnected, as in Redis.
+//! A mailbox grows up to `client-output-buffer-limit pubsub`. A subscriber that falls further behind is disconnected, as in Redis.
 //!
-//! The mailbox belongs to the client, and takes what else is told to it: what [`crate::tracking`] wants it to forget.
+//! The mailbox belongs to the client, and also carries the invalidations from [`crate::tracking`].
 //!
 //! Messages are in no log and on no disk. `dispatch::pubsub` takes them to the clients of other Stores.
 

@@ -1,7 +1,7 @@
-//! Ids of connections, which are unique in the cluster: what one Store answers to CLIENT ID is good for CLIENT KILL through another.
+//! Connection ids, unique in the cluster: an id from CLIENT ID on one Store works in CLIENT KILL on another.
 //!
-//! The upper bits name the Store, the lower ones count its connections since the process has started. So the first connection of node 1 has
-//! the id 1, and an id tells which Store to ask.
+//! The upper bits identify the Store. The lower bits count its connections since the process started. So the first connection of node 1 has
+//! the id 1, and an id shows which Store to ask.
 
 use storage::ids::StoreId;
 

@@ -1,4 +1,4 @@
-//! Whether a client keeps copies of what it reads (CLIENT TRACKING), as far as each of its commands must know it.
+//! The part of a client's CLIENT TRACKING state that each of its commands needs.
 
 use storage::proto::command::Request;
 

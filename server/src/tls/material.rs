@@ -1,4 +1,4 @@
-//! From the files and settings to what rustls needs.
+//! Builds the rustls configuration from the files and settings.
 
 use std::io;
 use std::path::{Path, PathBuf};

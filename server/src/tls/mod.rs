@@ -1,11 +1,11 @@
 //! TLS for clients (`tls-port`) and for the links between nodes (`tls-cluster`), by rustls.
 //!
-//! The files that the directives name are read at the start, when CONFIG SET changes a directive, and when they change
-//! (`watch`). What they make is one immutable `Material`; connections begin with the one in force, and keep it. Files that
-//! cannot be used are told in the log and leave the last good ones in force.
+//! The configured files are read at startup, when CONFIG SET changes a directive, and when the files change (`watch`). The result is one
+//! immutable `Material`. A connection starts with the current one and keeps it. Unusable files are logged, and the last good ones stay in
+//! force.
 //!
-//! A link between nodes proves itself twice: by a certificate of the authority, on both sides, and inside by the cluster secret
-//! ([`crate::transport`]). Names in nodes' certificates are not compared: nodes are known by their ids, and move.
+//! A link between nodes is authenticated twice. Both sides present a certificate from the authority, and then prove the cluster secret
+//! inside TLS ([`crate::transport`]). Names in node certificates are not checked, because nodes are known by their ids and may move.
 //!
 //! | file | what it holds |
 //! |---|---|

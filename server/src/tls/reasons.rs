@@ -1,4 +1,4 @@
-//! Why a TLS handshake has failed, in words for operators. The library's own name its parts.
+//! Explains a failed TLS handshake to operators. The library's own messages refer to its internals.
 
 use std::io;
 

@@ -1,4 +1,4 @@
-//! The check of another node's certificate: that it comes from the authority. See the module above for why not of its name.
+//! Checks that another node's certificate comes from the authority. The parent module explains why the name is not checked.
 
 use std::sync::Arc;
 

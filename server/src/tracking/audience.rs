@@ -1,4 +1,4 @@
-//! How one client wants to be told, and telling it.
+//! One client's options for invalidations, and their delivery.
 
 use std::sync::Arc;
 

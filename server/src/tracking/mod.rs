@@ -1,7 +1,7 @@
-//! Client-side caching (CLIENT TRACKING): clients keep copies of what they have read, and are told to forget them.
+//! Client-side caching (CLIENT TRACKING): clients cache the values that they read, and the server invalidates these copies.
 //!
-//! A client is told by the Store that it is connected to. This Store executes every entry, and so sees every change; it remembers what its
-//! own clients have read. Nothing of it travels between Stores or stays on disk.
+//! A client gets invalidations from the Store that it is connected to. That Store executes every entry, so it sees every change. It records
+//! the keys that its own clients have read. This state is neither sent to other Stores nor saved on disk.
 //!
 //! | module | what it holds |
 //! |---|---|
@@ -10,18 +10,18 @@
 //!
 //! # No copy stays stale
 //!
-//! Reading a key, remembering that, and telling of a change all happen under the lock of the Region's memory, or in the order of the log:
+//! Reading a key, recording the read and sending an invalidation all happen under the lock of the Region's memory, or in log order:
 //!
-//! - A client's reads run on this Store's memory, behind a round of ReadIndex if it does not lead. They are remembered under the shared
-//!   lock under which they run.
-//! - Reads that go through the log, behind writes of the same pipeline or in a transaction, are remembered when their entry is executed
-//!   here. So entries say whose they are ([`storage::proto::command::Request::client`]).
-//! - A change is told while its entry is executed: before the writer is answered, if he is connected here.
+//! - A client's reads run on this Store's memory, after a ReadIndex round if the Store is not the leader. They run and are recorded under
+//!   the same shared lock.
+//! - Some reads go through the log: after writes of the same pipeline, or in a transaction. They are recorded when their entry is executed
+//!   here. So entries identify the client ([`storage::proto::command::Request::client`]).
+//! - An invalidation is sent while its entry is executed. If the writer is connected here, that is before it gets its reply.
 //!
-//! What is not known to be the same may have changed: when a snapshot takes the place of the data, and when databases are exchanged, all
-//! clients are told to forget everything. A Store that is cut off disconnects them (`dispatch::pubsub`).
+//! Any key may have changed when a snapshot replaces the data or databases are swapped. So all copies of all clients are invalidated then.
+//! A Store that is cut off disconnects its tracking clients (`dispatch::pubsub`).
 //!
-//! In one case Redis says less: a client that wrote a key itself, with NOLOOP, is still told when another one changes it.
+//! One case differs from Redis: a NOLOOP client that wrote a key itself still gets an invalidation when another client changes the key.
 
 pub mod audience;
 pub mod copies;

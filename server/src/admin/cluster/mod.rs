@@ -1,9 +1,8 @@
 //! CLUSTER: the one Region as Redis Cluster would describe it.
 //!
-//! The leader is a master that serves all slots, every other Store a replica of it. What describes the cluster waits for a
-//! leader as long as a request would (`election-hold-ms`): a client that asks in the middle of an election gets the new
-//! leader instead of a cluster that serves nothing. Commands that change a Redis Cluster do not exist: members are not
-//! changed by Redis Cluster's commands, and slots do not move.
+//! The leader is a master that serves all slots, and every other Store is its replica. Commands that describe the cluster wait for a leader
+//! as long as any request does (`election-hold-ms`). So a client that asks during an election gets the new leader, not a cluster that
+//! serves nothing. Commands that change a Redis Cluster do not exist: other commands change the members, and slots do not move.
 
 mod describe;
 

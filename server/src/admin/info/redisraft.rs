@@ -1,5 +1,5 @@
-//! Fields of INFO raft by the names that RedisRaft's users know, besides those that bear them anyway. RAFT.INFO gives all
-//! without `raft_` in front.
+//! Extra fields of INFO raft under RedisRaft's names, besides the fields that already have such a name. RAFT.INFO returns all fields
+//! without the prefix `raft_`.
 
 use super::facts::Facts;
 use super::text::Text;

@@ -1,5 +1,5 @@
-//! The sections of INFO. A field has Redis's name where its meaning is Redis's; what TinyKV does not have is left out, or is
-//! 0 where monitoring expects the field and 0 is true.
+//! The sections of INFO. A field has Redis's name if it means the same as in Redis. A field for something that TinyKV lacks is left out. It
+//! is reported as 0 instead if monitoring expects the field and 0 is true.
 
 use super::facts::{CommandCounters, Facts};
 use super::redisraft;

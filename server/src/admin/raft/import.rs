@@ -1,4 +1,4 @@
-//! RAFT.IMPORT: an RDB file of this node into a cluster that serves.
+//! RAFT.IMPORT: loads an RDB file on this node into a running cluster.
 
 use std::path::PathBuf;
 use std::sync::Arc;

@@ -1,9 +1,9 @@
 //! RAFT.*: the members of the cluster and its leadership. Names and forms are RedisRaft's where it has them.
 //!
-//! Any node takes them. A change of members travels to the leader as a write does, and is answered when it is in force.
+//! Any node accepts these commands. A membership change goes to the leader like a write, and is answered once it is in force.
 //!
-//! What is for people is one text, which redis-cli shows as such with `-3` only. With TEXT as the last word it comes as an array of
-//! lines, which is readable everywhere.
+//! A reply for people is a single text, which redis-cli shows as text only with `-3`. With TEXT as the last argument, the reply is an array
+//! of lines, which is readable in any client.
 
 mod import;
 mod members;

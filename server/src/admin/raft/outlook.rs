@@ -1,4 +1,4 @@
-//! What a change would come to: the answer of RAFT.NODE REMOVE and RAFT.TRANSFER_LEADER with DRYRUN, which change nothing.
+//! DRYRUN of RAFT.NODE REMOVE and RAFT.TRANSFER_LEADER: describes the effect of the change without making it.
 
 use storage::ids::StoreId;
 

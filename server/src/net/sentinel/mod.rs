@@ -1,8 +1,8 @@
 //! A port that speaks as Redis Sentinel does (`sentinel-port`), for clients that ask Sentinels where the master is.
 //!
-//! Every Store is a Sentinel of the others: it names the leader as the master `sentinel-master-name`, the other members as its
-//! replicas, and publishes `+switch-master` when leadership changes. Nothing is decided here; Raft has decided. A question for
-//! the master waits for a leader as long as a request would (`election-hold-ms`), and then is answered with the last one.
+//! Every Store acts as a Sentinel for the others. It reports the leader as the master `sentinel-master-name`, and the other members as its
+//! replicas. It publishes `+switch-master` when leadership changes. This module only reports Raft's decisions. A query for the master waits
+//! for a leader as long as any request does (`election-hold-ms`). After that it returns the last known leader.
 //!
 //! | file | what it holds |
 //! |---|---|
