@@ -47,7 +47,7 @@ pub const ELEMENTS_IN_OTHER_SLOTS: Level = Level(3);
 /// From here on large strings are kept in pieces.
 pub const STRINGS_IN_PIECES: Level = Level(3);
 
-/// From here on RESTORE and FUNCTION RESTORE read payloads of RDB version 13, and of Valkey 9.
+/// From here on RESTORE and FUNCTION RESTORE read payloads of RDB versions 13 and 14, and of Valkey 9.
 pub const NEWER_PAYLOADS: Level = Level(3);
 
 impl fmt::Display for Level {

@@ -11,6 +11,10 @@ use storage::ids::DB_COUNT;
 use super::BATCH_BYTES;
 use crate::machine::{Call, batch};
 
+/// The way around a command that cannot be executed.
+pub(super) const AS_KEYS: &str =
+    "Have that server write its keys instead (SAVE), and import its dump.rdb";
+
 /// What is read at once.
 const CHUNK_BYTES: usize = 256 << 10;
 
@@ -208,8 +212,7 @@ fn take(
     }
     if Call::find(args).is_none() {
         bail!(
-            "the command at byte {at}, {}, does not exist here. If a module has written it, remove what the module holds, send \
-             BGREWRITEAOF, and import the file again",
+            "the command at byte {at}, {}, does not exist here: a module or a newer server has written it. {AS_KEYS}",
             args[0].escape_ascii()
         );
     }

@@ -1,6 +1,6 @@
 //! From keys of a file to commands, in batches: the reading thread of an import.
 
-use std::io::Read;
+use std::io::BufRead;
 
 use anyhow::bail;
 use bytes::BytesMut;
@@ -61,6 +61,8 @@ pub(super) struct Feed {
     now_ms: u64,
     others: Others,
     unreadable: Unreadable,
+    /// A slice of the present key was damaged.
+    skips_slices: bool,
 }
 
 /// Keys that may be there when those of the file come.
@@ -91,11 +93,12 @@ impl Feed {
             now_ms,
             others,
             unreadable,
+            skips_slices: false,
         }
     }
 
     /// Reads the file to its end, or until nobody takes the commands any more.
-    pub(super) fn run<R: Read>(mut self, reader: &mut FileReader<R>) -> anyhow::Result<Totals> {
+    pub(super) fn run<R: BufRead>(mut self, reader: &mut FileReader<R>) -> anyhow::Result<Totals> {
         while let Some(part) = reader.next_part()? {
             match part {
                 // They are only counted from there on.
@@ -165,23 +168,28 @@ impl Feed {
             bail!("key \"{name}\" is in database {db}; there are {DB_COUNT}");
         }
         if key.expire_at_ms.is_some_and(|at_ms| at_ms <= self.now_ms) {
-            self.totals.expired += 1;
+            self.totals.expired += u64::from(key.is_first);
             return Ok(Some(()));
         }
         if self.batch.db != db && self.hand_over(db, false).is_none() {
             return Ok(None);
         }
-        self.totals.keys += 1;
-        self.batch.keys += 1;
-        let is_small = key.encoded_bytes() < MOST_IN_ONE;
-        match key.plain_value().filter(|_| is_small) {
+        if key.is_first {
+            self.skips_slices = false;
+            self.totals.keys += 1;
+            self.batch.keys += 1;
+        } else if self.skips_slices {
+            return Ok(Some(()));
+        }
+        let is_small = key.is_first && key.is_last && key.encoded_bytes() < MOST_IN_ONE;
+        match is_small.then(|| key.plain_value()).flatten() {
             Some(Value::String(value)) => return Ok(self.string(key, value)),
             Some(Value::Hash(fields)) if self.others == Others::None => {
                 return Ok(self.hash(key, &fields));
             }
             _ => {}
         }
-        if key.has_payload() && is_small && !self.is_damaged(key) {
+        if is_small && key.has_payload() && !self.is_damaged(key) {
             self.restore(key);
             return Ok(self.hand_over_if_full(false));
         }
@@ -189,9 +197,15 @@ impl Feed {
             Ok(value) => Ok(self.large(key, &value)),
             Err(_) => {
                 self.totals.keys -= 1;
-                self.batch.keys -= 1;
+                self.batch.keys = self.batch.keys.saturating_sub(1);
                 self.unreadable.meet(&key.key, DAMAGED.to_owned());
-                Ok(Some(()))
+                self.skips_slices = true;
+                // Earlier slices must not pass for the whole.
+                Ok(if key.is_first {
+                    Some(())
+                } else {
+                    self.grow(&key.key, b"DEL", &[])
+                })
             }
         }
     }
@@ -251,11 +265,11 @@ impl Feed {
 
     /// One command for the whole key.
     fn restore(&mut self, key: &FileKey) {
-        self.restore_payload(key, &key.payload());
+        self.restore_payload(key, &key.payload(), key.expire_at_ms);
     }
 
-    fn restore_payload(&mut self, key: &FileKey, payload: &[u8]) {
-        let ttl = key.expire_at_ms.unwrap_or(0).to_string();
+    fn restore_payload(&mut self, key: &FileKey, payload: &[u8], expire_at_ms: Option<u64>) {
+        let ttl = expire_at_ms.unwrap_or(0).to_string();
         let frequency = key.frequency.map(|frequency| frequency.to_string());
         let idle = key.idle_seconds.map(|seconds| seconds.to_string());
         let mut args: Vec<&[u8]> = vec![b"RESTORE", &key.key, ttl.as_bytes(), payload, b"ABSTTL"];
@@ -272,15 +286,12 @@ impl Feed {
 
     /// A key whose value is too large for one command: it grows, a command at a time. None when nobody takes them any more.
     fn large(&mut self, key: &FileKey, value: &Value) -> Option<()> {
-        if let Value::Stream(stream) = value {
-            return self.stream(key, stream.view());
-        }
-        if self.others == Others::Replaced {
+        if key.is_first && self.others == Others::Replaced {
             self.grow(&key.key, b"DEL", &[])?;
         }
         match value {
-            Value::Stream(_) => {}
-            Value::String(string) => self.grow(&key.key, b"SET", &[string])?,
+            Value::Stream(stream) => self.stream(key, stream.view())?,
+            Value::String(string) => self.large_string(&key.key, string)?,
             Value::List(elements) => {
                 self.elements(&key.key, b"RPUSH", elements, |args, element| {
                     args.push(element.clone());
@@ -307,10 +318,19 @@ impl Feed {
                 }
             }
         }
-        if let Some(at_ms) = key.expire_at_ms {
+        // Last, or the key could expire half-way and its remaining elements live on.
+        if let Some(at_ms) = key.expire_at_ms.filter(|_| key.is_last) {
             self.grow(&key.key, b"PEXPIREAT", &[at_ms.to_string().as_bytes()])?;
         }
         Some(())
+    }
+
+    /// In pieces: an entry of the log is copied several times on its way.
+    fn large_string(&mut self, key: &[u8], string: &[u8]) -> Option<()> {
+        let (first, others) = string.split_at(string.len().min(MOST_IN_ONE));
+        self.grow(key, b"SET", &[first])?;
+        let mut pieces = others.chunks(MOST_IN_ONE);
+        pieces.try_for_each(|piece| self.grow(key, b"APPEND", &[piece]))
     }
 
     /// A large stream. First everything but the entries, as a payload, because no commands tell when consumers were seen and
@@ -318,9 +338,9 @@ impl Feed {
     fn stream(&mut self, key: &FileKey, stream: StreamRef<'_>) -> Option<()> {
         if stream.is_empty() && key.has_payload() {
             self.restore(key);
-            return self.hand_over(self.batch.db, false);
+            return self.hand_over_if_full(true);
         }
-        self.restore_payload(key, &rdb::dump_stream_without_entries(stream));
+        self.restore_payload(key, &rdb::dump_stream_without_entries(stream), None);
         for entry in stream.entries(StreamId::MIN..=StreamId::MAX) {
             let id = entry.id.to_string().into_bytes();
             let fields = entry.fields();

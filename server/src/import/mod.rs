@@ -11,7 +11,7 @@
 //! The file is read as a stream by a thread of its own. Its keys become ordinary commands, in batches of about `BATCH_BYTES`: every
 //! Store of the Region executes them as it executes those of clients. Several are under way at a time, so that one is executed while
 //! the next ones reach the disk. A key with a larger value becomes several commands (`feed`), which keep their order. Of the file, a few
-//! batches and one key with its value are in memory at a time.
+//! batches and one value, or one slice of a large collection, are in memory at a time.
 
 mod commands;
 mod feed;
@@ -57,6 +57,9 @@ const BATCHES_AHEAD: usize = 4;
 
 /// Batches that are sent before the first of them is answered.
 const BATCHES_UNDER_WAY: usize = 12;
+
+/// With `maxmemory`, one batch is under way for each of these bytes: the log holds it several times over.
+const MAXMEMORY_PER_BATCH: u64 = 32 << 20;
 
 /// What is read from the file at once.
 const BUFFER_BYTES: usize = 256 << 10;
@@ -272,17 +275,14 @@ async fn load_keys(
     };
     // Dropped when one fails, the others are forgotten.
     let mut under_way = JoinSet::new();
+    let most_under_way = batches_under_way(shared.config.load().maxmemory_bytes);
     let mut is_marked = false;
     while let Some(batch) = arriving.recv().await {
         if !is_marked {
             unfinished::set(&shared.config.snapshot().dir, order.asked, order.file)?;
             is_marked = true;
         }
-        let others = if batch.goes_on {
-            0
-        } else {
-            BATCHES_UNDER_WAY - 1
-        };
+        let others = if batch.goes_on { 0 } else { most_under_way - 1 };
         while under_way.len() > others
             && let Some(executed) = under_way.join_next().await
         {
@@ -295,6 +295,13 @@ async fn load_keys(
     }
     let ended = thread.join();
     ended.map_err(|_| anyhow::anyhow!("the import's thread panicked"))?
+}
+
+fn batches_under_way(maxmemory_bytes: u64) -> usize {
+    match maxmemory_bytes {
+        0 => BATCHES_UNDER_WAY,
+        bytes => ((bytes / MAXMEMORY_PER_BATCH) as usize).clamp(1, BATCHES_UNDER_WAY),
+    }
 }
 
 /// Waits until this Store's memory has everything that the Region has acknowledged.

@@ -25,7 +25,7 @@ use storage::proto::command::{RaftCmdRequest, Request, RequestHeader};
 use storage::rdb::file::FileReader;
 use tokio::sync::mpsc;
 
-use super::commands::{Commands, Gathered, Gatherer};
+use super::commands::{AS_KEYS, Commands, Gathered, Gatherer};
 use super::feed::{Feed, Others};
 use super::unreadable::Unreadable;
 use super::{BATCHES_AHEAD, BUFFER_BYTES};
@@ -47,6 +47,9 @@ const MEMORY_PARTS: u64 = 4;
 const CHECKPOINT_BYTES: u64 = 256 << 20;
 /// With `maxmemory`, one part in so many of that.
 const CHECKPOINT_PARTS: u64 = 16;
+
+/// The block cache takes `maxmemory` divided by this, at most.
+const CACHE_PARTS: u64 = 32;
 
 /// Objects that are dropped at once.
 const DROP_BUDGET: usize = 1 << 10;
@@ -112,7 +115,9 @@ impl Replay {
             0 => most,
             part => part.min(most),
         };
-        let engine: Arc<dyn Engine> = Arc::new(LsmEngine::open(place, LsmOptions::kv())?);
+        let mut lsm = LsmOptions::kv();
+        lsm.cache_bytes = part_of_memory(CACHE_PARTS, lsm.cache_bytes);
+        let engine: Arc<dyn Engine> = Arc::new(LsmEngine::open(place, lsm)?);
         let options = DatasetOptions {
             maxmemory_bytes: part_of_memory(MEMORY_PARTS, MEMORY_BYTES),
             ..DatasetOptions::default()
@@ -219,7 +224,7 @@ impl Replay {
             // Redis writes a script down whole, also if it has failed behind its first write.
             if !Call::find(&args).is_some_and(|call| call.runs_script()) {
                 bail!(
-                    "the command at byte {at}, {}, fails: {}",
+                    "the command at byte {at}, {}, fails: {}. {AS_KEYS}",
                     args[0].escape_ascii(),
                     String::from_utf8_lossy(&text)
                 );

@@ -13,7 +13,6 @@ mod string;
 mod value;
 
 use std::fmt;
-
 use std::sync::Arc;
 
 use bytes::Bytes;
@@ -32,8 +31,8 @@ static CRC64: Crc<u64, Table<16>> = Crc::<u64, Table<16>>::new(&CRC_64_REDIS);
 const VERSION: u16 = 10;
 /// The newest version that every release reads, that of Redis 7.4 and 8.0.
 const VERSION_MAX: u16 = 12;
-/// The newest version of Redis that is read, one of Redis 8. What is new in it is refused where a value has it.
-const REDIS_VERSION_MAX: u16 = 13;
+/// The newest version of Redis that is read, that of Redis 8.8.
+const REDIS_VERSION_MAX: u16 = 14;
 /// That of Valkey 9. Older ones write version 11.
 const VALKEY_VERSION: u16 = 80;
 
@@ -138,6 +137,7 @@ pub fn restore(payload: &[u8], level: Level) -> Result<Value, PayloadError> {
     let &kind = input.split_off_first().ok_or(PayloadError::Format)?;
     let value = match (version, kind) {
         (VALKEY_VERSION, object::VALKEY_HASH) => object::valkey_hash(&mut input).map(Value::Hash),
+        (_, stream::STREAM_4 | stream::STREAM_5) if level < NEWER_PAYLOADS => None,
         _ => object::read(kind, &mut input),
     };
     value.ok_or(PayloadError::Format)

@@ -9,7 +9,7 @@
 //! | 11 | an intset, as one string |
 //! | 14, 18 | a list: number of nodes; each a ziplist (14), or a kind and an element or a listpack (18) |
 //! | 16, 17, 20 | listpacks of a hash, sorted set, set |
-//! | 15, 19, 21 | a stream: see `stream` |
+//! | 15, 19, 21, 26, 27 | a stream: see `stream` |
 //! | 24 | a hash whose fields may expire: the earliest expiry, number of fields, then expiry (beyond the earliest, and 1; 0: none), field, value |
 //! | 25 | the same: the earliest expiry, a listpack of field, value, expiry (0: none) in turn |
 //!
@@ -172,7 +172,7 @@ pub(super) fn is_known(kind: u8) -> bool {
             | SET_LISTPACK
             | stream::STREAM
             | stream::STREAM_2
-            | stream::STREAM_3
+            | stream::STREAM_3 | stream::STREAM_4 | stream::STREAM_5
             | HASH_METADATA
             | HASH_LISTPACK_EX
     )
@@ -180,6 +180,11 @@ pub(super) fn is_known(kind: u8) -> bool {
 
 /// Takes a value of type `kind` off the front; none if it does not decode, or has no elements, or one twice.
 pub(super) fn read(kind: u8, input: &mut &[u8]) -> Option<Value> {
+    read_maybe_empty(kind, input).filter(|value| !value.is_vacant())
+}
+
+/// Like [`read`], but takes a collection without elements: old versions of Redis have saved some.
+pub(super) fn read_maybe_empty(kind: u8, input: &mut &[u8]) -> Option<Value> {
     let value = match kind {
         STRING => return string::read(input).map(Value::String),
         LIST => Value::List(strings(input, 1)?),
@@ -188,7 +193,7 @@ pub(super) fn read(kind: u8, input: &mut &[u8]) -> Option<Value> {
         SET => Value::Set(strings(input, 1)?),
         SET_LISTPACK => Value::Set(listpack(&string::read(input)?)?),
         SET_INTSET => Value::Set(intset(&string::read(input)?)?),
-        ZSET | ZSET_2 => Value::ZSet(scored(kind, input)?),
+        ZSET | ZSET_2 => Value::ZSet(members_with_scores(kind, input)?),
         ZSET_LISTPACK => Value::ZSet(with_scores(listpack(&string::read(input)?)?)?),
         ZSET_ZIPLIST => Value::ZSet(with_scores(old::ziplist(&string::read(input)?)?)?),
         HASH => Value::Hash(lasting(strings(input, 2)?)?),
@@ -197,14 +202,11 @@ pub(super) fn read(kind: u8, input: &mut &[u8]) -> Option<Value> {
         HASH_ZIPMAP => Value::Hash(lasting(old::zipmap(&string::read(input)?)?)?),
         HASH_METADATA => Value::Hash(expiring(input)?),
         HASH_LISTPACK_EX => Value::Hash(expiring_flat(input)?),
-        stream::STREAM | stream::STREAM_2 | stream::STREAM_3 => {
-            Value::Stream(Box::new(stream::read(kind, input)?))
-        }
+        _ if stream::is_one(kind) => Value::Stream(Box::new(stream::read(kind, input)?)),
         _ => return None,
     };
     let sound = match &value {
-        Value::String(_) | Value::Stream(_) => true,
-        Value::List(elements) => !elements.is_empty(),
+        Value::String(_) | Value::Stream(_) | Value::List(_) => true,
         Value::Set(members) => are_different(members.iter()),
         Value::ZSet(members) => {
             are_different(members.iter().map(|(member, _)| member))
@@ -224,11 +226,12 @@ pub(super) fn valkey_hash(input: &mut &[u8]) -> Option<Vec<ExpiringField>> {
         let at_ms = i64::from_le_bytes(*input.split_off(..8)?.first_chunk()?);
         read.push((field, value, u64::try_from(at_ms).ok()));
     }
-    let sound = input.is_empty() && are_different(read.iter().map(|(field, ..)| field));
+    let sound =
+        input.is_empty() && !read.is_empty() && are_different(read.iter().map(|(field, ..)| field));
     sound.then_some(read)
 }
 
-/// True of at least one element, none twice.
+/// True if no element is there twice.
 fn are_different<'v>(elements: impl ExactSizeIterator<Item = &'v Vec<u8>>) -> bool {
     let count = elements.len();
     if count <= FEW {
@@ -241,7 +244,7 @@ fn are_different<'v>(elements: impl ExactSizeIterator<Item = &'v Vec<u8>>) -> bo
             }
             rest = others;
         }
-        return count > 0;
+        return true;
     }
     let different: BTreeSet<&Vec<u8>> = elements.collect();
     different.len() == count
@@ -291,7 +294,7 @@ fn nodes(kind: u8, input: &mut &[u8]) -> Option<Vec<Vec<u8>>> {
 }
 
 /// Members, each with its score.
-fn scored(kind: u8, input: &mut &[u8]) -> Option<Vec<(Vec<u8>, f64)>> {
+fn members_with_scores(kind: u8, input: &mut &[u8]) -> Option<Vec<(Vec<u8>, f64)>> {
     let count = string::read_length(input)?;
     if count > input.len() {
         return None;

@@ -7,6 +7,10 @@
 //! | groups | their number; each a name, the last id delivered (2 lengths), from type 19 on entries read |
 //! | of a group: pending | their number; each an id (16 bytes), when delivered (8 bytes, little endian), how often (a length) |
 //! | of a group: consumers | their number; each a name, when seen, from type 21 on when active (8 bytes each), the ids pending of it |
+//! | of a group: released | from type 27 on: their number; each the id of a pending entry that XNACK took from its consumer |
+//! | producers | from type 26 on: two limits; their number; each a name and its messages (a name and an id each); two counters |
+//!
+//! Released entries go to a consumer with an empty name, from which XAUTOCLAIM takes them. Producers are dropped: XADD has no IDMP here.
 //!
 //! Written is 19, which every server from 7.0 on reads; it does not tell when consumers were active, and readers take when
 //! they were seen, as Redis does.
@@ -20,6 +24,10 @@ use crate::types::stream::{Consumer, Group, Pending, StreamId, StreamLog, Stream
 pub(super) const STREAM: u8 = 15;
 pub(super) const STREAM_2: u8 = 19;
 pub(super) const STREAM_3: u8 = 21;
+/// Of Redis 8.6.
+pub(super) const STREAM_4: u8 = 26;
+/// Of Redis 8.8.
+pub(super) const STREAM_5: u8 = 27;
 
 /// In place of a number of entries read that is not known.
 const UNKNOWN: usize = u64::MAX as usize;
@@ -120,7 +128,7 @@ fn read_ms(input: &mut &[u8]) -> Option<u64> {
 
 /// Whether a type is that of a stream.
 pub(super) fn is_one(kind: u8) -> bool {
-    matches!(kind, STREAM | STREAM_2 | STREAM_3)
+    matches!(kind, STREAM | STREAM_2 | STREAM_3 | STREAM_4 | STREAM_5)
 }
 
 /// Takes a value of type `kind` off the front; none if it does not decode, or contradicts itself.
@@ -161,7 +169,23 @@ fn read_counted(kind: u8, input: &mut &[u8], anew: bool) -> Option<StreamLog> {
         let group = read_group(kind, &log, input)?;
         log.push_group(&name, group)?;
     }
+    if kind >= STREAM_4 {
+        skip_producers(input)?;
+    }
     Some(log)
+}
+
+fn skip_producers(input: &mut &[u8]) -> Option<()> {
+    let _limits = (string::read_length(input)?, string::read_length(input)?);
+    for _ in 0..string::read_length(input)? {
+        string::read(input)?;
+        for _ in 0..string::read_length(input)? {
+            string::read(input)?;
+            read_id(input)?;
+        }
+    }
+    let _counters = (string::read_length(input)?, string::read_length(input)?);
+    Some(())
 }
 
 fn read_group(kind: u8, log: &StreamLog, input: &mut &[u8]) -> Option<Group> {
@@ -186,31 +210,54 @@ fn read_group(kind: u8, log: &StreamLog, input: &mut &[u8]) -> Option<Group> {
     for _ in 0..string::read_length(input)? {
         let name: Arc<[u8]> = string::read(input)?.into();
         let seen_ms = read_ms(input)?;
-        let mut consumer = Consumer {
+        let consumer = Consumer {
             seen_ms,
             active_ms: Some(match kind {
-                STREAM_3 => read_ms(input)?,
+                STREAM_3.. => read_ms(input)?,
                 _ => seen_ms,
             })
             .filter(|&active_ms| active_ms <= i64::MAX as u64),
             ..Consumer::default()
         };
-        for _ in 0..string::read_length(input)? {
-            let id = read_raw_id(input)?;
-            let (delivered_ms, count) = deliveries.remove(&id)?;
-            let pending = Pending {
-                consumer: Arc::clone(&name),
-                delivered_ms,
-                count,
-            };
-            group.pending.insert(id, pending);
-            consumer.pending.insert(id);
-        }
-        if group.consumers.insert(name, consumer).is_some() {
+        if group
+            .consumers
+            .insert(Arc::clone(&name), consumer)
+            .is_some()
+        {
             return None;
         }
+        assign(&mut group, &name, &mut deliveries, input)?;
+    }
+    if kind >= STREAM_5 {
+        assign(&mut group, &Arc::default(), &mut deliveries, input)?;
     }
     deliveries.is_empty().then_some(group)
+}
+
+/// Reads a list of ids, and makes their deliveries pending for one consumer.
+fn assign(
+    group: &mut Group,
+    name: &Arc<[u8]>,
+    deliveries: &mut BTreeMap<StreamId, (u64, u64)>,
+    input: &mut &[u8],
+) -> Option<()> {
+    for _ in 0..string::read_length(input)? {
+        let id = read_raw_id(input)?;
+        let (delivered_ms, count) = deliveries.remove(&id)?;
+        let pending = Pending {
+            consumer: Arc::clone(name),
+            delivered_ms,
+            count,
+        };
+        group.pending.insert(id, pending);
+        group
+            .consumers
+            .entry(Arc::clone(name))
+            .or_default()
+            .pending
+            .insert(id);
+    }
+    Some(())
 }
 
 #[cfg(test)]

@@ -27,6 +27,16 @@ pub enum Value {
 pub type ExpiringField = (Vec<u8>, Vec<u8>, Option<u64>);
 
 impl Value {
+    /// Whether it is a collection without elements, which no key can hold. A stream may be empty.
+    pub fn is_vacant(&self) -> bool {
+        match self {
+            Self::String(_) | Self::Stream(_) => false,
+            Self::List(elements) | Self::Set(elements) => elements.is_empty(),
+            Self::ZSet(members) => members.is_empty(),
+            Self::Hash(fields) => fields.is_empty(),
+        }
+    }
+
     /// Sets `key` to this value, whatever it was. How it is represented follows from the limits in force.
     pub fn store(&self, txn: &mut Txn<'_>, key: &[u8], expire_at_ms: Option<u64>) -> Result<()> {
         if let Self::String(value) = self {

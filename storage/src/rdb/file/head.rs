@@ -1,6 +1,6 @@
 //! What a file says of itself before its keys.
 
-use std::io::Read;
+use std::io::{BufReader, Read};
 
 use super::source::Source;
 use super::{FileError, SaveFacts};
@@ -28,7 +28,7 @@ pub struct FileHead {
 impl FileHead {
     /// Reads the beginning of a file of any version.
     pub fn read(input: impl Read) -> Result<Self, FileError> {
-        let mut source = Source::new(input.take(MAX_BYTES));
+        let mut source = Source::new(BufReader::new(input.take(MAX_BYTES)));
         let magic: [u8; 5] = source.array()?;
         if &magic != super::MAGIC {
             return Err(source.format("this is no RDB file"));

@@ -1,13 +1,19 @@
-//! How far a value reaches: what has to be known to take it out of a stream without decoding it.
+//! Finds where a value ends in a file without decoding it, and cuts large collections into slices.
 
-use std::io::Read;
+use std::io::BufRead;
 
 use super::FileError;
 use super::source::Source;
-use crate::rdb::{object, stream};
+use crate::rdb::{object, stream, string};
 
 /// A hash with fields that expire as Valkey 9 writes it, under a number that Redis uses otherwise. No file has this one.
 pub(super) const VALKEY_HASH: u8 = 200;
+
+/// Most values fit into this without growing.
+const USUAL_BYTES: usize = 128;
+
+/// A slice ends with the element that takes it beyond this size.
+const SLICE_BYTES: usize = 128 << 10;
 
 /// What an element is made of.
 #[derive(Clone, Copy)]
@@ -66,43 +72,95 @@ pub(super) fn unsupported(kind: u8) -> Option<&'static str> {
     }
 }
 
-/// Appends a value of type `kind` as it stands to `out`. False of a type whose extent is not known.
-pub(super) fn copy<R: Read>(
-    kind: u8,
-    source: &mut Source<R>,
-    out: &mut Vec<u8>,
-) -> Result<bool, FileError> {
+/// The elements of a collection that are still in the file.
+pub(super) struct Remainder {
+    /// The type, and the bytes before the number of elements.
+    head: Vec<u8>,
+    parts: &'static [Part],
+    elements: u64,
+}
+
+/// A type and a value in RDB's encoding, and what is left of the collection if this is only a slice of it.
+pub(super) type Encoded = (Vec<u8>, Option<Remainder>);
+
+/// Reads a value of type `kind` as it stands, or the first slice of a large collection.
+pub(super) fn copy<R: BufRead>(kind: u8, source: &mut Source<R>) -> Result<Encoded, FileError> {
+    let mut out = Vec::with_capacity(USUAL_BYTES);
+    out.push(kind);
     if stream::is_one(kind) {
-        copy_stream(kind, source, out)?;
-        return Ok(true);
+        copy_stream(kind, source, &mut out)?;
+        return Ok((out, None));
     }
-    let Some(layout) = layout(kind) else {
-        return Ok(false);
-    };
-    source.bytes(layout.head_bytes, out)?;
+    let layout = layout(kind).ok_or_else(|| source.format(format!("an unknown type, {kind}")))?;
+    source.bytes(layout.head_bytes, &mut out)?;
     let Some(parts) = layout.elements else {
-        source.string(out)?;
-        return Ok(true);
+        source.string(&mut out)?;
+        return Ok((out, None));
     };
-    for _ in 0..source.length(out)? {
-        for part in parts {
-            match part {
-                Part::Length => source.length(out).map(drop)?,
-                Part::String => source.string(out)?,
-                Part::Double | Part::Time => source.bytes(8, out)?,
-                Part::ScoreText => {
-                    let len = source.byte()?;
-                    out.push(len);
-                    source.bytes(if len < 253 { len.into() } else { 0 }, out)?;
-                }
+    let (head, elements) = (out, source.number()?);
+    Remainder {
+        head,
+        parts,
+        elements,
+    }
+    .next_slice(source)
+}
+
+impl Remainder {
+    /// Reads the next elements, as a collection of their own.
+    pub(super) fn next_slice<R: BufRead>(
+        mut self,
+        source: &mut Source<R>,
+    ) -> Result<Encoded, FileError> {
+        let (mut elements, mut count) = (Vec::with_capacity(USUAL_BYTES), 0);
+        while self.elements > 0 && elements.len() < SLICE_BYTES {
+            for part in self.parts {
+                part.copy(source, &mut elements)?;
+            }
+            self.elements -= 1;
+            count += 1;
+        }
+        let mut out = self.head.clone();
+        string::write_length(&mut out, count);
+        out.extend_from_slice(&elements);
+        Ok((out, (self.elements > 0).then_some(self)))
+    }
+}
+
+impl Part {
+    fn copy<R: BufRead>(self, source: &mut Source<R>, out: &mut Vec<u8>) -> Result<(), FileError> {
+        match self {
+            Self::Length => source.length(out).map(drop),
+            Self::String => source.string(out),
+            Self::Double | Self::Time => source.bytes(8, out),
+            Self::ScoreText => {
+                let len = source.byte()?;
+                out.push(len);
+                source.bytes(if len < 253 { len.into() } else { 0 }, out)
             }
         }
     }
-    Ok(true)
+}
+
+/// Skips an array of Redis 8.8: its size, maybe a position for insertions, and then index, tag and value of each element.
+pub(super) fn skip_array<R: BufRead>(source: &mut Source<R>) -> Result<(), FileError> {
+    let elements = source.number()?;
+    if source.number()? != 0 {
+        source.number()?;
+    }
+    for _ in 0..elements {
+        source.number()?;
+        match source.number()? {
+            0 | 3 => source.string(&mut Vec::new())?,
+            1 | 2 => source.array::<8>().map(drop)?,
+            tag => return Err(source.format(format!("an array has an unknown tag, {tag}"))),
+        }
+    }
+    Ok(())
 }
 
 /// See [`stream`].
-fn copy_stream<R: Read>(
+fn copy_stream<R: BufRead>(
     kind: u8,
     source: &mut Source<R>,
     out: &mut Vec<u8>,
@@ -118,14 +176,10 @@ fn copy_stream<R: Read>(
         source.string(out)?;
         source.string(out)?;
     }
-    for _ in 0..head {
-        source.length(out)?;
-    }
+    source.lengths(head, out)?;
     for _ in 0..source.length(out)? {
         source.string(out)?;
-        for _ in 0..of_group {
-            source.length(out)?;
-        }
+        source.lengths(of_group, out)?;
         for _ in 0..source.length(out)? {
             source.bytes(ID_BYTES + TIME_BYTES, out)?;
             source.length(out)?;
@@ -136,6 +190,21 @@ fn copy_stream<R: Read>(
             let ids = source.length(out)?;
             source.bytes(ids.saturating_mul(ID_BYTES), out)?;
         }
+        if kind >= stream::STREAM_5 {
+            let released = source.length(out)?;
+            source.bytes(released.saturating_mul(ID_BYTES), out)?;
+        }
+    }
+    if kind >= stream::STREAM_4 {
+        source.lengths(2, out)?;
+        for _ in 0..source.length(out)? {
+            source.string(out)?;
+            for _ in 0..source.length(out)? {
+                source.string(out)?;
+                source.lengths(2, out)?;
+            }
+        }
+        source.lengths(2, out)?;
     }
     Ok(())
 }

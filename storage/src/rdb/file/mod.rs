@@ -5,7 +5,7 @@
 //!
 //! | byte | what follows |
 //! |---|---|
-//! | 0 to 25 | a type: the key as a string, the value |
+//! | 0 to 28 | a type: the key as a string, the value |
 //! | 244 | a slot: its number, its keys, those that expire, as lengths |
 //! | 245 | a library of functions, as a string |
 //! | 247 | what a module saved besides keys |
@@ -16,7 +16,7 @@
 //! | 254 | the database of the keys that follow, as a length |
 //! | 255 | the end |
 //!
-//! [`FileReader`] reads versions 6 to 12 as a stream: of the file only one key and its value are in memory at a time.
+//! [`FileReader`] reads versions 1 to 14 as a stream: only one value, or one slice of a large collection, is in memory at a time.
 //! [`FileWriter`] writes version 10, which every server from 7.0 on reads, or 12 where fields of hashes expire.
 
 mod head;
@@ -40,9 +40,11 @@ pub use writer::FileWriter;
 /// Nothing is decompressed for it, and a value that does not decode is no longer than what was found.
 pub(super) fn longest_decompressed(value: &[u8]) -> u64 {
     let mut source = source::Source::new(value);
-    if let Ok(kind) = source.byte() {
-        // How far it reads tells its reader nothing new here.
-        let _ = layout::copy(kind, &mut source, &mut Vec::new());
+    let mut slice = source
+        .byte()
+        .and_then(|kind| layout::copy(kind, &mut source));
+    while let Ok((_, Some(remainder))) = slice {
+        slice = remainder.next_slice(&mut source);
     }
     source.longest()
 }

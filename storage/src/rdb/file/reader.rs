@@ -1,6 +1,6 @@
 //! Reads a file, key by key.
 
-use std::io::Read;
+use std::io::BufRead;
 
 use super::source::Source;
 use super::{FileError, layout};
@@ -18,9 +18,19 @@ const VALKEY: (&[u8], u16) = (b"080", 11);
 /// The type of what a module has written, with tags that tell its extent.
 const MODULE_VALUE: u8 = 7;
 
+/// The type of the arrays of Redis 8.8.
+const ARRAY: u8 = 28;
+
+/// No encoding of a collection without elements is longer.
+const VACANT_MAX_BYTES: usize = 32;
+
 /// Commands belong to it, and without them what was written last is missing.
 const APPEND_ONLY: &str =
     "this is Redis's append-only file or the base of one, which must be imported by its own name";
+
+/// The way around a format that is too new.
+const AS_COMMANDS: &str = "Have that server write commands instead (CONFIG SET aof-use-rdb-preamble no, then BGREWRITEAOF), and import \
+                           its appendonlydir";
 
 /// What a file is made of.
 #[derive(Debug)]
@@ -39,8 +49,9 @@ pub enum FilePart {
     Unreadable(Vec<u8>, String),
 }
 
-/// A key out of a file, its value not decoded yet.
-#[derive(Debug, PartialEq, Eq)]
+/// A key out of a file, its value not decoded yet. A large list, set, sorted set or hash comes as several of these in a row, each with a
+/// slice of its elements.
+#[derive(Clone, Debug, PartialEq, Eq)]
 pub struct FileKey {
     /// Number of the database.
     pub db: u64,
@@ -52,6 +63,10 @@ pub struct FileKey {
     pub idle_seconds: Option<u64>,
     /// How often it was used, as Redis's LFU counts, if the file tells.
     pub frequency: Option<u8>,
+    /// No slice of this key came before.
+    pub is_first: bool,
+    /// No slice of this key follows.
+    pub is_last: bool,
     version: u16,
     /// Type and value.
     encoded: Vec<u8>,
@@ -77,6 +92,8 @@ impl FileKey {
             expire_at_ms: object.expire_at_ms(),
             idle_seconds: None,
             frequency: None,
+            is_first: true,
+            is_last: true,
             version,
             encoded,
         }
@@ -86,7 +103,7 @@ impl FileKey {
     pub fn has_payload(&self) -> bool {
         match self.encoded.split_first() {
             Some((&kind, mut input)) if stream::is_one(kind) => {
-                stream::read(kind, &mut input).is_some()
+                kind < stream::STREAM_4 && stream::read(kind, &mut input).is_some()
             }
             Some((&kind, _)) => kind != layout::VALKEY_HASH,
             None => false,
@@ -107,6 +124,13 @@ impl FileKey {
             }
             _ => None,
         }
+    }
+
+    /// Whether the key holds a collection without elements. Redis skips such keys.
+    fn is_vacant(&self) -> bool {
+        self.encoded.len() <= VACANT_MAX_BYTES
+            && self.encoded.first() != Some(&object::STRING)
+            && self.value().is_ok_and(|value| value.is_vacant())
     }
 
     /// Bytes of the value as it stands in the file.
@@ -131,13 +155,13 @@ impl FileKey {
                 let log = stream::read_counting(kind, &mut input);
                 log.map(|log| Value::Stream(Box::new(log)))
             }
-            _ => object::read(kind, &mut input),
+            _ => object::read_maybe_empty(kind, &mut input),
         };
         value.ok_or(PayloadError::Format)
     }
 }
 
-/// Reads a file of Redis up to version 13, or of Valkey, key by key.
+/// Reads a file of Redis up to version 14, or of Valkey, key by key.
 pub struct FileReader<R> {
     source: Source<R>,
     version: u16,
@@ -147,17 +171,19 @@ pub struct FileReader<R> {
     /// The file may be the base of an append-only file.
     takes_base: bool,
     is_base: bool,
+    /// The key of which more slices follow.
+    sliced: Option<(FileKey, layout::Remainder)>,
 }
 
 /// What was said of the next key.
 #[derive(Default)]
-struct Said {
+struct KeyFacts {
     expire_at_ms: Option<u64>,
     idle_seconds: Option<u64>,
     frequency: Option<u8>,
 }
 
-impl<R: Read> FileReader<R> {
+impl<R: BufRead> FileReader<R> {
     /// Reads the beginning.
     pub fn new(input: R) -> Result<Self, FileError> {
         let mut source = Source::new(input);
@@ -171,6 +197,7 @@ impl<R: Read> FileReader<R> {
             at_end: false,
             takes_base: false,
             is_base: false,
+            sliced: None,
         })
     }
 
@@ -199,24 +226,28 @@ impl<R: Read> FileReader<R> {
 
     /// The next part; none at the end, when the checksum was right. After an error nothing that follows makes sense.
     pub fn next_part(&mut self) -> Result<Option<FilePart>, FileError> {
-        let mut said = Said::default();
+        if let Some((key, remainder)) = self.sliced.take() {
+            let slice = remainder.next_slice(&mut self.source)?;
+            return Ok(Some(FilePart::Key(self.with_value(key, slice))));
+        }
+        let mut facts = KeyFacts::default();
         while !self.at_end {
             let part = match self.source.byte()? {
                 super::EXPIRY_MS => {
-                    said.expire_at_ms = Some(u64::from_le_bytes(self.source.array()?));
+                    facts.expire_at_ms = Some(u64::from_le_bytes(self.source.array()?));
                     continue;
                 }
                 super::EXPIRY_SECONDS => {
                     let seconds = u32::from_le_bytes(self.source.array()?);
-                    said.expire_at_ms = Some(u64::from(seconds) * 1000);
+                    facts.expire_at_ms = Some(u64::from(seconds) * 1000);
                     continue;
                 }
                 super::IDLE => {
-                    said.idle_seconds = Some(self.source.number()?);
+                    facts.idle_seconds = Some(self.source.number()?);
                     continue;
                 }
                 super::FREQUENCY => {
-                    said.frequency = Some(self.source.byte()?);
+                    facts.frequency = Some(self.source.byte()?);
                     continue;
                 }
                 super::SELECT_DB => {
@@ -241,7 +272,7 @@ impl<R: Read> FileReader<R> {
                     FilePart::Skipped("data of a module")
                 }
                 object::VALKEY_HASH if self.is_of_valkey => {
-                    FilePart::Key(self.key(layout::VALKEY_HASH, said)?)
+                    FilePart::Key(self.key(layout::VALKEY_HASH, facts)?)
                 }
                 MODULE_VALUE => {
                     let key = self.source.text()?;
@@ -249,7 +280,15 @@ impl<R: Read> FileReader<R> {
                     self.skip_module_values()?;
                     FilePart::Unreadable(key, format!("a value of the module {module}"))
                 }
-                kind => FilePart::Key(self.key(kind, said)?),
+                ARRAY if !self.is_of_valkey => {
+                    let key = self.source.text()?;
+                    layout::skip_array(&mut self.source)?;
+                    FilePart::Unreadable(key, "an array of Redis 8.8".to_owned())
+                }
+                kind => match self.key(kind, facts)? {
+                    key if key.is_vacant() => FilePart::Skipped("a collection without elements"),
+                    key => FilePart::Key(key),
+                },
             };
             return Ok(Some(part));
         }
@@ -268,27 +307,46 @@ impl<R: Read> FileReader<R> {
         Ok(FilePart::Aux(name, value))
     }
 
-    fn key(&mut self, kind: u8, said: Said) -> Result<FileKey, FileError> {
+    fn key(&mut self, kind: u8, facts: KeyFacts) -> Result<FileKey, FileError> {
         let known = kind == layout::VALKEY_HASH || object::is_known(kind);
         let unsupported = layout::unsupported(kind);
         if !known && unsupported.is_none() {
             return Err(self.source.format(format!("an unknown type, {kind}")));
         }
         let key = self.source.text()?;
-        let mut encoded = vec![kind];
         if let Some(what) = unsupported {
             return Err(FileError::Unsupported { key, what });
         }
-        layout::copy(kind, &mut self.source, &mut encoded)?;
-        Ok(FileKey {
+        let value = layout::copy(kind, &mut self.source)?;
+        let key = FileKey {
             db: self.db,
             key,
-            expire_at_ms: said.expire_at_ms,
-            idle_seconds: said.idle_seconds,
-            frequency: said.frequency,
+            expire_at_ms: facts.expire_at_ms,
+            idle_seconds: facts.idle_seconds,
+            frequency: facts.frequency,
+            is_first: true,
+            is_last: true,
             version: self.version,
+            encoded: Vec::new(),
+        };
+        Ok(self.with_value(key, value))
+    }
+
+    fn with_value(&mut self, key: FileKey, (encoded, remainder): layout::Encoded) -> FileKey {
+        self.sliced = remainder.map(|remainder| {
+            (
+                FileKey {
+                    is_first: false,
+                    ..key.clone()
+                },
+                remainder,
+            )
+        });
+        FileKey {
             encoded,
-        })
+            is_last: self.sliced.is_none(),
+            ..key
+        }
     }
 
     /// A module's number, and its values, of which the first tells a moment.
@@ -346,7 +404,7 @@ fn version(header: &[u8]) -> Result<(u16, bool), String> {
         return match digits == VALKEY.0 {
             true => Ok((VALKEY.1, true)),
             false => Err(format!(
-                "this is an RDB file of a Valkey that is newer than 9.1, version {}, which cannot be read",
+                "this is an RDB file of a Valkey that is newer than 9.1, version {}, which cannot be read. {AS_COMMANDS}",
                 digits.escape_ascii()
             )),
         };
@@ -362,7 +420,9 @@ fn version(header: &[u8]) -> Result<(u16, bool), String> {
     let version = version.filter(|version| (1..=REDIS_VERSION_MAX).contains(version));
     let version = version.ok_or_else(|| {
         let digits = digits.escape_ascii();
-        format!("the file has RDB version {digits}; 1 to {REDIS_VERSION_MAX} can be read")
+        format!(
+            "the file has RDB version {digits}; 1 to {REDIS_VERSION_MAX} can be read. {AS_COMMANDS}"
+        )
     })?;
     Ok((version, false))
 }

@@ -1,6 +1,6 @@
 //! Bytes of a file, counted and summed up as they are read.
 
-use std::io::{self, Read};
+use std::io::{self, BufRead};
 
 use crc::{Digest, Table};
 
@@ -16,7 +16,7 @@ pub(super) struct Source<R> {
     longest: u64,
 }
 
-impl<R: Read> Source<R> {
+impl<R: BufRead> Source<R> {
     pub(super) fn new(input: R) -> Self {
         Self {
             input,
@@ -51,29 +51,39 @@ impl<R: Read> Source<R> {
 
     /// Appends `len` bytes to `out`. A length that the file cannot hold allocates no more than the file's rest.
     pub(super) fn bytes(&mut self, len: u64, out: &mut Vec<u8>) -> Result<(), FileError> {
-        let start = out.len();
-        let got = (&mut self.input).take(len).read_to_end(out)?;
-        self.read += got as u64;
-        self.digest.update(out.get(start..).unwrap_or_default());
-        if (got as u64) < len {
-            return Err(FileError::Truncated { at: self.read });
+        self.consume(len, |bytes| out.extend_from_slice(bytes))
+    }
+
+    /// Gives the next `len` bytes to `take`, in pieces.
+    #[inline]
+    fn consume(&mut self, mut len: u64, mut take: impl FnMut(&[u8])) -> Result<(), FileError> {
+        while len > 0 {
+            let buffered = match self.input.fill_buf() {
+                Ok([]) => return Err(FileError::Truncated { at: self.read }),
+                Ok(buffered) => buffered,
+                Err(error) if error.kind() == io::ErrorKind::Interrupted => continue,
+                Err(error) => return Err(error.into()),
+            };
+            let count = len.min(buffered.len() as u64);
+            let (piece, _) = buffered.split_at(count as usize);
+            self.digest.update(piece);
+            take(piece);
+            self.input.consume(count as usize);
+            self.read += count;
+            len -= count;
         }
         Ok(())
     }
 
     pub(super) fn array<const N: usize>(&mut self) -> Result<[u8; N], FileError> {
         let mut array = [0; N];
-        let mut filled = 0;
-        while let Some(rest) = array.get_mut(filled..).filter(|rest| !rest.is_empty()) {
-            match self.input.read(rest)? {
-                0 => return Err(FileError::Truncated { at: self.read }),
-                got => {
-                    filled += got;
-                    self.read += got as u64;
-                }
-            }
-        }
-        self.digest.update(&array);
+        let mut unfilled = array.iter_mut();
+        self.consume(N as u64, |piece| {
+            piece
+                .iter()
+                .zip(&mut unfilled)
+                .for_each(|(from, to)| *to = *from);
+        })?;
         Ok(array)
     }
 
@@ -107,6 +117,11 @@ impl<R: Read> Source<R> {
         string::read_length(&mut encoded)
             .map(|length| length as u64)
             .ok_or_else(|| self.format("a length was expected"))
+    }
+
+    /// Appends `count` lengths as they stand to `out`.
+    pub(super) fn lengths(&mut self, count: usize, out: &mut Vec<u8>) -> Result<(), FileError> {
+        (0..count).try_for_each(|_| self.length(out).map(drop))
     }
 
     /// A length that is wanted only as a number.
@@ -143,9 +158,11 @@ impl<R: Read> Source<R> {
 
     /// A string that is wanted decoded.
     pub(super) fn text(&mut self) -> Result<Vec<u8>, FileError> {
-        let mut encoded = Vec::new();
+        let mut encoded = std::mem::take(&mut self.scratch);
+        encoded.clear();
         self.string(&mut encoded)?;
-        string::read(&mut encoded.as_slice())
-            .ok_or_else(|| self.format("a compressed string does not decompress"))
+        let text = string::read(&mut encoded.as_slice());
+        self.scratch = encoded;
+        text.ok_or_else(|| self.format("a compressed string does not decompress"))
     }
 }

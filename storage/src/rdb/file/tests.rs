@@ -17,6 +17,10 @@ use crate::rdb::{self, CRC64, Value};
 fn saved_by_redis() -> Vec<u8> {
     let lines = include_str!("saved.txt").lines();
     let digits: String = lines.filter(|line| !line.starts_with('#')).collect();
+    from_hex(&digits)
+}
+
+fn from_hex(digits: &str) -> Vec<u8> {
     let digits = digits.as_bytes().chunks(2);
     digits
         .map(|pair| u8::from_str_radix(std::str::from_utf8(pair).unwrap(), 16).unwrap())
@@ -96,7 +100,7 @@ fn damage_is_found() {
     }
     for (head, what) in [
         ("REDIS0000", "version 0000"),
-        ("REDIS0014", "version 0014"),
+        ("REDIS0015", "version 0015"),
         ("REDISabcd", "version abcd"),
         ("VALKEY090", "newer than 9.1"),
         ("*2\r\n$6\r\nSELECT", "append-only"),
@@ -125,6 +129,100 @@ fn a_hash_of_valkey_has_fields_that_expire() {
         field(b"b", b"2", None),
     ];
     assert_eq!(key.value(), Ok(Value::Hash(fields)));
+}
+
+/// A file without a checksum, with a key `k` for each of these types and values.
+fn file_of(values: &[&[u8]]) -> Vec<u8> {
+    let mut file = b"REDIS0014".to_vec();
+    for value in values {
+        file.extend([&value[..1], b"\x01k", &value[1..]].concat());
+    }
+    [&file[..], b"\xff\0\0\0\0\0\0\0\0"].concat()
+}
+
+#[test]
+fn streams_of_redis_8_keep_their_entries_and_deliveries() {
+    // DUMP of 8.6.2 after XADD, XREADGROUP and XADD with IDMP; and of 8.8.0 after XNACK too.
+    let with_producer = "1a01100000000000000001000000000000000030300000000f00020100010101816102000102010001000181620204010201\
+        f41f8e9daaa20100000900018162020401ff0281000001a2aa9d8e2000010000000201016701000101000000000000000100\
+        00000000000000208e9daaa201000001010163208e9daaa2010000208e9daaa2010000010000000000000001000000000000\
+        000040644064010270700102696981000001a2aa9d8e200001000d00f8c4d8a94380ebba";
+    let released = "1b01100000000000000001000000000000000030300000000f00020100010101816102000102010001000181620204010201\
+        f4b9929daaa20100000900018162020401ff0281000001a2aa9d92ba00010000000201016701000101000000000000000100\
+        00000000000000000000000000000001010163ba929daaa2010000ba929daaa2010000000100000000000000010000000000\
+        00000040644064010270700102696981000001a2aa9d92ba0001000e00e712d5875c07fc0e";
+    for (payload, owner) in [(with_producer, "c"), (released, "")] {
+        let payload = from_hex(payload);
+        let (keys, _) = read_all(&file_of(&[&payload[..payload.len() - 10]])).unwrap();
+        assert_eq!(
+            keys[0].value(),
+            rdb::restore(&payload, crate::level::NEWEST)
+        );
+        let Ok(Value::Stream(stream)) = keys[0].value() else {
+            panic!("a stream");
+        };
+        assert_eq!(stream.view().len(), 2);
+        let (_, group) = stream.view().groups().next().unwrap();
+        let owners: Vec<&[u8]> = group
+            .pending
+            .values()
+            .map(|pending| &*pending.consumer)
+            .collect();
+        assert_eq!(owners, [owner.as_bytes()]);
+        // Older members refuse the type, whatever version the payload claims.
+        assert!(!keys[0].has_payload());
+        assert!(rdb::restore(&keys[0].payload(), crate::level::WAITS).is_err());
+    }
+}
+
+#[test]
+fn arrays_and_empty_collections_do_not_end_a_file() {
+    let array =
+        from_hex("1c0501000003017903030178040101000000000000000502000000000000f83f06000161");
+    let empty_ziplist = from_hex("0a0b0b0000000a0000000000ff");
+    let file = file_of(&[
+        &array,
+        &[1, 0],
+        &[2, 0],
+        &[3, 0],
+        &[4, 0],
+        &[14, 0],
+        &empty_ziplist,
+        &[0, 0],
+    ]);
+    let (keys, others) = read_all(&file).unwrap();
+    assert_eq!(
+        (keys.len(), keys[0].value()),
+        (1, Ok(Value::String(Vec::new())))
+    );
+    assert!(matches!(&others[0], FilePart::Unreadable(_, what) if what.contains("array")));
+    let skipped = others
+        .iter()
+        .filter(|part| matches!(part, FilePart::Skipped(_)));
+    assert_eq!(skipped.count(), 6);
+}
+
+#[test]
+fn a_large_collection_comes_in_slices() {
+    let elements: Vec<_> = (0..20_000)
+        .map(|nth| format!("element:{nth:08}").into_bytes())
+        .collect();
+    let mut list = vec![rdb::object::LIST];
+    rdb::string::write_length(&mut list, elements.len());
+    for element in &elements {
+        rdb::string::write(&mut list, element);
+    }
+    let (slices, _) = read_all(&file_of(&[&list])).unwrap();
+    let ends: Vec<_> = slices
+        .iter()
+        .map(|slice| (slice.is_first, slice.is_last))
+        .collect();
+    assert_eq!(ends, [(true, false), (false, false), (false, true)]);
+    let read = slices.iter().flat_map(|slice| match slice.value() {
+        Ok(Value::List(elements)) => elements,
+        other => panic!("{other:?}"),
+    });
+    assert!(read.eq(elements));
 }
 
 /// Files of Redis up to 2.4 end without a checksum.
