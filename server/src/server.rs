@@ -36,7 +36,7 @@ use crate::dispatch::{
 };
 use crate::dump_file;
 use crate::identity::{self, Identity};
-use crate::import::unfinished::{self, Asked, Left};
+use crate::import::unfinished::{self, Left, Trigger};
 use crate::import::{self, Order};
 use crate::machine::{Machine, Outstanding};
 use crate::net::{IoThreads, Listeners};
@@ -484,7 +484,7 @@ async fn become_ready(
             replace: settings.import_replace,
             skip_unreadable: settings.import_skip_unreadable,
             again: *left == Left::PartOfTheSame,
-            asked: Asked::AtStart,
+            trigger: Trigger::AtStart,
         };
         tokio::select! {
             imported = import::run(shared, order, importing) => imported?,

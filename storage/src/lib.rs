@@ -1,6 +1,6 @@
 //! Everything that a Store keeps, in memory and on disk.
 //!
-//! Deterministic and synchronous: nothing here reads a clock, draws a random number, spawns a thread or depends on the
+//! Deterministic and synchronous: outside the LSM engine, nothing reads a clock, draws a random number, spawns a thread or depends on the
 //! order of a randomly seeded table. The same log applied twice gives the same bytes.
 //!
 //! | module | what it holds |

@@ -300,3 +300,35 @@ fn resp_storage_and_lua_do_not_know_the_rest() {
         }
     }
 }
+
+#[test]
+fn the_modules_of_the_data_set_import_each_other_without_a_circle() {
+    let mut imports: BTreeMap<String, Vec<String>> = BTreeMap::new();
+    for (name, text) in all() {
+        let Some(file) = name.strip_prefix("storage/src/dataset/") else {
+            continue;
+        };
+        let module = file.split(['/', '.']).next().expect("a name");
+        let is_child = !file.contains('/') || file.ends_with("/mod.rs");
+        let parent = if is_child {
+            "use super::"
+        } else {
+            "use crate::dataset::"
+        };
+        let used = text
+            .lines()
+            .filter_map(|line| line.strip_prefix(parent)?.split([':', ';']).next());
+        let used = used.filter(|used| *used != module).map(str::to_owned);
+        imports.entry(module.to_owned()).or_default().extend(used);
+    }
+    assert!(imports["txn"].iter().any(|used| used == "record"));
+    while !imports.is_empty() {
+        let left = imports.clone();
+        imports.retain(|_, used| used.iter().any(|used| left.contains_key(used)));
+        assert!(
+            imports.len() < left.len(),
+            "a circle among {:?}",
+            left.keys()
+        );
+    }
+}

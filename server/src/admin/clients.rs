@@ -6,7 +6,7 @@ use bytes::BytesMut;
 use super::answer::encode;
 use crate::commands::error::{CommandError, CommandResult};
 use crate::commands::spec::{Flags, Group};
-use crate::dispatch::clients::{self, Asked, Errand};
+use crate::dispatch::clients::{self, ClientsCommand, Errand};
 use crate::dispatch::{AdminCall, AdminCommand};
 
 /// Rows of the container CLIENT, whose other subcommands run on their connection.
@@ -32,7 +32,7 @@ pub async fn run(call: AdminCall) -> CommandResult<BytesMut> {
     let mut args = call.slices();
     // Other Stores know it by its own name only.
     args[0] = b"client";
-    let asked = Asked {
+    let asked = ClientsCommand {
         shared: &call.shared,
         by: call.client_id,
         args: &args,

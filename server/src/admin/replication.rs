@@ -12,7 +12,7 @@ use crate::commands::args::Args;
 use crate::commands::error::{CommandError, CommandResult};
 use crate::commands::number::parse_i64;
 use crate::commands::spec::{Flags, Group};
-use crate::dispatch::members::Members;
+use crate::dispatch::members::Topology;
 use crate::dispatch::{AdminCall, AdminCommand, AdminFuture, Shared, routing};
 use crate::raftstore::Role;
 
@@ -51,7 +51,7 @@ fn role(call: &AdminCall, _: &mut Args<'_>, out: &mut Writer<'_>) -> CommandResu
 
 /// As a replica answers, for clients that look for the one master.
 fn replica_role(call: &AdminCall, out: &mut Writer<'_>) {
-    let members = Members::of(&call.shared).seen_by(call.is_tls);
+    let members = Topology::of(&call.shared).seen_by(call.is_tls);
     let (host, port) = members
         .leader()
         .map_or(("", 0), |leader| (leader.host.as_str(), leader.port));

@@ -1,6 +1,6 @@
 //! SYNC and REPLCONF, as far as `redis-cli --rdb` uses them. The server sends all data as an RDB file, then closes the connection.
 //!
-//! A Redis replica would also expect every later write, which only voters get here. A replica identifies itself by announcing its port, and
+//! A Redis replica would also expect every later write, which only members get here. A replica identifies itself by announcing its port, and
 //! is refused.
 
 use std::fs::{self, File};

@@ -1,7 +1,7 @@
 //! mimalloc, as the program's allocator.
 //!
 //! The crate of that name is not used, because it passes the alignment with every allocation. mimalloc then takes a larger size class
-//! whenever the right class has no free block at hand, although blocks of every class are aligned to 16 bytes. Nearly all allocations of
+//! whenever the right class has no free block at hand, although its blocks are aligned well enough anyway. Nearly all allocations of
 //! 160 bytes with an alignment of 4 take 192 bytes that way.
 //!
 //! mimalloc also leaves a shrunk block in place, with up to half of it unused, although callers of `shrink_to_fit` want that half back.

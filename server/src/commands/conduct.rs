@@ -18,7 +18,7 @@ pub enum Time {
     /// Not if it is [`Flags::FAST`].
     AsFlagged,
     /// Never.
-    Brief,
+    Quick,
     /// It may.
     Long,
     /// It may with such arguments, the name first.
@@ -235,7 +235,7 @@ impl DataCommand {
     pub fn takes_long(&self, args: &[&[u8]]) -> bool {
         match self.conduct.time {
             Time::AsFlagged => !self.spec.flags.has(Flags::FAST),
-            Time::Brief => false,
+            Time::Quick => false,
             Time::Long => true,
             Time::LongIf(takes_long) => takes_long(args),
         }
@@ -255,7 +255,7 @@ mod tests {
                 _ => panic!("{command} is no data command"),
             }
         };
-        let brief = [
+        let quick = [
             "set k v",
             "mset a 1 b 2",
             "del a b",
@@ -271,7 +271,7 @@ mod tests {
             "get k",
             "expire k 10",
         ];
-        for command in brief {
+        for command in quick {
             assert!(!is(command), "{command}");
         }
         let long = [

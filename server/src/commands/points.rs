@@ -5,7 +5,7 @@
 //! The command itself validates the arguments.
 
 use smallvec::{SmallVec, smallvec};
-use storage::dataset::{Members, Point, Selection};
+use storage::dataset::{ElementNames, Point, Selection};
 use storage::types::{Drawn, Limits};
 
 use super::args::Args;
@@ -22,7 +22,7 @@ pub type PointsFn = for<'a> fn(&[&'a [u8]], &Limits) -> Option<Points<'a>>;
 /// The first key, and something of it that the arguments behind it tell.
 pub(super) fn at_key<'a>(
     args: &[&'a [u8]],
-    selection: impl FnOnce(&[&'a [u8]]) -> Option<Selection<Members<'a>>>,
+    selection: impl FnOnce(&[&'a [u8]]) -> Option<Selection<ElementNames<'a>>>,
 ) -> Option<Points<'a>> {
     let (&key, rest) = args.get(1..)?.split_first()?;
     Some(smallvec![Point {
@@ -33,14 +33,14 @@ pub(super) fn at_key<'a>(
 
 fn members<'a>(
     args: &[&'a [u8]],
-    choose: impl FnOnce(&[&'a [u8]]) -> Members<'a>,
+    choose: impl FnOnce(&[&'a [u8]]) -> ElementNames<'a>,
 ) -> Option<Points<'a>> {
     at_key(args, |rest| Some(Selection::Elements(choose(rest))))
 }
 
 /// What a collection is, or how large, and nothing of what is in it.
 pub(super) fn key_itself<'a>(args: &[&'a [u8]], _: &Limits) -> Option<Points<'a>> {
-    members(args, |_| Members::new())
+    members(args, |_| ElementNames::new())
 }
 
 /// The same of every argument.
@@ -135,7 +135,7 @@ pub(super) fn taken_at_random<'a>(args: &[&'a [u8]], _: &Limits) -> Option<Point
             None => Some(1),
             Some(count) => parse_i64(count).and_then(|count| usize::try_from(count).ok()),
         };
-        let wrong = || Selection::Elements(Members::new());
+        let wrong = || Selection::Elements(ElementNames::new());
         Some(count.map_or_else(wrong, |taken| Selection::Draw(Drawn::Taken(taken))))
     })
 }
@@ -146,7 +146,7 @@ pub(super) fn shown_at_random<'a>(args: &[&'a [u8]], _: &Limits) -> Option<Point
     at_key(args, |rest| {
         let count = rest.first().map_or(Some(1), |count| parse_i64(count));
         Some(match count {
-            None | Some(0) => Selection::Elements(Members::new()),
+            None | Some(0) => Selection::Elements(ElementNames::new()),
             Some(count) if count < 0 => Selection::Draw(Drawn::Repeated(magnitude(count))),
             Some(count) => Selection::Draw(Drawn::Different(magnitude(count))),
         })
@@ -161,7 +161,7 @@ pub(super) fn walked<'a>(args: &[&'a [u8]], _: &Limits) -> Option<Points<'a>> {
     let selection = match walk(&mut rest) {
         Ok((cursor, count)) => Selection::Walk { cursor, count },
         // Wrong arguments are refused whatever the collection has.
-        Err(_) => Selection::Elements(Members::new()),
+        Err(_) => Selection::Elements(ElementNames::new()),
     };
     Some(smallvec![Point { key, selection }])
 }
@@ -223,7 +223,7 @@ mod tests {
     }
 
     /// The only point of a command looks at this.
-    fn is(command: &'static str, wanted: Option<Selection<Members<'static>>>) {
+    fn is(command: &'static str, wanted: Option<Selection<ElementNames<'static>>>) {
         let args = split(command);
         let selection = points(&args).map(|points| points[0].selection.clone());
         assert_eq!(selection, wanted, "{command}");
@@ -232,7 +232,7 @@ mod tests {
     #[test]
     fn a_walk_looks_at_what_it_asks_for() {
         let walk = |cursor, count| Some(Selection::Walk { cursor, count });
-        let refused = || Some(Selection::Elements(Members::new()));
+        let refused = || Some(Selection::Elements(ElementNames::new()));
         is("hscan k 0", walk(0, 10));
         is("sscan k 77 match count count 20", walk(77, 20));
         is("zscan k 5 COUNT 3 COUNT 7", walk(5, 7));
@@ -248,7 +248,7 @@ mod tests {
         let draw = |taken| Some(Selection::Draw(Drawn::Taken(taken)));
         is("spop k", draw(1));
         is("spop k 7", draw(7));
-        is("spop k -1", Some(Selection::Elements(Members::new())));
+        is("spop k -1", Some(Selection::Elements(ElementNames::new())));
         let different = |count| Some(Selection::Draw(Drawn::Different(count)));
         is("srandmember k", different(1));
         is("hrandfield k", different(1));
@@ -258,8 +258,14 @@ mod tests {
             "srandmember k -3",
             Some(Selection::Draw(Drawn::Repeated(3))),
         );
-        is("srandmember k 0", Some(Selection::Elements(Members::new())));
-        is("srandmember k x", Some(Selection::Elements(Members::new())));
+        is(
+            "srandmember k 0",
+            Some(Selection::Elements(ElementNames::new())),
+        );
+        is(
+            "srandmember k x",
+            Some(Selection::Elements(ElementNames::new())),
+        );
     }
 
     #[test]
@@ -272,7 +278,7 @@ mod tests {
 
     #[test]
     fn tells_how_far_a_command_looks_into_a_list() {
-        fn is<'a>(command: &'a str, wanted: &[(&'a str, Selection<Members<'a>>)]) {
+        fn is<'a>(command: &'a str, wanted: &[(&'a str, Selection<ElementNames<'a>>)]) {
             let args = split(command);
             let found = points(&args).unwrap();
             assert_eq!(found.len(), wanted.len(), "{command}");

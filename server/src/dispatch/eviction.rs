@@ -67,7 +67,7 @@ pub async fn settle(shared: &Shared, request: &Request) {
 
 /// Keeps memory within its limit, for as long as it is polled.
 pub async fn keep_room(shared: &Arc<Shared>) -> Infallible {
-    let mut keeper = Keeper::default();
+    let mut keeper = Evictor::default();
     loop {
         let leads = shared.router.lease().is_valid();
         keeper.take_stand(shared, leads).await;
@@ -87,7 +87,7 @@ pub async fn keep_room(shared: &Arc<Shared>) -> Infallible {
 
 /// What is kept from one look to the next.
 #[derive(Default)]
-struct Keeper {
+struct Evictor {
     exceeded: Exceeded,
     chooser: Chooser,
     /// Either no key is ever deleted, or this Store chooses which.
@@ -153,7 +153,7 @@ fn choose_victims(shared: &Shared, leads: bool) -> Option<Stand> {
     })
 }
 
-impl Keeper {
+impl Evictor {
     /// Until the next look, if nothing happens before.
     fn interval(&self) -> Duration {
         match self.is_settled && self.exceeded.last.is_none() {

@@ -17,7 +17,7 @@ use super::pubsub;
 use super::routing::read_here;
 use super::running_script;
 use super::script;
-use super::segment::{counts_keys, longest, needs_memory, reads_only, run_brief_reads};
+use super::segment::{counts_keys, longest, needs_memory, reads_only, run_quick_reads};
 use super::shared::Shared;
 use crate::machine::batch;
 use crate::transport::{ForwardError, ForwardReply};
@@ -141,7 +141,7 @@ fn read_at_once(shared: &Shared, request: &Request) -> Option<Bytes> {
     if counts || !shared.router.lease().is_valid() {
         return None;
     }
-    match run_brief_reads(shared, request) {
+    match run_quick_reads(shared, request) {
         // This thread may have been stopped for any time since.
         Ok(replies) => replies.filter(|_| shared.router.lease().is_valid()),
         Err(error) => shared.fatal(&error),

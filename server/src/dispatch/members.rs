@@ -25,7 +25,7 @@ pub struct Member {
     /// For clients, without brackets. Empty while it is not known: clients then take the address that they have
     /// connected to, as they do with Redis.
     pub host: String,
-    /// For clients: without TLS where that is served, unless [`Members::seen_by`] says otherwise.
+    /// For clients: without TLS where that is served, unless [`Topology::seen_by`] says otherwise.
     pub port: u16,
     /// For clients that use TLS; 0: nowhere.
     pub tls_port: u16,
@@ -52,7 +52,7 @@ impl Member {
 
 /// All Stores and who leads them, at one moment.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub struct Members {
+pub struct Topology {
     /// In order of id.
     pub all: Vec<Member>,
     /// The leader, if one is known.
@@ -61,7 +61,7 @@ pub struct Members {
     pub term: u64,
 }
 
-impl Members {
+impl Topology {
     /// As this Store knows them now.
     pub fn of(shared: &Shared) -> Self {
         let status = shared.router.status();

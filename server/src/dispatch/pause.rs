@@ -165,15 +165,15 @@ impl Pause {
 }
 
 /// Notes that a client waits, until the answer is dropped.
-pub fn wait(client: &Client) -> Waiting<'_> {
+pub fn wait(client: &Client) -> PausedClient<'_> {
     client.is_paused.store(true, Ordering::Relaxed);
-    Waiting(client)
+    PausedClient(client)
 }
 
 /// See [`wait`].
-pub struct Waiting<'c>(&'c Client);
+pub struct PausedClient<'c>(&'c Client);
 
-impl Drop for Waiting<'_> {
+impl Drop for PausedClient<'_> {
     fn drop(&mut self) {
         self.0.is_paused.store(false, Ordering::Relaxed);
     }

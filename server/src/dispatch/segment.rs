@@ -37,7 +37,7 @@ pub struct Segment {
 const ROOM_BYTES: usize = 16 << 10;
 
 /// Scripts that a Store which is alone executes without a change of thread. More of them are executed beside the thread that parses.
-const BRIEF_SCRIPTS: usize = 4;
+const QUICK_SCRIPTS: usize = 4;
 
 /// Gathers a segment.
 pub struct Builder {
@@ -76,8 +76,8 @@ impl Builder {
         self.commands += 1;
         self.writes |= command.handler.writes(args);
         let is_script = matches!(command.handler, DataHandler::Program(_));
-        let is_brief = is_script && self.is_alone && self.expected <= BRIEF_SCRIPTS;
-        self.takes_long |= command.takes_long(args) && !is_brief;
+        let is_quick = is_script && self.is_alone && self.expected <= QUICK_SCRIPTS;
+        self.takes_long |= command.takes_long(args) && !is_quick;
         self.needs_level = self.needs_level.max(command.needs_level(args));
     }
 
@@ -188,9 +188,9 @@ pub fn run_reads(
     Ok(replies.unwrap_or_else(|| Ok(Bytes::new())))
 }
 
-/// Runs a segment of reads if that takes no longer than a moment: they are brief, what they need is in memory, and nobody
+/// Runs a segment of reads if that takes no longer than a moment: they are quick, what they need is in memory, and nobody
 /// changes it now.
-pub fn run_brief_reads(shared: &Shared, request: &Request) -> storage::Result<Option<Bytes>> {
+pub fn run_quick_reads(shared: &Shared, request: &Request) -> storage::Result<Option<Bytes>> {
     if request.takes_long || shared.machine.may_be_cold() {
         return Ok(None);
     }

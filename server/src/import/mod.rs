@@ -46,7 +46,7 @@ use crate::machine::batch;
 use feed::{Feed, Others};
 use replay::Replay;
 use source::Source;
-use unfinished::Asked;
+use unfinished::Trigger;
 use unreadable::Unreadable;
 
 /// A request's commands, before the last one that fits. Larger ones keep other clients of a cluster waiting.
@@ -95,7 +95,7 @@ pub struct Order<'a> {
     /// An earlier process has left a part of the same file.
     pub again: bool,
     /// Who wants it.
-    pub asked: Asked,
+    pub trigger: Trigger,
 }
 
 /// Loads a file, of which `importing` tells the progress. Until all of it is there, the data directory is marked
@@ -109,7 +109,7 @@ pub async fn run(
     let mut result = load(shared, order, &importing).await;
     if result.is_ok() {
         result = whole(shared, order).await.and(result);
-    } else if order.asked == Asked::ByClient {
+    } else if order.trigger == Trigger::ByClient {
         unfinished::forget(&shared.config.snapshot().dir)?;
     }
     let result = result.with_context(|| format!("cannot import {name}"));
@@ -136,7 +136,7 @@ async fn whole(shared: &Shared, order: Order<'_>) -> anyhow::Result<()> {
         }));
         wait.await.context("the server is stopping")??;
     }
-    if order.asked == Asked::AtStart {
+    if order.trigger == Trigger::AtStart {
         unfinished::note_done(&settings.dir, order.file)?;
     }
     Ok(unfinished::forget(&settings.dir)?)
@@ -158,7 +158,7 @@ async fn load(
 
 /// Where keys come from.
 enum Keys {
-    File(FileReader<BufReader<File>>, u64),
+    File(Box<FileReader<BufReader<File>>>, u64),
     Replay(Box<Replay>, u64),
 }
 
@@ -169,7 +169,7 @@ impl Keys {
         let reader = FileReader::new(BufReader::with_capacity(BUFFER_BYTES, opened))?;
         let version = reader.version();
         tracing::info!("it is an RDB file of version {version} and {size} bytes");
-        Ok(Self::File(reader, size))
+        Ok(Self::File(Box::new(reader), size))
     }
 
     fn size(&self) -> u64 {
@@ -250,7 +250,8 @@ async fn load_keys(
     let (batches, mut arriving) = mpsc::channel(BATCHES_AHEAD);
     let unix_now_ms = shared.router.lead_at(shared.router.now_ms()).unix_now_ms();
     // Nobody else writes to a Store that is alone and serves no clients yet.
-    let is_alone = order.asked == Asked::AtStart && shared.router.status().members.list.len() <= 1;
+    let is_alone =
+        order.trigger == Trigger::AtStart && shared.router.status().members.list.len() <= 1;
     let others = match replace {
         _ if is_alone && is_empty => Others::None,
         true => Others::Replaced,
@@ -279,7 +280,7 @@ async fn load_keys(
     let mut is_marked = false;
     while let Some(batch) = arriving.recv().await {
         if !is_marked {
-            unfinished::set(&shared.config.snapshot().dir, order.asked, order.file)?;
+            unfinished::set(&shared.config.snapshot().dir, order.trigger, order.file)?;
             is_marked = true;
         }
         let others = if batch.goes_on { 0 } else { most_under_way - 1 };

@@ -25,7 +25,7 @@ const TAIL_BYTES: u64 = 8;
 
 /// Who asked for an import.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub enum Asked {
+pub enum Trigger {
     /// `--import`: nobody is served before it is whole.
     AtStart,
     /// RAFT.IMPORT, of a Store that serves. Its client is told when it fails.
@@ -44,12 +44,12 @@ pub enum Left {
 }
 
 /// Sets the mark, durably.
-pub(super) fn set(dir: &Path, asked: Asked, file: &Path) -> io::Result<()> {
-    let asked = match asked {
-        Asked::AtStart => "start",
-        Asked::ByClient => "client",
+pub(super) fn set(dir: &Path, trigger: Trigger, file: &Path) -> io::Result<()> {
+    let trigger = match trigger {
+        Trigger::AtStart => "start",
+        Trigger::ByClient => "client",
     };
-    let text = format!("{asked}\n{}\n{}", print(file), file.display());
+    let text = format!("{trigger}\n{}\n{}", print(file), file.display());
     write(dir, FILE, &text)
 }
 
@@ -122,9 +122,9 @@ pub fn look(settings: &Settings) -> anyhow::Result<Left> {
         Err(error) => return Err(error).context(path.display().to_string()),
     };
     let mut lines = text.splitn(3, '\n');
-    let (asked, known) = (lines.next().unwrap_or(""), lines.next().unwrap_or(""));
+    let (trigger, known) = (lines.next().unwrap_or(""), lines.next().unwrap_or(""));
     let name = lines.next().unwrap_or("").trim_end();
-    if asked == "client" {
+    if trigger == "client" {
         forget(&settings.dir)?;
         return Ok(Left::PartFor(name.to_owned()));
     }
@@ -166,7 +166,7 @@ mod tests {
         };
         let none = importing(Path::new(""));
         assert_eq!(look(&none).expect("nothing there"), Left::Nothing);
-        set(dir.path(), Asked::AtStart, &file).expect("set");
+        set(dir.path(), Trigger::AtStart, &file).expect("set");
         let refusal = look(&none).expect_err("a part").to_string();
         assert!(
             refusal.contains("--import") && refusal.contains(FILE),
@@ -195,7 +195,7 @@ mod tests {
             dir: dir.path().to_owned(),
             ..Settings::default()
         };
-        set(dir.path(), Asked::ByClient, Path::new("a b.rdb")).expect("set");
+        set(dir.path(), Trigger::ByClient, Path::new("a b.rdb")).expect("set");
         let left = look(&settings).expect("it serves");
         assert_eq!(left, Left::PartFor("a b.rdb".to_owned()));
         assert_eq!(look(&settings).expect("it serves"), Left::Nothing);

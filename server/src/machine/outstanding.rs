@@ -38,10 +38,10 @@ pub struct Outstanding {
     next: AtomicU64,
     /// Of the last entry executed.
     term: AtomicU64,
-    waiting: Mutex<HashMap<u64, Waiting>>,
+    waiting: Mutex<HashMap<u64, ForwardedRequest>>,
 }
 
-struct Waiting {
+struct ForwardedRequest {
     term: u64,
     verdict: oneshot::Sender<Verdict>,
 }
@@ -65,7 +65,7 @@ impl Outstanding {
         if self.term.load(Ordering::Relaxed) > term {
             return None;
         }
-        waiting.insert(number, Waiting { term, verdict });
+        waiting.insert(number, ForwardedRequest { term, verdict });
         drop(waiting);
         Some(Claim {
             outstanding: Arc::clone(self),
@@ -127,7 +127,7 @@ impl Outstanding {
 }
 
 /// Whoever waits may have got an answer in another way, and be gone.
-fn tell(waiting: Waiting, verdict: Verdict) {
+fn tell(waiting: ForwardedRequest, verdict: Verdict) {
     let _ = waiting.verdict.send(verdict);
 }
 

@@ -38,7 +38,7 @@ use crate::pubsub::Space;
 const MOST_STEPS: u64 = 100_000_000;
 
 /// Steps that a read may take on a thread that serves others: milliseconds.
-const BRIEF_STEPS: u64 = 4 << 20;
+const QUICK_STEPS: u64 = 4 << 20;
 
 /// What a script may do, besides what any may.
 #[derive(Clone, Copy)]
@@ -65,7 +65,7 @@ impl Rights {
 }
 
 /// What a script has called.
-enum Asked<'a> {
+enum ScriptCall<'a> {
     Data(Call<'a>),
     /// Answered here: it touches nothing that others see.
     Own(Own),
@@ -126,17 +126,17 @@ impl Running {
         let started = Instant::now();
         let mut out = Writer::new(reply, protocol);
         let name = match self.ask(args) {
-            Ok(Asked::Data(call)) => {
+            Ok(ScriptCall::Data(call)) => {
                 let ran = run(self.db, call, &mut out)?;
                 if ran != Ran::Answered {
                     return Ok(ran);
                 }
                 call.command.spec.name
             }
-            Ok(Asked::Own(Own::Publish(_))) if self.published.is_none() => {
+            Ok(ScriptCall::Own(Own::Publish(_))) if self.published.is_none() => {
                 return Ok(Ran::MustWrite);
             }
-            Ok(Asked::Own(own)) => {
+            Ok(ScriptCall::Own(own)) => {
                 if let Err(error) = self.own(own, args, &mut out) {
                     write_error(error, &mut out)?;
                 }
@@ -154,7 +154,7 @@ impl Running {
         Ok(Ran::Answered)
     }
 
-    fn ask<'a>(&mut self, args: &'a [&'a [u8]]) -> CommandResult<Asked<'a>> {
+    fn ask<'a>(&mut self, args: &'a [&'a [u8]]) -> CommandResult<ScriptCall<'a>> {
         let name = args.first().copied().unwrap_or_default();
         let own = OWN
             .iter()
@@ -170,7 +170,7 @@ impl Running {
             let publishes = matches!(own, Own::Publish(_));
             return match arity(*wanted) {
                 true if publishes && self.rights.reads_only => Err(CommandError::reply(WRITES)),
-                true => Ok(Asked::Own(*own)),
+                true => Ok(ScriptCall::Own(*own)),
                 false => Err(wrong_number),
             };
         }
@@ -195,7 +195,7 @@ impl Running {
             return Err(CommandError::reply(WRITES));
         }
         self.check_room(spec.flags)?;
-        Ok(Asked::Data(call))
+        Ok(ScriptCall::Data(call))
     }
 
     /// Whether all members let scripts use it.
@@ -477,7 +477,7 @@ pub(super) fn read(
         keys: given.keys,
         args: given.args,
         seed: random::next(&mut seed),
-        steps: long_run.map_or(BRIEF_STEPS, |_| u64::MAX),
+        steps: long_run.map_or(QUICK_STEPS, |_| u64::MAX),
     };
     let mut host = Reading {
         running: Running {

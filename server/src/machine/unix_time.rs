@@ -15,7 +15,7 @@ use crate::commands::number::parse_i64;
 
 /// Where a command tells Unix time.
 #[derive(Clone, Copy)]
-enum Told {
+enum TimeArgument {
     /// The second argument behind the name, in units of so many milliseconds. This command takes the same in milliseconds.
     Second(i64, &'static str),
     /// Behind a word, from this argument on: the word, the unit, and the word for milliseconds.
@@ -26,17 +26,17 @@ enum Told {
 
 const AT: &[(&str, i64, &str)] = &[("EXAT", 1_000, "PXAT"), ("PXAT", 1, "PXAT")];
 
-const COMMANDS: &[(&str, Told)] = &[
-    ("set", Told::Option(3, AT)),
-    ("getex", Told::Option(2, AT)),
-    ("expireat", Told::Second(1_000, "pexpireat")),
-    ("pexpireat", Told::Second(1, "pexpireat")),
-    ("hexpireat", Told::Second(1_000, "hpexpireat")),
-    ("hpexpireat", Told::Second(1, "hpexpireat")),
-    ("hgetex", Told::Option(2, AT)),
-    ("hsetex", Told::Option(2, AT)),
-    ("restore", Told::Restore),
-    ("xclaim", Told::Option(5, &[("TIME", 1, "TIME")])),
+const COMMANDS: &[(&str, TimeArgument)] = &[
+    ("set", TimeArgument::Option(3, AT)),
+    ("getex", TimeArgument::Option(2, AT)),
+    ("expireat", TimeArgument::Second(1_000, "pexpireat")),
+    ("pexpireat", TimeArgument::Second(1, "pexpireat")),
+    ("hexpireat", TimeArgument::Second(1_000, "hpexpireat")),
+    ("hpexpireat", TimeArgument::Second(1, "hpexpireat")),
+    ("hgetex", TimeArgument::Option(2, AT)),
+    ("hsetex", TimeArgument::Option(2, AT)),
+    ("restore", TimeArgument::Restore),
+    ("xclaim", TimeArgument::Option(5, &[("TIME", 1, "TIME")])),
 ];
 
 /// A changed argument: its place, and what stands there now.
@@ -93,11 +93,11 @@ fn changes(args: &[&[u8]], lead: Lead) -> Option<Changes> {
     };
     let mut changes = Changes::new();
     match *told {
-        Told::Second(unit_ms, name) => {
+        TimeArgument::Second(unit_ms, name) => {
             changes.push((2, time(2, unit_ms)?));
             changes.push((0, name.into()));
         }
-        Told::Option(from, words) => {
+        TimeArgument::Option(from, words) => {
             let mut unit = None;
             for (place, arg) in args.iter().enumerate().skip(from) {
                 if arg.eq_ignore_ascii_case(b"FIELDS") {
@@ -115,7 +115,7 @@ fn changes(args: &[&[u8]], lead: Lead) -> Option<Changes> {
                 changes.push((place + 1, time(place + 1, unit_ms)?));
             }
         }
-        Told::Restore => {
+        TimeArgument::Restore => {
             let is_absolute = args
                 .get(4..)?
                 .iter()

@@ -16,7 +16,7 @@ use bytes::{Bytes, BytesMut};
 use parking_lot::Mutex;
 use resp::Writer;
 use smallvec::SmallVec;
-use storage::dataset::{Dataset, Place};
+use storage::dataset::{Dataset, KeyFingerprint};
 use storage::ids::{DbIndex, LogIndex};
 use storage::lead::Lead;
 use storage::proto::command::{Origin, RaftCmdResponse, Request, RequestHeader};
@@ -68,7 +68,7 @@ enum State {
 struct Waiter {
     request: Request,
     header: Option<Box<RequestHeader>>,
-    places: SmallVec<[Place; 1]>,
+    places: SmallVec<[KeyFingerprint; 1]>,
     keys: SmallVec<[Bytes; 1]>,
     state: State,
     leaves: bool,
@@ -90,7 +90,7 @@ struct Queue {
     /// Changes up to this entry were looked at.
     looked_at: LogIndex,
     waiters: BTreeMap<Turn, Waiter>,
-    by_place: HashMap<Place, BTreeSet<Turn>>,
+    by_place: HashMap<KeyFingerprint, BTreeSet<Turn>>,
     by_key: HashMap<(u32, Bytes), BTreeSet<Turn>>,
     by_origin: HashMap<(u64, u64), Turn>,
     due: Vec<Turn>,
@@ -263,7 +263,7 @@ impl Waits {
         let mut queue = self.queue.lock();
         let mut served = Vec::new();
         // What those before have been promised.
-        let mut promised: HashMap<Place, usize> = HashMap::new();
+        let mut promised: HashMap<KeyFingerprint, usize> = HashMap::new();
         for turn in queue.touched(dataset) {
             let Some(waiter) = queue.waiters.get_mut(&turn) else {
                 continue;

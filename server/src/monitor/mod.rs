@@ -88,11 +88,11 @@ impl Monitors {
 struct Lines {
     watcher: Arc<dyn Watcher>,
     config: Arc<Config>,
-    waiting: Mutex<Waiting>,
+    waiting: Mutex<Backlog>,
 }
 
 #[derive(Debug, Default)]
-struct Waiting {
+struct Backlog {
     text: BytesMut,
     /// Since when there has been more than the soft limit.
     over_since: Option<Instant>,
@@ -102,7 +102,7 @@ struct Waiting {
     task: Option<Waker>,
 }
 
-impl Waiting {
+impl Backlog {
     /// Whether this is too much, or has been for too long.
     fn is_too_much(&mut self, limit: Limit) -> bool {
         let bytes = self.text.len() as u64;

@@ -450,7 +450,7 @@ impl<'c> Round<'c> {
             // One that never ends must not go into the log with others.
             alone |= next.call().runs_script()
                 && at > from
-                && (names_change || !self.is_brief(shared, &next));
+                && (names_change || !self.is_quick(shared, &next));
             // One that waits is run by itself.
             alone |= at > from && next.timeout_ms().is_some();
             if alone || builder.is_full_for(&next.args) {
@@ -469,7 +469,7 @@ impl<'c> Round<'c> {
 
     /// Whether a script ends or begins to write within a moment, which is tried if it is not known. What it would find behind the commands
     /// before it does not matter here.
-    fn is_brief(&self, shared: &Shared, script: &Passed<'_, '_>) -> bool {
+    fn is_quick(&self, shared: &Shared, script: &Passed<'_, '_>) -> bool {
         let name = script.args[1];
         if shared.known_scripts.has(name) {
             return true;
@@ -479,11 +479,11 @@ impl<'c> Round<'c> {
         let mut out = Writer::new(&mut reply, self.session.protocol);
         let dataset = shared.machine.dataset().read();
         let ran = reader.run(shared, &dataset, script.call(), &mut out);
-        let is_brief = matches!(ran, Ok(Ran::Answered | Ran::MustWrite));
-        if is_brief {
+        let is_quick = matches!(ran, Ok(Ran::Answered | Ran::MustWrite));
+        if is_quick {
             shared.known_scripts.note(name);
         }
-        is_brief
+        is_quick
     }
 
     pub(super) fn run_session(

@@ -16,12 +16,12 @@ use storage::proto::command::{RaftCmdResponse, ResponseHeader};
 use super::checkpoint::CheckpointJob;
 use super::error::Result;
 use super::executor::Progress;
+use super::idle::{IdleWatch, IdleWork, process_cpu};
 use super::inbox::{Inbox, StoreMessage};
 use super::loader::Loader;
 use super::membership::{self, Configuration};
+use super::memory_budget::MemoryBudget;
 use super::queue::Queue;
-use super::rest::{Duty, Rest, process_cpu};
-use super::room::Room;
 use super::store::{StoreOptions, fatal};
 use crate::allocator;
 use crate::machine::Machine;
@@ -237,21 +237,21 @@ pub(super) struct ApplyWorker {
     /// When dead records were looked for; never before the first time, for what the last process has left.
     pub(super) last_reclaim: Option<Instant>,
     pub(super) progress: Progress,
-    pub(super) waiting: Waiting,
+    pub(super) waiting: CheckpointWaiters,
     /// False when the memory holds every record of the kv engine.
     pub(super) loading: bool,
     /// When a cache began to look for keys that it lacks.
     pub(super) last_load: Instant,
-    pub(super) room: Room,
+    pub(super) memory_budget: MemoryBudget,
     pub(super) loader: Loader,
-    pub(super) rest: Rest,
+    pub(super) idle_watch: IdleWatch,
     /// What waits until the checkpoint under way is durable, because too much would wait for the next one.
     pub(super) held: VecDeque<ApplyMessage>,
 }
 
 /// Who waits for the checkpoint under way, or for a next one.
 #[derive(Default)]
-pub(super) struct Waiting {
+pub(super) struct CheckpointWaiters {
     quiesce: Vec<Sender<()>>,
     checkpoint: Vec<Box<dyn FnOnce(LogIndex) + Send>>,
     /// Those who asked while one was under way: they wait for a newer one.
@@ -410,7 +410,7 @@ impl ApplyWorker {
                 lacks_some,
             )
         };
-        let room = self.room.look(limit, counted);
+        let budget = self.memory_budget.look(limit, counted);
         let reloads = lacks_some && self.last_load.elapsed() >= RELOAD_INTERVAL;
         if reloads {
             self.last_load = Instant::now();
@@ -429,8 +429,8 @@ impl ApplyWorker {
                 Err(error) => fatal("cannot read the kv engine", &error),
             }
         }
-        if let Some(bytes) = room {
-            dataset.set_room(bytes);
+        if let Some(bytes) = budget {
+            dataset.set_data_budget(bytes);
         }
         busy |= dataset.drop_cold(DROP_BUDGET) > 0;
         self.machine.note_cold(&dataset);
@@ -506,13 +506,13 @@ impl ApplyWorker {
         let applied_bytes = self.progress.bytes.load(Ordering::Relaxed);
         // However few records the entries left: they are what a restart replays.
         let long = applied_bytes >= limit;
-        let duty = self
-            .rest
+        let idle_work = self
+            .idle_watch
             .look(now, process_cpu, applied_bytes, bytes, limit);
-        let rests = duty == Duty::Checkpoint;
-        if bytes >= limit || aged || configured || rests || (long && changed) {
+        let is_idle = idle_work == IdleWork::Checkpoint;
+        if bytes >= limit || aged || configured || is_idle || (long && changed) {
             self.start_checkpoint();
-        } else if duty == Duty::Tidy {
+        } else if idle_work == IdleWork::Tidy {
             allocator::ask_all();
         }
     }
@@ -538,7 +538,7 @@ impl ApplyWorker {
         };
         self.checkpointing = false;
         self.last_checkpoint = Instant::now();
-        self.rest.go_on(self.last_checkpoint);
+        self.idle_watch.go_on(self.last_checkpoint);
         if flushed {
             self.reclaim();
         }
@@ -635,12 +635,12 @@ mod tests {
             last_upkeep: Instant::now(),
             has_clean: false,
             progress: Progress::default(),
-            waiting: Waiting::default(),
+            waiting: CheckpointWaiters::default(),
             loading: false,
             last_load: Instant::now(),
-            room: Room::default(),
+            memory_budget: MemoryBudget::default(),
             loader: Loader::default(),
-            rest: Rest::new(Instant::now()),
+            idle_watch: IdleWatch::new(Instant::now()),
             held: VecDeque::new(),
         };
         (worker, jobs)

@@ -42,7 +42,7 @@ const MS: u64 = 1_000_000;
 
 /// One clock.
 #[derive(Clone, Copy, Debug)]
-struct Known {
+struct KnownClock {
     /// What it shows, less this node's monotonic clock.
     base_ms: i64,
     error_ms: u64,
@@ -52,7 +52,7 @@ struct Known {
     is_rough: bool,
 }
 
-impl Known {
+impl KnownClock {
     /// The error by now.
     fn error_ms(&self, monotonic_ms: u64) -> u64 {
         self.error_ms + monotonic_ms.saturating_sub(self.at_ms) / DRIFT
@@ -89,7 +89,7 @@ impl From<ClockApart> for ClockReading {
 /// The clocks of the other members.
 #[derive(Debug, Default)]
 pub(super) struct Clocks {
-    known: BTreeMap<PeerId, Known>,
+    known: BTreeMap<PeerId, KnownClock>,
     /// At how many looks in a row a clock was apart; it is reported when there are [`LOOKS`].
     looks_apart: BTreeMap<PeerId, u32>,
     /// As of the last look.
@@ -99,7 +99,7 @@ pub(super) struct Clocks {
 
 impl Clocks {
     /// A better reading than the one that is known replaces it, and so does one that contradicts it: the clock was set.
-    fn record(&mut self, peer: PeerId, read: Known) {
+    fn record(&mut self, peer: PeerId, read: KnownClock) {
         let known = self.known.entry(peer).or_insert(read);
         let error_ms = known.error_ms(read.at_ms);
         let differs_ms = known.base_ms.abs_diff(read.base_ms);
@@ -112,7 +112,7 @@ impl Clocks {
     fn record_between(&mut self, peer: PeerId, wall_ms: u64, sent_ns: u64, received_ns: u64) {
         let half_ns = received_ns.saturating_sub(sent_ns) / 2;
         let middle_ms = (received_ns - half_ns) / MS;
-        let read = Known {
+        let read = KnownClock {
             base_ms: wall_ms.wrapping_sub(middle_ms) as i64,
             error_ms: half_ns / MS + 1,
             at_ms: received_ns / MS,
@@ -124,7 +124,7 @@ impl Clocks {
     /// What a node showed when it sent what has arrived now.
     fn record_sent(&mut self, peer: PeerId, wall_ms: u64, now: Now) {
         let at_ms = now.monotonic_ns / MS;
-        let read = Known {
+        let read = KnownClock {
             base_ms: wall_ms.wrapping_sub(at_ms) as i64,
             error_ms: ONE_WAY_MS,
             at_ms,
@@ -146,7 +146,7 @@ impl Clocks {
         let others = told.iter().filter(|told| told.peer_id != me.get());
         for other in others.chain([&of_leader]) {
             let beyond_own_ms = other.ahead_ms.saturating_sub(own.ahead_ms);
-            let read = Known {
+            let read = KnownClock {
                 base_ms: own_ms.saturating_add(beyond_own_ms),
                 error_ms: other.error_ms.saturating_add(own.error_ms),
                 at_ms: now.monotonic_ns / MS,
@@ -241,7 +241,7 @@ fn own_base_ms(now: Now) -> i64 {
 }
 
 /// What a message tells of clocks.
-pub(super) struct Told<'a> {
+pub(super) struct ClockReport<'a> {
     pub(super) from: PeerId,
     /// The sender's; 0: it does not tell.
     pub(super) wall_ms: u64,
@@ -265,8 +265,8 @@ impl Peer {
         }
     }
 
-    pub(super) fn note_clocks(&mut self, told: Told<'_>, now: Now) {
-        let Told {
+    pub(super) fn note_clocks(&mut self, told: ClockReport<'_>, now: Now) {
+        let ClockReport {
             from,
             wall_ms,
             echo_ns,

@@ -69,7 +69,7 @@ impl Unsaved {
 
 /// What is known of a voter's disk.
 #[derive(Clone, Copy, Debug, Default)]
-struct Told {
+struct DiskReport {
     us: u64,
     low: bool,
 }
@@ -81,7 +81,7 @@ pub(super) struct Disks {
     own_room: DiskRoom,
     /// Bytes that ordinary writes may take; `None` where nobody tells.
     headroom_bytes: Option<u64>,
-    told: BTreeMap<PeerId, Told>,
+    told: BTreeMap<PeerId, DiskReport>,
     wait_ticks: u32,
 }
 
@@ -110,7 +110,7 @@ impl Disks {
     }
 
     pub(super) fn record(&mut self, voter: PeerId, us: u64, low: bool) {
-        self.told.insert(voter, Told { us, low });
+        self.told.insert(voter, DiskReport { us, low });
     }
 
     fn is_low(&self, voter: PeerId) -> bool {
@@ -144,7 +144,7 @@ impl Peer {
     }
 
     /// Tells how much room the disk has.
-    pub fn set_room(&mut self, room: DiskRoom) {
+    pub fn set_data_budget(&mut self, room: DiskRoom) {
         self.disks.own_room = room;
     }
 
@@ -295,7 +295,7 @@ impl Driver {
         } else {
             DiskRoom::Enough
         };
-        self.peer.set_room(room);
+        self.peer.set_data_budget(room);
         self.peer.set_headroom(headroom);
         self.publish_room();
     }

@@ -2,8 +2,8 @@
 //! entries itself. This saves two thread switches, and clients get their replies just as early.
 //!
 //! A leader's driver must send heartbeats, and a follower's driver must receive them. So the driver executes nothing that may be slow, and
-//! waits only briefly for readers. If there are other Stores, it does not read from disk either: SPOP on a large set that is only on disk
-//! loads the whole set.
+//! waits only briefly for readers. If there are other Stores, it does not read from disk either: even a quick command may have to load
+//! a large collection.
 
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, AtomicUsize, Ordering};

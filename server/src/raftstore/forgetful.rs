@@ -97,7 +97,7 @@ impl Peer {
                 "the machine was started again while writes were not on its disk: the last ones that were acknowledged may be lost, up \
                  to a second's worth with appendfsync everysec, what the system had not written with no"
             );
-            self.raw.mut_store().recall();
+            self.raw.mut_store().close_gap();
             return;
         }
         tracing::warn!(
@@ -116,7 +116,7 @@ impl Peer {
 
     fn close_gap(&mut self) {
         self.forgetful.gap = None;
-        self.raw.mut_store().recall();
+        self.raw.mut_store().close_gap();
         let last = self.stored_last();
         tracing::info!("this node's log is whole again, up to index {last} at least: it votes");
     }

@@ -43,7 +43,7 @@ pub(super) enum StoreMessage {
 }
 
 #[derive(Default)]
-struct Waiting {
+struct InboxState {
     messages: Vec<StoreMessage>,
     raft_messages: usize,
     proposal_bytes: usize,
@@ -51,7 +51,7 @@ struct Waiting {
     closed: bool,
 }
 
-impl Waiting {
+impl InboxState {
     /// Whether a proposal may wait here.
     fn admit(&self) -> Result<(), super::Error> {
         if self.closed {
@@ -67,7 +67,7 @@ impl Waiting {
 /// The inbox.
 #[derive(Default)]
 pub(super) struct Inbox {
-    waiting: Mutex<Waiting>,
+    waiting: Mutex<InboxState>,
     arrived: Condvar,
 }
 
@@ -105,7 +105,7 @@ impl Inbox {
 
     fn wake(
         &self,
-        mut waiting: parking_lot::MutexGuard<'_, Waiting>,
+        mut waiting: parking_lot::MutexGuard<'_, InboxState>,
         messages: impl IntoIterator<Item = StoreMessage>,
     ) {
         waiting.messages.extend(messages);

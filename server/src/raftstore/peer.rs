@@ -15,7 +15,7 @@ use storage::snapshot::ReceivedSnapshot;
 
 use super::apply::{Applied, Callback};
 use super::clock::Now;
-use super::clocks::{Clocks, Told};
+use super::clocks::{ClockReport, Clocks};
 use super::compact::Installing;
 use super::config::PeerConfig;
 use super::consistency::Consistency;
@@ -62,7 +62,7 @@ pub enum Step {
 
 /// The role, term and leader that were seen last, to notice a change.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-struct Seen {
+struct SeenLeadership {
     role: StateRole,
     term: u64,
     leader: u64,
@@ -93,7 +93,7 @@ pub struct Peer {
     pub(super) stopped: bool,
     /// As of the configuration that is in force.
     pub(super) members: Arc<Members>,
-    seen: Seen,
+    seen: SeenLeadership,
     lease: Arc<Lease>,
     pub(super) echoes: Echoes,
     /// Newest stamp of the present leader, with its term.
@@ -135,7 +135,7 @@ impl Peer {
         let members = storage.region().peers.iter().map(|peer| peer.store_id);
         let founding = Founding::new(config.store, members, storage.founding().clone());
         let raw = RawNode::new(&config.raft(applied), storage, &raft_logger())?;
-        let seen = Seen {
+        let seen = SeenLeadership {
             role: raw.raft.state,
             term: raw.raft.term,
             leader: raw.raft.leader_id,
@@ -380,7 +380,7 @@ impl Peer {
             return Step::Ignored("refused by Raft");
         }
         self.observe(now);
-        let told = Told {
+        let told = ClockReport {
             from: PeerId(from),
             wall_ms: message.wall_ms,
             echo_ns: self.own_echo_ns(message.probe_echo_ns, term),
@@ -515,7 +515,7 @@ impl Peer {
     /// What must follow every call into Raft: notices a change of role, term or leader.
     pub(super) fn observe(&mut self, now: Now) {
         let raft = &self.raw.raft;
-        let seen = Seen {
+        let seen = SeenLeadership {
             role: raft.state,
             term: raft.term,
             leader: raft.leader_id,

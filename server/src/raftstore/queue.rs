@@ -5,21 +5,21 @@ use std::time::Duration;
 
 use parking_lot::{Condvar, Mutex};
 
-struct Waiting<T> {
+struct QueueState<T> {
     items: Vec<T>,
     asleep: bool,
 }
 
 /// Many producers, one consumer.
 pub(super) struct Queue<T> {
-    waiting: Mutex<Waiting<T>>,
+    waiting: Mutex<QueueState<T>>,
     arrived: Condvar,
 }
 
 impl<T> Default for Queue<T> {
     fn default() -> Self {
         Self {
-            waiting: Mutex::new(Waiting {
+            waiting: Mutex::new(QueueState {
                 items: Vec::new(),
                 asleep: false,
             }),

@@ -16,21 +16,21 @@ use storage::proto::command::RaftMessage;
 use storage::snapshot::SnapshotSource;
 use tokio::sync::watch;
 
-use super::apply::{ApplyMessage, ApplyWorker, OpenDataset, Waiting};
+use super::apply::{ApplyMessage, ApplyWorker, CheckpointWaiters, OpenDataset};
 use super::checkpoint;
 use super::clock::Now;
 use super::config::PeerConfig;
 use super::disk::Volume;
 use super::driver::{self, Driver, Output};
 use super::executor::{Executor, Progress};
+use super::idle::IdleWatch;
 use super::inbox::{Inbox, StoreMessage};
 use super::lease::Lease;
 use super::loader::Loader;
 use super::membership::Members;
+use super::memory_budget::MemoryBudget;
 use super::peer::Peer;
 use super::queue::Queue;
-use super::rest::Rest;
-use super::room::Room;
 use super::router::RaftRouter;
 use crate::machine::Machine;
 
@@ -138,12 +138,12 @@ impl Store {
             has_clean: false,
             last_reclaim: None,
             progress: progress.clone(),
-            waiting: Waiting::default(),
+            waiting: CheckpointWaiters::default(),
             loading: true,
             last_load: Instant::now(),
-            room: Room::default(),
+            memory_budget: MemoryBudget::default(),
             loader: Loader::default(),
-            rest: Rest::new(Instant::now()),
+            idle_watch: IdleWatch::new(Instant::now()),
             held: VecDeque::new(),
         };
         let of_checkpoints = engines.clone();

@@ -1,6 +1,6 @@
-//! Names of the keys that commands change, for who tells clients to forget their copies.
+//! Names of changed keys, for client-side caching.
 //!
-//! Unlike [`super::Event`] they are those of every change of a value or an expiry, and of nothing else.
+//! Every change of a value or an expiry is listed, and nothing else. [`super::Event`] follows other rules.
 
 use super::Dataset;
 

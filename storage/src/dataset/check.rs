@@ -1,8 +1,7 @@
-//! Whether replicas agree: digests that are the same on all of them at the same applied index.
+//! Digests that are equal on all correct replicas at the same applied index.
 //!
-//! Comparing everything takes long, so each check is of some slots: of their keys, types, expiries and flat values. What it does
-//! not look at, the elements of large collections, shows in the replies to writes, all of which are in one digest since the
-//! Region began ([`Dataset::note_reply`]). Either differs only on a replica that has gone wrong.
+//! A full comparison takes long, so each check covers some slots: their keys, types, expiries and flat values. It skips the elements of
+//! large collections. A difference there shows in the replies to writes, which have a running digest ([`Dataset::note_reply`]).
 
 use std::ops::ControlFlow;
 

@@ -1,8 +1,7 @@
-//! The elements' records of large collections that are gone. Deleting or overwriting such a collection only notes its
-//! incarnation; once that note is durable, its elements are deleted in the background, a bounded number at a time.
+//! Deletes the elements of deleted collections in the background, a bounded number at a time.
 //!
-//! The note is a system record, so a restart, or a snapshot's receiver, goes on where this Store stopped. Nothing reads the
-//! records meanwhile: what reads asks for the incarnation that the key's own record names.
+//! A command only notes the dead incarnation. The cleanup starts when that note is durable. The note is a system record, so the cleanup
+//! goes on after a restart, and on the receiver of a snapshot. No reader sees the dead records, because no key names their incarnation.
 
 use bytes::Bytes;
 

@@ -1,4 +1,4 @@
-//! What is only on disk: reading it, loading it, and dropping objects that are not used.
+//! Keys that are only on disk: reads their records, loads them, and drops unused objects from memory.
 
 use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};
@@ -19,7 +19,7 @@ use crate::{Error, Result, keys, random};
 
 /// Keys that may be noted between two calls of [`Dataset::promote`]; further ones stay on disk.
 const WANTED_MAX: usize = 4096;
-/// One use of a key on disk in so many loads it. What is used much is soon in memory, and what is used once is read once.
+/// A key on disk is loaded after this many uses, on average. So hot keys reach memory soon, and others are read only once.
 const USES_PER_LOAD: u64 = 8;
 /// A use of a part of a collection may cost as much again as loading so many elements.
 const ELEMENTS_PER_USE: u64 = 4;
@@ -359,7 +359,7 @@ impl Dataset {
     /// What the data may take when less than the limit of memory is left for it, because the process needs the rest: caches of
     /// the engines, the log, buffers, what the allocator holds. Objects are dropped above it; keys are evicted only
     /// above the limit itself.
-    pub fn set_room(&mut self, bytes: u64) {
+    pub fn set_data_budget(&mut self, bytes: u64) {
         self.data_budget_bytes = bytes;
     }
 

@@ -1,5 +1,4 @@
-//! Large collections of any type: what the data set does with all of them alike, and the way of their elements' records into
-//! the write set.
+//! One type for all large collections, and the writer that puts their elements into the write set.
 
 use std::sync::Arc;
 

@@ -6,8 +6,8 @@
 //!
 //! **What may be deleted.** Only what a cache has taken in. A directory that a store has filled keeps its data when the policy changes:
 //! the data set becomes a cache when all of it is in memory and within the limit, or when the operator agrees
-//! ([`Dataset::agree_to_evict`]). Until then objects are dropped, as in a store. Who does not choose learns from the deletions
-//! of the leader that the data is a cache's.
+//! ([`Dataset::agree_to_evict`]). Until then objects are dropped, as in a store. A follower learns from the leader's
+//! evictions that the data belongs to a cache.
 //!
 //! The leader chooses victims among the keys in memory and proposes their deletion, so that all replicas delete the same. A
 //! choice is among a sample, as in Redis, but of some hundred keys at a time: the worst of a piece of the key space, one piece after

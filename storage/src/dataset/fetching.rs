@@ -1,5 +1,4 @@
-//! Parts of large collections that take too long to be read under the lock, where memory has no room for the whole: read without it, for
-//! the one who asked.
+//! Reads a long part of a collection for one reader, without the lock. Used where the whole collection does not fit into memory.
 
 use bytes::Bytes;
 
@@ -12,7 +11,7 @@ use crate::Result;
 use crate::ids::DbIndex;
 use crate::types::Kind;
 
-/// What is fetched takes no more than one part in so many of the memory.
+/// A fetched part takes `maxmemory` divided by this, at most.
 const FETCHED_PARTS: u64 = 8;
 
 /// A key whose collection is large and only on disk, and was needed.

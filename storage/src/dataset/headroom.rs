@@ -1,11 +1,11 @@
-//! Room for what will soon be in memory and is not counted yet: objects are dropped for it beforehand.
+//! Reserves memory for a load or a reply that is not counted yet. Other objects are dropped for it in advance.
 
 use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};
 
 use super::Dataset;
 
-/// At most one part in so many of the limit is cleared for it: more would drop what is used, and still not be enough.
+/// Headroom is `maxmemory` divided by this, at most. More would drop objects in use, and still not be enough.
 const MOST_PARTS: u64 = 2;
 
 /// Bytes that somebody is about to use: a collection on its way into memory, the reply that holds all of it. Given back when dropped.
@@ -30,7 +30,7 @@ impl Drop for Headroom {
 }
 
 impl Dataset {
-    /// Of no bytes yet. Whoever lets it grow calls [`Self::drop_cold`] himself, or waits for the next slice of upkeep.
+    /// An empty reservation. After raising it, the caller runs [`Self::drop_cold`], or waits for the next slice of upkeep.
     pub fn headroom(&self) -> Headroom {
         Headroom {
             total: Arc::clone(&self.headroom),

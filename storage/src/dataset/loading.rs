@@ -1,8 +1,9 @@
-//! Loading large collections that are only on disk, without holding anybody up: one is read without the lock, as it was when its load began,
-//! while commands go on, on parts of it. What they have changed meanwhile is read again, a piece at a time, until so little is left that it is
-//! done while the lock is held.
+//! Loads a large collection without the lock.
 //!
-//! So are loaded: what a command needs all of, what is used much, and what memory has room for after a start.
+//! The loader reads a snapshot, while commands go on working on parts. It then reads the elements again that changed meanwhile, in batches.
+//! It takes the lock for the last batch only.
+//!
+//! A collection is loaded when a command needs all of it, when it is used often, or after a start if memory has room.
 
 use std::collections::VecDeque;
 
@@ -18,7 +19,7 @@ use super::write_set::Followed;
 use crate::Result;
 use crate::ids::DbIndex;
 
-/// A collection that takes more than one part in so many of the memory stays on disk, however much it is used.
+/// A collection above `maxmemory` divided by this stays on disk, however much it is used.
 pub(super) const LOADED_PARTS: u64 = 8;
 /// Changes that are read again while the lock is held: some milliseconds.
 const CHANGES_AT_ONCE: usize = 2048;

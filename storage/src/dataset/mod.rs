@@ -1,52 +1,38 @@
 //! The Region's memory: databases, objects, expiry, the write set and its checkpoint.
 //!
-//! **What it is.** The working set as native structures, on which commands run, over the kv engine, which holds every
-//! record durably as of the last checkpoint. Memory is a subset of the keys: objects that nobody uses are dropped when
-//! there is not room for all, and come back when asked for. Counts of keys are exact per slot at all times, so it is
-//! known when memory holds all keys of a slot ("complete"): then a miss costs no look at the disk.
+//! Commands run on native structures in memory. The kv engine holds every record as of the last checkpoint. Memory holds a subset of the
+//! keys: unused objects are dropped when it is full, and come back when they are used. Each slot has an exact count of its keys. A slot is
+//! *complete* when all of them are in memory, and a miss there needs no disk read.
 //!
-//! **A read** goes through a [`View`] under the shared lock: memory, else (slot not complete) the write set's deletions, else
-//! the engine, inline. What is used much on disk is soon noted by chance, and [`Dataset::promote`] loads it.
+//! **A read** goes through a [`View`] under the shared lock. It looks in memory first, then in the write set, then on disk.
 //!
-//! **A write** happens only in a [`Txn`], which executes one log entry. It changes memory and puts the key's record into the
-//! write set, coalesced. [`Dataset::freeze`] makes that a [`Checkpoint`], whose run ingests all records together with
-//! RaftApplyState; until [`Dataset::checkpoint_done`] its objects stay in memory. The log is compacted behind it.
+//! **A write** happens only in a [`Txn`], which executes one log entry. It changes memory and puts records into the write set.
+//! [`Dataset::freeze`] turns the write set into a [`Checkpoint`], which ingests all records together with RaftApplyState. The log is
+//! compacted after that.
 //!
-//! **Order.** Keys lie in order of slot, then of a keyed hash, in memory and on disk alike. SCAN walks that order, so its
-//! cursor is a position that nothing moves: every key that is there throughout a scan is given once.
+//! **Order.** Keys are ordered by slot, then by a keyed hash, in memory and on disk. SCAN's cursor is a position in that order. So a scan
+//! returns every key once that exists throughout the scan.
 //!
-//! **Flush and swap** are O(1): FLUSHDB notes the log index before which records of the physical database are not there,
-//! SWAPDB exchanges which physical databases two logical ones are.
+//! **Flush and swap** are O(1). FLUSHDB notes a log index, and older records of the database no longer count. SWAPDB exchanges the physical
+//! databases of two logical ones.
 //!
-//! **Deterministic.** The same entries give the same state, digest and checkpoint; which objects are in memory, and when
-//! they were used, is each replica's own and decides nothing.
+//! **Deterministic.** The same entries give the same state and the same digest. Each replica decides for itself which objects it keeps in
+//! memory, and no result depends on that.
 //!
-//! | module | what it holds |
+//! The modules import each other without a circle, which a test checks.
+//!
+//! | job | modules |
 //! |---|---|
-//! | `position` | slot and hash of a key, and the order they make |
-//! | `entry`, `access` | a key and its value in one allocation; when and how often it was used |
-//! | `database` | the entries of a database, with counts and accounts |
-//! | `collection` | large collections, whose elements have records of their own |
-//! | `counts`, `expiry` | keys per slot; keys that expire, earliest first |
-//! | `record`, `system` | the layout of records in the kv engine |
-//! | `write_set`, `checkpoint` | what changed, and how it becomes durable |
-//! | `layers` | the newest record of a key or of a range of keys, wherever it is |
-//! | `cleanup` | the elements' records of collections that are gone |
-//! | `cold`, `walk` | what is only on disk: lookups, loading, dropping; and the ordered walk over both |
-//! | `part` | what a command needs of a large collection that is only on disk, read under the lock |
-//! | `loading`, `fetching` | the same without it: all of one, into memory; or a part, for one reader |
-//! | `snapshot` | a collection as it is at one moment, for these two |
-//! | `nodes`, `expiries`, `ranks` | what parts are made of: nodes of lists and streams; fields by their times; members by their scores |
-//! | `pieces` | parts of large strings |
-//! | `scores` | keys and records of members by their scores |
-//! | `headroom` | room for what is about to be in memory |
-//! | `sweep` | expired keys that are only on disk |
-//! | `evict` | the keys that go when memory is full, if the operator allows it |
-//! | `view`, `txn` | reads and writes |
-//! | `programs` | scripts and libraries of functions |
-//! | `warm` | fetching the memory of several keys at once |
-//! | `watch` | whether keys have changed since a client looked |
-//! | `changed` | names of the keys that commands change |
+//! | the format on disk | `position` (order of keys), `record` (keys, elements, records of order), `system` (all else) |
+//! | keys in memory | `entry`, `collection`, `database`, `counts`, `expiry`, `access` |
+//! | the way to the disk | `write_set`, `checkpoint`, `copies` (of large collections), `cleanup` (of deleted ones) |
+//! | the newest record | `layers`, with `merge` and `run` |
+//! | keys on disk | `cold` (read, load, drop), `walk` (SCAN's order), `sweep` (expired ones) |
+//! | collections on disk, under the lock | `part` |
+//! | collections, without the lock | `loading` (whole), `fetching` (a part for one reader), `snapshot`, `prepared` (for RESTORE) |
+//! | limits of memory | `evict`, `headroom` |
+//! | commands | `view` (reads), `txn` (writes), `object`, `warm` (prefetching), `programs` (scripts) |
+//! | observers | `watch`, `changed`, `check` (digests), `stats` |
 
 mod access;
 mod changed;
@@ -101,7 +87,7 @@ pub use headroom::Headroom;
 pub use loading::{Admission, Changes, Load, LoadId, Loaded};
 pub use object::Object;
 pub use part::{
-    LongSelection, Members, Point, RankSelection, RankSpan, Search, Searched, Selection,
+    ElementNames, LongSelection, Point, RankSelection, RankSpan, Search, Searched, Selection,
 };
 pub use position::slot_of;
 pub use prepared::{Offer, Preparation, PreparedValue};
@@ -111,7 +97,7 @@ pub use sweep::{SweepCursor, Swept};
 pub use txn::{Event, Expiry, MISSED, Txn};
 pub use view::{ScannedKey, View};
 pub use warm::{Ahead, Taken};
-pub use watch::{Place, Watch};
+pub use watch::{KeyFingerprint, Watch};
 
 pub use crate::prefetch::WARM_KEYS;
 
@@ -146,7 +132,7 @@ pub struct Dataset {
     source: Option<Arc<dyn Engine>>,
     hasher: KeyHasher,
     maxmemory_bytes: u64,
-    /// What the data may take of it: see [`Self::set_room`].
+    /// What the data may take of it: see [`Self::set_data_budget`].
     data_budget_bytes: u64,
     /// Of all that is asked for: see [`Headroom`].
     headroom: Arc<AtomicU64>,

@@ -1,4 +1,4 @@
-//! What a lookup gives.
+//! The result of a lookup: a value from memory or from the disk.
 
 use std::borrow::Cow;
 use std::ops::Deref;

@@ -1,4 +1,4 @@
-//! Expired keys that are only on disk. Those in memory are known by their times; for these the records are walked.
+//! Finds expired keys that are only on disk, by walking the records. Keys in memory have an index of their times.
 
 use bytes::Bytes;
 

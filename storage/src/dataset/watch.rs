@@ -8,11 +8,10 @@
 //!   by checkpoints and travels with snapshots. So all replicas decide alike about the few entries between EXEC's arrival and its
 //!   own. Where it does not reach back far enough, the answer is that a key may have changed.
 //!
-//! Changes are noted by the place of the key. Two keys of one place are told apart by nobody: then a transaction fails that
-//! could have held, never the other way round.
+//! Changes are noted by a fingerprint of the key. If two keys share one, a transaction may fail needlessly, but never succeeds wrongly.
 //!
-//! A removal of what has expired is no change: a key that a client saw counts as changed from its expiry on, by the clock alone, and
-//! one that it did not see still is not there.
+//! Removing an expired key is no change. A key that the client saw counts as changed from its expiry on, by the clock alone. A key that
+//! had expired before WATCH is absent before and after.
 
 use std::collections::{BTreeMap, VecDeque};
 use std::sync::Arc;
@@ -84,9 +83,9 @@ fn place(db: DbIndex, at: Position) -> u64 {
     (u64::from(db.get()) << PLACE_BITS) | at.cursor()
 }
 
-/// Where a key is, for who wants to know of its changes. Two keys may share a place.
+/// Database, slot and hash of a key. Two keys may have the same.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash, PartialOrd, Ord)]
-pub struct Place(u64);
+pub struct KeyFingerprint(u64);
 
 /// The newest changes, and the entries that made them.
 #[derive(Debug, Default)]
@@ -324,18 +323,18 @@ impl Dataset {
     }
 
     /// The place of a key.
-    pub fn place(&self, db: DbIndex, key: &[u8]) -> Place {
-        Place(place(db, self.hasher.position(key)))
+    pub fn place(&self, db: DbIndex, key: &[u8]) -> KeyFingerprint {
+        KeyFingerprint(place(db, self.hasher.position(key)))
     }
 
     /// Names the places whose keys have changed after the entry `since`. False if there may be more: it is too long ago, or databases
     /// have changed as a whole.
-    pub fn changed_since(&self, since: LogIndex, mut each: impl FnMut(Place)) -> bool {
+    pub fn changed_since(&self, since: LogIndex, mut each: impl FnMut(KeyFingerprint)) -> bool {
         let newer = self.recent.changes.iter().rev();
         let mut all = since >= self.recent.known_since;
         for (_, change) in newer.take_while(|(index, _)| *index > since) {
             all &= change.0 & 3 <= Happened::Deleted as u64;
-            each(Place(change.place()));
+            each(KeyFingerprint(change.place()));
         }
         all
     }

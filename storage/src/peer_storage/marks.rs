@@ -83,7 +83,7 @@ impl PeerStorage {
     }
 
     /// Nothing is missing any more. Durable with whatever is written next; until then the next start knows less than this one.
-    pub fn recall(&mut self) {
+    pub fn close_gap(&mut self) {
         self.marks.forgotten_term = 0;
     }
 

@@ -14,7 +14,7 @@ pub struct IntsetRef<'a> {
 }
 
 /// Where a member is, or would be.
-type Place = Result<usize, usize>;
+type SearchResult = Result<usize, usize>;
 
 fn width_of(number: i64) -> usize {
     if i16::try_from(number).is_ok() {
@@ -96,7 +96,7 @@ impl<'a> IntsetRef<'a> {
         self.place(number).is_ok()
     }
 
-    fn place(self, number: i64) -> Place {
+    fn place(self, number: i64) -> SearchResult {
         let (mut low, mut high) = (0, self.len());
         while low < high {
             let middle = low.midpoint(high);

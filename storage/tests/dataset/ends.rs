@@ -3,7 +3,7 @@
 use std::collections::VecDeque;
 
 use proptest::prelude::*;
-use storage::dataset::{Members, Point, Selection};
+use storage::dataset::{ElementNames, Point, Selection};
 use storage::types::stream::{IdRequest, Keep, StreamId};
 use storage::types::{End, Limits};
 
@@ -139,7 +139,7 @@ fn add(bench: &mut Bench, model: &mut Model, lengths: &[usize]) {
     assert_eq!(found.stream().unwrap().len(), before + lengths.len());
 }
 
-fn looking<'a>(key: &'a [u8], selection: Selection<Members<'a>>) -> Point<'a> {
+fn looking<'a>(key: &'a [u8], selection: Selection<ElementNames<'a>>) -> Point<'a> {
     Point { key, selection }
 }
 

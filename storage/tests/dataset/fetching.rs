@@ -2,7 +2,7 @@
 
 use std::collections::BTreeSet;
 
-use storage::dataset::{Fetched, LongSelection, Members, Point, Selection, UnreadKey};
+use storage::dataset::{ElementNames, Fetched, LongSelection, Point, Selection, UnreadKey};
 
 use super::support::Bench;
 
@@ -38,7 +38,7 @@ fn step(
 ) -> Result<(u64, Vec<Vec<u8>>), Box<UnreadKey>> {
     let view = bench.view(0).without_loading();
     let mut view = view.with_fetched(fetched, false);
-    let selection = Selection::<Members<'_>>::Walk { cursor, count };
+    let selection = Selection::<ElementNames<'_>>::Walk { cursor, count };
     view.focus(
         [Point {
             key: KEY,

@@ -1,6 +1,6 @@
 //! Large collections that come back into memory while commands change them: what is there then is what the commands made.
 
-use storage::dataset::{Admission, Load, Members, Point, Selection, Txn};
+use storage::dataset::{Admission, ElementNames, Load, Point, Selection, Txn};
 use storage::ids::DbIndex;
 use storage::random;
 use storage::types::stream::IdRequest;
@@ -16,12 +16,13 @@ fn element(number: u64) -> Vec<u8> {
     format!("element:{number}").into_bytes()
 }
 
-fn change(txn: &mut Txn<'_>, key: &[u8], number: u64, to: u64) {
+/// Changes an element of the hash, set or sorted set that the first letter of `key` stands for.
+pub(super) fn change(txn: &mut Txn<'_>, key: &[u8], number: u64, to: u64) {
     let name = element(number);
     txn.focus([Point::new(key, [&name[..]])]);
     let remove = to.is_multiple_of(3);
-    match key {
-        b"hash" => txn.edit_hash(key, |hash, edit| {
+    match key[0] {
+        b'h' => txn.edit_hash(key, |hash, edit| {
             if remove {
                 hash.remove(&name, edit);
             } else {
@@ -31,7 +32,7 @@ fn change(txn: &mut Txn<'_>, key: &[u8], number: u64, to: u64) {
                 }
             }
         }),
-        b"set" => txn.edit_set(key, |set, edit| {
+        b's' => txn.edit_set(key, |set, edit| {
             if remove {
                 set.remove(&name, edit);
             } else {
@@ -238,8 +239,8 @@ fn what_is_gone_or_replaced_or_in_memory_already_is_left() {
 #[test]
 fn what_is_used_much_comes_back() {
     let mut bench = filled();
-    let selection: [Selection<Members<'static>>; 2] = [
-        Selection::Elements(Members::new()),
+    let selection: [Selection<ElementNames<'static>>; 2] = [
+        Selection::Elements(ElementNames::new()),
         Selection::Draw(Drawn::Different(1)),
     ];
     let mut uses = 0;

@@ -2,6 +2,7 @@
 
 mod behaviour;
 mod content;
+mod copies;
 mod draw;
 mod ends;
 mod entries;

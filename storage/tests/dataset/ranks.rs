@@ -7,8 +7,8 @@ use std::sync::Arc;
 
 use proptest::prelude::*;
 use storage::dataset::{
-    Checkpoint, Fetch, Fetched, LongSelection, Members, Point, RankSelection, RankSpan, Search,
-    Searched, Selection, UnreadKey,
+    Checkpoint, ElementNames, Fetch, Fetched, LongSelection, Point, RankSelection, RankSpan,
+    Search, Searched, Selection, UnreadKey,
 };
 use storage::types::{Change, Drawn, Limits, MemberBound};
 
@@ -182,7 +182,7 @@ fn looking(selection: RankSelection) -> Point<'static> {
 }
 
 fn named(members: &[Vec<u8>]) -> Point<'_> {
-    let members: Members<'_> = members.iter().map(|member| &member[..]).collect();
+    let members: ElementNames<'_> = members.iter().map(|member| &member[..]).collect();
     Point::new(KEY, members)
 }
 

@@ -116,7 +116,7 @@ fn a_log_knows_that_its_end_may_be_lost_until_it_is_told_otherwise() {
     node.campaign();
     let mut node = Node::start(node.kill());
     assert_eq!(node.store().forgotten_term(), Some(Term(term)));
-    node.store_mut().recall();
+    node.store_mut().close_gap();
     node.campaign();
     assert_eq!(node.power_cut(None).open().unwrap().forgotten_term(), None);
 }

@@ -5,12 +5,12 @@ use std::net::IpAddr;
 use resp::Writer;
 use storage::ids::SLOT_COUNT;
 
-use crate::dispatch::members::{Member, Members};
+use crate::dispatch::members::{Member, Topology};
 
 const LAST_SLOT: u16 = SLOT_COUNT - 1;
 
 /// The text of CLUSTER INFO. Epochs are terms.
-pub(super) fn info(members: &Members) -> String {
+pub(super) fn info(members: &Topology) -> String {
     let (state, slots_ok) = match members.leader {
         Some(_) => ("ok", SLOT_COUNT),
         None => ("fail", 0),
@@ -34,7 +34,7 @@ pub(super) fn info(members: &Members) -> String {
 }
 
 /// A node's line in CLUSTER NODES, without its end.
-pub(super) fn line(member: &Member, members: &Members) -> String {
+pub(super) fn line(member: &Member, members: &Topology) -> String {
     let leads = Some(member.store) == members.leader;
     let mut flags = Vec::new();
     if member.is_own {
@@ -76,7 +76,7 @@ fn hostname(member: &Member) -> Option<&str> {
 }
 
 /// CLUSTER SLOTS: nothing without a leader.
-pub(super) fn slots(members: &Members, out: &mut Writer<'_>) {
+pub(super) fn slots(members: &Topology, out: &mut Writer<'_>) {
     let Some(leader) = members.leader() else {
         out.array(0);
         return;
@@ -99,7 +99,7 @@ pub(super) fn slots(members: &Members, out: &mut Writer<'_>) {
 }
 
 /// CLUSTER SHARDS
-pub(super) fn shards(members: &Members, out: &mut Writer<'_>) {
+pub(super) fn shards(members: &Topology, out: &mut Writer<'_>) {
     out.array(1);
     out.map(2);
     out.bulk(b"slots");
@@ -118,7 +118,7 @@ pub(super) fn shards(members: &Members, out: &mut Writer<'_>) {
     }
 }
 
-fn shard_node(member: &Member, members: &Members, out: &mut Writer<'_>) {
+fn shard_node(member: &Member, members: &Topology, out: &mut Writer<'_>) {
     let hostname = hostname(member);
     let ports = [
         (&b"port"[..], member.plain_port()),
@@ -159,7 +159,7 @@ mod tests {
     use resp::Protocol;
     use storage::ids::StoreId;
 
-    fn members() -> Members {
+    fn members() -> Topology {
         let member = |id: u64, host: &str| Member {
             store: StoreId(id),
             name: format!("{id:040x}"),
@@ -171,7 +171,7 @@ mod tests {
             is_lost: id == 3,
             offset: id,
         };
-        Members {
+        Topology {
             all: vec![member(1, "10.0.0.1"), member(2, "node-b"), member(3, "::3")],
             leader: Some(StoreId(1)),
             term: 5,
@@ -219,7 +219,7 @@ mod tests {
 
     #[test]
     fn without_a_leader_nothing_is_served() {
-        let members = Members {
+        let members = Topology {
             leader: None,
             ..members()
         };

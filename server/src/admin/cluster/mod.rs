@@ -15,7 +15,7 @@ use crate::commands::args::Args;
 use crate::commands::error::{CommandError, CommandResult};
 use crate::commands::spec::{Flags, Group};
 use crate::connection::dialect::CLUSTER_DISABLED;
-use crate::dispatch::members::{self, Members};
+use crate::dispatch::members::{self, Topology};
 use crate::dispatch::outcome::{self, Failure};
 use crate::dispatch::routing::barrier;
 use crate::dispatch::{AdminCall, AdminCommand, AdminFuture, AdminHandler};
@@ -76,13 +76,13 @@ fn at_once(call: AdminCall, write: Write) -> AdminFuture {
     })
 }
 
-type Describe = fn(&AdminCall, &Members, &mut Args<'_>, &mut Writer<'_>) -> CommandResult;
+type Describe = fn(&AdminCall, &Topology, &mut Args<'_>, &mut Writer<'_>) -> CommandResult;
 
 /// What describes the cluster.
 fn described(call: AdminCall, write: Describe) -> AdminFuture {
     Box::pin(async move {
         enabled(&call)?;
-        let members = Members::with_leader(&call.shared)
+        let members = Topology::with_leader(&call.shared)
             .await
             .seen_by(call.is_tls);
         let slices = call.slices();
@@ -162,7 +162,12 @@ fn myshardid(call: &AdminCall, _: &mut Args<'_>, out: &mut Writer<'_>) -> Comman
 }
 
 /// CLUSTER INFO
-fn info(_: &AdminCall, members: &Members, _: &mut Args<'_>, out: &mut Writer<'_>) -> CommandResult {
+fn info(
+    _: &AdminCall,
+    members: &Topology,
+    _: &mut Args<'_>,
+    out: &mut Writer<'_>,
+) -> CommandResult {
     out.verbatim("txt", describe::info(members).as_bytes());
     Ok(())
 }
@@ -170,7 +175,7 @@ fn info(_: &AdminCall, members: &Members, _: &mut Args<'_>, out: &mut Writer<'_>
 /// CLUSTER NODES
 fn nodes(
     _: &AdminCall,
-    members: &Members,
+    members: &Topology,
     _: &mut Args<'_>,
     out: &mut Writer<'_>,
 ) -> CommandResult {
@@ -186,7 +191,7 @@ fn nodes(
 /// CLUSTER SLOTS
 fn slots(
     _: &AdminCall,
-    members: &Members,
+    members: &Topology,
     _: &mut Args<'_>,
     out: &mut Writer<'_>,
 ) -> CommandResult {
@@ -197,7 +202,7 @@ fn slots(
 /// CLUSTER SHARDS
 fn shards(
     _: &AdminCall,
-    members: &Members,
+    members: &Topology,
     _: &mut Args<'_>,
     out: &mut Writer<'_>,
 ) -> CommandResult {
@@ -205,7 +210,7 @@ fn shards(
     Ok(())
 }
 
-fn named<'m>(members: &'m Members, name: &[u8]) -> CommandResult<&'m members::Member> {
+fn named<'m>(members: &'m Topology, name: &[u8]) -> CommandResult<&'m members::Member> {
     let mut all = members.all.iter();
     all.find(|member| member.name.as_bytes() == name)
         .ok_or_else(|| {
@@ -217,7 +222,7 @@ fn named<'m>(members: &'m Members, name: &[u8]) -> CommandResult<&'m members::Me
 /// CLUSTER REPLICAS node-id, CLUSTER SLAVES node-id
 fn replicas(
     _: &AdminCall,
-    members: &Members,
+    members: &Topology,
     args: &mut Args<'_>,
     out: &mut Writer<'_>,
 ) -> CommandResult {
@@ -237,7 +242,7 @@ fn replicas(
 /// CLUSTER COUNT-FAILURE-REPORTS node-id: no node reports on another one; the leader alone says who answers.
 fn failure_reports(
     _: &AdminCall,
-    members: &Members,
+    members: &Topology,
     args: &mut Args<'_>,
     out: &mut Writer<'_>,
 ) -> CommandResult {

@@ -10,7 +10,7 @@ use crate::admin::process;
 use crate::admin::replicas::Replicas;
 use crate::commands::script::Kept;
 use crate::dispatch::Shared;
-use crate::dispatch::members::Members;
+use crate::dispatch::members::Topology;
 use crate::pubsub::Space;
 use crate::raftstore::Status;
 
@@ -95,7 +95,7 @@ fn peak_bytes(shared: &Shared, dataset_bytes: u64) -> u64 {
 
 /// Where the leader is; nowhere if it has just been lost.
 fn master(shared: &Shared) -> (String, u16) {
-    let members = Members::of(shared);
+    let members = Topology::of(shared);
     members.leader().map_or_else(Default::default, |leader| {
         (leader.host.clone(), leader.port)
     })

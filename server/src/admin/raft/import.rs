@@ -10,7 +10,7 @@ use crate::commands::args::Args;
 use crate::commands::error::{CommandError, CommandResult};
 use crate::config::Settings;
 use crate::dispatch::{AdminCall, AdminFuture};
-use crate::import::unfinished::Asked;
+use crate::import::unfinished::Trigger;
 use crate::import::{self, Order};
 
 /// RAFT.IMPORT file [REPLACE] [SKIP-UNREADABLE]: answers when every key of the file is there. Goes on when the client that asked is gone.
@@ -41,7 +41,7 @@ pub(super) fn import(call: AdminCall) -> AdminFuture {
                 replace,
                 skip_unreadable,
                 again: false,
-                asked: Asked::ByClient,
+                trigger: Trigger::ByClient,
             };
             let result = import::run(&shared, order, importing).await;
             if let Err(error) = &result {

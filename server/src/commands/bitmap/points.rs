@@ -3,7 +3,7 @@
 use std::ops::Range;
 
 use smallvec::SmallVec;
-use storage::dataset::{Members, Selection};
+use storage::dataset::{ElementNames, Selection};
 use storage::types::Limits;
 
 use super::super::args::Args;
@@ -26,7 +26,7 @@ pub(super) fn fields<'a>(args: &[&'a [u8]], _: &Limits) -> Option<Points<'a>> {
 }
 
 /// None: the command is refused, or looks at no byte, whatever the string has.
-fn bytes<'a>(range: Option<Range<usize>>) -> Selection<Members<'a>> {
+fn bytes<'a>(range: Option<Range<usize>>) -> Selection<ElementNames<'a>> {
     range.map_or(Selection::Elements(SmallVec::new()), |range| {
         Selection::Range {
             start: range.start as i64,

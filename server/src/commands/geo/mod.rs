@@ -61,7 +61,7 @@ pub static COMMANDS: &[DataCommand] = &[
     .selecting(points::radius_by_member_read),
     DataCommand::write("geoadd", -5, GEO, Keys::FIRST, place::geoadd)
         .selecting(points::added)
-        .time(Time::Brief)
+        .time(Time::Quick)
         .deny_oom(),
     DataCommand::write("geosearchstore", -8, GEO, Keys::TWO, search::geosearchstore)
         .selecting(points::stored_search)

@@ -6,7 +6,7 @@ use std::cell::RefCell;
 use std::sync::Arc;
 
 use smallvec::smallvec;
-use storage::dataset::{Members, Point, RankSelection, Search, Searched, Selection};
+use storage::dataset::{ElementNames, Point, RankSelection, Search, Searched, Selection};
 use storage::types::Limits;
 
 use super::super::args::Args;
@@ -146,7 +146,7 @@ fn found<'a>(
 }
 
 /// These members, as they stand in the arguments.
-fn named_in<'a>(args: &[&'a [u8]], members: &[Box<[u8]>]) -> Members<'a> {
+fn named_in<'a>(args: &[&'a [u8]], members: &[Box<[u8]>]) -> ElementNames<'a> {
     let is_named = |arg: &&&[u8]| members.iter().any(|member| **member == ***arg);
     args.iter().filter(is_named).copied().collect()
 }
@@ -156,7 +156,7 @@ mod tests {
     use super::*;
     use crate::machine::data_commands;
 
-    fn selection(command: &str) -> Option<(Vec<u8>, Selection<Members<'_>>)> {
+    fn selection(command: &str) -> Option<(Vec<u8>, Selection<ElementNames<'_>>)> {
         let args: Vec<&[u8]> = command.split(' ').map(str::as_bytes).collect();
         let row = data_commands().by_name(args[0]).expect("a data command");
         let points = row.points(&args, &Limits::default())?;

@@ -29,7 +29,7 @@ const SERVER: Group = Group::Server;
 pub static COMMANDS: &[DataCommand] = &[
     DataCommand::write("del", -2, KEY, Keys::ALL, exist::del)
         .asks_for_keys()
-        .time(Time::Brief)
+        .time(Time::Quick)
         .probe(unchanged::NO_KEYS),
     DataCommand::write("unlink", -2, KEY, Keys::ALL, exist::del)
         .asks_for_keys()

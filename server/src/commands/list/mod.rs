@@ -63,12 +63,12 @@ pub static COMMANDS: &[DataCommand] = &[
         .flags(Flags::MOVABLEKEYS),
     DataCommand::write("blpop", -3, LIST, Keys::ALL_BUT_LAST, blocking::blpop)
         .selecting(points::heads)
-        .time(Time::Brief)
+        .time(Time::Quick)
         .waits(blocking::FOR_KEYS)
         .since(WAITS),
     DataCommand::write("brpop", -3, LIST, Keys::ALL_BUT_LAST, blocking::brpop)
         .selecting(points::tails)
-        .time(Time::Brief)
+        .time(Time::Quick)
         .waits(blocking::FOR_KEYS)
         .since(WAITS),
     DataCommand::write("blmpop", -5, LIST, Keys::counted_at(2), blocking::blmpop)
@@ -82,21 +82,21 @@ pub static COMMANDS: &[DataCommand] = &[
     DataCommand::write("lrem", 4, LIST, Keys::FIRST, find::lrem),
     DataCommand::write("lmove", 5, LIST, Keys::TWO, moves::lmove)
         .selecting(points::moved)
-        .time(Time::Brief)
+        .time(Time::Quick)
         .deny_oom(),
     DataCommand::write("rpoplpush", 3, LIST, Keys::TWO, moves::rpoplpush)
         .selecting(points::moved)
-        .time(Time::Brief)
+        .time(Time::Quick)
         .deny_oom(),
     DataCommand::write("blmove", 6, LIST, Keys::TWO, blocking::blmove)
         .selecting(points::moved)
-        .time(Time::Brief)
+        .time(Time::Quick)
         .deny_oom()
         .waits(blocking::FOR_SOURCE)
         .since(WAITS),
     DataCommand::write("brpoplpush", 4, LIST, Keys::TWO, blocking::brpoplpush)
         .selecting(points::moved)
-        .time(Time::Brief)
+        .time(Time::Quick)
         .deny_oom()
         .waits(blocking::FOR_SOURCE)
         .since(WAITS),

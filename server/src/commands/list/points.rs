@@ -1,7 +1,7 @@
 //! The elements that a list command needs: by position, or popped from the ends.
 
 use smallvec::smallvec;
-use storage::dataset::{Members, Point, Selection};
+use storage::dataset::{ElementNames, Point, Selection};
 use storage::types::{End, Limits};
 
 use super::super::number::parse_i64;
@@ -19,7 +19,7 @@ pub(super) fn index<'a>(args: &[&'a [u8]], _: &Limits) -> Option<Points<'a>> {
                 start: at,
                 stop: at,
             },
-            None => Selection::Elements(Members::new()),
+            None => Selection::Elements(ElementNames::new()),
         })
     })
 }
@@ -69,7 +69,7 @@ fn asked(rest: &[&[u8]]) -> usize {
     rest.first().map_or(Some(1), |arg| count(arg)).unwrap_or(0)
 }
 
-fn taken<'a>(count: usize, from_head: bool) -> Selection<Members<'a>> {
+fn taken<'a>(count: usize, from_head: bool) -> Selection<ElementNames<'a>> {
     let (head, tail) = if from_head { (count, 0) } else { (0, count) };
     Selection::Take { head, tail }
 }

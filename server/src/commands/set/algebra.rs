@@ -241,7 +241,7 @@ impl Operation {
 }
 
 /// A member to ask sets for.
-struct Wanted<'m, 'v> {
+struct Candidate<'m, 'v> {
     member: Item<'m>,
     number: Option<i64>,
     /// Its keyed hash, once it was needed.
@@ -249,7 +249,7 @@ struct Wanted<'m, 'v> {
     view: &'m View<'v>,
 }
 
-impl<'m, 'v> Wanted<'m, 'v> {
+impl<'m, 'v> Candidate<'m, 'v> {
     fn new(member: Item<'m>, view: &'m View<'v>) -> Self {
         Self {
             member,
@@ -280,7 +280,7 @@ fn intersect(view: &View<'_>, sets: &[Option<SetRef<'_>>], emit: &mut Emit<'_>) 
         return ControlFlow::Continue(());
     };
     for member in smallest.iter() {
-        let mut wanted = Wanted::new(member, view);
+        let mut wanted = Candidate::new(member, view);
         if others.iter().all(|set| wanted.is_in(*set)) {
             emit(member)?;
         }
@@ -311,7 +311,7 @@ fn unite(view: &View<'_>, sets: &[Option<SetRef<'_>>], emit: &mut Emit<'_>) -> C
     }
     for (nth, set) in sets.iter().enumerate() {
         for member in set.iter() {
-            let mut wanted = Wanted::new(member, view);
+            let mut wanted = Candidate::new(member, view);
             if !sets[..nth].iter().any(|set| wanted.is_in(*set)) {
                 emit(member)?;
             }
@@ -342,7 +342,7 @@ fn subtract(view: &View<'_>, sets: &[Option<SetRef<'_>>], emit: &mut Emit<'_>) -
         return ControlFlow::Continue(());
     }
     for member in first.iter() {
-        let mut wanted = Wanted::new(member, view);
+        let mut wanted = Candidate::new(member, view);
         if !others.iter().any(|set| wanted.is_in(*set)) {
             emit(member)?;
         }

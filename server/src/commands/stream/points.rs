@@ -1,6 +1,6 @@
 //! The part of a stream that a command needs, derived from its arguments.
 
-use storage::dataset::{Members, Point, Selection};
+use storage::dataset::{ElementNames, Point, Selection};
 use storage::types::stream::StreamId;
 use storage::types::{End, Limits};
 
@@ -13,12 +13,12 @@ use super::read;
 /// What is parsed from the arguments behind the key. Wrong ones are refused before the stream is looked at.
 fn parsed<'a>(
     args: &[&'a [u8]],
-    parse: impl FnOnce(&mut Args<'_>) -> CommandResult<Selection<Members<'a>>>,
+    parse: impl FnOnce(&mut Args<'_>) -> CommandResult<Selection<ElementNames<'a>>>,
 ) -> Option<Points<'a>> {
     at_key(args, |_| {
         let mut behind_key = Args::new(args);
         behind_key.bytes().ok()?;
-        Some(parse(&mut behind_key).unwrap_or_else(|_| Selection::Elements(Members::new())))
+        Some(parse(&mut behind_key).unwrap_or_else(|_| Selection::Elements(ElementNames::new())))
     })
 }
 
@@ -47,7 +47,7 @@ pub(super) fn trimmed<'a>(args: &[&'a [u8]], limits: &Limits) -> Option<Points<'
     parsed(args, |args| kept(args, false, limits))
 }
 
-fn range<'a>(args: &mut Args<'_>, backwards: bool) -> CommandResult<Selection<Members<'a>>> {
+fn range<'a>(args: &mut Args<'_>, backwards: bool) -> CommandResult<Selection<ElementNames<'a>>> {
     let (first, second) = (args.bytes()?, args.bytes()?);
     let (start, end) = if backwards {
         (second, first)
@@ -70,7 +70,7 @@ fn kept<'a>(
     args: &mut Args<'_>,
     is_add: bool,
     limits: &Limits,
-) -> CommandResult<Selection<Members<'a>>> {
+) -> CommandResult<Selection<ElementNames<'a>>> {
     let options = parse::options(args, is_add, limits)?;
     Ok(match options.keep {
         Some(keep) => Selection::KeepEntries {
@@ -78,7 +78,7 @@ fn kept<'a>(
             limit: options.limit,
         },
         None if is_add => Selection::Add(End::Tail),
-        None => Selection::Elements(Members::new()),
+        None => Selection::Elements(ElementNames::new()),
     })
 }
 
@@ -101,7 +101,7 @@ pub(super) fn read_after<'a>(args: &[&'a [u8]], _: &Limits) -> Option<Points<'a>
                 count: request.count,
                 backwards: false,
             },
-            None => Selection::Elements(Members::new()),
+            None => Selection::Elements(ElementNames::new()),
         };
         Point { key, selection }
     });

@@ -218,7 +218,7 @@ pub(super) fn xread(
 
 /// What XREADGROUP wants of a stream.
 #[derive(Clone, Copy)]
-enum Wanted {
+enum GroupRead {
     /// What no consumer of the group has got.
     New,
     /// What this consumer has got after an id, and not acknowledged.
@@ -255,11 +255,11 @@ pub(super) fn xreadgroup(
                      an empty result set.",
                 ));
             }
-            b">" => Wanted::New,
+            b">" => GroupRead::New,
             id => match parse::id(id, 0)? {
                 // Nothing can be pending behind it: to Redis it is the same as `>`.
-                StreamId::MAX => Wanted::New,
-                after => Wanted::Pending(after),
+                StreamId::MAX => GroupRead::New,
+                after => GroupRead::Pending(after),
             },
         });
     }
@@ -297,7 +297,7 @@ impl Delivery<'_> {
     /// Answers whether there was anything to answer, and whether the consumer is new.
     fn run(
         &self,
-        wanted: Wanted,
+        wanted: GroupRead,
         stream: &mut Stream,
         edit: &mut Edit<'_>,
         out: &mut Writer<'_>,
@@ -305,8 +305,8 @@ impl Delivery<'_> {
         let now_ms = edit.now_ms();
         let is_new = stream.see_consumer(self.group, self.consumer, now_ms, false, edit);
         let answered = match wanted {
-            Wanted::New => self.new_entries(stream, edit, out),
-            Wanted::Pending(after) => {
+            GroupRead::New => self.new_entries(stream, edit, out),
+            GroupRead::Pending(after) => {
                 write_key(self.key, out);
                 self.pending_entries(after, stream, edit, out);
                 true

@@ -36,7 +36,7 @@ pub static COMMANDS: &[DataCommand] = &[
     DataCommand::read("substr", 4, STRING, Keys::FIRST, range::getrange).selecting(points::range),
     DataCommand::read("lcs", -3, STRING, Keys::TWO, lcs::lcs),
     DataCommand::write("set", -3, STRING, Keys::FIRST, set::set)
-        .time(Time::Brief)
+        .time(Time::Quick)
         .probe(unchanged::LOCK_IS_HELD)
         .deny_oom(),
     DataCommand::write("setnx", 3, STRING, Keys::FIRST, set::setnx)
@@ -44,16 +44,16 @@ pub static COMMANDS: &[DataCommand] = &[
         .deny_oom()
         .fast(),
     DataCommand::write("setex", 4, STRING, Keys::FIRST, set::setex)
-        .time(Time::Brief)
+        .time(Time::Quick)
         .deny_oom(),
     DataCommand::write("psetex", 4, STRING, Keys::FIRST, set::psetex)
-        .time(Time::Brief)
+        .time(Time::Quick)
         .deny_oom(),
     DataCommand::write("mset", -3, STRING, Keys::PAIRS, set::mset)
-        .time(Time::Brief)
+        .time(Time::Quick)
         .deny_oom(),
     DataCommand::write("msetnx", -3, STRING, Keys::PAIRS, set::msetnx)
-        .time(Time::Brief)
+        .time(Time::Quick)
         .deny_oom(),
     DataCommand::write("getset", 3, STRING, Keys::FIRST, set::getset)
         .deny_oom()

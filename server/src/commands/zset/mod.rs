@@ -141,13 +141,13 @@ pub static COMMANDS: &[DataCommand] = &[
         .flags(Flags::MOVABLEKEYS),
     DataCommand::write("bzpopmin", -3, ZSET, Keys::ALL_BUT_LAST, blocking::bzpopmin)
         .selecting(points::lowest_of_each)
-        .time(Time::Brief)
+        .time(Time::Quick)
         .waits(blocking::FOR_KEYS)
         .since(WAITS)
         .fast(),
     DataCommand::write("bzpopmax", -3, ZSET, Keys::ALL_BUT_LAST, blocking::bzpopmax)
         .selecting(points::highest_of_each)
-        .time(Time::Brief)
+        .time(Time::Quick)
         .waits(blocking::FOR_KEYS)
         .since(WAITS)
         .fast(),

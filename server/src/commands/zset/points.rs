@@ -3,7 +3,7 @@
 use std::ops::Bound;
 
 use smallvec::smallvec;
-use storage::dataset::{Members, Point, RankSelection, RankSpan, Selection};
+use storage::dataset::{ElementNames, Point, RankSelection, RankSpan, Selection};
 use storage::types::{Limits, MemberBound};
 
 use super::super::args::Args;
@@ -140,7 +140,7 @@ fn queried(rest: &[&[u8]], form: Form) -> Option<RankSelection> {
 
 /// Nothing is looked at where the arguments are wrong, or ask for nothing.
 fn point(key: &[u8], selection: Option<RankSelection>) -> Point<'_> {
-    let nothing = || Selection::Elements(Members::new());
+    let nothing = || Selection::Elements(ElementNames::new());
     Point {
         key,
         selection: selection.map_or_else(nothing, Selection::Ranks),

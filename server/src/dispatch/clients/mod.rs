@@ -46,7 +46,7 @@ static LEFT_OUT: Recurring = Recurring::new();
 
 /// A command of a client about clients.
 #[derive(Clone, Copy)]
-pub struct Asked<'a> {
+pub struct ClientsCommand<'a> {
     /// The Store that was asked.
     pub shared: &'a Arc<Shared>,
     /// The connection that asks.
@@ -56,7 +56,7 @@ pub struct Asked<'a> {
 }
 
 /// The lines of the connections that a filter chooses, in the order of their ids unless the filter has another one.
-pub async fn list(asked: Asked<'_>, filter: &Filter) -> String {
+pub async fn list(asked: ClientsCommand<'_>, filter: &Filter) -> String {
     let mut lists = vec![(asked.shared.store, errand::list(asked.shared, filter))];
     let others = asked.others(|store| filter.may_choose_of(store));
     for (store, answer) in asked.ask(&others, PATIENCE).await {
@@ -68,14 +68,14 @@ pub async fn list(asked: Asked<'_>, filter: &Filter) -> String {
 }
 
 /// Closes the connections that a filter chooses; how many.
-pub async fn kill(asked: Asked<'_>, filter: &Filter) -> u64 {
+pub async fn kill(asked: ClientsCommand<'_>, filter: &Filter) -> u64 {
     let closed = errand::kill(asked.shared, filter, Some(asked.by));
     let others = asked.others(|store| filter.may_choose_of(store));
     closed + asked.count(&others).await
 }
 
 /// Releases a client from a command in which it waits. False if there is none that waits.
-pub async fn unblock(asked: Asked<'_>, id: u64, with_error: bool) -> bool {
+pub async fn unblock(asked: ClientsCommand<'_>, id: u64, with_error: bool) -> bool {
     if errand::unblock(asked.shared, id, with_error) {
         return true;
     }
@@ -83,7 +83,7 @@ pub async fn unblock(asked: Asked<'_>, id: u64, with_error: bool) -> bool {
     asked.count(&others).await > 0
 }
 
-impl Asked<'_> {
+impl ClientsCommand<'_> {
     /// Those of the other Stores that `may_matter`.
     fn others(&self, may_matter: impl Fn(StoreId) -> bool) -> Vec<StoreId> {
         if self.shared.cluster_enabled {

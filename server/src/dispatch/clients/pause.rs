@@ -18,12 +18,12 @@ use super::super::others::{Answer, NoAnswer};
 use super::super::pause::{self, Mode, SETTLE_LIMIT};
 use super::super::shared::Shared;
 use super::errand::HOLD_BACK;
-use super::{Asked, PATIENCE, late, number, send};
+use super::{ClientsCommand, PATIENCE, late, number, send};
 use crate::commands::error::{CommandError, CommandResult};
 use crate::raftstore;
 
 /// Lets the clients of all Stores wait. An error if those of the leader may not.
-pub async fn pause(asked: Asked<'_>, mode: Mode, length: Duration) -> CommandResult {
+pub async fn pause(asked: ClientsCommand<'_>, mode: Mode, length: Duration) -> CommandResult {
     let (shared, begun) = (asked.shared, Instant::now());
     pause::begin(shared, mode, length, &[]);
     let others = asked.others(|_| true);
@@ -44,7 +44,7 @@ pub async fn pause(asked: Asked<'_>, mode: Mode, length: Duration) -> CommandRes
 }
 
 /// Ends the pause of all Stores.
-pub async fn unpause(asked: Asked<'_>) {
+pub async fn unpause(asked: ClientsCommand<'_>) {
     let ended = asked.shared.pause.present();
     asked.shared.pause.end();
     let others = asked.others(|_| true);

@@ -10,7 +10,7 @@ use super::subscriptions::{By, Subscriptions};
 use crate::admin::{answer, clients};
 use crate::commands::args::Args;
 use crate::commands::error::{CommandError, CommandResult};
-use crate::dispatch::members::{self, Members};
+use crate::dispatch::members::{self, Topology};
 use crate::dispatch::registry::Runs;
 use crate::dispatch::{AdminCall, browser, gates};
 use crate::version::{REDIS_VERSION, TINYKV_VERSION};
@@ -131,9 +131,9 @@ fn subscribe(connection: &mut Connection, name: &str, rest: &[Vec<u8>]) -> Comma
 }
 
 /// The members with a leader, if there is one in time, and the address of the master: the leader's, or the last one's.
-async fn master(connection: &Connection) -> (Members, Option<(String, u16)>) {
+async fn master(connection: &Connection) -> (Topology, Option<(String, u16)>) {
     let is_tls = connection.session.client.address.is_tls;
-    let members = Members::with_leader(&connection.sentinel.shared)
+    let members = Topology::with_leader(&connection.sentinel.shared)
         .await
         .seen_by(is_tls);
     let last = || {
@@ -254,7 +254,7 @@ async fn sentinel(connection: &mut Connection, rest: &[Vec<u8>]) -> CommandResul
 /// The one master; none before the first leader is known.
 fn master_fields(
     connection: &Connection,
-    members: &Members,
+    members: &Topology,
     address: Option<&(String, u16)>,
 ) -> Option<Fields> {
     let settings = connection.sentinel.shared.config.load();
@@ -272,7 +272,7 @@ fn list(all: &[Fields], out: &mut Writer<'_>) {
 /// SENTINEL IS-MASTER-DOWN-BY-ADDR ip port epoch runid: nobody is voted for, Raft votes.
 fn is_down(
     connection: &mut Connection,
-    members: &Members,
+    members: &Topology,
     address: Option<&(String, u16)>,
     rest: &[Vec<u8>],
 ) -> CommandResult {
@@ -289,7 +289,7 @@ fn is_down(
 }
 
 /// SENTINEL CKQUORUM name: with a leader there is a majority; only the leader can say more.
-fn quorum(connection: &mut Connection, members: &Members) -> CommandResult {
+fn quorum(connection: &mut Connection, members: &Topology) -> CommandResult {
     if members.leader.is_none() {
         return Err(CommandError::reply(
             "NOQUORUM 1 usable Sentinels. Not enough available Sentinels to reach the majority and authorize a failover",

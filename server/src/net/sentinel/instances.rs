@@ -3,13 +3,13 @@
 use resp::Writer;
 
 use crate::config::Settings;
-use crate::dispatch::members::{Member, Members};
+use crate::dispatch::members::{Member, Topology};
 
 /// Fields of one instance.
 pub(super) type Fields = Vec<(&'static str, String)>;
 
 /// The port at which another member's Sentinel is: as far from its client port as ours is from ours.
-fn sentinel_port(member: &Member, members: &Members, settings: &Settings) -> u16 {
+fn sentinel_port(member: &Member, members: &Topology, settings: &Settings) -> u16 {
     let own = members.own().map_or(settings.port, |own| own.port);
     let distance = i32::from(settings.sentinel_port) - i32::from(own);
     u16::try_from(i32::from(member.port) + distance).unwrap_or_default()
@@ -34,7 +34,7 @@ fn instance(name: String, host: &str, port: u16, run_id: &str, flags: &str) -> F
 /// The master: the leader, or where the last one was.
 pub(super) fn master(
     name: &str,
-    members: &Members,
+    members: &Topology,
     address: (&str, u16),
     settings: &Settings,
 ) -> Fields {
@@ -66,7 +66,7 @@ pub(super) fn master(
 }
 
 /// A majority of the members.
-pub(super) fn quorum(members: &Members) -> usize {
+pub(super) fn quorum(members: &Topology) -> usize {
     members.all.len() / 2 + 1
 }
 
@@ -100,7 +100,7 @@ pub(super) fn replica(member: &Member, address: (&str, u16), settings: &Settings
 }
 
 /// Another member's Sentinel.
-pub(super) fn sentinel(member: &Member, members: &Members, settings: &Settings) -> Fields {
+pub(super) fn sentinel(member: &Member, members: &Topology, settings: &Settings) -> Fields {
     let flags = if member.is_lost {
         "s_down,sentinel"
     } else {

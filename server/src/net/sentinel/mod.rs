@@ -27,7 +27,7 @@ use tokio::time::timeout;
 use super::listener;
 use super::registered::Registered;
 use crate::dispatch::Shared;
-use crate::dispatch::members::{Member, Members};
+use crate::dispatch::members::{Member, Topology};
 use crate::session::Address;
 use crate::session::clients::OpenSocket;
 use crate::tls;
@@ -116,7 +116,7 @@ impl Sentinel {
         let mut leaders = self.shared.router.subscribe_leader();
         loop {
             leaders.borrow_and_update();
-            let members = Members::of(&self.shared);
+            let members = Topology::of(&self.shared);
             self.note(members.leader().map(ClientAddress::of));
             if leaders.changed().await.is_err() {
                 return;

@@ -1,5 +1,4 @@
-//! Large hashes of which some fields expire, while they are only on disk: the records of their times, in order, tell what a part
-//! of one has to know of the fields that it does not hold.
+//! Parts of hashes whose fields expire. The records of order tell a part when the fields expire that it does not hold.
 
 use bytes::Bytes;
 

@@ -1,12 +1,8 @@
-//! Point operations on large collections that are only on disk: what a command says that it will look at is read, the rest
-//! stays where it is.
+//! Reads under the lock the few elements that a command needs of a large collection on disk.
 //!
-//! A command says so with [`Point`]s: its keys, and the members or fields that it names, or how far it looks into a list or
-//! stream. When a key's collection has records of its own for its elements and is not in memory, the command sees a part of it: a
-//! structure that holds these elements, and counts the others. What changes goes
-//! to the write set as it does for a collection in memory, so that records, replies and replicas are the same whether it was
-//! in memory or not. From then on until the next checkpoint the newest record of a key that is not in memory may be in
-//! the write set, or in the checkpoint under way: all reads of records ask there first.
+//! The command names them in a [`Point`]. It then works on a *part*: an ordinary structure that holds these elements and counts the
+//! others. Changes go to the write set as usual, so records and replies do not depend on what was in memory. Every read here is bounded. A
+//! command that needs more gets no part, and the collection is loaded instead.
 
 mod expiries;
 mod list;
@@ -28,7 +24,7 @@ use self::reader::PartElements;
 pub use self::search::{Search, Searched};
 pub(super) use self::selection::Focus;
 use self::selection::{DRAWN_MAX, WALKED_MAX};
-pub use self::selection::{LongSelection, Members, Point, Selection};
+pub use self::selection::{ElementNames, LongSelection, Point, Selection};
 use super::Dataset;
 use super::collection::Collected;
 use super::position::Position;
@@ -42,7 +38,7 @@ use crate::types::{Draw, Drawn, Kind, ListEnds, split_key};
 pub(super) const LOADED_MAX_ELEMENTS: u64 = 20_000;
 /// What an element takes in memory, about.
 pub(super) const ELEMENT_BYTES: u64 = 128;
-/// A collection that takes more than one part in so many of the memory is not loaded for the ranks of a few members.
+/// A collection above `maxmemory` divided by this is not loaded for a rank query.
 const READ_PARTS: u64 = 2;
 
 /// Of a collection that memory has no room for; it may take tens of milliseconds.

@@ -1,4 +1,4 @@
-//! The pieces of a large string that a command looks at, when it is only on disk.
+//! Parts of large strings: the pieces that cover a range of bytes.
 
 use super::reader::{ElementReader, PartElements};
 use super::selection::Selection;

@@ -1,4 +1,4 @@
-//! What a command looks at of a sorted set by the order of its members, and the part that has it.
+//! Parts of sorted sets, selected by rank, score or name.
 
 use std::ops::Bound;
 
@@ -64,7 +64,7 @@ pub enum RankSelection {
 pub enum RankSpan {
     /// Scores.
     Scores(Bound<f64>, Bound<f64>),
-    /// Members, where all have one score.
+    /// ElementNames, where all have one score.
     Members(Bound<Box<[u8]>>, Bound<Box<[u8]>>),
 }
 

@@ -16,7 +16,7 @@ pub(super) const WALKED_MAX: usize = 2048;
 pub(super) const DRAWN_MAX: usize = 32;
 
 /// Elements that a command names.
-pub type Members<'a> = SmallVec<[&'a [u8]; 4]>;
+pub type ElementNames<'a> = SmallVec<[&'a [u8]; 4]>;
 
 /// A key of a command and what it looks at there, besides how many elements there are.
 #[derive(Clone, Debug, PartialEq)]
@@ -24,7 +24,7 @@ pub struct Point<'a> {
     /// The key.
     pub key: &'a [u8],
     /// All that is looked at or changed.
-    pub selection: Selection<Members<'a>>,
+    pub selection: Selection<ElementNames<'a>>,
 }
 
 /// What of a collection a command looks at. What does not fit the type of the collection means nothing but its size.

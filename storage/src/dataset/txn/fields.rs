@@ -1,7 +1,7 @@
-//! Fields of hashes that have expired.
+//! Removes expired fields of hashes.
 //!
-//! As with keys: they are invisible from their time on, and removed by an entry. Every write that meets a hash with such fields
-//! removes them, within a limit; so does what a leader proposes, because a read met one or its index told so.
+//! Like a key, a field is invisible from its time on, and an entry removes it later. Every write to a hash removes a limited number. The
+//! leader also proposes removals, when a read or its index of times finds expired fields.
 
 use super::Txn;
 use super::parts::Part;

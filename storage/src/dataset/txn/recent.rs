@@ -1,5 +1,6 @@
-//! What a transaction remembers of the key that it worked on last: commands look a key up before they change it, and the
-//! commands of a pipeline often have one key.
+//! Saves repeated work within one entry: hashing the same key, and writing the same collection's record.
+//!
+//! Commands look a key up before they change it, and the commands of a pipeline often share a key.
 
 use smallvec::SmallVec;
 

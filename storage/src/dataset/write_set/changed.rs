@@ -1,7 +1,7 @@
-//! Which records of each large collection have changed, for those who read a collection that is not in memory.
+//! An index of the changed records of each large collection, for readers of collections that are not in memory.
 //!
-//! A write only notes where a new record is. The first who asks for a collection's records has them put in order, and from then on
-//! each write keeps the order, until somebody says that the collection is in memory: see [`Collections::forget_orders`].
+//! A write only notes where its record is. The first reader sorts the records of a collection. Later writes keep that order, until the
+//! collection is loaded ([`Collections::forget_orders`]).
 
 use std::collections::BTreeMap;
 use std::sync::OnceLock;

@@ -93,7 +93,7 @@ fn damaged(path: &Path, place: &str) -> Error {
     )
 }
 
-fn cut(journal: &Path, rest: &Rest) -> Result<()> {
+fn cut(journal: &Path, rest: &JournalTail) -> Result<()> {
     tracing::warn!(
         "{}: {}: cutting off {} bytes of writes that did not finish",
         journal.display(),
@@ -112,7 +112,7 @@ fn follows(seqno: Option<u64>, next: u64) -> bool {
 }
 
 /// What a journal holds behind its whole batches, up to the last byte that is not zero.
-struct Rest {
+struct JournalTail {
     /// Where it begins.
     start: u64,
     bytes: Vec<u8>,
@@ -122,7 +122,7 @@ struct Rest {
 
 /// Reads the whole batches of a journal, whose numbers rise from `seqno`, which is set to the last. What is behind them, if it
 /// is anything but zeros.
-fn read(journal: &Path, seqno: &mut Option<u64>) -> Result<Option<Rest>> {
+fn read(journal: &Path, seqno: &mut Option<u64>) -> Result<Option<JournalTail>> {
     let file = File::open(journal)?;
     let file_bytes = file.metadata()?.len();
     let mut batches = Batches::new(BufReader::with_capacity(READ_BYTES, &file));
@@ -142,7 +142,7 @@ fn read(journal: &Path, seqno: &mut Option<u64>) -> Result<Option<Rest>> {
     rest.seek(SeekFrom::Start(start))?;
     let mut bytes = Vec::new();
     rest.take(end - start).read_to_end(&mut bytes)?;
-    Ok(Some(Rest {
+    Ok(Some(JournalTail {
         start,
         bytes,
         file_bytes,
@@ -202,7 +202,7 @@ pub(super) fn next_data(file: &File, position: u64) -> std::io::Result<Option<(u
     Ok((position < end).then_some((position, end)))
 }
 
-impl Rest {
+impl JournalTail {
     fn place(&self) -> String {
         format!("what is at byte {} is no whole write", self.start)
     }

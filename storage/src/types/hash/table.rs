@@ -514,19 +514,19 @@ impl Large for HashTable {
 }
 
 /// What the key's own record tells of fields that expire: see [`HashTable::meta`].
-struct Told {
+struct ExpirySummary {
     fields: u64,
     expiring: u64,
     next: u64,
     latest: u64,
 }
 
-fn numbers_of_meta(meta: &[u8]) -> Option<Told> {
+fn numbers_of_meta(meta: &[u8]) -> Option<ExpirySummary> {
     let number = |nth: usize| {
         let bytes = meta.get(nth * size_of::<u64>()..)?.first_chunk()?;
         Some(u64::from_le_bytes(*bytes))
     };
-    Some(Told {
+    Some(ExpirySummary {
         fields: number(0)?,
         expiring: number(1)?,
         next: number(2)?,

@@ -49,7 +49,7 @@ pub(super) struct Sibling {
 
 /// Where an entry is.
 #[derive(Clone, Copy)]
-pub(super) enum Place<'a> {
+pub(super) enum Locator<'a> {
     Rank(usize),
     Member(f64, &'a [u8]),
 }
@@ -104,7 +104,7 @@ impl Node {
     }
 
     /// Removes an entry.
-    pub(super) fn take(&mut self, place: Place<'_>, bytes: &mut usize) -> Option<Ranked> {
+    pub(super) fn take(&mut self, place: Locator<'_>, bytes: &mut usize) -> Option<Ranked> {
         let before = self.own_bytes();
         let taken = match self {
             Self::Leaf(entries) => take_from_leaf(entries, place),
@@ -181,10 +181,10 @@ fn insert_into_leaf(entries: &mut Vec<Ranked>, entry: Ranked, ends: Ends) -> Opt
     }
 }
 
-fn take_from_leaf(entries: &mut Vec<Ranked>, place: Place<'_>) -> Option<Ranked> {
+fn take_from_leaf(entries: &mut Vec<Ranked>, place: Locator<'_>) -> Option<Ranked> {
     let at = match place {
-        Place::Rank(rank) => rank,
-        Place::Member(score, member) => {
+        Locator::Rank(rank) => rank,
+        Locator::Member(score, member) => {
             let at = entries.partition_point(|entry| entry.is_before(score, member));
             entries
                 .get(at)
@@ -255,10 +255,10 @@ impl Inner {
         (self.children.len() > MAX_CHILDREN).then_some(self.children.len() / 2)
     }
 
-    pub(super) fn take(&mut self, place: Place<'_>, bytes: &mut usize) -> Option<Ranked> {
+    pub(super) fn take(&mut self, place: Locator<'_>, bytes: &mut usize) -> Option<Ranked> {
         let (at, place) = match place {
-            Place::Rank(mut rank) => (self.child_at_rank(&mut rank), Place::Rank(rank)),
-            Place::Member(score, member) => (self.child_of(score, member), place),
+            Locator::Rank(mut rank) => (self.child_at_rank(&mut rank), Locator::Rank(rank)),
+            Locator::Member(score, member) => (self.child_of(score, member), place),
         };
         let child = self.children.get_mut(at)?;
         let taken = child.take(place, bytes)?;

@@ -1,10 +1,8 @@
-//! What is done when writes pause: the changes since the last checkpoint go to the kv engine before they are old or many, and
-//! threads give back memory that others have freed.
+//! Work for pauses in writing: an early checkpoint, and giving freed memory back to the system.
 //!
-//! Both cost less now than under load, and a Store at rest takes less memory for it, which otherwise holds what it wrote last three
-//! times: in the write set, in the log's memtable and in the log's tail. A restart has less to replay. So that a write now and then
-//! does not cause either each time, they wait for enough bytes to have been written. And a process that is busy, with reads or with
-//! upkeep of its own, does not rest: a checkpoint would take the time of those who read.
+//! Both cost less in a pause than under load. Without them an idle Store holds its last writes three times: in the write set, in the log's
+//! memtable and in the log's tail. A restart also has less to replay. Both wait until enough bytes were written, so that an occasional write
+//! triggers neither. A process that is busy with reads or upkeep is not idle: a checkpoint would slow the readers down.
 
 use std::time::{Duration, Instant};
 
@@ -28,7 +26,7 @@ pub(super) fn process_cpu() -> Duration {
 
 /// What is to be done now.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(super) enum Duty {
+pub(super) enum IdleWork {
     /// Nothing.
     None,
     /// Start a checkpoint.
@@ -38,8 +36,8 @@ pub(super) enum Duty {
 }
 
 /// Follows how many bytes of entries are executed.
-pub(super) struct Rest {
-    /// When the last bytes were seen, or a duty was named.
+pub(super) struct IdleWatch {
+    /// When the last bytes were seen, or work was named.
     since: Instant,
     /// The CPU time of the process when it was looked for the first time since then.
     cpu: Option<Duration>,
@@ -49,7 +47,7 @@ pub(super) struct Rest {
     untidy_bytes: usize,
 }
 
-impl Rest {
+impl IdleWatch {
     pub(super) fn new(now: Instant) -> Self {
         Self {
             since: now,
@@ -74,34 +72,34 @@ impl Rest {
         applied_bytes: usize,
         changed_bytes: usize,
         limit_bytes: usize,
-    ) -> Duty {
+    ) -> IdleWork {
         if applied_bytes != self.seen_bytes {
             // Fewer: there was a freeze.
             let more = applied_bytes.checked_sub(self.seen_bytes);
             self.untidy_bytes += more.unwrap_or(applied_bytes);
             self.seen_bytes = applied_bytes;
             self.go_on(now);
-            return Duty::None;
+            return IdleWork::None;
         }
         let before = *self.cpu.get_or_insert_with(&cpu);
         let paused = now.duration_since(self.since);
         if paused < PAUSE {
-            return Duty::None;
+            return IdleWork::None;
         }
         if changed_bytes > 0 && applied_bytes.max(changed_bytes) >= limit_bytes / CHECKPOINT_PARTS {
             let is_busy = cpu().saturating_sub(before) * BUSY_PARTS > paused;
             self.go_on(now);
             return match is_busy {
-                true => Duty::None,
-                false => Duty::Checkpoint,
+                true => IdleWork::None,
+                false => IdleWork::Checkpoint,
             };
         }
         if self.untidy_bytes >= TIDY_BYTES {
             self.go_on(now);
             self.untidy_bytes = 0;
-            return Duty::Tidy;
+            return IdleWork::Tidy;
         }
-        Duty::None
+        IdleWork::None
     }
 }
 
@@ -119,73 +117,92 @@ mod tests {
     #[test]
     fn a_pause_brings_a_checkpoint_and_then_memory_back() {
         let mut now = Instant::now();
-        let mut rest = Rest::new(now);
+        let mut idle_watch = IdleWatch::new(now);
         let mut applied = 0;
         for _ in 0..100 {
             now += PAUSE / 2;
             applied += MB / 10;
-            assert_eq!(rest.look(now, idle, applied, applied, LIMIT), Duty::None);
+            assert_eq!(
+                idle_watch.look(now, idle, applied, applied, LIMIT),
+                IdleWork::None
+            );
         }
         now += PAUSE;
         assert_eq!(
-            rest.look(now, idle, applied, applied, LIMIT),
-            Duty::Checkpoint
+            idle_watch.look(now, idle, applied, applied, LIMIT),
+            IdleWork::Checkpoint
         );
         assert_eq!(
-            rest.look(now, idle, 0, 0, LIMIT),
-            Duty::None,
+            idle_watch.look(now, idle, 0, 0, LIMIT),
+            IdleWork::None,
             "it is under way"
         );
         now += PAUSE;
-        assert_eq!(rest.look(now, idle, 0, 0, LIMIT), Duty::Tidy);
+        assert_eq!(idle_watch.look(now, idle, 0, 0, LIMIT), IdleWork::Tidy);
         now += PAUSE;
-        assert_eq!(rest.look(now, idle, 0, 0, LIMIT), Duty::None, "once");
+        assert_eq!(
+            idle_watch.look(now, idle, 0, 0, LIMIT),
+            IdleWork::None,
+            "once"
+        );
     }
 
     #[test]
     fn while_it_is_busy_with_reads_it_does_not_rest() {
         let start = Instant::now();
         let mut now = start;
-        let mut rest = Rest::new(now);
-        assert_eq!(rest.look(now, idle, LIMIT / 2, MB, LIMIT), Duty::None);
+        let mut idle_watch = IdleWatch::new(now);
+        assert_eq!(
+            idle_watch.look(now, idle, LIMIT / 2, MB, LIMIT),
+            IdleWork::None
+        );
         let busy = |now: Instant| move || (now - start) / 3;
         for _ in 0..100 {
             now += PAUSE / 5;
-            let duty = rest.look(now, busy(now), LIMIT / 2, MB, LIMIT);
-            assert_eq!(duty, Duty::None);
+            let idle_work = idle_watch.look(now, busy(now), LIMIT / 2, MB, LIMIT);
+            assert_eq!(idle_work, IdleWork::None);
         }
         let used = busy(now)();
         let mut duties = (0..7).map(|_| {
             now += PAUSE / 5;
-            rest.look(now, || used, LIMIT / 2, MB, LIMIT)
+            idle_watch.look(now, || used, LIMIT / 2, MB, LIMIT)
         });
-        assert!(duties.any(|duty| duty == Duty::Checkpoint));
+        assert!(duties.any(|idle_work| idle_work == IdleWork::Checkpoint));
     }
 
     #[test]
     fn a_little_now_and_then_is_left_for_later() {
         let mut now = Instant::now();
-        let mut rest = Rest::new(now);
+        let mut idle_watch = IdleWatch::new(now);
         for number in 1..100 {
             now += 2 * PAUSE;
-            assert_eq!(rest.look(now, idle, number, number, LIMIT), Duty::None);
+            assert_eq!(
+                idle_watch.look(now, idle, number, number, LIMIT),
+                IdleWork::None
+            );
             now += 2 * PAUSE;
-            assert_eq!(rest.look(now, idle, number, number, LIMIT), Duty::None);
+            assert_eq!(
+                idle_watch.look(now, idle, number, number, LIMIT),
+                IdleWork::None
+            );
         }
         // Large entries that leave little: they are what a restart replays.
-        assert_eq!(rest.look(now, idle, MB, 1, LIMIT), Duty::None);
+        assert_eq!(idle_watch.look(now, idle, MB, 1, LIMIT), IdleWork::None);
         now += PAUSE;
-        assert_eq!(rest.look(now, idle, MB, 1, LIMIT), Duty::Checkpoint);
+        assert_eq!(
+            idle_watch.look(now, idle, MB, 1, LIMIT),
+            IdleWork::Checkpoint
+        );
     }
 
     #[test]
     fn what_was_executed_after_a_freeze_counts() {
         let mut now = Instant::now();
-        let mut rest = Rest::new(now);
-        let _ = rest.look(now, idle, 2 * MB, 0, LIMIT);
-        let _ = rest.look(now, idle, MB / 2, 0, LIMIT);
-        assert_eq!(rest.untidy_bytes, 2 * MB + MB / 2);
+        let mut idle_watch = IdleWatch::new(now);
+        let _ = idle_watch.look(now, idle, 2 * MB, 0, LIMIT);
+        let _ = idle_watch.look(now, idle, MB / 2, 0, LIMIT);
+        assert_eq!(idle_watch.untidy_bytes, 2 * MB + MB / 2);
         now += PAUSE;
-        assert_eq!(rest.look(now, idle, MB / 2, 0, LIMIT), Duty::Tidy);
+        assert_eq!(idle_watch.look(now, idle, MB / 2, 0, LIMIT), IdleWork::Tidy);
     }
 }
