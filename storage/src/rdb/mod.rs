@@ -333,7 +333,7 @@ mod tests {
             Ok(Value::String(b"value".to_vec()))
         );
         assert_eq!(
-            restore(&with_footer(b"\x00\x05value", 14), NEWEST),
+            restore(&with_footer(b"\x00\x05value", 15), NEWEST),
             Err(PayloadError::VersionOrChecksum)
         );
         let bad_bodies: [&[u8]; 9] = [
