@@ -16,6 +16,7 @@ import sys
 import time
 from collections import Counter
 from collections.abc import Callable
+from contextlib import suppress
 from dataclasses import dataclass
 from pathlib import Path
 from random import randrange
@@ -37,7 +38,7 @@ COMMANDS = 100_000
 # Copies of a collection that are asked for together while loading: others would wait for more.
 COPIES = 16
 # The server is at rest when it did next to nothing for so long.
-QUIET_SECONDS = 0.5
+QUIET_SECONDS = 2.0
 
 # Behind each pipeline: its reply ends what belongs to it.
 MARK = b"the-end-of-it"
@@ -199,6 +200,15 @@ def load(server: Server, data: Data, keys: int, elements: int) -> None:
         if client.call("DBSIZE") != keys:
             raise AssertionError("keys are missing")
     Group([server]).settle(QUIET_SECONDS)
+    read_into_page_cache(server.directory)
+
+
+def read_into_page_cache(directory: Path) -> None:
+    """Reads all files once, or the first row would measure the disk."""
+    for path in directory.rglob("*"):
+        # A compaction may have removed it.
+        with suppress(FileNotFoundError, IsADirectoryError):
+            path.read_bytes()
 
 
 def pipelines_of(

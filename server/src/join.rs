@@ -89,8 +89,14 @@ fn ask_one(settings: &Settings, tls: &Tls, address: &str) -> Result<Joined, Fail
     // A plain connection could tell the password to anyone, so it is never tried in the place of TLS.
     let encrypted = settings.tls.port != 0 && settings.tls.links();
     let mut member = Member::connect(address, encrypted.then_some(tls))?;
-    if !settings.requirepass.is_empty() {
-        member.call(&["AUTH", settings.requirepass.expose()])?;
+    let password = match settings.join_password.is_empty() {
+        true => settings.requirepass.expose(),
+        false => settings.join_password.expose(),
+    };
+    if settings.join_user.as_bytes() != crate::acl::DEFAULT_USER {
+        member.call(&["AUTH", &settings.join_user, password])?;
+    } else if !password.is_empty() {
+        member.call(&["AUTH", password])?;
     }
     let own = own_address(settings, member.local_ip)?;
     let reply = match member.add(settings, settings.node_id, &own) {

@@ -1,8 +1,9 @@
 //! The TinyKV server: clients' connections, commands, the Raft loop, the links between Stores.
 //!
 //! Dependencies point one way: `server` (the wiring) → `net` → `connection`, `admin` → `dispatch` → `session`, `machine`,
-//! `raftstore`, `transport`, `tracking`, `pubsub` → `commands` → the crate `storage`.
+//! `raftstore`, `transport`, `tracking`, `pubsub` → `acl` → `commands` → the crate `storage`.
 
+pub mod acl;
 pub mod admin;
 pub mod allocator;
 pub mod bootstrap;

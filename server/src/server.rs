@@ -24,6 +24,7 @@ use storage::snapshot::{ReceivedSnapshot, SnapshotSource};
 use tokio::runtime::{Handle, Runtime};
 use tokio::sync::oneshot;
 
+use crate::acl;
 use crate::admin;
 use crate::bootstrap::stop_signal;
 use crate::config::peers::{self, PeerAddress};
@@ -33,6 +34,7 @@ use crate::dispatch::registry::Registry;
 use crate::dispatch::shared::{Parts, Stop};
 use crate::dispatch::{
     Shared, announce, blocking, cache_mark, cold_expiry, eviction, forwarded, notices, pubsub,
+    users,
 };
 use crate::dump_file;
 use crate::identity::{self, Identity};
@@ -118,7 +120,11 @@ pub fn run(config: Config) -> anyhow::Result<End> {
         dataset.go_on_as_cache();
     }
     admin::count_uses(&settings);
-    let machine = Machine::new(Arc::new(RwLock::new(dataset))).recognising(outstanding);
+    let registry = registry(&settings)?;
+    let commands = registry.entries().iter().map(|entry| entry.profile);
+    let machine = Machine::new(Arc::new(RwLock::new(dataset)))
+        .recognising(outstanding)
+        .with_users(acl::Directory::new(settings.users.clone(), commands))?;
     let links = Arc::new(Links::default());
     let live = Live {
         active_expire: Arc::new(AtomicBool::new(true)),
@@ -138,7 +144,7 @@ pub fn run(config: Config) -> anyhow::Result<End> {
         birth: identity.birth,
         router: store.router().clone(),
         machine,
-        registry: registry(&settings)?,
+        registry,
         run_id: identity::random_hex()?,
         active_expire: live.active_expire,
         background: runtime.handle().clone(),
@@ -397,6 +403,7 @@ async fn serve(
     tokio::spawn(blocking::serve_due(Arc::clone(shared)));
     tokio::spawn(notices::serve(Arc::clone(shared)));
     tokio::spawn(supervisor::stay_awake(shared.config.snapshot()));
+    tokio::spawn(users::wake_at_changes(Arc::clone(shared)));
     listeners.answer_watchers(shared)?;
     if let Some(thread) = thread {
         let handler = Arc::new(Arrivals {
@@ -430,7 +437,11 @@ async fn serve(
     shared.imports.hold_clients(imports);
     let mut stop = shared.stop.subscribe();
     let accept = io_threads.accept(shared, listeners);
+    // A proposal is handed over by a task of its thread.
+    let seeding = tokio::task::LocalSet::new();
+    seeding.spawn_local(users::seed(Arc::clone(shared)));
     let how = tokio::select! {
+        never = seeding.run_until(std::future::pending::<std::convert::Infallible>()) => match never {},
         accepted = accept => return accepted.map(|()| End::Stopped),
         failed = become_ready(shared, settings, &left, addresses) => match failed? {},
         never = admin::watch_memory(shared) => match never {},

@@ -20,6 +20,7 @@ fn main() -> anyhow::Result<()> {
         // What few requests have: a request is moved several times on its way into an entry.
         .boxed(".tinykv.command.Request.made_for")
         .boxed(".tinykv.command.Request.origin")
+        .boxed(".tinykv.command.Request.users")
         .compile_fds(files)?;
     for name in PACKAGES {
         let generated = fs::read_to_string(out.path().join(format!("tinykv.{name}.rs")))?;

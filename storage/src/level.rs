@@ -12,7 +12,7 @@
 //! | 0 | what the first release executes, which knows of no levels |
 //! | 1 | PFDEBUG |
 //! | 2 | transactions, scripts and functions; commands that wait |
-//! | 3 | CLIENT TRACKING: entries tell whose reads they hold; PUBLISH in scripts; large strings in pieces; elements in the slot of a former key; newer payloads in RESTORE |
+//! | 3 | CLIENT TRACKING: entries tell whose reads they hold; PUBLISH in scripts; large strings in pieces; elements in the slot of a former key; newer payloads in RESTORE; users |
 
 use std::fmt;
 
@@ -49,6 +49,9 @@ pub const STRINGS_IN_PIECES: Level = Level(3);
 
 /// From here on RESTORE and FUNCTION RESTORE read payloads of RDB versions 13 and 14, and of Valkey 9.
 pub const NEWER_PAYLOADS: Level = Level(3);
+
+/// From here on entries replace the users, checkpoints hold them, and scripts have their user's permissions.
+pub const USERS: Level = Level(3);
 
 impl fmt::Display for Level {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {

@@ -8,6 +8,9 @@
 . "$(dirname "$0")/lib.sh"
 
 UNITS=(unit/type/string unit/type/incr unit/type/hash unit/type/set unit/type/list unit/type/list-2 unit/type/list-3 unit/sort unit/type/zset unit/type/stream unit/type/stream-cgroups unit/bitops unit/bitfield unit/hyperloglog unit/dump unit/other unit/geo unit/expire unit/keyspace unit/scan unit/protocol unit/info unit/introspection unit/introspection-2 unit/pause unit/querybuf unit/limits unit/client-eviction unit/printver unit/multi unit/scripting unit/functions unit/pubsub unit/pubsubshard unit/tracking unit/replybufsize)
+# These start servers themselves, each with a configuration of its own.
+WITH_OWN_SERVERS=(unit/acl unit/acl-v2 unit/auth)
+UNITS+=("${WITH_OWN_SERVERS[@]}")
 [ $# -eq 0 ] || UNITS=("$@")
 LEFT_OUT=$ROOT/tests/suites/redis-tcl.left-out
 
@@ -26,6 +29,9 @@ unpack_source() {
     sed -i '1s/ external:skip//' "$tests/unit/pubsubshard.tcl"
     # One of 75 such strings ends with a backslash, which Tcl takes for the beginning of an escape in the list around it.
     sed -i 's/\[randstring 70 90 alpha\]/[string map {\\\\ x} &]/' "$tests/unit/type/hash.tcl" "$tests/unit/type/zset.tcl"
+    # Redis 7.2 words its refusals differently.
+    sed -i -E -e 's/(NOPERM\*(key|channel))s/\1/' -e 's/assert_equal "This user has no/assert_match "User * has no/' \
+        -e 's/on nopass resetchannels &foo \+@all\}/on nopass sanitize-payload resetchannels \&foo +@all}/' "$tests"/unit/acl*.tcl
     # Behind all support files, before the units.
     echo 'source $::env(TINYKV_TCL)' >>"$tests/support/test.tcl"
     export TINYKV_TCL=$ROOT/tests/suites/redis-7.2.tcl
@@ -44,6 +50,9 @@ for program in redis-cli redis-benchmark; do
     ln -sf "$(command -v $program)" "$CACHE/redis/src/$program"
 done
 
+ln -sf "$ROOT/tests/suites/redis-server-stand-in" "$CACHE/redis/src/redis-server"
+export TINYKV_BIN
+
 # So many units at a time: they wait more than they work.
 AT_ONCE=2
 
@@ -51,9 +60,13 @@ AT_ONCE=2
 test_unit() {
     local unit=$1 port=$2 out=$3 log=$CACHE/${1//\//-}.log failed=0 passed left
     # What is tagged so looks at the stream of commands that Redis's replicas get, or needs slots on several masters.
-    local tags="-needs:repl -cluster"
+    local tags="-needs:repl -cluster" server=(--host 127.0.0.1 --port "$port") support=$TINYKV_TCL
+    if [[ " ${WITH_OWN_SERVERS[*]} " == *" $unit "* ]]; then
+        # The support file connects before each test, and would be refused.
+        tags+=" -repl" server=(--portcount 40) support=/dev/null
+    fi
     sed -n "s#^$unit: \(.*\) -- not begun: .*#\1#p" "$LEFT_OUT" >"$out.skipped"
-    (cd "$CACHE/redis" && timeout 1800 tclsh tests/test_helper.tcl --host 127.0.0.1 --port "$port" --baseport $((port + 200)) --single "$unit" \
+    (cd "$CACHE/redis" && TINYKV_TCL=$support timeout 1800 tclsh tests/test_helper.tcl "${server[@]}" --baseport $((port + 200)) --single "$unit" \
         --durable --tags "$tags" --skipfile "$out.skipped" --clients 1 --no-latency) \
         >"$log" 2>&1 || true
     # Names, without colours; a name may hold anything but is followed by the time it took or by its file.

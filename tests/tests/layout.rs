@@ -104,6 +104,10 @@ const ARROWS: &[(&str, &[&str])] = &[
             "transport",
         ],
     ),
+    (
+        "server/src/acl",
+        &["net", "session", "dispatch", "admin", "machine", "config"],
+    ),
     ("server/src/dispatch", &["net", "connection", "admin"]),
     (
         "server/src/connection",

@@ -46,6 +46,11 @@ pub async fn run(call: AdminCall) -> CommandResult<BytesMut> {
             });
         }
         Errand::Kill(filter) => {
+            if let Some(user) = &filter.user
+                && call.shared.machine.users().newest().get(user).is_none()
+            {
+                return Err(CommandError::quoting([b"ERR No such user '", user, b"'"]));
+            }
             let closed = clients::kill(asked, &filter).await;
             // CLIENT KILL ip:port tells no number.
             if args.len() > 3 {

@@ -22,7 +22,7 @@ pub static COMMANDS: &[AdminCommand] = &[AdminCommand::new("config", -2, Group::
     })
     .flags(OPERATORS),
     AdminCommand::new("config|set", -4, Group::Server, |call| {
-        subcommand_now(call, config_set)
+        Box::pin(set_with_users(call))
     })
     .flags(OPERATORS),
     AdminCommand::new("config|resetstat", 2, Group::Server, |call| {
@@ -61,6 +61,18 @@ fn config_get(call: &AdminCall, args: &mut Args<'_>, out: &mut Writer<'_>) -> Co
         out.bulk(value.as_bytes());
     }
     Ok(())
+}
+
+/// CONFIG SET. As in Redis, `requirepass` replaces all passwords of the user `default`, which may be replicated.
+async fn set_with_users(call: AdminCall) -> CommandResult<bytes::BytesMut> {
+    let mut names = call.args.iter().skip(2).step_by(2);
+    let sets_password = names.any(|name| name.eq_ignore_ascii_case(b"requirepass"));
+    let shared = std::sync::Arc::clone(&call.shared);
+    let reply = subcommand_now(call, config_set).await?;
+    if sets_password {
+        super::acl::follow_requirepass(&shared).await?;
+    }
+    Ok(reply)
 }
 
 /// CONFIG SET parameter value [parameter value ...]
@@ -103,6 +115,7 @@ fn config_set(call: &AdminCall, args: &mut Args<'_>, out: &mut Writer<'_>) -> Co
 fn config_resetstat(call: &AdminCall, _: &mut Args<'_>, out: &mut Writer<'_>) -> CommandResult {
     call.shared.machine.change_unless_busy()?.reset_stats();
     call.shared.stats.reset();
+    call.shared.machine.users().log.reset_totals();
     call.shared.machine.called().reset();
     out.ok();
     Ok(())

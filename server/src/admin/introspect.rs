@@ -5,7 +5,7 @@ use resp::Writer;
 
 use super::answer::{self, now, subcommand_now};
 use crate::commands::args::Args;
-use crate::commands::docs::{self, KeySpec};
+use crate::commands::docs;
 use crate::commands::error::{CommandError, CommandResult};
 use crate::commands::glob;
 use crate::commands::spec::{Flags, Group, Spec};
@@ -174,10 +174,7 @@ fn getkeysandflags(
     let specs = docs::of(entry.spec.name).map_or(&[][..], |doc| doc.keys);
     out.array(positions.len());
     for position in positions {
-        let flags = specs
-            .iter()
-            .find(|spec| spans(spec, position, request.len()))
-            .map_or(&[][..], |spec| flags_of(spec, request));
+        let flags = docs::key_flags(entry.spec.name, specs, request, position);
         out.array(2);
         out.bulk(request[position]);
         out.set(flags.len());
@@ -186,51 +183,6 @@ fn getkeysandflags(
         }
     }
     Ok(())
-}
-
-/// What is done to a key, where it depends on the arguments: SET reads its key only when asked to with GET, and BITFIELD
-/// writes it only with a subcommand other than that.
-fn flags_of(spec: &'static KeySpec, request: &[&[u8]]) -> &'static [&'static str] {
-    if !spec.flags.contains(&"variable_flags") {
-        return spec.flags;
-    }
-    if request[0].eq_ignore_ascii_case(b"bitfield") {
-        let writes = request
-            .iter()
-            .any(|arg| arg.eq_ignore_ascii_case(b"set") || arg.eq_ignore_ascii_case(b"incrby"));
-        return if writes {
-            &["RW", "access", "update"]
-        } else {
-            &["RO", "access"]
-        };
-    }
-    let reads = request
-        .iter()
-        .skip(3)
-        .any(|arg| arg.eq_ignore_ascii_case(b"get"));
-    if reads {
-        &["RW", "access", "update"]
-    } else {
-        &["OW", "update"]
-    }
-}
-
-/// Whether a key specification covers the argument at `position`.
-fn spans(spec: &KeySpec, position: usize, argc: usize) -> bool {
-    let first = i64::from(spec.index);
-    if spec.unknown || (spec.keyword.is_some() && !spec.is_half()) {
-        // Of the keys that only words among the arguments tell, it is the destination that is found.
-        return spec.flags.contains(&"OW");
-    }
-    if spec.counted || spec.is_half() {
-        return position as i64 > first;
-    }
-    let last = match spec.last {
-        from_end @ ..0 => argc as i64 + i64::from(from_end),
-        from_first => first + i64::from(from_first),
-    };
-    let position = position as i64;
-    (first..=last).contains(&position) && (position - first) % i64::from(spec.step.max(1)) == 0
 }
 
 /// The command that `request` asks for, and the positions of its keys.

@@ -4,6 +4,7 @@
 //! | module | what it holds |
 //! |---|---|
 //! | [`answer`] | from a handler that does not wait to an encoded reply |
+//! | [`acl`] | ACL |
 //! | [`config`] | CONFIG |
 //! | [`introspect`] | COMMAND |
 //! | [`info`] | INFO |
@@ -19,6 +20,7 @@
 //! | `settle` | waiting for memory and disk |
 //! | [`process`] | what the operating system says of this process |
 
+pub mod acl;
 pub mod answer;
 pub mod clients;
 pub mod cluster;
@@ -51,7 +53,8 @@ use crate::dispatch::{AdminCommand, Shared, closing};
 use crate::raftstore::{SharedLimits, SharedPriority};
 
 /// The tables of admin commands.
-pub static FAMILIES: [&[AdminCommand]; 13] = [
+pub static FAMILIES: [&[AdminCommand]; 14] = [
+    acl::COMMANDS,
     config::COMMANDS,
     introspect::COMMANDS,
     info::COMMANDS,
@@ -126,6 +129,12 @@ pub fn install_hooks(shared: &Arc<Shared>, limits: &SharedLimits, priority: &Sha
             Ok(())
         });
     }
+    let users = Arc::clone(shared.machine.users());
+    users.log.set_max_len(shared.config.load().acllog_max_len);
+    shared.config.on_set("acllog-max-len", move |settings| {
+        users.log.set_max_len(settings.acllog_max_len);
+        Ok(())
+    });
     let events = shared.machine.clone();
     let want = move |settings: &Settings| {
         let wanted = settings.key_events;

@@ -109,6 +109,10 @@ pub const SECTIONS: &[Section] = &[
         rows: NETWORK,
     },
     Section {
+        title: "Users",
+        rows: super::users::ROWS,
+    },
+    Section {
         title: "TLS",
         rows: tls::ROWS,
     },
@@ -611,6 +615,20 @@ const CLUSTER: &[Directive] = &[
         "With an empty dir: joins the cluster that the node at host:port belongs to, as a new node. It copies the data and \
          then votes. Needs the cluster's cluster-secret, and requirepass if the cluster has one; with tls-port and tls-cluster, host:port is the \
          other node's TLS port. Later starts go on from dir. Beside it, cluster-peers only says where nodes are.",
+    )
+    .own(),
+    Directive::new(
+        "join-user",
+        "default",
+        text_of!(join_user),
+        "The user as which this node asks to join. It needs the permission for RAFT.NODE.",
+    )
+    .own(),
+    Directive::new(
+        "join-password",
+        "\"\"",
+        secret_of!(join_password),
+        "The password of join-user. Empty: requirepass.",
     )
     .own(),
     Directive::new(

@@ -19,7 +19,7 @@
 //! | [`lines`] | redis.conf's lines: splitting into words and quoting |
 //! | [`source`] | files, `include`, the command line |
 //! | `settle` | from lines to values, with all that is wrong and all that is not heeded |
-//! | `text`, `include`, `user` | files as people save them, wildcards in `include`, lines of Redis's access lists |
+//! | `text`, `include`, `users` | files as people save them, wildcards in `include`, lines of Redis's access lists |
 //! | [`rewrite`] | CONFIG REWRITE |
 //! | [`document`] | the text of `tinykv.conf` and of `--help` |
 //! | [`redis_only`] | Redis's directives that may stay in a file although they mean nothing here |
@@ -43,7 +43,7 @@ mod settle;
 pub mod source;
 mod text;
 pub mod tls;
-mod user;
+mod users;
 
 use std::fmt;
 use std::path::{Path, PathBuf};
@@ -54,6 +54,7 @@ use parking_lot::Mutex;
 
 use directives::Directive;
 pub use peers::PeerAddress;
+pub use rewrite::replace_file;
 pub use settings::{AppendFsync, Limit, LogLevel, OutputLimits, Secret, Settings};
 
 /// What to do instead of CONFIG SET.

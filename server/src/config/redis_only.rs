@@ -95,8 +95,6 @@ const UNMET: &[(&[&str], &[&str], &str)] = &[
 /// measures of itself; Valkey's names too. Nodes prove themselves with `cluster-secret` and not with `masterauth`, and a write is
 /// acknowledged when a majority has it, whatever `min-replicas-to-write` says.
 const IGNORED: &[&str] = &[
-    "acl-pubsub-default",
-    "acllog-max-len",
     "active-defrag-cycle-max",
     "active-defrag-cycle-min",
     "active-defrag-cycle-us",
@@ -327,15 +325,11 @@ const SWITCHED_OFF: &[(&str, &str, &str)] = &[
     ),
 ];
 
-/// What to do instead of telling of users.
-pub(super) const USERS: &str = "TinyKV has no users besides \"default\" yet; use requirepass";
-
 const REPLICAOF: &str = "TinyKV does not replicate from a Redis server. Remove this line; to take over that server's data, save it \
      with redis-cli --rdb FILE and start once with --import FILE. Nodes of TinyKV replicate when they are listed in cluster-peers";
 
 /// Prefixes of names, and what to do instead.
 const REFUSED: &[(&str, &str)] = &[
-    ("aclfile", USERS),
     (
         "cluster-announce-client-",
         "clients are told cluster-announce-ip and cluster-announce-port; use these",
@@ -367,7 +361,6 @@ const REFUSED: &[(&str, &str)] = &[
         "tls-key-file-pass",
         "TinyKV reads private keys that are not encrypted; write this one without a password",
     ),
-    ("user", USERS),
 ];
 
 #[cfg(test)]
@@ -399,7 +392,6 @@ mod tests {
     fn protection_is_never_passed_over() {
         for line in [
             "TLS-key-file-pass x",
-            "user alice",
             "syslog-enabled yes",
             "tls-auth-clients-user CN",
             "bind-source-addr 10.0.0.1",

@@ -31,12 +31,13 @@ impl Config {
         let path = self.file().ok_or(RewriteError::NoFile)?;
         let bytes = fs::read(path)?;
         let said = source::read_settings(path)?;
-        replace(path, &updated(&bytes, &said, &self.load()))?;
+        replace_file(path, &updated(&bytes, &said, &self.load()))?;
         Ok(())
     }
 }
 
-fn replace(path: &Path, bytes: &[u8]) -> io::Result<()> {
+/// Replaces the content of a file atomically and durably. Its permissions stay.
+pub fn replace_file(path: &Path, bytes: &[u8]) -> io::Result<()> {
     let path = fs::canonicalize(path)?; // a symbolic link stays one
     let mut name = path.file_name().unwrap_or_default().to_owned();
     name.push(format!(".{}.tmp", std::process::id()));

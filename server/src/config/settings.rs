@@ -16,6 +16,7 @@ use super::key_events::KeyEvents;
 use super::kind::Choice;
 use super::peers::{self, PeerAddress};
 use super::tls::TlsSettings;
+use crate::acl::{ChannelsDefault, Users};
 
 /// All values of one moment. The documentation of each is in its row of [`directives`].
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -43,6 +44,14 @@ pub struct Settings {
     pub maxclients: u64,
     /// Empty: no password.
     pub requirepass: Secret,
+    pub acl_replace: bool,
+    pub aclfile: String,
+    pub acl_pubsub_default: ChannelsDefault,
+    pub acllog_max_len: usize,
+    /// Of the `user` lines or of `aclfile`, as they were at the start.
+    pub users: Users,
+    pub join_user: String,
+    pub join_password: Secret,
     pub proto_max_bulk_len_bytes: u64,
     pub client_query_buffer_limit_bytes: u64,
     pub client_output_buffer_limit: OutputLimits,
@@ -303,6 +312,13 @@ impl Settings {
             tcp_keepalive_seconds: 0,
             maxclients: 0,
             requirepass: Secret::default(),
+            acl_replace: false,
+            aclfile: String::new(),
+            acl_pubsub_default: ChannelsDefault::None,
+            acllog_max_len: 0,
+            users: Users::default(),
+            join_user: String::new(),
+            join_password: Secret::default(),
             proto_max_bulk_len_bytes: 0,
             client_query_buffer_limit_bytes: 0,
             client_output_buffer_limit: OutputLimits::default(),

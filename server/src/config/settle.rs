@@ -6,7 +6,7 @@ use super::directives::{self, Directive};
 use super::redis_only::{self, Verdict};
 use super::settings::Settings;
 use super::source::{Assignment, Complaint, Origin};
-use super::user;
+use super::users;
 
 /// Gives a command another name, or none.
 const RENAME_COMMAND: &str = "rename-command";
@@ -42,7 +42,7 @@ impl Settled {
 }
 
 impl Assignment {
-    fn is(&self, name: &str) -> bool {
+    pub(super) fn is(&self, name: &str) -> bool {
         self.name.eq_ignore_ascii_case(name)
     }
 
@@ -109,6 +109,8 @@ pub(super) fn settle(assignments: &[Assignment]) -> Settled {
     for assignment in assignments {
         let done = match directives::lookup(&assignment.name) {
             _ if assignment.is(RENAME_COMMAND) => rename(assignment, &mut settled.settings),
+            // Read below, when the directives that it depends on are known.
+            _ if assignment.is("user") => Ok(()),
             Some(directive) => {
                 let words = gather(directive, assignment, &mut repeated);
                 let settings = &mut settled.settings;
@@ -121,13 +123,11 @@ pub(super) fn settle(assignments: &[Assignment]) -> Settled {
             settled.wrong.push(assignment.name.clone());
         }
     }
-    // The password may be told after them.
-    for user in assignments
-        .iter()
-        .filter(|assignment| assignment.is("user"))
-    {
-        if !user::says_nothing_new(&user.words, settled.settings.requirepass.expose()) {
-            settled.complaints.push(user.complain(redis_only::USERS));
+    match users::configured(assignments, &settled.settings) {
+        Ok(users) => settled.settings.users = users,
+        Err(wrong) => {
+            let complaints = wrong.iter().map(|(line, reason)| line.complain(reason));
+            settled.complaints.extend(complaints);
         }
     }
     settled.notices = passed_over.notices();
@@ -169,8 +169,6 @@ fn not_ours<'a>(
     passed_over: &mut PassedOver<'a>,
 ) -> Result<(), String> {
     match redis_only::find(&assignment.name, &assignment.words) {
-        // Looked at when the password is known.
-        Some(Verdict::Refused(_)) if assignment.is("user") => Ok(()),
         Some(Verdict::Refused(advice)) => Err(advice.to_owned()),
         Some(Verdict::Ignored) => {
             match redis_only::unmet(&assignment.name, &assignment.words) {

@@ -346,8 +346,9 @@ fn files_of_other_servers_are_refused_with_advice() {
             "sentinel-port",
         ),
         ("replicaof 127.0.0.1 1", "--import"),
-        ("user alice on nopass ~* &* +@all", "requirepass"),
-        ("user default on >p ~* &* +@all", "requirepass"),
+        ("user app on +nosuch", "Unknown command"),
+        ("user app on\nuser app off", "Duplicate user"),
+        ("user app on\naclfile users.acl", "move them"),
         ("rename-command GET", "wrong number"),
     ] {
         let (_dir, path) = file(text);

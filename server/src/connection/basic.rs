@@ -4,12 +4,13 @@ use resp::{Protocol, Writer};
 use storage::ids::DbIndex;
 
 use super::client;
+use crate::acl::{DEFAULT_USER, Refusal};
 use crate::commands::args::Args;
 use crate::commands::error::{CommandError, CommandResult};
 use crate::commands::key::db_index;
 use crate::commands::number::parse_i64;
 use crate::commands::spec::{Flags, Group};
-use crate::dispatch::{SessionCommand, Shared};
+use crate::dispatch::{SessionCommand, Shared, users};
 use crate::session::Session;
 use crate::version;
 
@@ -91,7 +92,7 @@ fn hello(
         }
     }
     if let Some((user, password)) = credentials {
-        authenticate(session, shared, user, password)?;
+        authenticate(session, shared, args.all()[0], user, password)?;
     }
     if !session.authenticated {
         return Err(CommandError::reply(
@@ -164,47 +165,40 @@ fn auth(
 ) -> CommandResult {
     let (user, password) = match args.rest() {
         [password] => {
-            if shared.config.load().requirepass.is_empty() {
+            let users = shared.machine.users().newest();
+            if shared.config.load().requirepass.is_empty()
+                && users.default_user().passwords().is_none()
+            {
                 return Err(CommandError::reply(
                     "ERR AUTH <password> called without any password configured for the default user. Are you sure your \
                      configuration is correct?",
                 ));
             }
-            (&b"default"[..], *password)
+            (DEFAULT_USER, *password)
         }
         [user, password] => (*user, *password),
         _ => return Err(CommandError::SYNTAX),
     };
-    authenticate(session, shared, user, password)?;
+    authenticate(session, shared, args.all()[0], user, password)?;
     out.ok();
     Ok(())
 }
 
-/// The default user without `requirepass` accepts any password, as Redis's does.
 fn authenticate(
     session: &mut Session,
     shared: &Shared,
+    command: &[u8],
     user: &[u8],
     password: &[u8],
 ) -> CommandResult {
-    let config = shared.config.load();
-    let expected = config.requirepass.expose().as_bytes();
-    if user == b"default" && (expected.is_empty() || same(expected, password)) {
-        session.authenticated = true;
+    let (users, settings) = (shared.machine.users().newest(), shared.config.load());
+    if session.log_in(&users, settings.requirepass.expose(), user, Some(password)) {
         return Ok(());
     }
+    users::log(shared, session, Refusal::of_login(command, user));
     Err(CommandError::reply(
         "WRONGPASS invalid username-password pair or user is disabled.",
     ))
-}
-
-/// Comparison whose time does not tell how much was right.
-fn same(expected: &[u8], given: &[u8]) -> bool {
-    let differing = expected
-        .iter()
-        .zip(given)
-        .fold(0, |differing, (a, b)| differing | (a ^ b));
-    expected.len() == given.len() && differing == 0
 }
 
 /// SELECT index
@@ -245,7 +239,10 @@ fn reset(
     out: &mut Writer<'_>,
 ) -> CommandResult {
     shared.machine.tracking().end(session.client.id);
-    session.reset(!shared.config.load().requirepass.is_empty());
+    session.reset(
+        &shared.machine.users().newest(),
+        shared.config.load().requirepass.expose(),
+    );
     out.set_protocol(session.protocol);
     out.simple("RESET");
     Ok(())

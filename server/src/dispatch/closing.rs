@@ -37,7 +37,7 @@ fn look_at_idle(shared: &Shared, client: &Client, limit_seconds: u64) {
             client.finish();
         }
     } else if idle_seconds >= REST_SECONDS && buffers.query == 0 && buffers.query_free > 0 {
-        client.rest();
+        client.trim_buffers();
     }
 }
 

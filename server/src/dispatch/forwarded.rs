@@ -4,7 +4,7 @@ use std::sync::Arc;
 
 use bytes::Bytes;
 use storage::level::Level;
-use storage::proto::command::{RaftCmdResponse, Request, RequestHeader};
+use storage::proto::command::{RaftCmdResponse, Request, RequestHeader, UsersAction};
 
 use super::blocking;
 use super::clients;
@@ -19,12 +19,22 @@ use super::running_script;
 use super::script;
 use super::segment::{counts_keys, longest, needs_memory, reads_only, run_quick_reads};
 use super::shared::Shared;
+use super::users;
 use crate::machine::batch;
 use crate::transport::{ForwardError, ForwardReply};
 
 /// Runs a forwarded request. Does not block; `reply` is called when it is done, or at once with a refusal. A request is
 /// never forwarded a second time.
-pub fn run(shared: &Arc<Shared>, request: Request, reply: ForwardReply) {
+pub fn run(shared: &Arc<Shared>, mut request: Request, reply: ForwardReply) {
+    if let Some(message) = request
+        .users
+        .take_if(|message| message.action() != UsersAction::Replace)
+    {
+        return users::arrived(shared, *message, reply);
+    }
+    if request.users.is_some() {
+        return propose(shared, request, reply);
+    }
     if request.about_pubsub {
         return pubsub::arrived(shared, request, reply);
     }

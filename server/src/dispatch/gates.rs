@@ -1,5 +1,5 @@
 //! The chain of checks before every command. Clients can observe their order, which is Redis's (`processCommand`). An unknown command is
-//! reported first, then a wrong number of arguments, then a missing password.
+//! reported first, then a wrong number of arguments, then a missing password, then a missing permission.
 
 use super::eviction::is_out_of_memory;
 use super::pause;
@@ -8,7 +8,7 @@ use super::registry::{Entry, Found, Registry, Runs};
 use super::running_script;
 use super::shared::Shared;
 use crate::commands::error::{CommandError, CommandResult};
-use crate::commands::spec::Flags;
+use crate::commands::spec::{DataHandler, Flags};
 use crate::session::Session;
 
 /// Longest part of a client's own words that an error repeats.
@@ -23,6 +23,7 @@ pub fn pass<'r>(
     let (entry, first) = exists(&shared.registry, args)?;
     arity(entry, args)?;
     authenticated(entry, session)?;
+    permitted(entry, shared, session, args)?;
     redirect::check(entry, shared, session, args)?;
     memory(entry, shared)?;
     disk(entry, shared)?;
@@ -59,6 +60,23 @@ fn authenticated(entry: &Entry, session: &Session) -> CommandResult {
     } else {
         Err(CommandError::NO_AUTH)
     }
+}
+
+#[inline]
+fn permitted(entry: &Entry, shared: &Shared, session: &Session, args: &[&[u8]]) -> CommandResult {
+    let user = &session.login.user;
+    if user.is_unrestricted() {
+        return Ok(());
+    }
+    user.check(&entry.profile, args)
+        .map_err(|denial| denial.error(user, &entry.profile))?;
+    let runs_script = matches!(entry.runs, Runs::Data(command) if matches!(command.handler, DataHandler::Program(_)));
+    if runs_script && shared.machine.users().version() == 0 {
+        return Err(CommandError::reply(
+            "TRYAGAIN scripts of this user can run when the users are replicated: start or update all nodes",
+        ));
+    }
+    Ok(())
 }
 
 fn memory(entry: &Entry, shared: &Shared) -> CommandResult {

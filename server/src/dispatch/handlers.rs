@@ -5,7 +5,7 @@ use std::future::Future;
 use std::pin::Pin;
 use std::sync::Arc;
 
-use bytes::BytesMut;
+use bytes::{Bytes, BytesMut};
 use resp::{Protocol, Writer};
 use storage::ids::DbIndex;
 
@@ -32,6 +32,8 @@ pub struct AdminCall {
     pub protocol: Protocol,
     /// Id of the connection.
     pub client_id: u64,
+    /// The name of its user.
+    pub user: Bytes,
     /// Its selected database.
     pub db: DbIndex,
     /// The client is on this machine: loopback or Unix socket.
@@ -49,6 +51,7 @@ impl AdminCall {
             args: args.iter().map(|arg| arg.to_vec()).collect(),
             protocol: session.protocol,
             client_id: client.id,
+            user: session.login.user.name().clone(),
             db: session.db,
             is_local: client.address.is_local,
             is_tls: client.address.is_tls,

@@ -27,6 +27,8 @@
 //! | [`forwarded`] | the other end: segments that another Store forwards |
 //! | [`others`] | questions to other Stores beside the log |
 //! | [`pubsub`] | messages to subscribers on all Stores |
+//! | [`users`] | changes of users, on all Stores |
+//! | [`payloads`] | large payloads of RESTORE, decoded ahead |
 //! | [`imports`] | RDB files that are loaded |
 //! | [`saves`] | RDB files that were written |
 //! | [`shared`] | what every connection and admin command sees |
@@ -67,6 +69,7 @@ pub mod segment;
 pub mod shared;
 pub mod stats;
 pub mod transaction;
+pub mod users;
 
 pub use handlers::{
     AdminCall, AdminCommand, AdminFuture, AdminHandler, SessionCommand, SessionHandler,

@@ -79,7 +79,8 @@ fn answer(result: ForwardResult) -> Answer {
     }
 }
 
-fn open(mut answer: Bytes) -> Answer {
+/// What an answer says.
+pub fn open(mut answer: Bytes) -> Answer {
     match answer.try_get_u8() {
         Ok(ANSWER) => Ok(answer),
         _ => Err(NoAnswer::Older),

@@ -7,7 +7,7 @@ use storage::lead::Lead;
 use storage::proto::command::Request;
 
 use super::shared::Shared;
-use crate::machine::{Call, Ran, Traces};
+use crate::machine::{Call, Caller, Ran, Traces};
 
 /// How reads deal with large collections that are only on disk.
 #[derive(Clone, Copy)]
@@ -50,6 +50,10 @@ impl<'l> Reader<'l> {
         let mut reader = Self::new(shared, db, request.no_touch, on_disk);
         if request.keeps_copies {
             reader.traces.keeper = shared.machine.keeper(request.client);
+        }
+        let users = shared.machine.users();
+        if users.version() > 0 {
+            reader.traces.caller = Caller::new(users, &users.newest().of_request(&request.user));
         }
         reader
     }
@@ -123,6 +127,9 @@ pub fn leave(shared: &Shared, traces: Traces) {
     }
     shared.machine.notices().keep(traces.missed);
     for called in traces.called {
-        shared.machine.called().add(called);
+        shared
+            .machine
+            .called()
+            .add(called, &shared.machine.users().log);
     }
 }

@@ -1,5 +1,6 @@
 //! Every command by name: data, session and admin commands in one look-up, whatever their case, without allocation.
 
+use crate::acl::Profile;
 use crate::commands::FAMILIES;
 use crate::commands::spec::{Command, DataCommand, Spec};
 
@@ -38,6 +39,8 @@ impl Runs {
 pub struct Entry {
     /// What is known of it.
     pub spec: &'static Spec,
+    /// What permissions need to know of it.
+    pub profile: Profile,
     /// What runs it.
     pub runs: Runs,
     /// Its position among all entries, for statistics.
@@ -104,6 +107,7 @@ impl Registry {
         let subcommands = id + 1..id + 1 + row.subcommands.len();
         self.entries.push(Entry {
             spec: &row.spec,
+            profile: Profile::of(&row.spec),
             runs: runs(row),
             id,
             subcommands,
@@ -112,6 +116,7 @@ impl Registry {
             let id = self.entries.len();
             self.entries.push(Entry {
                 spec: &sub.spec,
+                profile: Profile::of(&sub.spec),
                 runs: runs(sub),
                 id,
                 subcommands: id..id,
@@ -134,6 +139,7 @@ impl Registry {
         let id = self.entries.len();
         self.entries.push(Entry {
             spec: &row.spec,
+            profile: Profile::of(&row.spec),
             runs: Runs::Admin(row),
             id,
             subcommands: id..id,

@@ -11,6 +11,7 @@ use storage::rdb;
 use super::reader::{self, OnDisk, Reader};
 use super::shared::Shared;
 use super::transaction;
+use crate::acl::DEFAULT_USER;
 use crate::commands::spec::{DataCommand, DataHandler, Flags};
 use crate::machine::{self, Call, Ran, batch};
 use crate::session::Session;
@@ -46,6 +47,7 @@ pub struct Builder {
     expected: usize,
     commands: usize,
     writes: bool,
+    has_script: bool,
     takes_long: bool,
     is_alone: bool,
     needs_level: Level,
@@ -60,6 +62,7 @@ impl Builder {
             expected: commands,
             commands: 0,
             writes: false,
+            has_script: false,
             takes_long: false,
             is_alone,
             needs_level: level::FIRST,
@@ -76,6 +79,7 @@ impl Builder {
         self.commands += 1;
         self.writes |= command.handler.writes(args);
         let is_script = matches!(command.handler, DataHandler::Program(_));
+        self.has_script |= is_script;
         let is_quick = is_script && self.is_alone && self.expected <= QUICK_SCRIPTS;
         self.takes_long |= command.takes_long(args) && !is_quick;
         self.needs_level = self.needs_level.max(command.needs_level(args));
@@ -95,6 +99,10 @@ impl Builder {
             ..Request::default()
         };
         session.mark(&mut request);
+        let user = session.login.user.name();
+        if self.has_script && user != DEFAULT_USER {
+            request.user = user.clone();
+        }
         Segment {
             request,
             commands: self.commands,

@@ -19,6 +19,7 @@ use super::registry::Registry;
 use super::saves::Saves;
 use super::script;
 use super::stats::Stats;
+use super::users::UsersLease;
 use crate::config::Config;
 use crate::machine::Machine;
 use crate::monitor::Monitors;
@@ -82,6 +83,8 @@ pub struct Shared {
     pub lazy_expiry: Arc<LazyExpiry>,
     /// How old this Store's memory may be.
     pub freshness: Arc<Freshness>,
+    /// Until when the users that this Store knows are current.
+    pub users_lease: UsersLease,
     /// Loads large collections without the lock.
     pub load_turn: LoadTurn,
     /// Scripts that may share an entry.
@@ -139,6 +142,7 @@ impl Shared {
             config: parts.config,
             tls: parts.tls,
             freshness: Arc::default(),
+            users_lease: UsersLease::default(),
             load_turn: LoadTurn::default(),
             known_scripts: script::Known::default(),
             store: parts.store,

@@ -156,7 +156,7 @@ pub fn plan(
     }
     let mut builder = Builder::expecting(queue.len(), shared.is_alone());
     let mut commands = 0;
-    for queued in queue.iter() {
+    for queued in queue.iter().filter(|queued| queued.denial.is_none()) {
         match shared.registry.entries()[queued.id].runs {
             Runs::Data(command) => {
                 builder.push(command, &queued.args);

@@ -1,5 +1,7 @@
 //! The one way to run a data command: on a view under the shared lock, or in the transaction of a log entry.
 
+use std::sync::Arc;
+
 use resp::Writer;
 use storage::dataset::{Event, MISSED, Txn, UnreadKey, View};
 use storage::lead::Lead;
@@ -7,11 +9,13 @@ use storage::proto::command::{ExpiredKey, Lack};
 use storage::types::Limits;
 
 use super::called::{AllCalled, Called};
+use super::caller::Caller;
 use super::long_run::LongRun;
 use super::notices::Notices;
 use super::script;
 use super::table::{Lookup, data_commands};
 use super::told::Told;
+use crate::acl::Directory;
 use crate::commands::args::Args;
 use crate::commands::context::{ReadContext, WriteContext};
 use crate::commands::error::{CommandError, CommandResult};
@@ -47,6 +51,10 @@ pub struct Circumstances<'r> {
     pub notices: &'r Notices,
     /// Who is told of changes.
     pub told: Told<'r>,
+    /// The users.
+    pub users: &'r Arc<Directory>,
+    /// The name of the request's user; empty for `default`.
+    pub user: &'r [u8],
 }
 
 /// What commands under the shared lock leave to be done when the lock is free.
@@ -62,6 +70,8 @@ pub struct Traces {
     pub is_monitored: bool,
     /// Who keeps copies of what is read.
     pub keeper: Keeper,
+    /// The user who runs scripts.
+    pub caller: Caller,
 }
 
 /// What became of a command under the shared lock.

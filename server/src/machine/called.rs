@@ -10,7 +10,11 @@ use parking_lot::Mutex;
 use smallvec::SmallVec;
 use storage::ids::DbIndex;
 
+use crate::acl::{Log, Refusal};
 use crate::monitor::{Monitors, Origin};
+
+/// Refusals of one run that reach ACL LOG. Further ones are dropped.
+const MAX_DENIED: usize = 128;
 
 /// Counters of one command.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
@@ -49,6 +53,8 @@ pub struct Called {
     errors: Vec<String>,
     /// The commands themselves, if monitors want to see them.
     shown: Option<Vec<Shown>>,
+    /// For ACL LOG.
+    denied: Vec<Refusal>,
 }
 
 /// A command that monitors will see, if the run of the script counts.
@@ -97,6 +103,13 @@ impl Called {
         self.note_error(reply);
         if let Some(name) = name {
             self.of(name).figures.rejected += 1;
+        }
+    }
+
+    /// Notes a command that the user may not run.
+    pub(super) fn deny(&mut self, refusal: Refusal) {
+        if self.denied.len() < MAX_DENIED {
+            self.denied.push(refusal);
         }
     }
 
@@ -152,7 +165,11 @@ impl AllCalled {
     }
 
     /// Adds what a script has called.
-    pub fn add(&self, called: Called) {
+    pub fn add(&self, called: Called, log: &Log) {
+        for refusal in called.denied {
+            // The client may be connected to another Store.
+            log.add(refusal, String::new());
+        }
         if called.commands.is_empty() && called.errors.is_empty() {
             return;
         }
@@ -223,7 +240,7 @@ mod tests {
             is_of_command: true,
         };
         called.end(ending, b"-ERR arity, on line 1\r\n");
-        all.add(called);
+        all.add(called, &Log::default());
         let get = CommandFigures {
             calls: 2,
             usec: 1,

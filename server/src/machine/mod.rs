@@ -11,6 +11,7 @@ pub mod waits;
 
 mod call;
 mod called;
+mod caller;
 mod loading;
 mod long_run;
 mod notices;
@@ -33,8 +34,11 @@ use storage::dataset::{Ahead, Dataset, Taken, Txn, WARM_KEYS};
 use storage::ids::{DB_COUNT, DbIndex, LogIndex, Term};
 use storage::lead::Lead;
 use storage::level::{self, Level};
-use storage::proto::command::{ExpiredKey, Lack, RaftCmdRequest, RaftCmdResponse, Request};
+use storage::proto::command::{
+    ExpiredKey, Lack, RaftCmdRequest, RaftCmdResponse, Request, UsersMessage,
+};
 
+use crate::acl::Directory;
 use crate::commands::context::ReadContext;
 use crate::commands::error::CommandResult;
 use crate::commands::waiting::Ready;
@@ -43,6 +47,7 @@ use told::Told;
 
 pub use call::{Call, Circumstances, Ran, Traces};
 pub use called::{AllCalled, CommandFigures, error_code};
+pub use caller::Caller;
 pub use long_run::{LongRun, Running};
 pub use notices::{Notice, Notices};
 pub use outstanding::{Claim, Outstanding, Verdict};
@@ -69,6 +74,7 @@ pub struct Machine {
     waits: Arc<Waits>,
     notices: Arc<Notices>,
     tracking: Arc<Tracking>,
+    users: Arc<Directory>,
 }
 
 /// For so long a writer keeps new readers out while it waits for the others; then it looks who they are.
@@ -88,6 +94,7 @@ impl Machine {
             waits: Arc::default(),
             notices: Arc::default(),
             tracking: Arc::default(),
+            users: Arc::default(),
         }
     }
 
@@ -97,6 +104,21 @@ impl Machine {
             outstanding: Arc::new(outstanding),
             ..self
         }
+    }
+
+    /// The same, which keeps `users` up to date with the Region's memory.
+    pub fn with_users(self, users: Directory) -> storage::Result<Self> {
+        users.apply(self.dataset.read().users())?;
+        Ok(Self {
+            users: Arc::new(users),
+            ..self
+        })
+    }
+
+    /// The users that this Store knows.
+    #[inline]
+    pub fn users(&self) -> &Arc<Directory> {
+        &self.users
     }
 
     /// What this Store has forwarded and waits for.
@@ -263,6 +285,8 @@ impl Machine {
                 called: &self.called,
                 notices: &self.notices,
                 told,
+                users: &self.users,
+                user: &[],
             },
             txn,
             replies: BytesMut::new(),
@@ -346,15 +370,17 @@ impl Execution<'_, '_> {
         let mut window: SmallVec<[Decoded<'_>; WARM_KEYS]> = SmallVec::new();
         let mut current = 0;
         for (number, request) in requests.iter().enumerate() {
-            if request.transaction.is_some() || request.waiting.is_some() {
+            if request.transaction.is_some() || request.waiting.is_some() || request.users.is_some()
+            {
                 self.execute(requests, &mut window, &mut current)?;
                 for request in &requests[current..number] {
                     self.respond(request);
                 }
                 current = number;
-                match &request.transaction {
-                    Some(transaction) => self.transaction(request, transaction)?,
-                    None => self.serve(request)?,
+                match (&request.transaction, &request.users) {
+                    (Some(transaction), _) => self.transaction(request, transaction)?,
+                    (None, Some(change)) => self.replace_users(change)?,
+                    (None, None) => self.serve(request)?,
                 }
                 continue;
             }
@@ -420,6 +446,17 @@ impl Execution<'_, '_> {
         }
     }
 
+    /// Answers 1 if the users are replaced, and 0 if another change came first.
+    fn replace_users(&mut self, change: &UsersMessage) -> storage::Result<()> {
+        let is_replaced = self.txn.replace_users(change.version, &change.table);
+        if is_replaced {
+            self.txn.note_reply(&change.table);
+            self.around.users.apply(self.txn.dataset().users())?;
+        }
+        Writer::new(&mut self.replies, Protocol::Resp2).integer(is_replaced.into());
+        Ok(())
+    }
+
     /// Executes the command of a client that waits, if there is something for it.
     fn serve(&mut self, request: &Request) -> storage::Result<()> {
         for args in batch::iter(&request.commands) {
@@ -458,6 +495,7 @@ impl Execution<'_, '_> {
         let keeper = self.around.told.keeper_of(request);
         let around = Circumstances {
             lack: request.lack(),
+            user: &request.user,
             told: self.around.told.by(request.client).kept_by(&keeper),
             ..self.around
         };

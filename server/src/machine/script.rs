@@ -16,12 +16,13 @@ use resp::{Protocol, Writer};
 use storage::dataset::{Program, Programs, Txn, View};
 use storage::ids::DbIndex;
 use storage::lead::Lead;
-use storage::level::{Level, PUBLISHING_SCRIPTS};
+use storage::level::{CLIENTS, Level, PUBLISHING_SCRIPTS, USERS};
 use storage::proto::command::Lack;
 use storage::random;
 
 use super::call::{Call, Circumstances, Ran, Traces};
 use super::called::Called;
+use super::caller::Caller;
 use super::long_run::LongRun;
 use super::notices::Notice;
 use super::table::data_commands;
@@ -39,6 +40,14 @@ const MOST_STEPS: u64 = 100_000_000;
 
 /// Steps that a read may take on a thread that serves others: milliseconds.
 const QUICK_STEPS: u64 = 4 << 20;
+
+/// Commands that came after scripts, by the start of their names, and the level from which scripts know of them.
+const NEWER_NAMES: [(&str, Level); 4] = [
+    ("acl", USERS),
+    ("client|caching", CLIENTS),
+    ("client|getredir", CLIENTS),
+    ("client|tracking", CLIENTS),
+];
 
 /// What a script may do, besides what any may.
 #[derive(Clone, Copy)]
@@ -101,6 +110,7 @@ const OWN: [(&str, i32, Own); 6] = [
 /// What every run of a script has.
 struct Running {
     rights: Rights,
+    caller: Caller,
     db: DbIndex,
     lead: Lead,
     lack: Lack,
@@ -170,12 +180,12 @@ impl Running {
             let publishes = matches!(own, Own::Publish(_));
             return match arity(*wanted) {
                 true if publishes && self.rights.reads_only => Err(CommandError::reply(WRITES)),
-                true => Ok(ScriptCall::Own(*own)),
+                true => self.permit(args).map(|()| ScriptCall::Own(*own)),
                 false => Err(wrong_number),
             };
         }
         let Some(call) = Call::find(args) else {
-            let is_elsewhere = data_commands().by_name(name).is_none() && is_command(name);
+            let is_elsewhere = data_commands().by_name(name).is_none() && self.is_command(name);
             return Err(CommandError::reply(if is_elsewhere {
                 "ERR This Redis command is not allowed from script"
             } else {
@@ -191,11 +201,34 @@ impl Running {
                 "ERR This Redis command is not allowed from script",
             ));
         }
+        self.permit(args)?;
         if self.rights.reads_only && spec.flags.has(Flags::WRITE) {
             return Err(CommandError::reply(WRITES));
         }
         self.check_room(spec.flags)?;
         Ok(ScriptCall::Data(call))
+    }
+
+    fn permit(&mut self, args: &[&[u8]]) -> CommandResult {
+        let Some((error, refusal)) = self.caller.refusal(args) else {
+            return Ok(());
+        };
+        self.called.deny(refusal);
+        Err(error)
+    }
+
+    /// `redis.acl_check_cmd`
+    fn may_call(&self, args: &[&[u8]]) -> Option<bool> {
+        self.is_command(args.first()?)
+            .then(|| self.caller.refusal(args).is_none())
+    }
+
+    /// Whether all members know a command of this name, allowed or not. A script can store the answer.
+    fn is_command(&self, name: &[u8]) -> bool {
+        let name = String::from_utf8_lossy(name).to_ascii_lowercase();
+        let is_too_new =
+            |(prefix, level): &(&str, Level)| self.level < *level && name.starts_with(prefix);
+        docs::of(&name).is_some() && !NEWER_NAMES.iter().any(is_too_new)
     }
 
     /// Whether all members let scripts use it.
@@ -262,17 +295,6 @@ fn write_error(error: CommandError, out: &mut Writer<'_>) -> storage::Result<()>
         }
         CommandError::Storage(error) => Err(error),
     }
-}
-
-/// Whether there is a command of this name, allowed or not.
-fn is_command(name: &[u8]) -> bool {
-    let name = std::str::from_utf8(name).map(str::to_ascii_lowercase);
-    name.is_ok_and(|name| docs::of(&name).is_some())
-}
-
-/// `redis.acl_check_cmd`: there is one user, who may do everything.
-fn may_call(args: &[&[u8]]) -> Option<bool> {
-    is_command(args.first()?).then_some(true)
 }
 
 fn log(level: LogLevel, text: &[u8]) {
@@ -436,7 +458,7 @@ impl Host for Reading<'_, '_> {
     }
 
     fn acl_check(&mut self, args: &[&[u8]]) -> Option<bool> {
-        may_call(args)
+        self.running.may_call(args)
     }
 }
 
@@ -482,6 +504,7 @@ pub(super) fn read(
     let mut host = Reading {
         running: Running {
             rights,
+            caller: traces.caller.clone(),
             db: view.db(),
             lead,
             // A write is given up in any case.
@@ -584,7 +607,7 @@ impl Host for Applying<'_, '_> {
     }
 
     fn acl_check(&mut self, args: &[&[u8]]) -> Option<bool> {
-        may_call(args)
+        self.running.may_call(args)
     }
 }
 
@@ -615,6 +638,10 @@ pub(super) fn apply(
     let mut host = Applying {
         running: Running {
             rights: Rights::of(program, &found)?,
+            caller: Caller::new(
+                around.users,
+                &around.users.applied().of_request(around.user),
+            ),
             db,
             lead: around.lead,
             lack: around.lack,
@@ -640,7 +667,7 @@ pub(super) fn apply(
     if around.makes_replies {
         let mut called = std::mem::take(&mut host.running.called);
         called.end(outcome.ending, out.since(start));
-        around.called.add(called);
+        around.called.add(called, &around.users.log);
     }
     if host.has_paused {
         around.long_run.has_written();

@@ -10,12 +10,13 @@ use tokio::io::AsyncWriteExt;
 
 use super::connection::Socket;
 use super::hang_up::hang_up;
+use super::permissions::{revoked, until};
 use super::pipeline::RequestArgs;
 use super::round::{Passed, Round, note_bytes};
 use crate::commands::spec::DataCommand;
 use crate::dispatch::outcome::Failure;
 use crate::dispatch::segment::{Builder, Segment};
-use crate::dispatch::{Shared, blocking, outcome, routing};
+use crate::dispatch::{Shared, blocking, outcome, routing, users};
 use crate::machine::Call;
 use crate::machine::waits::is_nothing;
 use crate::session::Session;
@@ -48,6 +49,7 @@ impl<'c> Round<'c> {
                     () = hang_up(self.stream.socket()) => break None,
                     // The Store stops.
                     _ = client.until_done() => break None,
+                    () = until(|| self.session.is_to_close(shared.machine.users())) => break None,
                     () = self.session.subscriptions.arrived() => {
                         if waits.deliver(self.stream).await.is_err() {
                             break None;
@@ -63,7 +65,13 @@ impl<'c> Round<'c> {
         let mut out = Writer::new(self.out, self.session.protocol);
         match answered {
             Ok(Ok(reply)) => self.out.extend_from_slice(&reply),
-            Ok(Err(false)) => out.null_array(),
+            Ok(Err(false)) => match revoked(shared, self.session, &first) {
+                Some(error) => {
+                    users::follow(shared, self.session, false);
+                    return self.refuse(shared, &first.args, &error);
+                }
+                None => out.null_array(),
+            },
             Ok(Err(true)) => out.error("UNBLOCKED client unblocked via CLIENT UNBLOCK"),
             Err(failure) => outcome::write(&failure, 1, &mut out),
         }
@@ -119,7 +127,13 @@ impl WaitingConnection<'_> {
         let timeout_ms = first.timeout_ms().filter(|ms| *ms > 0);
         let patience = timeout_ms.map(|ms| Duration::from_millis(ms).mul_f64(PUNCTUALITY));
         let client = &self.session.client;
-        let released = async || client.until_released().await;
+        let released = async || {
+            tokio::select! {
+                biased;
+                () = client.until_released() => {}
+                () = until(|| revoked(shared, self.session, first).is_some()) => {}
+            }
+        };
         let response = blocking::run(shared, &segment, patience, released).await?;
         Ok(response.map(|response| response.replies))
     }

@@ -13,13 +13,16 @@ use tokio::net::{TcpStream, UnixStream};
 use tokio::time::Instant;
 use tokio_rustls::TlsStream;
 
+use super::permissions::until_outdated;
 use super::pipeline::Pipeline;
 use super::registered::Registered;
 use super::round::{Round, note_bytes};
+use crate::acl::DEFAULT_USER;
 use crate::allocator;
 use crate::config::Followed;
 use crate::config::settings::Limit;
 use crate::dispatch::stats::Tally;
+use crate::dispatch::users;
 use crate::dispatch::{Shared, closing};
 use crate::pubsub::is_over;
 use crate::session::{ReplyMode, Session};
@@ -97,9 +100,12 @@ impl<S: Socket> Connection<S> {
     fn new(client: &Registered, stream: S) -> Self {
         let shared = Arc::clone(client.shared());
         let mut settings = shared.config.follow();
-        let needs_password = !settings.load().requirepass.is_empty();
+        let (users, requirepass) = (
+            shared.machine.users().newest(),
+            settings.load().requirepass.expose(),
+        );
         Self {
-            session: Session::new(Arc::clone(client.client()), needs_password),
+            session: Session::new(Arc::clone(client.client()), &users, requirepass),
             shared,
             settings,
             stream,
@@ -118,8 +124,16 @@ impl<S: Socket> Connection<S> {
                 gently = client.until_done() => {
                     return if gently { Ok(End::Idle) } else { Err(killed()) };
                 }
-                () = client.until_rest() => {
-                    self.pipeline.rest();
+                // Before messages are delivered.
+                () = until_outdated(&self.shared, &self.session) => {
+                    users::follow(&self.shared, &mut self.session, false);
+                    if self.session.closing {
+                        return Ok(End::ByServer);
+                    }
+                    continue;
+                }
+                () = client.until_trim() => {
+                    self.pipeline.trim_buffers();
                     self.out = BytesMut::new();
                     self.note_buffers()?;
                     continue;
@@ -167,8 +181,9 @@ impl<S: Socket> Connection<S> {
     fn parse(&mut self) -> Result<(), resp::ProtocolError> {
         let config = self.settings.load();
         if !self.session.authenticated && config.requirepass.is_empty() {
-            // The password was taken away since this client connected.
-            self.session.authenticated = true;
+            // The password may have been taken away since this client connected.
+            let users = self.shared.machine.users().newest();
+            self.session.log_in(&users, "", DEFAULT_USER, None);
         }
         let limits = self.pipeline.limits_mut();
         limits.max_bulk_len = config.proto_max_bulk_len_bytes as usize;

@@ -22,6 +22,7 @@ use super::connection;
 use super::exporter::Exporter;
 use super::registered::Registered;
 use super::sentinel::Sentinel;
+use crate::acl::Users;
 use crate::allocator;
 use crate::config::Settings;
 use crate::dispatch::shared::Stop;
@@ -506,7 +507,9 @@ pub(super) async fn admit<S: tokio::io::AsyncWrite + Unpin>(
             TOO_MANY,
             "a client is refused: there are as many as maxclients allows",
         ),
-        Some(socket) if is_admitted(&settings, from) => return Some((stream, socket)),
+        Some(socket) if is_admitted(&settings, &shared.machine.users().newest(), from) => {
+            return Some((stream, socket));
+        }
         Some(_) => (
             PROTECTED,
             "a client of another machine is refused: no requirepass is set, and protected-mode is yes",
@@ -537,9 +540,9 @@ const PROTECTED: &str = "-DENIED TinyKV is running in protected mode because pro
      network is trusted.\r\n";
 
 /// Whether protected mode lets in who comes from there.
-fn is_admitted(settings: &Settings, from: Option<IpAddr>) -> bool {
+fn is_admitted(settings: &Settings, users: &Users, from: Option<IpAddr>) -> bool {
     let is_foreign = from.is_some_and(|address| !is_loopback(address));
-    !(settings.protected_mode && settings.requirepass.is_empty() && is_foreign)
+    !(settings.protected_mode && users.is_open(settings.requirepass.expose()) && is_foreign)
 }
 
 /// accept fails when no file descriptor is left: others must close first. The connection keeps waiting in the backlog.
@@ -560,7 +563,7 @@ mod tests {
 
     fn refused(settings: &Settings, from: Option<&str>) -> bool {
         let from = from.map(|address| address.parse::<IpAddr>().expect("an address"));
-        !is_admitted(settings, from)
+        !is_admitted(settings, &super::Users::default(), from)
     }
 
     #[test]

@@ -15,6 +15,7 @@ mod health;
 pub mod listener;
 mod monitored;
 mod paused;
+mod permissions;
 mod pipeline;
 mod publish;
 mod registered;

@@ -79,7 +79,7 @@ impl Pipeline {
     }
 
     /// Gives an empty buffer back until something arrives.
-    pub(super) fn rest(&mut self) {
+    pub(super) fn trim_buffers(&mut self) {
         if self.buffer.is_empty() {
             self.buffer = BytesMut::new();
             self.requests = Vec::new();
@@ -251,7 +251,7 @@ mod tests {
             assert_eq!(*pipeline.args(0), [b"SET", b"key", value.as_bytes()]);
             assert!(pipeline.capacity() > 0);
             pipeline.finish();
-            pipeline.rest();
+            pipeline.trim_buffers();
             assert_eq!(pipeline.capacity(), 0);
         }
     }

@@ -24,10 +24,10 @@ use crate::dispatch::segment::{Builder, READS_PER_LOCK, Segment};
 use crate::dispatch::stats::Tally;
 use crate::dispatch::{
     AdminCall, AdminCommand, SessionCommand, Shared, TransactionCommand, browser, gates, loading,
-    outcome, pause, routing, script, transaction,
+    outcome, pause, routing, script, transaction, users,
 };
-use crate::machine::{self, Call, Ran, Traces};
-use crate::session::{Multi, ReplyMode, Session};
+use crate::machine::{self, Call, Caller, Ran, Traces};
+use crate::session::{Multi, Reads, ReplyMode, Session};
 
 /// Replies beyond this are sent before the round goes on, so that a slow reader is waited for instead of filling memory.
 pub(super) const FLUSH_BYTES: usize = 256 << 10;
@@ -115,12 +115,32 @@ impl<'c> Round<'c> {
         let mut _headroom = None;
         // The command that CLIENT CACHING was about.
         let mut chosen = None;
+        // Whether the leader has confirmed the users for the present command, or why it has not.
+        let (mut is_confirmed, mut no_leader) = (false, None);
         let shared = self.shared;
         while at < self.pipeline.len() && !self.session.closing && self.out.len() < FLUSH_BYTES {
+            let are_current = std::mem::take(&mut is_confirmed)
+                || users::are_current(shared)
+                || Box::pin(users::try_confirm(shared)).await;
+            users::follow(shared, self.session, are_current);
+            if self.session.closing {
+                break;
+            }
             self.settle_choice(&mut chosen, at);
             self.take_messages();
             let mark = self.out.len();
-            let next = gate(shared, self.session, self.pipeline.args(at));
+            let mut next = gate(shared, self.session, self.pipeline.args(at));
+            if !are_current && self.needs_current_users(&next) {
+                let Some(error) = &no_leader else {
+                    no_leader = Box::pin(users::confirm(shared)).await.err();
+                    is_confirmed = no_leader.is_none();
+                    continue;
+                };
+                next = Next::Refused(
+                    CommandError::reply(CommandError::to_string(error)),
+                    self.pipeline.args(at),
+                );
+            }
             if let Next::Paused(entry, mode) = next {
                 if mark > 0 {
                     // What is answered already does not wait.
@@ -200,6 +220,8 @@ impl<'c> Round<'c> {
                         }
                     }
                     self.run_session(entry, command, first, &args);
+                    // It may have been AUTH.
+                    users::follow(shared, self.session, are_current);
                     if command.conduct.answers_with_pushes {
                         self.session.reply.settle();
                         at += 1;
@@ -304,6 +326,7 @@ impl<'c> Round<'c> {
     ) -> RanReads {
         let no_touch = self.session.no_touch();
         let mut reader = Reader::new(shared, self.session.db, no_touch, on_disk);
+        reader.traces.caller = Caller::new(shared.machine.users(), &self.session.login.user);
         if self.session.tracks.keeps_copies() {
             reader.traces.keeper = shared.machine.keeper(self.session.client.id);
         }
@@ -451,6 +474,11 @@ impl<'c> Round<'c> {
             alone |= next.call().runs_script()
                 && at > from
                 && (names_change || !self.is_quick(shared, &next));
+            // Behind a stale read, the users may not be current.
+            alone |= at > from
+                && matches!(self.session.reads(), Reads::Stale(_))
+                && next.call().writes()
+                && !users::are_current(self.shared);
             // One that waits is run by itself.
             alone |= at > from && next.timeout_ms().is_some();
             if alone || builder.is_full_for(&next.args) {
@@ -475,6 +503,7 @@ impl<'c> Round<'c> {
             return true;
         }
         let mut reader = Reader::new(shared, self.session.db, true, OnDisk::REFUSED);
+        reader.traces.caller = Caller::new(shared.machine.users(), &self.session.login.user);
         let mut reply = BytesMut::new();
         let mut out = Writer::new(&mut reply, self.session.protocol);
         let dataset = shared.machine.dataset().read();
@@ -564,6 +593,7 @@ impl<'c> Round<'c> {
             self.session.closing = true;
             return;
         }
+        self.log_if_denied(args);
         let mark = self.out.len();
         self.write_error(error);
         let id = args

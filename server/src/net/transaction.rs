@@ -16,7 +16,7 @@ use crate::dispatch::outcome::Failure;
 use crate::dispatch::registry::{Entry, Runs};
 use crate::dispatch::segment::Builder;
 use crate::dispatch::transaction::{self, Plan, Verb};
-use crate::dispatch::{Shared, outcome, routing};
+use crate::dispatch::{Shared, outcome, routing, users};
 use crate::session::{Multi, Queue, ReplyMode};
 
 /// What became of the data commands of a transaction.
@@ -189,7 +189,7 @@ impl Round<'_> {
     /// Executes the queue. Whole transactions behind it in the pipeline share its entry: `next` is where to go on.
     async fn exec(&mut self, next: &mut usize) -> CommandResult {
         let watch = self.session.watch.take();
-        let queue = match self.leave() {
+        let mut queue = match self.leave() {
             Multi::Queueing(queue) if !queue.is_broken => queue,
             Multi::No => {
                 self.session.watch = watch;
@@ -197,6 +197,7 @@ impl Round<'_> {
             }
             Multi::Queueing(_) | Multi::Refused => return Err(CommandError::EXEC_ABORTED),
         };
+        self.check_queue(&mut queue).await?;
         let started = Instant::now();
         let (mut others, behind) = (Vec::new(), *next);
         let mut sent = self.send(&queue, watch, next, Some(&mut others)).await;
@@ -285,7 +286,7 @@ impl Round<'_> {
         let is_short = is_out_of_memory(self.shared) || self.shared.router.is_low_on_disk();
         // A choice of CLIENT CACHING is about the first transaction.
         let is_alone = self.session.reply != ReplyMode::On || self.session.tracks.has_chosen;
-        if is_short || is_alone || !is(at, Verb::Multi) {
+        if is_short || is_alone || !is(at, Verb::Multi) || !users::are_current(self.shared) {
             return None;
         }
         let mut commands = Vec::new();
@@ -339,6 +340,14 @@ impl Round<'_> {
         self.session.subscriptions.is_within_exec = true;
         for queued in queue.iter() {
             let entry = &shared.registry.entries()[queued.id];
+            if let Some(denial) = queued.denial {
+                let mark = self.out.len();
+                self.write_error(&denial.error_at_exec());
+                shared
+                    .stats
+                    .add_error(Some(entry.id), true, &self.out[mark..]);
+                continue;
+            }
             match entry.runs {
                 Runs::Data(_) => {
                     let reply = replies.next().unwrap_or_default();

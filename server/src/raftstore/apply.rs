@@ -48,7 +48,8 @@ const UPKEEP_INTERVAL: Duration = Duration::from_millis(5);
 /// make known at once.
 const RECLAIM_INTERVAL: Duration = Duration::from_secs(60);
 
-/// A flush or a pending copy waits no longer than this after the last checkpoint: both hold disk space until they are durable.
+/// A flush or a pending copy waits no longer than this after the last checkpoint: both hold disk space until they are durable. New users
+/// wait no longer either, so that a start finds them before it replays the log.
 const URGENT_INTERVAL: Duration = Duration::from_secs(1);
 
 /// A cache that lacks keys after all were looked at, because some had changed just then, looks again after so long.
@@ -380,12 +381,13 @@ impl ApplyWorker {
             }
             ApplyMessage::Reopen(done) => {
                 self.machine.outstanding().forget();
-                let result = (self.open)().map(|mut dataset| {
+                let result = (self.open)().and_then(|mut dataset| {
                     self.machine.note_cold(&dataset);
                     let mut place = self.machine.change();
                     dataset.succeed(&place);
                     *place = dataset;
                     self.machine.tracking().replaced();
+                    self.machine.users().apply(place.users())
                 });
                 allocator::ask_all();
                 self.loading = true;
@@ -488,11 +490,12 @@ impl ApplyWorker {
         let (bytes, changed, is_urgent, limit, configured) = {
             let dataset = self.dataset().read();
             let limit = dataset.checkpoint_bytes(self.options.checkpoint_bytes);
-            let flushed = dataset.has_new_flush();
+            let is_urgent =
+                dataset.has_new_flush() || dataset.has_pending_copy() || dataset.has_new_users();
             (
                 dataset.write_set_bytes(),
-                dataset.write_set_records() > 0 || flushed,
-                flushed || dataset.has_pending_copy(),
+                dataset.write_set_records() > 0 || is_urgent,
+                is_urgent,
                 limit,
                 dataset.has_new_configuration(),
             )

@@ -122,7 +122,7 @@ pub struct Client {
     closing: AtomicBool,
     killed: AtomicBool,
     finishing: AtomicBool,
-    resting: AtomicBool,
+    trimming: AtomicBool,
     /// The connection's task, which looks at these three whenever it waits.
     task: Mutex<Option<Waker>>,
 }
@@ -159,6 +159,8 @@ pub struct RdbLink {
 /// Names that a client gave itself.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct Names {
+    /// AUTH.
+    pub user: bytes::Bytes,
     /// CLIENT SETNAME.
     pub name: String,
     /// CLIENT SETINFO LIB-NAME.
@@ -205,7 +207,7 @@ impl Client {
             closing: AtomicBool::new(false),
             killed: AtomicBool::new(false),
             finishing: AtomicBool::new(false),
-            resting: AtomicBool::new(false),
+            trimming: AtomicBool::new(false),
             task: Mutex::default(),
         }
     }
@@ -403,15 +405,15 @@ impl Client {
     }
 
     /// Has the connection give its empty buffers back until the next request.
-    pub fn rest(&self) {
-        self.resting.store(true, Ordering::Release);
+    pub fn trim_buffers(&self) {
+        self.trimming.store(true, Ordering::Release);
         self.wake();
     }
 
-    /// Ready, once, after `rest`. To be polled behind [`Self::until_done`], which has the task woken.
-    pub async fn until_rest(&self) {
+    /// Ready, once, after `trim_buffers`. To be polled behind [`Self::until_done`], which has the task woken.
+    pub async fn until_trim(&self) {
         poll_fn(|_| {
-            if self.resting.swap(false, Ordering::AcqRel) {
+            if self.trimming.swap(false, Ordering::AcqRel) {
                 Poll::Ready(())
             } else {
                 Poll::Pending

@@ -4,6 +4,7 @@ pub mod clients;
 pub mod ids;
 
 mod blocked;
+mod login;
 mod queue;
 mod tracks;
 
@@ -16,10 +17,12 @@ use storage::ids::DbIndex;
 use storage::proto::command::Request;
 
 pub use clients::{Address, Client, ClientRegistry};
+pub use login::Login;
 pub use queue::{Queue, Queued};
 use storage::dataset::Watch;
 pub use tracks::Tracks;
 
+use crate::acl::Users;
 use crate::monitor::Feed;
 use crate::pubsub::{Hears, Subscriptions};
 
@@ -93,6 +96,8 @@ pub struct Session {
     pub protocol: Protocol,
     /// True when no password is needed or it was given.
     pub authenticated: bool,
+    /// Its user.
+    pub login: Login,
     /// What happens to replies.
     pub reply: ReplyMode,
     /// Where its reads run, unless it tracks: see [`Self::reads`].
@@ -117,13 +122,15 @@ pub struct Session {
 
 impl Session {
     /// A fresh connection.
-    pub fn new(client: Arc<Client>, needs_password: bool) -> Self {
+    pub fn new(client: Arc<Client>, users: &Users, requirepass: &str) -> Self {
+        client.names.write().user = users.default_user().name().clone();
         Self {
             subscriptions: Subscriptions::new(Arc::clone(&client.mailbox)),
             client,
             db: DbIndex(0),
             protocol: Protocol::Resp2,
-            authenticated: !needs_password,
+            authenticated: users.is_open(requirepass),
+            login: Login::new(users, users.default_user(), None),
             reply: ReplyMode::On,
             reads: Reads::default(),
             tracks: Tracks::default(),
@@ -137,9 +144,9 @@ impl Session {
     }
 
     /// RESET: as a fresh connection, but for its id.
-    pub fn reset(&mut self, needs_password: bool) {
+    pub fn reset(&mut self, users: &Users, requirepass: &str) {
         self.client.reset();
-        *self = Self::new(Arc::clone(&self.client), needs_password);
+        *self = Self::new(Arc::clone(&self.client), users, requirepass);
         self.note_subscriptions();
     }
 

@@ -2,6 +2,8 @@
 
 use smallvec::SmallVec;
 
+use crate::acl::Denial;
+
 /// Commands that wait for EXEC, with copies of their arguments.
 #[derive(Default)]
 pub struct Queue {
@@ -18,6 +20,7 @@ struct Command {
     id: usize,
     first: usize,
     arguments_end: usize,
+    denial: Option<Denial>,
 }
 
 /// One of the commands.
@@ -26,6 +29,8 @@ pub struct Queued<'q> {
     pub id: usize,
     /// The position of its first argument.
     pub first: usize,
+    /// Why its user may no longer run it.
+    pub denial: Option<Denial>,
     /// The name first.
     pub args: SmallVec<[&'q [u8]; 8]>,
 }
@@ -41,7 +46,16 @@ impl Queue {
             id,
             first,
             arguments_end: self.ends.len(),
+            denial: None,
         });
+    }
+
+    /// Marks the commands that `check` refuses. EXEC runs the others.
+    pub fn deny(&mut self, check: impl FnMut(Queued<'_>) -> Option<Denial>) {
+        let denials: Vec<_> = self.iter().map(check).collect();
+        for (command, denial) in self.commands.iter_mut().zip(denials) {
+            command.denial = denial;
+        }
     }
 
     /// How many there are.
@@ -68,6 +82,7 @@ impl Queue {
             Queued {
                 id: command.id,
                 first: command.first,
+                denial: command.denial,
                 args: args.collect(),
             }
         })

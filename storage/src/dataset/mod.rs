@@ -31,7 +31,7 @@
 //! | collections on disk, under the lock | `part` |
 //! | collections, without the lock | `loading` (whole), `fetching` (a part for one reader), `snapshot`, `prepared` (for RESTORE) |
 //! | limits of memory | `evict`, `headroom` |
-//! | commands | `view` (reads), `txn` (writes), `object`, `warm` (prefetching), `programs` (scripts) |
+//! | commands | `view` (reads), `txn` (writes), `object`, `warm` (prefetching), `programs` (scripts), `users` |
 //! | observers | `watch`, `changed`, `check` (digests), `stats` |
 
 mod access;
@@ -64,6 +64,7 @@ mod stats;
 mod sweep;
 mod system;
 mod txn;
+mod users;
 mod view;
 mod walk;
 mod warm;
@@ -95,6 +96,7 @@ pub use programs::{Digest, Program, Programs};
 pub use stats::DatasetStats;
 pub use sweep::{SweepCursor, Swept};
 pub use txn::{Event, Expiry, MISSED, Txn};
+pub use users::StoredUsers;
 pub use view::{ScannedKey, View};
 pub use warm::{Ahead, Taken};
 pub use watch::{KeyFingerprint, Watch};
@@ -164,6 +166,8 @@ pub struct Dataset {
     changes: Option<Vec<Changed>>,
     recent: watch::RecentChanges,
     programs: programs::Programs,
+    users: StoredUsers,
+    has_new_users: bool,
     prepared: Arc<prepared::Offers>,
     watchers: Arc<watch::Watchers>,
     counters: stats::Counters,
@@ -239,6 +243,8 @@ impl Dataset {
             changes: None,
             recent: watch::RecentChanges::default(),
             programs: programs::Programs::default(),
+            users: StoredUsers::default(),
+            has_new_users: false,
             prepared: Arc::default(),
             watchers: Arc::default(),
             counters: stats::Counters::default(),

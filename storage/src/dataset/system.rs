@@ -7,6 +7,7 @@
 //! | `w` | the newest changes, so that all replicas decide alike whether a watched key has changed; from level 2 on |
 //! | `s` digest:20 | a script: which of those that may go it is, from 1 on, or 0; the source |
 //! | `l` name | a library of functions: its source |
+//! | `u` | the users: version:u64, then their table; absent until the first change |
 //! | `g` slot:u16 db:u8 incarnation:u64 | a large collection that is gone; its elements are to be deleted |
 
 use bytes::Bytes;
@@ -15,6 +16,7 @@ use super::Dataset;
 use super::cleanup;
 use super::programs::{LIBRARY, SCRIPT};
 use super::record::{PhysicalDb, put_varint, take_varint};
+use super::users::StoredUsers;
 use super::watch::RecentChanges;
 use crate::ids::{DB_COUNT, LogIndex, RegionId};
 use crate::{Error, Result, keys, level};
@@ -22,6 +24,7 @@ use crate::{Error, Result, keys, level};
 const FORMAT: u8 = 1;
 const STATE: &[u8] = b"d";
 const COUNTS: u8 = b'n';
+const USERS: &[u8] = b"u";
 const RECENT: &[u8] = b"w";
 
 /// The state record and the changed counts of the data set, as key and value; no value: to be deleted.
@@ -34,6 +37,12 @@ pub(super) fn records(dataset: &mut Dataset) -> Vec<(Bytes, Option<Bytes>)> {
     if dataset.level() >= level::TRANSACTIONS {
         let recent = Bytes::from(dataset.recent.encode());
         records.push((keys::system_record(region, RECENT), Some(recent)));
+    }
+    if std::mem::take(&mut dataset.has_new_users) {
+        records.push((
+            keys::system_record(region, USERS),
+            Some(dataset.users.encode()),
+        ));
     }
     for (name, value) in dataset.programs.take_changed() {
         records.push((keys::system_record(region, &name), value));
@@ -74,6 +83,10 @@ pub(super) fn load(dataset: &mut Dataset) -> Result<()> {
         let (key, value) = record?;
         match name(region, &key) {
             Some(STATE) => decode_state(dataset, &value)?,
+            Some(USERS) => {
+                dataset.users = StoredUsers::decode(&value)
+                    .ok_or_else(|| Error::corrupt("users", "no version"))?;
+            }
             Some(RECENT) => {
                 dataset.recent = RecentChanges::decode(&value).ok_or_else(|| {
                     Error::corrupt("newest changes", format!("{} bytes", value.len()))

@@ -222,6 +222,18 @@ impl<'a> Txn<'a> {
         self.dataset.programs.keep_script(digest, source, for_good)
     }
 
+    /// Replaces the users if they still have `version`. False if another change came first.
+    pub fn replace_users(&mut self, version: u64, table: &[u8]) -> bool {
+        let users = &mut self.dataset.users;
+        if users.version != version {
+            return false;
+        }
+        users.version += 1;
+        users.table = table.to_vec().into();
+        self.dataset.has_new_users = true;
+        true
+    }
+
     /// Forgets all scripts.
     pub fn forget_scripts(&mut self) {
         self.dataset.programs.forget_scripts();

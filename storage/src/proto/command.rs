@@ -109,6 +109,22 @@ pub struct Request {
     /// its only command is about the clients of the Store that gets it: never in the log
     #[prost(bool, tag = "27")]
     pub about_clients: bool,
+    /// the user whose permissions its scripts have; empty: default
+    #[prost(bytes = "bytes", tag = "28")]
+    pub user: ::prost::bytes::Bytes,
+    /// then it has no commands
+    #[prost(message, optional, boxed, tag = "29")]
+    pub users: ::core::option::Option<::prost::alloc::boxed::Box<UsersMessage>>,
+}
+/// `table` is encoded by server::acl.
+#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct UsersMessage {
+    #[prost(enumeration = "UsersAction", tag = "1")]
+    pub action: i32,
+    #[prost(uint64, tag = "2")]
+    pub version: u64,
+    #[prost(bytes = "bytes", tag = "3")]
+    pub table: ::prost::bytes::Bytes,
 }
 /// How long the client has waited, and for how long it still does (0: for ever). If it has been in a queue it `goes_on`: it is not told what is
 /// wrong. Empty in the log.
@@ -388,6 +404,37 @@ pub struct RaftMessage {
     /// in requests for votes; otherwise there is no `message`
     #[prost(message, optional, tag = "29")]
     pub log_end: ::core::option::Option<LogEnd>,
+}
+/// Replace: an entry that replaces the users if they still have `version`. Fetch: asks the leader for users that are newer than `version`.
+/// Announce: tells another Store of committed users. Only Replace enters the log.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Hash, PartialOrd, Ord, ::prost::Enumeration)]
+#[repr(i32)]
+pub enum UsersAction {
+    Replace = 0,
+    Fetch = 1,
+    Announce = 2,
+}
+impl UsersAction {
+    /// String value of the enum field names used in the ProtoBuf definition.
+    ///
+    /// The values are not transformed in any way and thus are considered stable
+    /// (if the ProtoBuf definition does not change) and safe for programmatic use.
+    pub fn as_str_name(&self) -> &'static str {
+        match self {
+            Self::Replace => "Replace",
+            Self::Fetch => "Fetch",
+            Self::Announce => "Announce",
+        }
+    }
+    /// Creates an enum from field names used in the ProtoBuf definition.
+    pub fn from_str_name(value: &str) -> ::core::option::Option<Self> {
+        match value {
+            "Replace" => Some(Self::Replace),
+            "Fetch" => Some(Self::Fetch),
+            "Announce" => Some(Self::Announce),
+            _ => None,
+        }
+    }
 }
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash, PartialOrd, Ord, ::prost::Enumeration)]
 #[repr(i32)]

@@ -26,3 +26,4 @@ mod supervised;
 mod tls;
 mod tracking;
 mod transactions;
+mod users;

@@ -125,6 +125,8 @@ pub struct Counters {
     pub keyspace_hits: u64,
     pub keyspace_misses: u64,
     pub error_replies: u64,
+    /// Refused logins, commands, keys and channels.
+    pub acl_denials: [u64; 4],
     /// Objects read from the LSM because they were not in memory.
     pub objects_loaded: u64,
     /// Objects dropped from memory because of `maxmemory`.

@@ -126,6 +126,7 @@ fn counters(shared: &Shared, data: &DatasetStats) -> Counters {
         keyspace_hits: data.hits,
         keyspace_misses: data.misses,
         error_replies: stats.error_replies.load(Ordering::Relaxed) + errors_in_scripts,
+        acl_denials: shared.machine.users().log.totals(),
         objects_loaded: data.loads,
         objects_dropped: data.dropped,
     }

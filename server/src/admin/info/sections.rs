@@ -294,6 +294,12 @@ fn stats(facts: &Facts, text: &mut Text) {
     text.field("tracking_total_prefixes", tracking.prefixes);
     text.field("total_error_replies", counters.error_replies);
     text.field("unexpected_error_replies", 0);
+    for (what, count) in ["auth", "cmd", "key", "channel"]
+        .iter()
+        .zip(counters.acl_denials)
+    {
+        text.field(&format!("acl_access_denied_{what}"), count);
+    }
     text.field("objects_loaded", counters.objects_loaded);
     text.field("objects_dropped", counters.objects_dropped);
 }

@@ -5,6 +5,7 @@
 //!
 //! Names, types, tokens, key specifications, tips and categories are those of Redis 7.2, on which clients rely.
 
+mod acl;
 mod argument;
 mod bitmap;
 mod cluster;
@@ -13,6 +14,7 @@ mod generic;
 mod geo;
 mod hash;
 mod hyperloglog;
+mod key_flags;
 mod keyspace;
 mod list;
 mod pubsub;
@@ -28,7 +30,8 @@ mod transactions;
 mod zset;
 
 pub use argument::{Argument, ArgumentKind};
-pub use reply::{categories, write_docs, write_info};
+pub use key_flags::key_flags;
+pub use reply::{CATEGORIES, categories, write_docs, write_info};
 
 /// Documentation of a command.
 #[derive(Clone, Copy, Debug)]
@@ -205,6 +208,7 @@ static TABLES: &[&[Doc]] = &[
     transactions::DOCS,
     scripting::DOCS,
     pubsub::DOCS,
+    acl::DOCS,
 ];
 
 /// Every documentation.

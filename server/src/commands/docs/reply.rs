@@ -6,7 +6,7 @@ use super::{Argument, Doc, KeySpec, of};
 use crate::commands::spec::{Flags, Spec};
 
 /// All ACL categories in the order in which Redis tells them.
-const CATEGORIES: [&str; 21] = [
+pub const CATEGORIES: [&str; 21] = [
     "@keyspace",
     "@read",
     "@write",

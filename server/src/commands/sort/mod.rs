@@ -28,6 +28,16 @@ static STORE: Words = Words {
     before_others: &[("LIMIT", 2), ("GET", 1), ("BY", 1)],
 };
 
+/// The option of a request that looks up keys which the elements name: `BY` or `GET`.
+pub fn option_with_lookups(args: &[&[u8]]) -> Option<&'static str> {
+    let options = Options::parse(&mut Args::new(args.get(1..)?), true).ok()?;
+    let looks_up = |pattern: &options::Pattern<'_>| matches!(pattern, options::Pattern::Key { .. });
+    if options.by.iter().any(looks_up) {
+        return Some("BY");
+    }
+    options.get.iter().any(looks_up).then_some("GET")
+}
+
 /// The family.
 pub static COMMANDS: &[DataCommand] = &[
     DataCommand::write("sort", -2, KEY, Keys::FIRST.and_behind(&STORE), sort)

@@ -55,7 +55,7 @@ pub static COMMANDS: &[DataCommand] = &[
         "xreadgroup",
         -7,
         STREAM,
-        Keys::streams_from(4),
+        Keys::streams_from(1),
         read::xreadgroup,
     )
     .waits(read::FOR_NEWS)

@@ -10,14 +10,13 @@ use crate::commands::error::{CommandError, CommandResult};
 use crate::commands::number::parse_i64;
 use crate::session::{Client, ClientRegistry, ids};
 
-/// The only user there is.
-const USER: &[u8] = b"default";
-
 /// Those for which everything that is given holds.
 #[derive(Debug, Default, PartialEq, Eq)]
 pub struct Filter {
     /// In this order.
     ids: Option<Vec<u64>>,
+    /// The name of their user.
+    pub user: Option<Vec<u8>>,
     address: Option<String>,
     local_address: Option<String>,
     class: Option<Class>,
@@ -84,13 +83,7 @@ impl Filter {
         } else if args.flag("LADDR") {
             self.local_address = Some(text(args.bytes()?));
         } else if args.flag("USER") {
-            let user = args.bytes()?;
-            if user != USER {
-                return Err(CommandError::reply(format!(
-                    "ERR No such user '{}'",
-                    text(user)
-                )));
-            }
+            self.user = Some(args.bytes()?.to_vec());
         } else if args.flag("SKIPME") {
             self.spares_asker = args.flag("YES");
             if !self.spares_asker && !args.flag("NO") {
@@ -124,6 +117,10 @@ impl Filter {
         };
         is(&self.address, &client.address.remote)
             && is(&self.local_address, &client.address.local)
+            && self
+                .user
+                .as_ref()
+                .is_none_or(|user| client.names.read().user == *user)
             && self.class.is_none_or(|class| class == Class::of(client))
             && self
                 .min_age_seconds

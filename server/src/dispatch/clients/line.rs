@@ -49,7 +49,7 @@ pub fn of(client: &Client, shared: &Shared) -> String {
         ("tot-mem", &client.memory_bytes()),
         ("events", &if buffers.output > 0 { "rw" } else { "r" }),
         ("cmd", &command),
-        ("user", &"default"),
+        ("user", &String::from_utf8_lossy(&names.user)),
         ("redir", &redirect),
         ("resp", &client.protocol()),
         ("lib-name", &names.library),

@@ -12,6 +12,7 @@ use tokio::sync::broadcast::error::RecvError;
 use super::subscriptions::Subscriptions;
 use super::{Event, Sentinel, commands};
 use crate::commands::error::CommandError;
+use crate::dispatch::users;
 use crate::net::pipeline::Pipeline;
 use crate::net::registered::Registered;
 use crate::session::{ReplyMode, Session};
@@ -22,8 +23,15 @@ pub(super) async fn serve(
     client: Registered,
     stream: impl AsyncRead + AsyncWrite + Unpin + Send + Sync + 'static,
 ) {
-    let needs_password = !sentinel.shared.config.load().requirepass.is_empty();
-    let mut session = Session::new(Arc::clone(client.client()), needs_password);
+    let (users, settings) = (
+        sentinel.shared.machine.users().newest(),
+        sentinel.shared.config.snapshot(),
+    );
+    let mut session = Session::new(
+        Arc::clone(client.client()),
+        &users,
+        settings.requirepass.expose(),
+    );
     session.is_sentinel = true;
     session.client.listens.store(true, Ordering::Relaxed);
     let mut connection = Connection {
@@ -118,8 +126,13 @@ impl Connection {
     }
 
     async fn run_request(&mut self, args: &[Vec<u8>]) {
-        let mark = self.out.len();
-        if let Err(error) = commands::run(self, args).await {
+        let (shared, mark) = (Arc::clone(&self.sentinel.shared), self.out.len());
+        let are_current = users::are_current(&shared) || users::try_confirm(&shared).await;
+        users::follow(&shared, &mut self.session, are_current);
+        let result = commands::run(self, args).await;
+        // It may have been AUTH.
+        users::follow(&shared, &mut self.session, are_current);
+        if let Err(error) = result {
             self.out.truncate(mark);
             match error {
                 CommandError::Reply(text) => self.writer().error_bytes(&text),

@@ -1,0 +1,94 @@
+//! The users that this Store knows now.
+//!
+//! There are two sets. Scripts in an entry get the *applied* users, which are the same on all replicas at that entry. Connections get the
+//! *newest* users, which may come from the leader before this Store has applied them.
+
+use std::collections::BTreeMap;
+use std::sync::Arc;
+use std::sync::atomic::{AtomicU64, Ordering};
+
+use arc_swap::ArcSwap;
+use storage::dataset::StoredUsers;
+use tokio::sync::watch;
+
+use super::log::Log;
+use super::profile::Profile;
+use super::users::Users;
+
+/// See the module's page.
+#[derive(Debug, Default)]
+pub struct Directory {
+    applied: ArcSwap<Users>,
+    newest: watch::Sender<Arc<Users>>,
+    /// Of `newest`, for connections that ask before every command.
+    version: AtomicU64,
+    /// By the commands' own names, whatever `rename-command` says.
+    commands: BTreeMap<&'static str, Profile>,
+    /// What was refused.
+    pub log: Log,
+}
+
+impl Directory {
+    /// The `configured` users count until there are replicated ones.
+    pub fn new(configured: Users, commands: impl IntoIterator<Item = Profile>) -> Self {
+        let commands = commands
+            .into_iter()
+            .map(|command| (command.spec.name, command));
+        Self {
+            newest: watch::Sender::new(Arc::new(configured)),
+            commands: commands.collect(),
+            ..Self::default()
+        }
+    }
+
+    /// Takes the users of the Region's memory, after an entry or a snapshot has changed them.
+    pub fn apply(&self, stored: &StoredUsers) -> storage::Result<()> {
+        let users = Arc::new(Users::decode(stored)?);
+        self.applied.store(Arc::clone(&users));
+        self.learn(users);
+        Ok(())
+    }
+
+    /// Takes committed users, unless newer ones are known.
+    pub fn learn(&self, users: Arc<Users>) {
+        self.newest.send_if_modified(|known| {
+            let is_newer = users.version() > known.version();
+            if is_newer {
+                self.version.store(users.version(), Ordering::Release);
+                *known = users;
+            }
+            is_newer
+        });
+    }
+
+    /// As of the last entry executed.
+    pub fn applied(&self) -> Arc<Users> {
+        self.applied.load_full()
+    }
+
+    /// The users for connections.
+    pub fn newest(&self) -> Arc<Users> {
+        Arc::clone(&self.newest.borrow())
+    }
+
+    /// The version of [`Self::newest`].
+    #[inline]
+    pub fn version(&self) -> u64 {
+        self.version.load(Ordering::Acquire)
+    }
+
+    /// Tells when [`Self::newest`] changes.
+    pub fn subscribe(&self) -> watch::Receiver<Arc<Users>> {
+        self.newest.subscribe()
+    }
+
+    /// The command or subcommand that a request asks for.
+    pub fn command(&self, args: &[&[u8]]) -> Option<&Profile> {
+        let find = |words: &[&[u8]]| {
+            let name = words.join(&b'|').to_ascii_lowercase();
+            self.commands.get(std::str::from_utf8(&name).ok()?)
+        };
+        let command = find(args.get(..1)?)?;
+        Some(args.get(..2).and_then(find).unwrap_or(command))
+    }
+}

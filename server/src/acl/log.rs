@@ -1,0 +1,216 @@
+//! The commands and logins that this Store refused: ACL LOG, and the counters of INFO.
+
+use std::collections::VecDeque;
+use std::time::{SystemTime, UNIX_EPOCH};
+
+use parking_lot::Mutex;
+use resp::Writer;
+
+use super::error::Denial;
+use super::profile::Profile;
+use super::user::User;
+
+/// Equal refusals share an entry if it is among this many of the newest,
+const GROUPED_ENTRIES: usize = 10;
+/// and was last updated within this time.
+const GROUPED_MS: u64 = 60_000;
+/// Longer names and keys are cut, so that a client without rights cannot fill the memory.
+const MAX_TEXT_BYTES: usize = 1024;
+
+/// What was refused.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum Reason {
+    /// A login.
+    Auth,
+    /// A command.
+    Command,
+    /// A key.
+    Key,
+    /// A channel.
+    Channel,
+}
+
+/// Where the command stood.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum Context {
+    /// By itself.
+    TopLevel,
+    /// In a transaction.
+    Multi,
+    /// In a script.
+    Lua,
+}
+
+/// One refusal.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct Refusal {
+    reason: Reason,
+    context: Context,
+    object: Vec<u8>,
+    user: Vec<u8>,
+}
+
+impl Refusal {
+    /// Of a request.
+    pub fn of_command(
+        denial: Denial,
+        context: Context,
+        user: &User,
+        command: &Profile,
+        args: &[&[u8]],
+    ) -> Self {
+        let reason = match denial {
+            Denial::Command | Denial::SortOption(_) => Reason::Command,
+            Denial::Key(_) => Reason::Key,
+            Denial::Channel(_) => Reason::Channel,
+        };
+        Self {
+            reason,
+            context,
+            object: cut(denial.object(command, args)),
+            user: cut(user.name()),
+        }
+    }
+
+    /// Of a login by AUTH or HELLO.
+    pub fn of_login(command: &[u8], user: &[u8]) -> Self {
+        Self {
+            reason: Reason::Auth,
+            context: Context::TopLevel,
+            object: cut(command),
+            user: cut(user),
+        }
+    }
+}
+
+fn cut(text: &[u8]) -> Vec<u8> {
+    text[..text.len().min(MAX_TEXT_BYTES)].to_vec()
+}
+
+#[derive(Debug)]
+struct LogEntry {
+    refusal: Refusal,
+    id: u64,
+    count: u64,
+    created_ms: u64,
+    updated_ms: u64,
+    client: String,
+}
+
+/// See the module's page.
+#[derive(Debug, Default)]
+pub struct Log(Mutex<LogState>);
+
+#[derive(Debug, Default)]
+struct LogState {
+    /// The newest first.
+    entries: VecDeque<LogEntry>,
+    max_len: usize,
+    next_id: u64,
+    /// By [`Reason`].
+    totals: [u64; 4],
+}
+
+impl Log {
+    /// `acllog-max-len`. Older entries go when the next one comes.
+    pub fn set_max_len(&self, max_len: usize) {
+        self.0.lock().max_len = max_len;
+    }
+
+    /// Notes a refusal. `client` is the line of CLIENT INFO.
+    pub fn add(&self, refusal: Refusal, client: String) {
+        let (state, now_ms) = (&mut *self.0.lock(), now_ms());
+        state.totals[refusal.reason as usize] += 1;
+        let mut newest = state.entries.iter().take(GROUPED_ENTRIES);
+        let same = newest.position(|entry| {
+            entry.refusal == refusal && now_ms.abs_diff(entry.updated_ms) <= GROUPED_MS
+        });
+        let (id, count, created_ms) = match same.and_then(|at| state.entries.remove(at)) {
+            Some(same) => (same.id, same.count + 1, same.created_ms),
+            None => {
+                state.next_id += 1;
+                (state.next_id - 1, 1, now_ms)
+            }
+        };
+        state.entries.push_front(LogEntry {
+            refusal,
+            id,
+            count,
+            created_ms,
+            updated_ms: now_ms,
+            client,
+        });
+        state.entries.truncate(state.max_len);
+    }
+
+    /// ACL LOG RESET.
+    pub fn clear(&self) {
+        self.0.lock().entries.clear();
+    }
+
+    /// The number of refusals for each [`Reason`].
+    pub fn totals(&self) -> [u64; 4] {
+        self.0.lock().totals
+    }
+
+    /// CONFIG RESETSTAT.
+    pub fn reset_totals(&self) {
+        self.0.lock().totals = [0; 4];
+    }
+
+    /// The reply of ACL LOG.
+    pub fn write(&self, count: usize, out: &mut Writer<'_>) {
+        let (state, now_ms) = (self.0.lock(), now_ms());
+        out.array(state.entries.len().min(count));
+        for entry in state.entries.iter().take(count) {
+            entry.write(now_ms, out);
+        }
+    }
+}
+
+impl LogEntry {
+    fn write(&self, now_ms: u64, out: &mut Writer<'_>) {
+        let reason = match self.refusal.reason {
+            Reason::Auth => "auth",
+            Reason::Command => "command",
+            Reason::Key => "key",
+            Reason::Channel => "channel",
+        };
+        let context = match self.refusal.context {
+            Context::TopLevel => "toplevel",
+            Context::Multi => "multi",
+            Context::Lua => "lua",
+        };
+        out.map(10);
+        out.bulk(b"count");
+        out.integer(self.count as i64);
+        for (name, text) in [
+            ("reason", reason.as_bytes()),
+            ("context", context.as_bytes()),
+            ("object", &self.refusal.object),
+            ("username", &self.refusal.user),
+        ] {
+            out.bulk(name.as_bytes());
+            out.bulk(text);
+        }
+        out.bulk(b"age-seconds");
+        out.double(now_ms.saturating_sub(self.updated_ms) as f64 / 1000.0);
+        out.bulk(b"client-info");
+        out.bulk(self.client.as_bytes());
+        for (name, number) in [
+            ("entry-id", self.id),
+            ("timestamp-created", self.created_ms),
+            ("timestamp-last-updated", self.updated_ms),
+        ] {
+            out.bulk(name.as_bytes());
+            out.integer(number as i64);
+        }
+    }
+}
+
+fn now_ms() -> u64 {
+    SystemTime::now()
+        .duration_since(UNIX_EPOCH)
+        .unwrap_or_default()
+        .as_millis() as u64
+}

@@ -1,0 +1,32 @@
+//! Users and their permissions, by the rules of Redis 7.2. This module knows neither connections nor other Stores.
+//!
+//! Checks are deterministic, because every replica repeats them for the commands of a script. `dispatch::users` tells how a change
+//! reaches all Stores.
+//!
+//! | module | what it holds |
+//! |---|---|
+//! | `profile` | what a check needs to know of a command |
+//! | `selector` | one set of commands, keys and channels; its rules |
+//! | `user` | passwords and selectors; their rules |
+//! | `users` | all users; as lines of a file, and as they are replicated |
+//! | `directory` | the users that this Store knows now |
+//! | `error` | wrong rules, and refused commands |
+//! | `log` | the refusals that ACL LOG shows |
+
+mod directory;
+mod error;
+mod log;
+mod profile;
+mod selector;
+#[cfg(test)]
+mod tests;
+mod user;
+mod users;
+
+pub use directory::Directory;
+pub use error::{Denial, RuleError};
+pub use log::{Context, Log, Reason, Refusal};
+pub use profile::Profile;
+pub use selector::{ChannelsDefault, Selector};
+pub use user::{PasswordHash, User};
+pub use users::{DEFAULT_USER, Users};

@@ -1,0 +1,128 @@
+//! What a check of permissions needs to know of a command, looked up once.
+
+use std::ops::Range;
+
+use crate::commands::docs::{self, CATEGORIES, KeySpec};
+use crate::commands::spec::{Group, Spec};
+
+/// Commands of Redis that do not exist here, or not with all subcommands. Rules may name them, so that ACL files of Redis load.
+const ELSEWHERE: [&str; 12] = [
+    "cluster",
+    "failover",
+    "latency",
+    "memory",
+    "migrate",
+    "module",
+    "pfselftest",
+    "psync",
+    "replicaof",
+    "restore-asking",
+    "slaveof",
+    "slowlog",
+];
+
+/// What a request does with a key, or what a pattern permits.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
+pub(super) struct KeyAccess {
+    pub(super) read: bool,
+    pub(super) write: bool,
+}
+
+impl KeyAccess {
+    pub(super) const FULL: Self = Self {
+        read: true,
+        write: true,
+    };
+
+    pub(super) fn covers(self, needed: Self) -> bool {
+        self.read >= needed.read && self.write >= needed.write
+    }
+}
+
+/// Which arguments name channels. Unsubscribing needs no permission.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(super) enum Channels {
+    None,
+    First,
+    All,
+    Patterns,
+}
+
+/// A command, as permissions see it.
+#[derive(Clone, Copy, Debug)]
+pub struct Profile {
+    /// Its row.
+    pub spec: &'static Spec,
+    /// The name without the subcommand.
+    pub(super) command: &'static str,
+    /// One bit for each of [`CATEGORIES`].
+    pub(super) categories: u32,
+    pub(super) channels: Channels,
+    /// It may read keys that its arguments do not name: SORT.
+    pub(super) has_lookups: bool,
+    key_specs: &'static [KeySpec],
+}
+
+impl Profile {
+    /// Of the command with this row.
+    pub fn of(spec: &'static Spec) -> Self {
+        let key_specs = docs::of(spec.name).map_or(&[][..], |doc| doc.keys);
+        Self {
+            spec,
+            command: spec.name.split('|').next().unwrap_or_default(),
+            categories: docs::categories(spec).filter_map(category_bit).sum(),
+            channels: match spec.name {
+                "publish" | "spublish" => Channels::First,
+                "subscribe" | "ssubscribe" => Channels::All,
+                "psubscribe" => Channels::Patterns,
+                _ => Channels::None,
+            },
+            has_lookups: key_specs.iter().any(|keys| keys.unknown),
+            key_specs,
+        }
+    }
+
+    /// Whether requests have keys. Shard channels only stand where keys would.
+    pub(super) fn has_keys(&self) -> bool {
+        !self.spec.keys.is_none() && self.spec.group != Group::PubSub
+    }
+
+    /// What a request does with the key at `position`.
+    pub(super) fn access(&self, args: &[&[u8]], position: usize) -> KeyAccess {
+        match docs::key_flags(self.spec.name, self.key_specs, args, position) {
+            [] => KeyAccess::FULL,
+            flags => KeyAccess {
+                read: flags.contains(&"access"),
+                write: flags
+                    .iter()
+                    .any(|flag| matches!(*flag, "insert" | "update" | "delete")),
+            },
+        }
+    }
+
+    pub(super) fn channel_positions(&self, args: &[&[u8]]) -> Range<usize> {
+        match self.channels {
+            Channels::None => 0..0,
+            Channels::First => 1..args.len().min(2),
+            Channels::All | Channels::Patterns => 1..args.len(),
+        }
+    }
+}
+
+/// The bit of a category such as `@read`.
+pub(super) fn category_bit(name: &str) -> Option<u32> {
+    CATEGORIES
+        .iter()
+        .position(|known| *known == name)
+        .map(|at| 1 << at)
+}
+
+/// Whether a rule may name this command or `container|subcommand`.
+pub(super) fn is_command(name: &str) -> bool {
+    docs::of(name).is_some() || ELSEWHERE.contains(&name.split('|').next().unwrap_or_default())
+}
+
+/// Whether a command has subcommands. All that do have HELP.
+pub(super) fn is_container(name: &str) -> bool {
+    docs::of(&format!("{name}|help")).is_some()
+}

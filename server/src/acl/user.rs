@@ -1,0 +1,272 @@
+//! One user: passwords, selectors, and the rules of ACL SETUSER that change them.
+
+use std::borrow::Cow;
+use std::fmt;
+
+use bytes::Bytes;
+use sha2::{Digest, Sha256};
+use subtle::{Choice, ConstantTimeEq};
+
+use super::error::{Denial, Mistake, RuleError};
+use super::profile::Profile;
+use super::selector::{ChannelsDefault, Selector, has_spaces, join, words};
+
+/// The SHA-256 of a password, in lower-case hexadecimal digits.
+#[derive(Clone, PartialEq, Eq)]
+pub struct PasswordHash(Box<[u8]>);
+
+impl PasswordHash {
+    /// Hashes a password.
+    pub fn of(password: &[u8]) -> Self {
+        Self(
+            format!("{:x}", Sha256::digest(password))
+                .into_bytes()
+                .into(),
+        )
+    }
+
+    fn parse(digits: &[u8]) -> Result<Self, Mistake> {
+        let is_hash = digits.len() == 2 * Sha256::output_size()
+            && digits
+                .iter()
+                .all(|digit| matches!(digit, b'0'..=b'9' | b'a'..=b'f'));
+        is_hash.then(|| Self(digits.into())).ok_or(Mistake::BadHash)
+    }
+
+    /// The digits.
+    pub fn as_bytes(&self) -> &[u8] {
+        &self.0
+    }
+}
+
+impl fmt::Debug for PasswordHash {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        f.write_str("(redacted)")
+    }
+}
+
+/// A user.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct User {
+    name: Bytes,
+    /// The version of the users that created it. A user of the same name that comes later is another one.
+    pub(super) created: u64,
+    is_enabled: bool,
+    /// `None`: any password will do.
+    pub(super) passwords: Option<Vec<PasswordHash>>,
+    /// Kept for tools that compare rules. Payloads are always checked.
+    skips_sanitizing: bool,
+    /// Never empty. Rules outside of parentheses change the first.
+    selectors: Vec<Selector>,
+    /// Follows from the selectors, and spares most connections all checks.
+    is_unrestricted: bool,
+}
+
+impl User {
+    /// A new user, who is disabled and may do nothing.
+    pub(super) fn new(name: &[u8], channels: ChannelsDefault) -> Self {
+        Self {
+            name: Bytes::copy_from_slice(name),
+            created: 0,
+            is_enabled: false,
+            passwords: Some(Vec::new()),
+            skips_sanitizing: false,
+            selectors: vec![Selector::new(channels)],
+            is_unrestricted: false,
+        }
+    }
+
+    /// One who needs no password and may do everything.
+    pub(super) fn unrestricted(name: &[u8]) -> Self {
+        Self {
+            is_enabled: true,
+            passwords: None,
+            selectors: vec![Selector::unrestricted()],
+            is_unrestricted: true,
+            ..Self::new(name, ChannelsDefault::All)
+        }
+    }
+
+    /// The user after these rules. A selector may span several of them.
+    pub(super) fn with_rules(
+        mut self,
+        rules: &[&[u8]],
+        channels: ChannelsDefault,
+    ) -> Result<Self, RuleError> {
+        if self.name.is_empty() || has_spaces(&self.name) {
+            return Err(RuleError::BadName);
+        }
+        let text = |rule: &[u8]| String::from_utf8_lossy(rule).into_owned();
+        let mut rules = rules.iter();
+        while let Some(first) = rules.next() {
+            let mut rule = first.to_vec();
+            while rule.starts_with(b"(") && !rule.ends_with(b")") {
+                rule.push(b' ');
+                rule.extend(
+                    *rules
+                        .next()
+                        .ok_or_else(|| RuleError::Unmatched(text(first)))?,
+                );
+            }
+            self.apply(&rule, channels)
+                .map_err(|mistake| RuleError::Rule(text(&rule), mistake))?;
+        }
+        self.is_unrestricted = self.selectors.contains(&Selector::unrestricted());
+        Ok(self)
+    }
+
+    fn apply(&mut self, rule: &[u8], channels: ChannelsDefault) -> Result<(), Mistake> {
+        match (rule.to_ascii_lowercase().as_slice(), rule) {
+            (b"", _) => {}
+            (b"on", _) => self.is_enabled = true,
+            (b"off", _) => self.is_enabled = false,
+            (b"sanitize-payload", _) => self.skips_sanitizing = false,
+            (b"skip-sanitize-payload", _) => self.skips_sanitizing = true,
+            (b"nopass", _) => self.passwords = None,
+            (b"resetpass", _) => self.passwords = Some(Vec::new()),
+            (b"clearselectors", _) => self.selectors.truncate(1),
+            (b"reset", _) => {
+                *self = Self {
+                    created: self.created,
+                    ..Self::new(&self.name, channels)
+                }
+            }
+            (_, [b'>', password @ ..]) => self.add_password(PasswordHash::of(password)),
+            (_, [b'#', hash @ ..]) => self.add_password(PasswordHash::parse(hash)?),
+            (_, [b'<', password @ ..]) => self.remove_password(&PasswordHash::of(password))?,
+            (_, [b'!', hash @ ..]) => self.remove_password(&PasswordHash::parse(hash)?)?,
+            (_, [b'(', rules @ .., b')']) => self.selectors.push(Selector::parse(rules, channels)?),
+            _ => self.selectors[0].apply(rule)?,
+        }
+        Ok(())
+    }
+
+    fn add_password(&mut self, hash: PasswordHash) {
+        let passwords = self.passwords.get_or_insert_default();
+        if !passwords.contains(&hash) {
+            passwords.push(hash);
+        }
+    }
+
+    fn remove_password(&mut self, hash: &PasswordHash) -> Result<(), Mistake> {
+        let passwords = self.passwords.as_mut().filter(|all| all.contains(hash));
+        passwords
+            .ok_or(Mistake::NoSuchPassword)?
+            .retain(|known| known != hash);
+        Ok(())
+    }
+
+    /// The name.
+    pub fn name(&self) -> &Bytes {
+        &self.name
+    }
+
+    /// The name as text.
+    pub fn display_name(&self) -> Cow<'_, str> {
+        String::from_utf8_lossy(&self.name)
+    }
+
+    /// The passwords; `None` with `nopass`.
+    pub fn passwords(&self) -> Option<&[PasswordHash]> {
+        self.passwords.as_deref()
+    }
+
+    /// The selectors. The first holds the rules outside of parentheses.
+    pub fn selectors(&self) -> &[Selector] {
+        &self.selectors
+    }
+
+    /// Whether every request is allowed.
+    pub fn is_unrestricted(&self) -> bool {
+        self.is_unrestricted
+    }
+
+    /// Whether a client may log in with this password, or without one. The time does not depend on which password matches, or how far.
+    pub fn accepts(&self, password: Option<&PasswordHash>) -> bool {
+        let is_among = |all: &[PasswordHash], given: &PasswordHash| {
+            let matches = all.iter().map(|known| known.0.ct_eq(&given.0));
+            matches.fold(Choice::from(0), |any, one| any | one).into()
+        };
+        let passwords = self.passwords();
+        passwords.is_none_or(|all| password.is_some_and(|given| is_among(all, given)))
+            && self.is_enabled
+    }
+
+    /// Whether the user may run this request.
+    #[inline]
+    pub fn check(&self, command: &Profile, args: &[&[u8]]) -> Result<(), Denial> {
+        if self.is_unrestricted {
+            return Ok(());
+        }
+        let mut closest = Denial::Command;
+        for selector in &self.selectors {
+            match selector.check(command, args) {
+                Ok(()) => return Ok(()),
+                Err(denial) => closest = closest.max(denial),
+            }
+        }
+        Err(closest)
+    }
+
+    /// Whether the user may stay subscribed to a channel or pattern.
+    pub fn allows_channel(&self, name: &[u8], is_pattern: bool) -> bool {
+        self.selectors
+            .iter()
+            .any(|selector| selector.allows_channel(name, is_pattern))
+    }
+
+    /// The flags of ACL GETUSER.
+    pub fn flags(&self) -> Vec<&'static str> {
+        let mut flags = vec![if self.is_enabled { "on" } else { "off" }];
+        flags.extend(self.passwords.is_none().then_some("nopass"));
+        flags.push(if self.skips_sanitizing {
+            "skip-sanitize-payload"
+        } else {
+            "sanitize-payload"
+        });
+        flags
+    }
+
+    /// The name with all rules outside of parentheses, then each further selector in its parentheses.
+    fn fields(&self) -> Vec<Vec<u8>> {
+        let mut first = vec![self.name.to_vec()];
+        first.extend(self.flags().into_iter().map(Vec::from));
+        first.extend(
+            self.passwords
+                .iter()
+                .flatten()
+                .map(|hash| [b"#", hash.as_bytes()].concat()),
+        );
+        first.push(self.selectors[0].describe());
+        let others = self.selectors[1..]
+            .iter()
+            .map(|selector| [b"(", &selector.describe()[..], b")"].concat());
+        std::iter::once(join(first)).chain(others).collect()
+    }
+
+    /// The user's line in ACL LIST and in an ACL file.
+    pub fn describe(&self) -> Vec<u8> {
+        [b"user ", &join(self.fields())[..]].concat()
+    }
+
+    /// The replicated line. Tabs separate the selectors, because a pattern may end with a parenthesis.
+    pub(super) fn encode(&self) -> Vec<u8> {
+        [
+            format!("{} ", self.created).into_bytes(),
+            self.fields().join(&b'\t'),
+        ]
+        .concat()
+    }
+
+    pub(super) fn decode(line: &[u8]) -> Option<Self> {
+        let mut fields = line.split(|byte| *byte == b'\t');
+        let mut first = words(fields.next()?);
+        let created = std::str::from_utf8(first.next()?).ok()?.parse().ok()?;
+        let user = Self {
+            created,
+            ..Self::new(first.next()?, ChannelsDefault::None)
+        };
+        let rules: Vec<_> = first.chain(fields).collect();
+        user.with_rules(&rules, ChannelsDefault::None).ok()
+    }
+}

@@ -1,0 +1,216 @@
+//! All users at one version.
+//!
+//! `requirepass` belongs to one Store and is not replicated. It is the password of `default` for as long as that user has `nopass`.
+
+use std::borrow::Cow;
+use std::collections::BTreeMap;
+use std::sync::Arc;
+
+use bytes::Bytes;
+use storage::dataset::StoredUsers;
+
+use super::error::RuleError;
+use super::selector::{ChannelsDefault, words};
+use super::user::{PasswordHash, User};
+
+/// The user of a connection that has not sent AUTH. It always exists.
+pub const DEFAULT_USER: &[u8] = b"default";
+
+/// See the module's page.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct Users {
+    /// 0: these users are not replicated.
+    version: u64,
+    by_name: BTreeMap<Bytes, Arc<User>>,
+}
+
+impl Default for Users {
+    fn default() -> Self {
+        Self::of(0, [])
+    }
+}
+
+impl Users {
+    fn of(version: u64, users: impl IntoIterator<Item = User>) -> Self {
+        let mut all = Self {
+            version,
+            by_name: BTreeMap::new(),
+        };
+        all.insert(User::unrestricted(DEFAULT_USER));
+        users.into_iter().for_each(|user| all.insert(user));
+        all
+    }
+
+    fn insert(&mut self, user: User) {
+        self.by_name.insert(user.name().clone(), Arc::new(user));
+    }
+
+    /// Makes users of lines, each a name and its rules. Returns every mistake with the label of its line.
+    pub fn of_lines<'w, L>(
+        lines: impl IntoIterator<Item = (L, Vec<&'w [u8]>)>,
+        channels: ChannelsDefault,
+    ) -> Result<Self, Vec<(L, RuleError)>> {
+        let (mut users, mut mistakes) = (BTreeMap::new(), Vec::new());
+        for (label, words) in lines {
+            let (&name, rules) = words.split_first().unwrap_or((&(b"" as &[u8]), &[]));
+            match User::new(name, channels).with_rules(rules, channels) {
+                Ok(user) if users.contains_key(name) => {
+                    mistakes.push((label, RuleError::Duplicate(user.display_name().into())))
+                }
+                Ok(user) => drop(users.insert(name, user)),
+                Err(error) => mistakes.push((label, error)),
+            }
+        }
+        if mistakes.is_empty() {
+            Ok(Self::of(0, users.into_values()))
+        } else {
+            Err(mistakes)
+        }
+    }
+
+    /// Reads an ACL file. The error names every wrong line.
+    pub fn of_file(path: &str, channels: ChannelsDefault) -> Result<Self, String> {
+        let text = std::fs::read(path)
+            .map_err(|error| format!("Error loading ACLs, opening file '{path}': {error}"))?;
+        let text = text.strip_prefix("\u{feff}".as_bytes()).unwrap_or(&text);
+        let (mut lines, mut mistakes) = (Vec::new(), Vec::new());
+        for (number, line) in (1..).zip(text.split(|byte| *byte == b'\n')) {
+            let mut words = words(line);
+            match words.next() {
+                None | Some([b'#', ..]) => {}
+                Some(b"user") => lines.push((number, words.collect())),
+                Some(_) => mistakes.push(format!(
+                    "{path}:{number} should start with user keyword followed by the username"
+                )),
+            }
+        }
+        match Self::of_lines(lines, channels) {
+            Ok(users) if mistakes.is_empty() => return Ok(users),
+            Ok(_) => {}
+            Err(wrong) => {
+                let describe = |(number, error): (usize, RuleError)| {
+                    format!("{path}:{number}: {}", error.without_secrets())
+                };
+                mistakes.extend(wrong.into_iter().map(describe));
+            }
+        }
+        Err(mistakes.join(". "))
+    }
+
+    /// Reads replicated users.
+    pub fn decode(stored: &StoredUsers) -> storage::Result<Self> {
+        let lines = stored.table.split(|byte| *byte == b'\n');
+        let users: Option<Vec<_>> = lines
+            .filter(|line| !line.is_empty())
+            .map(User::decode)
+            .collect();
+        let users = users.ok_or_else(|| {
+            storage::Error::corrupt("users", format!("version {}", stored.version))
+        })?;
+        Ok(Self::of(stored.version, users))
+    }
+
+    /// As they are replicated: a line for each.
+    pub fn encode(&self) -> StoredUsers {
+        let lines: Vec<_> = self.iter().map(|user| user.encode()).collect();
+        StoredUsers {
+            version: self.version,
+            table: lines.join(&b'\n').into(),
+        }
+    }
+
+    /// Counts the replicated changes.
+    pub fn version(&self) -> u64 {
+        self.version
+    }
+
+    /// In order of their names.
+    pub fn iter(&self) -> impl ExactSizeIterator<Item = &Arc<User>> {
+        self.by_name.values()
+    }
+
+    /// The user of this name.
+    pub fn get(&self, name: &[u8]) -> Option<&Arc<User>> {
+        self.by_name.get(name)
+    }
+
+    /// The user `default`.
+    pub fn default_user(&self) -> &Arc<User> {
+        &self.by_name[DEFAULT_USER]
+    }
+
+    /// What has become of a user of an earlier version. `None` if it was deleted, even if the name is in use again.
+    pub fn successor(&self, earlier: &User) -> Option<&Arc<User>> {
+        self.get(earlier.name())
+            .filter(|user| user.created == earlier.created)
+    }
+
+    /// The user that a request names. A deleted one may do nothing.
+    pub fn of_request(&self, name: &[u8]) -> Arc<User> {
+        match self.get(name) {
+            Some(user) => Arc::clone(user),
+            // Until users are replicated, only unrestricted ones get to run scripts.
+            None if name.is_empty() || self.version == 0 => Arc::clone(self.default_user()),
+            None => Arc::new(User::new(name, ChannelsDefault::None)),
+        }
+    }
+
+    /// Whether clients are served without AUTH.
+    pub fn is_open(&self, requirepass: &str) -> bool {
+        requirepass.is_empty() && self.default_user().accepts(None)
+    }
+
+    /// ACL SETUSER.
+    pub fn set(
+        &mut self,
+        name: &[u8],
+        rules: &[&[u8]],
+        channels: ChannelsDefault,
+        requirepass: &str,
+    ) -> Result<(), RuleError> {
+        let adds_or_removes_password = rules
+            .iter()
+            .any(|rule| matches!(rule.first(), Some(b'>' | b'<' | b'#' | b'!')));
+        let user = match self.get(name) {
+            Some(user) if adds_or_removes_password => {
+                user.with_requirepass(requirepass).into_owned()
+            }
+            Some(user) => User::clone(user),
+            None => self.stamped(User::new(name, channels)),
+        };
+        self.insert(user.with_rules(rules, channels)?);
+        Ok(())
+    }
+
+    /// Deletes a user other than `default`. True if there was one.
+    pub fn remove(&mut self, name: &[u8]) -> bool {
+        name != DEFAULT_USER && self.by_name.remove(name).is_some()
+    }
+
+    /// ACL LOAD. Users whose names stay keep their connections.
+    pub fn replace_all(&mut self, others: &Self) {
+        *self = Self::of(
+            self.version,
+            others.iter().map(|user| self.stamped(User::clone(user))),
+        );
+    }
+
+    /// Gives a user the identity of its name, or a new one.
+    fn stamped(&self, mut user: User) -> User {
+        user.created = self
+            .get(user.name())
+            .map_or(self.version + 1, |known| known.created);
+        user
+    }
+}
+
+impl User {
+    /// The user as a Store with this `requirepass` sees it.
+    pub fn with_requirepass(&self, requirepass: &str) -> Cow<'_, Self> {
+        let mut user = Cow::Borrowed(self);
+        if self.name() == DEFAULT_USER && self.passwords.is_none() && !requirepass.is_empty() {
+            user.to_mut().passwords = Some(vec![PasswordHash::of(requirepass.as_bytes())]);
+        }
+        user
+    }
+}

@@ -1,0 +1,69 @@
+//! ACL.
+
+use super::{Argument, Doc};
+
+/// In order of name.
+pub(super) static DOCS: &[Doc] = &[
+    Doc::new("acl", "6.0.0", "Manages users and their permissions."),
+    Doc::new(
+        "acl|cat",
+        "6.0.0",
+        "Lists the categories, or the commands of one.",
+    )
+    .arguments(&[Argument::string("category").optional()]),
+    Doc::new(
+        "acl|deluser",
+        "6.0.0",
+        "Deletes users, and closes their connections.",
+    )
+    .arguments(&[Argument::string("username").multiple()]),
+    Doc::new(
+        "acl|dryrun",
+        "7.0.0",
+        "Tells whether a user may run a command, without running it.",
+    )
+    .arguments(&[
+        Argument::string("username"),
+        Argument::string("command"),
+        Argument::string("arg").optional().multiple(),
+    ]),
+    Doc::new("acl|genpass", "6.0.0", "Makes a random password.")
+        .arguments(&[Argument::integer("bits").optional()]),
+    Doc::new("acl|getuser", "6.0.0", "Returns the rules of a user.")
+        .arguments(&[Argument::string("username")]),
+    Doc::new("acl|help", "6.0.0", "Describes the subcommands."),
+    Doc::new(
+        "acl|list",
+        "6.0.0",
+        "Returns all users as the lines of an ACL file.",
+    ),
+    Doc::new(
+        "acl|load",
+        "6.0.0",
+        "Replaces all users by those of the ACL file.",
+    ),
+    Doc::new(
+        "acl|log",
+        "6.0.0",
+        "Lists the commands and logins that this node refused.",
+    )
+    .arguments(&[Argument::oneof(
+        "operation",
+        &[
+            Argument::integer("count"),
+            Argument::token("reset", "RESET"),
+        ],
+    )
+    .optional()]),
+    Doc::new("acl|save", "6.0.0", "Writes all users to the ACL file."),
+    Doc::new("acl|setuser", "6.0.0", "Creates or changes a user.").arguments(&[
+        Argument::string("username"),
+        Argument::string("rule").optional().multiple(),
+    ]),
+    Doc::new("acl|users", "6.0.0", "Lists the names of all users."),
+    Doc::new(
+        "acl|whoami",
+        "6.0.0",
+        "Returns the user of this connection.",
+    ),
+];

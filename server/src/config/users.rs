@@ -1,0 +1,169 @@
+//! The directives about users, and the `user` lines or the `aclfile` that give a cluster its first users.
+
+use super::directives::Directive;
+use super::kind::Kind;
+use super::settings::Settings;
+use super::source::Assignment;
+use crate::acl::{ChannelsDefault, PasswordHash, Users};
+
+/// The rows.
+pub(super) const ROWS: &[Directive] = &[
+    Directive::new(
+        "aclfile",
+        "\"\"",
+        Kind::Text {
+            get: |s| s.aclfile.clone(),
+            set: |s, value| {
+                s.aclfile = value.to_owned();
+                Ok(())
+            },
+        },
+        "A file of lines \"user NAME RULE ...\", for ACL LOAD and ACL SAVE. A cluster that never had users takes them from there, or from \
+         such lines in this file. From then on users are replicated, and a start changes nothing about them.",
+    ),
+    Directive::new(
+        "acl-replace",
+        "no",
+        Kind::Bool { get: |s| s.acl_replace, set: |s, value| s.acl_replace = value },
+        "yes: this start replaces the cluster's users by the configured ones, or by an unrestricted \"default\". For one start, after \
+         the operators' passwords were lost.",
+    )
+    .own(),
+    Directive::new(
+        "acl-pubsub-default",
+        "resetchannels",
+        Kind::Text {
+            get: |s| match s.acl_pubsub_default {
+                ChannelsDefault::All => "allchannels".to_owned(),
+                ChannelsDefault::None => "resetchannels".to_owned(),
+            },
+            set: |s, value| {
+                s.acl_pubsub_default =
+                    match value.to_ascii_lowercase().as_str() {
+                        "allchannels" => ChannelsDefault::All,
+                        "resetchannels" => ChannelsDefault::None,
+                        _ => return Err(
+                            "argument(s) must be one of the following: allchannels, resetchannels"
+                                .to_owned(),
+                        ),
+                    };
+                Ok(())
+            },
+        },
+        "The channels that a new user may use. resetchannels: none. allchannels: all.",
+    )
+    .run_time(),
+    Directive::new(
+        "acllog-max-len",
+        "128",
+        Kind::Int {
+            min: 0,
+            max: i64::MAX as u64,
+            get: |s| s.acllog_max_len as u64,
+            set: |s, value| s.acllog_max_len = value as usize,
+        },
+        "How many refused commands and logins ACL LOG keeps.",
+    )
+    .run_time(),
+];
+
+/// The users that a configuration names, or its wrong lines with their mistakes.
+pub(super) fn configured<'a>(
+    assignments: &'a [Assignment],
+    settings: &Settings,
+) -> Result<Users, Vec<(&'a Assignment, String)>> {
+    let mut lines: Vec<_> = assignments.iter().filter(|line| line.is("user")).collect();
+    // CONFIG REWRITE of Redis leaves such a line. `requirepass` stays in charge then.
+    if lines
+        .iter()
+        .all(|line| says_nothing_new(&line.words, settings.requirepass.expose()))
+    {
+        lines.clear();
+    }
+    let file = assignments.iter().rfind(|line| line.is("aclfile"));
+    if let Some(file) = file.filter(|_| !settings.aclfile.is_empty()) {
+        let users = match lines.is_empty() {
+            true => Users::of_file(&settings.aclfile, settings.acl_pubsub_default),
+            false => Err("there are user lines too; move them into this file".to_owned()),
+        };
+        return users.map_err(|reason| vec![(file, reason)]);
+    }
+    let lines = lines
+        .into_iter()
+        .map(|line| (line, line.words.iter().map(String::as_bytes).collect()));
+    Users::of_lines(lines, settings.acl_pubsub_default).map_err(|wrong| {
+        wrong
+            .into_iter()
+            .map(|(line, error)| (line, error.without_secrets()))
+            .collect()
+    })
+}
+
+/// What a line may say of a user who may do everything.
+const EVERYTHING: [&str; 9] = [
+    "on",
+    "sanitize-payload",
+    "nopass",
+    "~*",
+    "allkeys",
+    "&*",
+    "allchannels",
+    "+@all",
+    "allcommands",
+];
+
+/// Whether the words after `user` say no more than that "default" may do everything, with this password.
+fn says_nothing_new(words: &[String], requirepass: &str) -> bool {
+    let Some((name, rules)) = words.split_first() else {
+        return false;
+    };
+    let has = |rule: &str| rules.iter().any(|given| given.eq_ignore_ascii_case(rule));
+    let is_same = |rule: &String| match rule.split_at_checked(1) {
+        Some(("#", hash)) => hash.eq_ignore_ascii_case(&hash_of(requirepass)),
+        Some((">", password)) => password == requirepass,
+        _ => EVERYTHING
+            .iter()
+            .any(|known| known.eq_ignore_ascii_case(rule)),
+    };
+    let has_password = rules.iter().any(|rule| rule.starts_with(['#', '>']));
+    name == "default"
+        && has("on")
+        && (has("~*") || has("allkeys"))
+        && (has("+@all") || has("allcommands"))
+        && (has("nopass") || has_password)
+        && rules.iter().all(is_same)
+}
+
+fn hash_of(password: &str) -> String {
+    String::from_utf8_lossy(PasswordHash::of(password.as_bytes()).as_bytes()).into_owned()
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn only_the_user_who_may_do_everything_is_passed_over() {
+        let words = |line: &str| line.split(' ').map(str::to_owned).collect::<Vec<_>>();
+        let hash = hash_of("secret");
+        assert_eq!(
+            hash,
+            "2bb80d537b1da3e38bd30361aa855686bde0eacd7162fef6a25fe97bf527a25b"
+        );
+        for (line, password, expected) in [
+            ("default on nopass ~* &* +@all", "", true),
+            ("default on nopass sanitize-payload ~* +@all", "", true),
+            (&format!("default on #{hash} ~* &* +@all"), "secret", true),
+            (&format!("default on #{hash} ~* &* +@all"), "", false),
+            (&format!("default on #{hash} ~* &* +@all"), "other", false),
+            ("default off nopass ~* &* +@all", "", false),
+            ("default on ~* &* +@all", "", false),
+            ("default on nopass ~cache:* &* +@all", "", false),
+            ("default on nopass ~* &* +@all -flushall", "", false),
+            ("alice on nopass ~* &* +@all", "", false),
+            ("default", "", false),
+        ] {
+            assert_eq!(says_nothing_new(&words(line), password), expected, "{line}");
+        }
+    }
+}

@@ -1,0 +1,324 @@
+//! How a change of users reaches all Stores before it is acknowledged.
+//!
+//! **A change** is made by the client's Store: it edits the newest users, and proposes the result on the condition that their version is
+//! still the same. So only hashes of passwords enter the log. It then announces the result to all other Stores.
+//!
+//! **A lease** covers the Stores that do not answer. A Store trusts its users for one second after it has asked the leader for them, and
+//! the change waits that long. A Store without the lease asks again before it runs a data command. It fetches the users themselves, so a
+//! Store that is far behind in the log still serves its clients.
+//!
+//! **Without a leader**, commands that need none run with the last known users. An operator can always reach a node that is cut off.
+
+use std::sync::Arc;
+use std::sync::atomic::{AtomicU64, Ordering};
+use std::time::Duration;
+
+use bytes::BytesMut;
+use storage::dataset::StoredUsers;
+use storage::ids::StoreId;
+use storage::level::USERS;
+use storage::proto::command::{Request, UsersAction, UsersMessage};
+use tokio::time::{Instant, sleep, sleep_until, timeout};
+
+use super::outcome::{self, Failure};
+use super::segment::Segment;
+use super::shared::Shared;
+use super::{clients, others, routing, transaction};
+use crate::acl::{Refusal, Users};
+use crate::commands::error::{CommandError, CommandResult};
+use crate::config::Settings;
+use crate::raftstore::clock::monotonic_ns;
+use crate::session::{Reads, Session};
+use crate::transport::ForwardReply;
+
+/// How long a Store trusts the leader's answer. All members must agree on it.
+const LEASE_NS: u64 = 1_000_000_000;
+/// How long a change waits for a silent Store: the lease, and a margin for the drift of clocks.
+const LEASE_END: Duration = Duration::from_nanos(LEASE_NS + LEASE_NS / 10);
+/// How long a command that needs no leader waits for the leader's users.
+const PATIENCE: Duration = Duration::from_millis(250);
+/// How often a change is made again because another Store's came first. Then it is refused.
+const MAX_TRIES: usize = 64;
+/// Between two tries to replicate the configured users.
+const SEED_INTERVAL: Duration = Duration::from_millis(500);
+
+/// This Store's lease on its users. Times are readings of the monotonic clock.
+#[derive(Debug, Default)]
+pub struct UsersLease {
+    until_ns: AtomicU64,
+    /// From when on the next command renews it in the background.
+    renew_ns: AtomicU64,
+    /// The leader did not answer: until then, commands that need none do not wait for it again.
+    given_up_until_ns: AtomicU64,
+    /// Lets this Store make one change at a time.
+    changing: tokio::sync::Mutex<()>,
+}
+
+/// Whether this Store knows every acknowledged change.
+#[inline]
+pub fn are_current(shared: &Arc<Shared>) -> bool {
+    shared.router.lease().is_valid() || has_lease(shared)
+}
+
+fn has_lease(shared: &Arc<Shared>) -> bool {
+    let (lease, now_ns) = (&shared.users_lease, monotonic_ns());
+    if now_ns >= lease.until_ns.load(Ordering::Acquire) {
+        return false;
+    }
+    let claim = |due_ns| (now_ns >= due_ns).then_some(u64::MAX);
+    if lease
+        .renew_ns
+        .fetch_update(Ordering::Relaxed, Ordering::Relaxed, claim)
+        .is_ok()
+    {
+        let own = Arc::clone(shared);
+        shared
+            .background
+            .spawn(async move { fetch(&own, own.router.leader()).await });
+    }
+    true
+}
+
+/// Makes the users current. Waits through an election, as a data command does.
+pub async fn confirm(shared: &Shared) -> CommandResult {
+    let fetched = routing::held(shared, true, async |leader| fetch(shared, leader).await);
+    fetched.await.map_err(refused)
+}
+
+/// Makes the users current if the leader answers at once.
+pub async fn try_confirm(shared: &Shared) -> bool {
+    let given_up_until_ns = &shared.users_lease.given_up_until_ns;
+    if monotonic_ns() < given_up_until_ns.load(Ordering::Relaxed) {
+        return false;
+    }
+    let fetched = timeout(PATIENCE, fetch(shared, shared.router.leader())).await;
+    if fetched.is_err() {
+        given_up_until_ns.store(monotonic_ns() + LEASE_NS, Ordering::Relaxed);
+    }
+    matches!(fetched, Ok(Ok(())))
+}
+
+async fn fetch(shared: &Shared, leader: Option<StoreId>) -> Result<(), Failure> {
+    let begun_ns = monotonic_ns();
+    match (leader, shared.transport()) {
+        (Some(leader), _) if leader == shared.store => routing::barrier(shared).await?,
+        (Some(leader), Some(transport)) => {
+            let version = shared.machine.users().version();
+            let question = request(
+                UsersAction::Fetch,
+                StoredUsers {
+                    version,
+                    ..StoredUsers::default()
+                },
+            );
+            // A leader of an older version sees a read without commands. It has no users.
+            let answer = others::open(transport.forward(leader, question).await?.replies);
+            if let Some(newer) = StoredUsers::decode(&answer.unwrap_or_default()) {
+                learn(shared, &newer);
+            }
+        }
+        _ => return Err(Failure::TryAgain { leader: None }),
+    }
+    let lease = &shared.users_lease;
+    lease
+        .renew_ns
+        .store(begun_ns + LEASE_NS / 2, Ordering::Relaxed);
+    lease
+        .until_ns
+        .fetch_max(begun_ns + LEASE_NS, Ordering::Release);
+    Ok(())
+}
+
+fn learn(shared: &Shared, stored: &StoredUsers) {
+    let directory = shared.machine.users();
+    if stored.version > directory.version() {
+        let users = Users::decode(stored).unwrap_or_else(|error| shared.fatal(&error));
+        directory.learn(Arc::new(users));
+    }
+}
+
+fn request(action: UsersAction, StoredUsers { version, table }: StoredUsers) -> Request {
+    let message = UsersMessage {
+        action: action.into(),
+        version,
+        table,
+    };
+    Request {
+        users: Some(Box::new(message)),
+        ..Request::default()
+    }
+}
+
+fn refused(failure: Failure) -> CommandError {
+    CommandError::reply(outcome::text(&failure))
+}
+
+/// Answers another Store's Fetch or Announce.
+pub fn arrived(shared: &Arc<Shared>, message: UsersMessage, reply: ForwardReply) {
+    let own = Arc::clone(shared);
+    shared.background.spawn(async move {
+        let answer = answer(&own, message).await;
+        reply(answer.map(others::respond).map_err(Into::into));
+    });
+}
+
+async fn answer(
+    shared: &Shared,
+    message: UsersMessage,
+) -> Result<BytesMut, crate::raftstore::Error> {
+    let mut answer = others::begin_answer();
+    if message.action() == UsersAction::Announce {
+        learn(
+            shared,
+            &StoredUsers {
+                version: message.version,
+                table: message.table,
+            },
+        );
+        return Ok(answer);
+    }
+    if !shared.router.lease().is_valid() {
+        routing::barrier(shared).await?;
+    }
+    let users = shared.machine.users().newest();
+    if users.version() > message.version {
+        answer.extend_from_slice(&users.encode().encode());
+    }
+    Ok(answer)
+}
+
+/// Changes the users. When this returns, the change holds on every Store. `edit` may run several times.
+pub async fn change<T>(
+    shared: &Shared,
+    edit: impl Fn(&mut Users) -> CommandResult<T>,
+) -> CommandResult<T> {
+    transaction::come_into_force(shared, USERS, "users")
+        .await
+        .map_err(refused)?;
+    let result = commit(shared, edit).await?;
+    if let Some(transport) = shared.transport() {
+        let leases_end = Instant::now() + LEASE_END;
+        let news = request(
+            UsersAction::Announce,
+            shared.machine.users().newest().encode(),
+        );
+        let answers = others::ask(transport, &transport.others(), &news, Some(LEASE_END)).await;
+        if answers.iter().any(|(_, answer)| answer.is_err()) {
+            sleep_until(leases_end).await;
+        }
+    }
+    Ok(result)
+}
+
+async fn commit<T>(
+    shared: &Shared,
+    edit: impl Fn(&mut Users) -> CommandResult<T>,
+) -> CommandResult<T> {
+    let _turn = shared.users_lease.changing.lock().await;
+    for _ in 0..MAX_TRIES {
+        confirm(shared).await?;
+        let before = shared.machine.users().newest();
+        let mut users = Users::clone(&before);
+        let result = edit(&mut users)?;
+        if users == *before && !is_unreplicated(&users) {
+            return Ok(result);
+        }
+        let stored = users.encode();
+        // Every replica would stop at an entry that does not decode.
+        if !Users::decode(&stored).is_ok_and(|decoded| decoded == users) {
+            return Err(CommandError::reply("ERR these rules cannot be stored"));
+        }
+        let request = Request {
+            needs_level: USERS.0,
+            takes_long: true,
+            ..request(UsersAction::Replace, stored.clone())
+        };
+        let segment = Segment {
+            request,
+            commands: 1,
+            reads_only: false,
+        };
+        if routing::run(shared, &segment, Reads::Leader)
+            .await
+            .map_err(refused)?
+            == ":1\r\n"
+        {
+            learn(
+                shared,
+                &StoredUsers {
+                    version: stored.version + 1,
+                    ..stored
+                },
+            );
+            return Ok(result);
+        }
+    }
+    Err(CommandError::reply(
+        "TRYAGAIN other clients keep changing the users",
+    ))
+}
+
+/// Whether these users come from this Store's configuration.
+fn is_unreplicated(users: &Users) -> bool {
+    users.version() == 0 && *users != Users::default()
+}
+
+/// Replicates the configured users if the cluster has none, or with `acl-replace`.
+pub async fn seed(shared: Arc<Shared>) {
+    let (directory, settings) = (shared.machine.users(), shared.config.snapshot());
+    let edit = |users: &mut Users| {
+        if settings.acl_replace {
+            users.replace_all(&settings.users);
+        }
+        Ok(())
+    };
+    while (settings.acl_replace || is_unreplicated(&directory.newest()))
+        && let Err(error) = change(&shared, edit).await
+    {
+        tracing::debug!("the configured users are not replicated yet: {error}");
+        sleep(SEED_INTERVAL).await;
+    }
+    report(&directory.newest(), &settings);
+}
+
+/// Says in the log which users count.
+fn report(users: &Users, settings: &Settings) {
+    const ADVICE: &str = "change them with ACL SETUSER or ACL LOAD";
+    let lines = |users: &Users| -> Vec<_> { users.iter().map(|user| user.describe()).collect() };
+    if settings.acl_replace {
+        tracing::warn!("the configured users replaced the cluster's; remove acl-replace now");
+    } else if is_unreplicated(&settings.users) && lines(users) != lines(&settings.users) {
+        tracing::warn!("the configured users have no effect: the replicated users count; {ADVICE}");
+    } else if users.version() > 0 {
+        tracing::info!("{} replicated users count; {ADVICE}", users.iter().len());
+    }
+    if !settings.requirepass.is_empty() && users.default_user().passwords().is_some() {
+        tracing::warn!("requirepass has no effect: the user default has replicated passwords");
+    }
+}
+
+/// Wakes all connections at each change, so that idle and waiting ones lose their rights too.
+pub async fn wake_at_changes(shared: Arc<Shared>) {
+    let mut users = shared.machine.users().subscribe();
+    while users.changed().await.is_ok() {
+        shared.clients.all().iter().for_each(|client| client.wake());
+    }
+}
+
+/// Brings the user of a connection up to date. `are_current` was found out before this call.
+#[inline]
+pub fn follow(shared: &Shared, session: &mut Session, are_current: bool) {
+    let directory = shared.machine.users();
+    if session.login.is_outdated(directory) {
+        session.follow_users(directory, shared.config.load().requirepass.expose());
+    }
+    if are_current {
+        session.login.confirm();
+    }
+}
+
+/// Notes in ACL LOG what a connection was refused.
+pub fn log(shared: &Shared, session: &Session, refusal: Refusal) {
+    let client = clients::line::of(&session.client, shared);
+    shared.machine.users().log.add(refusal, client);
+}

@@ -1,0 +1,31 @@
+//! The user who runs a script. The commands of the script have that user's permissions.
+
+use std::sync::Arc;
+
+use crate::acl::{Context, Directory, Refusal, User};
+use crate::commands::error::CommandError;
+
+/// Checks the commands of a script. The default allows all.
+#[derive(Clone, Debug, Default)]
+pub struct Caller(Option<(Arc<Directory>, Arc<User>)>);
+
+impl Caller {
+    /// For a script of this user.
+    #[inline]
+    pub fn new(directory: &Arc<Directory>, user: &Arc<User>) -> Self {
+        Self((!user.is_unrestricted()).then(|| (Arc::clone(directory), Arc::clone(user))))
+    }
+
+    /// The error for the script and the entry for ACL LOG, if the user may not run this request.
+    pub(super) fn refusal(&self, args: &[&[u8]]) -> Option<(CommandError, Refusal)> {
+        let (directory, user) = self.0.as_ref()?;
+        let command = directory.command(args)?;
+        let denial = user.check(command, args).err()?;
+        let text = format!(
+            "ERR ACL failure in script: {}",
+            denial.message(user, command)
+        );
+        let refusal = Refusal::of_command(denial, Context::Lua, user, command, args);
+        Some((CommandError::reply(text), refusal))
+    }
+}
