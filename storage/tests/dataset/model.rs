@@ -778,7 +778,6 @@ proptest! {
             world.bench.checkpoint();
         }
         prop_assert_eq!(a.bench.dataset.digest().unwrap(), b.bench.dataset.digest().unwrap());
-        let records = |world: &World| world.bench.engine.scan(b"", b"").collect::<Result<Vec<_>, _>>().unwrap();
-        prop_assert_eq!(records(&a), records(&b));
+        prop_assert_eq!(a.bench.live_records(), b.bench.live_records());
     }
 }

@@ -241,10 +241,9 @@ proptest! {
             replica.finish_checkpoint();
             replica.bench.checkpoint();
         }
-        let [moody, calm] = &replicas;
+        let [moody, calm] = &mut replicas;
         prop_assert_eq!(moody.bench.dataset.digest().unwrap(), calm.bench.dataset.digest().unwrap());
-        let records = |replica: &Replica| replica.bench.engine.scan(b"", b"").collect::<Result<Vec<_>, _>>().unwrap();
-        prop_assert_eq!(records(moody), records(calm));
+        prop_assert_eq!(moody.bench.live_records(), calm.bench.live_records());
         for replica in &mut replicas {
             replica.bench.reopen();
             replica.check(&model);

@@ -2,6 +2,7 @@
 
 use std::sync::Arc;
 
+use bytes::Bytes;
 use storage::dataset::{Dataset, DatasetOptions, Expiry, Txn, View};
 use storage::engine::Engine;
 use storage::engine::lsm::{LsmEngine, LsmOptions};
@@ -84,6 +85,15 @@ impl Bench {
         let done = checkpoint.run(&*self.engine).unwrap();
         self.dataset.checkpoint_done(done);
         true
+    }
+
+    /// The engine's records after the cleanup. Before it, replicas differ: one may never have written a copy that is deleted again.
+    pub(crate) fn live_records(&mut self) -> Vec<(Bytes, Bytes)> {
+        while let Some(cleanup) = self.dataset.next_cleanup() {
+            let done = cleanup.run(&*self.engine).unwrap();
+            self.dataset.cleanup_done(done);
+        }
+        self.engine.scan(b"", b"").map(Result::unwrap).collect()
     }
 
     /// Opens the data set anew from what is durable: nothing is in memory.
