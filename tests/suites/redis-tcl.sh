@@ -60,13 +60,16 @@ AT_ONCE=2
 test_unit() {
     local unit=$1 port=$2 out=$3 log=$CACHE/${1//\//-}.log failed=0 passed left
     # What is tagged so looks at the stream of commands that Redis's replicas get, or needs slots on several masters.
-    local tags="-needs:repl -cluster" server=(--host 127.0.0.1 --port "$port") support=$TINYKV_TCL
+    local tags="-needs:repl -cluster" server=(--host 127.0.0.1 --port "$port") support=$TINYKV_TCL source=$CACHE/redis
     if [[ " ${WITH_OWN_SERVERS[*]} " == *" $unit "* ]]; then
         # The support file connects before each test, and would be refused.
         tags+=" -repl" server=(--portcount 40) support=/dev/null
+        # Each run empties tests/tmp, where these servers keep their files.
+        source=$out.source
+        cp -a "$CACHE/redis" "$source"
     fi
     sed -n "s#^$unit: \(.*\) -- not begun: .*#\1#p" "$LEFT_OUT" >"$out.skipped"
-    (cd "$CACHE/redis" && TINYKV_TCL=$support timeout 1800 tclsh tests/test_helper.tcl "${server[@]}" --baseport $((port + 200)) --single "$unit" \
+    (cd "$source" && TINYKV_TCL=$support timeout 1800 tclsh tests/test_helper.tcl "${server[@]}" --baseport $((port + 200)) --single "$unit" \
         --durable --tags "$tags" --skipfile "$out.skipped" --clients 1 --no-latency) \
         >"$log" 2>&1 || true
     # Names, without colours; a name may hold anything but is followed by the time it took or by its file.

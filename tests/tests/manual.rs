@@ -224,6 +224,7 @@ fn is_live(name: &str) -> bool {
         "debug",
         "everysec",
         "allkeys-lru",
+        "allchannels",
         "normal 1 2 3",
         "900 1",
         "KEA",
