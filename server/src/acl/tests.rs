@@ -34,6 +34,7 @@ fn requests_are_checked_by_command_and_key() {
         ("+@all %W~k", "set k v", Ok(())),
         ("+@all %W~k", "set k v GET", Err(Key(1))),
         ("+@all %W~k", "lpop k", Err(Key(1))),
+        ("+@all %W~k", "hgetex k fields 1 f", Err(Key(1))),
         ("+@all %W~k", "strlen k", Ok(())),
         ("+@all %R~set", "bitfield set get u8 0", Ok(())),
         ("+@all %R~k", "bitfield k set u8 0 1", Err(Key(1))),

@@ -28,15 +28,17 @@ use crate::acl::{Refusal, Users};
 use crate::commands::error::{CommandError, CommandResult};
 use crate::config::Settings;
 use crate::raftstore::clock::monotonic_ns;
-use crate::session::{Reads, Session};
+use crate::session::{Client, Reads, Session};
 use crate::transport::ForwardReply;
 
 /// How long a Store trusts the leader's answer. All members must agree on it.
 const LEASE_NS: u64 = 1_000_000_000;
 /// How long a change waits for a silent Store: the lease, and a margin for the drift of clocks.
 const LEASE_END: Duration = Duration::from_nanos(LEASE_NS + LEASE_NS / 10);
-/// How long a command that needs no leader waits for the leader's users.
+/// How long a command that needs no leader waits for the leader's users, and a change for idle connections.
 const PATIENCE: Duration = Duration::from_millis(250);
+/// Between two checks of those connections.
+const FOLLOW_INTERVAL: Duration = Duration::from_millis(1);
 /// How often a change is made again because another Store's came first. Then it is refused.
 const MAX_TRIES: usize = 64;
 /// Between two tries to replicate the configured users.
@@ -175,6 +177,7 @@ async fn answer(
                 table: message.table,
             },
         );
+        until_connections_follow(shared).await;
         return Ok(answer);
     }
     if !shared.router.lease().is_valid() {
@@ -207,7 +210,20 @@ pub async fn change<T>(
             sleep_until(leases_end).await;
         }
     }
+    until_connections_follow(shared).await;
     Ok(result)
+}
+
+/// Gives idle connections the time to close, so that CLIENT LIST and PUBSUB no longer count them when a change is acknowledged.
+/// Permissions do not depend on this: a connection checks its user before each command and message.
+async fn until_connections_follow(shared: &Shared) {
+    let version = shared.machine.users().version();
+    let is_behind = |client: &Arc<Client>| !client.is_busy() && client.users_version() < version;
+    // A client that does not read its replies can stay behind for good.
+    let deadline = Instant::now() + PATIENCE;
+    while shared.clients.all().iter().any(is_behind) && Instant::now() < deadline {
+        sleep(FOLLOW_INTERVAL).await;
+    }
 }
 
 async fn commit<T>(

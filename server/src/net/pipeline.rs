@@ -47,7 +47,7 @@ pub(super) struct Pipeline {
     /// The most that the buffer had room for: what was consumed it does not tell any more, and keeps.
     held_bytes: usize,
     /// The connection is idle, and holds no buffer until something arrives.
-    is_resting: bool,
+    is_idle: bool,
 }
 
 impl Pipeline {
@@ -59,7 +59,7 @@ impl Pipeline {
             count: 0,
             consumed: 0,
             held_bytes: 0,
-            is_resting: false,
+            is_idle: false,
         }
     }
 
@@ -68,12 +68,12 @@ impl Pipeline {
         &mut self,
         stream: &mut (impl AsyncRead + Unpin),
     ) -> io::Result<usize> {
-        if !self.is_resting {
+        if !self.is_idle {
             return stream.read_buf(self.space()).await;
         }
         let mut first = [0; FIRST_BYTES];
         let received = stream.read(&mut first).await?;
-        self.is_resting = false;
+        self.is_idle = false;
         self.space().extend_from_slice(&first[..received]);
         Ok(received)
     }
@@ -84,7 +84,7 @@ impl Pipeline {
             self.buffer = BytesMut::new();
             self.requests = Vec::new();
             self.held_bytes = 0;
-            self.is_resting = true;
+            self.is_idle = true;
         }
     }
 

@@ -94,6 +94,7 @@ pub struct Client {
     pub subscribed: pubsub::Counts,
     /// Messages for it.
     pub mailbox: Arc<pubsub::Mailbox>,
+    users_version: AtomicU64,
     db: AtomicU8,
     protocol: AtomicU8,
     last_command: AtomicUsize,
@@ -183,6 +184,7 @@ impl Client {
             is_monitor: AtomicBool::new(false),
             listens: AtomicBool::new(false),
             is_paused: AtomicBool::new(false),
+            users_version: AtomicU64::new(0),
             rdb: Mutex::default(),
             subscribed: pubsub::Counts::default(),
             mailbox: Arc::new(pubsub::Mailbox::new(id)),
@@ -225,6 +227,15 @@ impl Client {
         self.note_prefixes(0);
         self.set_db(DbIndex(0));
         self.set_protocol(Protocol::Resp2);
+    }
+
+    pub(super) fn set_users_version(&self, version: u64) {
+        self.users_version.store(version, Ordering::Relaxed);
+    }
+
+    /// The newest version of the users that it has checked, and stays open with.
+    pub fn users_version(&self) -> u64 {
+        self.users_version.load(Ordering::Relaxed)
     }
 
     pub(super) fn set_db(&self, db: DbIndex) {

@@ -53,6 +53,7 @@ impl Session {
         });
         if let Some(user) = user {
             self.set_login(Login::new(users, user, password), true);
+            self.client.set_users_version(users.version());
         }
         user.is_some()
     }
@@ -78,6 +79,9 @@ impl Session {
             None => self.set_login(Login::new(&users, users.default_user(), None), false),
         }
         self.closing |= !self.may_listen(directory, &self.login.user);
+        if !self.closing {
+            self.client.set_users_version(users.version());
+        }
     }
 
     /// Whether the newest users end this connection. For a command that waits, and cannot change the session meanwhile.

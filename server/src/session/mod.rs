@@ -124,6 +124,7 @@ impl Session {
     /// A fresh connection.
     pub fn new(client: Arc<Client>, users: &Users, requirepass: &str) -> Self {
         client.names.write().user = users.default_user().name().clone();
+        client.set_users_version(users.version());
         Self {
             subscriptions: Subscriptions::new(Arc::clone(&client.mailbox)),
             client,

@@ -112,7 +112,7 @@ pub(super) static DOCS: &[Doc] = &[
     )
     .complexity("O(N)")
     .categories(&["@hash"])
-    .keys(&[KeySpec::new(1, 0, 1, &["RW", "update"])])
+    .keys(&[KeySpec::new(1, 0, 1, &["RW", "access", "update"])])
     .arguments(&[
         KEY,
         Argument::oneof(
