@@ -38,7 +38,6 @@ use tokio::sync::{mpsc, oneshot};
 use tokio::task::JoinSet;
 use tokio::time::timeout;
 
-use crate::allocator::resident;
 use crate::config::AppendFsync;
 use crate::dispatch::imports::{Importing, Totals};
 use crate::dispatch::outcome::{self, Failure};
@@ -67,9 +66,6 @@ const BUFFER_BYTES: usize = 256 << 10;
 
 /// Between two messages about progress.
 const PROGRESS_INTERVAL: Duration = Duration::from_secs(2);
-
-/// Before a batch, while too much is resident.
-const MEMORY_PAUSE: Duration = Duration::from_millis(20);
 
 /// Between two tries while no Store leads.
 const RETRY_INTERVAL: Duration = Duration::from_millis(20);
@@ -293,7 +289,6 @@ async fn load_keys(
         {
             advance(executed??);
         }
-        wait_for_memory(shared).await;
         under_way.spawn(execute(Arc::clone(shared), batch));
     }
     while let Some(executed) = under_way.join_next().await {
@@ -301,15 +296,6 @@ async fn load_keys(
     }
     let ended = thread.join();
     ended.map_err(|_| anyhow::anyhow!("the import's thread panicked"))?
-}
-
-/// Pauses once while the process is above its target: an import fills memory faster than the Store drops objects.
-async fn wait_for_memory(shared: &Shared) {
-    let settings = shared.config.snapshot();
-    let target = resident::target_bytes(settings.maxmemory_bytes);
-    if !settings.maxmemory_policy.evicts() && target.is_some() && resident::bytes() > target {
-        tokio::time::sleep(MEMORY_PAUSE).await;
-    }
 }
 
 fn batches_under_way(maxmemory_bytes: u64) -> usize {
