@@ -276,7 +276,11 @@ async fn load_keys(
     };
     // Dropped when one fails, the others are forgotten.
     let mut under_way = JoinSet::new();
-    let most_under_way = batches_under_way(shared.config.load().maxmemory_bytes);
+    let maxmemory_bytes = shared.config.load().maxmemory_bytes;
+    let most_under_way = batches_under_way(maxmemory_bytes);
+    // An import fills memory faster than the budget for data adapts, and dropped objects leave holes that stay resident.
+    let mut headroom = shared.machine.dataset().read().headroom();
+    headroom.set(maxmemory_bytes / 2);
     let mut is_marked = false;
     while let Some(batch) = arriving.recv().await {
         if !is_marked {
