@@ -5,7 +5,6 @@
 
 need redis-server redis-server
 need redis-cli redis-tools
-need python3 python3
 need_redis_source
 
 ASSETS=$WORK/assets
@@ -29,18 +28,6 @@ content() {
     done
 }
 
-# as_version_6 FILE: TinyKV reads files of version 6 on. The values of older files are the same; they have no checksum, for which
-# eight zeros stand.
-as_version_6() {
-    python3 - "$1" "$WORK/import.rdb" <<'END'
-import sys
-content = open(sys.argv[1], "rb").read()
-if content[5:9] < b"0005":
-    content = content[:5] + b"0006" + content[9:] + bytes(8)
-open(sys.argv[2], "wb").write(content)
-END
-}
-
 # imports FILE: what both servers have of it must be the same.
 imports() {
     local name=$1 theirs
@@ -51,8 +38,7 @@ imports() {
     redis-server --bind 127.0.0.1 --port "$theirs" --save "" --dir "$WORK/redis-$name" >"$WORK/redis-$name.log" 2>&1 &
     PIDS+=("$!")
     await "$theirs" "redis-$name"
-    as_version_6 "$ASSETS/$name.rdb"
-    start_server --import "$WORK/import.rdb"
+    start_server --import "$ASSETS/$name.rdb"
     content "$theirs" >"$WORK/theirs"
     content "$PORT" >"$WORK/ours"
     diff "$WORK/theirs" "$WORK/ours" >"$WORK/difference" || { cat "$WORK/difference" >&2; fail "$name.rdb is imported as something else"; }
@@ -63,14 +49,13 @@ imports() {
 refuses() {
     free_port
     launch "$PORT" "broken-$1" --import "$ASSETS/$1.rdb"
+    timeout 60 tail --pid "$PID" -f /dev/null || fail "the server keeps running with $1.rdb"
     ! wait "$PID" || fail "$1.rdb was imported"
     holds 'key ".*" of database 0: ERR Bad data format' <"$WORK/broken-$1.log" || { cat "$WORK/broken-$1.log" >&2; fail "$1.rdb"; }
     echo "$1.rdb: refused"
 }
 
-for file in encodings hash-ziplist hash-zipmap list-quicklist zset-ziplist; do
+for file in encodings hash-ziplist hash-zipmap list-quicklist zset-ziplist corrupt_empty_keys; do
     imports "$file"
 done
-for file in corrupt_empty_keys corrupt_ziplist; do
-    refuses "$file"
-done
+refuses corrupt_ziplist
