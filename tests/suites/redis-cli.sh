@@ -71,7 +71,7 @@ use_redis_conf() {
     PIDS+=("$!")
     await "$PORT" redis-conf
     expect "redis.conf" everysec "$(cli config get appendfsync | tail -1)"
-    holds "'appendonly': 'no' is ignored" <"$WORK/redis-conf.log" || fail "no notice about appendonly"
+    holds "'appendonly' has no effect: every write goes to the log" <"$WORK/redis-conf.log" || fail "no notice about appendonly"
 }
 
 # How many tests redis-benchmark 7.0 runs unless it is told which; newer ones run more.
