@@ -89,6 +89,7 @@ pub use loading::{Admission, Changes, Load, LoadId, Loaded};
 pub use object::Object;
 pub use part::{
     ElementNames, LongSelection, Point, RankSelection, RankSpan, Search, Searched, Selection,
+    index_range,
 };
 pub use position::slot_of;
 pub use prepared::{Offer, Preparation, PreparedValue};

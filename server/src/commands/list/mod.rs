@@ -8,7 +8,7 @@ mod points;
 mod position;
 
 use resp::Writer;
-use storage::dataset::Object;
+use storage::dataset::{Object, index_range};
 use storage::level::WAITS;
 use storage::types::{End, Item, ListRef};
 
@@ -155,21 +155,6 @@ fn notify_removal(ctx: &mut WriteContext<'_, '_>, event: &'static str, key: &[u8
     }
 }
 
-/// The half-open range of `len` elements that a first and a last index mean, both included, negative ones counted from the
-/// end. Empty ranges are `None`.
-fn resolve(start: i64, stop: i64, len: usize) -> Option<(usize, usize)> {
-    let len = i64::try_from(len).unwrap_or(i64::MAX);
-    let from_end = |index: i64| {
-        if index < 0 {
-            index.saturating_add(len)
-        } else {
-            index
-        }
-    };
-    let (start, stop) = (from_end(start).max(0), from_end(stop).min(len - 1));
-    (start <= stop && start < len).then(|| (start as usize, stop as usize + 1))
-}
-
 /// The place that an index means, negative ones counted from the end; none outside.
 fn place(index: i64, len: usize) -> Option<usize> {
     let at = if index < 0 {
@@ -186,13 +171,13 @@ mod tests {
 
     #[test]
     fn ranges_and_places() {
-        assert_eq!(resolve(0, -1, 5), Some((0, 5)));
-        assert_eq!(resolve(-3, 100, 5), Some((2, 5)));
-        assert_eq!(resolve(i64::MIN, i64::MAX, 5), Some((0, 5)));
-        assert_eq!(resolve(5, 9, 5), None);
-        assert_eq!(resolve(3, 2, 5), None);
-        assert_eq!(resolve(0, -1, 0), None);
-        assert_eq!(resolve(0, i64::MIN, 5), None);
+        assert_eq!(index_range(0, -1, 5), Some((0, 5)));
+        assert_eq!(index_range(-3, 100, 5), Some((2, 5)));
+        assert_eq!(index_range(i64::MIN, i64::MAX, 5), Some((0, 5)));
+        assert_eq!(index_range(5, 9, 5), None);
+        assert_eq!(index_range(3, 2, 5), None);
+        assert_eq!(index_range(0, -1, 0), None);
+        assert_eq!(index_range(0, i64::MIN, 5), None);
         assert_eq!((place(-1, 5), place(4, 5)), (Some(4), Some(4)));
         assert_eq!(
             (place(-6, 5), place(5, 5), place(i64::MIN, 5)),

@@ -5,7 +5,7 @@ use resp::Writer;
 use super::super::args::Args;
 use super::super::context::{ReadContext, WriteContext};
 use super::super::error::{CommandError, CommandResult};
-use super::{length, list, notify_removal, place, resolve, write_item};
+use super::{index_range, length, list, notify_removal, place, write_item};
 
 /// LLEN key
 pub(super) fn llen(
@@ -53,7 +53,7 @@ pub(super) fn lrange(
         return Ok(());
     };
     let list = list(&object)?;
-    let Some((from, to)) = resolve(start, stop, list.len()) else {
+    let Some((from, to)) = index_range(start, stop, list.len()) else {
         out.array(0);
         return Ok(());
     };
@@ -96,7 +96,7 @@ pub(super) fn ltrim(
         out.ok();
         return Ok(());
     };
-    let (from, to) = resolve(start, stop, len).unwrap_or((0, 0));
+    let (from, to) = index_range(start, stop, len).unwrap_or((0, 0));
     if from == to {
         ctx.txn.remove(key)?;
     } else {

@@ -2,7 +2,7 @@
 
 use bytes::Bytes;
 
-use super::reader::{ElementReader, PART_MAX_NODES, PartElements, PartRecords, resolve};
+use super::reader::{ElementReader, PART_MAX_NODES, PartElements, PartRecords, index_range};
 use super::selection::Selection;
 use crate::Result;
 use crate::dataset::collection::{Collected, IsCollected};
@@ -135,7 +135,7 @@ impl ListReach {
         let (head, tail) = match *selection {
             Selection::Add(End::Head) => (read(0), None),
             Selection::Add(End::Tail) => (None, read(0)),
-            Selection::Range { start, stop } => match resolve(start, stop, len) {
+            Selection::Range { start, stop } => match index_range(start, stop, len) {
                 None => (None, None),
                 Some((from, to)) if to <= len - from => (read(to), None),
                 Some((from, _)) => (None, read(len - from)),
@@ -170,7 +170,7 @@ impl Selection {
                 let head = head.min(len);
                 (head, tail.min(len - head))
             }
-            Self::KeepRange { start, stop } => match resolve(start, stop, len) {
+            Self::KeepRange { start, stop } => match index_range(start, stop, len) {
                 None => (len, 0),
                 Some((from, to)) => (from, len - to),
             },

@@ -21,6 +21,7 @@ pub(super) use self::ranks::Effort;
 pub use self::ranks::{RankSelection, RankSpan};
 pub(super) use self::reader::ElementReader;
 use self::reader::PartElements;
+pub use self::reader::index_range;
 pub use self::search::{Search, Searched};
 pub(super) use self::selection::Focus;
 use self::selection::{DRAWN_MAX, WALKED_MAX};

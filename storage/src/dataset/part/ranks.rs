@@ -4,7 +4,7 @@ use std::ops::Bound;
 
 use bytes::Bytes;
 
-use super::reader::{ElementReader, PartElements, PartRecords, resolve};
+use super::reader::{ElementReader, PartElements, PartRecords, index_range};
 use super::search::Searched;
 use crate::Result;
 use crate::dataset::layers::By;
@@ -124,7 +124,7 @@ impl<'d> ElementReader<'d> {
         let all = (before_score(first, false), before_score(last, true));
         match selection {
             &RankSelection::Ranks { start, stop } => {
-                let Some((from, to)) = resolve(start, stop, len) else {
+                let Some((from, to)) = index_range(start, stop, len) else {
                     return Ok(Some(PartElements::default()));
                 };
                 let backwards = to > len - from;

@@ -91,7 +91,8 @@ impl<'d> ElementReader<'d> {
 }
 
 /// The half-open range of elements that a first and a last index mean, negative ones counted from the end; none if it is empty.
-pub(in crate::dataset) fn resolve(start: i64, stop: i64, len: usize) -> Option<(usize, usize)> {
+#[inline]
+pub fn index_range(start: i64, stop: i64, len: usize) -> Option<(usize, usize)> {
     let len = i64::try_from(len).unwrap_or(i64::MAX);
     let from_end = |index: i64| {
         if index < 0 {
@@ -101,5 +102,5 @@ pub(in crate::dataset) fn resolve(start: i64, stop: i64, len: usize) -> Option<(
         }
     };
     let (start, stop) = (from_end(start).max(0), from_end(stop).min(len - 1));
-    (start <= stop).then_some((start as usize, stop as usize + 1))
+    (start <= stop).then(|| (start as usize, stop as usize + 1))
 }
