@@ -1,0 +1,143 @@
+# Three nodes. They need an image, and the Secret tinykv with the keys password and cluster-secret. See docs/installing.md.
+
+# For clients. Any node that is ready serves any command.
+apiVersion: v1
+kind: Service
+metadata:
+  name: tinykv
+spec:
+  selector:
+    app.kubernetes.io/name: tinykv
+  ports:
+    - {name: client, port: 6379, targetPort: client}
+---
+# Gives the nodes their names. They must find each other before they are ready.
+apiVersion: v1
+kind: Service
+metadata:
+  name: tinykv-nodes
+spec:
+  clusterIP: None
+  publishNotReadyAddresses: true
+  selector:
+    app.kubernetes.io/name: tinykv
+  ports:
+    - {name: client, port: 6379, targetPort: client}
+    - {name: peer, port: 16379, targetPort: peer}
+    - {name: metrics, port: 9121, targetPort: metrics}
+---
+apiVersion: policy/v1
+kind: PodDisruptionBudget
+metadata:
+  name: tinykv
+spec:
+  maxUnavailable: 1
+  selector:
+    matchLabels:
+      app.kubernetes.io/name: tinykv
+---
+apiVersion: apps/v1
+kind: StatefulSet
+metadata:
+  name: tinykv
+spec:
+  # As many as TINYKV_HOSTS names. Choose both before the first start.
+  replicas: 3
+  serviceName: tinykv-nodes
+  # No node is ready before a majority runs.
+  podManagementPolicy: Parallel
+  updateStrategy:
+    type: RollingUpdate
+  # Time for a restarted node to catch up before the next one stops.
+  minReadySeconds: 10
+  selector:
+    matchLabels:
+      app.kubernetes.io/name: tinykv
+  template:
+    metadata:
+      labels:
+        app.kubernetes.io/name: tinykv
+    spec:
+      automountServiceAccountToken: false
+      enableServiceLinks: false
+      terminationGracePeriodSeconds: 60
+      securityContext:
+        runAsNonRoot: true
+        runAsUser: 999
+        runAsGroup: 999
+        fsGroup: 999
+        fsGroupChangePolicy: OnRootMismatch
+        seccompProfile:
+          type: RuntimeDefault
+      # One node on each machine, if there are enough machines.
+      topologySpreadConstraints:
+        - topologyKey: kubernetes.io/hostname
+          maxSkew: 1
+          whenUnsatisfiable: DoNotSchedule
+          nodeTaintsPolicy: Honor
+          labelSelector:
+            matchLabels:
+              app.kubernetes.io/name: tinykv
+      containers:
+        - name: tinykv
+          image: tinykv:local
+          # Keep maxmemory at half of the memory limit. The data may be larger.
+          args: [--maxmemory, 512mb, --cluster-secret-file, /etc/tinykv/cluster-secret]
+          env:
+            - name: NAMESPACE
+              valueFrom:
+                fieldRef:
+                  fieldPath: metadata.namespace
+            - name: TINYKV_HOSTS
+              value: >-
+                tinykv-0.tinykv-nodes.$(NAMESPACE).svc
+                tinykv-1.tinykv-nodes.$(NAMESPACE).svc
+                tinykv-2.tinykv-nodes.$(NAMESPACE).svc
+            - name: TINYKV_PASSWORD_FILE
+              value: /etc/tinykv/password
+          ports:
+            - {name: client, containerPort: 6379}
+            - {name: peer, containerPort: 16379}
+            - {name: metrics, containerPort: 9121}
+          startupProbe:
+            httpGet: {path: /healthz, port: metrics}
+            periodSeconds: 2
+            failureThreshold: 900
+          livenessProbe:
+            httpGet: {path: /healthz, port: metrics}
+            periodSeconds: 10
+            timeoutSeconds: 5
+            failureThreshold: 6
+          readinessProbe:
+            httpGet: {path: /readyz, port: metrics}
+            periodSeconds: 2
+            timeoutSeconds: 2
+            failureThreshold: 3
+          lifecycle:
+            # The Service needs a moment to stop sending new clients here.
+            preStop:
+              exec:
+                command: [sleep, "3"]
+          resources:
+            requests: {cpu: 250m, memory: 1Gi}
+            limits: {memory: 1Gi}
+          securityContext:
+            allowPrivilegeEscalation: false
+            readOnlyRootFilesystem: true
+            capabilities:
+              drop: [ALL]
+          volumeMounts:
+            - {name: data, mountPath: /data}
+            - {name: secrets, mountPath: /etc/tinykv, readOnly: true}
+      volumes:
+        - name: secrets
+          secret:
+            secretName: tinykv
+  volumeClaimTemplates:
+    - metadata:
+        name: data
+      spec:
+        accessModes: [ReadWriteOnce]
+        resources:
+          requests:
+            storage: 10Gi
