@@ -1,7 +1,7 @@
 //! The TinyKV server: clients' connections, commands, the Raft loop, the links between Stores.
 //!
 //! Dependencies point one way: `server` (the wiring) → `net` → `connection`, `admin` → `dispatch` → `session`, `machine`,
-//! `raftstore`, `transport`, `tracking`, `pubsub` → `acl` → `commands` → the crate `storage`.
+//! `raftstore`, `transport`, `tracking`, `pubsub` → `acl`, `insight` → `commands` → the crate `storage`.
 
 pub mod acl;
 pub mod admin;
@@ -14,6 +14,7 @@ pub mod dispatch;
 pub mod dump_file;
 pub mod identity;
 pub mod import;
+pub mod insight;
 mod join;
 pub mod logging;
 pub mod machine;

@@ -40,6 +40,7 @@ use crate::dump_file;
 use crate::identity::{self, Identity};
 use crate::import::unfinished::{self, Left, Trigger};
 use crate::import::{self, Order};
+use crate::insight::{Event, Insight};
 use crate::machine::{Machine, Outstanding};
 use crate::net::{IoThreads, Listeners};
 use crate::next_start::{self, NextStart};
@@ -100,7 +101,8 @@ pub fn run(config: Config) -> anyhow::Result<End> {
     next_start::clear(&settings.dir, next.as_ref())?;
     let left = unfinished::look(&settings)?;
     let reserve = open_reserve(&settings)?;
-    let engines = open_engines(&settings, &obsolete, &reserve)?;
+    let insight = Arc::new(Insight::default());
+    let engines = open_engines(&settings, &obsolete, &reserve, &insight)?;
     next_start::run(&settings, &engines, next)?;
     if let Some(next) = rejoin::reconsider(&settings, &tls, &engines)? {
         next_start::note(&settings.dir, &next)?;
@@ -124,6 +126,7 @@ pub fn run(config: Config) -> anyhow::Result<End> {
     let commands = registry.entries().iter().map(|entry| entry.profile);
     let machine = Machine::new(Arc::new(RwLock::new(dataset)))
         .recognising(outstanding)
+        .with_insight(insight)
         .with_users(acl::Directory::new(settings.users.clone(), commands))?;
     let links = Arc::new(Links::default());
     let live = Live {
@@ -144,6 +147,8 @@ pub fn run(config: Config) -> anyhow::Result<End> {
         birth: identity.birth,
         router: store.router().clone(),
         machine,
+        engines: engines.clone(),
+        reserve: Arc::clone(&live.reserve),
         registry,
         run_id: identity::random_hex()?,
         active_expire: live.active_expire,
@@ -275,6 +280,7 @@ fn open_engines(
     settings: &Settings,
     obsolete: &Obsolete,
     reserve: &Arc<Reserve>,
+    insight: &Arc<Insight>,
 ) -> anyhow::Result<Engines> {
     let dir = &settings.dir;
     let open = |name: &str, options: LsmOptions| -> anyhow::Result<Arc<LsmEngine>> {
@@ -291,6 +297,7 @@ fn open_engines(
         cache_bytes: part_of_memory(settings, settings.block_cache_size_bytes, BLOCK_CACHE_PARTS),
         obsolete: Some(Arc::new(move |key, value| obsolete.is_obsolete(key, value))),
         reserve: Some(Arc::clone(reserve)),
+        stopwatch: Some(insight.stopwatch(Event::Compaction)),
         ..LsmOptions::kv()
     };
     let raft = LsmOptions {
@@ -444,7 +451,7 @@ async fn serve(
         never = seeding.run_until(std::future::pending::<std::convert::Infallible>()) => match never {},
         accepted = accept => return accepted.map(|()| End::Stopped),
         failed = become_ready(shared, settings, &left, addresses) => match failed? {},
-        never = admin::watch_memory(shared) => match never {},
+        never = admin::watch::run(shared) => match never {},
         never = cold_expiry::sweep(shared) => match never {},
         never = eviction::keep_room(shared) => match never {},
         never = announce::keep_address(shared) => match never {},

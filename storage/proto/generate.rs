@@ -7,7 +7,7 @@ use std::path::Path;
 use anyhow::{Context, ensure};
 
 /// The package of each file is its name below `tinykv`.
-const PACKAGES: [&str; 3] = ["command", "store", "raft"];
+const PACKAGES: [&str; 4] = ["command", "insight", "store", "raft"];
 
 fn main() -> anyhow::Result<()> {
     let check = std::env::args().any(|arg| arg == "--check");
@@ -17,6 +17,7 @@ fn main() -> anyhow::Result<()> {
     prost_build::Config::new()
         .out_dir(out.path())
         .bytes(["."])
+        .btree_map(["."])
         // What few requests have: a request is moved several times on its way into an entry.
         .boxed(".tinykv.command.Request.made_for")
         .boxed(".tinykv.command.Request.origin")

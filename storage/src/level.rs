@@ -13,6 +13,7 @@
 //! | 1 | PFDEBUG |
 //! | 2 | transactions, scripts and functions; commands that wait |
 //! | 3 | CLIENT TRACKING: entries tell whose reads they hold; PUBLISH in scripts; large strings in pieces; elements in the slot of a former key; newer payloads in RESTORE; users |
+//! | 4 | scripts and users know of SLOWLOG, LATENCY, HOTKEYS and their kin; XREAD `+` and HSCAN NOVALUES in scripts; `hll-sparse-max-bytes` |
 
 use std::fmt;
 
@@ -24,7 +25,7 @@ pub struct Level(pub u32);
 pub const FIRST: Level = Level(0);
 
 /// The greatest level that this version executes.
-pub const NEWEST: Level = Level(3);
+pub const NEWEST: Level = Level(4);
 
 /// From here on entries hold transactions, and checkpoints what decides them.
 pub const TRANSACTIONS: Level = Level(2);
@@ -52,6 +53,15 @@ pub const NEWER_PAYLOADS: Level = Level(3);
 
 /// From here on entries replace the users, checkpoints hold them, and scripts have their user's permissions.
 pub const USERS: Level = Level(3);
+
+/// From here on scripts and rules of users know of SLOWLOG, LATENCY, HOTKEYS, MODULE, PFSELFTEST and all of MEMORY.
+pub const INSIGHT: Level = Level(4);
+
+/// From here on scripts may use XREAD with `+`, and HSCAN with NOVALUES.
+pub const READS_OF_7_4: Level = Level(4);
+
+/// From here on HyperLogLogs follow `hll-sparse-max-bytes`.
+pub const SPARSE_LIMIT: Level = Level(4);
 
 impl fmt::Display for Level {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {

@@ -8,6 +8,7 @@
 . "$(dirname "$0")/lib.sh"
 
 UNITS=(unit/type/string unit/type/incr unit/type/hash unit/type/set unit/type/list unit/type/list-2 unit/type/list-3 unit/sort unit/type/zset unit/type/stream unit/type/stream-cgroups unit/bitops unit/bitfield unit/hyperloglog unit/dump unit/other unit/geo unit/expire unit/keyspace unit/scan unit/protocol unit/info unit/introspection unit/introspection-2 unit/pause unit/querybuf unit/limits unit/client-eviction unit/printver unit/multi unit/scripting unit/functions unit/pubsub unit/pubsubshard unit/tracking unit/replybufsize)
+UNITS+=(unit/slowlog unit/latency-monitor unit/lazyfree integration/redis-cli)
 # These start servers themselves, each with a configuration of its own.
 WITH_OWN_SERVERS=(unit/acl unit/acl-v2 unit/auth)
 UNITS+=("${WITH_OWN_SERVERS[@]}")

@@ -14,6 +14,7 @@ const TOP: &[&str] = &[
     "README.md",
     "benches",
     "docs",
+    "packaging",
     "resp",
     "server",
     "storage",
@@ -114,6 +115,18 @@ const ARROWS: &[(&str, &[&str])] = &[
         &["net", "admin", "raftstore", "transport"],
     ),
     ("server/src/admin", &["net"]),
+    (
+        "server/src/insight",
+        &[
+            "net",
+            "session",
+            "dispatch",
+            "admin",
+            "machine",
+            "raftstore",
+            "config",
+        ],
+    ),
 ];
 
 /// The top folder.

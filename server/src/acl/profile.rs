@@ -5,7 +5,8 @@ use std::ops::Range;
 use crate::commands::docs::{self, CATEGORIES, KeySpec};
 use crate::commands::spec::{Group, Spec};
 
-/// Commands of Redis that do not exist here, or not with all subcommands. Rules may name them, so that ACL files of Redis load.
+/// Rules may name these commands with any subcommand, whether it exists here or not, so that ACL files of Redis load. Stored rules must
+/// stay readable: no name ever leaves this list.
 const ELSEWHERE: [&str; 12] = [
     "cluster",
     "failover",

@@ -1,5 +1,7 @@
 //! A selector: commands, keys and channels that may be used together. A request must fit one selector of its user as a whole.
 
+use storage::level::{INSIGHT, Level, USERS};
+
 use super::error::{Denial, Mistake};
 use super::profile::{self, Channels, KeyAccess, Profile};
 use crate::commands::spec::Flags;
@@ -247,6 +249,12 @@ impl Selector {
                     glob::matches(allowed, name)
                 }
         })
+    }
+
+    /// The level from which all members can read these rules.
+    pub fn needs_level(&self) -> Level {
+        let is_newer = self.commands.iter().any(|rule| rule.name == "hotkeys");
+        if is_newer { INSIGHT } else { USERS }
     }
 
     /// The rules about commands.

@@ -115,6 +115,7 @@ fn config_set(call: &AdminCall, args: &mut Args<'_>, out: &mut Writer<'_>) -> Co
 fn config_resetstat(call: &AdminCall, _: &mut Args<'_>, out: &mut Writer<'_>) -> CommandResult {
     call.shared.machine.change_unless_busy()?.reset_stats();
     call.shared.stats.reset();
+    call.shared.machine.insight().reset();
     call.shared.machine.users().log.reset_totals();
     call.shared.machine.called().reset();
     out.ok();

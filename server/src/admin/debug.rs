@@ -57,6 +57,7 @@ fn debug(call: AdminCall) -> AdminFuture {
                 populate::populate(&call, args).await?;
                 ok(&call)
             }
+            (b"error", [text]) => Err(CommandError::quoting([text])),
             (b"digest", []) => digest(&call).await,
             (b"help", []) => encode(&call, |out| {
                 help(out);
@@ -246,6 +247,7 @@ fn help(out: &mut Writer<'_>) {
                 "Digest of all data; equal on nodes that are equally far in the log.",
             ),
             ("DIGEST-VALUE <key> [<key> ...]", "Digests of values."),
+            ("ERROR <text>", "Answer with this error."),
             ("LOADAOF", "As RELOAD."),
             ("LOG <message>", "Write a message to the log."),
             ("OBJECT <key>", "Describe the value of a key."),

@@ -13,12 +13,14 @@
 //! | [`replication`] | ROLE, WAIT |
 //! | [`cluster`] | CLUSTER |
 //! | [`save`] | SAVE, BGSAVE, LASTSAVE, BGREWRITEAOF |
-//! | [`server`] | TIME, SHUTDOWN, LOLWUT |
+//! | [`server`] | TIME, SHUTDOWN, LOLWUT, MODULE, PFSELFTEST |
 //! | [`debug`] | DEBUG |
 //! | [`pubsub`] | PUBLISH, SPUBLISH, PUBSUB |
 //! | [`clients`] | CLIENT LIST, KILL, UNBLOCK, PAUSE, UNPAUSE |
 //! | `settle` | waiting for memory and disk |
-//! | [`process`] | what the operating system says of this process |
+//! | [`slowlog`], [`latency`], [`hotkeys`], [`memory`] | SLOWLOG, LATENCY, HOTKEYS; MEMORY of the whole process |
+//! | [`metrics`] | the text for Prometheus |
+//! | [`watch`] | what is measured or tidied at intervals |
 
 pub mod acl;
 pub mod answer;
@@ -26,10 +28,13 @@ pub mod clients;
 pub mod cluster;
 pub mod config;
 pub mod debug;
+pub mod hotkeys;
 pub mod info;
 pub mod introspect;
+pub mod latency;
+pub mod memory;
+pub mod metrics;
 mod populate;
-pub mod process;
 pub mod pubsub;
 pub mod raft;
 pub mod replicas;
@@ -38,22 +43,20 @@ pub mod save;
 pub mod scripts;
 pub mod server;
 mod settle;
+pub mod slowlog;
 pub mod sync;
+pub mod watch;
 
-use std::convert::Infallible;
 use std::sync::Arc;
-use std::sync::atomic::Ordering;
-use std::time::Duration;
 
 use storage::dataset::Dataset;
 
-use crate::allocator;
-use crate::config::{Settings, collections, tls};
+use crate::config::{Settings, collections, insight, tls};
 use crate::dispatch::{AdminCommand, Shared, closing};
 use crate::raftstore::{SharedLimits, SharedPriority};
 
 /// The tables of admin commands.
-pub static FAMILIES: [&[AdminCommand]; 14] = [
+pub static FAMILIES: [&[AdminCommand]; 18] = [
     acl::COMMANDS,
     config::COMMANDS,
     introspect::COMMANDS,
@@ -68,36 +71,11 @@ pub static FAMILIES: [&[AdminCommand]; 14] = [
     scripts::SUBCOMMANDS,
     clients::SUBCOMMANDS,
     pubsub::COMMANDS,
+    slowlog::COMMANDS,
+    latency::COMMANDS,
+    hotkeys::COMMANDS,
+    memory::SUBCOMMANDS,
 ];
-
-/// How often memory is looked at for its peak.
-const PEAK_INTERVAL: Duration = Duration::from_millis(100);
-
-/// So many looks later what large buffers took is given back, and clients are looked at.
-const LOOKS_PER_TIDYING: u32 = 5;
-
-/// Keeps the peak of used memory, has freed buffers given back, and closes idle clients, for as long as it is polled.
-pub async fn watch_memory(shared: &Shared) -> Infallible {
-    let mut look = 0u32;
-    loop {
-        tokio::time::sleep(PEAK_INTERVAL).await;
-        look = look.wrapping_add(1);
-        if look.is_multiple_of(LOOKS_PER_TIDYING) {
-            allocator::ask_for_freed();
-            closing::look(shared);
-        }
-        // Under a writer that holds the lock the next look will do.
-        let dataset = shared.machine.dataset().try_read();
-        let Some(dataset_bytes) = dataset.map(|dataset| dataset.memory_used()) else {
-            continue;
-        };
-        let used = dataset_bytes + shared.clients.memory_bytes();
-        shared
-            .stats
-            .memory_peak_bytes
-            .fetch_max(used, Ordering::Relaxed);
-    }
-}
 
 /// Lets CONFIG SET take effect in the running Store.
 pub fn install_hooks(shared: &Arc<Shared>, limits: &SharedLimits, priority: &SharedPriority) {
@@ -169,6 +147,18 @@ pub fn install_hooks(shared: &Arc<Shared>, limits: &SharedLimits, priority: &Sha
             Ok(())
         });
     }
+    shared
+        .config
+        .load()
+        .insight
+        .apply_to(shared.machine.insight());
+    for row in insight::ROWS {
+        let insight = Arc::clone(shared.machine.insight());
+        shared.config.on_set(row.name, move |settings| {
+            settings.insight.apply_to(&insight);
+            Ok(())
+        });
+    }
     for row in collections::ROWS {
         let limits = limits.clone();
         shared.config.on_set(row.name, move |settings| {
@@ -211,6 +201,7 @@ mod tests {
         for row in rows
             .filter(redis_s)
             .flat_map(|row| std::iter::once(row).chain(row.subcommands))
+            .filter(|row| row.spec.name != "slowlog|stages")
         {
             assert!(docs::of(row.spec.name).is_some(), "{}", row.spec.name);
             docs::assert_as_in_redis(&row.spec);

@@ -24,8 +24,12 @@ pub static COMMANDS: &[AdminCommand] = &[
     AdminCommand::new("role", 1, Group::Server, |call| now(call, role))
         .flags(Flags::LOADING.with(Flags::STALE).with(Flags::NOSCRIPT))
         .fast(),
-    AdminCommand::new("wait", 3, Group::Generic, wait).flags(Flags::BLOCKING),
-    AdminCommand::new("waitaof", 4, Group::Generic, wait_aof).flags(Flags::NOSCRIPT),
+    AdminCommand::new("wait", 3, Group::Generic, wait)
+        .waits_on_purpose()
+        .flags(Flags::BLOCKING),
+    AdminCommand::new("waitaof", 4, Group::Generic, wait_aof)
+        .waits_on_purpose()
+        .flags(Flags::NOSCRIPT),
 ];
 
 /// ROLE: this Store serves every client as a master would, unless its clients look for the one master.

@@ -1,12 +1,13 @@
-//! TIME, SHUTDOWN, LOLWUT.
+//! TIME, SHUTDOWN, LOLWUT, MODULE, PFSELFTEST.
 
 use std::time::{SystemTime, UNIX_EPOCH};
 
-use super::answer::now;
 use resp::Writer;
 
+use super::answer::{self, now, subcommand_now};
 use crate::commands::args::Args;
 use crate::commands::error::{CommandError, CommandResult};
+use crate::commands::hyperloglog::self_test;
 use crate::commands::spec::{Flags, Group};
 use crate::dispatch::shared::Stop;
 use crate::dispatch::{AdminCall, AdminCommand, AdminFuture};
@@ -29,6 +30,23 @@ pub static COMMANDS: &[AdminCommand] = &[
     AdminCommand::new("lolwut", -1, Group::Server, |call| now(call, lolwut))
         .flags(Flags::READONLY)
         .fast(),
+    AdminCommand::new("module", -2, Group::Server, |call| {
+        subcommand_now(call, module_help)
+    })
+    .subcommands(&[
+        AdminCommand::new("module|list", 2, Group::Server, |call| {
+            subcommand_now(call, module_list)
+        })
+        .flags(Flags::ADMIN.with(Flags::NOSCRIPT)),
+        AdminCommand::new("module|help", 2, Group::Server, |call| {
+            subcommand_now(call, module_help)
+        })
+        .flags(ANY_TIME),
+    ]),
+    AdminCommand::new("pfselftest", 1, Group::HyperLogLog, |call| {
+        now(call, pfselftest)
+    })
+    .flags(Flags::ADMIN),
 ];
 
 /// TIME: Unix time as seconds and microseconds.
@@ -113,6 +131,27 @@ fn lolwut(_: &AdminCall, args: &mut Args<'_>, out: &mut Writer<'_>) -> CommandRe
     let text = format!("{picture}\nTinyKV ver. {TINYKV_VERSION}, Redis ver. {REDIS_VERSION}\n");
     out.verbatim("txt", text.as_bytes());
     Ok(())
+}
+
+/// MODULE LIST
+fn module_list(_: &AdminCall, _: &mut Args<'_>, out: &mut Writer<'_>) -> CommandResult {
+    out.array(0);
+    Ok(())
+}
+
+/// MODULE HELP
+fn module_help(_: &AdminCall, _: &mut Args<'_>, out: &mut Writer<'_>) -> CommandResult {
+    answer::help(
+        "MODULE",
+        &[("LIST", "Always empty: TinyKV loads no modules.")],
+        out,
+    );
+    Ok(())
+}
+
+/// PFSELFTEST
+fn pfselftest(_: &AdminCall, _: &mut Args<'_>, out: &mut Writer<'_>) -> CommandResult {
+    self_test::run().map(|()| out.ok())
 }
 
 #[cfg(test)]

@@ -7,11 +7,12 @@
 //! mimalloc also leaves a shrunk block in place, with up to half of it unused, although callers of `shrink_to_fit` want that half back.
 
 use std::alloc::{GlobalAlloc, Layout};
-use std::ffi::{c_long, c_void};
+use std::ffi::{CStr, c_char, c_long, c_void};
 
 use libmimalloc_sys::{
     mi_collect, mi_free, mi_good_size, mi_malloc, mi_malloc_aligned, mi_option_set_default,
-    mi_option_t, mi_realloc, mi_realloc_aligned, mi_usable_size, mi_zalloc, mi_zalloc_aligned,
+    mi_option_t, mi_realloc, mi_realloc_aligned, mi_stats_print_out, mi_usable_size, mi_zalloc,
+    mi_zalloc_aligned,
 };
 
 use super::{collect, large};
@@ -153,6 +154,19 @@ pub fn set_up() {
     // SAFETY: sets an integer of mimalloc; there is no other thread yet.
     unsafe { mi_option_set_default(PURGE_DELAY, PURGE_DELAY_MS) };
     collect::install(look_again);
+}
+
+/// mimalloc's own table of statistics.
+#[expect(unsafe_code, reason = "mimalloc has no other way")]
+pub fn statistics() -> Vec<u8> {
+    unsafe extern "C" fn append(part: *const c_char, text: *mut c_void) {
+        // SAFETY: mimalloc passes a C string, and the pointer that it was given below.
+        unsafe { (*text.cast::<Vec<u8>>()).extend(CStr::from_ptr(part).to_bytes()) };
+    }
+    let mut text = Vec::<u8>::new();
+    // SAFETY: `append` is called on this thread, before this returns.
+    unsafe { mi_stats_print_out(Some(append), (&raw mut text).cast()) };
+    text
 }
 
 #[expect(unsafe_code, reason = "mimalloc has no other way")]

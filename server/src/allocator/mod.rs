@@ -7,4 +7,4 @@ mod mimalloc;
 pub mod resident;
 
 pub use collect::{ask_all, ask_for_freed, collect_if_asked, note_freed};
-pub use mimalloc::{Mimalloc, set_up};
+pub use mimalloc::{Mimalloc, set_up, statistics};

@@ -60,6 +60,8 @@ pub struct Conduct {
     pub waits: Option<Waits>,
     /// It takes away what others wait for: they are told.
     pub ends_waits: bool,
+    /// The client asks it to wait, so its time is no latency.
+    pub waits_on_purpose: bool,
 }
 
 impl Conduct {
@@ -81,6 +83,7 @@ impl Conduct {
         payload: None,
         waits: None,
         ends_waits: false,
+        waits_on_purpose: false,
     };
 }
 
@@ -167,6 +170,12 @@ impl<H: Copy> Command<H> {
     /// See [`Conduct::ends_waits`].
     pub const fn ends_waits(mut self) -> Self {
         self.conduct.ends_waits = true;
+        self
+    }
+
+    /// See [`Conduct::waits_on_purpose`].
+    pub const fn waits_on_purpose(mut self) -> Self {
+        self.conduct.waits_on_purpose = true;
         self
     }
 

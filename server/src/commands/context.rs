@@ -4,6 +4,7 @@ use std::cell::Cell;
 
 use storage::dataset::{Txn, View};
 use storage::lead::Lead;
+use storage::level::Level;
 use storage::random;
 
 /// A read: one database at one logical time. Runs on a connection's thread under the shared lock, or inside an entry.
@@ -12,6 +13,8 @@ pub struct ReadContext<'a> {
     pub view: View<'a>,
     /// Of the view's time.
     pub lead: Lead,
+    /// A script has called the command, and may write what it answers.
+    pub in_script: bool,
     random: Cell<u64>,
 }
 
@@ -21,8 +24,14 @@ impl<'a> ReadContext<'a> {
         Self {
             view,
             lead,
+            in_script: false,
             random: Cell::new(seed),
         }
+    }
+
+    /// Whether a reply may be as it is from `level` on. Only a script needs the same reply from all versions.
+    pub fn may_answer_as(&self, level: Level) -> bool {
+        !self.in_script || self.view.dataset().level() >= level
     }
 
     /// The next number of the seeded sequence.

@@ -15,6 +15,7 @@ pub mod number;
 pub mod points;
 pub mod sample;
 pub mod scan;
+pub mod secrets;
 pub mod spec;
 mod take;
 pub mod unchanged;

@@ -169,7 +169,7 @@ pub(super) fn walked<'a>(args: &[&'a [u8]], _: &Limits) -> Option<Points<'a>> {
 /// The cursor, and the number of elements that are asked for.
 fn walk(args: &mut Args<'_>) -> CommandResult<(u64, usize)> {
     let cursor = scan::cursor(args.bytes()?)?;
-    Ok((cursor, scan::Options::of_elements(args)?.count))
+    Ok((cursor, scan::Options::of_fields(args)?.count))
 }
 
 #[cfg(test)]

@@ -31,7 +31,15 @@ pub fn cursor(text: &[u8]) -> CommandResult<u64> {
     })
 }
 
-/// MATCH, COUNT and TYPE.
+/// What a walk visits.
+#[derive(Clone, Copy, PartialEq, Eq)]
+enum Over {
+    Keys,
+    Fields,
+    Elements,
+}
+
+/// MATCH, COUNT, TYPE and NOVALUES.
 pub struct Options<'a> {
     /// Elements to visit, at least 1.
     pub count: usize,
@@ -39,21 +47,29 @@ pub struct Options<'a> {
     pub pattern: Option<&'a [u8]>,
     /// The type that keys are to be of.
     pub kind: Option<&'a [u8]>,
+    /// Fields are answered without their values.
+    pub no_values: bool,
 }
 
 impl<'a> Options<'a> {
     /// Of a walk over the elements of one key. A syntax error for anything else.
     pub fn of_elements(args: &mut Args<'a>) -> CommandResult<Self> {
-        Self::parse(args, false)
+        Self::parse(args, Over::Elements)
+    }
+
+    /// Of a walk over the fields of a hash, perhaps with NOVALUES.
+    pub fn of_fields(args: &mut Args<'a>) -> CommandResult<Self> {
+        Self::parse(args, Over::Fields)
     }
 
     /// Of a walk over keys, which may be of one TYPE.
     pub fn of_keys(args: &mut Args<'a>) -> CommandResult<Self> {
-        Self::parse(args, true)
+        Self::parse(args, Over::Keys)
     }
 
-    fn parse(args: &mut Args<'a>, keys: bool) -> CommandResult<Self> {
+    fn parse(args: &mut Args<'a>, over: Over) -> CommandResult<Self> {
         let (mut count, mut pattern, mut kind) = (DEFAULT_COUNT, None, None);
+        let mut no_values = false;
         while !args.is_empty() {
             if args.flag("COUNT") && !args.is_empty() {
                 count = args.int()?;
@@ -62,7 +78,9 @@ impl<'a> Options<'a> {
                 }
             } else if args.flag("MATCH") {
                 pattern = Some(args.bytes()?);
-            } else if keys && args.flag("TYPE") {
+            } else if over == Over::Fields && args.flag("NOVALUES") {
+                no_values = true;
+            } else if over == Over::Keys && args.flag("TYPE") {
                 kind = Some(args.bytes()?);
             } else {
                 return Err(CommandError::SYNTAX);
@@ -72,6 +90,7 @@ impl<'a> Options<'a> {
             count: usize::try_from(count).unwrap_or(usize::MAX),
             pattern,
             kind,
+            no_values,
         })
     }
 

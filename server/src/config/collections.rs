@@ -106,6 +106,18 @@ pub const ROWS: &[Directive] = &[
         "And of at most so many entries; 0: any number.",
     )
     .run_time(),
+    Directive::new(
+        "hll-sparse-max-bytes",
+        "3000",
+        Kind::Memory {
+            min: 0,
+            max: LONG_MAX,
+            get: |s| s.limits.hll_sparse_max_bytes as u64,
+            set: |s, value| s.limits.hll_sparse_max_bytes = value as usize,
+        },
+        "A HyperLogLog that would grow beyond this size becomes dense, and takes 12 KB.",
+    )
+    .run_time(),
 ];
 
 #[cfg(test)]

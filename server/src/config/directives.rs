@@ -2,7 +2,7 @@
 
 use super::kind::{Choice, Kind};
 use super::settings::{AppendFsync, DebugAccess, LogLevel, Secret, Supervised};
-use super::{accepted, collections, forms, key_events, memory, peers, tls};
+use super::{accepted, collections, forms, inert, insight, key_events, memory, peers, tls};
 
 /// One row.
 #[derive(Debug)]
@@ -26,7 +26,7 @@ pub struct Directive {
 enum Access {
     /// CONFIG SET may change it.
     RunTime,
-    /// Only a restart changes it. CONFIG SET accepts the value in force, which tools written for Redis send.
+    /// Only a restart changes it. Redis can change it, so CONFIG SET explains its refusal.
     Confirmed,
     /// Only a restart changes it.
     Start,
@@ -76,7 +76,7 @@ impl Directive {
         self
     }
 
-    const fn hidden(mut self) -> Self {
+    pub(super) const fn hidden(mut self) -> Self {
         self.access = Access::Hidden;
         self
     }
@@ -86,12 +86,19 @@ impl Directive {
         self
     }
 
+    /// Whether this is its name or an alias, in any case.
+    pub fn is_named(&self, name: &str) -> bool {
+        std::iter::once(&self.name)
+            .chain(self.aliases)
+            .any(|known| known.eq_ignore_ascii_case(name))
+    }
+
     /// Whether CONFIG SET may change it.
     pub fn is_mutable(&self) -> bool {
         self.access == Access::RunTime
     }
 
-    /// Whether CONFIG SET accepts the value in force, and no other.
+    /// Whether CONFIG SET explains why it refuses another value than the one in force.
     pub fn is_confirmed(&self) -> bool {
         self.access == Access::Confirmed
     }
@@ -133,6 +140,10 @@ pub const SECTIONS: &[Section] = &[
         rows: collections::ROWS,
     },
     Section {
+        title: "Slow log and latency",
+        rows: insight::ROWS,
+    },
+    Section {
         title: "Cluster",
         rows: CLUSTER,
     },
@@ -149,11 +160,12 @@ pub fn all() -> impl Iterator<Item = &'static Directive> {
 
 /// The row of a name or an alias, in any case.
 pub fn lookup(name: &str) -> Option<&'static Directive> {
-    all().find(|row| {
-        std::iter::once(&row.name)
-            .chain(row.aliases)
-            .any(|known| known.eq_ignore_ascii_case(name))
-    })
+    all().find(|row| row.is_named(name))
+}
+
+/// All rows that CONFIG knows: those of the file, and [`inert::ROWS`].
+pub fn with_inert() -> impl Iterator<Item = &'static Directive> {
+    all().chain(inert::ROWS)
 }
 
 /// What Redis accepts for an `int`.
@@ -343,10 +355,9 @@ const NETWORK: &[Directive] = &[
         "metrics-port",
         "0",
         int_of!(metrics_port, 0, 65535),
-        "A port where Prometheus finds counters that INFO does not have, about links between nodes and checkpoints, by GET \
-         /metrics, on the addresses of bind and without a password; 0: none, and they are not counted. Load balancers ask there \
-         too, and get 200 for yes and 503 for no: /healthz (the process runs), /readyz (it can answer clients, because a majority \
-         of the nodes is there), /leader (it leads).",
+        "A port for HTTP on the addresses of bind; 0: none. / is the status page, behind the password of a user. /metrics is for Prometheus, \
+         and needs no password. Load balancers get 200 for yes and 503 for no from /healthz (the process runs), /readyz (it can answer \
+         clients, because a majority of the nodes is there) and /leader (it leads).",
     )
     .own(),
 ];
@@ -713,7 +724,7 @@ mod tests {
 
     #[test]
     fn names_are_lower_case_and_unique() {
-        let mut seen = HashSet::new();
+        let mut seen: HashSet<_> = inert::ROWS.iter().map(|row| row.name).collect();
         for row in all() {
             for name in std::iter::once(&row.name).chain(row.aliases) {
                 assert_eq!(name.to_ascii_lowercase(), *name);

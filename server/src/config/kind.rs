@@ -1,5 +1,6 @@
 //! Kinds of values: how each is read from words, checked, and written back. The texts of refusals are Redis's.
 
+use super::inert::Inert;
 use super::lines;
 use super::settings::Settings;
 
@@ -98,6 +99,8 @@ pub enum Kind {
         /// Whether lines of a file add up; otherwise the last one counts.
         repeats: bool,
     },
+    /// A value that is checked and kept, and has no effect.
+    Inert(Inert),
     /// Redis's directive with the one value that is true of TinyKV.
     Fixed {
         /// The value.
@@ -128,6 +131,7 @@ impl Kind {
             Self::Octal { set, .. } => set(settings, parse_octal(value)?),
             Self::Text { set, .. } => set(settings, value)?,
             Self::Words { set, .. } => set(settings, words)?,
+            Self::Inert(inert) => inert.set(settings, value)?,
             Self::Fixed {
                 value: only,
                 others,
@@ -161,6 +165,7 @@ impl Kind {
             Self::Octal { get, .. } => format!("{:o}", get(settings)),
             Self::Text { get, .. } => get(settings),
             Self::Words { get, .. } => get(settings),
+            Self::Inert(inert) => inert.get(settings).to_owned(),
             Self::Fixed { value, .. } => (*value).to_owned(),
         }
     }
@@ -200,7 +205,7 @@ impl Kind {
     }
 }
 
-fn parse_bool(value: &str) -> Result<bool, String> {
+pub(super) fn parse_bool(value: &str) -> Result<bool, String> {
     match value {
         value if value.eq_ignore_ascii_case("yes") => Ok(true),
         value if value.eq_ignore_ascii_case("no") => Ok(false),
@@ -220,7 +225,7 @@ fn parse_int(value: &str, min: u64, max: u64) -> Result<u64, String> {
     in_range(u64::try_from(number).ok(), min, max)
 }
 
-fn parse_signed(value: &str, min: i64, max: i64) -> Result<i64, String> {
+pub(super) fn parse_signed(value: &str, min: i64, max: i64) -> Result<i64, String> {
     let number: i64 = value
         .parse()
         .map_err(|_| "argument couldn't be parsed into an integer".to_owned())?;
@@ -233,7 +238,7 @@ fn parse_signed(value: &str, min: i64, max: i64) -> Result<i64, String> {
     }
 }
 
-fn parse_memory(value: &str, min: u64, max: u64) -> Result<u64, String> {
+pub(super) fn parse_memory(value: &str, min: u64, max: u64) -> Result<u64, String> {
     let bytes = memory_bytes(value).ok_or_else(|| "argument must be a memory value".to_owned())?;
     in_range(Some(bytes), min, max)
 }

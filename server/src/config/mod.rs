@@ -9,8 +9,8 @@
 //!
 //! | module | what it holds |
 //! |---|---|
-//! | [`directives`], [`memory`], [`collections`], [`tls`] | the rows |
-//! | [`accepted`] | rows on which nothing depends |
+//! | [`directives`], [`memory`], [`collections`], [`insight`], [`tls`] | the rows |
+//! | [`accepted`], [`inert`] | rows on which nothing depends |
 //! | [`key_events`] | `notify-keyspace-events` |
 //! | `forms` | values with a form of their own: `save`, `client-output-buffer-limit` |
 //! | [`kind`] | kinds of values: how each is read, checked and written |
@@ -31,6 +31,8 @@ pub mod directives;
 pub mod document;
 mod forms;
 mod include;
+pub mod inert;
+pub mod insight;
 pub mod key_events;
 pub mod kind;
 pub mod lines;
@@ -53,6 +55,7 @@ use arc_swap::{ArcSwap, Cache, Guard};
 use parking_lot::Mutex;
 
 use directives::Directive;
+use kind::Kind;
 pub use peers::PeerAddress;
 pub use rewrite::replace_file;
 pub use settings::{AppendFsync, Limit, LogLevel, OutputLimits, Secret, Settings};
@@ -172,7 +175,7 @@ impl Config {
     ) -> Vec<(&'static str, String)> {
         let settings = self.load();
         let mut found = Vec::new();
-        for directive in directives::all() {
+        for directive in directives::with_inert() {
             for name in std::iter::once(&directive.name).chain(directive.aliases) {
                 let named = exact.iter().any(|exact| exact.eq_ignore_ascii_case(name));
                 if named || (!directive.is_hidden() && matches(name)) {
@@ -185,9 +188,9 @@ impl Config {
 
     /// CONFIG SET: all pairs or none.
     pub fn set(&self, pairs: &[(&str, &str)]) -> Result<(), SetError> {
-        let targets = resolve(pairs)?;
         let hooks = self.hooks.lock();
         let old = self.snapshot();
+        let targets = resolve(pairs, &old)?;
         let mut new = Settings::clone(&old);
         for (directive, value) in &targets {
             directive
@@ -218,25 +221,40 @@ impl Config {
                 return Err(SetError::Refused { name, reason });
             }
         }
+        for (directive, value) in targets
+            .iter()
+            .filter(|(row, _)| matches!(row.kind, Kind::Inert(_)))
+        {
+            let reason = redis_only::unmet(directive.name, &[(*value).to_owned()])
+                .unwrap_or("it has no meaning here");
+            tracing::warn!("CONFIG SET {} has no effect: {reason}", directive.name);
+        }
         self.settings.store(Arc::new(new));
         Ok(())
     }
 }
 
-/// Finds every directive, and refuses what may not be set, before any value is looked at.
-fn resolve<'a>(pairs: &[(&str, &'a str)]) -> Result<Vec<(&'static Directive, &'a str)>, SetError> {
+/// Finds every directive, and refuses what may not be set.
+fn resolve<'a>(
+    pairs: &[(&str, &'a str)],
+    in_force: &Settings,
+) -> Result<Vec<(&'static Directive, &'a str)>, SetError> {
     let mut targets: Vec<(&'static Directive, &'a str)> = Vec::with_capacity(pairs.len());
     let mut first_refusal = None;
-    for (name, value) in pairs {
-        let Some(directive) = directives::lookup(name) else {
+    for (at, (name, value)) in pairs.iter().enumerate() {
+        let Some(directive) = directives::with_inert().find(|row| row.is_named(name)) else {
             return Err(SetError::Unknown((*name).to_owned()));
         };
         if !directive.is_mutable() && !directive.is_confirmed() {
+            // Tools put back all that they have read.
+            if directive.kind.get(in_force) == *value {
+                continue;
+            }
             first_refusal
                 .get_or_insert_with(|| refused(directive, "can't set immutable config".to_owned()));
-        } else if targets
+        } else if pairs[..at]
             .iter()
-            .any(|(other, _)| std::ptr::eq(*other, directive))
+            .any(|(other, _)| other.eq_ignore_ascii_case(name))
         {
             first_refusal
                 .get_or_insert_with(|| refused(directive, "duplicate parameter".to_owned()));

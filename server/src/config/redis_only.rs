@@ -4,6 +4,8 @@
 //! would remove protection or change what clients see. One log line lists most of the ignored directives. A value that an operator may rely
 //! on gets its own line, which says why it has no effect.
 
+use super::inert;
+
 /// What becomes of a line.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Verdict {
@@ -16,9 +18,6 @@ pub enum Verdict {
 /// The verdict on a line whose name is not in the table; `None` when Redis does not know it either.
 pub fn find(name: &str, words: &[String]) -> Option<Verdict> {
     let name = name.to_ascii_lowercase();
-    if IGNORED.contains(&name.as_str()) {
-        return Some(Verdict::Ignored);
-    }
     if let Some((_, off, advice)) = SWITCHED_OFF.iter().find(|(known, ..)| *known == name) {
         let is_off = matches!(words, [word] if word.eq_ignore_ascii_case(off));
         return Some(match is_off {
@@ -27,7 +26,10 @@ pub fn find(name: &str, words: &[String]) -> Option<Verdict> {
         });
     }
     let refused = REFUSED.iter().find(|(prefix, _)| name.starts_with(prefix));
-    refused.map(|(_, advice)| Verdict::Refused(advice))
+    let is_known = || IGNORED.contains(&name.as_str()) || inert::lookup(&name).is_some();
+    refused
+        .map(|(_, advice)| Verdict::Refused(advice))
+        .or_else(|| is_known().then_some(Verdict::Ignored))
 }
 
 /// Why what a line asks for does not hold here; none when it asks for nothing that somebody would miss.
@@ -68,16 +70,6 @@ const UNMET: &[(&[&str], &[&str], &str)] = &[
         &["no"],
         "clients that may read old data say so with CLIENT STALENESS",
     ),
-    (
-        &["slowlog-log-slower-than"],
-        &["10000", "-1"],
-        "there is no SLOWLOG",
-    ),
-    (
-        &["latency-monitor-threshold"],
-        &["0"],
-        "there is no LATENCY",
-    ),
     (&["enable-module-command"], &["no"], "there are no modules"),
     (
         &["oom-score-adj"],
@@ -91,56 +83,23 @@ const UNMET: &[(&[&str], &[&str], &str)] = &[
     ),
 ];
 
-/// About snapshots by fork, rewriting of the append-only file, Redis's own replication, its memory management and what it
-/// measures of itself; Valkey's names too. Nodes prove themselves with `cluster-secret` and not with `masterauth`, and a write is
-/// acknowledged when a majority has it, whatever `min-replicas-to-write` says.
+/// Names of Valkey and of other versions of Redis than 7.2. Those of 7.2 are in [`inert`].
 const IGNORED: &[&str] = &[
-    "active-defrag-cycle-max",
-    "active-defrag-cycle-min",
     "active-defrag-cycle-us",
-    "active-defrag-ignore-bytes",
-    "active-defrag-max-scan-fields",
-    "active-defrag-threshold-lower",
-    "active-defrag-threshold-upper",
-    "active-expire-effort",
-    "activedefrag",
-    "activerehashing",
-    "always-show-logo",
     "aof-disable-auto-gc",
     "aof-load-corrupt-tail-max-size",
-    "aof-load-truncated",
     "aof-rewrite-cpulist",
-    "aof-rewrite-incremental-fsync",
-    "aof-timestamp-enabled",
-    "aof_rewrite_cpulist",
-    "appenddirname",
-    "appendfilename",
     "array-slice-size",
     "array-sparse-kmax",
     "array-sparse-kmin",
-    "auto-aof-rewrite-min-size",
-    "auto-aof-rewrite-percentage",
     "availability-zone",
     "bgsave-cpulist",
-    "bgsave_cpulist",
     "bio-cpulist",
-    "bio_cpulist",
-    "cluster-allow-pubsubshard-when-down",
-    "cluster-allow-reads-when-down",
-    "cluster-allow-replica-migration",
-    "cluster-announce-human-nodename",
     "cluster-blacklist-ttl",
     "cluster-compatibility-sample-ratio",
-    "cluster-config-file",
     "cluster-config-save-behavior",
-    "cluster-link-sendbuf-limit",
     "cluster-manual-failover-timeout",
-    "cluster-migration-barrier",
-    "cluster-node-timeout",
     "cluster-ping-interval",
-    "cluster-replica-validity-factor",
-    "cluster-require-full-coverage",
-    "cluster-slave-validity-factor",
     "cluster-slot-migration-handoff-max-lag-bytes",
     "cluster-slot-migration-log-max-len",
     "cluster-slot-migration-write-pause-timeout",
@@ -151,107 +110,39 @@ const IGNORED: &[&str] = &[
     "commandlog-reply-larger-than",
     "commandlog-request-larger-than",
     "commandlog-slow-execution-max-len",
-    "crash-log-enabled",
-    "crash-memcheck-enabled",
     "dual-channel-replication-enabled",
-    "dynamic-hz",
     "enable-debug-assert",
-    "enable-module-command",
-    "enable-protected-configs",
     "events-per-io-thread",
     "extended-redis-compatibility",
     "hash-seed",
     "hide-user-data-from-log",
-    "hll-sparse-max-bytes",
-    "hz",
-    "ignore-warnings",
-    "io-threads-do-reads",
-    "jemalloc-bg-thread",
-    "key-load-delay",
     "key-memory-histograms",
-    "latency-monitor-threshold",
-    "latency-tracking",
-    "latency-tracking-info-percentiles",
-    "lazyfree-lazy-eviction",
-    "lazyfree-lazy-expire",
-    "lazyfree-lazy-server-del",
-    "lazyfree-lazy-user-del",
-    "lazyfree-lazy-user-flush",
     "list-max-ziplist-entries",
     "list-max-ziplist-value",
-    "locale-collate",
     "log-format",
     "log-timestamp-format",
     "lookahead",
     "lua-replicate-commands",
-    "masterauth",
-    "masteruser",
     "max-new-connections-per-cycle",
     "max-new-tls-connections-per-cycle",
-    "maxmemory-eviction-tenacity",
-    "min-replicas-max-lag",
-    "min-replicas-to-write",
-    "min-slaves-max-lag",
-    "min-slaves-to-write",
     "mptcp",
-    "no-appendfsync-on-rewrite",
-    "oom-score-adj",
-    "oom-score-adj-values",
     "prefetch-batch-max-size",
     "primaryauth",
     "primaryuser",
-    "proc-title-template",
-    "propagation-error-behavior",
-    "rdb-del-sync-files",
-    "rdb-key-save-delay",
-    "rdb-save-incremental-fsync",
     "rdb-version-check",
-    "rdbchecksum",
-    "rdbcompression",
     "rdma-bind",
     "rdma-completion-vector",
     "rdma-rx-size",
-    "repl-backlog-size",
-    "repl-backlog-ttl",
-    "repl-disable-tcp-nodelay",
-    "repl-diskless-load",
-    "repl-diskless-sync",
-    "repl-diskless-sync-delay",
-    "repl-diskless-sync-max-replicas",
     "repl-mptcp",
-    "repl-ping-replica-period",
-    "repl-ping-slave-period",
-    "repl-timeout",
-    "replica-announced",
     "replica-full-sync-buffer-limit",
-    "replica-ignore-disk-write-errors",
-    "replica-ignore-maxmemory",
-    "replica-lazy-flush",
-    "replica-priority",
-    "replica-serve-stale-data",
     "server-cpulist",
-    "server_cpulist",
-    "set-proc-title",
-    "shutdown-on-sigint",
-    "shutdown-on-sigterm",
-    "shutdown-timeout",
-    "slave-ignore-maxmemory",
-    "slave-lazy-flush",
-    "slave-priority",
-    "slave-serve-stale-data",
     "slot-migration-max-failover-repl-bytes",
     "slowlog-entry-max-argc",
     "slowlog-entry-max-string-len",
-    "slowlog-log-slower-than",
-    "slowlog-max-len",
-    "stop-writes-on-bgsave-error",
     "stream-idmp-duration",
     "stream-idmp-maxsize",
-    "syslog-facility",
-    "syslog-ident",
     "tcp-keepalive-probes",
     "tls-auto-reload-interval",
-    "tls-dh-params-file",
     "use-exit-on-panic",
     "vset-force-single-threaded-execution",
 ];
@@ -383,7 +274,8 @@ mod tests {
         assert!(IGNORED.is_sorted());
         let unmet = UNMET.iter().flat_map(|(names, ..)| *names);
         for name in unmet {
-            let is_known = IGNORED.contains(name) || directives::lookup(name).is_some();
+            let is_known =
+                IGNORED.contains(name) || directives::with_inert().any(|row| row.is_named(name));
             assert!(is_known, "{name}");
         }
     }

@@ -70,7 +70,7 @@ fn updated(bytes: &[u8], said: &Settings, in_force: &Settings) -> Vec<u8> {
         .map(|line| Some(line.to_owned()))
         .collect();
     let mut appended = Vec::new();
-    for directive in directives::all() {
+    for directive in directives::with_inert() {
         if directive.kind.get(said) == directive.kind.get(in_force) {
             continue;
         }
@@ -114,7 +114,9 @@ fn given(line: &[u8]) -> Given {
     let words = lines::split(line).unwrap_or_default();
     match words.split_first() {
         Some((name, _)) if name.eq_ignore_ascii_case("include") => Given::Include,
-        Some((name, _)) => directives::lookup(name).map_or(Given::Other, Given::Directive),
+        Some((name, _)) => directives::with_inert()
+            .find(|row| row.is_named(name))
+            .map_or(Given::Other, Given::Directive),
         None => Given::Other,
     }
 }

@@ -1,5 +1,6 @@
 //! The parsed values, and their validation as a whole.
 
+use std::collections::BTreeMap;
 use std::fmt;
 use std::net::{SocketAddr, ToSocketAddrs};
 use std::path::PathBuf;
@@ -12,6 +13,7 @@ use storage::types::Limits;
 use super::accepted::Accepted;
 use super::clients_limit::ClientsLimit;
 use super::directives;
+use super::insight::InsightSettings;
 use super::key_events::KeyEvents;
 use super::kind::Choice;
 use super::peers::{self, PeerAddress};
@@ -101,6 +103,9 @@ pub struct Settings {
     pub block_cache_size_bytes: u64,
     pub limits: Limits,
     pub accepted: Accepted,
+    pub insight: InsightSettings,
+    /// The values that were given to directives of [`super::inert`].
+    pub inert: BTreeMap<&'static str, String>,
     // cluster
     pub cluster_enabled: bool,
     /// 0: none.
@@ -355,6 +360,8 @@ impl Settings {
             block_cache_size_bytes: 0,
             limits: Limits::default(),
             accepted: Accepted::default(),
+            insight: InsightSettings::default(),
+            inert: BTreeMap::new(),
             cluster_enabled: false,
             sentinel_port: 0,
             sentinel_master_name: String::new(),

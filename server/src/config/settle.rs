@@ -6,7 +6,7 @@ use super::directives::{self, Directive};
 use super::redis_only::{self, Verdict};
 use super::settings::Settings;
 use super::source::{Assignment, Complaint, Origin};
-use super::users;
+use super::{inert, users};
 
 /// Gives a command another name, or none.
 const RENAME_COMMAND: &str = "rename-command";
@@ -116,7 +116,7 @@ pub(super) fn settle(assignments: &[Assignment]) -> Settled {
                 let settings = &mut settled.settings;
                 set(directive, assignment, &words, settings, &mut passed_over)
             }
-            None => not_ours(assignment, &mut passed_over),
+            None => not_ours(assignment, &mut settled.settings, &mut passed_over),
         };
         if let Err(reason) = done {
             settled.complaints.push(assignment.complain(&reason));
@@ -166,11 +166,16 @@ fn set<'a>(
 /// A line of Redis's that has no row in the table.
 fn not_ours<'a>(
     assignment: &'a Assignment,
+    settings: &mut Settings,
     passed_over: &mut PassedOver<'a>,
 ) -> Result<(), String> {
     match redis_only::find(&assignment.name, &assignment.words) {
         Some(Verdict::Refused(advice)) => Err(advice.to_owned()),
         Some(Verdict::Ignored) => {
+            if let Some(row) = inert::lookup(&assignment.name) {
+                // Other versions know other values. Such a line is ignored all the same.
+                let _ = row.kind.set(settings, &[assignment.words.join(" ")]);
+            }
             match redis_only::unmet(&assignment.name, &assignment.words) {
                 None => passed_over.name(assignment),
                 unmet => passed_over.value(assignment, unmet),

@@ -14,6 +14,7 @@ use super::outcome::{self, Failure, Refusal};
 use super::pause;
 use super::payloads;
 use super::pubsub;
+use super::report;
 use super::routing::read_here;
 use super::running_script;
 use super::script;
@@ -21,6 +22,7 @@ use super::segment::{counts_keys, longest, needs_memory, reads_only, run_quick_r
 use super::shared::Shared;
 use super::users;
 use crate::machine::batch;
+use crate::raftstore::clock::monotonic_ns;
 use crate::transport::{ForwardError, ForwardReply};
 
 /// Runs a forwarded request. Does not block; `reply` is called when it is done, or at once with a refusal. A request is
@@ -33,7 +35,10 @@ pub fn run(shared: &Arc<Shared>, mut request: Request, reply: ForwardReply) {
         return users::arrived(shared, *message, reply);
     }
     if request.users.is_some() {
-        return propose(shared, request, reply);
+        return propose(shared, request, monotonic_ns(), reply);
+    }
+    if request.asks_for_report {
+        return report::arrived(shared, reply);
     }
     if request.about_pubsub {
         return pubsub::arrived(shared, request, reply);
@@ -70,6 +75,12 @@ pub fn run(shared: &Arc<Shared>, mut request: Request, reply: ForwardReply) {
         });
         return;
     }
+    run_data(shared, request, reply);
+}
+
+/// Runs data commands, or a change of members.
+fn run_data(shared: &Arc<Shared>, request: Request, reply: ForwardReply) {
+    let arrived_ns = monotonic_ns();
     // What nobody may ask for yet is refused on its way into the log.
     let is_refused = Level(request.needs_level) > shared.machine.level();
     let reads_only = if request.membership.is_some() || is_refused {
@@ -99,7 +110,7 @@ pub fn run(shared: &Arc<Shared>, mut request: Request, reply: ForwardReply) {
                     Ok(None) => {
                         loading::settle(&own, &request).await;
                         eviction::settle(&own, &request).await;
-                        propose(&own, request, reply);
+                        propose(&own, request, arrived_ns, reply);
                     }
                     Err(error) => reply(Err(error.into())),
                 }
@@ -119,10 +130,10 @@ pub fn run(shared: &Arc<Shared>, mut request: Request, reply: ForwardReply) {
                 });
                 loading::settle(&own, &request).await;
                 eviction::settle(&own, &request).await;
-                propose(&own, request, reply);
+                propose(&own, request, arrived_ns, reply);
             });
         }
-        Ok(false) => propose(shared, request, reply),
+        Ok(false) => propose(shared, request, arrived_ns, reply),
         Ok(true) if shared.router.leader() != Some(shared.store) => {
             reply(Err(ForwardError::NotLeader {
                 leader: shared.router.leader(),
@@ -158,12 +169,21 @@ fn read_at_once(shared: &Shared, request: &Request) -> Option<Bytes> {
     }
 }
 
-fn propose(shared: &Shared, mut request: Request, reply: ForwardReply) {
+fn propose(shared: &Shared, mut request: Request, arrived_ns: u64, reply: ForwardReply) {
     script::note_lack(shared, &mut request);
     let header = header_of(&mut request);
-    let answer = Box::new(move |result: Result<_, crate::raftstore::Error>| {
-        reply(result.map_err(ForwardError::from));
-    });
+    let answer = Box::new(
+        move |mut result: Result<RaftCmdResponse, crate::raftstore::Error>| {
+            if let Ok(RaftCmdResponse {
+                times: Some(times), ..
+            }) = &mut result
+            {
+                // This clock means nothing to the other Store.
+                times.proposed_ns = times.proposed_ns.saturating_sub(arrived_ns);
+            }
+            reply(result.map_err(ForwardError::from));
+        },
+    );
     shared.router.propose_with(header, request, answer);
 }
 

@@ -32,6 +32,7 @@
 //! | [`imports`] | RDB files that are loaded |
 //! | [`saves`] | RDB files that were written |
 //! | [`shared`] | what every connection and admin command sees |
+//! | [`report`], [`findings`] | load and health of all Stores; what is wrong with them |
 //! | [`stats`] | counters for INFO |
 
 pub mod announce;
@@ -42,6 +43,7 @@ pub mod clients;
 pub mod closing;
 pub mod cold_expiry;
 pub mod eviction;
+pub mod findings;
 pub mod forwarded;
 pub mod freshness;
 pub mod gates;
@@ -61,6 +63,7 @@ pub mod pubsub;
 pub mod reader;
 pub mod redirect;
 pub mod registry;
+pub mod report;
 pub mod routing;
 pub mod running_script;
 pub mod saves;

@@ -220,7 +220,8 @@ impl Registry {
         }
     }
 
-    fn by_own_name(&self, name: &[u8]) -> Option<&Entry> {
+    /// The command of this name, whatever `rename-command` says.
+    pub fn by_own_name(&self, name: &[u8]) -> Option<&Entry> {
         if name.len() > MAX_NAME_LEN {
             return None;
         }

@@ -17,6 +17,7 @@ use super::shared::Shared;
 use super::{eviction, freshness, gather, loading, mailbox, outcome, script, segment};
 use crate::machine::{self, Verdict, batch};
 use crate::raftstore;
+use crate::raftstore::clock::monotonic_ns;
 use crate::session::Reads;
 use crate::transport::ForwardError;
 
@@ -26,8 +27,12 @@ const RETRY_INTERVAL: Duration = Duration::from_millis(5);
 /// How often stale reads are tried whose memory has become too old while they ran.
 const STALE_TRIES: usize = 3;
 
-/// Runs a segment, wherever it can: the encoded replies, one for each command, in order.
-pub async fn run(shared: &Shared, segment: &Segment, reads: Reads) -> Result<Bytes, Failure> {
+/// Runs a segment, wherever it can. The response has one reply for each command, in order.
+pub async fn run(
+    shared: &Shared,
+    segment: &Segment,
+    reads: Reads,
+) -> Result<RaftCmdResponse, Failure> {
     let reads = if segment.reads_only {
         reads
     } else {
@@ -36,16 +41,26 @@ pub async fn run(shared: &Shared, segment: &Segment, reads: Reads) -> Result<Byt
     if let Reads::Stale(bound) = reads
         && !shared.router.lease().is_valid()
     {
-        return read_stale(shared, &segment.request, bound).await;
+        return read_stale(shared, &segment.request, bound)
+            .await
+            .map(response_of);
     }
     match respond(shared, segment, reads).await {
         // The leader has executed nothing of it: whom it has memory or disk for is decided command by command.
         Err(Failure::Refused(refusal))
             if segment.commands > 1 && is_of_some_commands(&refusal, segment) =>
         {
-            run_each(shared, segment).await
+            run_each(shared, segment).await.map(response_of)
         }
-        outcome => Ok(outcome?.replies),
+        outcome => outcome,
+    }
+}
+
+/// A response that has nothing but these replies.
+pub fn response_of(replies: Bytes) -> RaftCmdResponse {
+    RaftCmdResponse {
+        replies,
+        ..RaftCmdResponse::default()
     }
 }
 
@@ -202,10 +217,7 @@ async fn run_at(
 
 async fn run_here(shared: &Shared, segment: &Segment) -> Result<RaftCmdResponse, raftstore::Error> {
     if segment.reads_only {
-        Ok(RaftCmdResponse {
-            replies: read_here(shared, &segment.request).await?,
-            ..RaftCmdResponse::default()
-        })
+        read_here(shared, &segment.request).await.map(response_of)
     } else {
         propose(shared, &segment.request).await
     }
@@ -334,7 +346,14 @@ async fn run_there(
         made_for,
         ..segment.request.clone()
     };
+    let sent_ns = monotonic_ns();
     match transport.forward(leader, request).await {
+        Ok(mut response) => {
+            if let Some(times) = &mut response.times {
+                times.proposed_ns += sent_ns;
+            }
+            return Ok(response);
+        }
         Err(ForwardError::Unknown) => {}
         // The first release says only that it does not know the command.
         Err(ForwardError::Refused { reason })
@@ -344,7 +363,7 @@ async fn run_there(
                 "a command needs a version that node {leader} does not run yet: update all nodes"
             ))));
         }
-        outcome => return Ok(outcome?),
+        Err(error) => return Err(error.into()),
     }
     let verdict = tokio::time::timeout(hold, claim.verdict()).await;
     outcome::of_verdict(verdict.unwrap_or(Verdict::Unknown))

@@ -4,6 +4,8 @@ use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
 use std::sync::{Arc, OnceLock};
 use std::time::Instant;
 
+use storage::engine::Engines;
+use storage::engine::reserve::Reserve;
 use storage::ids::StoreId;
 use tokio::runtime::Handle;
 use tokio::sync::watch;
@@ -59,6 +61,10 @@ pub struct Shared {
     pub router: RaftRouter,
     /// The Region's memory and what executes on it.
     pub machine: Machine,
+    /// The log and the data on disk.
+    pub engines: Engines,
+    /// Knows the free space of their disk.
+    pub reserve: Arc<Reserve>,
     /// Every command.
     pub registry: Registry,
     /// Every connection.
@@ -121,6 +127,10 @@ pub struct Parts {
     pub router: RaftRouter,
     /// See [`Shared::machine`].
     pub machine: Machine,
+    /// See [`Shared::engines`].
+    pub engines: Engines,
+    /// See [`Shared::reserve`].
+    pub reserve: Arc<Reserve>,
     /// See [`Shared::registry`].
     pub registry: Registry,
     /// See [`Shared::run_id`].
@@ -151,6 +161,8 @@ impl Shared {
             router: parts.router,
             monitors: Arc::clone(parts.machine.called().monitors()),
             machine: parts.machine,
+            engines: parts.engines,
+            reserve: parts.reserve,
             registry: parts.registry,
             clients: ClientRegistry::new(parts.store),
             pause: Arc::default(),

@@ -1,4 +1,4 @@
-//! Counters for INFO. Connections count locally and add once per round.
+//! Counters for INFO. Calls and times of commands are in [`crate::insight`].
 
 use std::collections::BTreeMap;
 use std::sync::atomic::{AtomicU64, Ordering};
@@ -8,11 +8,9 @@ use parking_lot::Mutex;
 
 use crate::machine::{CommandFigures, error_code};
 
-/// Counters of one command.
+/// Errors of one command.
 #[derive(Debug, Default)]
 pub struct CommandStats {
-    calls: AtomicU64,
-    usec: AtomicU64,
     rejected: AtomicU64,
     failed: AtomicU64,
 }
@@ -48,8 +46,6 @@ pub struct Stats {
     commands: Vec<CommandStats>,
     errors: Mutex<BTreeMap<String, u64>>,
     sample: Mutex<Option<Sample>>,
-    /// Commands executed.
-    pub commands_processed: AtomicU64,
     /// Connections accepted.
     pub connections_received: AtomicU64,
     /// Connections refused because of maxclients.
@@ -79,15 +75,6 @@ impl Stats {
         }
     }
 
-    /// Adds executions of the command with this id.
-    pub fn add_calls(&self, id: usize, calls: u64, usec: u64) {
-        if let Some(command) = self.commands.get(id) {
-            command.calls.fetch_add(calls, Ordering::Relaxed);
-            command.usec.fetch_add(usec, Ordering::Relaxed);
-            self.commands_processed.fetch_add(calls, Ordering::Relaxed);
-        }
-    }
-
     /// Counts an error reply: of an execution, or (`rejected`) instead of one. `reply` is the encoded error.
     pub fn add_error(&self, id: Option<usize>, rejected: bool, reply: &[u8]) {
         self.error_replies.fetch_add(1, Ordering::Relaxed);
@@ -107,15 +94,14 @@ impl Stats {
             .or_default() += 1;
     }
 
-    /// The figures of the command with this id.
+    /// The errors of the command with this id.
     pub fn command(&self, id: usize) -> CommandFigures {
         self.commands
             .get(id)
             .map_or_else(CommandFigures::default, |command| CommandFigures {
-                calls: command.calls.load(Ordering::Relaxed),
-                usec: command.usec.load(Ordering::Relaxed),
                 rejected: command.rejected.load(Ordering::Relaxed),
                 failed: command.failed.load(Ordering::Relaxed),
+                ..CommandFigures::default()
             })
     }
 
@@ -124,10 +110,10 @@ impl Stats {
         self.errors.lock().clone()
     }
 
-    /// Figures per second since the last call that was long enough ago; zero at the first. Scripts have called so many commands.
-    pub fn rates(&self, now: Instant, called: u64) -> Rates {
+    /// Figures per second since the last call that was long enough ago; zero at the first. `commands` were executed so far.
+    pub fn rates(&self, now: Instant, commands: u64) -> Rates {
         let totals = Rates {
-            commands: self.commands_processed.load(Ordering::Relaxed) + called,
+            commands,
             input_bytes: self.net_input_bytes.load(Ordering::Relaxed),
             output_bytes: self.net_output_bytes.load(Ordering::Relaxed),
         };
@@ -161,18 +147,12 @@ impl Stats {
     /// CONFIG RESETSTAT.
     pub fn reset(&self) {
         for command in &self.commands {
-            for counter in [
-                &command.calls,
-                &command.usec,
-                &command.rejected,
-                &command.failed,
-            ] {
+            for counter in [&command.rejected, &command.failed] {
                 counter.store(0, Ordering::Relaxed);
             }
         }
         self.errors.lock().clear();
         for counter in [
-            &self.commands_processed,
             &self.connections_received,
             &self.rejected_connections,
             &self.evicted_clients,
@@ -187,39 +167,6 @@ impl Stats {
     }
 }
 
-/// Executions of one command that a connection has not added yet.
-#[derive(Debug, Default)]
-pub struct Tally {
-    id: Option<usize>,
-    calls: u64,
-    usec: u64,
-}
-
-impl Tally {
-    /// Counts executions; adds the earlier ones when the command changes.
-    pub fn count(&mut self, stats: &Stats, id: usize, calls: u64, usec: u64) {
-        if self.id != Some(id) {
-            self.flush(stats);
-            self.id = Some(id);
-        }
-        self.calls += calls;
-        self.usec += usec;
-    }
-
-    /// The id of the command that was counted last, if any was.
-    pub fn last_command(&self) -> Option<usize> {
-        self.id
-    }
-
-    /// Adds what was counted.
-    pub fn flush(&mut self, stats: &Stats) {
-        if let Some(id) = self.id.filter(|_| self.calls > 0) {
-            stats.add_calls(id, self.calls, self.usec);
-            (self.calls, self.usec) = (0, 0);
-        }
-    }
-}
-
 #[cfg(test)]
 mod tests {
     use super::*;
@@ -229,10 +176,9 @@ mod tests {
         let stats = Stats::new(1);
         let start = Instant::now();
         assert_eq!(stats.rates(start, 0), Rates::default());
-        stats.add_calls(0, 50, 1);
         stats.net_input_bytes.fetch_add(1000, Ordering::Relaxed);
         assert_eq!(stats.rates(start + MIN_RATE_TIME / 2, 0), Rates::default());
-        let rates = stats.rates(start + Duration::from_millis(500), 0);
+        let rates = stats.rates(start + Duration::from_millis(500), 50);
         assert_eq!((rates.commands, rates.input_bytes), (100, 2000));
         stats.reset();
         assert_eq!(

@@ -114,7 +114,7 @@ pub async fn watch(shared: &Shared, session: &mut Session, keys: &[&[u8]]) -> Re
         reads_only: true,
     };
     // The leader looks: its memory is what the client's reads will see.
-    let told = routing::run(shared, &segment, Reads::Leader).await?;
+    let told = routing::run(shared, &segment, Reads::Leader).await?.replies;
     let told = Transaction::decode(told).map_err(|error| {
         Failure::Refused(Refusal::Remote(format!("the leader's answer: {error}")))
     })?;

@@ -244,8 +244,12 @@ async fn commit<T>(
         if !Users::decode(&stored).is_ok_and(|decoded| decoded == users) {
             return Err(CommandError::reply("ERR these rules cannot be stored"));
         }
+        let selectors = users.iter().flat_map(|user| user.selectors());
+        let level = selectors
+            .map(|selector| selector.needs_level())
+            .fold(USERS, Ord::max);
         let request = Request {
-            needs_level: USERS.0,
+            needs_level: level.0,
             takes_long: true,
             ..request(UsersAction::Replace, stored.clone())
         };
@@ -257,6 +261,7 @@ async fn commit<T>(
         if routing::run(shared, &segment, Reads::Leader)
             .await
             .map_err(refused)?
+            .replies
             == ":1\r\n"
         {
             learn(

@@ -55,6 +55,8 @@ pub struct Circumstances<'r> {
     pub users: &'r Arc<Directory>,
     /// The name of the request's user; empty for `default`.
     pub user: &'r [u8],
+    /// A script calls the command.
+    pub in_script: bool,
 }
 
 /// What commands under the shared lock leave to be done when the lock is free.
@@ -72,6 +74,8 @@ pub struct Traces {
     pub keeper: Keeper,
     /// The user who runs scripts.
     pub caller: Caller,
+    /// A script calls the command.
+    pub in_script: bool,
 }
 
 /// What became of a command under the shared lock.
@@ -137,7 +141,8 @@ impl<'a> Call<'a> {
         {
             view.focus(points, seed);
         }
-        let context = ReadContext::new(view, seed, lead);
+        let mut context = ReadContext::new(view, seed, lead);
+        context.in_script = traces.in_script;
         let ran = match self.command.handler.of(self.args) {
             DataHandler::Read(handler) => {
                 let (mut cursor, mark) = (self.cursor(), out.mark());
@@ -238,7 +243,8 @@ impl<'a> Call<'a> {
                     return Ok(());
                 }
                 let view = txn.view().noting_missed(txn.dataset().records_events());
-                let context = ReadContext::new(view, seed, around.lead);
+                let mut context = ReadContext::new(view, seed, around.lead);
+                context.in_script = around.in_script;
                 answer(out, |out| handler(&context, &mut cursor, out))?;
                 let missed = context.view.take_missed();
                 drop(context);

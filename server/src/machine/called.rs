@@ -203,16 +203,6 @@ impl AllCalled {
         }
     }
 
-    /// How many commands were executed.
-    pub fn calls(&self) -> u64 {
-        let totals = self.totals.lock();
-        let calls = totals
-            .commands
-            .values()
-            .map(|counted| counted.figures.calls);
-        calls.sum()
-    }
-
     /// Errors by their code.
     pub fn errors(&self) -> BTreeMap<String, u64> {
         self.totals.lock().errors.clone()

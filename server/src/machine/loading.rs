@@ -1,16 +1,22 @@
 //! Loading a large collection while others work on it: see [`storage::dataset::Load`].
 
+use std::time::Instant;
+
 use storage::dataset::{Admission, Load};
 
 use super::Machine;
 use super::clearing::Clearing;
+use crate::insight::Event;
 
 impl Machine {
     /// Reads the collection while others change it, and catches up with them. None if it stays on disk; else what tells how much room a
     /// reply with all of it takes.
     pub fn load(&self, load: Load) -> storage::Result<Option<Clearing<'_>>> {
-        let id = load.id();
+        let (id, started) = (load.id(), Instant::now());
         let loaded = self.read_and_admit(load);
+        self.insight
+            .events
+            .record(Event::Loading, started.elapsed());
         if loaded.is_err() {
             self.change().end_load(id);
         }

@@ -42,6 +42,7 @@ use crate::acl::Directory;
 use crate::commands::context::ReadContext;
 use crate::commands::error::CommandResult;
 use crate::commands::waiting::Ready;
+use crate::insight::Insight;
 use crate::tracking::{Keeper, Tracking};
 use told::Told;
 
@@ -75,6 +76,7 @@ pub struct Machine {
     notices: Arc<Notices>,
     tracking: Arc<Tracking>,
     users: Arc<Directory>,
+    insight: Arc<Insight>,
 }
 
 /// For so long a writer keeps new readers out while it waits for the others; then it looks who they are.
@@ -95,6 +97,7 @@ impl Machine {
             notices: Arc::default(),
             tracking: Arc::default(),
             users: Arc::default(),
+            insight: Arc::default(),
         }
     }
 
@@ -113,6 +116,17 @@ impl Machine {
             users: Arc::new(users),
             ..self
         })
+    }
+
+    /// The same, which notes its measurements in `insight`.
+    pub fn with_insight(self, insight: Arc<Insight>) -> Self {
+        Self { insight, ..self }
+    }
+
+    /// What this Store measures of itself.
+    #[inline]
+    pub fn insight(&self) -> &Arc<Insight> {
+        &self.insight
     }
 
     /// The users that this Store knows.
@@ -287,6 +301,7 @@ impl Machine {
                 told,
                 users: &self.users,
                 user: &[],
+                in_script: false,
             },
             txn,
             replies: BytesMut::new(),

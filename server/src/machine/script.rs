@@ -16,7 +16,7 @@ use resp::{Protocol, Writer};
 use storage::dataset::{Program, Programs, Txn, View};
 use storage::ids::DbIndex;
 use storage::lead::Lead;
-use storage::level::{CLIENTS, Level, PUBLISHING_SCRIPTS, USERS};
+use storage::level::{CLIENTS, INSIGHT, Level, PUBLISHING_SCRIPTS, USERS};
 use storage::proto::command::Lack;
 use storage::random;
 
@@ -42,11 +42,20 @@ const MOST_STEPS: u64 = 100_000_000;
 const QUICK_STEPS: u64 = 4 << 20;
 
 /// Commands that came after scripts, by the start of their names, and the level from which scripts know of them.
-const NEWER_NAMES: [(&str, Level); 4] = [
+const NEWER_NAMES: &[(&str, Level)] = &[
     ("acl", USERS),
     ("client|caching", CLIENTS),
     ("client|getredir", CLIENTS),
     ("client|tracking", CLIENTS),
+    ("hotkeys", INSIGHT),
+    ("latency", INSIGHT),
+    ("memory|doctor", INSIGHT),
+    ("memory|malloc-stats", INSIGHT),
+    ("memory|purge", INSIGHT),
+    ("memory|stats", INSIGHT),
+    ("module", INSIGHT),
+    ("pfselftest", INSIGHT),
+    ("slowlog", INSIGHT),
 ];
 
 /// What a script may do, besides what any may.
@@ -521,7 +530,9 @@ pub(super) fn read(
         stopped: None,
     };
     let (start, missed) = (out.mark(), host.traces.missed.len());
+    host.traces.in_script = true;
     let outcome = found.run(&run, &mut host, out);
+    host.traces.in_script = false;
     let mut called = host.running.called;
     let has_ended = matches!(outcome.ending, Ending::Replied | Ending::Failed { .. });
     // Now it is known to end: run once more in an entry, it is kept for EVALSHA through every Store.
@@ -581,6 +592,7 @@ impl Host for Applying<'_, '_> {
         let txn = &mut *self.txn;
         let around = Circumstances {
             makes_replies: true,
+            in_script: true,
             ..*self.around
         };
         let outcome = self.running.answer(args, protocol, reply, |db, call, out| {

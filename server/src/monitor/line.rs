@@ -1,13 +1,10 @@
 //! The line of one command: `+1700000000.123456 [0 127.0.0.1:50000] "SET" "key" "value"`, as Redis writes it.
 
 use std::io::Write as _;
-use std::ops::Range;
 use std::time::{SystemTime, UNIX_EPOCH};
 
 use super::Origin;
-
-/// What stands for an argument that is secret.
-const SECRET: &[u8] = b"(redacted)";
+use crate::commands::secrets;
 
 pub(super) fn of(origin: Origin<'_>, db: u8, name: &str, args: &[&[u8]]) -> Vec<u8> {
     let now = SystemTime::now()
@@ -25,25 +22,13 @@ pub(super) fn of(origin: Origin<'_>, db: u8, name: &str, args: &[&[u8]]) -> Vec<
         now.as_secs(),
         now.subsec_micros()
     );
-    for (at, arg) in args.iter().enumerate() {
+    for arg in secrets::redacted(name, args) {
         line.extend_from_slice(b" \"");
-        let is_secret = secrets(name, args).any(|secret| secret.contains(&at));
-        escape(if is_secret { SECRET } else { arg }, &mut line);
+        escape(arg, &mut line);
         line.push(b'"');
     }
     line.extend_from_slice(b"\r\n");
     line
-}
-
-/// Where passwords are: all that AUTH is given, and what follows the word AUTH in HELLO.
-fn secrets(name: &str, args: &[&[u8]]) -> impl Iterator<Item = Range<usize>> {
-    let of_auth = (name == "auth").then_some(1..args.len());
-    let words = if name == "hello" { args } else { &[] };
-    let words = words.iter().enumerate().skip(2);
-    let of_hello = words.filter(|(_, word)| word.eq_ignore_ascii_case(b"auth"));
-    of_auth
-        .into_iter()
-        .chain(of_hello.map(|(at, _)| at + 1..at + 3))
 }
 
 fn escape(arg: &[u8], line: &mut Vec<u8>) {

@@ -2,10 +2,11 @@
 
 use std::io;
 use std::sync::Arc;
-use std::time::{Duration, Instant};
+use std::time::Duration;
 
-use bytes::{Bytes, BytesMut};
+use bytes::BytesMut;
 use resp::Writer;
+use storage::proto::command::RaftCmdResponse;
 use tokio::io::AsyncWriteExt;
 
 use super::connection::Socket;
@@ -28,7 +29,7 @@ const PUNCTUALITY: f64 = 0.999;
 impl<'c> Round<'c> {
     /// Runs a command that may wait.
     pub(super) async fn run_blocking(&mut self, shared: &Shared, at: usize, first: Passed<'_, 'c>) {
-        let (started, mark, id) = (Instant::now(), self.out.len(), first.entry.id);
+        let (mark, id) = (self.out.len(), first.entry.id);
         let client = Arc::clone(&self.session.client);
         client.note_command(id);
         self.show_requests(at..at + 1);
@@ -63,8 +64,12 @@ impl<'c> Round<'c> {
             return;
         };
         let mut out = Writer::new(self.out, self.session.protocol);
+        let mut times = None;
         match answered {
-            Ok(Ok(reply)) => self.out.extend_from_slice(&reply),
+            Ok(Ok(response)) => {
+                self.out.extend_from_slice(&response.replies);
+                times = response.times;
+            }
             Ok(Err(false)) => match revoked(shared, self.session, &first) {
                 Some(error) => {
                     users::follow(shared, self.session, false);
@@ -79,8 +84,9 @@ impl<'c> Round<'c> {
             let error = self.out[mark..].to_vec();
             shared.stats.add_error(Some(id), false, &error);
         }
-        let usec = started.elapsed().as_micros() as u64;
-        self.tally.count(&shared.stats, id, 1, usec);
+        self.tally.push(id, self.out.len() - mark);
+        let batch = self.tally.lap_of_wait(times);
+        self.count_from(&batch, at);
     }
 }
 
@@ -106,7 +112,7 @@ impl WaitingConnection<'_> {
     }
 
     /// The reply; `None` if nothing came in time.
-    async fn wait(&self, first: &Passed<'_, '_>) -> Result<Option<Bytes>, Failure> {
+    async fn wait(&self, first: &Passed<'_, '_>) -> Result<Option<RaftCmdResponse>, Failure> {
         let shared = self.shared;
         let mut ids = Vec::new();
         let mut args: RequestArgs<'_> = first.args.iter().copied().collect();
@@ -114,15 +120,18 @@ impl WaitingConnection<'_> {
             // What it waits for comes after what is there now.
             ids = self.last_ids(first, &args).await?;
         }
-        for (at, id) in &ids {
-            args[*at] = id;
-        }
-        let segment = self.one(first.command, &args);
+        let (of_last, of_next): (Vec<_>, Vec<_>) =
+            ids.iter().partition(|(at, _)| args[*at] == b"+");
+        of_next.iter().for_each(|(at, id)| args[*at] = id);
+        let mut segment = self.one(first.command, &args);
         if segment.reads_only {
-            let reply = routing::run(shared, &segment, self.session.reads()).await?;
-            if !is_nothing(&reply) {
-                return Ok(Some(reply));
+            let response = routing::run(shared, &segment, self.session.reads()).await?;
+            if !is_nothing(&response.replies) {
+                return Ok(Some(response));
             }
+            // A stream without a last entry is waited for as with `$`.
+            of_last.iter().for_each(|(at, id)| args[*at] = id);
+            segment = self.one(first.command, &args);
         }
         let timeout_ms = first.timeout_ms().filter(|ms| *ms > 0);
         let patience = timeout_ms.map(|ms| Duration::from_millis(ms).mul_f64(PUNCTUALITY));
@@ -134,8 +143,7 @@ impl WaitingConnection<'_> {
                 () = until(|| revoked(shared, self.session, first).is_some()) => {}
             }
         };
-        let response = blocking::run(shared, &segment, patience, released).await?;
-        Ok(response.map(|response| response.replies))
+        blocking::run(shared, &segment, patience, released).await
     }
 
     fn one(&self, command: &DataCommand, args: &[&[u8]]) -> Segment {
@@ -144,7 +152,7 @@ impl WaitingConnection<'_> {
         builder.finish(self.session)
     }
 
-    /// The newest ids of the streams of which XREAD wants what comes after them (`$`), with their places among the arguments.
+    /// The newest ids of the streams that XREAD reads from `$` or `+`, with their places among the arguments.
     async fn last_ids(
         &self,
         first: &Passed<'_, '_>,
@@ -154,7 +162,7 @@ impl WaitingConnection<'_> {
         let mut ids = Vec::new();
         for at in keys.iter().copied() {
             let id_at = at + keys.len();
-            if args.get(id_at) != Some(&b"$".as_slice()) {
+            if !matches!(args.get(id_at).copied(), Some(b"$" | b"+")) {
                 continue;
             }
             let asked: [&[u8]; 3] = [b"XINFO", b"STREAM", args[at]];
@@ -163,7 +171,7 @@ impl WaitingConnection<'_> {
             };
             let segment = self.one(call.command, &asked);
             let told = routing::run(self.shared, &segment, self.session.reads()).await?;
-            ids.push((id_at, last_id(&told)));
+            ids.push((id_at, last_id(&told.replies)));
         }
         Ok(ids)
     }

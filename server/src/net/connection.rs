@@ -17,11 +17,11 @@ use super::permissions::until_outdated;
 use super::pipeline::Pipeline;
 use super::registered::Registered;
 use super::round::{Round, note_bytes};
+use super::tally::Tally;
 use crate::acl::DEFAULT_USER;
 use crate::allocator;
 use crate::config::Followed;
 use crate::config::settings::Limit;
-use crate::dispatch::stats::Tally;
 use crate::dispatch::users;
 use crate::dispatch::{Shared, closing};
 use crate::pubsub::is_over;
@@ -135,6 +135,7 @@ impl<S: Socket> Connection<S> {
                 () = client.until_trim() => {
                     self.pipeline.trim_buffers();
                     self.out = BytesMut::new();
+                    self.tally = Tally::default();
                     self.note_buffers()?;
                     continue;
                 }
@@ -218,9 +219,6 @@ impl<S: Socket> Connection<S> {
                 () = client.until_killed() => return Err(killed()),
             };
             client.note_busy(false);
-            if let Some(command) = self.tally.last_command() {
-                client.note_command(command);
-            }
             self.flush().await?;
             let file = client.rdb.lock().file.take();
             if let Some(file) = file {

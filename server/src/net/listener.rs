@@ -19,7 +19,7 @@ use tokio::time::timeout;
 use tokio_rustls::TlsStream;
 
 use super::connection;
-use super::exporter::Exporter;
+use super::http::HttpServer;
 use super::registered::Registered;
 use super::sentinel::Sentinel;
 use crate::acl::Users;
@@ -61,8 +61,8 @@ pub struct Listeners {
     /// See [`super::sentinel`].
     sentinel: Vec<std::net::TcpListener>,
     unix: Option<std::os::unix::net::UnixListener>,
-    /// See [`super::exporter`].
-    exporter: Option<Exporter>,
+    /// See [`super::http`].
+    http: Option<HttpServer>,
 }
 
 impl Listeners {
@@ -75,23 +75,23 @@ impl Listeners {
             .then(|| bind_unix(settings))
             .transpose()?;
         let metrics = bind_all(settings.metrics_port, "--metrics-port", settings)?;
-        let exporter = (!metrics.is_empty())
-            .then(|| Exporter::new(metrics))
+        let http = (!metrics.is_empty())
+            .then(|| HttpServer::new(metrics))
             .transpose()?;
         Ok(Self {
             tcp,
             tls,
             sentinel,
             unix,
-            exporter,
+            http,
         })
     }
 
     /// Begins to answer at `metrics-port`, before clients are served: who watches over the process shall not take a long start for
     /// a failure.
     pub fn answer_watchers(&mut self, shared: &Arc<Shared>) -> io::Result<()> {
-        let exporter = self.exporter.take();
-        exporter.map_or(Ok(()), |exporter| exporter.serve(shared))
+        let http = self.http.take();
+        http.map_or(Ok(()), |http| http.serve(shared))
     }
 
     /// The TCP addresses.

@@ -9,9 +9,8 @@
 
 mod blocking;
 pub mod connection;
-mod exporter;
 mod hang_up;
-mod health;
+mod http;
 pub mod listener;
 mod monitored;
 mod paused;
@@ -22,6 +21,7 @@ mod registered;
 mod replies;
 mod round;
 mod sentinel;
+mod tally;
 mod transaction;
 
 pub use listener::{IoThreads, Listeners};

@@ -22,7 +22,6 @@ impl Round<'_> {
     /// Waits until a pause of this mode is over, or the client has gone.
     pub(super) async fn wait_for_pause(&mut self, entry: &Entry, mode: Mode) {
         let client = &self.session.client;
-        self.tally.flush(&self.shared.stats);
         client.note_command(entry.id);
         let _waiting = pause::wait(client);
         tokio::select! {

@@ -1,7 +1,5 @@
 //! PUBLISH and SPUBLISH of a pipeline: messages that follow each other go to the other Stores together.
 
-use std::time::Instant;
-
 use resp::Writer;
 use smallvec::{SmallVec, smallvec};
 
@@ -9,6 +7,7 @@ use super::pipeline::RequestArgs;
 use super::round::{Next, Round, gate};
 use crate::dispatch::pubsub::{self, Message};
 use crate::dispatch::registry::Entry;
+use crate::insight::BatchKind;
 use crate::pubsub::Space;
 use crate::session::ReplyMode;
 
@@ -26,7 +25,6 @@ impl Round<'_> {
         args: &RequestArgs<'_>,
         at: usize,
     ) -> usize {
-        let started = Instant::now();
         let mut ids: SmallVec<[usize; 1]> = smallvec![entry.id];
         let mut messages: SmallVec<[Message<'_>; 1]> = smallvec![message(entry, args)];
         let mut bytes = args[2].len();
@@ -51,13 +49,13 @@ impl Round<'_> {
         self.show_requests(at..at + ids.len());
         let receivers = pubsub::publish(self.shared, &messages).await;
         let mut out = Writer::new(self.out, self.session.protocol);
-        for receivers in receivers {
+        for (id, receivers) in ids.iter().zip(receivers) {
+            let mark = out.mark();
             out.integer(receivers as i64);
+            self.tally.push(*id, out.since(mark).len());
         }
-        let usec = started.elapsed().as_micros() as u64 / ids.len() as u64;
-        for id in &ids {
-            self.tally.count(&self.shared.stats, *id, 1, usec);
-        }
+        let batch = self.tally.lap(BatchKind::Other);
+        self.count_from(&batch, at);
         at + ids.len()
     }
 }

@@ -2,7 +2,7 @@
 
 use std::sync::Arc;
 use std::sync::atomic::Ordering;
-use std::time::{Duration, Instant};
+use std::time::Duration;
 
 use bytes::{Bytes, BytesMut};
 use resp::Writer;
@@ -14,6 +14,7 @@ use super::connection::Socket;
 use super::hang_up::hang_up;
 use super::pipeline::{Pipeline, RequestArgs};
 use super::replies;
+use super::tally::Tally;
 use crate::commands::args::Args;
 use crate::commands::error::{CommandError, CommandResult};
 use crate::commands::spec::{DataCommand, Group};
@@ -21,11 +22,11 @@ use crate::dispatch::pause::Mode;
 use crate::dispatch::reader::{self, OnDisk, Reader};
 use crate::dispatch::registry::{Entry, Runs};
 use crate::dispatch::segment::{Builder, READS_PER_LOCK, Segment};
-use crate::dispatch::stats::Tally;
 use crate::dispatch::{
     AdminCall, AdminCommand, SessionCommand, Shared, TransactionCommand, browser, gates, loading,
     outcome, pause, routing, script, transaction, users,
 };
+use crate::insight::BatchKind;
 use crate::machine::{self, Call, Caller, Ran, Traces};
 use crate::session::{Multi, Reads, ReplyMode, Session};
 
@@ -118,6 +119,7 @@ impl<'c> Round<'c> {
         // Whether the leader has confirmed the users for the present command, or why it has not.
         let (mut is_confirmed, mut no_leader) = (false, None);
         let shared = self.shared;
+        self.tally.restart();
         while at < self.pipeline.len() && !self.session.closing && self.out.len() < FLUSH_BYTES {
             let are_current = std::mem::take(&mut is_confirmed)
                 || users::are_current(shared)
@@ -147,6 +149,7 @@ impl<'c> Round<'c> {
                     break;
                 }
                 Box::pin(self.wait_for_pause(entry, mode)).await;
+                self.tally.restart();
                 continue;
             }
             if self.session.tracks.has_chosen && !next.is_about_client() {
@@ -246,7 +249,6 @@ impl<'c> Round<'c> {
             at += 1;
         }
         self.settle_choice(&mut chosen, at);
-        self.tally.flush(&self.shared.stats);
         at
     }
 
@@ -277,7 +279,7 @@ impl<'c> Round<'c> {
         if !shared.router.lease().is_valid() {
             return Done::nothing(smallvec![first]);
         }
-        let (mark, started) = (self.out.len(), Instant::now());
+        let mark = self.out.len();
         // A reply that is not sent must be told apart from the next one's.
         let most = match self.session.reply {
             // Nor is a choice of CLIENT CACHING about the next one.
@@ -289,6 +291,7 @@ impl<'c> Round<'c> {
         // Only now: the lease must have held while the memory was read, and this thread may have been stopped for long.
         if !shared.router.lease().is_valid() {
             self.out.truncate(mark);
+            self.tally.clear();
             return Done::nothing(reads);
         }
         let mut rest = Row::new();
@@ -304,9 +307,9 @@ impl<'c> Round<'c> {
             let id = reads.get(nth).map(|read| read.entry.id);
             shared.stats.add_error(id, false, &error);
         }
-        let usec = started.elapsed().as_micros() as u64 / reads.len().max(1) as u64;
-        for read in &reads {
-            self.tally.count(&shared.stats, read.entry.id, 1, usec);
+        if !reads.is_empty() {
+            let batch = self.tally.lap(BatchKind::Read);
+            self.count_from(&batch, from);
         }
         self.settle_reply(mark);
         Done {
@@ -363,6 +366,7 @@ impl<'c> Round<'c> {
                 }
                 Err(error) => shared.fatal(&error),
             }
+            self.tally.push(read.entry.id, self.out.len() - before);
             if self.out[before..].starts_with(b"-") {
                 ran.errors.push((nth, self.out[before..].to_vec()));
             }
@@ -374,7 +378,6 @@ impl<'c> Round<'c> {
     /// Sends consecutive data commands as one segment, wherever it must run; answers where to go on. The first of them have
     /// passed the gates already.
     async fn run_segment(&mut self, shared: &Shared, from: usize, passed: Row<'_, 'c>) -> usize {
-        let started = Instant::now();
         let (segment, ids) = self.segment(shared, from, passed);
         let (mark, next) = (self.out.len(), from + ids.len());
         if !segment.reads_only && !self.begin_write(from..next) {
@@ -382,24 +385,27 @@ impl<'c> Round<'c> {
         }
         self.show_requests(from..next);
         let ran = match self.read_script(&segment).await {
-            Some(replies) => Ok(replies),
+            Some(replies) => Ok(routing::response_of(replies)),
             None => routing::run(shared, &segment, self.session.reads()).await,
         };
         self.session.client.note_writing(false);
-        match ran {
-            Ok(replies) => self.out.extend_from_slice(&replies),
-            Err(failure) => {
-                let mut out = Writer::new(self.out, self.session.protocol);
-                outcome::write(&failure, segment.commands, &mut out);
-            }
+        let response = ran.unwrap_or_else(|failure| {
+            let mut errors = BytesMut::new();
+            outcome::write(
+                &failure,
+                segment.commands,
+                &mut Writer::new(&mut errors, self.session.protocol),
+            );
+            routing::response_of(errors.freeze())
+        });
+        self.out.extend_from_slice(&response.replies);
+        for (id, reply) in ids.into_iter().zip(replies::iter(&response.replies)) {
+            self.push_reply(id, reply);
         }
-        let usec = started.elapsed().as_micros() as u64 / ids.len().max(1) as u64;
-        for (id, reply) in ids.into_iter().zip(replies::iter(&self.out[mark..])) {
-            if reply.starts_with(b"-") {
-                shared.stats.add_error(Some(id), false, reply);
-            }
-            self.tally.count(&shared.stats, id, 1, usec);
-        }
+        let batch = self
+            .tally
+            .lap_of_segment(segment.reads_only, response.times);
+        self.count_from(&batch, from);
         self.settle_reply(mark);
         next
     }
@@ -427,7 +433,7 @@ impl<'c> Round<'c> {
         let Some(first) = passed.first() else {
             return at;
         };
-        let (started, mark, id) = (Instant::now(), self.out.len(), first.entry.id);
+        let (mark, id) = (self.out.len(), first.entry.id);
         let mut builder = Builder::expecting(1, false);
         builder.push(first.command, &first.args);
         let segment = builder.finish(self.session);
@@ -435,13 +441,11 @@ impl<'c> Round<'c> {
             // It has something to write; or this Store leads no more.
             return self.run_segment(shared, at, passed).await;
         };
-        if reply.starts_with(b"-") {
-            shared.stats.add_error(Some(id), false, &reply);
-        }
         self.show_requests(at..at + 1);
         self.out.extend_from_slice(&reply);
-        let usec = started.elapsed().as_micros() as u64;
-        self.tally.count(&shared.stats, id, 1, usec);
+        self.push_reply(id, &reply);
+        let batch = self.tally.lap(BatchKind::Read);
+        self.count_from(&batch, at);
         self.settle_reply(mark);
         at + 1
     }
@@ -522,7 +526,6 @@ impl<'c> Round<'c> {
         first: usize,
         args: &[&[u8]],
     ) {
-        let started = Instant::now();
         let mark = self.out.len();
         self.session.client.note_command(entry.id);
         let mut cursor = if first == 2 {
@@ -533,7 +536,7 @@ impl<'c> Round<'c> {
         let mut out = Writer::new(self.out, self.session.protocol);
         let result = (command.handler)(self.session, self.shared, &mut cursor, &mut out);
         self.show(entry, args);
-        self.finish_command(entry, result, mark, started);
+        self.finish_command(entry, args, result, mark);
     }
 
     pub(super) async fn run_admin(
@@ -542,7 +545,6 @@ impl<'c> Round<'c> {
         command: &AdminCommand,
         args: &[&[u8]],
     ) {
-        let started = Instant::now();
         let mark = self.out.len();
         self.session.client.note_command(entry.id);
         if command.conduct.counts_keys {
@@ -558,18 +560,21 @@ impl<'c> Round<'c> {
                 return;
             }
         };
+        if command.conduct.waits_on_purpose {
+            self.tally.restart();
+        }
         self.session.closing |= self.session.client.closes_behind_reply();
         let result = result.map(|reply| self.out.extend_from_slice(&reply));
         self.show(entry, args);
-        self.finish_command(entry, result, mark, started);
+        self.finish_command(entry, args, result, mark);
     }
 
     pub(super) fn finish_command(
         &mut self,
         entry: &Entry,
+        args: &[&[u8]],
         result: CommandResult,
         mark: usize,
-        started: Instant,
     ) {
         if let Err(error) = result {
             self.out.truncate(mark);
@@ -578,12 +583,9 @@ impl<'c> Round<'c> {
                 .stats
                 .add_error(Some(entry.id), false, &self.out[mark..]);
         }
-        self.tally.count(
-            &self.shared.stats,
-            entry.id,
-            1,
-            started.elapsed().as_micros() as u64,
-        );
+        self.tally.push(entry.id, self.out.len() - mark);
+        let batch = self.tally.lap(BatchKind::Other);
+        self.count(&batch, &|_| args.into());
     }
 
     pub(super) fn refuse(&mut self, shared: &Shared, args: &[&[u8]], error: &CommandError) {
@@ -601,6 +603,7 @@ impl<'c> Round<'c> {
             .and_then(|name| shared.registry.by_name(name))
             .map(|entry| entry.id);
         shared.stats.add_error(id, true, &self.out[mark..]);
+        self.tally.restart();
     }
 
     pub(super) fn write_error(&mut self, error: &CommandError) {

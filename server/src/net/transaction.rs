@@ -1,6 +1,6 @@
 //! A connection between MULTI and EXEC.
 
-use std::time::Instant;
+use std::cell::LazyCell;
 
 use bytes::Bytes;
 use resp::Writer;
@@ -17,12 +17,13 @@ use crate::dispatch::registry::{Entry, Runs};
 use crate::dispatch::segment::Builder;
 use crate::dispatch::transaction::{self, Plan, Verb};
 use crate::dispatch::{Shared, outcome, routing, users};
+use crate::insight::{Batch, BatchKind};
 use crate::session::{Multi, Queue, ReplyMode};
 
 /// What became of the data commands of a transaction.
 enum Sent {
     /// EXEC's replies, of all transactions that were sent; empty if none needed data.
-    Answered(Bytes),
+    Answered(Bytes, Batch),
     /// A watched key has changed.
     Off,
     Failed(Failure),
@@ -47,7 +48,7 @@ impl Round<'_> {
             return at;
         }
         let mut next = at + 1;
-        let (started, mark) = (Instant::now(), self.out.len());
+        let (started_ns, mark) = (self.tally.started_ns, self.out.len());
         self.session.client.note_command(entry.id);
         let result = match verb {
             Verb::Multi => self.multi().await,
@@ -66,7 +67,9 @@ impl Round<'_> {
         self.show(entry, args);
         // Whole transactions behind this one.
         self.show_requests(at + 1..next);
-        self.finish_command(entry, result, mark, started);
+        // The time of EXEC includes that of its commands.
+        self.tally.started_ns = started_ns;
+        self.finish_command(entry, args, result, mark);
         next
     }
 
@@ -198,7 +201,6 @@ impl Round<'_> {
             Multi::Queueing(_) | Multi::Refused => return Err(CommandError::EXEC_ABORTED),
         };
         self.check_queue(&mut queue).await?;
-        let started = Instant::now();
         let (mut others, behind) = (Vec::new(), *next);
         let mut sent = self.send(&queue, watch, next, Some(&mut others)).await;
         if let Sent::Failed(Failure::Refused(_)) = &sent
@@ -209,7 +211,7 @@ impl Round<'_> {
             *next = behind;
             sent = self.send(&queue, None, next, None).await;
         }
-        let replies = match sent {
+        let (replies, batch) = match sent {
             Sent::Off => {
                 Writer::new(self.out, self.session.protocol).null_array();
                 return Ok(());
@@ -219,13 +221,13 @@ impl Round<'_> {
                 let mark = self.out.len();
                 self.write_error(&error);
                 let reply = self.out[mark..].to_vec();
-                for ids in &others {
-                    self.answer_whole(ids, &reply, started);
-                }
+                let batch = self.tally.lap(BatchKind::Other);
+                others.iter().for_each(|ids| self.answer_whole(ids, &reply));
+                self.count_from(&batch, behind);
                 return Ok(());
             }
             Sent::Refused(error) => return Err(error),
-            Sent::Answered(replies) => replies,
+            Sent::Answered(replies, batch) => (replies, batch),
         };
         if replies.starts_with(b"_") || replies.starts_with(b"*-") {
             // Null: a watched key has changed.
@@ -235,11 +237,13 @@ impl Round<'_> {
         // Nothing that follows changes data, and CLIENT PAUSE waits for those who do.
         self.session.client.note_writing(false);
         let mut replies = replies::iter(&replies);
-        self.merge(&queue, replies.next().unwrap_or_default(), started)
-            .await;
+        let own = replies.next().unwrap_or_default();
+        self.count_queue(&queue, own, &batch);
+        self.merge(&queue, own).await;
         for (ids, reply) in others.iter().zip(replies) {
-            self.answer_whole(ids, reply, started);
+            self.answer_whole(ids, reply);
         }
+        self.count_from(&batch, behind);
         Ok(())
     }
 
@@ -260,7 +264,7 @@ impl Round<'_> {
         };
         let segment = match transaction::plan(self.shared, self.session, queue, watch, follow) {
             Plan::Off => return Sent::Off,
-            Plan::NoData => return Sent::Answered(Bytes::new()),
+            Plan::NoData => return Sent::Answered(Bytes::new(), self.tally.lap(BatchKind::Other)),
             Plan::Data(segment) => segment,
         };
         if let Err(error) = transaction::check_room(self.shared, &segment) {
@@ -268,7 +272,11 @@ impl Round<'_> {
             return Sent::Refused(CommandError::reply(text));
         }
         match routing::run(self.shared, &segment, self.session.reads()).await {
-            Ok(replies) => Sent::Answered(replies),
+            Ok(response) => Sent::Answered(
+                response.replies,
+                self.tally
+                    .lap_of_segment(segment.reads_only, response.times),
+            ),
             Err(failure) => Sent::Failed(failure),
         }
     }
@@ -310,32 +318,46 @@ impl Round<'_> {
         None
     }
 
-    /// Answers such a transaction, from MULTI to EXEC.
-    fn answer_whole(&mut self, ids: &[usize], reply: &[u8], started: Instant) {
-        let shared = self.shared;
-        let usec = started.elapsed().as_micros() as u64 / ids.len().max(1) as u64;
+    /// Answers such a transaction, from MULTI to EXEC, and adds all its commands to the batch.
+    fn answer_whole(&mut self, ids: &[usize], reply: &[u8]) {
         let mut out = Writer::new(self.out, self.session.protocol);
         out.ok();
         ids.iter().for_each(|_| out.simple("QUEUED"));
         out.raw(reply);
-        for (id, reply) in ids.iter().zip(replies::of_array(reply)) {
-            if reply.starts_with(b"-") {
-                shared.stats.add_error(Some(*id), false, reply);
-            }
-            self.tally.count(&shared.stats, *id, 1, usec);
+        let registry = &self.shared.registry;
+        let [multi, exec] = ["multi", "exec"].map(|name| {
+            registry
+                .by_own_name(name.as_bytes())
+                .expect("always registered")
+                .id
+        });
+        let mut replies = replies::of_array(reply);
+        self.tally.push(multi, 0);
+        for id in ids {
+            self.push_reply(*id, replies.next().unwrap_or_default());
         }
-        for name in ["multi", "exec"] {
-            if let Some(entry) = shared.registry.by_name(name.as_bytes()) {
-                self.tally.count(&shared.stats, entry.id, 1, usec);
-            }
+        self.tally.push(exec, 0);
+    }
+
+    /// Counts the data commands of a transaction.
+    fn count_queue(&mut self, queue: &Queue, replies: &[u8], batch: &Batch) {
+        let entries = self.shared.registry.entries();
+        let executed = || {
+            queue.iter().filter(|queued| {
+                queued.denial.is_none() && matches!(entries[queued.id].runs, Runs::Data(_))
+            })
+        };
+        for (queued, reply) in executed().zip(replies::of_array(replies)) {
+            self.push_reply(queued.id, reply);
         }
+        let all = LazyCell::new(|| executed().collect::<Vec<_>>());
+        self.count(batch, &|nth| all[nth].args[..].into());
     }
 
     /// Answers EXEC with the replies of the data commands, and runs the others where theirs belong.
-    async fn merge(&mut self, queue: &Queue, replies: &[u8], started: Instant) {
+    async fn merge(&mut self, queue: &Queue, replies: &[u8]) {
         let shared = self.shared;
         let mut replies = replies::of_array(replies);
-        let usec = started.elapsed().as_micros() as u64 / queue.len().max(1) as u64;
         Writer::new(self.out, self.session.protocol).array(queue.len());
         self.session.subscriptions.is_within_exec = true;
         for queued in queue.iter() {
@@ -350,12 +372,8 @@ impl Round<'_> {
             }
             match entry.runs {
                 Runs::Data(_) => {
-                    let reply = replies.next().unwrap_or_default();
-                    if reply.starts_with(b"-") {
-                        shared.stats.add_error(Some(entry.id), false, reply);
-                    }
-                    self.tally.count(&shared.stats, entry.id, 1, usec);
-                    self.out.extend_from_slice(reply);
+                    self.out
+                        .extend_from_slice(replies.next().unwrap_or_default());
                     self.show(entry, &queued.args);
                 }
                 Runs::Session(command) => {

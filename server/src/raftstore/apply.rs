@@ -8,12 +8,13 @@ use std::time::{Duration, Instant};
 use crossbeam_channel::Sender;
 use parking_lot::RwLock;
 use raft::eraftpb::Entry;
-use storage::dataset::{Checked, CheckpointDone, CleanupDone, Dataset};
+use storage::dataset::{Checked, CheckpointDone, CleanupDone, Dataset, Garbage};
 use storage::ids::{LogIndex, Term};
 use storage::level::Level;
 use storage::proto::command::{RaftCmdResponse, ResponseHeader};
 
 use super::checkpoint::CheckpointJob;
+use super::clock::monotonic_ns;
 use super::error::Result;
 use super::executor::Progress;
 use super::idle::{IdleWatch, IdleWork, process_cpu};
@@ -23,6 +24,7 @@ use super::membership::{self, Configuration};
 use super::memory_budget::MemoryBudget;
 use super::queue::Queue;
 use super::store::{StoreOptions, fatal};
+use super::timeline::Timeline;
 use crate::allocator;
 use crate::machine::Machine;
 
@@ -64,6 +66,8 @@ pub struct CommittedEntry {
     pub entry: Entry,
     /// One per request of the entry, if this Store proposed it; empty elsewhere.
     pub callbacks: Vec<Callback>,
+    /// Its way so far, if this Store proposed it.
+    pub timeline: Timeline,
     /// What it makes of the configuration, if it changes that.
     pub configuration: Option<Configuration>,
 }
@@ -82,6 +86,7 @@ impl CommittedEntry {
         let Self {
             entry,
             callbacks,
+            timeline,
             configuration,
         } = self;
         let (index, term) = (LogIndex(entry.index), Term(entry.term));
@@ -93,6 +98,7 @@ impl CommittedEntry {
             answered += 1;
             if let Some(callback) = callbacks.next() {
                 bind_resp_term(&mut response, term);
+                response.times = Some(timeline.times(monotonic_ns()));
                 callback(Ok(response));
             }
         };
@@ -437,6 +443,11 @@ impl ApplyWorker {
         busy |= dataset.drop_cold(DROP_BUDGET) > 0;
         self.machine.note_cold(&dataset);
         let garbage = dataset.take_garbage();
+        let objects = garbage.iter().map(Garbage::objects).sum();
+        self.machine
+            .insight()
+            .objects_to_free
+            .fetch_add(objects, Ordering::Relaxed);
         // Not while somebody waits for the engine to be left alone, or works on it.
         let may_work = self.waiting.quiesce.is_empty() && !self.replacing;
         let cleanup = may_work.then(|| dataset.next_cleanup()).flatten();

@@ -1,6 +1,7 @@
 //! The checkpoint thread: slow work that can run in the background.
 
 use std::sync::Arc;
+use std::sync::atomic::Ordering;
 use std::time::{Duration, Instant};
 
 use crossbeam_channel::{Receiver, RecvTimeoutError};
@@ -11,6 +12,7 @@ use super::apply::ApplyMessage;
 use super::queue::Queue;
 use super::store::fatal;
 use crate::allocator;
+use crate::insight::{Event, Insight};
 
 /// A job of the checkpoint thread.
 pub(super) enum CheckpointJob {
@@ -34,12 +36,18 @@ pub(super) fn run(
     engines: Engines,
     apply: Arc<Queue<ApplyMessage>>,
     stopping: Receiver<()>,
+    insight: &Insight,
 ) {
     for job in jobs {
         let checkpoint = match job {
             CheckpointJob::Checkpoint(checkpoint) => checkpoint,
             CheckpointJob::Garbage(garbage) => {
+                let objects = garbage.iter().map(Garbage::objects).sum();
                 drop(garbage);
+                insight.objects_freed.fetch_add(objects, Ordering::Relaxed);
+                insight
+                    .objects_to_free
+                    .fetch_sub(objects, Ordering::Release);
                 allocator::ask_all();
                 continue;
             }
@@ -62,6 +70,7 @@ pub(super) fn run(
             Ok(Some(done)) => {
                 tracing::debug!(index = %checkpoint.index(), elapsed = ?started.elapsed(), "checkpoint");
                 metrics::histogram!("tinykv_checkpoint_seconds").record(started.elapsed());
+                insight.events.record(Event::Checkpoint, started.elapsed());
                 // The log gives up what is behind the checkpoint, and syncs itself before, on a thread that others wait for.
                 if let Err(error) = engines.raft.sync_ahead() {
                     fatal("fsync of the Raft log failed", &error);

@@ -224,12 +224,12 @@ impl Clocks {
         }
         let looks_apart = &mut self.looks_apart;
         let is_news = |clock: &ClockApart| {
-            let selection = looks_apart.entry(clock.peer).or_default();
+            let looks = looks_apart.entry(clock.peer).or_default();
             if clock.is_apart() {
-                *selection = selection.saturating_add(1);
-                return *selection == LOOKS;
+                *looks = looks.saturating_add(1);
+                return *looks == LOOKS;
             }
-            std::mem::take(selection) >= LOOKS
+            std::mem::take(looks) >= LOOKS
         };
         self.seen.iter().copied().filter(is_news).collect()
     }

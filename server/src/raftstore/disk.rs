@@ -222,7 +222,7 @@ impl Peer {
 /// The file system that the data directory is on, as it was seen last.
 #[derive(Default)]
 pub(super) struct Volume {
-    selection: u64,
+    looks: u64,
     /// The engine of the records asks for nothing but deletions.
     is_behind: bool,
     /// The reserve is being made larger.
@@ -278,9 +278,9 @@ impl Driver {
     /// Called before anything is proposed: whoever writes has looked at the free space after each megabyte, and a fast load takes
     /// hundreds of them in a second.
     pub(super) fn follow_disk(&mut self) {
-        let selection = self.options.reserve.selection();
-        if selection != self.volume.selection {
-            self.volume.selection = selection;
+        let looks = self.options.reserve.looks();
+        if looks != self.volume.looks {
+            self.volume.looks = looks;
             self.judge_room();
         }
     }

@@ -26,6 +26,7 @@ use super::ready::Outbox;
 use super::router::RaftRouter;
 use super::store::{StoreOptions, StoreTransport, fatal, refuse_to_serve, spawn};
 use crate::allocator;
+use crate::insight::{Event, Insight};
 use crate::machine::Machine;
 
 /// How often free space on the disk is looked at, however little is written.
@@ -35,6 +36,7 @@ const DISK_INTERVAL: Duration = Duration::from_secs(1);
 pub(super) struct Output {
     pub(super) store: StoreId,
     pub(super) transport: Arc<dyn StoreTransport>,
+    pub(super) insight: Arc<Insight>,
     pub(super) executor: Executor,
 }
 
@@ -69,6 +71,12 @@ impl Outbox for Output {
         monotonic_ns()
     }
 
+    fn note_fsync(&self, took_ns: u64) {
+        self.insight
+            .events
+            .record(Event::Fsync, Duration::from_nanos(took_ns));
+    }
+
     fn quiesce(&mut self) {
         let (done, wait) = bounded(1);
         self.executor.tell(ApplyMessage::Quiesce(done));
@@ -94,6 +102,8 @@ pub(super) struct Driver {
     pub(super) engines: Engines,
     /// The `conf_ver` of the members that were published last.
     pub(super) published: Option<u64>,
+    /// When this Store lost its leader, until it knows the next one.
+    pub(super) leaderless_since: Option<Instant>,
     /// When the sync of `everysec` that is under way began.
     pub(super) syncing_since_ns: Option<u64>,
     pub(super) volume: Volume,
@@ -258,6 +268,7 @@ impl Driver {
                     self.syncing_since_ns = None;
                     self.peer.sync_ended();
                     self.peer.note_disk_ns(ns);
+                    self.output.note_fsync(ns);
                 }
                 StoreMessage::Stop => return false,
             }
@@ -359,6 +370,16 @@ impl Driver {
             }
             *self.router.status.write() = self.peer.status();
             self.leader_tx.send_replace(leader);
+            let lost = std::mem::replace(
+                &mut self.leaderless_since,
+                leader.is_none().then(Instant::now),
+            );
+            if let Some(lost) = lost {
+                self.output
+                    .insight
+                    .events
+                    .record(Event::Election, lost.elapsed());
+            }
         }
     }
 

@@ -180,6 +180,7 @@ mod tests {
             entries: vec![CommittedEntry {
                 entry,
                 callbacks: Vec::new(),
+                timeline: Default::default(),
                 configuration: None,
             }],
         }
@@ -272,10 +273,10 @@ mod tests {
     fn the_worker_looks_now_and_then() {
         let mut executor = executor();
         let value = [0; MAX_BYTES / 2];
-        let selection = (1..=8).map(|index| {
+        let looks = (1..=8).map(|index| {
             executor.execute(task(index, &value, false));
             outcome(&mut executor).1.len()
         });
-        assert_eq!(selection.sum::<usize>(), 1);
+        assert_eq!(looks.sum::<usize>(), 1);
     }
 }

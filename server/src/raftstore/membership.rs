@@ -24,6 +24,7 @@ use super::clock::Now;
 use super::disk::DiskRoom;
 use super::error::Error;
 use super::peer::{Peer, Pending};
+use super::timeline::Timeline;
 use crate::logging::list;
 
 /// Entries that a learner may lack when it is promoted: it has them before an election could need it.
@@ -195,6 +196,7 @@ impl Peer {
             index,
             term: self.term(),
             callbacks: vec![callback],
+            timeline: Timeline::proposed(now.monotonic_ns),
         });
     }
 

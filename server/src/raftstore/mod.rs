@@ -80,6 +80,7 @@ mod status;
 mod store;
 mod synced;
 mod time;
+mod timeline;
 
 pub use apply::{Applied, ApplyTask, Callback, CommittedEntry, OpenDataset, ReadCallback};
 pub use clocks::ClockApart;

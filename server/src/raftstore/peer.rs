@@ -35,6 +35,7 @@ use super::propose::Held;
 use super::read::Reads;
 use super::synced::Synced;
 use super::time::LogicalTime;
+use super::timeline::Timeline;
 use crate::machine::Waits;
 
 /// The context that the `raft` crate gives to the votes of a transfer of leadership.
@@ -49,6 +50,7 @@ pub(super) struct Pending {
     pub(super) index: LogIndex,
     pub(super) term: Term,
     pub(super) callbacks: Vec<Callback>,
+    pub(super) timeline: Timeline,
 }
 
 /// What [`Peer::step`] did with a message.

@@ -18,6 +18,7 @@ use super::config::MAX_ENTRY_BYTES;
 use super::disk::DiskRoom;
 use super::error::{Error, Result};
 use super::peer::{Peer, Pending, mix};
+use super::timeline::Timeline;
 use crate::machine::waits::Take;
 use crate::machine::{Verdict, Waits, unix_time};
 
@@ -286,6 +287,7 @@ impl Peer {
                 index,
                 term: self.term(),
                 callbacks: coalesced.callbacks,
+                timeline: Timeline::proposed(now.monotonic_ns),
             });
         }
     }
@@ -314,8 +316,8 @@ impl Peer {
         &mut self,
         index: LogIndex,
         term: storage::ids::Term,
-    ) -> Vec<Callback> {
-        let (mut found, mut at) = (Vec::new(), 0);
+    ) -> (Vec<Callback>, Timeline) {
+        let (mut found, mut at) = (Default::default(), 0);
         while let Some(pending) = self.pending.get(at) {
             if pending.index > index {
                 at += 1;
@@ -325,7 +327,7 @@ impl Peer {
                 break;
             };
             if (passed.index, passed.term) == (index, term) {
-                found = passed.callbacks;
+                found = (passed.callbacks, passed.timeline);
                 continue;
             }
             let error = if passed.index == index {

@@ -24,6 +24,8 @@ pub trait Outbox {
     fn apply(&mut self, task: ApplyTask);
     /// The monotonic clock at this moment, in nanoseconds: to measure how long the disk takes.
     fn clock_ns(&self) -> u64;
+    /// The log was written and synced, in this time.
+    fn note_fsync(&self, _took_ns: u64) {}
     /// Returns when everything handed to the apply worker is executed and no checkpoint is under way: a snapshot is about
     /// to replace the kv engine's records.
     fn quiesce(&mut self);
@@ -106,11 +108,21 @@ impl Peer {
             }
             saved => saved?,
         };
+        let after_ns = out.clock_ns();
+        let took_ns = after_ns.saturating_sub(before_ns);
+        for pending in self.pending.iter_mut().rev() {
+            if !pending.timeline.note_appended(after_ns) {
+                break;
+            }
+        }
+        if saved.synced && !installs {
+            out.note_fsync(took_ns);
+        }
         let persisted = ready.take_persisted_messages();
         // A second for 150 MB does not mean that the disk is slow: nobody else need lead.
         let is_large = |entry: &Entry| entry.data.len() >= LARGE_ENTRY_BYTES;
         if saved.synced && !installs && !ready.entries().iter().any(is_large) {
-            self.disks.note_ns(out.clock_ns().saturating_sub(before_ns));
+            self.disks.note_ns(took_ns);
         }
         if saved.synced {
             self.synced.on_saved(self.raw.store().last_index());
@@ -235,7 +247,9 @@ impl Peer {
         }
         let mut committed = Vec::with_capacity(entries.len());
         for entry in entries {
-            let callbacks = self.take_callbacks(LogIndex(entry.index), Term(entry.term));
+            let (callbacks, mut timeline) =
+                self.take_callbacks(LogIndex(entry.index), Term(entry.term));
+            timeline.note_committed(now.monotonic_ns);
             let configuration = match entry.get_entry_type() {
                 EntryType::EntryNormal => None,
                 _ => Some(self.configure(&entry, now)?),
@@ -243,6 +257,7 @@ impl Peer {
             committed.push(CommittedEntry {
                 entry,
                 callbacks,
+                timeline,
                 configuration,
             });
         }

@@ -100,6 +100,11 @@ pub struct Status {
 }
 
 impl Status {
+    /// Entries of this leader's log that a Peer lacks.
+    pub fn lag_of(&self, peer: &PeerProgress) -> u64 {
+        self.last_index.get().saturating_sub(peer.matched.get())
+    }
+
     /// The voter that would best take over from this leader: of those that answer the one whose log is longest.
     pub fn successor(&self) -> Option<StoreId> {
         let others = self.peers.iter().filter(|peer| {

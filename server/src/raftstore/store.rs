@@ -148,10 +148,17 @@ impl Store {
         };
         let of_checkpoints = engines.clone();
         let to_apply = apply.clone();
+        let insight = Arc::clone(machine.insight());
         let workers = vec![
             spawn("apply", move || worker.run())?,
             spawn("checkpoint", move || {
-                checkpoint::run(checkpoint_jobs, of_checkpoints, to_apply, stopping)
+                checkpoint::run(
+                    checkpoint_jobs,
+                    of_checkpoints,
+                    to_apply,
+                    stopping,
+                    &insight,
+                )
             })?,
         ];
         let tick = Duration::from_millis(config.tick_ms);
@@ -164,11 +171,13 @@ impl Store {
             machine: machine.clone(),
             engines,
             published: None,
+            leaderless_since: None,
             syncing_since_ns: None,
             volume: Volume::default(),
             output: Output {
                 store: config.store,
                 transport,
+                insight: Arc::clone(machine.insight()),
                 executor: Executor::new(machine, apply, progress),
             },
         });

@@ -16,7 +16,7 @@ const REQUEST_COMMANDS: u32 = 3;
 const RESPONSE_REPLIES: u32 = 2;
 
 /// Room for everything of a message but its bulk.
-const ENVELOPE_BYTES: usize = 96;
+const ENVELOPE_BYTES: usize = 128;
 
 /// A refusal's reason is cut to this.
 const REASON_MAX_BYTES: usize = 200;
@@ -197,6 +197,7 @@ mod tests {
             db: 3,
             store_id: 9,
             still_waits: true,
+            times: Some(Default::default()),
         };
         let refused = |reason: &str| ForwardError::Refused {
             reason: reason.to_owned(),

@@ -11,6 +11,7 @@ use storage::engine::memory::MemoryEngine;
 use storage::ids::{DbIndex, FIRST_REGION, LogIndex, Term};
 use storage::level::{self, Level};
 use storage::proto::command::{DeleteExpired, ExpiredKey, RaftCmdRequest, Request, RequestHeader};
+use storage::types::Limits;
 
 fn machine() -> Machine {
     let dataset = Dataset::open(FIRST_REGION, MemoryEngine::new(), DatasetOptions::default());
@@ -169,4 +170,48 @@ fn a_command_enters_the_log_when_its_level_is_in_force() {
     apply(&machine, 3, &entry(5, vec![debug()], &[])).unwrap();
     let newer = apply(&machine, 4, &raise(level::NEWEST.0 + 1));
     assert!(matches!(newer, Err(storage::Error::Format { .. })));
+}
+
+/// What a script reads it may write, so it must read what the version before answers until all members are updated.
+#[test]
+fn scripts_and_hyperloglogs_change_with_level_four() {
+    let replies_at = |level: u32| {
+        let scripts = [
+            "redis.pcall('xread', 'streams', 's', '+').err == nil",
+            "redis.pcall('hscan', 'h', 0, 'novalues').err == nil",
+            "#redis.call('memory', 'help') > 5",
+            "redis.pcall('hotkeys', 'get').err:find('not allowed')",
+            "pcall(redis.acl_check_cmd, 'slowlog', 'get')",
+            "redis.call('strlen', 'p') > 12000",
+            // Replicas never agree on this.
+            "type(redis.pcall('object', 'freq', 'h')) == 'number'",
+        ];
+        let mut requests = vec![request(
+            0,
+            &[&[b"HSET", b"h", b"f", b"v"], &[b"PFADD", b"p", b"x"]],
+        )];
+        requests.extend(scripts.map(|test| {
+            let source = format!("return {test} and 1 or 0");
+            request(0, &[&[b"EVAL", source.as_bytes(), b"0"]])
+        }));
+        let limits = Limits {
+            hll_sparse_max_bytes: 0,
+            ..Limits::default()
+        };
+        let entry = RaftCmdRequest {
+            header: Some(RequestHeader {
+                limits: Some(limits.into()),
+                ..RequestHeader::default()
+            }),
+            raise_level: level,
+            requests,
+            ..RaftCmdRequest::default()
+        };
+        let replies = apply(&machine(), 1, &entry.encode_to_vec().into()).unwrap();
+        String::from_utf8(replies[1..].concat())
+            .unwrap()
+            .replace("\r\n", "")
+    };
+    assert_eq!(replies_at(3), ":0:0:0:0:0:0:0");
+    assert_eq!(replies_at(4), ":1:1:1:1:1:1:0");
 }

@@ -325,10 +325,10 @@ impl Database {
         // What was written of them before is hidden by the flush like everything else.
         self.dead.clear();
         self.unsaved_cold_keys.clear();
-        self.resident = 0;
         self.entry_bytes = 0;
         self.table_bytes = 0;
         Garbage {
+            objects: std::mem::take(&mut self.resident) + self.discarded.len() as u64,
             _slots: std::mem::take(&mut self.slots),
             _expiry: std::mem::take(&mut self.expiry),
             _field_expiry: std::mem::take(&mut self.field_expiry),
@@ -350,6 +350,7 @@ fn head(entry: &Entry, index: LogIndex) -> Head<'_> {
 
 /// What a flush took out of memory, or large objects that are gone. Dropping it takes time in proportion to what it holds.
 pub struct Garbage {
+    objects: u64,
     _slots: Vec<SlotTable>,
     _expiry: ExpiryIndex,
     _field_expiry: ExpiryIndex,
@@ -358,9 +359,15 @@ pub struct Garbage {
 }
 
 impl Garbage {
+    /// How many values it holds.
+    pub fn objects(&self) -> u64 {
+        self.objects
+    }
+
     /// Of single objects.
     pub(super) fn of(entries: Vec<Entry>) -> Self {
         Self {
+            objects: entries.len() as u64,
             _slots: Vec::new(),
             _expiry: ExpiryIndex::default(),
             _field_expiry: ExpiryIndex::default(),

@@ -2,8 +2,8 @@
 
 use std::sync::atomic::{AtomicU64, Ordering};
 
-use super::Dataset;
 use super::checkpoint::Frozen;
+use super::{Dataset, Garbage};
 use crate::ids::{DB_COUNT, SLOT_COUNT};
 
 const DBS: usize = DB_COUNT as usize;
@@ -58,6 +58,8 @@ pub struct DatasetStats {
     pub evicted_keys: u64,
     /// Changes of keys: what Redis tells as events; since the start, the entries that it executes again included.
     pub changes: u64,
+    /// Values that wait for [`Dataset::take_garbage`].
+    pub garbage: u64,
     /// Keys in memory.
     pub resident: u64,
     /// Accounted bytes of memory.
@@ -90,6 +92,9 @@ impl Dataset {
     /// Figures for INFO.
     pub fn stats(&self) -> DatasetStats {
         let databases = self.mapping.map(|physical| self.database(physical));
+        let discarded = databases
+            .iter()
+            .map(|database| database.discarded.len() as u64);
         DatasetStats {
             keys: databases.map(|database| database.counts.total()),
             expires: databases.map(|database| database.expiring),
@@ -102,6 +107,9 @@ impl Dataset {
             dropped: self.counters.dropped,
             evicted_keys: self.counters.evicted_keys,
             changes: self.counters.changes,
+            garbage: discarded
+                .chain(self.garbage.iter().map(Garbage::objects))
+                .sum(),
             resident: databases.iter().map(|database| database.resident).sum(),
             memory_bytes: self.memory_used(),
             waiting_bytes: self.waiting_bytes(),

@@ -115,7 +115,12 @@ pub struct LsmOptions {
     pub zeros_ahead: bool,
     /// Tells a compaction which pairs nobody can see any more.
     pub obsolete: Option<ObsoleteFilter>,
+    /// Times the compactions of an engine that ingests.
+    pub stopwatch: Option<Stopwatch>,
 }
+
+/// Called when a compaction begins; what it returns is called when one has replaced tables. This crate has no clock of its own.
+pub type Stopwatch = Arc<dyn Fn() -> Box<dyn FnOnce()> + Send + Sync>;
 
 impl LsmOptions {
     /// For records: written by ingestion, read by key and by range.
@@ -133,6 +138,7 @@ impl LsmOptions {
             unsynced_tail: false,
             zeros_ahead: false,
             obsolete: None,
+            stopwatch: None,
         }
     }
 
@@ -155,6 +161,7 @@ impl LsmOptions {
             unsynced_tail: false,
             zeros_ahead: true,
             obsolete: None,
+            stopwatch: None,
         }
     }
 
@@ -226,6 +233,7 @@ impl LsmEngine {
                 keyspace: keyspace.clone(),
                 opening: Arc::clone(&opening),
                 filter: options.obsolete.clone(),
+                stopwatch: options.stopwatch.clone(),
                 keeper: Arc::clone(&keeper),
                 space: space.clone(),
                 state: Arc::default(),

@@ -61,7 +61,7 @@ pub struct Reserve {
     held_bytes: AtomicU64,
     /// What was free besides, by the last look.
     free_bytes: AtomicU64,
-    selection: AtomicU64,
+    looks: AtomicU64,
     /// What the next checkpoints will write.
     owed_bytes: AtomicU64,
     /// See [`Self::flushing`].
@@ -94,7 +94,7 @@ impl Reserve {
             file: Mutex::new(file),
             held_bytes: AtomicU64::new(held_bytes),
             free_bytes: AtomicU64::new(0),
-            selection: AtomicU64::new(0),
+            looks: AtomicU64::new(0),
             owed_bytes: AtomicU64::new(0),
             flushing_bytes: AtomicU64::new(0),
         };
@@ -216,13 +216,13 @@ impl Reserve {
         let disk = rustix::fs::statvfs(&self.dir)?;
         let free = disk.f_bavail.saturating_mul(disk.f_frsize);
         self.free_bytes.store(free, Ordering::Relaxed);
-        self.selection.fetch_add(1, Ordering::Relaxed);
+        self.looks.fetch_add(1, Ordering::Relaxed);
         Ok(free)
     }
 
     /// How often it was asked: whoever follows this sees what changes.
-    pub fn selection(&self) -> u64 {
-        self.selection.load(Ordering::Relaxed)
+    pub fn looks(&self) -> u64 {
+        self.looks.load(Ordering::Relaxed)
     }
 
     /// Tells what the next checkpoints will write.
@@ -230,7 +230,7 @@ impl Reserve {
         let before = self.owed_bytes.swap(bytes, Ordering::Relaxed);
         if before / STEP_BYTES != bytes / STEP_BYTES {
             // There is more or less headroom.
-            self.selection.fetch_add(1, Ordering::Relaxed);
+            self.looks.fetch_add(1, Ordering::Relaxed);
         }
     }
 

@@ -46,6 +46,8 @@ pub struct Limits {
     pub stream_node_max_bytes: u64,
     #[prost(uint64, tag = "10")]
     pub stream_node_max_entries: u64,
+    #[prost(uint64, optional, tag = "11")]
+    pub hll_sparse_max_bytes: ::core::option::Option<u64>,
 }
 /// One connection's pipelined batch. Replies are encoded for `protocol`.
 #[derive(Clone, PartialEq, ::prost::Message)]
@@ -115,6 +117,9 @@ pub struct Request {
     /// then it has no commands
     #[prost(message, optional, boxed, tag = "29")]
     pub users: ::core::option::Option<::prost::alloc::boxed::Box<UsersMessage>>,
+    /// the Store that gets it answers with its tinykv.insight.Report: never in the log
+    #[prost(bool, tag = "30")]
+    pub asks_for_report: bool,
 }
 /// `table` is encoded by server::acl.
 #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
@@ -281,6 +286,8 @@ pub struct RaftCmdResponse {
     pub store_id: u64,
     #[prost(bool, tag = "5")]
     pub still_waits: bool,
+    #[prost(message, optional, tag = "6")]
+    pub times: ::core::option::Option<super::insight::WriteTimes>,
 }
 /// The wall clock of a member is ahead of the leader's by so much, negative if it is behind; that may be wrong by `error_ms`.
 #[derive(Clone, Copy, PartialEq, Eq, Hash, ::prost::Message)]

@@ -7,6 +7,10 @@
 #[allow(missing_docs, unreachable_pub, clippy::all)]
 pub mod command;
 pub mod convert;
+/// Load and health of a Store.
+#[rustfmt::skip]
+#[allow(missing_docs, unreachable_pub, clippy::all)]
+pub mod insight;
 /// Mirror of the `raft` crate's messages.
 #[rustfmt::skip]
 #[allow(missing_docs, unreachable_pub, clippy::all)]

@@ -26,6 +26,8 @@ pub struct Limits {
     pub stream_node_max_bytes: usize,
     /// `stream-node-max-entries`: entries of a stream's node; 0: any.
     pub stream_node_max_entries: usize,
+    /// `hll-sparse-max-bytes`: bytes of a sparse HyperLogLog.
+    pub hll_sparse_max_bytes: usize,
     /// Bytes of the longest string that is not in pieces. No directive: it follows from the [level](crate::level) in force.
     pub string_max_flat_bytes: usize,
 }
@@ -44,6 +46,7 @@ impl Default for Limits {
             list_max_listpack_size: -2,
             stream_node_max_bytes: 4096,
             stream_node_max_entries: 100,
+            hll_sparse_max_bytes: 3000,
             string_max_flat_bytes: 1 << 20,
         }
     }
@@ -62,6 +65,9 @@ impl From<pb::Limits> for Limits {
             stream_node_max_bytes: message.stream_node_max_bytes as usize,
             stream_node_max_entries: message.stream_node_max_entries as usize,
             list_max_listpack_size: message.list_max_listpack_size,
+            hll_sparse_max_bytes: message
+                .hll_sparse_max_bytes
+                .map_or(Self::default().hll_sparse_max_bytes, |bytes| bytes as usize),
             string_max_flat_bytes: Self::default().string_max_flat_bytes,
         }
     }
@@ -80,6 +86,7 @@ impl From<Limits> for pb::Limits {
             stream_node_max_bytes: limits.stream_node_max_bytes as u64,
             stream_node_max_entries: limits.stream_node_max_entries as u64,
             list_max_listpack_size: limits.list_max_listpack_size,
+            hll_sparse_max_bytes: Some(limits.hll_sparse_max_bytes as u64),
         }
     }
 }

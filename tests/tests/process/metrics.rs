@@ -45,7 +45,7 @@ fn a_scraper_gets_counters() {
         body.contains("tinykv_checkpoint_seconds_count")
             .then_some(())
     });
-    let answer = get(port, "/");
+    let answer = get(port, "/other");
     assert!(answer.starts_with("HTTP/1.1 404 "), "{answer}");
 }
 

@@ -10,6 +10,7 @@ mod dialects;
 mod encodings;
 mod hangup;
 mod import;
+mod insight;
 mod log;
 mod lost_disk;
 mod membership;

@@ -4,13 +4,14 @@ use std::sync::Arc;
 
 use storage::ids::StoreId;
 
-use crate::admin::process::{CpuTimes, Memory};
 use crate::admin::replicas::Replicas;
 use crate::commands::script::Kept;
 use crate::config::Settings;
 use crate::dispatch::imports::ImportsFacts;
 use crate::dispatch::saves::SavesFacts;
 use crate::dispatch::stats::Rates;
+use crate::insight::Histogram;
+use crate::insight::process::{CpuTimes, Memory};
 use crate::raftstore::Status;
 use crate::tracking::Figures;
 use crate::transport::{LinkStatus, SnapshotProgress};
@@ -34,6 +35,10 @@ pub struct Facts {
     pub memory: Memory,
     /// Bytes that the data set accounts for.
     pub dataset_bytes: u64,
+    /// Keys that are in memory.
+    pub resident_keys: u64,
+    /// The cluster.
+    pub cluster_id: [u8; 16],
     /// Scripts and functions.
     pub scripts: Kept,
     /// Of these, what waits to be written to disk.
@@ -68,6 +73,13 @@ pub struct Facts {
     pub errors: Vec<(String, u64)>,
     /// Databases that have keys.
     pub databases: Vec<Database>,
+}
+
+impl Facts {
+    /// `used_memory`: the data set and the buffers of clients.
+    pub fn used_bytes(&self) -> u64 {
+        self.dataset_bytes + self.clients.memory_bytes
+    }
 }
 
 /// Connections, now.
@@ -125,6 +137,8 @@ pub struct Counters {
     pub keyspace_hits: u64,
     pub keyspace_misses: u64,
     pub error_replies: u64,
+    pub lazyfree_pending_objects: u64,
+    pub lazyfreed_objects: u64,
     /// Refused logins, commands, keys and channels.
     pub acl_denials: [u64; 4],
     /// Objects read from the LSM because they were not in memory.
@@ -146,6 +160,8 @@ pub struct CommandCounters {
     pub rejected: u64,
     /// Executed and answered with an error.
     pub failed: u64,
+    /// How long clients waited for it.
+    pub latency: Histogram,
 }
 
 /// One database in `keyspace`.

@@ -6,11 +6,11 @@ use std::time::{Instant, SystemTime, UNIX_EPOCH};
 use storage::dataset::DatasetStats;
 
 use super::facts::{Clients, CommandCounters, Counters, Database, Facts, Persistence};
-use crate::admin::process;
 use crate::admin::replicas::Replicas;
 use crate::commands::script::Kept;
 use crate::dispatch::Shared;
 use crate::dispatch::members::Topology;
+use crate::insight::process;
 use crate::pubsub::Space;
 use crate::raftstore::Status;
 
@@ -31,13 +31,16 @@ pub fn facts(shared: &Shared) -> Facts {
     let unix_time = SystemTime::now()
         .duration_since(UNIX_EPOCH)
         .unwrap_or_default();
+    let (commands, clients) = (commands(shared), clients(shared));
     Facts {
         config_file: config_file.unwrap_or_default(),
         run_id: shared.run_id.clone(),
         unix_time_us: unix_time.as_micros() as u64,
         uptime_seconds: shared.started.elapsed().as_secs(),
-        clients: clients(shared),
-        peak_bytes: peak_bytes(shared, data.memory_bytes),
+        peak_bytes: peak_bytes(shared, data.memory_bytes + clients.memory_bytes),
+        clients,
+        resident_keys: data.resident,
+        cluster_id: shared.cluster_id,
         memory: process::memory(),
         dataset_bytes: data.memory_bytes,
         scripts,
@@ -50,7 +53,11 @@ pub fn facts(shared: &Shared) -> Facts {
             saves,
             imports: shared.imports.facts(),
         },
-        counters: counters(shared, &data),
+        counters: counters(
+            shared,
+            &data,
+            commands.iter().map(|command| command.calls).sum(),
+        ),
         cpu: process::cpu_times(),
         lease_ns: shared.router.lease().left_ns(),
         waiting_clients: shared.machine.waits().len(),
@@ -63,7 +70,7 @@ pub fn facts(shared: &Shared) -> Facts {
         replicas: Replicas::of(&raft),
         master: shared.says_replica().then(|| master(shared)),
         store_id: shared.store,
-        commands: commands(shared),
+        commands,
         errors: errors(shared),
         databases: databases(&data),
         raft,
@@ -87,8 +94,7 @@ fn clients(shared: &Shared) -> Clients {
 }
 
 /// The most that was used, now included: a peak that was shown once is never less later.
-fn peak_bytes(shared: &Shared, dataset_bytes: u64) -> u64 {
-    let used = dataset_bytes + shared.clients.memory_bytes();
+fn peak_bytes(shared: &Shared, used: u64) -> u64 {
     let peak = &shared.stats.memory_peak_bytes;
     peak.fetch_max(used, Ordering::Relaxed).max(used)
 }
@@ -106,14 +112,15 @@ fn is_loading(raft: &Status) -> bool {
     raft.leader.is_none()
 }
 
-fn counters(shared: &Shared, data: &DatasetStats) -> Counters {
+fn counters(shared: &Shared, data: &DatasetStats, commands_processed: u64) -> Counters {
+    let insight = shared.machine.insight();
     let stats = &shared.stats;
     let called = shared.machine.called();
-    let rates = stats.rates(Instant::now(), called.calls());
+    let rates = stats.rates(Instant::now(), commands_processed);
     let errors_in_scripts: u64 = called.errors().values().sum();
     Counters {
         connections_received: stats.connections_received.load(Ordering::Relaxed),
-        commands_processed: stats.commands_processed.load(Ordering::Relaxed) + called.calls(),
+        commands_processed,
         net_input_bytes: stats.net_input_bytes.load(Ordering::Relaxed),
         net_output_bytes: stats.net_output_bytes.load(Ordering::Relaxed),
         rates,
@@ -126,6 +133,8 @@ fn counters(shared: &Shared, data: &DatasetStats) -> Counters {
         keyspace_hits: data.hits,
         keyspace_misses: data.misses,
         error_replies: stats.error_replies.load(Ordering::Relaxed) + errors_in_scripts,
+        lazyfree_pending_objects: data.garbage + insight.objects_to_free.load(Ordering::Acquire),
+        lazyfreed_objects: insight.objects_freed.load(Ordering::Relaxed),
         acl_denials: shared.machine.users().log.totals(),
         objects_loaded: data.loads,
         objects_dropped: data.dropped,
@@ -133,13 +142,16 @@ fn counters(shared: &Shared, data: &DatasetStats) -> Counters {
 }
 
 fn commands(shared: &Shared) -> Vec<CommandCounters> {
-    let figures = shared.registry.entries().iter().map(|entry| {
+    let entries = shared.registry.entries();
+    let times = shared.machine.insight().counts.by_id(entries.len());
+    let figures = entries.iter().zip(times).map(|(entry, times)| {
         let mut figures = shared.stats.command(entry.id);
         figures += shared.machine.called().command(entry.spec.name);
         CommandCounters {
             name: entry.spec.name.to_owned(),
-            calls: figures.calls,
-            micros: figures.usec,
+            calls: figures.calls + times.calls,
+            micros: figures.usec + times.shares_ns / 1000,
+            latency: times.latency,
             rejected: figures.rejected,
             failed: figures.failed,
         }

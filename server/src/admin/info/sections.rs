@@ -4,13 +4,13 @@
 use super::facts::{CommandCounters, Facts};
 use super::redisraft;
 use super::text::Text;
-use crate::admin::process;
 use crate::config::kind::Choice;
 use crate::config::peers;
 use crate::dispatch::imports::ImportsFacts;
+use crate::insight::process;
 use crate::raftstore::EXPIRE_ROUNDS_PER_SECOND;
 use crate::supervisor;
-use crate::version::{REDIS_VERSION, TINYKV_VERSION};
+use crate::version::{COMMIT, REDIS_VERSION, TINYKV_VERSION};
 
 /// One section.
 #[derive(Debug)]
@@ -88,6 +88,12 @@ pub const SECTIONS: &[Section] = &[
         write: errorstats,
     },
     Section {
+        name: "latencystats",
+        title: "Latencystats",
+        is_default: false,
+        write: latencystats,
+    },
+    Section {
         name: "cluster",
         title: "Cluster",
         is_default: true,
@@ -113,6 +119,10 @@ const LRU_CLOCK_MASK: u64 = 0xff_ffff;
 fn server(facts: &Facts, text: &mut Text) {
     text.field("redis_version", REDIS_VERSION);
     text.field("tinykv_version", TINYKV_VERSION);
+    let (commit, is_dirty) = COMMIT.split_once(':').unwrap_or((COMMIT, "0"));
+    text.field("redis_git_sha1", commit);
+    text.field("redis_git_dirty", is_dirty);
+    text.field("redis_build_id", commit);
     let is_cluster = facts.settings.cluster_enabled;
     text.field(
         "redis_mode",
@@ -120,6 +130,7 @@ fn server(facts: &Facts, text: &mut Text) {
     );
     text.field("os", process::operating_system());
     text.field("arch_bits", usize::BITS);
+    text.field("multiplexing_api", "epoll");
     text.field("process_id", std::process::id());
     text.field("process_supervised", supervisor::name(&facts.settings));
     text.field("run_id", &facts.run_id);
@@ -136,10 +147,15 @@ fn server(facts: &Facts, text: &mut Text) {
     let executable = std::env::current_exe().unwrap_or_default();
     text.field("executable", executable.display());
     text.field("config_file", &facts.config_file);
+    text.field("io_threads_active", 1);
 }
 
 fn clients(facts: &Facts, text: &mut Text) {
     text.field("connected_clients", facts.clients.connected);
+    text.field(
+        "cluster_connections",
+        facts.links.iter().filter(|link| link.connected).count(),
+    );
     text.field("maxclients", facts.settings.maxclients);
     text.field(
         "client_recent_max_input_buffer",
@@ -159,8 +175,7 @@ fn clients(facts: &Facts, text: &mut Text) {
 /// `mem_fragmentation_ratio`, which is one to the other as in Redis.
 fn memory(facts: &Facts, text: &mut Text) {
     let memory = &facts.memory;
-    let used = facts.dataset_bytes + facts.clients.memory_bytes;
-    let peak = facts.peak_bytes.max(used);
+    let (used, peak) = (facts.used_bytes(), facts.peak_bytes);
     text.bytes("used_memory", used);
     text.bytes("used_memory_rss", memory.resident_bytes);
     text.bytes("used_memory_peak", peak);
@@ -182,9 +197,25 @@ fn memory(facts: &Facts, text: &mut Text) {
     text.field("maxmemory_policy", facts.settings.maxmemory_policy.name());
     let ratio = memory.resident_bytes as f64 / used.max(1) as f64;
     text.field("mem_fragmentation_ratio", format!("{ratio:.2}"));
+    text.field(
+        "mem_fragmentation_bytes",
+        memory.resident_bytes as i64 - used as i64,
+    );
+    text.zeros(&[
+        "used_memory_startup",
+        "mem_replication_backlog",
+        "mem_total_replication_buffers",
+        "mem_aof_buffer",
+    ]);
     text.field("mem_not_counted_for_evict", facts.waiting_bytes);
     text.field("mem_allocator", "mimalloc");
     text.field("active_defrag_running", 0);
+    text.field(
+        "lazyfree_pending_objects",
+        facts.counters.lazyfree_pending_objects,
+    );
+    text.field("lazyfreed_objects", facts.counters.lazyfreed_objects);
+    text.field("keys_in_memory", facts.resident_keys);
     text.field("block_cache_size", facts.settings.block_cache_size_bytes);
 }
 
@@ -221,6 +252,19 @@ fn persistence(facts: &Facts, text: &mut Text) {
     text.field("aof_rewrite_scheduled", 0);
     text.field("aof_last_bgrewrite_status", "ok");
     text.field("aof_last_write_status", "ok");
+    text.field("aof_last_rewrite_time_sec", -1);
+    text.field("aof_current_rewrite_time_sec", -1);
+    // Nothing forks.
+    text.zeros(&[
+        "aof_rewrites",
+        "aof_pending_rewrite",
+        "aof_last_cow_size",
+        "rdb_last_cow_size",
+        "current_cow_size",
+        "current_cow_peak",
+        "module_fork_in_progress",
+        "module_fork_last_cow_size",
+    ]);
     text.field("aof_current_size", facts.raft.log_bytes);
     text.field(
         "checkpoint_in_progress",
@@ -287,7 +331,19 @@ fn stats(facts: &Facts, text: &mut Text) {
     text.field("pubsub_channels", channels);
     text.field("pubsub_patterns", patterns);
     text.field("pubsubshard_channels", shard_channels);
-    text.field("latest_fork_usec", 0);
+    text.zeros(&[
+        "latest_fork_usec",
+        "total_forks",
+        "sync_full",
+        "sync_partial_ok",
+        "sync_partial_err",
+        "migrate_cached_sockets",
+        "slave_expires_tracked_keys",
+        "active_defrag_hits",
+        "active_defrag_misses",
+        "active_defrag_key_hits",
+        "active_defrag_key_misses",
+    ]);
     let tracking = &facts.clients.tracking;
     text.field("tracking_total_keys", tracking.keys);
     text.field("tracking_total_items", tracking.items);
@@ -335,8 +391,19 @@ fn replication(facts: &Facts, text: &mut Text) {
         );
     }
     text.field("master_failover_state", "no-failover");
+    text.field(
+        "master_replid",
+        format!("{:040x}", u128::from_be_bytes(facts.cluster_id)),
+    );
+    text.field("master_replid2", "0".repeat(40));
     text.field("master_repl_offset", facts.raft.commit_index);
     text.field("second_repl_offset", -1);
+    text.zeros(&[
+        "repl_backlog_active",
+        "repl_backlog_size",
+        "repl_backlog_first_byte_offset",
+        "repl_backlog_histlen",
+    ]);
 }
 
 fn cpu(facts: &Facts, text: &mut Text) {
@@ -359,6 +426,7 @@ fn commandstats(facts: &Facts, text: &mut Text) {
         micros,
         rejected,
         failed,
+        ..
     } in &facts.commands
     {
         let each = *micros as f64 / (*calls).max(1) as f64;
@@ -366,6 +434,26 @@ fn commandstats(facts: &Facts, text: &mut Text) {
             "calls={calls},usec={micros},usec_per_call={each:.2},rejected_calls={rejected},failed_calls={failed}"
         );
         text.field(&format!("cmdstat_{name}"), value);
+    }
+}
+
+fn latencystats(facts: &Facts, text: &mut Text) {
+    let settings = &facts.settings.insight;
+    if !settings.latency_tracking || settings.percentiles.is_empty() {
+        return;
+    }
+    for command in facts
+        .commands
+        .iter()
+        .filter(|command| command.latency.count() > 0)
+    {
+        let describe =
+            |percent: &f64| format!("p{percent}={}.000", command.latency.percentile_us(*percent));
+        let values: Vec<String> = settings.percentiles.iter().map(describe).collect();
+        text.field(
+            &format!("latency_percentiles_usec_{}", command.name),
+            values.join(","),
+        );
     }
 }
 
@@ -447,7 +535,7 @@ fn raft(facts: &Facts, text: &mut Text) {
             "node={},match={},lag={},active={},voter={},snapshot={}",
             peer.store,
             peer.matched,
-            raft.last_index.get().saturating_sub(peer.matched.get()),
+            raft.lag_of(peer),
             u8::from(peer.active),
             u8::from(peer.voter),
             u8::from(peer.snapshot)

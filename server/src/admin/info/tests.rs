@@ -8,10 +8,10 @@ use storage::ids::{LogIndex, StoreId, Term};
 
 use super::facts::{Clients, CommandCounters, Counters, Database, Facts, Persistence};
 use super::render;
-use crate::admin::process;
 use crate::admin::replicas::{Replicas, tests::three};
 use crate::dispatch::imports::{ImportsFacts, Progress};
 use crate::dispatch::saves::SavesFacts;
+use crate::insight::process;
 use crate::raftstore::Status;
 use crate::transport::{LinkStatus, SnapshotProgress};
 
@@ -57,6 +57,8 @@ fn facts() -> Facts {
         peak_bytes: 20,
         memory: process::memory(),
         dataset_bytes: 5,
+        resident_keys: 2,
+        cluster_id: [7; 16],
         scripts: Default::default(),
         waiting_bytes: 1,
         persistence: Persistence {
@@ -90,6 +92,7 @@ fn facts() -> Facts {
             micros: 10,
             rejected: 1,
             failed: 2,
+            latency: Default::default(),
         }],
         errors: vec![("ERR".into(), 3)],
         databases: vec![Database {

@@ -241,7 +241,15 @@ pub(super) static DOCS: &[Doc] = &[
     .categories(&["@hash"])
     .tips(&["nondeterministic_output"])
     .keys(&[KeySpec::new(1, 0, 1, &["RO", "access"])])
-    .arguments(&[KEY, Argument::integer("cursor"), PATTERN, COUNT]),
+    .arguments(&[
+        KEY,
+        Argument::integer("cursor"),
+        PATTERN,
+        COUNT,
+        Argument::token("novalues", "NOVALUES")
+            .since("7.4.0")
+            .optional(),
+    ]),
     Doc::new(
         "hset",
         "2.0.0",

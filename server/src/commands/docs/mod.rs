@@ -14,6 +14,7 @@ mod generic;
 mod geo;
 mod hash;
 mod hyperloglog;
+mod insight;
 mod key_flags;
 mod keyspace;
 mod list;
@@ -209,6 +210,7 @@ static TABLES: &[&[Doc]] = &[
     scripting::DOCS,
     pubsub::DOCS,
     acl::DOCS,
+    insight::DOCS,
 ];
 
 /// Every documentation.

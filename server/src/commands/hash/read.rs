@@ -1,6 +1,7 @@
 //! Reading hashes: HGET HMGET HGETALL HKEYS HVALS HEXISTS HLEN HSTRLEN HSCAN.
 
 use resp::Writer;
+use storage::level::READS_OF_7_4;
 use storage::types::{HashRef, Item};
 
 use super::super::args::Args;
@@ -142,7 +143,7 @@ pub(super) fn hstrlen(
     Ok(())
 }
 
-/// HSCAN key cursor [MATCH pattern] [COUNT count]
+/// HSCAN key cursor [MATCH pattern] [COUNT count] [NOVALUES]
 pub(super) fn hscan(
     ctx: &ReadContext<'_>,
     args: &mut Args<'_>,
@@ -158,14 +159,19 @@ pub(super) fn hscan(
         return Ok(());
     };
     let hash = hash(object)?;
-    let options = Options::of_elements(args)?;
+    let options = match ctx.may_answer_as(READS_OF_7_4) {
+        true => Options::of_fields(args)?,
+        false => Options::of_elements(args)?,
+    };
     let (next, mut pairs) = hash.scan(cursor, options.count);
     pairs.retain(|(field, _)| options.admit(field.bytes(&mut itoa::Buffer::new())));
     out.bulk_integer(next as i64);
-    out.array(2 * pairs.len());
+    out.array(pairs.len() * if options.no_values { 1 } else { 2 });
     for (field, value) in pairs {
         write_item(field, out);
-        write_item(value, out);
+        if !options.no_values {
+            write_item(value, out);
+        }
     }
     Ok(())
 }

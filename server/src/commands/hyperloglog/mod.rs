@@ -11,13 +11,15 @@ mod debug;
 mod dense;
 mod estimate;
 mod hash;
+pub mod self_test;
 mod sparse;
 
 use std::borrow::Cow;
 
 use resp::Writer;
 use storage::dataset::Object;
-use storage::level::Level;
+use storage::level::{Level, SPARSE_LIMIT};
+use storage::types::Limits;
 
 use super::args::Args;
 use super::context::{ReadContext, WriteContext};
@@ -44,10 +46,6 @@ const REGISTERS: usize = 1 << REGISTER_BITS;
 const REGISTER_BITS: u32 = 14;
 /// The greatest rank: the other bits of a hash, and one.
 const MAX_RANK: usize = 64 - REGISTER_BITS as usize + 1;
-
-/// A sparse one grows no further than this, as `hll-sparse-max-bytes` is by default: every replica must agree, so it is not
-/// configurable here.
-const MAX_SPARSE_BYTES: usize = 3000;
 
 /// The family.
 pub static COMMANDS: &[DataCommand] = &[
@@ -136,10 +134,23 @@ fn make_dense(bytes: &mut Vec<u8>) -> CommandResult {
     Ok(())
 }
 
+/// A sparse one that would grow beyond this becomes dense.
+fn sparse_max_bytes(ctx: &WriteContext<'_, '_>) -> usize {
+    match ctx.txn.level() >= SPARSE_LIMIT {
+        true => ctx.txn.limits().hll_sparse_max_bytes,
+        false => Limits::default().hll_sparse_max_bytes,
+    }
+}
+
 /// Raises one register to `rank`; true if it was lower.
-fn raise(bytes: &mut Vec<u8>, register: usize, rank: u8) -> CommandResult<bool> {
+fn raise(
+    bytes: &mut Vec<u8>,
+    register: usize,
+    rank: u8,
+    sparse_max_bytes: usize,
+) -> CommandResult<bool> {
     if bytes[ENCODING_AT] == SPARSE {
-        match sparse::raise(bytes, register, rank)? {
+        match sparse::raise(bytes, register, rank, sparse_max_bytes)? {
             sparse::Raised::Not => return Ok(false),
             sparse::Raised::InPlace => return Ok(true),
             sparse::Raised::NeedsDense => make_dense(bytes)?,
@@ -169,7 +180,7 @@ fn pfadd(
     };
     for element in elements {
         let (register, rank) = hash::place(element);
-        changed |= raise(&mut bytes, register, rank)?;
+        changed |= raise(&mut bytes, register, rank, sparse_max_bytes(ctx))?;
     }
     if changed {
         bytes[STALE_AT] |= STALE;
@@ -273,7 +284,7 @@ fn pfmerge(
         make_dense(&mut merged)?;
     }
     for (register, &rank) in ranks.iter().enumerate().filter(|(_, rank)| **rank > 0) {
-        raise(&mut merged, register, rank)?;
+        raise(&mut merged, register, rank, sparse_max_bytes(ctx))?;
     }
     merged[STALE_AT] |= STALE;
     ctx.txn

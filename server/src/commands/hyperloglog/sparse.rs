@@ -7,7 +7,7 @@
 //! | `1vvvvvxx` | x + 1 registers at v + 1 |
 
 use super::super::error::{CommandError, CommandResult};
-use super::{HEADER_BYTES, MAX_SPARSE_BYTES, REGISTERS};
+use super::{HEADER_BYTES, REGISTERS};
 
 /// Longest run of zeros in one byte.
 const MAX_SHORT_ZEROS: usize = 64;
@@ -109,7 +109,12 @@ pub(super) enum Raised {
 }
 
 /// Raises a register of a sparse HyperLogLog, header included.
-pub(super) fn raise(bytes: &mut Vec<u8>, register: usize, rank: u8) -> CommandResult<Raised> {
+pub(super) fn raise(
+    bytes: &mut Vec<u8>,
+    register: usize,
+    rank: u8,
+    max_bytes: usize,
+) -> CommandResult<Raised> {
     if rank > MAX_RANK {
         return Ok(Raised::NeedsDense);
     }
@@ -128,7 +133,7 @@ pub(super) fn raise(bytes: &mut Vec<u8>, register: usize, rank: u8) -> CommandRe
     let mut new = run(old.rank, register - first);
     new.push(value(rank, 1));
     new.extend(run(old.rank, first + old.registers - 1 - register));
-    if new.len() > old.bytes && bytes.len() + new.len() - old.bytes > MAX_SPARSE_BYTES {
+    if new.len() > old.bytes && bytes.len() + new.len() - old.bytes > max_bytes {
         return Ok(Raised::NeedsDense);
     }
     bytes.splice(at..at + old.bytes, new);

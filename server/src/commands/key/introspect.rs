@@ -2,6 +2,7 @@
 
 use resp::Writer;
 use storage::dataset::Object;
+use storage::level::INSIGHT;
 use storage::types::{Encoding, parse_int};
 
 use crate::commands::args::Args;
@@ -47,7 +48,8 @@ fn about_use(
         return Ok(());
     };
     match (how_often, ctx.view.eviction_policy().is_lfu()) {
-        (true, false) => Err(NO_FREQUENCY),
+        // Replicas count differently, and a script could write what it reads.
+        (true, false) if ctx.in_script => Err(NO_FREQUENCY),
         (false, true) => Err(NO_IDLE_TIME),
         _ => {
             out.integer(tell(&object));
@@ -67,7 +69,7 @@ pub(super) fn encoding(
     })
 }
 
-/// OBJECT FREQ key: of an LFU policy only, as in Redis, though the counter is always kept.
+/// OBJECT FREQ key: with any policy, so that `redis-cli --hotkeys` always works.
 pub(super) fn freq(
     ctx: &ReadContext<'_>,
     args: &mut Args<'_>,
@@ -153,15 +155,30 @@ pub(super) fn object_help(
 
 /// MEMORY HELP
 pub(super) fn memory_help(
-    _: &ReadContext<'_>,
+    ctx: &ReadContext<'_>,
     _: &mut Args<'_>,
     out: &mut Writer<'_>,
 ) -> CommandResult {
-    const SUBCOMMANDS: &[(&str, &str)] = &[(
+    const USAGE: (&str, &str) = (
         "USAGE <key> [SAMPLES <count>]",
         "Bytes of memory that the key and its value take.",
-    )];
-    help("MEMORY", SUBCOMMANDS, out);
+    );
+    const ALL: &[(&str, &str)] = &[
+        (
+            "DOCTOR",
+            "What is wrong with the memory of this node, and what to do.",
+        ),
+        ("MALLOC-STATS", "The statistics of the allocator."),
+        ("PURGE", "Give free memory back to the system."),
+        ("STATS", "What the memory of this node is used for."),
+        USAGE,
+    ];
+    let known = if ctx.may_answer_as(INSIGHT) {
+        ALL
+    } else {
+        &[USAGE]
+    };
+    help("MEMORY", known, out);
     Ok(())
 }
 

@@ -101,6 +101,11 @@ pub(super) fn read_after<'a>(args: &[&'a [u8]], _: &Limits) -> Option<Points<'a>
                 count: request.count,
                 backwards: false,
             },
+            None if *id == b"+" => Selection::Entries {
+                ids: StreamId::MIN..=StreamId::MAX,
+                count: 1,
+                backwards: true,
+            },
             None => Selection::Elements(ElementNames::new()),
         };
         Point { key, selection }

@@ -24,7 +24,7 @@ use super::keeper::Keeper;
 use super::obsolete::ObsoleteFilter;
 use super::space::Space;
 use super::trim::release_old_states;
-use super::{engine_error, reclaim, tables, writeback};
+use super::{Stopwatch, engine_error, reclaim, tables, writeback};
 use crate::{Error, Result};
 
 /// Runs of the first level from which on an ingestion waits for a compaction. A manifest counts up to 255.
@@ -217,6 +217,7 @@ pub(super) struct Worker {
     /// Held by whoever opens a snapshot of the database.
     pub(super) opening: Arc<RwLock<()>>,
     pub(super) filter: Option<ObsoleteFilter>,
+    pub(super) stopwatch: Option<Stopwatch>,
     pub(super) keeper: Arc<Keeper>,
     pub(super) space: Space,
     pub(super) state: Arc<State>,
@@ -251,7 +252,13 @@ impl Worker {
                     continue;
                 }
             }
-            releasing |= self.work(&mut duties);
+            let stop = self.stopwatch.as_ref().map(|start| start());
+            if self.work(&mut duties) {
+                releasing = true;
+                if let Some(stop) = stop {
+                    stop();
+                }
+            }
             self.keeper.wake();
         }
     }

@@ -202,6 +202,7 @@ mod tests {
         let full = tables(&engine);
         ingest(&engine, 0, 5_000, false);
         let worker = Worker {
+            stopwatch: None,
             database: engine.database.clone(),
             keyspace: engine.keyspace.clone(),
             opening: Arc::clone(&engine.opening),

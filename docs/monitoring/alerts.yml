@@ -1,0 +1,74 @@
+# Alert rules for Prometheus. Each cluster is one job.
+groups:
+  - name: tinykv
+    rules:
+      - alert: TinyKVNodeDown
+        expr: (up and on (job, instance) last_over_time(tinykv_uptime_seconds[1d])) == 0
+        for: 1m
+        labels: {severity: critical}
+        annotations:
+          summary: "{{ $labels.instance }} does not answer."
+          description: Start it, or check the network.
+      - alert: TinyKVNoLeader
+        expr: tinykv_raft_has_leader == 0
+        for: 30s
+        labels: {severity: critical}
+        annotations:
+          summary: "{{ $labels.instance }} knows no leader, so its clients get errors."
+          description: Start a majority of the nodes, and check that they reach each other.
+      - alert: TinyKVMemberLost
+        expr: tinykv_raft_member_up == 0
+        for: 2m
+        labels: {severity: warning}
+        annotations:
+          summary: "The leader of {{ $labels.job }} does not hear node {{ $labels.store }}."
+          description: Start or replace that node before another one fails.
+      - alert: TinyKVMemberBehind
+        expr: tinykv_raft_member_lag_entries > 1000
+        for: 10m
+        labels: {severity: warning}
+        annotations:
+          summary: "Node {{ $labels.store }} of {{ $labels.job }} does not catch up."
+          description: Check its disk and its network.
+      - alert: TinyKVManyElections
+        expr: max by (job) (changes(tinykv_raft_term[15m])) > 5
+        for: 0m
+        labels: {severity: warning}
+        annotations:
+          summary: "The leader of {{ $labels.job }} keeps changing."
+          description: Check the network and the CPU, or raise election-timeout-ms.
+      - alert: TinyKVSlowWrites
+        expr: histogram_quantile(0.99, sum by (job, stage, le) (rate(tinykv_write_stage_duration_seconds_bucket[5m]))) > 0.1
+        for: 10m
+        labels: {severity: warning}
+        annotations:
+          summary: "Writes to {{ $labels.job }} wait long in the stage {{ $labels.stage }}."
+          description: LATENCY DOCTOR tells what to look at.
+      - alert: TinyKVDiskFillsUp
+        expr: predict_linear(tinykv_disk_headroom_bytes[1h], 4 * 3600) <= 0
+        for: 15m
+        labels: {severity: warning}
+        annotations:
+          summary: "The disk of {{ $labels.instance }} will be full within four hours."
+          description: Make it larger, or delete keys.
+      - alert: TinyKVDiskFull
+        expr: tinykv_disk_headroom_bytes == 0
+        for: 1m
+        labels: {severity: critical}
+        annotations:
+          summary: "The disk of {{ $labels.instance }} has no room for writes."
+          description: Free space on it, or delete keys.
+      - alert: TinyKVManyClients
+        expr: tinykv_clients / tinykv_clients_limit > 0.9
+        for: 5m
+        labels: {severity: warning}
+        annotations:
+          summary: "{{ $labels.instance }} is close to maxclients."
+          description: Raise maxclients, or find the owner of the connections with CLIENT LIST.
+      - alert: TinyKVClocksApart
+        expr: abs(tinykv_clock_ahead_seconds) > 1
+        for: 5m
+        labels: {severity: warning}
+        annotations:
+          summary: "The clocks of {{ $labels.instance }} and node {{ $labels.store }} differ."
+          description: Run NTP on all machines.

@@ -1,0 +1,47 @@
+//! What is measured or tidied at intervals: the peak of memory, the history, idle clients and freed buffers.
+
+use std::convert::Infallible;
+use std::sync::atomic::Ordering;
+use std::time::{Duration, Instant};
+
+use tokio::time::{MissedTickBehavior, interval};
+
+use crate::allocator::{self, resident};
+use crate::dispatch::{Shared, closing};
+
+const TICKS_PER_SECOND: u32 = 10;
+const TICKS_PER_TIDYING: u32 = 5;
+
+/// Runs for as long as it is polled.
+pub async fn run(shared: &Shared) -> Infallible {
+    let insight = shared.machine.insight();
+    let mut ticks = interval(Duration::from_secs(1) / TICKS_PER_SECOND);
+    ticks.set_missed_tick_behavior(MissedTickBehavior::Skip);
+    let mut dataset_bytes = 0;
+    loop {
+        for tick in 1..=TICKS_PER_SECOND {
+            ticks.tick().await;
+            if tick.is_multiple_of(TICKS_PER_TIDYING) {
+                allocator::ask_for_freed();
+                closing::look(shared);
+            }
+            insight.recorder.stop_if_due();
+            // While a writer holds the lock, the last figure will do.
+            if let Some(dataset) = shared.machine.dataset().try_read() {
+                dataset_bytes = dataset.memory_used();
+                let used_bytes = dataset_bytes + shared.clients.memory_bytes();
+                shared
+                    .stats
+                    .memory_peak_bytes
+                    .fetch_max(used_bytes, Ordering::Relaxed);
+            }
+        }
+        insight.hot.advance(Instant::now());
+        let used_bytes = dataset_bytes + shared.clients.memory_bytes();
+        insight.history.add(
+            insight.counts.latencies(),
+            used_bytes,
+            resident::bytes().unwrap_or(0),
+        );
+    }
+}

@@ -1,0 +1,230 @@
+//! The directives of Redis 7.2 that have no effect here. Tools read them, set them and put them back, so CONFIG keeps their values.
+//!
+//! They are about forks, the append-only file, Redis's own replication and its memory management. The log says that they have no effect,
+//! and `tinykv.conf` does not list them.
+
+use super::directives::Directive;
+use super::kind::{Kind, parse_bool, parse_memory, parse_signed};
+use super::redis_only::{self, Verdict};
+use super::settings::Settings;
+use Form::{Bool, Int, Memory, OneOf, Text, Unchanged};
+
+const INT: i64 = i32::MAX as i64;
+const LONG: i64 = i64::MAX;
+
+/// Which values are accepted.
+#[derive(Clone, Copy, Debug)]
+enum Form {
+    Bool,
+    Int(i64, i64),
+    Memory,
+    /// With a comma and a space between them.
+    OneOf(&'static str),
+    Text,
+    /// Only the default: any other value asks for something that would be missed.
+    Unchanged,
+}
+
+/// The value of such a directive.
+#[derive(Debug)]
+pub struct Inert {
+    name: &'static str,
+    default: &'static str,
+    form: Form,
+}
+
+impl Inert {
+    pub(super) fn get<'s>(&self, settings: &'s Settings) -> &'s str {
+        settings
+            .inert
+            .get(self.name)
+            .map_or(self.default, String::as_str)
+    }
+
+    pub(super) fn set(&self, settings: &mut Settings, value: &str) -> Result<(), String> {
+        let lower = value.to_ascii_lowercase();
+        let shown = match self.form {
+            Bool => parse_bool(value).map(|_| lower)?,
+            Int(min, max) => parse_signed(value, min, max)?.to_string(),
+            Memory => parse_memory(value, 0, LONG as u64)?.to_string(),
+            OneOf(names) if names.split(", ").any(|name| name == lower) => lower,
+            OneOf(names) => {
+                return Err(format!("argument(s) must be one of the following: {names}"));
+            }
+            Text => value.to_owned(),
+            Unchanged if lower == self.default => lower,
+            Unchanged => match redis_only::find(self.name, &[lower]) {
+                Some(Verdict::Refused(advice)) => return Err(advice.to_owned()),
+                _ => return Err("TinyKV has no other value".to_owned()),
+            },
+        };
+        settings.inert.insert(self.name, shown);
+        Ok(())
+    }
+}
+
+/// The row of a name or an alias, in any case.
+pub fn lookup(name: &str) -> Option<&'static Directive> {
+    ROWS.iter().find(|row| row.is_named(name))
+}
+
+const fn with_form(name: &'static str, default: &'static str, form: Form) -> Directive {
+    Directive::new(
+        name,
+        default,
+        Kind::Inert(Inert {
+            name,
+            default,
+            form,
+        }),
+        "No effect.",
+    )
+}
+
+const fn row(name: &'static str, default: &'static str, form: Form) -> Directive {
+    with_form(name, default, form).run_time()
+}
+
+const fn at_start(name: &'static str, default: &'static str) -> Directive {
+    with_form(name, default, Text)
+}
+
+/// With Redis's defaults.
+#[rustfmt::skip]
+pub static ROWS: &[Directive] = &[
+    row("active-defrag-cycle-max", "25", Int(1, 99)),
+    row("active-defrag-cycle-min", "1", Int(1, 99)),
+    row("active-defrag-ignore-bytes", "104857600", Memory),
+    row("active-defrag-max-scan-fields", "1000", Int(1, LONG)),
+    row("active-defrag-threshold-lower", "10", Int(0, 1000)),
+    row("active-defrag-threshold-upper", "100", Int(0, 1000)),
+    row("active-expire-effort", "1", Int(1, 10)),
+    row("activedefrag", "no", Bool),
+    row("activerehashing", "yes", Bool),
+    at_start("always-show-logo", "no"),
+    row("aof-load-truncated", "yes", Bool),
+    row("aof-rewrite-incremental-fsync", "yes", Bool),
+    row("aof-timestamp-enabled", "no", Bool),
+    at_start("aof_rewrite_cpulist", ""),
+    at_start("appenddirname", "appendonlydir"),
+    at_start("appendfilename", "appendonly.aof"),
+    row("auto-aof-rewrite-min-size", "67108864", Memory),
+    row("auto-aof-rewrite-percentage", "100", Int(0, INT)),
+    at_start("bgsave_cpulist", ""),
+    row("bind-source-addr", "", Unchanged),
+    at_start("bio_cpulist", ""),
+    row("cluster-allow-pubsubshard-when-down", "yes", Bool),
+    row("cluster-allow-reads-when-down", "no", Bool),
+    row("cluster-allow-replica-migration", "yes", Bool),
+    row("cluster-announce-hostname", "", Unchanged),
+    row("cluster-announce-human-nodename", "", Text),
+    at_start("cluster-config-file", "nodes.conf"),
+    row("cluster-link-sendbuf-limit", "0", Memory),
+    row("cluster-migration-barrier", "1", Int(0, INT)),
+    row("cluster-node-timeout", "15000", Int(0, LONG)),
+    row("cluster-preferred-endpoint-type", "ip", Unchanged),
+    row("cluster-replica-no-failover", "no", Unchanged).aliases(&["cluster-slave-no-failover"]),
+    row("cluster-replica-validity-factor", "10", Int(0, INT)).aliases(&["cluster-slave-validity-factor"]),
+    row("cluster-require-full-coverage", "yes", Bool),
+    row("crash-log-enabled", "yes", Bool),
+    row("crash-memcheck-enabled", "yes", Bool),
+    row("dynamic-hz", "yes", Bool),
+    at_start("enable-module-command", "no"),
+    at_start("enable-protected-configs", "no"),
+    row("hz", "10", Int(0, INT)),
+    row("ignore-warnings", "", Text),
+    at_start("io-threads-do-reads", "no"),
+    row("jemalloc-bg-thread", "yes", Bool),
+    at_start("key-load-delay", "0").hidden(),
+    row("lazyfree-lazy-eviction", "no", Bool),
+    row("lazyfree-lazy-expire", "no", Bool),
+    row("lazyfree-lazy-server-del", "no", Bool),
+    row("lazyfree-lazy-user-del", "no", Bool),
+    row("lazyfree-lazy-user-flush", "no", Bool),
+    row("locale-collate", "", Text),
+    row("masterauth", "", Text),
+    row("masteruser", "", Text),
+    row("maxmemory-eviction-tenacity", "10", Int(0, 100)),
+    row("min-replicas-max-lag", "10", Int(0, INT)).aliases(&["min-slaves-max-lag"]),
+    row("min-replicas-to-write", "0", Int(0, INT)).aliases(&["min-slaves-to-write"]),
+    row("no-appendfsync-on-rewrite", "no", Bool),
+    row("oom-score-adj", "no", OneOf("no, yes, relative, absolute")),
+    row("oom-score-adj-values", "0 200 800", Text),
+    row("proc-title-template", "{title} {listen-addr} {server-mode}", Text),
+    row("propagation-error-behavior", "ignore", OneOf("ignore, panic, panic-on-replicas")),
+    row("rdb-del-sync-files", "no", Bool),
+    row("rdb-key-save-delay", "0", Int(-INT, INT)),
+    row("rdb-save-incremental-fsync", "yes", Bool),
+    at_start("rdbchecksum", "yes"),
+    row("rdbcompression", "yes", Bool),
+    row("repl-backlog-size", "1048576", Memory),
+    row("repl-backlog-ttl", "3600", Int(0, LONG)),
+    row("repl-disable-tcp-nodelay", "no", Bool),
+    row("repl-diskless-load", "disabled", OneOf("disabled, on-empty-db, swapdb")),
+    row("repl-diskless-sync", "yes", Bool),
+    row("repl-diskless-sync-delay", "5", Int(0, INT)),
+    row("repl-diskless-sync-max-replicas", "0", Int(0, INT)),
+    row("repl-ping-replica-period", "10", Int(1, INT)).aliases(&["repl-ping-slave-period"]),
+    row("repl-timeout", "60", Int(1, INT)),
+    row("replica-announce-ip", "", Unchanged).aliases(&["slave-announce-ip"]),
+    row("replica-announce-port", "0", Unchanged).aliases(&["slave-announce-port"]),
+    row("replica-announced", "yes", Bool),
+    row("replica-ignore-disk-write-errors", "no", Bool),
+    row("replica-ignore-maxmemory", "yes", Bool).aliases(&["slave-ignore-maxmemory"]),
+    row("replica-lazy-flush", "no", Bool).aliases(&["slave-lazy-flush"]),
+    row("replica-priority", "100", Int(0, INT)).aliases(&["slave-priority"]),
+    row("replica-serve-stale-data", "yes", Bool).aliases(&["slave-serve-stale-data"]),
+    at_start("replicaof", "").aliases(&["slaveof"]),
+    at_start("server_cpulist", ""),
+    at_start("set-proc-title", "yes"),
+    row("shutdown-on-sigint", "default", Text),
+    row("shutdown-on-sigterm", "default", Text),
+    row("shutdown-timeout", "10", Int(0, INT)),
+    at_start("socket-mark-id", "0"),
+    row("stop-writes-on-bgsave-error", "yes", Bool),
+    at_start("syslog-enabled", "no"),
+    at_start("syslog-facility", "local0"),
+    at_start("syslog-ident", "redis"),
+    row("tls-client-key-file-pass", "", Unchanged),
+    row("tls-dh-params-file", "", Text),
+    row("tls-key-file-pass", "", Unchanged),
+];
+
+#[cfg(test)]
+mod tests {
+    use crate::config::Config;
+
+    #[test]
+    fn all_that_is_read_can_be_put_back() {
+        let config = Config::default();
+        let all = config.get(&[], |_| true);
+        let pairs: Vec<_> = all
+            .iter()
+            .map(|(name, value)| (*name, value.as_str()))
+            .collect();
+        config.set(&pairs).expect("nothing changes");
+        assert_eq!(config.get(&[], |_| true), all);
+    }
+
+    #[test]
+    fn values_are_checked_and_kept() {
+        let config = Config::default();
+        config
+            .set(&[("repl-backlog-size", "2mb"), ("SLAVE-lazy-flush", "YES")])
+            .expect("kept");
+        let value = |name| config.get(&[name], |_| false).remove(0).1;
+        assert_eq!(
+            ["repl-backlog-size", "replica-lazy-flush"].map(value),
+            ["2097152", "yes"]
+        );
+        for (name, wrong, reason) in [
+            ("hz", "-1", "between 0 and"),
+            ("repl-diskless-load", "always", "one of the following"),
+            ("appendfilename", "other.aof", "immutable"),
+            ("tls-key-file-pass", "secret", "not encrypted"),
+        ] {
+            let error = config.set(&[(name, wrong)]).expect_err(name).to_string();
+            assert!(error.contains(reason), "{error}");
+        }
+    }
+}

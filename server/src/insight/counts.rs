@@ -1,0 +1,194 @@
+//! Calls and latencies of commands. Each I/O thread counts in a shard of its own; a reader adds the shards up.
+
+use std::sync::atomic::{AtomicBool, AtomicUsize, Ordering};
+
+use parking_lot::{Mutex, MutexGuard};
+
+use super::histogram::Histogram;
+use super::sampler::{Sample, Sampler};
+use super::stages::{STAGES, Stages};
+
+/// Further threads share a shard with an earlier one.
+const SHARDS: usize = 32;
+
+static THREADS: AtomicUsize = AtomicUsize::new(0);
+
+thread_local! {
+    static OWN_SHARD: usize = THREADS.fetch_add(1, Ordering::Relaxed) % SHARDS;
+}
+
+/// One command of a batch.
+#[derive(Clone, Copy, Debug)]
+pub struct Executed {
+    /// Its id in the registry.
+    pub id: usize,
+    /// The length of its reply.
+    pub reply_bytes: usize,
+}
+
+/// Which way a batch took.
+#[derive(Clone, Copy, Debug)]
+pub enum BatchKind {
+    /// Data commands that needed no entry of the log.
+    Read,
+    /// Through the log.
+    Write(Stages),
+    /// Other commands, and writes whose stages are unknown.
+    Other,
+}
+
+/// The time of commands that ran together.
+#[derive(Clone, Copy, Debug)]
+pub struct Batch {
+    /// Which way they took.
+    pub kind: BatchKind,
+    /// Each of them waited this long for its reply.
+    pub took_ns: u64,
+    /// The monotonic clock at their end.
+    pub ended_ns: u64,
+}
+
+/// The executions of one command.
+#[derive(Clone, Debug, Default)]
+pub struct CommandTimes {
+    /// How many.
+    pub calls: u64,
+    /// Their shares in the times of their batches.
+    pub shares_ns: u64,
+    /// The whole times of their batches.
+    pub latency: Histogram,
+}
+
+/// All commands since the start.
+#[derive(Clone, Debug, Default)]
+pub struct Latencies {
+    /// How many, of any kind.
+    pub commands: u64,
+    /// See [`BatchKind::Read`].
+    pub reads: Histogram,
+    /// See [`BatchKind::Write`].
+    pub writes: Histogram,
+    /// The same for each of [`STAGES`].
+    pub stages: [Histogram; STAGES.len()],
+}
+
+#[derive(Default)]
+struct Shard {
+    by_id: Vec<CommandTimes>,
+    all: Latencies,
+    sampler: Sampler,
+}
+
+/// Keeps shards out of each other's cache lines.
+#[derive(Default)]
+#[repr(align(128))]
+struct Padded(Mutex<Shard>);
+
+/// See the module's page.
+#[derive(Default)]
+pub struct Counts {
+    shards: [Padded; SHARDS],
+    tracks_latency: AtomicBool,
+}
+
+impl Counts {
+    /// `latency-tracking`: whether [`CommandTimes::latency`] is kept.
+    pub fn track_latency(&self, is_on: bool) {
+        self.tracks_latency.store(is_on, Ordering::Relaxed);
+    }
+
+    /// Counts a batch. Returns the commands whose keys are to be looked at: nearly always none.
+    #[inline]
+    pub fn add(&self, batch: &Batch, commands: &[Executed]) -> Vec<Sample> {
+        let (count, took_us) = (commands.len() as u64, batch.took_ns / 1000);
+        let shard = &mut *self.shards[OWN_SHARD.with(|own| *own)].0.lock();
+        for run in commands.chunk_by(|one, next| one.id == next.id) {
+            let (id, calls) = (run[0].id, run.len() as u64);
+            if id >= shard.by_id.len() {
+                shard.by_id.resize_with(id + 1, CommandTimes::default);
+            }
+            let times = &mut shard.by_id[id];
+            times.calls += calls;
+            times.shares_ns += batch.took_ns / count * calls;
+            if self.tracks_latency.load(Ordering::Relaxed) {
+                times.latency.record(took_us, calls);
+            }
+        }
+        shard.all.commands += count;
+        match batch.kind {
+            BatchKind::Read => shard.all.reads.record(took_us, count),
+            BatchKind::Write(stages) => {
+                shard.all.writes.record(took_us, count);
+                for (histogram, us) in shard.all.stages.iter_mut().zip(stages.0) {
+                    histogram.record(us, count);
+                }
+            }
+            BatchKind::Other => {}
+        }
+        let mut samples = Vec::new();
+        shard.sampler.choose(count, batch.ended_ns, &mut samples);
+        samples
+    }
+
+    fn shards(&self) -> impl Iterator<Item = MutexGuard<'_, Shard>> {
+        self.shards.iter().map(|shard| shard.0.lock())
+    }
+
+    /// The commands with ids below `ids`, since the start or since CONFIG RESETSTAT.
+    pub fn by_id(&self, ids: usize) -> Vec<CommandTimes> {
+        let mut sums = vec![CommandTimes::default(); ids];
+        for shard in self.shards() {
+            for (sum, times) in sums.iter_mut().zip(&shard.by_id) {
+                sum.calls += times.calls;
+                sum.shares_ns += times.shares_ns;
+                sum.latency += &times.latency;
+            }
+        }
+        sums
+    }
+
+    /// All commands together.
+    pub fn latencies(&self) -> Latencies {
+        let mut sum = Latencies::default();
+        for shard in self.shards() {
+            sum.commands += shard.all.commands;
+            sum.reads += &shard.all.reads;
+            sum.writes += &shard.all.writes;
+            for (sum, stage) in sum.stages.iter_mut().zip(&shard.all.stages) {
+                *sum += stage;
+            }
+        }
+        sum
+    }
+
+    pub(super) fn reset_commands(&self) {
+        self.shards().for_each(|mut shard| shard.by_id.clear());
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn commands_share_the_time_and_each_waits_for_all_of_it() {
+        let counts = Counts::default();
+        counts.track_latency(true);
+        let batch = Batch {
+            kind: BatchKind::Read,
+            took_ns: 8_000,
+            ended_ns: 0,
+        };
+        let commands = [2, 2, 0, 2].map(|id| Executed { id, reply_bytes: 5 });
+        std::thread::scope(|threads| {
+            threads.spawn(|| counts.add(&batch, &commands));
+            threads.spawn(|| counts.add(&batch, &commands));
+        });
+        let times = &counts.by_id(3)[2];
+        assert_eq!((times.calls, times.shares_ns), (6, 12_000));
+        assert_eq!(times.latency.percentile_us(0.0), 8);
+        counts.reset_commands();
+        assert_eq!(counts.by_id(3)[2].calls, 0);
+        assert_eq!(counts.latencies().reads.count(), 8);
+    }
+}

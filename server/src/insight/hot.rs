@@ -1,0 +1,207 @@
+//! The heaviest keys and clients of the last 30 to 60 seconds, from samples. Always on.
+
+use std::collections::BTreeMap;
+use std::time::{Duration, Instant};
+
+use bytes::Bytes;
+use parking_lot::Mutex;
+use storage::proto::insight::{HotSpots, Load};
+
+use super::top::{Amounts, Top};
+
+/// A report covers the window that is open, and the one before it.
+const WINDOW: Duration = Duration::from_secs(30);
+
+/// Names that a report holds for each measure.
+pub const MAX_REPORTED: usize = 64;
+
+/// What one command has used.
+pub struct Usage<'a> {
+    /// The keys that it names. They share its bytes and its time.
+    pub keys: &'a [&'a [u8]],
+    /// Of request and reply.
+    pub bytes: u64,
+    /// Of its execution.
+    pub time_ns: u64,
+}
+
+impl Usage<'_> {
+    pub(super) fn amounts(&self, weight: u64) -> Amounts {
+        Amounts([weight, self.bytes * weight, self.time_ns * weight])
+    }
+
+    pub(super) fn add_keys_to(&self, top: &mut Top, weight: u64) {
+        let [requests, bytes, time_ns] = self.amounts(weight).0;
+        let parts = self.keys.len() as u64;
+        for key in self.keys {
+            top.add(key, Amounts([requests, bytes / parts, time_ns / parts]));
+        }
+    }
+}
+
+#[derive(Default)]
+struct Window {
+    keys: Top,
+    clients: Top,
+    total: Amounts,
+    samples: u64,
+}
+
+impl Window {
+    fn report(&self, duration: Duration) -> HotSpots {
+        HotSpots {
+            duration_ms: duration.as_millis() as u64,
+            total: Some(self.total.named(Bytes::new())),
+            samples: self.samples,
+            keys: self.keys.heaviest(MAX_REPORTED),
+            clients: self.clients.heaviest(MAX_REPORTED),
+        }
+    }
+}
+
+struct Windows {
+    open: Window,
+    opened: Instant,
+    closed: HotSpots,
+}
+
+impl Default for Windows {
+    fn default() -> Self {
+        Self {
+            open: Window::default(),
+            opened: Instant::now(),
+            closed: HotSpots::default(),
+        }
+    }
+}
+
+/// See the module's page.
+#[derive(Default)]
+pub struct Hot(Mutex<Windows>);
+
+impl Hot {
+    /// Adds a command of `client` that stands for `weight` commands.
+    pub fn add(&self, client: &str, usage: &Usage<'_>, weight: u64) {
+        let window = &mut self.0.lock().open;
+        usage.add_keys_to(&mut window.keys, weight);
+        window.clients.add(client.as_bytes(), usage.amounts(weight));
+        window.total.add(usage.amounts(weight));
+        window.samples += 1;
+    }
+
+    /// Opens the next window when it is time.
+    pub fn advance(&self, now: Instant) {
+        let windows = &mut *self.0.lock();
+        if now >= windows.opened + WINDOW {
+            windows.closed = std::mem::take(&mut windows.open).report(now - windows.opened);
+            windows.opened = now;
+        }
+    }
+
+    /// Both windows together.
+    pub fn report(&self) -> HotSpots {
+        let windows = self.0.lock();
+        let (open, closed) = (
+            windows.open.report(windows.opened.elapsed()),
+            windows.closed.clone(),
+        );
+        drop(windows);
+        HotSpots {
+            duration_ms: open.duration_ms + closed.duration_ms,
+            ..sum(&[open, closed])
+        }
+    }
+}
+
+/// The reports of several Stores as one, over the longest of their times. Shorter ones are scaled up, so that rates are right.
+pub fn merge(mut reports: Vec<HotSpots>) -> HotSpots {
+    let duration_ms = reports
+        .iter()
+        .map(|report| report.duration_ms)
+        .max()
+        .unwrap_or(0);
+    // A Store that has just started has had no load before.
+    for report in reports
+        .iter_mut()
+        .filter(|report| u128::from(report.duration_ms) >= WINDOW.as_millis())
+    {
+        let factor = duration_ms as f64 / report.duration_ms as f64;
+        for load in report
+            .keys
+            .iter_mut()
+            .chain(&mut report.clients)
+            .chain(&mut report.total)
+        {
+            for figure in [&mut load.requests, &mut load.bytes, &mut load.time_ns] {
+                *figure = (*figure as f64 * factor) as u64;
+            }
+        }
+    }
+    HotSpots {
+        duration_ms,
+        ..sum(&reports)
+    }
+}
+
+fn sum(reports: &[HotSpots]) -> HotSpots {
+    let by_name = |loads_of: fn(&HotSpots) -> &[Load]| -> Vec<Load> {
+        let mut sums = BTreeMap::<Bytes, Amounts>::new();
+        for load in reports.iter().flat_map(loads_of) {
+            sums.entry(load.name.clone())
+                .or_default()
+                .add(Amounts::of(load));
+        }
+        sums.into_iter()
+            .map(|(name, sum)| sum.named(name))
+            .collect()
+    };
+    HotSpots {
+        duration_ms: 0,
+        total: by_name(|report| report.total.as_slice()).pop(),
+        samples: reports.iter().map(|report| report.samples).sum(),
+        keys: by_name(|report| &report.keys),
+        clients: by_name(|report| &report.clients),
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    const USAGE: Usage<'_> = Usage {
+        keys: &[b"a", b"b"],
+        bytes: 100,
+        time_ns: 10,
+    };
+
+    #[test]
+    fn load_is_forgotten_after_two_windows() {
+        let hot = Hot::default();
+        hot.add("shop", &USAGE, 3);
+        let start = Instant::now();
+        hot.advance(start + WINDOW);
+        hot.add("shop", &USAGE, 1);
+        let report = hot.report();
+        assert_eq!((report.keys[0].requests, report.keys[0].bytes), (4, 200));
+        assert_eq!(report.clients[0].bytes, 400);
+        hot.advance(start + 2 * WINDOW);
+        assert_eq!(hot.report().keys[0].requests, 1);
+    }
+
+    #[test]
+    fn rates_of_stores_add_up() {
+        let ten_a_second = |seconds: u64| {
+            let hot = Hot::default();
+            hot.add("shop", &USAGE, 10 * seconds);
+            HotSpots {
+                duration_ms: 1000 * seconds,
+                ..hot.report()
+            }
+        };
+        let merged = merge(vec![ten_a_second(30), ten_a_second(60)]);
+        assert_eq!(
+            (merged.duration_ms, merged.keys[0].requests),
+            (60_000, 1200)
+        );
+    }
+}

@@ -1,0 +1,107 @@
+//! What this Store measures of itself: how long things take, and who causes the load. Nothing here changes what a command does.
+//!
+//! The unit of measurement is a *batch*: the commands of one connection that run together. A batch costs one reading of the clock and one
+//! lock that only its own thread takes. Keys and arguments are looked at only for a sample, and when a batch was slow.
+//!
+//! | file | what it holds |
+//! |---|---|
+//! | `counts` | calls and latencies of commands, for each thread |
+//! | `histogram` | a distribution of durations |
+//! | `stages` | the five stages of a write |
+//! | [`slow_log`] | the last slow commands |
+//! | [`events`] | fsyncs, checkpoints, elections and other things that take time |
+//! | [`hot`], `sampler`, `top` | the heaviest keys and clients of the last minute |
+//! | [`recording`] | the same for keys between HOTKEYS START and STOP |
+//! | `history` | the last minutes, second by second |
+//! | [`process`] | what the operating system says of this process |
+
+mod counts;
+pub mod events;
+mod histogram;
+mod history;
+pub mod hot;
+pub mod process;
+pub mod recording;
+mod sampler;
+pub mod slow_log;
+mod stages;
+mod top;
+
+use std::sync::Arc;
+use std::sync::atomic::{AtomicU64, Ordering};
+use std::time::{Duration, Instant, SystemTime, UNIX_EPOCH};
+
+use storage::engine::lsm::Stopwatch;
+
+pub use counts::{Batch, BatchKind, CommandTimes, Counts, Executed, Latencies};
+pub use events::Event;
+pub use histogram::Histogram;
+pub use history::History;
+pub use sampler::Sample;
+pub use stages::{STAGES, Stage, Stages};
+pub use top::Measure;
+
+/// All measurements of a Store.
+#[derive(Default)]
+pub struct Insight {
+    /// Calls and latencies of commands.
+    pub counts: Counts,
+    /// SLOWLOG.
+    pub slow_log: slow_log::SlowLog,
+    /// LATENCY.
+    pub events: events::Events,
+    /// The heaviest keys and clients.
+    pub hot: hot::Hot,
+    /// HOTKEYS START.
+    pub recorder: recording::Recorder,
+    /// The last minutes.
+    pub history: History,
+    /// Objects that the checkpoint thread is about to free.
+    pub objects_to_free: AtomicU64,
+    /// Objects that it has freed.
+    pub objects_freed: AtomicU64,
+}
+
+impl Insight {
+    /// Lets the storage record an event.
+    pub fn stopwatch(self: &Arc<Self>, event: Event) -> Stopwatch {
+        let insight = Arc::clone(self);
+        Arc::new(move || {
+            let (insight, started) = (Arc::clone(&insight), Instant::now());
+            Box::new(move || insight.events.record(event, started.elapsed()))
+        })
+    }
+
+    /// CONFIG RESETSTAT. As in Redis, the slow log and the events have their own RESET.
+    pub fn reset(&self) {
+        self.counts.reset_commands();
+        self.objects_freed.store(0, Ordering::Relaxed);
+    }
+}
+
+/// A duration from which on something is noted. Off at first.
+struct Threshold(AtomicU64);
+
+impl Default for Threshold {
+    fn default() -> Self {
+        Self(AtomicU64::new(u64::MAX))
+    }
+}
+
+impl Threshold {
+    fn set(&self, threshold: Option<Duration>) {
+        let ns = threshold.and_then(|threshold| threshold.as_nanos().try_into().ok());
+        self.0.store(ns.unwrap_or(u64::MAX), Ordering::Relaxed);
+    }
+
+    #[inline]
+    fn is_reached_by(&self, took_ns: u64) -> bool {
+        took_ns >= self.0.load(Ordering::Relaxed)
+    }
+}
+
+fn unix_time() -> Duration {
+    SystemTime::now()
+        .duration_since(UNIX_EPOCH)
+        .unwrap_or_default()
+}

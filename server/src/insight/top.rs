@@ -1,0 +1,177 @@
+//! The heaviest names of an endless stream, in bounded memory.
+//!
+//! This is Space-Saving (Metwally, Agrawal and El Abbadi, 2005), which drops many names at a time here. A new name is ranked as if it had
+//! as much as the heaviest name that was dropped, so it can overtake old names. Only what was really counted is reported.
+
+use std::cmp::Reverse;
+use std::collections::HashMap;
+
+use bytes::Bytes;
+use storage::proto::insight::Load;
+
+/// With this many names, the light ones are dropped.
+const MAX_NAMES: usize = 1024;
+
+/// Names that stay then, for each measure.
+const KEPT_NAMES: usize = 192;
+
+/// Longer names are cut.
+const MAX_NAME_BYTES: usize = 256;
+
+/// What makes a name heavy.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum Measure {
+    /// Commands.
+    Requests,
+    /// Bytes of their requests and replies.
+    Bytes,
+    /// Nanoseconds of their execution.
+    Time,
+}
+
+impl Measure {
+    const ALL: [Self; 3] = [Self::Requests, Self::Bytes, Self::Time];
+
+    /// The figure of a load.
+    pub fn of(self, load: &Load) -> u64 {
+        Amounts::of(load).0[self as usize]
+    }
+
+    /// The `count` heaviest of `loads`, the heaviest first.
+    pub fn heaviest(self, loads: &[Load], count: usize) -> Vec<&Load> {
+        let mut sorted: Vec<&Load> = loads.iter().collect();
+        sorted.sort_unstable_by_key(|load| (Reverse(self.of(load)), &load.name));
+        sorted.truncate(count);
+        sorted
+    }
+}
+
+/// A figure for each [`Measure`].
+#[derive(Clone, Copy, Debug, Default)]
+pub(super) struct Amounts(pub(super) [u64; 3]);
+
+impl Amounts {
+    pub(super) fn of(load: &Load) -> Self {
+        Self([load.requests, load.bytes, load.time_ns])
+    }
+
+    pub(super) fn add(&mut self, other: Self) {
+        for (own, more) in self.0.iter_mut().zip(other.0) {
+            *own = own.saturating_add(more);
+        }
+    }
+
+    pub(super) fn named(self, name: Bytes) -> Load {
+        let [requests, bytes, time_ns] = self.0;
+        Load {
+            name,
+            requests,
+            bytes,
+            time_ns,
+        }
+    }
+}
+
+struct Tracked {
+    counted: Amounts,
+    rank: Amounts,
+}
+
+#[derive(Default)]
+pub(super) struct Top {
+    names: HashMap<Bytes, Tracked>,
+    /// No dropped name had a higher rank.
+    floor: Amounts,
+}
+
+impl Top {
+    pub(super) fn add(&mut self, name: &[u8], amounts: Amounts) {
+        let name = &name[..name.len().min(MAX_NAME_BYTES)];
+        if let Some(tracked) = self.names.get_mut(name) {
+            tracked.counted.add(amounts);
+            tracked.rank.add(amounts);
+            return;
+        }
+        if self.names.len() >= MAX_NAMES {
+            self.drop_light_names();
+        }
+        let mut rank = self.floor;
+        rank.add(amounts);
+        self.names.insert(
+            Bytes::copy_from_slice(name),
+            Tracked {
+                counted: amounts,
+                rank,
+            },
+        );
+    }
+
+    fn drop_light_names(&mut self) {
+        let limits = Measure::ALL.map(|measure| {
+            let ranks = self
+                .names
+                .values()
+                .map(|tracked| Reverse(tracked.rank.0[measure as usize]));
+            let mut ranks: Vec<_> = ranks.collect();
+            let (_, Reverse(limit), _) = ranks.select_nth_unstable(KEPT_NAMES);
+            *limit
+        });
+        self.floor = Amounts(limits);
+        self.names.retain(|_, tracked| {
+            tracked
+                .rank
+                .0
+                .iter()
+                .zip(limits)
+                .any(|(rank, limit)| *rank > limit)
+        });
+    }
+
+    /// The names that are among the `count` heaviest by any measure.
+    pub(super) fn heaviest(&self, count: usize) -> Vec<Load> {
+        let all = self
+            .names
+            .iter()
+            .map(|(name, tracked)| tracked.counted.named(name.clone()));
+        let all: Vec<Load> = all.collect();
+        let chosen = Measure::ALL
+            .iter()
+            .flat_map(|measure| measure.heaviest(&all, count));
+        let mut chosen: Vec<Load> = chosen.cloned().collect();
+        chosen.sort_unstable_by(|one, other| one.name.cmp(&other.name));
+        chosen.dedup();
+        chosen
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn latecomers_overtake_old_names_among_noise() {
+        let mut top = Top::default();
+        for old in 0..500 {
+            top.add(format!("old:{old}").as_bytes(), Amounts([20; 3]));
+        }
+        for nth in 0..50_000 {
+            top.add(format!("noise:{nth}").as_bytes(), Amounts([1; 3]));
+            if nth % 100 == 0 {
+                top.add(b"frequent", Amounts([1; 3]));
+            }
+            if nth % 10_000 == 0 {
+                top.add(b"large", Amounts([1, 9_000, 1]));
+            }
+            assert!(top.names.len() <= MAX_NAMES);
+        }
+        let [frequent, large] = &top.heaviest(1)[..] else {
+            panic!("{:?}", top.heaviest(1));
+        };
+        assert_eq!(
+            (&*frequent.name, &*large.name),
+            (&b"frequent"[..], &b"large"[..])
+        );
+        assert!((480..=500).contains(&frequent.requests), "{frequent:?}");
+        assert_eq!(large.bytes, 45_000);
+    }
+}

@@ -1,0 +1,53 @@
+#!/usr/bin/env bash
+# Three nodes under the load of three programs, as Prometheus, redis_exporter, redis-cli and a browser see them.
+# Pictures of the status page are left in target/suites.
+# shellcheck source=tests/suites/lib.sh
+. "$(dirname "$0")/lib.sh"
+
+need redis-cli redis-tools
+need cc gcc
+need promtool prometheus
+need prometheus-redis-exporter prometheus-redis-exporter
+need chromium chromium
+need_redis_py
+"$PYTHON" -m pip install -q --disable-pip-version-check playwright || fail "playwright cannot be installed"
+cc -shared -fPIC -O2 -o "$WORK/disk.so" "$ROOT/tests/suites/faults/disk.c"
+
+ports=()
+for _ in {1..8}; do
+    free_port
+    ports+=("$PORT")
+done
+nodes=()
+for id in 1 2 3; do
+    mkdir "$WORK/faults-$id"
+    LD_PRELOAD=$WORK/disk.so DISK_FAULTS=$WORK/faults-$id launch "${ports[id - 1]}" "node-$id" --node-id "$id" \
+        --metrics-port "${ports[id + 2]}" --latency-monitor-threshold 100 --cluster-secret suites \
+        --election-timeout-min-ms 1000 --election-timeout-ms 2000 --election-hold-ms 10000 \
+        --cluster-peers "1@127.0.0.1:${ports[0]},2@127.0.0.1:${ports[1]},3@127.0.0.1:${ports[2]}"
+    nodes+=(--node "$id" "${ports[id - 1]}" "${ports[id + 2]}" "$PID")
+done
+for id in 1 2 3; do
+    await "${ports[id - 1]}" "node-$id"
+done
+
+cat >"$WORK/prometheus.yml" <<END
+global: {scrape_interval: 1s, evaluation_interval: 1s}
+rule_files: ["$ROOT/docs/monitoring/alerts.yml"]
+scrape_configs:
+  - job_name: tinykv
+    static_configs: [{targets: ["127.0.0.1:${ports[3]}", "127.0.0.1:${ports[4]}", "127.0.0.1:${ports[5]}"]}]
+END
+promtool check config "$WORK/prometheus.yml"
+prometheus --config.file "$WORK/prometheus.yml" --storage.tsdb.path "$WORK/prometheus" \
+    --web.listen-address "127.0.0.1:${ports[6]}" >"$WORK/prometheus.log" 2>&1 &
+PIDS+=($!)
+prometheus-redis-exporter -redis.addr "127.0.0.1:${ports[0]}" -export-client-list -check-keys 'cart:*' \
+    -web.listen-address "127.0.0.1:${ports[7]}" >"$WORK/exporter.log" 2>&1 &
+PIDS+=($!)
+
+timeout 600 "$PYTHON" -B "$ROOT/tests/suites/monitoring/main.py" "${nodes[@]}" --prometheus "${ports[6]}" --exporter "${ports[7]}" \
+    --work "$WORK" --pictures "$CACHE"
+if grep -i 'level=error' "$WORK/exporter.log"; then
+    fail "redis_exporter has missed something"
+fi

@@ -1,0 +1,111 @@
+"""An operator looks for the cause of load and of slow writes. Started by monitoring.sh."""
+
+import argparse
+import os
+import signal
+import subprocess
+from concurrent.futures import ThreadPoolExecutor
+from pathlib import Path
+from threading import Event
+
+import browser
+import scrapers
+from nodes import Node, until
+from playwright.sync_api import expect
+
+# What each program sends again and again.
+PROGRAMS = {
+    "shop": [("INCR", "cart:7")] * 40 + [("GET", "cart:8")] * 10,
+    "mail": [("GET", "inbox"), ("EVAL", """return {err='A"B\\\\ odd code'}""", "0")],
+    "reports": [("SET", browser.MARKUP_KEY, "x" * 20_000)],
+}
+
+
+def work(node: Node, user: str, stop: Event) -> None:
+    client = node.connect(username=user, password="pw", client_name=f"{user}-1")
+    while not stop.wait(0.1):
+        pipeline = client.pipeline(transaction=False)
+        for command in PROGRAMS[user]:
+            pipeline.execute_command(*command)
+        pipeline.execute(raise_on_error=False)
+
+
+def check_stage(stage: str, slow: list[Node], through: Node, work_dir: Path) -> None:
+    """While some disks take 150 ms longer, the slow log blames this stage."""
+
+    def is_blamed() -> bool:
+        through.call(f"SET {stage} 1")
+        return any(
+            entry["command"] == ["SET", stage, "1"]
+            and entry.get(f"{stage}-us", 0) > max(100_000, entry["duration-us"] / 2)
+            for entry in slow[-1].call("SLOWLOG STAGES")
+        )
+
+    switches = [work_dir / f"faults-{node.id}" / "slow" for node in slow]
+    for switch in switches:
+        switch.touch()
+    until(f"a write waits in the stage {stage}", is_blamed)
+    for switch in switches:
+        switch.unlink()
+    print(f"slow disks of {len(slow)} nodes show in the stage {stage}")
+
+
+def main() -> None:
+    parser = argparse.ArgumentParser()
+    parser.add_argument("--node", type=int, nargs=4, action="append")
+    for name, kind in (
+        ("prometheus", int),
+        ("exporter", int),
+        ("work", Path),
+        ("pictures", Path),
+    ):
+        parser.add_argument(f"--{name}", type=kind, required=True)
+    given = parser.parse_args()
+    first, second, third = nodes = [Node(*numbers) for numbers in given.node]
+    for user in PROGRAMS:
+        first.call(f"ACL SETUSER {user} on >pw ~* +@all -@dangerous")
+    first.call("ACL SETUSER watcher on >pw +info +slowlog|stages +hotkeys|get")
+    browser.check_login(second)
+
+    followers = [
+        node for node in nodes if node.connect().info("raft")["raft_role"] != "leader"
+    ]
+    check_stage("replicate", followers, followers[0], given.work)
+    check_stage("append", nodes, first, given.work)
+    assert "in the stage" in second.call("LATENCY DOCTOR")
+    assert "###" in first.call("LATENCY GRAPH fsync")
+
+    stop = Event()
+    with ThreadPoolExecutor(3) as threads, browser.opened(first) as page:
+        programs = [
+            threads.submit(work, node, user, stop)
+            for node, user in zip(nodes, PROGRAMS)
+        ]
+        try:
+            scrapers.check_prometheus(given.prometheus, second)
+            scrapers.check_exporter(given.exporter)
+            browser.check_page(page, given.pictures)
+        finally:
+            stop.set()
+        for program in programs:
+            program.result()
+        found = subprocess.check_output(
+            ["redis-cli", "-p", str(third.port), "--hotkeys"], text=True
+        )
+        assert "cart:7" in found.partition("summary")[2], found
+
+        for node, finding, alert in (
+            (third, "Node 3 does not answer", "TinyKVMemberLost"),
+            (second, "There is no leader", "TinyKVNoLeader"),
+        ):
+            os.kill(node.pid, signal.SIGKILL)
+            expect(page.locator("#findings")).to_contain_text(finding)
+            scrapers.await_alert(given.prometheus, alert)
+        os.kill(first.pid, signal.SIGKILL)
+        expect(page.locator("#state")).to_contain_text("does not answer")
+        scrapers.await_alert(given.prometheus, "TinyKVNodeDown")
+    print("the page and the alerts tell of lost nodes")
+
+
+if __name__ == "__main__":
+    main()
