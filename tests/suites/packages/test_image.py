@@ -1,0 +1,66 @@
+"""One container, with the arguments that users of Redis's image give."""
+
+from pathlib import Path
+
+import pytest
+from deployments import PASSWORD, ask
+from engine import Container, Engine
+
+
+def run(engine: Engine, arguments: str, **environment: str) -> Container:
+    files = engine.volume("files")
+    (files / "relative.conf").write_text("maxclients 77\ndir data\n")
+    (files / "absolute.conf").write_text("maxclients 77\ndir /mnt/own\n")
+    return engine.start(Container("single", arguments.split(), environment, {"/data": engine.volume("data"), "/mnt": files}))
+
+
+def test_without_a_password_only_the_container_itself_is_served(engine: Engine) -> None:
+    container = run(engine, "")
+    engine.until("it answers", lambda: container.execute(["redis-cli", "-e", "ping"]))
+    assert isinstance(ask(container, "PING", password=None), Exception)
+    assert Path(f"/proc/{container.pid}").stat().st_uid == 999
+
+
+@pytest.mark.parametrize(
+    ("arguments", "folder"),
+    [
+        ("--maxclients 77", "data"),
+        ("redis-server --appendonly yes --save 60 1 --maxclients 77", "data"),
+        ("/mnt/relative.conf", "data"),
+        ("redis-server /mnt/absolute.conf", "files/own"),
+        ("--maxclients 77 --dir /mnt/own", "files/own"),
+    ],
+)
+def test_arguments_reach_the_server(engine: Engine, arguments: str, folder: str) -> None:
+    container = run(engine, arguments, TINYKV_PASSWORD=PASSWORD)
+    engine.until("it serves", lambda: ask(container, "SET", "greeting", "hello") == "OK")
+    assert ask(container, "CONFIG", "GET", "maxclients") == ["maxclients", "77"]
+    assert "quoted" not in Path(f"/proc/{container.pid}/cmdline").read_text()
+    assert (engine.folder / folder / "raft").exists()
+    assert engine.stop(container) == 0
+
+
+@pytest.mark.parametrize(
+    ("arguments", "environment", "status", "message"),
+    [
+        ("--version", {}, 0, "TinyKV server"),
+        ("redis-cli --version", {}, 0, "redis-cli"),
+        ("", {"TINYKV_PASSWORD_FILE": "/missing"}, 1, "name a file"),
+        ("", {"TINYKV_PASSWORD_FILE": "/dev/null"}, 1, "is empty"),
+        ("", {"TINYKV_PASSWORD_FILE": "/missing", "TINYKV_PASSWORD": "x"}, 1, "remove one"),
+        ("", {"TINYKV_HOSTS": "single b c"}, 1, "needs a password"),
+        ("", {"TINYKV_HOSTS": "a b c", "TINYKV_PASSWORD": "x"}, 1, "is not in TINYKV_HOSTS"),
+        ("", {"TINYKV_HOSTS": "single b c", "TINYKV_PASSWORD": "x"}, 1, "cluster-secret"),
+    ],
+)
+def test_it_ends_with_a_message(engine: Engine, arguments: str, environment: dict[str, str], status: int, message: str) -> None:
+    container = run(engine, arguments, **environment)
+    assert engine.wait(container) == status
+    assert message in engine.log(container).read_text()
+
+
+def test_a_volume_of_another_user_is_refused(engine: Engine) -> None:
+    (engine.folder / "data").mkdir(0o755)
+    container = run(engine, "")
+    assert engine.wait(container) == 1
+    assert "chown -R 999" in engine.log(container).read_text()
