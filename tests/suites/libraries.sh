@@ -1,0 +1,95 @@
+#!/usr/bin/env bash
+# The test suites of redis-py, fakeredis and redis-rs, from their source packages, against tinykv-server and against redis-server.
+#
+#   tests/suites/libraries.sh [redis-py | fakeredis | redis-rs]...
+#
+# Prints counts for both servers. A test that fails twice on tinykv-server makes the script fail, unless it also fails on redis-server
+# or libraries/NAME.left-out gives a reason.
+# shellcheck source=/dev/null
+. "$(dirname "$0")/lib.sh"
+
+# They run side by side. The tests of fakeredis mostly sleep, so they start first.
+NAMES=(fakeredis redis-py redis-rs)
+[ $# -eq 0 ] || NAMES=("$@")
+HERE=$ROOT/tests/suites/libraries
+STORE=$CACHE/libraries
+LOGS=$STORE/logs
+# For one step of an installation, and for one library on one server.
+TIMEOUT_S=900
+
+need python3 python3
+need redis-server redis-server
+need ip iproute2
+need mount mount
+need unshare util-linux
+mkdir -p "$STORE"
+export PYTHONDONTWRITEBYTECODE=1 PIP_DISABLE_PIP_VERSION_CHECK=1
+
+# quietly COMMAND...: shows its messages only if it fails.
+quietly() {
+    timeout "$TIMEOUT_S" "$@" 2>"$WORK/errors" || { tail -40 "$WORK/errors" >&2; fail "$*"; }
+}
+
+# prepare_python PACKAGE: installs pytest, and unpacks the version that requirements.txt names. Sets SOURCE and PYTHON.
+prepare_python() {
+    local venv=$STORE/python version
+    PYTHON=$venv/bin/python
+    [ -x "$venv/bin/pip" ] || python3 -m venv "$venv" || { install_package python3-venv && python3 -m venv "$venv"; }
+    quietly "$venv/bin/pip" install -q --no-compile -r "$HERE/requirements.txt"
+    version=$(sed -n "s/^$1==//p" "$HERE/requirements.txt")
+    SOURCE=$STORE/$1-$version
+    [ -e "$SOURCE.tar.gz" ] || quietly "$venv/bin/pip" download -q --no-deps --no-binary "$1" --dest "$STORE" "$1==$version"
+    tar -xf "$SOURCE.tar.gz" -C "$STORE"
+}
+
+# prepare_redis_rs: compiles the crate's tests in a copy of libraries/redis-rs. Sets SOURCE and PYTHON.
+prepare_redis_rs() {
+    local crate file
+    PYTHON=python3
+    SOURCE=$STORE/redis-rs
+    local options=(--locked --manifest-path "$SOURCE/Cargo.toml")
+    rm -rf "$SOURCE/tests"
+    cp -a "$HERE/redis-rs" "$STORE"
+    crate=$(quietly cargo metadata --format-version 1 "${options[@]}" |
+        python3 -c 'import json, sys; print(*(p["manifest_path"] for p in json.load(sys.stdin)["packages"] if p["name"] == "redis"))')
+    mkdir "$SOURCE/tests"
+    # The other files need no server, or else modules, TLS, Redis Cluster, Sentinel, Redis 8 or a cloud account.
+    for file in support test_{acl,async,basic,cache,geospatial,script,streams}.rs; do
+        cp -a "$(dirname "$crate")/tests/$file" "$SOURCE/tests"
+    done
+    quietly cargo test --no-run --message-format json-render-diagnostics --target-dir "$SOURCE/target" "${options[@]}" >"$SOURCE/built.jsonl"
+}
+
+# start_tests NAME SERVER OUT: in a network with only loopback, so the tests reach no server but their own. All their processes end
+# with the first one in the namespace. The data is in memory: an fsync on a busy disk can outlast the timeouts of the libraries.
+start_tests() {
+    mkdir -p "$3"
+    # shellcheck disable=SC2016
+    TMPDIR=$WORK timeout --kill-after 1 "$TIMEOUT_S" unshare --map-root-user --net --pid --fork --kill-child --mount-proc \
+        sh -c 'ip link set lo up && mount -t tmpfs data "$TMPDIR" && exec "$@"' sh \
+        "$PYTHON" "$HERE/run.py" "$1" "$SOURCE" "$2" "$3" </dev/null &
+    PIDS+=("$!")
+}
+
+for name in "${NAMES[@]}"; do
+    case $name in
+        redis-py) prepare_python redis ;;
+        fakeredis) prepare_python fakeredis ;;
+        redis-rs) prepare_redis_rs ;;
+        *) fail "there is no $name" ;;
+    esac
+    rm -rf "${LOGS:?}/$name"
+    start_tests "$name" "$(realpath "$TINYKV_BIN")" "$LOGS/$name/tinykv-server"
+    start_tests "$name" "$(command -v redis-server)" "$LOGS/$name/redis-server"
+done
+
+failed=()
+for name in "${NAMES[@]}"; do
+    for server in tinykv-server redis-server; do
+        wait "${PIDS[0]}" || fail "the tests of $name on $server did not come to their end; logs are in $LOGS"
+        PIDS=("${PIDS[@]:1}")
+    done
+    echo "$name ($SECONDS s so far)"
+    python3 "$HERE/judge.py" "$name" "$LOGS/$name" || failed+=("$name")
+done
+[ "${#failed[@]}" -eq 0 ] || fail "${failed[*]}; logs are in $LOGS"

@@ -1,0 +1,78 @@
+"""Compares a library's results on both servers: judge.py LIBRARY LOGS."""
+
+import sys
+from collections import Counter
+from collections.abc import Iterator
+from pathlib import Path
+from textwrap import indent
+from typing import get_args
+
+from results import LeftOut, Outcome, Result, attempts, without_parameters
+
+# A little under the usual counts. With fewer, the setup is broken.
+MIN_PASSED = {"redis-py": 2400, "fakeredis": 1800, "redis-rs": 430}
+# The end of a failed test's output is printed; results.jsonl has all of it.
+DETAIL_CHARS = 800
+
+Results = dict[str, Result]
+
+
+def summarize(folder: Path) -> Results:
+    """Prints the counts of one server. Returns the last result of each test."""
+    history = attempts(folder)
+    last = {str(result): result for result in history}
+    counts = Counter(result.outcome for result in last.values())
+    columns = (f"{counts[outcome]:5} {outcome}" for outcome in get_args(Outcome))
+    print(f"  {folder.name:14}", *columns)
+    for result in history:
+        if result.outcome == "failed" and last[str(result)].outcome == "passed":
+            print(f"    passes at the second attempt: {result}")
+    return last
+
+
+def having(outcome: Outcome, results: Results) -> set[str]:
+    return {name for name, result in results.items() if result.outcome == outcome}
+
+
+def problems(library: str, ours: Results, theirs: Results) -> Iterator[str]:
+    left_out = LeftOut(library)
+    for name in sorted(having("failed", ours) - having("failed", theirs)):
+        if ours[name].test not in left_out:
+            detail = ours[name].detail.strip()[-DETAIL_CHARS:]
+            yield f"{name}\n{indent(detail, ' ' * 6)}"
+    for name in sorted(ours.keys() ^ theirs.keys()):
+        yield f"a result on one server only: {name}"
+    known = {without_parameters(result.test) for result in ours.values()}
+    for test in sorted(left_out.reasons.keys() - known):
+        yield f"left out, but there is no such test: {test}"
+    passed = min(len(having("passed", results)) for results in (ours, theirs))
+    if passed < MIN_PASSED[library]:
+        yield f"only {passed} tests pass; at least {MIN_PASSED[library]} must"
+
+
+def remarks(library: str, ours: Results, theirs: Results) -> Iterator[str]:
+    for name in sorted(having("failed", ours) & having("failed", theirs)):
+        yield f"fails on both servers: {name}"
+    for name in sorted(having("skipped", ours) & having("passed", theirs)):
+        yield f"skipped on tinykv-server only: {name}"
+    passed = having("passed", ours)
+    good = {without_parameters(ours[name].test) for name in passed}
+    good -= {without_parameters(ours[name].test) for name in having("failed", ours)}
+    for test in sorted(good & LeftOut(library).reasons.keys()):
+        yield f"left out, but passes: {test}"
+
+
+def main() -> int:
+    library, logs = sys.argv[1:]
+    ours = summarize(Path(logs, "tinykv-server"))
+    theirs = summarize(Path(logs, "redis-server"))
+    for remark in remarks(library, ours, theirs):
+        print(f"  {remark}")
+    found = list(problems(library, ours, theirs))
+    for problem in found:
+        print(f"  FAILED: {problem}")
+    return 1 if found else 0
+
+
+if __name__ == "__main__":
+    sys.exit(main())

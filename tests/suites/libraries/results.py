@@ -1,0 +1,56 @@
+"""Results of tests, and the lists of tests that need not pass.
+
+A line of LIBRARY.left-out is `TEST -- REASON`. It counts for both protocols and
+all parameters of the test. If the reason begins with "not begun: ", the test
+runs on neither server.
+"""
+
+import json
+from pathlib import Path
+from typing import Literal, NamedTuple
+
+HERE = Path(__file__).parent
+
+Outcome = Literal["passed", "failed", "skipped", "not begun"]
+
+
+class Result(NamedTuple):
+    """One attempt at a test. The detail says why it did not pass."""
+
+    test: str
+    protocol: str
+    outcome: Outcome
+    detail: str = ""
+
+    def __str__(self) -> str:
+        return f"{self.test} (RESP{self.protocol})" if self.protocol else self.test
+
+    def save(self, folder: Path) -> None:
+        with (folder / "results.jsonl").open("a") as file:
+            print(json.dumps(self), file=file)
+
+
+def attempts(folder: Path) -> list[Result]:
+    """All saved results, oldest first."""
+    with (folder / "results.jsonl").open() as file:
+        return [Result(*json.loads(line)) for line in file]
+
+
+def without_parameters(test: str) -> str:
+    return test.partition("[")[0]
+
+
+class LeftOut:
+    """The list of one library."""
+
+    def __init__(self, library: str) -> None:
+        lines = (HERE / f"{library}.left-out").read_text().splitlines()
+        self.reasons = dict(
+            line.split(" -- ", 1) for line in lines if line and line[0] != "#"
+        )
+
+    def __contains__(self, test: str) -> bool:
+        return without_parameters(test) in self.reasons
+
+    def forbids(self, test: str) -> bool:
+        return self.reasons.get(without_parameters(test), "").startswith("not begun: ")

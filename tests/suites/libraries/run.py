@@ -1,0 +1,215 @@
+"""Runs a library's tests on one server, and those that fail a second time.
+
+    run.py LIBRARY SOURCE SERVER OUT
+
+Results and logs go to the folder OUT. libraries.sh provides the network namespace.
+"""
+
+import json
+import os
+import signal
+import socket
+import subprocess
+import sys
+import tempfile
+import time
+from collections.abc import Iterator
+from concurrent.futures import ThreadPoolExecutor
+from contextlib import contextmanager, suppress
+from dataclasses import dataclass
+from pathlib import Path
+
+from results import HERE, LeftOut, Result, attempts
+
+# For one test, and for the start of a server.
+TIMEOUT_S = 30
+# Each test of redis-rs has its own server, and mostly waits.
+AT_ONCE = 2
+
+# The other files need no server, or else modules, TLS, Redis Cluster, Sentinel,
+# a newer Redis or a cloud account.
+REDIS_PY_SUBJECTS = [
+    "command_parser",
+    "commands",
+    "connection",
+    "connection_pool",
+    "encoding",
+    "function",
+    "hash",
+    "keyspace_notifications",
+    "lock",
+    "monitor",
+    "pipeline",
+    "pubsub",
+    "scripting",
+]
+# By protocol. The tests for asyncio mostly repeat the others, so they run once.
+REDIS_PY_FOLDERS = {"2": ["tests"], "3": ["tests", "tests/test_asyncio"]}
+REDIS_PY_MARKS = "not (onlycluster or redismod or ssl or cp_integration)"
+# The other folders test fakeredis alone, modules or other servers, or are random.
+FAKEREDIS_FILES = [
+    "test/test_async",
+    "test/test_keyspace_notifications.py",
+    "test/test_mixins",
+]
+
+
+@dataclass
+class Job:
+    library: str
+    source: Path
+    out: Path
+
+
+def answers(port: int) -> bool:
+    with suppress(OSError), socket.create_connection(("127.0.0.1", port), 5) as link:
+        link.sendall(b"DBSIZE\r\n")
+        return link.recv(64).startswith(b":")
+    return False
+
+
+@contextmanager
+def new_server(job: Job, port: int) -> Iterator[None]:
+    """An empty server, which must still run at the end of the block."""
+    command = [str(HERE / "start-server"), "--bind", "127.0.0.1", "--port", str(port)]
+    command += ["--save", "", "--enable-debug-command", "yes"]
+    with (job.out / "server.log").open("a") as log:
+        server = subprocess.Popen(command, stdout=log, stderr=log)
+    try:
+        deadline = time.monotonic() + TIMEOUT_S
+        while not answers(port):
+            if server.poll() is not None or time.monotonic() > deadline:
+                sys.exit(f"{job.out.name} does not start")
+            time.sleep(0.05)
+        yield
+        if server.poll() is not None:
+            sys.exit(f"{job.out.name} ended with status {server.returncode}")
+    finally:
+        server.kill()
+        server.wait()
+
+
+def pytest_once(job: Job, protocol: str, port: int, arguments: list[str]) -> None:
+    settings = {"library": job.library, "protocol": protocol, "out": str(job.out)}
+    env = os.environ | {"JOB": json.dumps(settings), "PYTHONPATH": str(HERE)}
+    command = [sys.executable, "-m", "pytest", "-p", "plugin", "-p", "no:cacheprovider"]
+    command += ["-p", "no:warnings", "--tb=native", "--durations=20"]
+    command += [f"--timeout={TIMEOUT_S}", *arguments]
+    env["PYTHONPYCACHEPREFIX"] = str(job.source.parent / "bytecode")
+    path = job.out / "pytest.log"
+    with new_server(job, port), path.open("a") as log:
+        status = subprocess.call(
+            command, cwd=job.source, env=env, stdout=log, stderr=log
+        )
+    # 1 means that all tests ran, and some failed.
+    if status not in (0, 1):
+        sys.exit(f"{path.read_text()[-3000:]}\npytest ended with status {status}")
+
+
+def run_pytest(
+    job: Job, protocol: str, port: int, options: list[str], files: list[str]
+) -> None:
+    pytest_once(job, protocol, port, options + files)
+    left_out = LeftOut(job.library)
+    failed = [
+        result.test
+        for result in attempts(job.out)
+        if (result.protocol, result.outcome) == (protocol, "failed")
+        and result.test not in left_out
+    ]
+    if failed:
+        pytest_once(job, protocol, port, options + failed)
+
+
+def run_redis_py(job: Job) -> None:
+    url = "redis://localhost:6379/0"
+    for protocol, folders in REDIS_PY_FOLDERS.items():
+        files = [f"{at}/test_{name}.py" for at in folders for name in REDIS_PY_SUBJECTS]
+        options = ["-m", REDIS_PY_MARKS, f"--protocol={protocol}"]
+        options += [f"--redis-url={url}", f"--redis-mod-url={url}"]
+        run_pytest(job, protocol, 6379, options, files)
+
+
+def run_fakeredis(job: Job) -> None:
+    # Its tests have the protocol as a parameter.
+    run_pytest(job, "", 6390, ["-m", "real and not fake_only"], FAKEREDIS_FILES)
+
+
+def rust_tests(source: Path) -> Iterator[tuple[str, str]]:
+    """Program and name of each compiled test. The name begins with its file."""
+    for line in (source / "built.jsonl").read_text().splitlines():
+        built = json.loads(line)
+        if program := built.get("executable"):
+            names = subprocess.check_output([program, "--list", "-q"], text=True)
+            for name in names.splitlines():
+                yield program, f"{built['target']['name']}::{name.split(': ')[0]}"
+
+
+def rust_once(program: str, test: str, protocol: str) -> Result:
+    """One process for each test: a panic in one would fail the others beside it."""
+    with tempfile.TemporaryDirectory(ignore_cleanup_errors=True) as folder:
+        env = os.environ | {
+            "PROTOCOL": f"RESP{protocol}",
+            "REDISRS_SERVER_BIN": str(HERE / "start-server"),
+            "TMPDIR": folder,
+        }
+        process = subprocess.Popen(
+            [program, "--exact", test.partition("::")[2], "--nocapture"],
+            env=env,
+            stdout=subprocess.PIPE,
+            stderr=subprocess.STDOUT,
+            errors="replace",
+            start_new_session=True,
+        )
+        try:
+            output = process.communicate(timeout=TIMEOUT_S)[0]
+        except subprocess.TimeoutExpired:
+            os.killpg(process.pid, signal.SIGKILL)
+            output = f"{process.communicate()[0]}\nno end after {TIMEOUT_S} s"
+    if process.returncode != 0:
+        return Result(test, protocol, "failed", output)
+    # A test for a newer server says so, and passes.
+    if "Skipping" in output or " 1 passed" not in output:
+        return Result(test, protocol, "skipped", output)
+    return Result(test, protocol, "passed")
+
+
+def run_redis_rs(job: Job) -> None:
+    left_out = LeftOut(job.library)
+
+    def attempt(case: tuple[str, str, str]) -> Result:
+        _, test, protocol = case
+        if left_out.forbids(test):
+            return Result(test, protocol, "not begun")
+        return rust_once(*case)
+
+    cases = [(*test, protocol) for test in rust_tests(job.source) for protocol in "23"]
+    failed = []
+    with ThreadPoolExecutor(AT_ONCE) as pool:
+        for case, result in zip(cases, pool.map(attempt, cases), strict=True):
+            result.save(job.out)
+            if result.outcome == "failed" and result.test not in left_out:
+                failed.append(case)
+    for case in failed:
+        attempt(case).save(job.out)
+
+
+def main() -> None:
+    library, source, server, out = sys.argv[1:]
+    # The tests empty whichever server they find on the usual ports.
+    if os.getpid() != 1:
+        sys.exit("not in a namespace of its own: use libraries.sh")
+    # The tests read addresses of other servers from the environment.
+    for name in os.environ.keys() - {"PATH", "TMPDIR"}:
+        del os.environ[name]
+    os.environ["SERVER_BIN"] = server
+    runners = {
+        "redis-py": run_redis_py,
+        "fakeredis": run_fakeredis,
+        "redis-rs": run_redis_rs,
+    }
+    runners[library](Job(library, Path(source), Path(out)))
+
+
+if __name__ == "__main__":
+    main()
