@@ -72,7 +72,14 @@ def answers(port: int) -> bool:
 def new_server(job: Job, port: int) -> Iterator[None]:
     """An empty server, which must still run at the end of the block."""
     command = [str(HERE / "start-server"), "--bind", "127.0.0.1", "--port", str(port)]
-    command += ["--save", "", "--enable-debug-command", "yes"]
+    command += [
+        "--save",
+        "",
+        "--appendfsync",
+        "always",
+        "--enable-debug-command",
+        "yes",
+    ]
     with (job.out / "server.log").open("a") as log:
         server = subprocess.Popen(command, stdout=log, stderr=log)
     try:
