@@ -102,6 +102,12 @@ impl Dataset {
         }
     }
 
+    /// The same as [`Self::snapshot_elements`], and quick even if the collection was just written.
+    pub(super) fn share_elements(&mut self, place: ElementPlace) -> Arc<Snapshot> {
+        self.database_mut(place.db).write_set.prepare_export(place);
+        self.snapshot_elements(place)
+    }
+
     /// The records of a large collection as they are now. Copies those that changed since the last checkpoint, and nothing else.
     pub(super) fn snapshot_elements(&self, place: ElementPlace) -> Arc<Snapshot> {
         let layers = self.layers(place.db);

@@ -170,6 +170,8 @@ impl Dataset {
     }
 
     fn load_of(&mut self, db: PhysicalDb, slot: u16, key: &[u8], stored: Stored) -> Result<Load> {
+        let (place, _) = stored.elements(db, slot)?;
+        self.database_mut(db).write_set.prepare_export(place);
         let collection = self.collection_snapshot(db, slot, key, stored)?;
         self.loads.begun += 1;
         let number = self.loads.begun;

@@ -33,9 +33,42 @@ impl Extent {
 pub(super) struct RunBuilder {
     buffer: Vec<u8>,
     extents: Vec<Extent>,
+    /// Adds the records that come before those in the buffer.
+    earlier: Option<Box<dyn FnOnce() -> RunBuilder + Send>>,
+    earlier_bytes: usize,
 }
 
 impl RunBuilder {
+    /// Lets `push` add its records, in this place of the order, only when the run is sorted. Until then it holds `held_bytes`.
+    pub(super) fn push_later(
+        &mut self,
+        held_bytes: usize,
+        push: impl FnOnce(&mut Self) + Send + 'static,
+    ) {
+        let before = std::mem::take(self);
+        self.earlier_bytes = before.memory_bytes() + held_bytes;
+        self.earlier = Some(Box::new(move || {
+            let mut all = before.gathered();
+            push(&mut all);
+            all
+        }));
+    }
+
+    /// The same with all records in the buffer.
+    fn gathered(mut self) -> Self {
+        let Some(earlier) = self.earlier.take() else {
+            return self;
+        };
+        let mut all = earlier();
+        let moved = |extent: &Extent| Extent {
+            start: extent.start + all.buffer.len(),
+            ..*extent
+        };
+        all.extents.extend(self.extents.iter().map(moved));
+        all.buffer.extend_from_slice(&self.buffer);
+        all
+    }
+
     /// Adds a record whose value is given in two parts; `None` deletes the key.
     pub(super) fn push(&mut self, key: &[u8], value: Option<[&[u8]; 2]>) {
         let start = self.buffer.len();
@@ -70,17 +103,19 @@ impl RunBuilder {
     }
 
     pub(super) fn is_empty(&self) -> bool {
-        self.extents.is_empty()
+        self.extents.is_empty() && self.earlier.is_none()
     }
 
     pub(super) fn memory_bytes(&self) -> usize {
-        self.buffer.len() + size_of_val(self.extents.as_slice())
+        self.buffer.len() + size_of_val(self.extents.as_slice()) + self.earlier_bytes
     }
 
     pub(super) fn sort(self) -> Run {
-        let buffer = self.buffer;
+        let Self {
+            buffer, extents, ..
+        } = self.gathered();
         let with_prefix = |extent: Extent| (sort_prefix(extent.key(&buffer)), extent);
-        let mut order: Vec<_> = self.extents.into_iter().map(with_prefix).collect();
+        let mut order: Vec<_> = extents.into_iter().map(with_prefix).collect();
         // Of equal keys the newest comes first, and stays.
         order.sort_unstable_by(|(a_prefix, a), (b_prefix, b)| {
             let by_key = || (a.key(&buffer), b.start).cmp(&(b.key(&buffer), a.start));

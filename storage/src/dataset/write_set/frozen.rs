@@ -60,7 +60,8 @@ impl FrozenSet {
 
     /// See [`super::WriteSet::export`].
     pub(in crate::dataset) fn export(&self, collection: ElementPlace, run: &mut RunBuilder) {
-        self.records.export(collection, run);
+        self.records
+            .export(collection, |chunk| Some(chunk.clone()), run);
     }
 
     /// The records of all sorted sets' members, in no particular order.

@@ -5,6 +5,8 @@
 //! when the set is frozen. Everything is moved, never walked, at a freeze, except the marks of large values.
 
 mod changed;
+mod chunk;
+mod export;
 mod followed;
 mod frozen;
 #[cfg(test)]
@@ -20,13 +22,13 @@ use hashbrown::hash_table::Entry as TableEntry;
 use smallvec::SmallVec;
 
 use self::changed::Collections;
+use self::chunk::Chunk;
 pub(super) use self::followed::Followed;
 pub(super) use self::frozen::{FrozenSet, rank_records};
 use super::copies::PendingCopies;
 use super::position::spread;
 use super::record::order::ScoreChange;
-use super::record::{ElementPlace, ElementsPrefix, RecordKey};
-use super::run::RunBuilder;
+use super::record::{ElementsPrefix, RecordKey};
 use crate::prefetch::{self, WARM_KEYS};
 
 /// Values above this are marked instead of copied at every write.
@@ -155,23 +157,6 @@ impl<C: AsRef<[u8]>> Records<C> {
         Some(self.value_parts(place)?.concat().into())
     }
 
-    /// Adds the changed records of a collection to `run`, with their records of order.
-    fn export(&self, collection: ElementPlace, run: &mut RunBuilder) {
-        for prefix in [collection.prefix(), collection.expiries().prefix()] {
-            let (places, has_scores) = self.collections.places(&prefix);
-            let lengths = places.iter().filter_map(|&place| self.lengths(place));
-            let bytes: usize = lengths.map(|lengths| lengths.key + lengths.room).sum();
-            let times = 1 + usize::from(has_scores);
-            run.reserve(places.len() * times, bytes * times);
-            for &place in places {
-                run.push(self.key(place).unwrap_or_default(), self.value_parts(place));
-                if has_scores && let Some(member) = self.score_change_at(place) {
-                    run.push_ranks(&member);
-                }
-            }
-        }
-    }
-
     fn get(&self, key: &RecordKey<'_>) -> Option<Option<Bytes>> {
         Some(self.value(self.find(key)?))
     }
@@ -237,7 +222,7 @@ struct LargeMark {
 
 /// Records since the last freeze.
 pub(super) struct WriteSet {
-    records: Records<Vec<u8>>,
+    records: Records<Chunk>,
     large: BTreeMap<RecordPlace, LargeMark>,
     arena_bytes: usize,
     large_bytes: usize,
@@ -312,7 +297,7 @@ impl WriteSet {
 
     /// Bytes allocated here.
     pub(super) fn memory_bytes(&self) -> usize {
-        let chunks: usize = self.records.chunks.iter().map(Vec::capacity).sum();
+        let chunks: usize = self.records.chunks.iter().map(Chunk::memory_bytes).sum();
         chunks
             + self.records.index.allocation_size()
             + self.records.collections.memory_bytes()
@@ -329,7 +314,7 @@ impl WriteSet {
             .collect();
         for at in indexed {
             let chunk = self.records.chunks.get(at.place.chunk as usize);
-            let record = chunk.and_then(|chunk| chunk.get(at.place.offset as usize..));
+            let record = chunk.and_then(|chunk| chunk.as_ref().get(at.place.offset as usize..));
             if let Some(record) = record {
                 prefetch::object(record.get(..USUAL_BYTES).unwrap_or(record));
             }
@@ -362,11 +347,6 @@ impl WriteSet {
         range: KeyRange<'_>,
     ) -> Option<impl DoubleEndedIterator<Item = (Bytes, Option<Bytes>)> + use<'s>> {
         self.records.by_score(collection, range)
-    }
-
-    /// Adds the changed records of a collection to `run`.
-    pub(super) fn export(&self, collection: ElementPlace, run: &mut RunBuilder) {
-        self.records.export(collection, run);
     }
 
     /// The collection is in memory: nobody looks for its records in order any more.
@@ -451,7 +431,11 @@ impl WriteSet {
     /// Writes bytes of a record behind its lengths.
     fn write_room(&mut self, place: RecordPlace, at: usize, bytes: &[u8]) {
         let at = place.offset as usize + LENGTHS_BYTES + at;
-        let chunk = self.records.chunks.get_mut(place.chunk as usize);
+        let chunk = self
+            .records
+            .chunks
+            .get_mut(place.chunk as usize)
+            .and_then(Chunk::writable);
         if let Some(room) = chunk.and_then(|chunk| chunk.get_mut(at..at + bytes.len())) {
             room.copy_from_slice(bytes);
         }
@@ -571,7 +555,8 @@ impl WriteSet {
         let total = LENGTHS_BYTES + key.len() + room;
         let chunks = &mut self.records.chunks;
         if chunks
-            .last()
+            .last_mut()
+            .and_then(Chunk::writable)
             .is_none_or(|last| last.capacity() - last.len() < total)
         {
             let size = FIRST_CHUNK_BYTES
@@ -582,11 +567,11 @@ impl WriteSet {
             } else {
                 size.min(LAST_CHUNK_BYTES)
             };
-            chunks.push(Vec::with_capacity(size.max(total)));
+            chunks.push(Chunk::Own(Vec::with_capacity(size.max(total))));
         }
         let number = chunks.len() - 1;
         self.arena_bytes += total;
-        let Some(chunk) = chunks.last_mut() else {
+        let Some(chunk) = chunks.last_mut().and_then(Chunk::writable) else {
             return RecordPlace {
                 chunk: 0,
                 offset: 0,
@@ -608,7 +593,12 @@ impl WriteSet {
     /// Writes a record's value into the room that [`Self::place`] made.
     #[inline]
     fn write_value(&mut self, place: RecordPlace, marker: u32, parts: &[&[u8]], key_bytes: usize) {
-        let Some(chunk) = self.records.chunks.get_mut(place.chunk as usize) else {
+        let Some(chunk) = self
+            .records
+            .chunks
+            .get_mut(place.chunk as usize)
+            .and_then(Chunk::writable)
+        else {
             return;
         };
         let start = place.offset as usize;
@@ -630,7 +620,12 @@ impl WriteSet {
         let large = large
             .filter_map(|(place, mark)| Some((place, value_of(&mark.key)?)))
             .collect();
-        let chunks = self.records.chunks.into_iter().map(Bytes::from).collect();
+        let chunks = self
+            .records
+            .chunks
+            .into_iter()
+            .map(Chunk::into_bytes)
+            .collect();
         FrozenSet {
             records: Records {
                 index: self.records.index,
@@ -646,6 +641,7 @@ impl WriteSet {
 }
 
 /// A large value of a frozen set.
+#[derive(Clone)]
 pub(super) struct LargeValue {
     pub(super) head: SmallVec<[u8; 32]>,
     pub(super) bytes: Arc<Vec<u8>>,

@@ -1,0 +1,60 @@
+//! A piece of a write set's arena. It can be shared with snapshots, and is copied when it is written while they hold it.
+
+use bytes::Bytes;
+
+pub(super) enum Chunk {
+    Own(Vec<u8>),
+    Shared(Bytes),
+}
+
+impl AsRef<[u8]> for Chunk {
+    #[inline]
+    fn as_ref(&self) -> &[u8] {
+        match self {
+            Self::Own(bytes) => bytes,
+            Self::Shared(bytes) => bytes,
+        }
+    }
+}
+
+impl Chunk {
+    /// Its bytes, to be changed. Never `None`.
+    #[inline]
+    pub(super) fn writable(&mut self) -> Option<&mut Vec<u8>> {
+        if let Self::Shared(bytes) = self {
+            *self = Self::Own(std::mem::take(bytes).into());
+        }
+        match self {
+            Self::Own(bytes) => Some(bytes),
+            Self::Shared(_) => None,
+        }
+    }
+
+    pub(super) fn share(&mut self) {
+        if let Self::Own(bytes) = self {
+            *self = Self::Shared(std::mem::take(bytes).into());
+        }
+    }
+
+    /// Its bytes, if they can be had without a copy.
+    pub(super) fn shared(&self) -> Option<Bytes> {
+        match self {
+            Self::Own(_) => None,
+            Self::Shared(bytes) => Some(bytes.clone()),
+        }
+    }
+
+    pub(super) fn into_bytes(self) -> Bytes {
+        match self {
+            Self::Own(bytes) => bytes.into(),
+            Self::Shared(bytes) => bytes,
+        }
+    }
+
+    pub(super) fn memory_bytes(&self) -> usize {
+        match self {
+            Self::Own(bytes) => bytes.capacity(),
+            Self::Shared(bytes) => bytes.len(),
+        }
+    }
+}
