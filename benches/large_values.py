@@ -1,13 +1,15 @@
 #!/usr/bin/env python3
-"""Commands on a collection of a million elements: how long each takes, and how long another client waits meanwhile."""
+"""Commands on a collection of a million elements, and on a large string: how long each takes, and how long another client waits meanwhile."""
 
 from __future__ import annotations
 
 import argparse
+import os
 import sys
 import time
 from collections.abc import Iterator
-from concurrent.futures import ThreadPoolExecutor
+from concurrent.futures import ProcessPoolExecutor
+from multiprocessing import Manager
 from pathlib import Path
 from threading import Event
 
@@ -44,8 +46,9 @@ def longest_wait(port: int, stop: Event) -> float:
 
 def cell(group: Group, client: Client, *command: object) -> str:
     """The time of a command, and the longest wait of another client until its background work is over."""
-    stop = Event()
-    with ThreadPoolExecutor() as pool:
+    # A thread would wait while this process copies a large argument.
+    with Manager() as manager, ProcessPoolExecutor(1) as pool:
+        stop = manager.Event()
         waited = pool.submit(longest_wait, group.leader.port, stop)
         try:
             started = time.perf_counter()
@@ -73,10 +76,19 @@ def row(group: Group, kind: str, elements: int) -> list[str]:
         return [*cells, cell(group, client, "RESTORE", "d", 0, payload)]
 
 
+def string_row(group: Group, megabytes: int) -> list[str]:
+    """SET of a large string, and the most memory that the leader took."""
+    with Client(group.leader.port) as client:
+        stored = cell(group, client, "SET", "a", os.urandom(megabytes << 20))
+    return [stored, f"{group.leader.resident_bytes()[1] >> 20}"]
+
+
 def main() -> None:
     """Prints the table."""
     parser = argparse.ArgumentParser(description=__doc__)
     parser.add_argument("--elements", type=int, default=1_000_000)
+    parser.add_argument("--megabytes", type=int, default=256, help="of the string")
+    parser.add_argument("--kinds", nargs="*", default=list(ADD), help="of collections")
     parser.add_argument("--servers", nargs="*", default=["redis", "tinykv"])
     parser.add_argument("--binary", type=Path, help="instead of building one")
     parser.add_argument("--dir", type=Path, default=ROOT / "target" / "compare")
@@ -85,7 +97,7 @@ def main() -> None:
     print("| ms: own / other | MOVE, just written | MOVE | RENAME | COPY | RESTORE |")
     print("|---|" + "---:|" * 5)
     with Launcher("redis-server", binary, given.dir.resolve()) as launcher:
-        for kind in ADD:
+        for kind in given.kinds:
             for server in given.servers:
                 group = launcher.single(server)
                 try:
@@ -93,6 +105,12 @@ def main() -> None:
                 finally:
                     launcher.discard(group)
                 print(f"| {kind}, {server} | {' | '.join(cells)} |", flush=True)
+        print("\n| string | SET, ms: own / other | peak, MB |\n|---|---:|---:|")
+        for server in given.servers:
+            with launcher.single(server) as group:
+                print(
+                    f"| {server} | {' | '.join(string_row(group, given.megabytes))} |"
+                )
 
 
 if __name__ == "__main__":

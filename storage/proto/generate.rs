@@ -22,6 +22,7 @@ fn main() -> anyhow::Result<()> {
         .boxed(".tinykv.command.Request.made_for")
         .boxed(".tinykv.command.Request.origin")
         .boxed(".tinykv.command.Request.users")
+        .boxed(".tinykv.command.Request.upload")
         .compile_fds(files)?;
     for name in PACKAGES {
         let generated = fs::read_to_string(out.path().join(format!("tinykv.{name}.rs")))?;

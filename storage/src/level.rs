@@ -13,7 +13,7 @@
 //! | 1 | PFDEBUG |
 //! | 2 | transactions, scripts and functions; commands that wait |
 //! | 3 | CLIENT TRACKING: entries tell whose reads they hold; PUBLISH in scripts; large strings in pieces; elements in the slot of a former key; newer payloads in RESTORE; users |
-//! | 4 | scripts and users know of SLOWLOG, LATENCY, HOTKEYS and their kin; XREAD `+` and HSCAN NOVALUES in scripts; `hll-sparse-max-bytes` |
+//! | 4 | scripts and users know of SLOWLOG, LATENCY, HOTKEYS and their kin; XREAD `+` and HSCAN NOVALUES in scripts; `hll-sparse-max-bytes`; uploads; SORT of sets in scripts; SETBIT that changes nothing |
 
 use std::fmt;
 
@@ -62,6 +62,15 @@ pub const READS_OF_7_4: Level = Level(4);
 
 /// From here on HyperLogLogs follow `hll-sparse-max-bytes`.
 pub const SPARSE_LIMIT: Level = Level(4);
+
+/// From here on a large string may enter the log in parts, and checkpoints hold unfinished ones.
+pub const UPLOADS: Level = Level(4);
+
+/// From here on SORT in a script orders a set even if it is told not to sort.
+pub const SORT_IN_SCRIPTS: Level = Level(4);
+
+/// From here on a SETBIT that changes no bit is no change for WATCH.
+pub const QUIET_SETBIT: Level = Level(4);
 
 impl fmt::Display for Level {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {

@@ -98,7 +98,7 @@ impl Arena {
         unsafe { (*self.header()).context = context }
     }
 
-    fn content(&self) -> &[u8] {
+    pub(crate) fn content(&self) -> &[u8] {
         // SAFETY: what lies before `end` was handed out.
         unsafe { std::slice::from_raw_parts(self.0.as_ptr(), (*self.header()).end) }
     }

@@ -43,6 +43,11 @@ impl Default for Lua {
 }
 
 impl Lua {
+    /// Bytes that the state held after its last run.
+    pub fn memory_bytes(&self) -> usize {
+        self.arena.content().len()
+    }
+
     /// A new state.
     ///
     /// # Panics

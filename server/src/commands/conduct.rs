@@ -56,6 +56,8 @@ pub struct Conduct {
     pub time: Time,
     /// The position of an argument that is a payload of DUMP.
     pub payload: Option<usize>,
+    /// The position of an argument that becomes the string at its only key, and that it does not look at.
+    pub whole_value: Option<usize>,
     /// How it waits when it finds nothing.
     pub waits: Option<Waits>,
     /// It takes away what others wait for: they are told.
@@ -81,6 +83,7 @@ impl Conduct {
         publishes: false,
         time: Time::AsFlagged,
         payload: None,
+        whole_value: None,
         waits: None,
         ends_waits: false,
         waits_on_purpose: false,
@@ -176,6 +179,12 @@ impl<H: Copy> Command<H> {
     /// See [`Conduct::waits_on_purpose`].
     pub const fn waits_on_purpose(mut self) -> Self {
         self.conduct.waits_on_purpose = true;
+        self
+    }
+
+    /// See [`Conduct::whole_value`].
+    pub const fn whole_value(mut self, position: usize) -> Self {
+        self.conduct.whole_value = Some(position);
         self
     }
 

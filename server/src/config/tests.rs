@@ -196,12 +196,12 @@ fn a_file_written_for_redis_is_read_with_notices() {
     // What somebody may count on has a line of its own, without its value. The last one counts.
     let text = "masterauth secret\nsave 900 1\nsave 300 10\nappendonly no\ndaemonize yes\nmin-replicas-to-write 0\n";
     let (_dir, path) = file(text);
-    let config = configured(&[&path, "--daemonize", "no", "--slowlog-log-slower-than", "5"]);
+    let config = configured(&[&path, "--daemonize", "no", "--replica-priority", "5"]);
     let starts = [
         format!("{path}, line 1: 'masterauth' has no effect: nodes prove"),
         format!("{path}, line 3: 'save' has no effect: every write"),
         format!("{path}, line 4: 'appendonly' has no effect: every write"),
-        "--slowlog-log-slower-than has no effect: there is no SLOWLOG".to_owned(),
+        "--replica-priority has no effect: leader-priority".to_owned(),
         "ignored, because".to_owned(),
     ];
     let notices = config.notices();
@@ -286,7 +286,7 @@ fn the_redis_conf_that_comes_with_redis_starts_the_server() {
         notices.filter(|text| text.contains(name)).count()
     };
     assert_eq!(config.notices().len(), 3, "{:?}", config.notices());
-    for name in ["'daemonize'", "'appendonly'", "slowlog-max-len"] {
+    for name in ["'daemonize'", "'appendonly'", "rdbcompression"] {
         assert_eq!(notice(name), 1, "{name}: {:?}", config.notices());
     }
     assert_eq!(value(&config, "appendonly"), "yes");

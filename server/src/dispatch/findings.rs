@@ -6,6 +6,7 @@ use storage::proto::insight::{Finding, SlowCommand};
 
 use super::Shared;
 use super::others::NoAnswer;
+use super::registry::Runs;
 use super::report::Reports;
 use crate::insight::{STAGES, process};
 use crate::raftstore::Status;
@@ -85,7 +86,15 @@ pub(super) fn of_store(shared: &Shared, status: &Status, slow: &[SlowCommand]) -
             "The log tells why. Mend that, and send BGSAVE again.",
         ));
     }
-    found.extend(of_slow_commands(slow, wall_ms()));
+    // SAVE and other commands of operators are expected to take their time.
+    let is_data = |command: &&SlowCommand| {
+        let entry = command
+            .args
+            .first()
+            .and_then(|name| shared.registry.by_name(name));
+        entry.is_some_and(|entry| matches!(entry.runs, Runs::Data(_)))
+    };
+    found.extend(of_slow_commands(slow.iter().filter(is_data), wall_ms()));
     found
 }
 
@@ -162,9 +171,12 @@ pub fn of_memory(shared: &Shared) -> Vec<Finding> {
 }
 
 /// Explains the slowest recent command. Its arguments are left out: LATENCY DOCTOR needs no permission to see them.
-fn of_slow_commands(slow: &[SlowCommand], now_ms: u64) -> Option<Finding> {
+fn of_slow_commands<'s>(
+    slow: impl IntoIterator<Item = &'s SlowCommand>,
+    now_ms: u64,
+) -> Option<Finding> {
     let recent = slow
-        .iter()
+        .into_iter()
         .filter(|command| command.unix_ms + RECENT_MS >= now_ms);
     let slowest = recent.max_by_key(|command| command.duration_us)?;
     let ms = |us: u64| us as f64 / 1000.0;

@@ -29,6 +29,7 @@
 //! | [`pubsub`] | messages to subscribers on all Stores |
 //! | [`users`] | changes of users, on all Stores |
 //! | [`payloads`] | large payloads of RESTORE, decoded ahead |
+//! | [`upload`] | large strings, sent through the log in parts |
 //! | [`imports`] | RDB files that are loaded |
 //! | [`saves`] | RDB files that were written |
 //! | [`shared`] | what every connection and admin command sees |
@@ -72,6 +73,7 @@ pub mod segment;
 pub mod shared;
 pub mod stats;
 pub mod transaction;
+pub mod upload;
 pub mod users;
 
 pub use handlers::{

@@ -35,7 +35,7 @@ use storage::ids::{DB_COUNT, DbIndex, LogIndex, Term};
 use storage::lead::Lead;
 use storage::level::{self, Level};
 use storage::proto::command::{
-    ExpiredKey, Lack, RaftCmdRequest, RaftCmdResponse, Request, UsersMessage,
+    ExpiredKey, Lack, RaftCmdRequest, RaftCmdResponse, Request, Upload, UsersMessage,
 };
 
 use crate::acl::Directory;
@@ -385,17 +385,30 @@ impl Execution<'_, '_> {
         let mut window: SmallVec<[Decoded<'_>; WARM_KEYS]> = SmallVec::new();
         let mut current = 0;
         for (number, request) in requests.iter().enumerate() {
-            if request.transaction.is_some() || request.waiting.is_some() || request.users.is_some()
+            if request.transaction.is_some()
+                || request.waiting.is_some()
+                || request.users.is_some()
+                || request.upload.is_some()
             {
                 self.execute(requests, &mut window, &mut current)?;
                 for request in &requests[current..number] {
                     self.respond(request);
                 }
                 current = number;
-                match (&request.transaction, &request.users) {
-                    (Some(transaction), _) => self.transaction(request, transaction)?,
-                    (None, Some(change)) => self.replace_users(change)?,
-                    (None, None) => self.serve(request)?,
+                match request {
+                    Request {
+                        transaction: Some(transaction),
+                        ..
+                    } => self.transaction(request, transaction)?,
+                    Request {
+                        users: Some(change),
+                        ..
+                    } => self.replace_users(change)?,
+                    Request {
+                        upload: Some(upload),
+                        ..
+                    } => self.upload(request, upload)?,
+                    _ => self.serve(request)?,
                 }
                 continue;
             }
@@ -469,6 +482,26 @@ impl Execution<'_, '_> {
             self.around.users.apply(self.txn.dataset().users())?;
         }
         Writer::new(&mut self.replies, Protocol::Resp2).integer(is_replaced.into());
+        Ok(())
+    }
+
+    /// Adds a part to an upload, or executes the command that completes it. Answers nothing if the upload is lost.
+    fn upload(&mut self, request: &Request, upload: &Upload) -> storage::Result<()> {
+        self.txn.select(database(request.db)?);
+        let args = batch::iter(&request.commands)
+            .next()
+            .transpose()?
+            .unwrap_or_default();
+        if upload.completes {
+            if self.txn.use_upload(upload.id, upload.offset) {
+                self.command(request, request.db, &args)?;
+                self.txn.end_upload();
+            }
+        } else if let [_, key, part] = args[..]
+            && self.txn.add_to_upload(upload.id, key, upload.offset, part)
+        {
+            Writer::new(&mut self.replies, Protocol::Resp2).ok();
+        }
         Ok(())
     }
 

@@ -202,6 +202,11 @@ impl Waits {
         self.count.load(Ordering::Relaxed)
     }
 
+    /// For how many different keys.
+    pub fn keys(&self) -> usize {
+        self.queue.lock().by_key.len()
+    }
+
     /// Whether nobody does.
     #[inline]
     pub fn is_empty(&self) -> bool {

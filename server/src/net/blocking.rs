@@ -34,7 +34,7 @@ impl<'c> Round<'c> {
         client.note_command(id);
         self.show_requests(at..at + 1);
         let ended = {
-            let _waits = client.blocked.begin();
+            let _waits = client.blocked.begin(first.timeout_ms() != Some(0));
             let waits = WaitingConnection {
                 shared,
                 session: self.session,

@@ -8,6 +8,7 @@ use bytes::{Bytes, BytesMut};
 use resp::Writer;
 use smallvec::{SmallVec, smallvec};
 use storage::dataset::{UnreadKey, WARM_KEYS};
+use storage::proto::command::RaftCmdResponse;
 use tokio::time::sleep;
 
 use super::connection::Socket;
@@ -18,13 +19,14 @@ use super::tally::Tally;
 use crate::commands::args::Args;
 use crate::commands::error::{CommandError, CommandResult};
 use crate::commands::spec::{DataCommand, Group};
+use crate::dispatch::outcome::Failure;
 use crate::dispatch::pause::Mode;
 use crate::dispatch::reader::{self, OnDisk, Reader};
 use crate::dispatch::registry::{Entry, Runs};
 use crate::dispatch::segment::{Builder, READS_PER_LOCK, Segment};
 use crate::dispatch::{
     AdminCall, AdminCommand, SessionCommand, Shared, TransactionCommand, browser, gates, loading,
-    outcome, pause, routing, script, transaction, users,
+    outcome, pause, routing, script, transaction, upload, users,
 };
 use crate::insight::BatchKind;
 use crate::machine::{self, Call, Caller, Ran, Traces};
@@ -241,7 +243,7 @@ impl<'c> Round<'c> {
                     self.run_transaction(entry, command.handler, &args, at)
                         .await;
                 }
-                Next::Refused(error, args) => self.refuse(shared, &args, &error),
+                Next::Refused(error, args) => self.refuse_at_gate(&args, error),
                 // It has waited above.
                 Next::Paused(..) => continue,
             }
@@ -378,8 +380,11 @@ impl<'c> Round<'c> {
     /// Sends consecutive data commands as one segment, wherever it must run; answers where to go on. The first of them have
     /// passed the gates already.
     async fn run_segment(&mut self, shared: &Shared, from: usize, passed: Row<'_, 'c>) -> usize {
+        if let Some(value) = upload::position(shared, passed[0].call()) {
+            return Box::pin(self.run_upload(from, &passed[0], value)).await;
+        }
         let (segment, ids) = self.segment(shared, from, passed);
-        let (mark, next) = (self.out.len(), from + ids.len());
+        let next = from + ids.len();
         if !segment.reads_only && !self.begin_write(from..next) {
             return from;
         }
@@ -388,26 +393,47 @@ impl<'c> Round<'c> {
             Some(replies) => Ok(routing::response_of(replies)),
             None => routing::run(shared, &segment, self.session.reads()).await,
         };
+        self.finish_segment(ran, &ids, segment.reads_only, from)
+    }
+
+    /// Runs the command at `at` by itself, with its large argument `value` sent in parts; answers where to go on.
+    async fn run_upload(&mut self, at: usize, command: &Passed<'_, 'c>, value: usize) -> usize {
+        if !self.begin_write(at..at + 1) {
+            return at;
+        }
+        self.show_requests(at..at + 1);
+        let ran = upload::run(self.shared, self.session, command.call(), value).await;
+        self.finish_segment(ran, &[command.entry.id], false, at)
+    }
+
+    /// Answers and counts the commands with these ids, from `from` on; answers where to go on.
+    #[inline]
+    fn finish_segment(
+        &mut self,
+        ran: Result<RaftCmdResponse, Failure>,
+        ids: &[usize],
+        reads_only: bool,
+        from: usize,
+    ) -> usize {
+        let mark = self.out.len();
         self.session.client.note_writing(false);
         let response = ran.unwrap_or_else(|failure| {
             let mut errors = BytesMut::new();
             outcome::write(
                 &failure,
-                segment.commands,
+                ids.len(),
                 &mut Writer::new(&mut errors, self.session.protocol),
             );
             routing::response_of(errors.freeze())
         });
         self.out.extend_from_slice(&response.replies);
-        for (id, reply) in ids.into_iter().zip(replies::iter(&response.replies)) {
+        for (&id, reply) in ids.iter().zip(replies::iter(&response.replies)) {
             self.push_reply(id, reply);
         }
-        let batch = self
-            .tally
-            .lap_of_segment(segment.reads_only, response.times);
+        let batch = self.tally.lap_of_segment(reads_only, response.times);
         self.count_from(&batch, from);
         self.settle_reply(mark);
-        next
+        from + ids.len()
     }
 
     /// Runs a script on this Store's memory for who keeps copies of what it reads, if it only reads: elsewhere nobody would remember that.

@@ -87,7 +87,7 @@ impl Round<'_> {
                 return at + 1;
             }
             Next::Refused(error, args) => {
-                self.refuse_queued(&args, error);
+                self.refuse_at_gate(&args, error);
                 return at + 1;
             }
             // Who calls this waits first.
@@ -97,12 +97,12 @@ impl Round<'_> {
             Next::Admin(entry, _, args) | Next::Transaction(entry, _, args) => (entry, 1, args),
         };
         if refused {
-            self.refuse_queued(&args, CommandError::MULTI_REFUSED);
+            self.refuse_at_gate(&args, CommandError::MULTI_REFUSED);
             return at + 1;
         }
         if entry.spec.flags.has(Flags::NO_MULTI) {
             let error = CommandError::reply("ERR Command not allowed inside a transaction");
-            self.refuse_queued(&args, error);
+            self.refuse_at_gate(&args, error);
             return at + 1;
         }
         if let Multi::Queueing(queue) = &mut self.session.multi {
@@ -122,8 +122,8 @@ impl Round<'_> {
         at + 1
     }
 
-    /// Refuses a command that was to wait: EXEC will execute none.
-    fn refuse_queued(&mut self, args: &[&[u8]], error: CommandError) {
+    /// Refuses a command. Behind MULTI that breaks the transaction, and a refused EXEC discards it.
+    pub(super) fn refuse_at_gate(&mut self, args: &[&[u8]], error: CommandError) {
         let ends = self.shared.registry.by_name(args[0]).is_some_and(|entry| {
             matches!(entry.runs, Runs::Transaction(command) if command.handler == Verb::Exec)
         });

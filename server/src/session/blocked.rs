@@ -1,6 +1,6 @@
 //! Whether a client waits in a command, and whether another one has released it (CLIENT UNBLOCK).
 
-use std::sync::atomic::{AtomicU8, Ordering};
+use std::sync::atomic::{AtomicBool, AtomicU8, Ordering};
 
 const RUNS: u8 = 0;
 const WAITS: u8 = 1;
@@ -9,18 +9,27 @@ const RELEASED_WITH_ERROR: u8 = 3;
 
 /// See the module.
 #[derive(Debug, Default)]
-pub struct Blocked(AtomicU8);
+pub struct Blocked {
+    state: AtomicU8,
+    has_timeout: AtomicBool,
+}
 
 impl Blocked {
     /// The client waits until this is dropped.
-    pub fn begin(&self) -> Wait<'_> {
-        self.0.store(WAITS, Ordering::Release);
+    pub fn begin(&self, has_timeout: bool) -> Wait<'_> {
+        self.has_timeout.store(has_timeout, Ordering::Relaxed);
+        self.state.store(WAITS, Ordering::Release);
         Wait(self)
     }
 
     /// Whether the client waits.
     pub fn is(&self) -> bool {
-        self.0.load(Ordering::Acquire) != RUNS
+        self.state.load(Ordering::Acquire) != RUNS
+    }
+
+    /// Whether it waits for a limited time.
+    pub fn has_timeout(&self) -> bool {
+        self.is() && self.has_timeout.load(Ordering::Relaxed)
     }
 
     /// Releases it: as if its time were over, or with an error. False if it does not wait.
@@ -31,19 +40,19 @@ impl Blocked {
             RELEASED
         };
         let ordering = Ordering::AcqRel;
-        self.0
+        self.state
             .compare_exchange(WAITS, new, ordering, Ordering::Acquire)
             .is_ok()
     }
 
     /// Whether it was released, and did not find out yet.
     pub(super) fn is_released(&self) -> bool {
-        self.0.load(Ordering::Acquire) >= RELEASED
+        self.state.load(Ordering::Acquire) >= RELEASED
     }
 
     /// Whether it was released with an error.
     pub fn has_error(&self) -> bool {
-        self.0.load(Ordering::Acquire) == RELEASED_WITH_ERROR
+        self.state.load(Ordering::Acquire) == RELEASED_WITH_ERROR
     }
 }
 
@@ -52,6 +61,6 @@ pub struct Wait<'b>(&'b Blocked);
 
 impl Drop for Wait<'_> {
     fn drop(&mut self) {
-        self.0.0.store(RUNS, Ordering::Release);
+        self.0.state.store(RUNS, Ordering::Release);
     }
 }

@@ -177,7 +177,8 @@ fn a_command_enters_the_log_when_its_level_is_in_force() {
 fn scripts_and_hyperloglogs_change_with_level_four() {
     let replies_at = |level: u32| {
         let scripts = [
-            "redis.pcall('xread', 'streams', 's', '+').err == nil",
+            "redis.pcall('xread', 'streams', 's', '+') == false",
+            "redis.call('sadd', 'n', 9, 10) and redis.call('sort', 'n', 'by', 'no')[1] == '10'",
             "redis.pcall('hscan', 'h', 0, 'novalues').err == nil",
             "#redis.call('memory', 'help') > 5",
             "redis.pcall('hotkeys', 'get').err:find('not allowed')",
@@ -212,6 +213,6 @@ fn scripts_and_hyperloglogs_change_with_level_four() {
             .unwrap()
             .replace("\r\n", "")
     };
-    assert_eq!(replies_at(3), ":0:0:0:0:0:0:0");
-    assert_eq!(replies_at(4), ":1:1:1:1:1:1:0");
+    assert_eq!(replies_at(3), ":0:0:0:0:0:0:0:0");
+    assert_eq!(replies_at(4), ":1:1:1:1:1:1:1:0");
 }

@@ -87,7 +87,7 @@ impl Drop for Redis {
     }
 }
 
-/// Every script that does not direct time, block by block.
+/// Every script that does not direct time and needs no newer Redis, block by block.
 #[test]
 fn scripts_answer_as_redis_does() {
     let Some(mut redis) = Redis::start() else {
@@ -97,6 +97,7 @@ fn scripts_answer_as_redis_does() {
     for path in scripts() {
         let script = std::fs::read_to_string(&path).unwrap();
         if name(&path).starts_with("memory_")
+            || name(&path).ends_with("_of_7_4")
             || script.contains("\nadvance")
             || script.contains("\nclock")
         {

@@ -54,6 +54,8 @@ const UNKNOWN_IDLE_MS: u64 = 3_600_000;
 const CHECKPOINT_PARTS: u64 = 16;
 /// But not for less.
 const MIN_CHECKPOINT_BYTES: usize = 1 << 20;
+/// The largest write set while a large string is uploaded.
+const UPLOAD_CHECKPOINT_BYTES: usize = 16 << 20;
 
 /// `maxmemory-policy`.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
@@ -305,6 +307,11 @@ impl Dataset {
 
     /// The size of the write set at which a checkpoint is due: `configured`, or less when memory is small.
     pub fn checkpoint_bytes(&self, configured: usize) -> usize {
+        // Parts of an upload are never overwritten, so keeping them in memory saves no write.
+        let configured = match self.uploads.is_empty() {
+            true => configured,
+            false => configured.min(UPLOAD_CHECKPOINT_BYTES),
+        };
         match self.maxmemory_bytes / CHECKPOINT_PARTS {
             0 => configured,
             part => configured.min((part as usize).max(MIN_CHECKPOINT_BYTES)),

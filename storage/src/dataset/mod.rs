@@ -25,7 +25,7 @@
 //! |---|---|
 //! | the format on disk | `position` (order of keys), `record` (keys, elements, records of order), `system` (all else) |
 //! | keys in memory | `entry`, `collection`, `database`, `counts`, `expiry`, `access` |
-//! | the way to the disk | `write_set`, `checkpoint`, `copies` (of large collections), `cleanup` (of deleted ones) |
+//! | the way to the disk | `write_set`, `checkpoint`, `copies` (of large collections), `cleanup` (of deleted ones), `uploads` (of large strings) |
 //! | the newest record | `layers`, with `merge` and `run` |
 //! | keys on disk | `cold` (read, load, drop), `walk` (SCAN's order), `sweep` (expired ones) |
 //! | collections on disk, under the lock | `part` |
@@ -64,6 +64,7 @@ mod stats;
 mod sweep;
 mod system;
 mod txn;
+mod uploads;
 mod users;
 mod view;
 mod walk;
@@ -169,6 +170,7 @@ pub struct Dataset {
     programs: programs::Programs,
     users: StoredUsers,
     has_new_users: bool,
+    uploads: uploads::Uploads,
     prepared: Arc<prepared::Offers>,
     watchers: Arc<watch::Watchers>,
     counters: stats::Counters,
@@ -246,6 +248,7 @@ impl Dataset {
             programs: programs::Programs::default(),
             users: StoredUsers::default(),
             has_new_users: false,
+            uploads: uploads::Uploads::new(),
             prepared: Arc::default(),
             watchers: Arc::default(),
             counters: stats::Counters::default(),
@@ -315,6 +318,9 @@ impl Dataset {
         self.applied.applied_index = index.get();
         self.applied.applied_term = term.get();
         self.applied.now_ms = self.applied.now_ms.max(now_ms);
+        if !self.uploads.is_empty() {
+            self.bury_abandoned_uploads();
+        }
         Txn::new(self, seed)
     }
 

@@ -8,6 +8,7 @@
 //! | `s` digest:20 | a script: which of those that may go it is, from 1 on, or 0; the source |
 //! | `l` name | a library of functions: its source |
 //! | `u` | the users: version:u64, then their table; absent until the first change |
+//! | `p` | unfinished uploads, each id:u64 slot:u16 db:u8 incarnation:u64 length:u64 time:u64; absent without any |
 //! | `g` slot:u16 db:u8 incarnation:u64 | a large collection that is gone; its elements are to be deleted |
 
 use bytes::Bytes;
@@ -16,6 +17,7 @@ use super::Dataset;
 use super::cleanup;
 use super::programs::{LIBRARY, SCRIPT};
 use super::record::{PhysicalDb, put_varint, take_varint};
+use super::uploads;
 use super::users::StoredUsers;
 use super::watch::RecentChanges;
 use crate::ids::{DB_COUNT, LogIndex, RegionId};
@@ -24,6 +26,7 @@ use crate::{Error, Result, keys, level};
 const FORMAT: u8 = 1;
 const STATE: &[u8] = b"d";
 const COUNTS: u8 = b'n';
+const UPLOADS: &[u8] = b"p";
 const USERS: &[u8] = b"u";
 const RECENT: &[u8] = b"w";
 
@@ -37,6 +40,12 @@ pub(super) fn records(dataset: &mut Dataset) -> Vec<(Bytes, Option<Bytes>)> {
     if dataset.level() >= level::TRANSACTIONS {
         let recent = Bytes::from(dataset.recent.encode());
         records.push((keys::system_record(region, RECENT), Some(recent)));
+    }
+    if dataset.level() >= level::UPLOADS {
+        records.push((
+            keys::system_record(region, UPLOADS),
+            uploads::encode(&dataset.uploads),
+        ));
     }
     if std::mem::take(&mut dataset.has_new_users) {
         records.push((
@@ -86,6 +95,10 @@ pub(super) fn load(dataset: &mut Dataset) -> Result<()> {
             Some(USERS) => {
                 dataset.users = StoredUsers::decode(&value)
                     .ok_or_else(|| Error::corrupt("users", "no version"))?;
+            }
+            Some(UPLOADS) => {
+                dataset.uploads = uploads::decode(&value)
+                    .ok_or_else(|| Error::corrupt("uploads", format!("{value:02x?}")))?;
             }
             Some(RECENT) => {
                 dataset.recent = RecentChanges::decode(&value).ok_or_else(|| {

@@ -7,6 +7,7 @@ mod parts;
 mod recent;
 mod strings;
 mod transfer;
+mod upload;
 
 use std::sync::Arc;
 
@@ -18,6 +19,7 @@ use super::part::Focus;
 use super::position::Position;
 use super::programs::{Digest, Program};
 use super::record::{PhysicalDb, RecordKey};
+use super::uploads::Upload;
 use super::view::View;
 use super::warm::{Ahead, Taken};
 use super::watch::Happened;
@@ -78,6 +80,8 @@ pub struct Txn<'a> {
     /// What the command at work looks at, of keys that are only on disk.
     focus: Vec<Focus>,
     cached_part: Option<parts::CachedPart>,
+    /// See [`Self::use_upload`].
+    upload: Option<Upload>,
 }
 
 impl Drop for Txn<'_> {
@@ -110,6 +114,7 @@ impl<'a> Txn<'a> {
             unwritten: None,
             focus: Vec::new(),
             cached_part: None,
+            upload: None,
         };
         txn.set_limits(Limits::default());
         txn

@@ -120,6 +120,21 @@ pub struct Request {
     /// the Store that gets it answers with its tinykv.insight.Report: never in the log
     #[prost(bool, tag = "30")]
     pub asks_for_report: bool,
+    /// then it has one command
+    #[prost(message, optional, boxed, tag = "31")]
+    pub upload: ::core::option::Option<::prost::alloc::boxed::Box<Upload>>,
+}
+/// A large string on its way in parts: see storage::dataset::uploads. `offset` bytes were sent before. The command is `APPEND key part`,
+/// which adds to the upload and not to the key; or, if it `completes`, a command whose empty value stands for the whole string. The
+/// response has no reply if the upload is lost.
+#[derive(Clone, Copy, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct Upload {
+    #[prost(fixed64, tag = "1")]
+    pub id: u64,
+    #[prost(uint64, tag = "2")]
+    pub offset: u64,
+    #[prost(bool, tag = "3")]
+    pub completes: bool,
 }
 /// `table` is encoded by server::acl.
 #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]

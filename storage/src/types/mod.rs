@@ -55,8 +55,8 @@ pub use list::{End, List, ListBackIter, ListIter, ListRef};
 pub use quicklist::QuickList;
 pub(crate) use quicklist::{JOINED_MAX_BYTES, ListEnds};
 pub use set::{Set, SetRef, SetTable};
+pub(crate) use string::{PIECE_BYTES, len_of_meta, numbers};
 pub use string::{Pieces, StringRef, StringValue};
-pub(crate) use string::{len_of_meta, numbers};
 pub(crate) use zset::score_bounds_of_meta;
 pub use zset::{Change, MemberBound, SortedSet, SortedSetRef, ZSetIter, ZSetTree};
 

@@ -17,4 +17,5 @@ mod residency;
 mod scan;
 mod strings;
 mod support;
+mod uploads;
 mod watch;

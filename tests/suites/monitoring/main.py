@@ -28,6 +28,7 @@ def work(node: Node, user: str, stop: Event) -> None:
         for command in PROGRAMS[user]:
             pipeline.execute_command(*command)
         pipeline.execute(raise_on_error=False)
+        client.get(f"settings:{user}")
 
 
 def check_stage(stage: str, slow: list[Node], through: Node, work_dir: Path) -> None:

@@ -70,7 +70,9 @@ fn a_large_value_is_on_every_disk() {
     let large = |at: usize| format!("{at}:{:07}", 12_345).repeat(2 << 20);
     for (at, node) in cluster.nodes.iter().enumerate() {
         let key = format!("large:{at}");
-        assert_eq!(node.client().text(&["SET", &key, &large(at)]), "OK");
+        // MSET makes one large entry, and SET an upload.
+        let command = if at == 0 { "SET" } else { "MSET" };
+        assert_eq!(node.client().text(&[command, &key, &large(at)]), "OK");
     }
     cluster.wait_until_all_have_everything();
     cluster.nodes.iter_mut().for_each(Server::kill);

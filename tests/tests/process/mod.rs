@@ -27,4 +27,5 @@ mod supervised;
 mod tls;
 mod tracking;
 mod transactions;
+mod uploads;
 mod users;

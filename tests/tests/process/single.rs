@@ -68,7 +68,7 @@ fn every_database_expiry_and_large_value_survives() {
             "OK"
         );
     }
-    assert_eq!(client.text(&["SET", "large", &large]), "OK");
+    assert_eq!(client.text(&["MSET", "large", &large]), "OK");
     assert_eq!(client.text(&["SET", &long_key, "long"]), "OK");
     server.kill();
     server.start_again();

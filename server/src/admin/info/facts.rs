@@ -41,6 +41,8 @@ pub struct Facts {
     pub cluster_id: [u8; 16],
     /// Scripts and functions.
     pub scripts: Kept,
+    /// The states of Lua that run them.
+    pub lua_bytes: u64,
     /// Of these, what waits to be written to disk.
     pub waiting_bytes: u64,
     /// The most that was seen of data set and clients together.
@@ -93,6 +95,10 @@ pub struct Clients {
     pub tracking: Figures,
     /// Those whose command waits for others, or for the end of CLIENT PAUSE.
     pub blocked: u64,
+    /// Of these, those with a timeout.
+    pub with_timeout: usize,
+    /// Keys that clients of all Stores wait for; known to the leader.
+    pub awaited_keys: usize,
     /// Memory of all connections.
     pub memory_bytes: u64,
     /// The largest buffer of requests.

@@ -7,7 +7,7 @@ use storage::dataset::DatasetStats;
 
 use super::facts::{Clients, CommandCounters, Counters, Database, Facts, Persistence};
 use crate::admin::replicas::Replicas;
-use crate::commands::script::Kept;
+use crate::commands::script::{Kept, lua_bytes};
 use crate::dispatch::Shared;
 use crate::dispatch::members::Topology;
 use crate::insight::process;
@@ -44,6 +44,7 @@ pub fn facts(shared: &Shared) -> Facts {
         memory: process::memory(),
         dataset_bytes: data.memory_bytes,
         scripts,
+        lua_bytes: lua_bytes(),
         waiting_bytes: data.waiting_bytes,
         persistence: Persistence {
             is_loading: is_loading(&raft) || shared.imports.progress().is_some(),
@@ -87,6 +88,11 @@ fn clients(shared: &Shared) -> Clients {
         tracking: shared.machine.tracking().figures(),
         subscribed: Space::ALL.map(|space| shared.pubsub.broker.count(space)),
         blocked: shared.clients.waiting(),
+        with_timeout: all
+            .iter()
+            .filter(|client| client.blocked.has_timeout())
+            .count(),
+        awaited_keys: shared.machine.waits().keys(),
         memory_bytes: shared.clients.memory_bytes(),
         largest_input_bytes: largest(buffers().map(|held| held.query + held.query_free).max()),
         largest_output_bytes: largest(buffers().map(|held| held.output).max()),

@@ -167,6 +167,8 @@ fn clients(facts: &Facts, text: &mut Text) {
     );
     text.field("blocked_clients", facts.clients.blocked);
     text.field("tracking_clients", facts.clients.tracking.clients);
+    text.field("clients_in_timeout_table", facts.clients.with_timeout);
+    text.field("total_blocking_keys", facts.clients.awaited_keys);
 }
 
 /// `used_memory` is what is accounted for: the data set, whose part `maxmemory` limits, and clients' buffers. What waits to be written
@@ -188,6 +190,8 @@ fn memory(facts: &Facts, text: &mut Text) {
     );
     text.field("mem_clients_slaves", 0);
     text.field("mem_clients_normal", facts.clients.memory_bytes);
+    text.bytes("used_memory_lua", facts.lua_bytes);
+    text.bytes("used_memory_vm_total", facts.lua_bytes);
     text.bytes("used_memory_scripts", facts.scripts.bytes);
     text.field("number_of_cached_scripts", facts.scripts.scripts);
     text.field("number_of_functions", facts.scripts.functions);

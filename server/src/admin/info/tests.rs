@@ -50,6 +50,8 @@ fn facts() -> Facts {
             tracking: Default::default(),
             subscribed: [3, 2, 1],
             blocked: 0,
+            with_timeout: 0,
+            awaited_keys: 0,
             memory_bytes: 3,
             largest_input_bytes: 2,
             largest_output_bytes: 1,
@@ -58,6 +60,7 @@ fn facts() -> Facts {
         memory: process::memory(),
         dataset_bytes: 5,
         resident_keys: 2,
+        lua_bytes: 0,
         cluster_id: [7; 16],
         scripts: Default::default(),
         waiting_bytes: 1,
@@ -185,7 +188,7 @@ fn sections_by_name() {
     assert_eq!(titles(&["SERVER", "cpu", "nosuch"]), ["CPU", "Server"]);
     assert_eq!(titles(&["nosuch"]), Vec::<String>::new());
     assert_eq!(titles(&["default"]), titles(&[]));
-    assert_eq!(titles(&["everything"]).len(), 13);
+    assert_eq!(titles(&["everything"]).len(), 14);
     assert!(titles(&["all"]).contains(&"Commandstats".to_owned()));
     let text = render(&facts(), &["commandstats"]);
     assert_eq!(

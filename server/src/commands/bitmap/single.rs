@@ -2,6 +2,7 @@
 
 use resp::Writer;
 use storage::dataset::Object;
+use storage::level::QUIET_SETBIT;
 use storage::types::Encoding;
 
 use super::super::args::Args;
@@ -48,7 +49,9 @@ pub(super) fn setbit(
     let old = byte & mask != 0;
     // A bit that is there and right already is no change; but the string is one that was edited, as in Redis.
     let changes = old != on || len <= at;
-    if changes || !is_raw {
+    if !changes && !is_raw && ctx.txn.level() >= QUIET_SETBIT {
+        ctx.txn.make_raw(key)?;
+    } else if changes || !is_raw {
         let byte = if on { byte | mask } else { byte & !mask };
         ctx.txn
             .edit_string(key, |string, edit| string.write(at, &[byte], edit))?;

@@ -79,11 +79,11 @@ pub(super) static DOCS: &[Doc] = &[
                         Argument::oneof(
                             "client-type",
                             &[
-                                Argument::token("normal", "normal"),
-                                Argument::token("master", "master").since("3.2.0"),
-                                Argument::token("slave", "slave"),
-                                Argument::token("replica", "replica").since("5.0.0"),
-                                Argument::token("pubsub", "pubsub"),
+                                Argument::token("normal", "NORMAL"),
+                                Argument::token("master", "MASTER").since("3.2.0"),
+                                Argument::token("slave", "SLAVE"),
+                                Argument::token("replica", "REPLICA").since("5.0.0"),
+                                Argument::token("pubsub", "PUBSUB"),
                             ],
                         )
                         .after("TYPE")
@@ -126,10 +126,10 @@ pub(super) static DOCS: &[Doc] = &[
         Argument::oneof(
             "client-type",
             &[
-                Argument::token("normal", "normal"),
-                Argument::token("master", "master"),
-                Argument::token("replica", "replica"),
-                Argument::token("pubsub", "pubsub"),
+                Argument::token("normal", "NORMAL"),
+                Argument::token("master", "MASTER"),
+                Argument::token("replica", "REPLICA"),
+                Argument::token("pubsub", "PUBSUB"),
             ],
         )
         .after("TYPE")
@@ -208,8 +208,8 @@ pub(super) static DOCS: &[Doc] = &[
     .arguments(&[Argument::oneof(
         "attr",
         &[
-            Argument::string("libname").after("lib-name"),
-            Argument::string("libver").after("lib-ver"),
+            Argument::string("libname").after("LIB-NAME"),
+            Argument::string("libver").after("LIB-VER"),
         ],
     )]),
     Doc::new("client|setname", "2.6.9", "Names the connection.")

@@ -25,7 +25,7 @@ const FROM: Argument = Argument::oneof(
     &[
         Argument::string("member").after("FROMMEMBER"),
         Argument::block(
-            "longitude_latitude",
+            "fromlonlat",
             &[Argument::double("longitude"), Argument::double("latitude")],
         )
         .after("FROMLONLAT"),
@@ -49,7 +49,7 @@ const BY: Argument = Argument::oneof(
     ],
 );
 const COUNT: Argument = Argument::block(
-    "count",
+    "count-block",
     &[
         Argument::integer("count").after("COUNT"),
         Argument::token("any", "ANY").optional(),
@@ -57,7 +57,7 @@ const COUNT: Argument = Argument::block(
 )
 .optional();
 const COUNT_OF_RADIUS: Argument = Argument::block(
-    "count",
+    "count-block",
     &[
         Argument::integer("count").after("COUNT"),
         Argument::token("any", "ANY").since("6.2.0").optional(),
@@ -85,7 +85,7 @@ pub(super) static DOCS: &[Doc] = &[
         .optional(),
         Argument::token("change", "CH").since("6.2.0").optional(),
         Argument::block(
-            "longitude_latitude_member",
+            "data",
             &[
                 Argument::double("longitude"),
                 Argument::double("latitude"),

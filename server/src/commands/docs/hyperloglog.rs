@@ -19,9 +19,10 @@ pub(super) static DOCS: &[Doc] = &[
     )
     .complexity("O(1) with a constant of 16384 registers for each key")
     .categories(&["@hyperloglog"])
-    .keys(&[KeySpec::new(1, -1, 1, &["RO", "access"])])
+    .keys(&[KeySpec::new(1, -1, 1, &["RW", "access"])])
     .arguments(&[Argument::key("key", 0).multiple()]),
     Doc::new("pfdebug", "2.8.9", "Shows how a HyperLogLog is kept.")
+        .system()
         .complexity("O(1) with a constant of 16384 registers")
         .categories(&["@hyperloglog"])
         .keys(&[KeySpec::new(2, 0, 1, &["RW", "access"])])

@@ -10,7 +10,7 @@ pub(super) static DOCS: &[Doc] = &[
         "Receives the messages of all channels whose names match.",
     )
     .complexity("O(N) where N is the number of patterns that are given")
-    .arguments(&[Argument::block("pattern", &[Argument::pattern("pattern")]).multiple()]),
+    .arguments(&[Argument::pattern("pattern").multiple()]),
     Doc::new(
         "publish",
         "2.0.0",

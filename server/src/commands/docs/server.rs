@@ -143,6 +143,7 @@ pub(super) static DOCS: &[Doc] = &[
         "3.0.0",
         "Tells what the connection that will send SYNC can do.",
     )
+    .system()
     .complexity("O(1)"),
     Doc::new(
         "role",

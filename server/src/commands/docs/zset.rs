@@ -86,7 +86,7 @@ pub(super) static DOCS: &[Doc] = &[
             .since("3.0.2")
             .optional(),
         Argument::block(
-            "score_member",
+            "data",
             &[Argument::double("score"), Argument::string("member")],
         )
         .multiple(),
@@ -270,7 +270,7 @@ pub(super) static DOCS: &[Doc] = &[
         .optional(),
         Argument::token("rev", "REV").since("6.2.0").optional(),
         Argument::block(
-            "offset_count",
+            "limit",
             &[Argument::integer("offset"), Argument::integer("count")],
         )
         .after("LIMIT")
@@ -292,7 +292,7 @@ pub(super) static DOCS: &[Doc] = &[
         Argument::string("min"),
         Argument::string("max"),
         Argument::block(
-            "offset_count",
+            "limit",
             &[Argument::integer("offset"), Argument::integer("count")],
         )
         .after("LIMIT")
@@ -315,7 +315,7 @@ pub(super) static DOCS: &[Doc] = &[
             .since("2.0.0")
             .optional(),
         Argument::block(
-            "offset_count",
+            "limit",
             &[Argument::integer("offset"), Argument::integer("count")],
         )
         .after("LIMIT")
@@ -347,7 +347,7 @@ pub(super) static DOCS: &[Doc] = &[
         .optional(),
         Argument::token("rev", "REV").optional(),
         Argument::block(
-            "offset_count",
+            "limit",
             &[Argument::integer("offset"), Argument::integer("count")],
         )
         .after("LIMIT")
@@ -425,7 +425,7 @@ pub(super) static DOCS: &[Doc] = &[
         Argument::string("max"),
         Argument::string("min"),
         Argument::block(
-            "offset_count",
+            "limit",
             &[Argument::integer("offset"), Argument::integer("count")],
         )
         .after("LIMIT")
@@ -446,7 +446,7 @@ pub(super) static DOCS: &[Doc] = &[
         Argument::double("min"),
         WITHSCORES,
         Argument::block(
-            "offset_count",
+            "limit",
             &[Argument::integer("offset"), Argument::integer("count")],
         )
         .after("LIMIT")

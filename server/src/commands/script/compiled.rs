@@ -1,6 +1,7 @@
 //! Scripts as Lua has compiled them, and the Lua states that run them.
 
 use std::cell::RefCell;
+use std::sync::atomic::{AtomicUsize, Ordering};
 
 use lua::{Flags, Lua, Script};
 use sha1::{Digest as _, Sha1};
@@ -18,12 +19,45 @@ pub struct Compiled {
 
 thread_local! {
     /// Each thread that runs scripts has one.
-    static LUA: RefCell<Lua> = RefCell::new(Lua::new());
+    static LUA: RefCell<Counted> = RefCell::default();
+}
+
+static LUA_BYTES: AtomicUsize = AtomicUsize::new(0);
+
+/// A state, and its share of [`LUA_BYTES`].
+#[derive(Default)]
+struct Counted {
+    lua: Lua,
+    bytes: usize,
+}
+
+impl Counted {
+    fn count(&mut self, bytes: usize) {
+        if bytes != self.bytes {
+            LUA_BYTES.fetch_add(bytes.wrapping_sub(self.bytes), Ordering::Relaxed);
+            self.bytes = bytes;
+        }
+    }
+}
+
+impl Drop for Counted {
+    fn drop(&mut self) {
+        self.count(0);
+    }
+}
+
+/// Memory of the states of all threads.
+pub fn lua_bytes() -> u64 {
+    LUA_BYTES.load(Ordering::Relaxed) as u64
 }
 
 /// Lends this thread's state. A script calls no other one.
 pub fn with_lua<R>(work: impl FnOnce(&mut Lua) -> R) -> R {
-    LUA.with_borrow_mut(work)
+    LUA.with_borrow_mut(|own| {
+        let result = work(&mut own.lua);
+        own.count(own.lua.memory_bytes());
+        result
+    })
 }
 
 /// The SHA-1 of a source, by which scripts are known.

@@ -14,7 +14,7 @@ use super::number::parse_i64;
 use super::spec::{Command, DataCommand, DataHandler, Flags, Group, Keys};
 use storage::level::SCRIPTS;
 
-pub use compiled::{Compiled, declared, digest, of_program, with_lua};
+pub use compiled::{Compiled, declared, digest, lua_bytes, of_program, with_lua};
 pub use function::library;
 pub use keep::help_lines;
 

@@ -8,6 +8,7 @@ mod source;
 use resp::Writer;
 use storage::dataset::Object;
 use storage::lead::Lead;
+use storage::level::SORT_IN_SCRIPTS;
 use storage::types::{End, Kind};
 
 use super::args::Args;
@@ -70,7 +71,7 @@ fn sort(
         return answer(
             &ReadContext::new(ctx.txn.view(), 0, Lead::default()),
             key,
-            &options,
+            options,
             out,
         );
     };
@@ -112,22 +113,31 @@ fn sort_without_store(
     out: &mut Writer<'_>,
 ) -> CommandResult {
     let key = args.bytes()?;
-    answer(ctx, key, &Options::parse(args, true)?, out)
+    answer(ctx, key, Options::parse(args, true)?, out)
 }
 
 /// SORT_RO key [BY pattern] [LIMIT offset count] [GET pattern ...] [ASC | DESC] [ALPHA]
 fn sort_ro(ctx: &ReadContext<'_>, args: &mut Args<'_>, out: &mut Writer<'_>) -> CommandResult {
     let key = args.bytes()?;
-    answer(ctx, key, &Options::parse(args, false)?, out)
+    answer(ctx, key, Options::parse(args, false)?, out)
 }
 
 fn answer(
     ctx: &ReadContext<'_>,
     key: &[u8],
-    options: &Options<'_>,
+    mut options: Options<'_>,
     out: &mut Writer<'_>,
 ) -> CommandResult {
-    let mut elements = collect(ctx.view.lookup(key)?.as_ref(), options)?;
+    let object = ctx.view.lookup(key)?;
+    let is_set = object
+        .as_ref()
+        .is_some_and(|object| object.kind() == Kind::Set);
+    // Redis does this for its replicas, and scripts rely on it.
+    if is_set && !options.sorts && ctx.in_script && ctx.may_answer_as(SORT_IN_SCRIPTS) {
+        options.sort_texts();
+    }
+    let options = &options;
+    let mut elements = collect(object.as_ref(), options)?;
     let mut source = Source::View(&ctx.view);
     if options.sorts {
         elements.order(options, &mut source)?;

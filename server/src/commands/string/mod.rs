@@ -36,17 +36,23 @@ pub static COMMANDS: &[DataCommand] = &[
     DataCommand::read("substr", 4, STRING, Keys::FIRST, range::getrange).selecting(points::range),
     DataCommand::read("lcs", -3, STRING, Keys::TWO, lcs::lcs),
     DataCommand::write("set", -3, STRING, Keys::FIRST, set::set)
+        .whole_value(2)
+        .selecting(points::replaced)
         .time(Time::Quick)
         .probe(unchanged::LOCK_IS_HELD)
         .deny_oom(),
     DataCommand::write("setnx", 3, STRING, Keys::FIRST, set::setnx)
+        .whole_value(2)
+        .selecting(super::points::key_itself)
         .probe(unchanged::KEY_IS_THERE)
         .deny_oom()
         .fast(),
     DataCommand::write("setex", 4, STRING, Keys::FIRST, set::setex)
+        .whole_value(3)
         .time(Time::Quick)
         .deny_oom(),
     DataCommand::write("psetex", 4, STRING, Keys::FIRST, set::psetex)
+        .whole_value(3)
         .time(Time::Quick)
         .deny_oom(),
     DataCommand::write("mset", -3, STRING, Keys::PAIRS, set::mset)
@@ -56,6 +62,7 @@ pub static COMMANDS: &[DataCommand] = &[
         .time(Time::Quick)
         .deny_oom(),
     DataCommand::write("getset", 3, STRING, Keys::FIRST, set::getset)
+        .whole_value(2)
         .deny_oom()
         .fast(),
     DataCommand::write("getdel", 2, STRING, Keys::FIRST, get::getdel)

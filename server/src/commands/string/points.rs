@@ -33,6 +33,17 @@ pub(super) fn overwritten<'a>(args: &[&'a [u8]], _: &Limits) -> Option<Points<'a
     })
 }
 
+/// SET. Without options it does not look at the old value at all; only GET needs its bytes.
+pub(super) fn replaced<'a>(args: &[&'a [u8]], _: &Limits) -> Option<Points<'a>> {
+    let options = args.get(3..).filter(|options| !options.is_empty())?;
+    let gets = options
+        .iter()
+        .any(|option| option.eq_ignore_ascii_case(b"GET"));
+    at_key(args, |_| {
+        (!gets).then(|| Selection::Elements(SmallVec::new()))
+    })
+}
+
 /// APPEND
 pub(super) fn end<'a>(args: &[&'a [u8]], _: &Limits) -> Option<Points<'a>> {
     at_key(args, |_| {

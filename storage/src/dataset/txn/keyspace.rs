@@ -125,6 +125,9 @@ impl Txn<'_> {
     fn flush(&mut self, db: PhysicalDb, logical: DbIndex) {
         let index = self.index;
         self.dataset.note_flush(index, logical);
+        self.dataset
+            .uploads
+            .retain(|_, upload| upload.place.db != db);
         let garbage = self.dataset.database_mut(db).flush(index);
         self.dataset.garbage.push(garbage);
     }

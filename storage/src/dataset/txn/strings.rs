@@ -12,6 +12,11 @@ use crate::types::{Edit, Encoding, Kind, StringValue};
 impl Txn<'_> {
     /// Sets `key` to a string, whatever it was; a canonical number becomes an integer.
     pub fn set_string(&mut self, key: &[u8], value: &[u8], expiry: Expiry) -> Result<()> {
+        if value.is_empty()
+            && let Some(upload) = self.upload.take()
+        {
+            return self.store_upload(key, upload, expiry);
+        }
         self.store(key, value, Encoding::of(value), expiry)
     }
 
@@ -153,6 +158,14 @@ impl Txn<'_> {
         let stored = self.edit_present(db, at, key, replace);
         self.quiet = was_quiet;
         stored
+    }
+
+    /// Gives the string at `key` the encoding of an edited one. That is no change for those who watch it.
+    pub fn make_raw(&mut self, key: &[u8]) -> Result<()> {
+        let was_quiet = std::mem::replace(&mut self.quiet, true);
+        let edited = self.edit_string(key, |_, _| ());
+        self.quiet = was_quiet;
+        edited
     }
 
     /// Changes the string at `key` in place, an empty one if there is none. Its encoding becomes raw, its expiry stays. The caller

@@ -27,12 +27,12 @@ enum Residence {
 }
 
 /// A large collection without its elements.
-struct Outline {
-    kind: Kind,
-    encoding: Encoding,
-    expire_at_ms: Option<u64>,
-    place: ElementPlace,
-    meta: Vec<u8>,
+pub(super) struct Outline {
+    pub(super) kind: Kind,
+    pub(super) encoding: Encoding,
+    pub(super) expire_at_ms: Option<u64>,
+    pub(super) place: ElementPlace,
+    pub(super) meta: Vec<u8>,
 }
 
 impl Outline {
@@ -66,10 +66,10 @@ impl Outline {
 
 /// A key that does not exist, and is about to get a value.
 #[derive(Clone, Copy)]
-struct Destination<'k> {
-    db: PhysicalDb,
-    at: Position,
-    key: &'k [u8],
+pub(super) struct Destination<'k> {
+    pub(super) db: PhysicalDb,
+    pub(super) at: Position,
+    pub(super) key: &'k [u8],
 }
 
 impl Txn<'_> {
@@ -226,7 +226,7 @@ impl Txn<'_> {
 
     /// Makes a copy that is not in memory.
     fn copy_outline(&mut self, outline: Outline, to: Destination<'_>) {
-        let source = self.dataset.snapshot_elements(outline.place);
+        let source = self.dataset.share_elements(outline.place);
         let place = self.write_later(source, outline.estimated_bytes(), to);
         self.create_cold(to, &Outline { place, ..outline });
     }
@@ -251,28 +251,33 @@ impl Txn<'_> {
         to: Destination<'_>,
     ) -> ElementPlace {
         if self.is_written_later(object, from) {
-            let source = self.dataset.snapshot_elements(from);
+            let source = self.dataset.share_elements(from);
             return self.write_later(source, object.memory_bytes(), to);
         }
         let place = self.new_place(to);
+        self.put_elements(place, |edit| object.write_all(edit));
+        place
+    }
+
+    /// Lets `put` write the records of elements that no key has yet.
+    pub(super) fn put_elements(&mut self, place: ElementPlace, put: impl FnOnce(&mut Edit<'_>)) {
         let hasher = self.dataset.hasher.clone();
-        let database = self.dataset.database_mut(to.db);
+        let database = self.dataset.database_mut(place.db);
         let mut records = ElementRecords {
             write_set: &mut database.write_set,
             dead: &mut database.dead,
             hasher: &hasher,
             incarnations: &mut self.incarnations,
-            db: to.db,
-            slot: to.at.slot,
+            db: place.db,
+            slot: place.slot,
             place: Some(place),
         };
-        object.write_all(&mut Edit::new(
+        put(&mut Edit::new(
             &self.limits,
             &hasher,
             self.now_ms,
             &mut records,
         ));
-        place
     }
 
     fn write_later(
@@ -326,6 +331,11 @@ impl Txn<'_> {
     /// Creates a key by its record alone.
     fn create_cold(&mut self, to: Destination<'_>, outline: &Outline) {
         self.count_new(to, outline.expire_at_ms);
+        self.write_cold(to, outline);
+    }
+
+    /// Writes the record of a key that is counted, and not in memory.
+    pub(super) fn write_cold(&mut self, to: Destination<'_>, outline: &Outline) {
         let record_key = self.record_key(to.db, to.at, to.key);
         let head = Head {
             kind: outline.kind,

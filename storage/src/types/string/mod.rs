@@ -5,7 +5,7 @@ mod pieces;
 mod tests;
 
 pub use pieces::Pieces;
-pub(crate) use pieces::{len_of_meta, numbers};
+pub(crate) use pieces::{PIECE_BYTES, len_of_meta, numbers};
 
 use std::borrow::Cow;
 use std::ops::Range;

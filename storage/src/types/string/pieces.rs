@@ -72,6 +72,24 @@ impl Pieces {
         string
     }
 
+    /// Puts the records of `bytes`, which begin a piece at `at`, and keeps nothing.
+    pub(crate) fn put_records(at: usize, bytes: &[u8], edit: &mut Edit<'_>) {
+        let mut string = Self::default();
+        string.write(at, bytes, edit);
+        string.write_unwritten(edit);
+    }
+
+    /// What [`Large::meta`] says of a string of this length.
+    pub(crate) fn meta_of_len(len: usize) -> Vec<u8> {
+        let mut meta = Vec::new();
+        Self {
+            len,
+            ..Self::default()
+        }
+        .meta(&mut meta);
+        meta
+    }
+
     /// Number of bytes.
     pub fn len(&self) -> usize {
         self.len
