@@ -5,6 +5,7 @@ use std::path::Path;
 use bytes::BytesMut;
 use resp::Writer;
 
+use super::ANY_TIME;
 use super::answer::{self, encode, subcommand_now};
 use crate::acl::{DEFAULT_USER, Selector, Users};
 use crate::commands::args::Args;
@@ -15,7 +16,6 @@ use crate::config;
 use crate::dispatch::registry::Found;
 use crate::dispatch::{AdminCall, AdminCommand, AdminHandler, Shared, users};
 
-const ANY_TIME: Flags = Flags::LOADING.with(Flags::STALE);
 const ANYBODY: Flags = ANY_TIME.with(Flags::NOSCRIPT);
 const OPERATORS: Flags = ANYBODY.with(Flags::ADMIN);
 

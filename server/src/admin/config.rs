@@ -2,6 +2,7 @@
 
 use resp::Writer;
 
+use super::ANY_TIME;
 use super::answer::{self, subcommand_now};
 use crate::commands::args::Args;
 use crate::commands::error::{CommandError, CommandResult};
@@ -9,7 +10,6 @@ use crate::commands::glob;
 use crate::commands::spec::{Flags, Group};
 use crate::dispatch::{AdminCall, AdminCommand};
 
-const ANY_TIME: Flags = Flags::LOADING.with(Flags::STALE);
 const OPERATORS: Flags = ANY_TIME.with(Flags::ADMIN).with(Flags::NOSCRIPT);
 
 /// The family.

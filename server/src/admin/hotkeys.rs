@@ -9,6 +9,7 @@ use resp::Writer;
 use storage::ids::SLOT_COUNT;
 use storage::proto::insight::{HotSpots, Load};
 
+use super::ANY_TIME;
 use super::answer::{self, Fields, subcommand_now};
 use crate::commands::args::Args;
 use crate::commands::error::{CommandError, CommandResult};
@@ -19,7 +20,6 @@ use crate::insight::Measure;
 use crate::insight::recording::{Options, Recorded};
 use crate::raftstore::clock::wall_ms;
 
-const ANY_TIME: Flags = Flags::LOADING.with(Flags::STALE);
 const OPERATORS: Flags = Flags::ADMIN.with(Flags::NOSCRIPT);
 
 const DEFAULT_COUNT: usize = 10;

@@ -3,6 +3,7 @@
 
 use resp::Writer;
 
+use super::ANY_TIME;
 use super::answer::{self, now, subcommand_now};
 use crate::commands::args::Args;
 use crate::commands::docs;
@@ -11,8 +12,6 @@ use crate::commands::glob;
 use crate::commands::spec::{Flags, Group, Spec};
 use crate::dispatch::registry::{Entry, Found, Registry};
 use crate::dispatch::{AdminCall, AdminCommand, AdminFuture, AdminHandler};
-
-const ANY_TIME: Flags = Flags::LOADING.with(Flags::STALE);
 
 /// The family.
 pub static COMMANDS: &[AdminCommand] = &[AdminCommand::new("command", -1, Group::Server, |call| {

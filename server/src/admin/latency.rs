@@ -5,6 +5,7 @@ use std::collections::BTreeSet;
 use bytes::BytesMut;
 use resp::Writer;
 
+use super::ANY_TIME;
 use super::answer::{self, encode, subcommand_now};
 use crate::commands::args::Args;
 use crate::commands::error::{CommandError, CommandResult};
@@ -15,7 +16,6 @@ use crate::insight::events::Spikes;
 use crate::insight::{Event, Histogram};
 use crate::raftstore::clock::wall_ms;
 
-const ANY_TIME: Flags = Flags::LOADING.with(Flags::STALE);
 const OPERATORS: Flags = ANY_TIME.with(Flags::ADMIN).with(Flags::NOSCRIPT);
 
 /// Characters of the longest bar of a graph.

@@ -45,10 +45,7 @@ fn stats(call: &AdminCall, _: &mut Args<'_>, out: &mut Writer<'_>) -> CommandRes
         map.number("clients.normal", facts.clients.memory_bytes);
         map.number("lua.caches", facts.scripts.bytes);
         map.number("overhead.total", facts.clients.memory_bytes);
-        map.number(
-            "keys.count",
-            facts.databases.iter().map(|database| database.keys).sum(),
-        );
+        map.number("keys.count", facts.keys());
         map.number("keys.resident", facts.resident_keys);
         map.number(
             "keys.bytes-per-key",
@@ -73,7 +70,7 @@ fn stats(call: &AdminCall, _: &mut Args<'_>, out: &mut Writer<'_>) -> CommandRes
 /// MEMORY DOCTOR
 fn doctor(call: &AdminCall, _: &mut Args<'_>, out: &mut Writer<'_>) -> CommandResult {
     let facts = gather::facts(&call.shared);
-    let keys: u64 = facts.databases.iter().map(|database| database.keys).sum();
+    let keys = facts.keys();
     let text = format!(
         "{}\nThe process takes {}: data {}, clients {}; the rest is the program, the log and caches. {} of {keys} keys are in memory.\n",
         findings::describe(&findings::of_memory(&call.shared)),

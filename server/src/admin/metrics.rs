@@ -32,7 +32,7 @@ const PLAIN: &[Plain] = &[
     ("memory_used_bytes", "Data and buffers of clients.", Facts::used_bytes),
     ("memory_resident_bytes", "The whole process.", |f| f.memory.resident_bytes),
     ("memory_limit_bytes", "maxmemory; 0 is none.", |f| f.settings.maxmemory_bytes),
-    ("keys", "Keys of all databases.", |f| f.databases.iter().map(|database| database.keys).sum()),
+    ("keys", "Keys of all databases.", Facts::keys),
     ("keys_in_memory", "Keys that are in memory.", |f| f.resident_keys),
     ("keys_expired_total", "Keys removed at their time.", |f| f.counters.expired_keys),
     ("keys_evicted_total", "Keys deleted to make room.", |f| f.counters.evicted_keys),

@@ -51,9 +51,13 @@ use std::sync::Arc;
 
 use storage::dataset::Dataset;
 
+use crate::commands::spec::Flags;
 use crate::config::{Settings, collections, insight, tls};
 use crate::dispatch::{AdminCommand, Shared, closing};
 use crate::raftstore::{SharedLimits, SharedPriority};
+
+/// Of commands that are answered while data is loaded, and on a node that is behind.
+const ANY_TIME: Flags = Flags::LOADING.with(Flags::STALE);
 
 /// The tables of admin commands.
 pub static FAMILIES: [&[AdminCommand]; 18] = [

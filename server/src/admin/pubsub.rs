@@ -3,6 +3,7 @@
 use bytes::BytesMut;
 use resp::Writer;
 
+use super::ANY_TIME;
 use super::answer::{self, encode, subcommand_now};
 use crate::commands::args::Args;
 use crate::commands::error::{CommandError, CommandResult};
@@ -11,7 +12,6 @@ use crate::dispatch::pubsub::{self, Message};
 use crate::dispatch::{AdminCall, AdminCommand, AdminFuture, AdminHandler};
 use crate::pubsub::Space;
 
-const ANY_TIME: Flags = Flags::LOADING.with(Flags::STALE);
 const OF_PUBSUB: Flags = ANY_TIME.with(Flags::PUBSUB);
 
 /// The family.

@@ -4,6 +4,7 @@ use std::time::{SystemTime, UNIX_EPOCH};
 
 use resp::Writer;
 
+use super::ANY_TIME;
 use super::answer::{self, now, subcommand_now};
 use crate::commands::args::Args;
 use crate::commands::error::{CommandError, CommandResult};
@@ -12,8 +13,6 @@ use crate::commands::spec::{Flags, Group};
 use crate::dispatch::shared::Stop;
 use crate::dispatch::{AdminCall, AdminCommand, AdminFuture};
 use crate::version::{REDIS_VERSION, TINYKV_VERSION};
-
-const ANY_TIME: Flags = Flags::LOADING.with(Flags::STALE);
 
 /// The family.
 pub static COMMANDS: &[AdminCommand] = &[

@@ -3,6 +3,7 @@
 use bytes::{Bytes, BytesMut};
 use resp::Writer;
 
+use super::ANY_TIME;
 use super::answer::{self, encode, subcommand_now};
 use crate::commands::args::Args;
 use crate::commands::error::{CommandError, CommandResult};
@@ -11,7 +12,6 @@ use crate::dispatch::report::Reports;
 use crate::dispatch::{AdminCall, AdminCommand};
 use crate::insight::STAGES;
 
-const ANY_TIME: Flags = Flags::LOADING.with(Flags::STALE);
 const OPERATORS: Flags = ANY_TIME.with(Flags::ADMIN);
 
 const DEFAULT_COUNT: usize = 10;

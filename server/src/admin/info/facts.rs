@@ -43,7 +43,7 @@ pub struct Facts {
     pub scripts: Kept,
     /// The states of Lua that run them.
     pub lua_bytes: u64,
-    /// Of these, what waits to be written to disk.
+    /// Of the data set, what waits to be written to disk.
     pub waiting_bytes: u64,
     /// The most that was seen of data set and clients together.
     pub peak_bytes: u64,
@@ -78,6 +78,11 @@ pub struct Facts {
 }
 
 impl Facts {
+    /// Of all databases.
+    pub fn keys(&self) -> u64 {
+        self.databases.iter().map(|database| database.keys).sum()
+    }
+
     /// `used_memory`: the data set and the buffers of clients.
     pub fn used_bytes(&self) -> u64 {
         self.dataset_bytes + self.clients.memory_bytes

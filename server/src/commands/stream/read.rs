@@ -188,11 +188,12 @@ pub(super) fn xread(
         let stream = object.as_ref().map(stream).transpose()?;
         after.push(match id {
             b"$" => stream.map_or(StreamId::MIN, |stream| stream.last_id()),
-b"+" if ctx.may_answer_as(READS_OF_7_4) => {
-let before_last = stream.and_then(|stream| stream.last_entry_id()?.previous());
-before_last.unwrap_or(StreamId::MAX)
-}
-b">" => { return Err(CommandError::reply(
+            b"+" if ctx.may_answer_as(READS_OF_7_4) => {
+                let before_last = stream.and_then(|stream| stream.last_entry_id()?.previous());
+                before_last.unwrap_or(StreamId::MAX)
+            }
+            b">" => {
+                return Err(CommandError::reply(
                     "ERR The > ID can be specified only when calling XREADGROUP using the GROUP <group> <consumer> option.",
                 ));
             }
