@@ -18,15 +18,15 @@ impl AsRef<[u8]> for Chunk {
 }
 
 impl Chunk {
-    /// Its bytes, to be changed. Never `None`.
+    /// Its bytes, to be changed.
     #[inline]
-    pub(super) fn writable(&mut self) -> Option<&mut Vec<u8>> {
+    pub(super) fn writable(&mut self) -> &mut Vec<u8> {
         if let Self::Shared(bytes) = self {
             *self = Self::Own(std::mem::take(bytes).into());
         }
         match self {
-            Self::Own(bytes) => Some(bytes),
-            Self::Shared(_) => None,
+            Self::Own(bytes) => bytes,
+            Self::Shared(_) => unreachable!("it has just been made its own"),
         }
     }
 

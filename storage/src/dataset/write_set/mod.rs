@@ -435,7 +435,7 @@ impl WriteSet {
             .records
             .chunks
             .get_mut(place.chunk as usize)
-            .and_then(Chunk::writable);
+            .map(Chunk::writable);
         if let Some(room) = chunk.and_then(|chunk| chunk.get_mut(at..at + bytes.len())) {
             room.copy_from_slice(bytes);
         }
@@ -556,7 +556,7 @@ impl WriteSet {
         let chunks = &mut self.records.chunks;
         if chunks
             .last_mut()
-            .and_then(Chunk::writable)
+            .map(Chunk::writable)
             .is_none_or(|last| last.capacity() - last.len() < total)
         {
             let size = FIRST_CHUNK_BYTES
@@ -571,7 +571,7 @@ impl WriteSet {
         }
         let number = chunks.len() - 1;
         self.arena_bytes += total;
-        let Some(chunk) = chunks.last_mut().and_then(Chunk::writable) else {
+        let Some(chunk) = chunks.last_mut().map(Chunk::writable) else {
             return RecordPlace {
                 chunk: 0,
                 offset: 0,
@@ -597,7 +597,7 @@ impl WriteSet {
             .records
             .chunks
             .get_mut(place.chunk as usize)
-            .and_then(Chunk::writable)
+            .map(Chunk::writable)
         else {
             return;
         };
