@@ -23,6 +23,10 @@ pub fn matches(pattern: &[u8], text: &[u8]) -> bool {
     loop {
         if let Some(b'*') = pattern.get(p) {
             p += 1;
+            // `prefix:*` is the usual rule of a user, and is tried on every key.
+            if p == pattern.len() {
+                return true;
+            }
             resume = Some(Resume {
                 pattern: p,
                 text: t,
@@ -98,6 +102,8 @@ mod tests {
         for (pattern, text) in [
             ("*", ""),
             ("*", "abc"),
+            ("a:*", "a:"),
+            ("*b*", "abc"),
             ("h?llo", "hello"),
             ("h*llo", "heeeello"),
             ("h[ae]llo", "hallo"),
@@ -119,6 +125,8 @@ mod tests {
         for (pattern, text) in [
             ("", "a"),
             ("**", ""),
+            ("a:*", "a"),
+            ("a\\*", "ab"),
             ("?", ""),
             ("h[ae]llo", "hillo"),
             ("h[^e]llo", "hello"),
