@@ -97,7 +97,7 @@ fn a_question_without_a_body_has_the_same_answer() {
     let port = free_port();
     let _server = Server::start(dir.path(), &["--metrics-port", &port.to_string()]);
     until("it leads itself", || ask(port, "/leader").0.then_some(()));
-    for path in ["/healthz", "/readyz", "/leader"] {
+    for path in ["/healthz", "/readyz", "/leader", "/healthz?name[]=a"] {
         let (head, body) = (request(port, "HEAD", path), request(port, "GET", path));
         assert!(head.starts_with("HTTP/1.1 200 OK"), "{path}: {head}");
         assert!(body.len() > head.len() && body.starts_with(&head), "{path}");
