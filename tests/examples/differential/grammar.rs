@@ -536,6 +536,10 @@ fn tame(command: &mut Command) {
         if let Some(timeout) = block.and_then(|at| command.get_mut(at + 1)) {
             *timeout = b"1".to_vec();
         }
+        // `+` stands for the last entry since Redis 7.4.
+        for id in command.iter_mut().filter(|word| *word == b"+") {
+            *id = b"-".to_vec();
+        }
     }
     let number = command
         .get(2)

@@ -50,6 +50,7 @@ const SAME: &[(&str, &str)] = &[
     ("e", "GETEX e EX 100"),
     ("s", "GETSET s abc"),
     ("s", "BITFIELD s GET u8 0"),
+    ("s", "SETBIT s 0 0"),
     ("m", "SETBIT m 0 0"),
     ("m", "DEL m"),
     ("m", "SETRANGE m 0 "),
@@ -141,7 +142,6 @@ const SAME: &[(&str, &str)] = &[
 
 /// The same, where EXEC holds in Redis and not here: it may be asked for once more than needed.
 const STRICTER: &[(&str, &str)] = &[
-    ("s", "SETBIT s 0 0"),
     ("s", "BITFIELD s OVERFLOW FAIL INCRBY u8 0 255"),
     ("m", "BITFIELD m OVERFLOW FAIL INCRBY u8 0 256"),
 ];
