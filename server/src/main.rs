@@ -1,8 +1,12 @@
 //! The program `tinykv-server`: reads its arguments, starts the log, and serves until it is told to stop.
 
+use std::fs::File;
+use std::io;
+use std::os::unix::fs::FileExt;
 use std::os::unix::process::CommandExt;
-use std::process::ExitCode;
+use std::process::{Command, ExitCode};
 
+use rustix::fs::{MemfdFlags, memfd_create};
 use server::allocator::{self, Mimalloc, huge_pages};
 use server::bootstrap::{self, PidFile};
 use server::config::Config;
@@ -65,14 +69,20 @@ fn serve(config: Config) -> ExitCode {
 
 /// Becomes a new process with the same arguments; returns why it could not.
 fn start_again() -> String {
-    let program = std::env::current_exe();
-    let error = program.map(|program| {
-        std::process::Command::new(program)
-            .args(std::env::args_os().skip(1))
-            .exec()
-    });
-    let error = error.unwrap_or_else(|error| error);
+    let error = same_command().map_or_else(|error| error, |mut command| command.exec());
     format!("cannot start again by itself: {error}. Start it, and it goes on")
+}
+
+fn same_command() -> io::Result<Command> {
+    let mut command = Command::new(std::env::current_exe()?);
+    command.args(std::env::args_os().skip(1));
+    if let Some(directives) = source::STANDARD_INPUT.get() {
+        // Not on a disk: they may hold passwords.
+        let input = File::from(memfd_create("directives", MemfdFlags::CLOEXEC)?);
+        input.write_all_at(directives, 0)?;
+        command.stdin(input);
+    }
+    Ok(command)
 }
 
 /// Says why on the terminal, wherever the log goes.

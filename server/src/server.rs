@@ -52,6 +52,7 @@ use crate::raftstore::{
 };
 use crate::rejoin;
 use crate::reload;
+use crate::replicaof;
 use crate::supervisor;
 use crate::tls::{self, Tls};
 use crate::transport::{self, ForwardReply, Transport, TransportConfig, TransportOptions};
@@ -452,6 +453,7 @@ async fn serve(
         accepted = accept => return accepted.map(|()| End::Stopped),
         failed = become_ready(shared, settings, &left, addresses) => match failed? {},
         never = admin::watch::run(shared) => match never {},
+        never = replicaof::keep_link(shared) => match never {},
         never = cold_expiry::sweep(shared) => match never {},
         never = eviction::keep_room(shared) => match never {},
         never = announce::keep_address(shared) => match never {},

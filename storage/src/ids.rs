@@ -58,6 +58,21 @@ pub const SLOT_COUNT: u16 = 16384;
 /// Number of logical databases.
 pub const DB_COUNT: u8 = 16;
 
+/// With the staging databases, which no client sees: see [`DbIndex::staging`].
+pub const ALL_DB_COUNT: u8 = 2 * DB_COUNT;
+
+impl DbIndex {
+    /// Where the copy of a primary's database of this number grows until all of the copy is there.
+    pub fn staging(self) -> Self {
+        Self(self.0 + DB_COUNT)
+    }
+
+    /// Whether clients cannot see this database.
+    pub fn is_staging(self) -> bool {
+        self.0 >= DB_COUNT
+    }
+}
+
 /// The one Region of today.
 pub const FIRST_REGION: RegionId = RegionId(1);
 

@@ -13,7 +13,7 @@
 //! | 1 | PFDEBUG |
 //! | 2 | transactions, scripts and functions; commands that wait |
 //! | 3 | CLIENT TRACKING: entries tell whose reads they hold; PUBLISH in scripts; large strings in pieces; elements in the slot of a former key; newer payloads in RESTORE; users |
-//! | 4 | scripts and users know of SLOWLOG, LATENCY, HOTKEYS and their kin; XREAD `+` and HSCAN NOVALUES in scripts; `hll-sparse-max-bytes`; uploads; SORT of sets in scripts; SETBIT that changes nothing |
+//! | 4 | scripts and users know of SLOWLOG, LATENCY, HOTKEYS and their kin; XREAD `+` and HSCAN NOVALUES in scripts; `hll-sparse-max-bytes`; uploads; SORT of sets in scripts; SETBIT that changes nothing; REPLICAOF; no writes in a script after OBJECT IDLETIME and its kin |
 
 use std::fmt;
 
@@ -71,6 +71,12 @@ pub const SORT_IN_SCRIPTS: Level = Level(4);
 
 /// From here on a SETBIT that changes no bit is no change for WATCH.
 pub const QUIET_SETBIT: Level = Level(4);
+
+/// From here on the Region may copy a Redis server, and scripts and users know of the commands for replication and backups.
+pub const REPLICATION: Level = Level(4);
+
+/// From here on a script may not write after it has read a figure that differs between replicas.
+pub const NO_LOCAL_FIGURES: Level = Level(4);
 
 impl fmt::Display for Level {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {

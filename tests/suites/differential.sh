@@ -1,6 +1,6 @@
 #!/usr/bin/env bash
 # Random commands to tinykv-server and to redis-server side by side: replies and data must be the same. First one node, then three whose
-# leader is killed and started again all the while.
+# leader is killed and started again all the while, then each server with a replica of the other kind.
 #
 #   tests/suites/differential.sh [COUNT [SEED [CLUSTER_COUNT]]]
 #
@@ -19,3 +19,5 @@ program="$ROOT/target/release/examples/differential"
 "$program" --seed "$seed" --count "$count" --seconds "$((1200 + count / 400))" || fail "differences from redis-server, seed $seed"
 "$program" --seed "$seed" --count "$cluster_count" --seconds "$((300 + cluster_count / 100))" --cluster ||
     fail "differences from redis-server on three nodes, seed $seed"
+"$program" --seed "$seed" --count "$((count / 4))" --seconds "$((600 + count / 400))" --replicas ||
+    fail "a replica differs from its primary, seed $seed"

@@ -5,6 +5,8 @@
 
 use std::fmt::{Display, Write as _};
 
+use storage::proto::store::LinkState;
+
 use super::info::facts::Facts;
 use super::info::gather;
 use crate::dispatch::Shared;
@@ -50,6 +52,9 @@ const PLAIN: &[Plain] = &[
     ("raft_commit_index", "The last entry that a majority has.", |f| f.raft.commit_index.get()),
     ("raft_applied_index", "The last entry executed.", |f| f.raft.applied_index.get()),
     ("raft_checkpoint_index", "The last entry in a checkpoint.", |f| f.raft.checkpoint_index.get()),
+    ("primary_configured", "1 after REPLICAOF host port.", |f| f.primary.is_some().into()),
+    ("primary_link_up", "1 while that server's writes arrive.", |f| f.primary.iter().any(|it| it.state() == LinkState::Up).into()),
+    ("replicas", "Replicas of Redis at this node.", |f| f.backlog.as_ref().map_or(0, |it| it.replicas.len() as u64)),
     ("checkpoint_pending_bytes", "Changes that wait for a checkpoint.", |f| f.waiting_bytes),
     ("checkpoint_last_timestamp_seconds", "The last checkpoint, or the start.", |f| f.persistence.last_checkpoint_seconds),
 ];

@@ -11,6 +11,7 @@
 //! | [`raft`] | RAFT.CLUSTER, RAFT.NODE, RAFT.INFO, RAFT.TRANSFER_LEADER, RAFT.IMPORT, RAFT.SNAPSHOT, RAFT.RECOVER, RAFT.DIGEST |
 //! | [`replicas`] | the other voters, as INFO, ROLE and WAIT tell of them |
 //! | [`replication`] | ROLE, WAIT |
+//! | [`replicaof`], [`sync`], [`migrate`] | REPLICAOF; REPLCONF, SYNC, PSYNC; MIGRATE |
 //! | [`cluster`] | CLUSTER |
 //! | [`save`] | SAVE, BGSAVE, LASTSAVE, BGREWRITEAOF |
 //! | [`server`] | TIME, SHUTDOWN, LOLWUT, MODULE, PFSELFTEST |
@@ -34,9 +35,11 @@ pub mod introspect;
 pub mod latency;
 pub mod memory;
 pub mod metrics;
+pub mod migrate;
 mod populate;
 pub mod pubsub;
 pub mod raft;
+pub mod replicaof;
 pub mod replicas;
 pub mod replication;
 pub mod save;
@@ -60,7 +63,7 @@ use crate::raftstore::{SharedLimits, SharedPriority};
 const ANY_TIME: Flags = Flags::LOADING.with(Flags::STALE);
 
 /// The tables of admin commands.
-pub static FAMILIES: [&[AdminCommand]; 18] = [
+pub static FAMILIES: [&[AdminCommand]; 20] = [
     acl::COMMANDS,
     config::COMMANDS,
     introspect::COMMANDS,
@@ -70,6 +73,8 @@ pub static FAMILIES: [&[AdminCommand]; 18] = [
     server::COMMANDS,
     save::COMMANDS,
     sync::COMMANDS,
+    replicaof::COMMANDS,
+    migrate::COMMANDS,
     debug::COMMANDS,
     raft::COMMANDS,
     scripts::SUBCOMMANDS,

@@ -4,9 +4,11 @@ use std::time::Duration;
 
 use resp::Writer;
 use storage::ids::LogIndex;
+use storage::proto::store::LinkState;
 use tokio::time::{Instant, timeout_at};
 
 use super::answer::{encode, now};
+use super::replicaof::primary;
 use super::replicas::Replicas;
 use crate::commands::args::Args;
 use crate::commands::error::{CommandError, CommandResult};
@@ -19,11 +21,16 @@ use crate::raftstore::Role;
 /// How often WAIT looks at the voters' progress, which is published once a tick.
 const LOOK_INTERVAL: Duration = Duration::from_millis(5);
 
+/// How long ROLE and INFO wait for this Store to catch up.
+const CATCH_UP_LIMIT: Duration = Duration::from_secs(1);
+
 /// The family.
 pub static COMMANDS: &[AdminCommand] = &[
-    AdminCommand::new("role", 1, Group::Server, |call| now(call, role))
-        .flags(Flags::LOADING.with(Flags::STALE).with(Flags::NOSCRIPT))
-        .fast(),
+    AdminCommand::new("role", 1, Group::Server, |call| {
+        with_current_offset(call, role)
+    })
+    .flags(Flags::LOADING.with(Flags::STALE).with(Flags::NOSCRIPT))
+    .fast(),
     AdminCommand::new("wait", 3, Group::Generic, wait)
         .waits_on_purpose()
         .flags(Flags::BLOCKING),
@@ -32,43 +39,93 @@ pub static COMMANDS: &[AdminCommand] = &[
         .flags(Flags::NOSCRIPT),
 ];
 
-/// ROLE: this Store serves every client as a master would, unless its clients look for the one master.
+/// Answers when the offset for replicas of Redis covers all acknowledged writes: a move back to Redis relies on it.
+pub(super) fn with_current_offset(
+    call: AdminCall,
+    write: fn(&AdminCall, &mut Args<'_>, &mut Writer<'_>) -> CommandResult,
+) -> AdminFuture {
+    Box::pin(async move {
+        if call.shared.machine.backlog().facts().is_some() {
+            // Without a leader the operator needs an answer all the more.
+            let _ = tokio::time::timeout(CATCH_UP_LIMIT, routing::barrier(&call.shared)).await;
+        }
+        now(call, write).await
+    })
+}
+
+/// ROLE: this Store serves every client as a master would, unless it copies a Redis server or its clients look for the one master.
 fn role(call: &AdminCall, _: &mut Args<'_>, out: &mut Writer<'_>) -> CommandResult {
-    let status = call.shared.router.status();
-    if call.shared.says_replica() {
-        replica_role(call, out);
-        return Ok(());
-    }
-    let replicas = Replicas::of(&status);
-    out.array(3);
-    out.bulk(b"master");
-    out.integer(status.commit_index.get() as i64);
-    out.array(replicas.online.len());
-    for replica in &replicas.online {
-        out.array(3);
-        out.bulk(replica.host.as_bytes());
-        out.bulk(replica.port.to_string().as_bytes());
-        out.bulk(replica.matched.to_string().as_bytes());
+    let shared = &call.shared;
+    let stream = shared.machine.backlog().facts();
+    if let Some(primary) = primary(shared) {
+        let offset = primary
+            .position
+            .as_ref()
+            .map_or(-1, |position| position.offset as i64);
+        replica_role(&primary.host, primary.port, primary.state(), offset, out);
+    } else if shared.says_replica() {
+        let members = Topology::of(shared).seen_by(call.is_tls);
+        let (host, port) = members
+            .leader()
+            .map_or(("", 0), |leader| (leader.host.as_str(), leader.port));
+        let state = members.leader.map_or(LinkState::Down, |_| LinkState::Up);
+        replica_role(
+            host,
+            port.into(),
+            state,
+            members.own().map_or(0, |own| own.offset as i64),
+            out,
+        );
+    } else if let Some(stream) = stream.filter(|stream| !stream.replicas.is_empty()) {
+        let replicas = stream.replicas.into_iter();
+        let replicas = replicas.map(|it| {
+            (
+                it.host,
+                it.port,
+                it.acknowledged.map_or(0, |(offset, _)| offset),
+            )
+        });
+        master_role(stream.kept.end, replicas, out);
+    } else {
+        let status = shared.router.status();
+        let members = Replicas::of(&status).online.into_iter();
+        master_role(
+            status.commit_index.get(),
+            members.map(|it| (it.host, it.port, it.matched.get())),
+            out,
+        );
     }
     Ok(())
 }
 
-/// As a replica answers, for clients that look for the one master.
-fn replica_role(call: &AdminCall, out: &mut Writer<'_>) {
-    let members = Topology::of(&call.shared).seen_by(call.is_tls);
-    let (host, port) = members
-        .leader()
-        .map_or(("", 0), |leader| (leader.host.as_str(), leader.port));
+fn master_role(
+    offset: u64,
+    replicas: impl ExactSizeIterator<Item = (String, u16, u64)>,
+    out: &mut Writer<'_>,
+) {
+    out.array(3);
+    out.bulk(b"master");
+    out.integer(offset as i64);
+    out.array(replicas.len());
+    for (host, port, offset) in replicas {
+        out.array(3);
+        out.bulk(host.as_bytes());
+        out.bulk_integer(port.into());
+        out.bulk_integer(offset as i64);
+    }
+}
+
+fn replica_role(host: &str, port: u32, state: LinkState, offset: i64, out: &mut Writer<'_>) {
     out.array(5);
     out.bulk(b"slave");
     out.bulk(host.as_bytes());
     out.integer(port.into());
-    out.bulk(if members.leader.is_some() {
-        b"connected"
-    } else {
-        b"connect"
+    out.bulk(match state {
+        LinkState::Down => b"connect",
+        LinkState::Copying => b"sync",
+        LinkState::Up => b"connected",
     });
-    out.integer(members.own().map_or(0, |own| own.offset as i64));
+    out.integer(offset);
 }
 
 /// WAIT numreplicas timeout: how many voters besides the leader hold this connection's writes; durably, with `appendfsync always`.

@@ -150,6 +150,8 @@ pub(super) async fn prepare(shared: &Arc<Shared>) -> CommandResult<WholeSave> {
     let facts = SaveFacts {
         redis_version: REDIS_VERSION.to_owned(),
         now_ms,
+        expiry_ms: now_ms,
+        with_keys: true,
         lead: shared.router.lead_at(now_ms),
         memory_bytes: dataset.memory_used(),
         writer: shared.birth,
@@ -164,8 +166,8 @@ pub(super) async fn prepare(shared: &Arc<Shared>) -> CommandResult<WholeSave> {
 
 /// A file to be written.
 pub(super) struct WholeSave {
-    dataset: Dataset,
-    facts: SaveFacts,
+    pub(super) dataset: Dataset,
+    pub(super) facts: SaveFacts,
     /// Changes of keys since the start that the file has.
     changes: u64,
     shared: Arc<Shared>,

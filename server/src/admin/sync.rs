@@ -1,21 +1,29 @@
-//! SYNC and REPLCONF, as far as `redis-cli --rdb` uses them. The server sends all data as an RDB file, then closes the connection.
+//! REPLCONF, SYNC and PSYNC: this node as the primary of a Redis server, or of a tool that reads the replication stream.
 //!
-//! A Redis replica would also expect every later write, which only members get here. A replica identifies itself by announcing its port, and
-//! is refused.
+//! The commands only note what is wanted. The connection then stops being a client's: it calls [`begin`], and sends the rest
+//! (`net::replica`).
 
 use std::fs::{self, File};
 use std::path::Path;
+use std::sync::Arc;
+use std::sync::atomic::Ordering;
 
-use bytes::BytesMut;
 use resp::Writer;
+use storage::proto::store::LinkState;
 use tokio::sync::oneshot;
 
 use super::answer::now;
+use super::replicaof::primary;
 use super::save::{WholeSave, prepare, spawn};
 use crate::commands::args::Args;
 use crate::commands::error::{CommandError, CommandResult};
+use crate::commands::number::parse_i64;
 use crate::commands::spec::{Flags, Group};
-use crate::dispatch::{AdminCall, AdminCommand, AdminFuture};
+use crate::dispatch::{AdminCall, AdminCommand, Shared};
+use crate::identity::random_hex;
+use crate::machine::backlog::{BacklogReader, Replica};
+use crate::replicaof::own_capability;
+use crate::session::Client;
 
 /// The family.
 pub static COMMANDS: &[AdminCommand] = &[
@@ -26,33 +34,47 @@ pub static COMMANDS: &[AdminCommand] = &[
             .with(Flags::STALE)
             .with(Flags::ALLOW_BUSY),
     ),
-    AdminCommand::new("sync", 1, Group::Server, sync).flags(
-        Flags::ADMIN
-            .with(Flags::NOSCRIPT)
-            .with(Flags::NO_ASYNC_LOADING)
-            .with(Flags::NO_MULTI),
-    ),
+    AdminCommand::new("sync", 1, Group::Server, |call| now(call, sync)).flags(SYNC),
+    AdminCommand::new("psync", -3, Group::Server, |call| now(call, sync)).flags(SYNC),
 ];
+
+const SYNC: Flags = Flags::ADMIN
+    .with(Flags::NOSCRIPT)
+    .with(Flags::NO_ASYNC_LOADING)
+    .with(Flags::NO_MULTI);
+
+fn client(call: &AdminCall) -> CommandResult<Arc<Client>> {
+    let client = call.shared.clients.get(call.client_id);
+    client.ok_or(CommandError::reply("ERR the connection is closed"))
+}
 
 /// REPLCONF [option value ...]
 fn replconf(call: &AdminCall, args: &mut Args<'_>, out: &mut Writer<'_>) -> CommandResult {
+    let client = client(call)?;
+    let mut wishes = client.replica.lock();
     while !args.is_empty() {
         let option = args.bytes()?.to_ascii_lowercase();
         let value = args.bytes().map_err(|_| CommandError::SYNTAX)?;
         match (option.as_slice(), value) {
-            // What a connection can do, and that it wants the file alone: so it is.
-            (b"capa", _) | (b"rdb-only", b"0" | b"1") | (b"rdb-filter-only", b"") => {}
+            (b"capa", _) if value == own_capability(&call.shared).as_bytes() => {
+                return Err(CommandError::reply("ERR a cluster cannot copy itself"));
+            }
+            (b"capa" | b"version", _) | (b"rdb-filter-only", b"") => {}
+            (b"rdb-only", b"0" | b"1") => wishes.file_only = value == b"1",
+            (b"rdb-filter-only", _) if value.eq_ignore_ascii_case(b"functions") => {
+                wishes.functions_only = true
+            }
             (b"rdb-filter-only", _) => {
-                return Err(CommandError::reply("ERR only whole RDB files are sent"));
+                return Err(CommandError::quoting([
+                    b"ERR Unsupported rdb-filter-only option: ",
+                    value,
+                ]));
             }
-            (b"listening-port" | b"ip-address", _) => {
-                if let Some(client) = call.shared.clients.get(call.client_id) {
-                    client.rdb.lock().is_replica = true;
-                }
-                return Err(CommandError::reply(
-                    "ERR this server has no replicas of Redis's kind",
-                ));
+            (b"listening-port", _) => {
+                let port = parse_i64(value).and_then(|port| port.try_into().ok());
+                wishes.port = port.ok_or(CommandError::NOT_INTEGER)?;
             }
+            (b"ip-address", _) => wishes.host = Some(value.escape_ascii().to_string()),
             _ => {
                 return Err(CommandError::quoting([
                     b"ERR Unrecognized REPLCONF option: ",
@@ -65,36 +87,103 @@ fn replconf(call: &AdminCall, args: &mut Args<'_>, out: &mut Writer<'_>) -> Comm
     Ok(())
 }
 
-/// SYNC: the length of an RDB file, as of a string, and the file.
-fn sync(call: AdminCall) -> AdminFuture {
-    Box::pin(async move {
-        let client = call.shared.clients.get(call.client_id);
-        let client = client.filter(|client| !client.rdb.lock().is_replica);
-        let client = client.ok_or_else(|| {
-            CommandError::reply(
-                "ERR this server has no replicas of Redis's kind: SYNC sends a file, to redis-cli --rdb",
-            )
-        })?;
-        let write = prepare(&call.shared).await?;
-        let path = call
-            .shared
-            .config
-            .snapshot()
-            .dir
-            .join(format!("temp-sync-{}.rdb", call.client_id));
-        let (done, wait) = oneshot::channel();
-        spawn(move || {
-            // The connection may be gone by now.
-            let _ = done.send(nameless(&write, &path));
-        })?;
-        let written = wait
-            .await
-            .map_err(|_| CommandError::reply("ERR the server is stopping"))?;
-        let (file, len) = written
-            .map_err(|error| CommandError::reply(format!("ERR cannot write the file: {error}")))?;
-        client.rdb.lock().file = Some(file);
-        Ok(BytesMut::from(format!("${len}\r\n").as_bytes()))
+/// SYNC, and PSYNC replicationid offset
+fn sync(call: &AdminCall, args: &mut Args<'_>, _: &mut Writer<'_>) -> CommandResult {
+    let resumes = match args.is_empty() {
+        true => None,
+        false => Some((args.bytes()?.to_vec(), args.int()?)),
+    };
+    args.finish()?;
+    if primary(&call.shared).is_some_and(|primary| primary.state() != LinkState::Up) {
+        return Err(CommandError::reply(
+            "NOMASTERLINK Can't SYNC while not connected with my master",
+        ));
+    }
+    let client = client(call)?;
+    let mut wishes = client.replica.lock();
+    if wishes.functions_only && !wishes.file_only {
+        return Err(CommandError::reply("ERR Filtered replica must be rdb-only"));
+    }
+    (wishes.resumes, wishes.is_served) = (resumes, true);
+    Ok(())
+}
+
+/// What a replica gets, in this order.
+pub struct Transfer {
+    /// The reply, up to the length of the file.
+    pub head: String,
+    /// Its copy of the data.
+    pub file: Option<File>,
+    /// The writes since.
+    pub stream: Option<BacklogReader>,
+}
+
+/// Prepares the answer to SYNC or PSYNC, which may take as long as SAVE.
+pub async fn begin(shared: &Arc<Shared>, client: &Client) -> CommandResult<Transfer> {
+    let (wishes, backlog) = (client.replica.lock().clone(), shared.machine.backlog());
+    let remote = client.address.remote.rsplit_once(':').unwrap_or_default().0;
+    let host = wishes
+        .host
+        .unwrap_or_else(|| remote.trim_matches(['[', ']']).to_owned());
+    let replica = Replica::new(host, wishes.port, wishes.resumes.is_some());
+    if let Some((id, next)) = wishes.resumes.as_ref().filter(|(id, _)| id != b"?") {
+        let stream = backlog.resume(client.id, replica.clone(), id, next.wrapping_sub(1) as u64);
+        if stream.is_some() {
+            shared.stats.partial_syncs.fetch_add(1, Ordering::Relaxed);
+            return Ok(Transfer {
+                head: "+CONTINUE\r\n".to_owned(),
+                file: None,
+                stream,
+            });
+        }
+        shared
+            .stats
+            .refused_partial_syncs
+            .fetch_add(1, Ordering::Relaxed);
+    }
+    shared.stats.full_syncs.fetch_add(1, Ordering::Relaxed);
+    let new_id = random_hex().map_err(|error| CommandError::reply(format!("ERR {error}")))?;
+    let mut position = (new_id.clone(), 0);
+    // Before the checkpoint, so that every entry is in the file or in the stream.
+    let stream = (!wishes.file_only)
+        .then(|| backlog.attach(client.id, replica, new_id, shared.config.snapshot()));
+    let mut save = prepare(shared).await?;
+    save.facts.with_keys = !wishes.functions_only;
+    if let Some(stream) = &stream {
+        // The stream deletes expired keys, or prolongs them.
+        save.facts.expiry_ms = 0;
+        let skipped = stream.skip_to(save.dataset.checkpoint_index());
+        position = skipped.ok_or(CommandError::reply(
+            "LOADING the stream was interrupted: try again",
+        ))?;
+    }
+    let (file, len) = write_file(shared, save, client.id).await?;
+    let head = match (wishes.resumes, position) {
+        (Some(_), (id, offset)) => format!("+FULLRESYNC {id} {offset}\r\n${len}\r\n"),
+        (None, _) => format!("${len}\r\n"),
+    };
+    Ok(Transfer {
+        head,
+        file: Some(file),
+        stream,
     })
+}
+
+async fn write_file(shared: &Shared, save: WholeSave, client: u64) -> CommandResult<(File, u64)> {
+    let path = shared
+        .config
+        .load()
+        .dir
+        .join(format!("temp-sync-{client}.rdb"));
+    let (done, wait) = oneshot::channel();
+    spawn(move || {
+        // The connection may be gone by now.
+        let _ = done.send(nameless(&save, &path));
+    })?;
+    let written = wait
+        .await
+        .map_err(|_| CommandError::reply("ERR the server is stopping"))?;
+    written.map_err(|error| CommandError::reply(format!("ERR cannot write the file: {error}")))
 }
 
 /// Writes the file, and takes its name away: it is gone when the connection is. Its length in bytes.

@@ -36,6 +36,11 @@ pub async fn run(shared: &Shared) -> Infallible {
                     .fetch_max(used_bytes, Ordering::Relaxed);
             }
         }
+        let has_leader = shared.router.leader().is_some();
+        shared
+            .machine
+            .backlog()
+            .tick(shared.config.snapshot(), has_leader, Instant::now());
         insight.hot.advance(Instant::now());
         let used_bytes = dataset_bytes + shared.clients.memory_bytes();
         insight.history.add(

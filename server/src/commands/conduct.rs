@@ -64,6 +64,8 @@ pub struct Conduct {
     pub ends_waits: bool,
     /// The client asks it to wait, so its time is no latency.
     pub waits_on_purpose: bool,
+    /// Its reply differs between replicas.
+    pub is_local: bool,
 }
 
 impl Conduct {
@@ -87,6 +89,7 @@ impl Conduct {
         waits: None,
         ends_waits: false,
         waits_on_purpose: false,
+        is_local: false,
     };
 }
 
@@ -95,6 +98,12 @@ impl<H: Copy> Command<H> {
     /// See [`Conduct::probe`].
     pub const fn probe(mut self, probe: Probe) -> Self {
         self.conduct.probe = Some(probe);
+        self
+    }
+
+    /// See [`Conduct::is_local`].
+    pub const fn local(mut self) -> Self {
+        self.conduct.is_local = true;
         self
     }
 

@@ -67,6 +67,8 @@ macro_rules! texts {
 texts! {
     /// A password must be given first.
     NO_AUTH = "NOAUTH Authentication required.";
+    /// A write while the cluster copies a Redis server.
+    READ_ONLY = "READONLY You can't write against a read only replica.";
     /// The key holds another type.
     WRONG_TYPE = "WRONGTYPE Operation against a key holding the wrong kind of value";
     /// Keys or shard channels of several slots, as Redis Cluster refuses them.

@@ -8,6 +8,7 @@ pub mod args;
 pub mod conduct;
 pub mod context;
 pub mod docs;
+pub mod effects;
 pub mod error;
 pub mod glob;
 pub mod long_double;

@@ -1,11 +1,13 @@
 //! The arguments that MONITOR and the slow log never show.
 
 /// Directives whose values are secret.
-const DIRECTIVES: [&str; 7] = [
+const DIRECTIVES: [&str; 9] = [
     "cluster-secret",
     "join-password",
     "masterauth",
     "masteruser",
+    "primaryauth",
+    "primaryuser",
     "requirepass",
     "tls-client-key-file-pass",
     "tls-key-file-pass",
@@ -18,6 +20,7 @@ pub fn redacted<'a>(name: &str, args: &[&'a [u8]]) -> impl Iterator<Item = &'a [
         "auth" => at >= 1,
         _ if at < 2 => false,
         "hello" => is(at - 1, "auth") || is(at - 2, "auth"),
+        "migrate" => is(at - 1, "auth") || is(at - 1, "auth2") || is(at - 2, "auth2"),
         "acl|setuser" | "acl|getuser" | "acl|deluser" | "acl|dryrun" => true,
         "config|set" => DIRECTIVES.iter().any(|directive| is(at - 1, directive)),
         _ => false,

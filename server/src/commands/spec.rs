@@ -53,6 +53,8 @@ flags! {
     SKIP_MONITOR = 9, "skip_monitor";
     /// Not in the slow log.
     SKIP_SLOWLOG = 10, "skip_slowlog";
+    /// Implies ASKING.
+    ASKING = 18, "asking";
     /// Constant or logarithmic time.
     FAST = 11, "fast";
     /// Allowed before authentication.
@@ -102,6 +104,8 @@ pub struct Keys {
     pub words: Option<&'static Words>,
     /// Position from which on the word STREAMS is looked for; the first half of what follows it are keys. 0: none.
     pub streams: usize,
+    /// The arguments behind the word KEYS take the place of the range, as in MIGRATE.
+    pub or_listed: bool,
 }
 
 /// Words among a command's options that a key follows. If there are several, the last one counts.
@@ -141,69 +145,64 @@ impl Keys {
         counted: 0,
         words: None,
         streams: 0,
+        or_listed: false,
     };
     /// The first argument.
     pub const FIRST: Self = Self {
         first: 1,
         last: 1,
         step: 1,
-        counted: 0,
-        words: None,
-        streams: 0,
+        ..Self::NONE
     };
     /// Every argument from the second on.
     pub const FROM_SECOND: Self = Self {
         first: 2,
         last: -1,
         step: 1,
-        counted: 0,
-        words: None,
-        streams: 0,
+        ..Self::NONE
     };
     /// The first argument of a subcommand.
     pub const SECOND: Self = Self {
         first: 2,
         last: 2,
         step: 1,
-        counted: 0,
-        words: None,
-        streams: 0,
+        ..Self::NONE
     };
     /// The first two arguments.
     pub const TWO: Self = Self {
         first: 1,
         last: 2,
         step: 1,
-        counted: 0,
-        words: None,
-        streams: 0,
+        ..Self::NONE
     };
     /// Every argument.
     pub const ALL: Self = Self {
         first: 1,
         last: -1,
         step: 1,
-        counted: 0,
-        words: None,
-        streams: 0,
+        ..Self::NONE
     };
     /// Every argument but the last.
     pub const ALL_BUT_LAST: Self = Self {
         first: 1,
         last: -2,
         step: 1,
-        counted: 0,
-        words: None,
-        streams: 0,
+        ..Self::NONE
+    };
+    /// Those of MIGRATE.
+    pub const THIRD_OR_LISTED: Self = Self {
+        first: 3,
+        last: 3,
+        step: 1,
+        or_listed: true,
+        ..Self::NONE
     };
     /// Every other argument, beginning with the first.
     pub const PAIRS: Self = Self {
         first: 1,
         last: -1,
         step: 2,
-        counted: 0,
-        words: None,
-        streams: 0,
+        ..Self::NONE
     };
 
     /// As many keys as the argument at this position tells, right behind it.
@@ -253,7 +252,11 @@ impl Keys {
         } else {
             last.min(argc - 1)
         };
-        (i64::from(self.first)..=last)
+        let listed = self.or_listed.then(|| first_listed(args)).flatten();
+        listed
+            .map_or(i64::from(self.first)..=last, |first| {
+                first as i64..=argc - 1
+            })
             .step_by(self.step.max(1) as usize)
             .map(|position| position as usize)
             .chain(counted.into_iter().flatten())
@@ -282,6 +285,19 @@ impl Keys {
         let count = usize::try_from(parse_i64(args.get(at)?)?).ok()?;
         let first = at + 1;
         (count > 0 && count <= args.len() - first).then_some(first..first + count)
+    }
+}
+
+/// The position behind the option KEYS of MIGRATE.
+fn first_listed(args: &[&[u8]]) -> Option<usize> {
+    let mut at = 6;
+    loop {
+        at += match &args.get(at)?.to_ascii_uppercase()[..] {
+            b"KEYS" => return Some(at + 1),
+            b"AUTH" => 2,
+            b"AUTH2" => 3,
+            _ => 1,
+        };
     }
 }
 

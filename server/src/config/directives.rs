@@ -148,6 +148,10 @@ pub const SECTIONS: &[Section] = &[
         rows: CLUSTER,
     },
     Section {
+        title: "Replication from and to Redis",
+        rows: super::replication::ROWS,
+    },
+    Section {
         title: "Accepted and reported for tools written for Redis; nothing depends on them",
         rows: accepted::ROWS,
     },

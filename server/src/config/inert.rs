@@ -142,8 +142,6 @@ pub static ROWS: &[Directive] = &[
     row("lazyfree-lazy-user-del", "no", Bool),
     row("lazyfree-lazy-user-flush", "no", Bool),
     row("locale-collate", "", Text),
-    row("masterauth", "", Text),
-    row("masteruser", "", Text),
     row("maxmemory-eviction-tenacity", "10", Int(0, 100)),
     row("min-replicas-max-lag", "10", Int(0, INT)).aliases(&["min-slaves-max-lag"]),
     row("min-replicas-to-write", "0", Int(0, INT)).aliases(&["min-slaves-to-write"]),
@@ -157,15 +155,11 @@ pub static ROWS: &[Directive] = &[
     row("rdb-save-incremental-fsync", "yes", Bool),
     at_start("rdbchecksum", "yes"),
     row("rdbcompression", "yes", Bool),
-    row("repl-backlog-size", "1048576", Memory),
-    row("repl-backlog-ttl", "3600", Int(0, LONG)),
     row("repl-disable-tcp-nodelay", "no", Bool),
     row("repl-diskless-load", "disabled", OneOf("disabled, on-empty-db, swapdb")),
     row("repl-diskless-sync", "yes", Bool),
     row("repl-diskless-sync-delay", "5", Int(0, INT)),
     row("repl-diskless-sync-max-replicas", "0", Int(0, INT)),
-    row("repl-ping-replica-period", "10", Int(1, INT)).aliases(&["repl-ping-slave-period"]),
-    row("repl-timeout", "60", Int(1, INT)),
     row("replica-announce-ip", "", Unchanged).aliases(&["slave-announce-ip"]),
     row("replica-announce-port", "0", Unchanged).aliases(&["slave-announce-port"]),
     row("replica-announced", "yes", Bool),
@@ -210,11 +204,14 @@ mod tests {
     fn values_are_checked_and_kept() {
         let config = Config::default();
         config
-            .set(&[("repl-backlog-size", "2mb"), ("SLAVE-lazy-flush", "YES")])
+            .set(&[
+                ("active-defrag-ignore-bytes", "2mb"),
+                ("SLAVE-lazy-flush", "YES"),
+            ])
             .expect("kept");
         let value = |name| config.get(&[name], |_| false).remove(0).1;
         assert_eq!(
-            ["repl-backlog-size", "replica-lazy-flush"].map(value),
+            ["active-defrag-ignore-bytes", "replica-lazy-flush"].map(value),
             ["2097152", "yes"]
         );
         for (name, wrong, reason) in [

@@ -9,7 +9,7 @@
 //!
 //! | module | what it holds |
 //! |---|---|
-//! | [`directives`], [`memory`], [`collections`], [`insight`], [`tls`] | the rows |
+//! | [`directives`], [`memory`], [`collections`], [`insight`], [`replication`], [`tls`] | the rows |
 //! | [`accepted`], [`inert`] | rows on which nothing depends |
 //! | [`key_events`] | `notify-keyspace-events` |
 //! | `forms` | values with a form of their own: `save`, `client-output-buffer-limit` |
@@ -39,6 +39,7 @@ pub mod lines;
 pub mod memory;
 pub mod peers;
 pub mod redis_only;
+pub mod replication;
 pub mod rewrite;
 pub mod settings;
 mod settle;

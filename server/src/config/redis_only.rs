@@ -51,11 +51,6 @@ const UNMET: &[(&[&str], &[&str], &str)] = &[
         "every write is in the log at once. For backups, send BGSAVE from cron",
     ),
     (
-        &["masterauth", "masteruser", "primaryauth", "primaryuser"],
-        &[""],
-        "nodes prove themselves with cluster-secret",
-    ),
-    (
         &["min-replicas-to-write", "min-slaves-to-write"],
         &["0"],
         "a write is acknowledged when a majority of the nodes has it",
@@ -216,8 +211,8 @@ const SWITCHED_OFF: &[(&str, &str, &str)] = &[
     ),
 ];
 
-const REPLICAOF: &str = "TinyKV does not replicate from a Redis server. Remove this line; to take over that server's data, save it \
-     with redis-cli --rdb FILE and start once with --import FILE. Nodes of TinyKV replicate when they are listed in cluster-peers";
+const REPLICAOF: &str = "remove this line, and send the command REPLICAOF, which the cluster remembers. The line would replace the data \
+     again at a restart after the move. Nodes of TinyKV replicate when they are listed in cluster-peers";
 
 /// Prefixes of names, and what to do instead.
 const REFUSED: &[(&str, &str)] = &[
@@ -292,7 +287,6 @@ mod tests {
         }
         for line in [
             "rdbcompression yes",
-            "masterauth x",
             "list-max-ziplist-entries 512",
             "array-slice-size 4096",
             "min-replicas-to-write 1",

@@ -17,6 +17,7 @@ use super::insight::InsightSettings;
 use super::key_events::KeyEvents;
 use super::kind::Choice;
 use super::peers::{self, PeerAddress};
+use super::replication::ReplicationSettings;
 use super::tls::TlsSettings;
 use crate::acl::{ChannelsDefault, Users};
 
@@ -104,6 +105,7 @@ pub struct Settings {
     pub limits: Limits,
     pub accepted: Accepted,
     pub insight: InsightSettings,
+    pub replication: ReplicationSettings,
     /// The values that were given to directives of [`super::inert`].
     pub inert: BTreeMap<&'static str, String>,
     // cluster
@@ -361,6 +363,7 @@ impl Settings {
             limits: Limits::default(),
             accepted: Accepted::default(),
             insight: InsightSettings::default(),
+            replication: ReplicationSettings::default(),
             inert: BTreeMap::new(),
             cluster_enabled: false,
             sentinel_port: 0,

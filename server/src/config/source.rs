@@ -4,6 +4,7 @@ use std::ffi::OsString;
 use std::fmt;
 use std::io::Read;
 use std::path::{Path, PathBuf};
+use std::sync::OnceLock;
 
 use super::settings::Settings;
 use super::settle::settle;
@@ -14,6 +15,9 @@ const INCLUDE_DEPTH_MAX: usize = 16;
 
 /// Reads other files where it stands.
 const INCLUDE: &str = "include";
+
+/// The directives that were read from standard input, for a process that starts itself again.
+pub static STANDARD_INPUT: OnceLock<Vec<u8>> = OnceLock::new();
 
 /// What the command line asks for.
 #[derive(Debug)]
@@ -232,7 +236,7 @@ impl Reading {
         let mut bytes = Vec::new();
         let name = Path::new("standard input");
         match std::io::stdin().read_to_end(&mut bytes) {
-            Ok(_) => self.text(name, &bytes, 0),
+            Ok(_) => self.text(name, STANDARD_INPUT.get_or_init(|| bytes), 0),
             Err(error) => self.complain(Origin::File(name.into()), error.to_string()),
         }
     }

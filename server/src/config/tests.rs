@@ -194,11 +194,10 @@ fn a_file_written_for_redis_is_read_with_notices() {
     assert_eq!(configured(&[&path]).notices(), [one]);
 
     // What somebody may count on has a line of its own, without its value. The last one counts.
-    let text = "masterauth secret\nsave 900 1\nsave 300 10\nappendonly no\ndaemonize yes\nmin-replicas-to-write 0\n";
+    let text = "port 7000\nsave 900 1\nsave 300 10\nappendonly no\ndaemonize yes\nmin-replicas-to-write 0\n";
     let (_dir, path) = file(text);
     let config = configured(&[&path, "--daemonize", "no", "--replica-priority", "5"]);
     let starts = [
-        format!("{path}, line 1: 'masterauth' has no effect: nodes prove"),
         format!("{path}, line 3: 'save' has no effect: every write"),
         format!("{path}, line 4: 'appendonly' has no effect: every write"),
         "--replica-priority has no effect: leader-priority".to_owned(),
@@ -236,7 +235,7 @@ fn all_that_is_wrong_is_told_at_once() {
         format!("  {path}, line 3: 'include {missing}': {missing}: cannot read"),
         format!("  {path}, line 1: 'port': argument couldn't be parsed"),
         format!("  {other}, line 1: 'nosuch': no directive has this name"),
-        format!("  {path}, line 4: 'replicaof': TinyKV does not replicate"),
+        format!("  {path}, line 4: 'replicaof': remove this line"),
         "  command line: --timeout: argument".to_owned(),
         "  command line: --databases: TinyKV has 16".to_owned(),
         format!("  {path}, line 5: 'tls-port': tls-port and tls-cluster need"),
@@ -345,7 +344,7 @@ fn files_of_other_servers_are_refused_with_advice() {
             "sentinel monitor mymaster 127.0.0.1 6379 2",
             "sentinel-port",
         ),
-        ("replicaof 127.0.0.1 1", "--import"),
+        ("replicaof 127.0.0.1 1", "REPLICAOF"),
         ("user app on +nosuch", "Unknown command"),
         ("user app on\nuser app off", "Duplicate user"),
         ("user app on\naclfile users.acl", "move them"),

@@ -196,7 +196,7 @@ pub const ROWS: &[Directive] = &[
         "tls-replication",
         "no",
         bool_of!(replication),
-        "The same as tls-cluster: one link carries both here.",
+        "yes: REPLICAOF connects with TLS, and so do nodes, as with tls-cluster.",
     ),
     Directive::new(
         "tls-protocols",

@@ -60,12 +60,35 @@ pub fn of_cluster(reports: &Reports) -> Vec<Finding> {
     missing.chain(reported).collect()
 }
 
+fn of_primary(shared: &Shared) -> Option<Finding> {
+    let has_link = shared.machine.has_primary() && shared.router.leader() == Some(shared.store);
+    let primary = has_link.then(|| shared.machine.dataset().read().primary().cloned())??;
+    if !primary.error.is_empty() {
+        let problem = format!("The link of REPLICAOF is down: {}.", primary.error);
+        return Some(finding(
+            problem,
+            "It is tried again. REPLICAOF NO ONE ends that.",
+        ));
+    }
+    (primary.failed_commands > 0).then(|| {
+        let problem = format!(
+            "{} commands of the primary have failed.",
+            primary.failed_commands
+        );
+        finding(
+            problem,
+            "The copy differs. The log names the commands: stop their use, then copy again.",
+        )
+    })
+}
+
 /// Of this Store, the gravest first.
 pub(super) fn of_store(shared: &Shared, status: &Status, slow: &[SlowCommand]) -> Vec<Finding> {
     let mut found = of_replication(status);
     if shared.reserve.headroom_bytes() == 0 {
         found.push(finding("The disk is nearly full.", "Free space on it, or delete keys. Writes are refused while the leader or a majority has no room."));
     }
+    found.extend(of_primary(shared));
     found.extend(of_memory(shared));
     let (clients, most) = (shared.clients.len() as u64, shared.config.load().maxclients);
     if is_nearly(clients, most) {

@@ -34,7 +34,7 @@ pub fn run(shared: &Arc<Shared>, mut request: Request, reply: ForwardReply) {
     {
         return users::arrived(shared, *message, reply);
     }
-    if request.users.is_some() {
+    if request.users.is_some() || request.primary.is_some() {
         return propose(shared, request, monotonic_ns(), reply);
     }
     if request.asks_for_report {

@@ -27,6 +27,7 @@ pub fn pass<'r>(
     redirect::check(entry, shared, session, args)?;
     memory(entry, shared)?;
     disk(entry, shared)?;
+    writable(entry, shared)?;
     subscribed(entry, session)?;
     loading(entry, shared)?;
     busy(entry, shared)?;
@@ -82,6 +83,15 @@ fn permitted(entry: &Entry, shared: &Shared, session: &Session, args: &[&[u8]]) 
 fn memory(entry: &Entry, shared: &Shared) -> CommandResult {
     if entry.spec.flags.has(Flags::DENYOOM) && is_out_of_memory(shared) {
         Err(CommandError::OUT_OF_MEMORY)
+    } else {
+        Ok(())
+    }
+}
+
+/// The state machine refuses such a write too; this keeps it out of the log.
+fn writable(entry: &Entry, shared: &Shared) -> CommandResult {
+    if entry.spec.flags.has(Flags::WRITE) && shared.machine.has_primary() {
+        Err(CommandError::READ_ONLY)
     } else {
         Ok(())
     }

@@ -87,6 +87,12 @@ impl From<raftstore::Error> for Failure {
     }
 }
 
+impl From<Failure> for CommandError {
+    fn from(failure: Failure) -> Self {
+        Self::reply(text(&failure))
+    }
+}
+
 impl From<ForwardError> for Failure {
     fn from(error: ForwardError) -> Self {
         match error {

@@ -296,7 +296,7 @@ fn may_change(shared: &Shared, session: &Session, entry: &Entry, args: &[&[u8]])
             }),
             Multi::No | Multi::Refused => false,
         },
-        Runs::Admin(command) => command.conduct.publishes,
+        Runs::Admin(command) => command.conduct.publishes || entry.spec.flags.has(Flags::WRITE),
         _ => false,
     }
 }

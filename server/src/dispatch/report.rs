@@ -118,5 +118,6 @@ fn own(shared: &Shared) -> Report {
         hot: Some(insight.hot.report()),
         findings: findings::of_store(shared, &status, &slow),
         slow,
+        applied_index: status.applied_index.get(),
     }
 }

@@ -50,6 +50,12 @@ pub struct Stats {
     pub connections_received: AtomicU64,
     /// Connections refused because of maxclients.
     pub rejected_connections: AtomicU64,
+    /// Copies sent to replicas of Redis.
+    pub full_syncs: AtomicU64,
+    /// Replicas that went on where they were.
+    pub partial_syncs: AtomicU64,
+    /// Replicas that asked for that in vain.
+    pub refused_partial_syncs: AtomicU64,
     /// Connections closed because of maxmemory-clients.
     pub evicted_clients: AtomicU64,
     /// Bytes read from clients.
@@ -155,6 +161,9 @@ impl Stats {
         for counter in [
             &self.connections_received,
             &self.rejected_connections,
+            &self.full_syncs,
+            &self.partial_syncs,
+            &self.refused_partial_syncs,
             &self.evicted_clients,
             &self.net_input_bytes,
             &self.net_output_bytes,

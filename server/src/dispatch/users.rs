@@ -20,7 +20,7 @@ use storage::level::USERS;
 use storage::proto::command::{Request, UsersAction, UsersMessage};
 use tokio::time::{Instant, sleep, sleep_until, timeout};
 
-use super::outcome::{self, Failure};
+use super::outcome::Failure;
 use super::segment::Segment;
 use super::shared::Shared;
 use super::{clients, others, routing, transaction};
@@ -84,7 +84,7 @@ fn has_lease(shared: &Arc<Shared>) -> bool {
 /// Makes the users current. Waits through an election, as a data command does.
 pub async fn confirm(shared: &Shared) -> CommandResult {
     let fetched = routing::held(shared, true, async |leader| fetch(shared, leader).await);
-    fetched.await.map_err(refused)
+    Ok(fetched.await?)
 }
 
 /// Makes the users current if the leader answers at once.
@@ -151,10 +151,6 @@ fn request(action: UsersAction, StoredUsers { version, table }: StoredUsers) -> 
     }
 }
 
-fn refused(failure: Failure) -> CommandError {
-    CommandError::reply(outcome::text(&failure))
-}
-
 /// Answers another Store's Fetch or Announce.
 pub fn arrived(shared: &Arc<Shared>, message: UsersMessage, reply: ForwardReply) {
     let own = Arc::clone(shared);
@@ -195,9 +191,7 @@ pub async fn change<T>(
     shared: &Shared,
     edit: impl Fn(&mut Users) -> CommandResult<T>,
 ) -> CommandResult<T> {
-    transaction::come_into_force(shared, USERS, "users")
-        .await
-        .map_err(refused)?;
+    transaction::come_into_force(shared, USERS, "users").await?;
     let result = commit(shared, edit).await?;
     if let Some(transport) = shared.transport() {
         let leases_end = Instant::now() + LEASE_END;
@@ -258,12 +252,7 @@ async fn commit<T>(
             commands: 1,
             reads_only: false,
         };
-        if routing::run(shared, &segment, Reads::Leader)
-            .await
-            .map_err(refused)?
-            .replies
-            == ":1\r\n"
-        {
+        if routing::run(shared, &segment, Reads::Leader).await?.replies == ":1\r\n" {
             learn(
                 shared,
                 &StoredUsers {

@@ -49,7 +49,7 @@ impl Batch {
 }
 
 /// The reading thread.
-pub(super) struct Feed {
+pub(crate) struct Feed {
     batches: mpsc::Sender<Batch>,
     batch: Batch,
     /// Keys and values of strings for one command.
@@ -97,41 +97,50 @@ impl Feed {
         }
     }
 
+    /// For the copy of a primary: into empty databases, expired keys included.
+    pub(crate) fn of_copy(batches: mpsc::Sender<Batch>, skip_unreadable: bool) -> Self {
+        Self::new(batches, 0, Others::None, Unreadable::new(skip_unreadable))
+    }
+
     /// Reads the file to its end, or until nobody takes the commands any more.
     pub(super) fn run<R: BufRead>(mut self, reader: &mut FileReader<R>) -> anyhow::Result<Totals> {
         while let Some(part) = reader.next_part()? {
-            match part {
-                // They are only counted from there on.
-                FilePart::Key(_) if self.unreadable.ends_import() => {}
-                FilePart::Unreadable(key, what) => self.unreadable.meet(&key, what),
-                FilePart::Key(key) => {
-                    if self.key(&key)?.is_none() {
-                        // The other end has given up, and knows why.
-                        return Ok(self.totals);
-                    }
-                }
-                FilePart::Function(source) => self.function(&source),
-                FilePart::Skipped(what) => {
-                    self.totals.skipped += 1;
-                    tracing::warn!("import: {what} is passed over");
-                }
-                FilePart::Aux(name, value) => {
-                    tracing::debug!("import: {} {}", name.escape_ascii(), value.escape_ascii());
-                }
-                FilePart::Sizes(..) => {}
+            if self.part(part)?.is_none() {
+                // The other end has given up, and knows why.
+                return Ok(self.totals);
             }
             self.reach(reader.position());
         }
         self.end()
     }
 
+    /// Hands over a part of a file; `None` when nobody takes it any more.
+    pub(crate) fn part(&mut self, part: FilePart) -> anyhow::Result<Option<()>> {
+        match part {
+            // They are only counted from there on.
+            FilePart::Key(_) if self.unreadable.ends_import() => {}
+            FilePart::Unreadable(key, what) => self.unreadable.meet(&key, what),
+            FilePart::Key(key) => return self.key(&key),
+            FilePart::Function(source) => self.function(&source),
+            FilePart::Skipped(what) => {
+                self.totals.skipped += 1;
+                tracing::warn!("import: {what} is passed over");
+            }
+            FilePart::Aux(name, value) => {
+                tracing::debug!("import: {} {}", name.escape_ascii(), value.escape_ascii());
+            }
+            FilePart::Sizes(..) => {}
+        }
+        Ok(Some(()))
+    }
+
     /// So much of the file has been read.
-    pub(super) fn reach(&mut self, position: u64) {
+    pub(crate) fn reach(&mut self, position: u64) {
         self.batch.position = position;
     }
 
     /// After the last key.
-    pub(super) fn end(mut self) -> anyhow::Result<Totals> {
+    pub(crate) fn end(mut self) -> anyhow::Result<Totals> {
         self.totals.unreadable = self.unreadable.settle()?;
         let _ = self.hand_over(0, false);
         Ok(self.totals)

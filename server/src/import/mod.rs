@@ -14,7 +14,7 @@
 //! batches and one value, or one slice of a large collection, are in memory at a time.
 
 mod commands;
-mod feed;
+pub(crate) mod feed;
 mod replay;
 mod source;
 pub mod unfinished;
@@ -53,7 +53,7 @@ use unreadable::Unreadable;
 const BATCH_BYTES: usize = 256 << 10;
 
 /// Batches that are read ahead.
-const BATCHES_AHEAD: usize = 4;
+pub(crate) const BATCHES_AHEAD: usize = 4;
 
 /// Batches that are sent before the first of them is answered.
 const BATCHES_UNDER_WAY: usize = 12;
@@ -71,16 +71,16 @@ const PROGRESS_INTERVAL: Duration = Duration::from_secs(2);
 const RETRY_INTERVAL: Duration = Duration::from_millis(20);
 
 /// Commands for one database, and what they are for.
-struct Batch {
-    db: u32,
-    commands: BytesMut,
+pub(crate) struct Batch {
+    pub(crate) db: u32,
+    pub(crate) commands: BytesMut,
     /// How many keys they bring.
     keys: u64,
     /// The first command is for the key of the last one before: that has to be executed by then.
     goes_on: bool,
     needs_level: Level,
     /// Of the file, read so far.
-    position: u64,
+    pub(crate) position: u64,
 }
 
 /// An import that somebody wants.
@@ -302,7 +302,7 @@ async fn load_keys(
     ended.map_err(|_| anyhow::anyhow!("the import's thread panicked"))?
 }
 
-fn batches_under_way(maxmemory_bytes: u64) -> usize {
+pub(crate) fn batches_under_way(maxmemory_bytes: u64) -> usize {
     match maxmemory_bytes {
         0 => BATCHES_UNDER_WAY,
         bytes => ((bytes / MAXMEMORY_PER_BATCH) as usize).clamp(1, BATCHES_UNDER_WAY),

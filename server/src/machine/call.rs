@@ -1,5 +1,6 @@
 //! The one way to run a data command: on a view under the shared lock, or in the transaction of a log entry.
 
+use std::cell::RefCell;
 use std::sync::Arc;
 
 use resp::Writer;
@@ -18,8 +19,9 @@ use super::told::Told;
 use crate::acl::Directory;
 use crate::commands::args::Args;
 use crate::commands::context::{ReadContext, WriteContext};
+use crate::commands::effects::{Effects, Write};
 use crate::commands::error::{CommandError, CommandResult};
-use crate::commands::spec::{DataCommand, DataHandler};
+use crate::commands::spec::{DataCommand, DataHandler, Flags};
 use crate::commands::unchanged::{Probe, Unchanged};
 use crate::tracking::Keeper;
 
@@ -57,6 +59,12 @@ pub struct Circumstances<'r> {
     pub user: &'r [u8],
     /// A script calls the command.
     pub in_script: bool,
+    /// Other replicas execute the entry too.
+    pub has_other_members: bool,
+    /// The command comes from the Redis server that the Region copies.
+    pub is_of_primary: bool,
+    /// Where writes are noted for replicas of Redis, if there are any.
+    pub effects: Option<&'r RefCell<Effects>>,
 }
 
 /// What commands under the shared lock leave to be done when the lock is free.
@@ -232,7 +240,15 @@ impl<'a> Call<'a> {
             None => txn.unfocus(),
         }
         let mut cursor = self.cursor();
-        match self.command.handler.of(self.args) {
+        let is_read_only = txn.dataset().primary().is_some() && !around.is_of_primary;
+        let handler = match self.command.handler {
+            _ if is_read_only && self.command.spec.flags.has(Flags::WRITE) => {
+                return answer(out, |_| Err(CommandError::READ_ONLY));
+            }
+            DataHandler::Either { read, .. } if is_read_only => DataHandler::Read(read),
+            handler => handler.of(self.args),
+        };
+        match handler {
             DataHandler::Read(handler) => {
                 // Drawn by all replicas, or the writes that follow would draw different numbers.
                 let seed = txn.random();
@@ -253,9 +269,19 @@ impl<'a> Call<'a> {
             }
             DataHandler::Write(handler) => {
                 let answered = answer(out, |out| {
-                    let mark = out.mark();
+                    let (mark, changes) = (out.mark(), txn.changes());
                     handler(&mut WriteContext { txn }, &mut cursor, out)?;
                     txn.note_reply(out.since(mark));
+                    if let Some(effects) = around.effects {
+                        let write = Write {
+                            spec: &self.command.spec,
+                            args: self.args,
+                            reply: out.since(mark),
+                            has_event: txn.changes() != changes,
+                            lead: around.lead,
+                        };
+                        effects.borrow_mut().add_write(&write, txn)?;
+                    }
                     Ok(())
                 });
                 around.told.tell(txn);

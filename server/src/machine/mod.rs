@@ -3,6 +3,7 @@
 //! Execution is deterministic: time and randomness come only from the entry's header. An error of this module is fatal, because a replica
 //! that cannot execute an entry must not skip it. An error of a command is its reply, and is the same on every replica.
 
+pub mod backlog;
 pub mod batch;
 pub mod clearing;
 pub mod transaction;
@@ -17,10 +18,12 @@ mod long_run;
 mod notices;
 mod outstanding;
 mod pressure;
+mod primary;
 mod script;
 mod table;
 mod told;
 
+use std::cell::RefCell;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, AtomicU32, Ordering};
 use std::time::Duration;
@@ -40,10 +43,12 @@ use storage::proto::command::{
 
 use crate::acl::Directory;
 use crate::commands::context::ReadContext;
+use crate::commands::effects::Effects;
 use crate::commands::error::CommandResult;
 use crate::commands::waiting::Ready;
 use crate::insight::Insight;
 use crate::tracking::{Keeper, Tracking};
+use backlog::Backlog;
 use told::Told;
 
 pub use call::{Call, Circumstances, Ran, Traces};
@@ -53,6 +58,7 @@ pub use long_run::{LongRun, Running};
 pub use notices::{Notice, Notices};
 pub use outstanding::{Claim, Outstanding, Verdict};
 pub use pressure::Pressure;
+pub use primary::Replicated;
 pub use script::{declares_no_writes, shuns_cluster};
 pub use table::{Lookup, Table, data_commands};
 pub use waits::Waits;
@@ -77,6 +83,8 @@ pub struct Machine {
     tracking: Arc<Tracking>,
     users: Arc<Directory>,
     insight: Arc<Insight>,
+    has_primary: Arc<AtomicBool>,
+    backlog: Arc<Backlog>,
 }
 
 /// For so long a writer keeps new readers out while it waits for the others; then it looks who they are.
@@ -85,8 +93,11 @@ const WRITER_PATIENCE: Duration = Duration::from_millis(20);
 impl Machine {
     /// A machine over the Region's memory.
     pub fn new(dataset: Arc<RwLock<Dataset>>) -> Self {
+        let has_primary = dataset.read().primary().is_some();
         Self {
             dataset,
+            has_primary: Arc::new(has_primary.into()),
+            backlog: Arc::default(),
             cold: Arc::new(AtomicBool::new(true)),
             level: Arc::default(),
             outstanding: Arc::default(),
@@ -234,6 +245,30 @@ impl Machine {
         self.cold.store(dataset.has_cold_keys(), Ordering::Relaxed);
     }
 
+    /// Whether the Region copies a Redis server, so that clients may not write. Takes no lock.
+    #[inline]
+    pub fn has_primary(&self) -> bool {
+        self.has_primary.load(Ordering::Relaxed)
+    }
+
+    fn note_primary(&self, dataset: &Dataset) {
+        self.has_primary
+            .store(dataset.primary().is_some(), Ordering::Relaxed);
+    }
+
+    /// The stream for replicas of Redis.
+    pub fn backlog(&self) -> &Arc<Backlog> {
+        &self.backlog
+    }
+
+    /// For who holds the lock and has put a snapshot in the place of the Region's memory.
+    pub fn note_replaced(&self, dataset: &Dataset) -> storage::Result<()> {
+        self.tracking.replaced();
+        self.backlog.end();
+        self.note_primary(dataset);
+        self.users.apply(dataset.users())
+    }
+
     /// Executes the entry at `index`. With `answer`, returns one response for each of its requests; a replica that nobody
     /// waits at leaves out what only answers.
     pub fn apply(
@@ -278,19 +313,17 @@ impl Machine {
         let mut txn = dataset.begin(index, term, header.now_ms, header.seed);
         txn.set_limits(header.limits.map(Into::into).unwrap_or_default());
         txn.raise_level(Level(entry.raise_level))?;
-        let met = entry.requests.iter().map(|request| &request.expired);
-        for expired in met.chain(entry.delete_expired.as_ref().map(|expired| &expired.keys)) {
-            delete_expired(&mut txn, expired)?;
+        let effects = self.backlog.is_on().then(RefCell::<Effects>::default);
+        if effects.is_some() {
+            txn.record_removals();
         }
-        for evicted in entry.requests.iter().flat_map(|request| &request.evicted) {
-            txn.select(database(evicted.db)?);
-            txn.evict(&evicted.key)?;
-        }
+        remove_keys(&mut txn, &entry)?;
         let told = Told::of_nobody(&self.tracking);
         told.tell(&mut txn);
         told.announce();
         let recognised = self.outstanding.recognise(&entry.requests);
         Execution {
+            machine: self,
             around: Circumstances {
                 lead: Lead::new(header.now_ms, header.ahead_ms),
                 makes_replies: answer.is_some() || !recognised.is_empty(),
@@ -302,13 +335,16 @@ impl Machine {
                 users: &self.users,
                 user: &[],
                 in_script: false,
+                has_other_members: header.has_other_members,
+                is_of_primary: false,
+                effects: effects.as_ref(),
             },
             txn,
             replies: BytesMut::new(),
             still_waits: false,
             executed: 0,
             answers: Answers {
-                answer,
+                answer: answer.map(|answer| answer as &mut dyn FnMut(_)),
                 outstanding: &self.outstanding,
                 recognised,
                 waiting: Vec::new(),
@@ -316,6 +352,9 @@ impl Machine {
             },
         }
         .run(&entry.requests)?;
+        if let Some(effects) = effects {
+            self.backlog.append(index, effects.into_inner().finish());
+        }
         if let Some(check) = entry.state_check {
             dataset.judge(LogIndex(check.agreed_index), check.agreed_digest)?;
             dataset.check(u16::try_from(check.from_slot).unwrap_or(0))?;
@@ -339,6 +378,7 @@ type Decoded<'a> = (usize, batch::Arguments<'a>);
 
 /// The requests of one entry, being executed.
 struct Execution<'d, 'a> {
+    machine: &'a Machine,
     txn: Txn<'d>,
     around: Circumstances<'a>,
     /// Of the present request.
@@ -384,11 +424,13 @@ impl Execution<'_, '_> {
     fn run(mut self, requests: &[Request]) -> storage::Result<()> {
         let mut window: SmallVec<[Decoded<'_>; WARM_KEYS]> = SmallVec::new();
         let mut current = 0;
+        self.end_step();
         for (number, request) in requests.iter().enumerate() {
             if request.transaction.is_some()
                 || request.waiting.is_some()
                 || request.users.is_some()
                 || request.upload.is_some()
+                || request.primary.is_some()
             {
                 self.execute(requests, &mut window, &mut current)?;
                 for request in &requests[current..number] {
@@ -408,6 +450,10 @@ impl Execution<'_, '_> {
                         upload: Some(upload),
                         ..
                     } => self.upload(request, upload)?,
+                    Request {
+                        primary: Some(step),
+                        ..
+                    } => self.primary_step(request, step)?,
                     _ => self.serve(request)?,
                 }
                 continue;
@@ -450,6 +496,7 @@ impl Execution<'_, '_> {
             }
             let request = &requests[number];
             self.command(request, request.db, &args)?;
+            self.end_step();
         }
         if self.executed >= COMMANDS_PER_ANSWER {
             self.executed = 0;
@@ -458,8 +505,19 @@ impl Execution<'_, '_> {
         Ok(())
     }
 
+    /// Replicas of Redis execute what was done since the last call as one step.
+    #[inline]
+    fn end_step(&mut self) {
+        if let Some(effects) = self.around.effects {
+            let mut effects = effects.borrow_mut();
+            effects.add_removals(&mut self.txn);
+            effects.end_step();
+        }
+    }
+
     /// The request is executed: its replies go to whoever waits.
     fn respond(&mut self, request: &Request) {
+        self.end_step();
         self.around.told.by(request.client).announce();
         if self.around.makes_replies {
             let replies = self.replies.split().freeze();
@@ -568,6 +626,23 @@ fn taken_by<'a>(window: &[Decoded<'a>]) -> Option<(&'a [u8], Taken)> {
 pub fn ahead<'a>(args: &'a [&'a [u8]]) -> Option<Ahead<'a>> {
     let (key, args) = args.get(1..)?.split_first()?;
     Some((key, args))
+}
+
+/// Removes the keys that an entry names as expired or evicted.
+fn remove_keys(txn: &mut Txn<'_>, entry: &RaftCmdRequest) -> storage::Result<()> {
+    // REPLICAOF came first.
+    if txn.dataset().primary().is_some() {
+        return Ok(());
+    }
+    let met = entry.requests.iter().map(|request| &request.expired);
+    for expired in met.chain(entry.delete_expired.as_ref().map(|expired| &expired.keys)) {
+        delete_expired(txn, expired)?;
+    }
+    for evicted in entry.requests.iter().flat_map(|request| &request.evicted) {
+        txn.select(database(evicted.db)?);
+        txn.evict(&evicted.key)?;
+    }
+    Ok(())
 }
 
 /// Removes keys whose time has come, unless they were given another time or removed since this was proposed.

@@ -16,7 +16,9 @@ use resp::{Protocol, Writer};
 use storage::dataset::{Program, Programs, Txn, View};
 use storage::ids::DbIndex;
 use storage::lead::Lead;
-use storage::level::{CLIENTS, INSIGHT, Level, PUBLISHING_SCRIPTS, USERS};
+use storage::level::{
+    CLIENTS, INSIGHT, Level, NO_LOCAL_FIGURES, PUBLISHING_SCRIPTS, REPLICATION, USERS,
+};
 use storage::proto::command::Lack;
 use storage::random;
 
@@ -53,8 +55,14 @@ const NEWER_NAMES: &[(&str, Level)] = &[
     ("memory|malloc-stats", INSIGHT),
     ("memory|purge", INSIGHT),
     ("memory|stats", INSIGHT),
+    ("migrate", REPLICATION),
     ("module", INSIGHT),
     ("pfselftest", INSIGHT),
+    ("psync", REPLICATION),
+    ("raft.backup", REPLICATION),
+    ("replicaof", REPLICATION),
+    ("restore-asking", REPLICATION),
+    ("slaveof", REPLICATION),
     ("slowlog", INSIGHT),
 ];
 
@@ -124,6 +132,8 @@ struct Running {
     lead: Lead,
     lack: Lack,
     has_written: bool,
+    /// It has read a figure that differs between replicas. From there on it may run differently on each, and must change nothing.
+    has_diverged: bool,
     called: Called,
     /// As far as scripts may publish.
     level: Level,
@@ -189,11 +199,13 @@ impl Running {
             let publishes = matches!(own, Own::Publish(_));
             return match arity(*wanted) {
                 true if publishes && self.rights.reads_only => Err(CommandError::reply(WRITES)),
+                true if publishes && self.has_diverged => Err(CommandError::reply(DIVERGED)),
                 true => self.permit(args).map(|()| ScriptCall::Own(*own)),
                 false => Err(wrong_number),
             };
         }
-        let Some(call) = Call::find(args) else {
+        let Some(call) = Call::find(args).filter(|call| call.command.spec.level <= self.level)
+        else {
             let is_elsewhere = data_commands().by_name(name).is_none() && self.is_command(name);
             return Err(CommandError::reply(if is_elsewhere {
                 "ERR This Redis command is not allowed from script"
@@ -213,6 +225,9 @@ impl Running {
         self.permit(args)?;
         if self.rights.reads_only && spec.flags.has(Flags::WRITE) {
             return Err(CommandError::reply(WRITES));
+        }
+        if self.has_diverged && call.writes() {
+            return Err(CommandError::reply(DIVERGED));
         }
         self.check_room(spec.flags)?;
         Ok(ScriptCall::Data(call))
@@ -295,6 +310,9 @@ impl Running {
 }
 
 const WRITES: &str = "ERR Write commands are not allowed from read-only scripts.";
+
+const DIVERGED: &str = "ERR Write commands not allowed after OBJECT IDLETIME, OBJECT FREQ or MEMORY USAGE, which differ between nodes. \
+                        Read them first, and pass them to the script as arguments";
 
 fn write_error(error: CommandError, out: &mut Writer<'_>) -> storage::Result<()> {
     match error {
@@ -519,6 +537,7 @@ pub(super) fn read(
             // A write is given up in any case.
             lack: Lack::Nothing,
             has_written: false,
+            has_diverged: false,
             called: Called::new(traces.is_monitored),
             level: view.dataset().level(),
             published: None,
@@ -574,6 +593,8 @@ struct Applying<'t, 'a> {
     function: Option<String>,
     around: &'t Circumstances<'t>,
     has_paused: bool,
+    /// The entry's seed when the script diverged. Later commands go on with it.
+    common_seed: Option<u64>,
     /// The engine's error, which ends the process.
     failed: Option<storage::Error>,
 }
@@ -596,9 +617,16 @@ impl Host for Applying<'_, '_> {
             ..*self.around
         };
         let outcome = self.running.answer(args, protocol, reply, |db, call, out| {
+            if call.command.conduct.is_local
+                && around.has_other_members
+                && txn.level() >= NO_LOCAL_FIGURES
+            {
+                self.common_seed.get_or_insert(*txn.seed_mut());
+            }
             txn.select(db);
             call.apply(txn, &around, out).map(|()| Ran::Answered)
         });
+        self.running.has_diverged = self.common_seed.is_some();
         outcome.map(|_| ()).map_err(|error| {
             self.failed = Some(error);
             Stop
@@ -658,6 +686,7 @@ pub(super) fn apply(
             lead: around.lead,
             lack: around.lack,
             has_written: false,
+            has_diverged: false,
             called: Called::new(around.makes_replies && around.called.monitors().is_any()),
             level: txn.level(),
             published: Some(Vec::new()),
@@ -667,6 +696,7 @@ pub(super) fn apply(
         function: found.name(),
         around,
         has_paused: false,
+        common_seed: None,
         failed: None,
     };
     let start = out.mark();
@@ -683,6 +713,9 @@ pub(super) fn apply(
     }
     if host.has_paused {
         around.long_run.has_written();
+    }
+    if let Some(seed) = host.common_seed {
+        *txn.seed_mut() = seed;
     }
     txn.select(db);
     match (outcome.ending, failed) {

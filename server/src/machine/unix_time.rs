@@ -36,6 +36,7 @@ const COMMANDS: &[(&str, TimeArgument)] = &[
     ("hgetex", TimeArgument::Option(2, AT)),
     ("hsetex", TimeArgument::Option(2, AT)),
     ("restore", TimeArgument::Restore),
+    ("restore-asking", TimeArgument::Restore),
     ("xclaim", TimeArgument::Option(5, &[("TIME", 1, "TIME")])),
 ];
 

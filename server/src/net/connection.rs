@@ -1,7 +1,6 @@
 //! One connection, from its first byte to its close.
 
-use std::fs::File;
-use std::io::{self, Read as _};
+use std::io;
 use std::os::fd::{AsFd, BorrowedFd};
 use std::sync::Arc;
 use std::time::Duration;
@@ -16,6 +15,7 @@ use tokio_rustls::TlsStream;
 use super::permissions::until_outdated;
 use super::pipeline::Pipeline;
 use super::registered::Registered;
+use super::replica;
 use super::round::{Round, note_bytes};
 use super::tally::Tally;
 use crate::acl::DEFAULT_USER;
@@ -220,31 +220,27 @@ impl<S: Socket> Connection<S> {
             };
             client.note_busy(false);
             self.flush().await?;
-            let file = client.rdb.lock().file.take();
-            if let Some(file) = file {
-                self.send_file(file).await?;
+            if client.replica.lock().is_served {
+                Box::pin(self.serve_replica()).await?;
                 self.session.closing = true;
             }
         }
         Ok(())
     }
 
-    /// Sends a file as it is. It has just been written, so reading it does not wait for the disk.
-    async fn send_file(&mut self, mut file: File) -> io::Result<()> {
+    /// Until the replica is done or killed, or its user is deleted.
+    async fn serve_replica(&mut self) -> io::Result<()> {
         let client = Arc::clone(&self.session.client);
-        let mut buffer = vec![0; KEEP_BYTES];
-        loop {
-            let read = file.read(&mut buffer)?;
-            if read == 0 {
-                return Ok(());
-            }
+        let mut serving = std::pin::pin!(replica::serve(&self.shared, &client, &mut self.stream));
+        while !self.session.closing {
             tokio::select! {
                 biased;
-                written = self.stream.write_all(&buffer[..read]) => written?,
-                () = client.until_killed() => return Err(killed()),
+                ended = &mut serving => return ended,
+                _ = client.until_done() => return Err(killed()),
+                () = until_outdated(&self.shared, &self.session) => users::follow(&self.shared, &mut self.session, false),
             }
-            note_bytes(&self.shared, 0, read);
         }
+        Ok(())
     }
 
     fn write_protocol_error(&mut self, error: &resp::ProtocolError) {

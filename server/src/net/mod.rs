@@ -18,6 +18,7 @@ mod permissions;
 mod pipeline;
 mod publish;
 mod registered;
+mod replica;
 mod replies;
 mod round;
 mod sentinel;

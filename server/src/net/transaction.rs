@@ -100,7 +100,10 @@ impl Round<'_> {
             self.refuse_at_gate(&args, CommandError::MULTI_REFUSED);
             return at + 1;
         }
-        if entry.spec.flags.has(Flags::NO_MULTI) {
+        // MIGRATE waits for another server, so it cannot be part of one entry.
+        let writes_on_its_own =
+            matches!(entry.runs, Runs::Admin(_)) && entry.spec.flags.has(Flags::WRITE);
+        if entry.spec.flags.has(Flags::NO_MULTI) || writes_on_its_own {
             let error = CommandError::reply("ERR Command not allowed inside a transaction");
             self.refuse_at_gate(&args, error);
             return at + 1;

@@ -392,8 +392,7 @@ impl ApplyWorker {
                     let mut place = self.machine.change();
                     dataset.succeed(&place);
                     *place = dataset;
-                    self.machine.tracking().replaced();
-                    self.machine.users().apply(place.users())
+                    self.machine.note_replaced(&place)
                 });
                 allocator::ask_all();
                 self.loading = true;

@@ -305,6 +305,7 @@ impl Peer {
             now_ms: self.time.at(now),
             ahead_ms: self.time.lead_ms(),
             seed: mix(mix(self.config.seed ^ index.get()) ^ self.raw.raft.term),
+            has_other_members: self.raw.raft.prs().iter().len() > 1,
             limits: self.config.limits.message(),
         }
     }

@@ -4,7 +4,6 @@ use super::Queue;
 use super::blocked::Blocked;
 use super::ids;
 use std::collections::BTreeMap;
-use std::fs::File;
 use std::future::poll_fn;
 use std::io;
 use std::net::{IpAddr, SocketAddr};
@@ -88,8 +87,8 @@ pub struct Client {
     pub listens: AtomicBool,
     /// Its command waits for the end of CLIENT PAUSE.
     pub is_paused: AtomicBool,
-    /// What SYNC needs to know and answers with.
-    pub rdb: Mutex<RdbLink>,
+    /// What it has asked for as a replica.
+    pub replica: Mutex<ReplicaWishes>,
     /// What it has subscribed to.
     pub subscribed: pubsub::Counts,
     /// Messages for it.
@@ -148,13 +147,21 @@ pub struct Buffers {
     pub output_room: usize,
 }
 
-/// A connection that asks for an RDB file.
-#[derive(Debug, Default)]
-pub struct RdbLink {
-    /// It said that it is a replica of Redis.
-    pub is_replica: bool,
-    /// The file to be sent behind the reply that announces its length.
-    pub file: Option<File>,
+/// What a connection has said with REPLCONF, SYNC and PSYNC.
+#[derive(Clone, Debug, Default)]
+pub struct ReplicaWishes {
+    /// Where it listens, if not at the address that it connects from.
+    pub host: Option<String>,
+    /// 0 if it has not told.
+    pub port: u16,
+    /// It wants no writes behind the RDB file.
+    pub file_only: bool,
+    /// It wants no keys in it.
+    pub functions_only: bool,
+    /// The arguments of PSYNC: a stream's id, and the number of the first byte that it lacks.
+    pub resumes: Option<(Vec<u8>, i64)>,
+    /// It has sent SYNC or PSYNC, and is no ordinary client any more.
+    pub is_served: bool,
 }
 
 /// Names that a client gave itself.
@@ -185,7 +192,7 @@ impl Client {
             listens: AtomicBool::new(false),
             is_paused: AtomicBool::new(false),
             users_version: AtomicU64::new(0),
-            rdb: Mutex::default(),
+            replica: Mutex::default(),
             subscribed: pubsub::Counts::default(),
             mailbox: Arc::new(pubsub::Mailbox::new(id)),
             db: AtomicU8::new(0),

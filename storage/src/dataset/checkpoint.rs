@@ -11,7 +11,7 @@ use super::record::{self, ParsedKey, PhysicalDb, RecordKey};
 use super::system;
 use super::write_set::{FrozenSet, Pending, WriteSet, rank_records};
 use crate::engine::Engine;
-use crate::ids::{DB_COUNT, LogIndex};
+use crate::ids::{ALL_DB_COUNT, LogIndex};
 use crate::proto::store::{PeerState, RegionLocalState};
 use crate::{Result, keys};
 
@@ -22,7 +22,7 @@ pub(super) struct Frozen {
     system: Vec<(Bytes, Option<Bytes>)>,
     /// By physical database.
     sets: Vec<FrozenSet>,
-    flushed_at: [LogIndex; DB_COUNT as usize],
+    flushed_at: [LogIndex; ALL_DB_COUNT as usize],
 }
 
 impl Frozen {
@@ -57,7 +57,7 @@ pub struct Checkpoint {
 /// A durable checkpoint, for [`Dataset::checkpoint_done`].
 pub struct CheckpointDone {
     index: LogIndex,
-    flushed_at: [LogIndex; DB_COUNT as usize],
+    flushed_at: Box<[LogIndex; ALL_DB_COUNT as usize]>,
 }
 
 impl Checkpoint {
@@ -97,7 +97,7 @@ impl Checkpoint {
         engine.try_ingest(&mut system.chain(data))?;
         Ok(CheckpointDone {
             index: self.frozen.index,
-            flushed_at: self.frozen.flushed_at,
+            flushed_at: Box::new(self.frozen.flushed_at),
         })
     }
 }
@@ -248,7 +248,7 @@ impl Dataset {
 /// drop them. Cheap to clone; all clones agree. Made before the engine is opened, then given to [`Dataset::set_obsolete`].
 #[derive(Clone, Default)]
 pub struct Obsolete {
-    flushed_at: Arc<[AtomicU64; DB_COUNT as usize]>,
+    flushed_at: Arc<[AtomicU64; ALL_DB_COUNT as usize]>,
 }
 
 impl Obsolete {
@@ -266,7 +266,7 @@ impl Obsolete {
     }
 
     /// Answers whether something changed.
-    pub(super) fn set(&self, flushed_at: &[LogIndex; DB_COUNT as usize]) -> bool {
+    pub(super) fn set(&self, flushed_at: &[LogIndex; ALL_DB_COUNT as usize]) -> bool {
         let mut changed = false;
         for (shared, index) in self.flushed_at.iter().zip(flushed_at) {
             changed |= shared.swap(index.get(), Ordering::Relaxed) != index.get();

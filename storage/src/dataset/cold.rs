@@ -14,7 +14,7 @@ use super::entry::{Entry, Flat, Value};
 use super::loading::LOADED_PARTS;
 use super::position::Position;
 use super::record::{self, ElementPlace, ParsedKey, PhysicalDb, RecordKey, Stored, elements_of};
-use crate::ids::{DB_COUNT, LogIndex, SLOT_COUNT};
+use crate::ids::{ALL_DB_COUNT, LogIndex, SLOT_COUNT};
 use crate::{Error, Result, keys, random};
 
 /// Keys that may be noted between two calls of [`Dataset::promote`]; further ones stay on disk.
@@ -99,7 +99,7 @@ impl DiskPosition {
 
     /// The beginning of the next database's records of the slot, or of the next slot.
     pub(super) fn next_database(self) -> Self {
-        let (slot, db) = if self.db + 1 < DB_COUNT {
+        let (slot, db) = if self.db + 1 < ALL_DB_COUNT {
             (self.slot, self.db + 1)
         } else {
             (self.slot + 1, 0)
@@ -276,7 +276,7 @@ impl Dataset {
             // All keys of one place are loaded together, or the next call would not know where to go on.
             if resumed
                 && (seen >= budget
-                    || (db.0 < DB_COUNT && self.database(db).is_complete(place.slot)))
+                    || (db.0 < ALL_DB_COUNT && self.database(db).is_complete(place.slot)))
             {
                 return Ok(seen);
             }
@@ -294,7 +294,7 @@ impl Dataset {
         rest: &[u8],
         value: &Bytes,
     ) -> Result<()> {
-        if db.0 >= DB_COUNT {
+        if db.0 >= ALL_DB_COUNT {
             return Err(Error::corrupt("record key", format!("database {}", db.0)));
         }
         let stored = Stored::decode(value)?;
@@ -324,7 +324,7 @@ impl Dataset {
         let incomplete = |slot: u16, db: u8| !self.database(PhysicalDb(db)).is_complete(slot);
         (from.slot..SLOT_COUNT).find_map(|slot| {
             let first = if slot == from.slot { from.db } else { 0 };
-            let db = (first..DB_COUNT).find(|&db| incomplete(slot, db))?;
+            let db = (first..ALL_DB_COUNT).find(|&db| incomplete(slot, db))?;
             let same = slot == from.slot && db == from.db;
             Some(DiskPosition {
                 slot,
@@ -394,7 +394,7 @@ impl Dataset {
     /// Drops every object that is on disk as it is, whatever the limit. Answers how many.
     pub fn drop_all_clean(&mut self) -> usize {
         let mut dropped = 0;
-        for db in (0..DB_COUNT).map(PhysicalDb) {
+        for db in (0..ALL_DB_COUNT).map(PhysicalDb) {
             let slots: Vec<u16> = self.used_slots(db, 0).collect();
             dropped += slots
                 .into_iter()
@@ -410,7 +410,7 @@ impl Dataset {
         let mut sample = Vec::new();
         let mut entries = 0;
         // Once round at most, from the place where the last sample ended.
-        for _ in 0..=DB_COUNT {
+        for _ in 0..=ALL_DB_COUNT {
             let db = PhysicalDb(self.hand.db);
             let mut full = None;
             for slot in self.used_slots(db, self.hand.slot) {
@@ -429,7 +429,7 @@ impl Dataset {
                 return Some((sample, entries));
             }
             self.hand = Hand {
-                db: (db.0 + 1) % DB_COUNT,
+                db: (db.0 + 1) % ALL_DB_COUNT,
                 slot: 0,
             };
         }

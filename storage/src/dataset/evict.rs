@@ -20,7 +20,7 @@ use super::database::SlotTable;
 use super::entry::Entry;
 use super::object::is_expired;
 use super::record::PhysicalDb;
-use crate::ids::{DB_COUNT, DbIndex, SLOT_COUNT};
+use crate::ids::{ALL_DB_COUNT, DbIndex, SLOT_COUNT};
 use crate::random;
 
 /// Keys that are compared.
@@ -155,7 +155,7 @@ impl Dataset {
     /// Whether limit and policy say that keys are deleted when memory is full. [`Self::is_cache`] says whether these may be.
     #[inline]
     pub fn is_meant_as_cache(&self) -> bool {
-        self.eviction.policy.evicts() && self.maxmemory_bytes > 0
+        self.eviction.policy.evicts() && self.maxmemory_bytes > 0 && self.primary.is_none()
     }
 
     /// Whether keys are deleted when memory is full.
@@ -369,7 +369,7 @@ impl Dataset {
         chooser: &mut Chooser,
         may_go: impl Fn(&Entry) -> bool,
     ) -> Vec<(PhysicalDb, &Entry)> {
-        let databases = (0..DB_COUNT).map(PhysicalDb);
+        let databases = (0..ALL_DB_COUNT).map(PhysicalDb);
         let used: Vec<PhysicalDb> = databases
             .filter(|&db| self.database(db).resident > 0)
             .collect();
@@ -398,7 +398,7 @@ impl Dataset {
         chooser: &mut Chooser,
         random: &mut u64,
     ) -> Vec<(PhysicalDb, &Entry)> {
-        let databases = || (0..DB_COUNT).map(PhysicalDb);
+        let databases = || (0..ALL_DB_COUNT).map(PhysicalDb);
         let (mut all, mut expiring) = (0, 0);
         for database in &self.databases {
             all += database.resident;

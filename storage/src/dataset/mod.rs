@@ -31,7 +31,7 @@
 //! | collections on disk, under the lock | `part` |
 //! | collections, without the lock | `loading` (whole), `fetching` (a part for one reader), `snapshot`, `prepared` (for RESTORE) |
 //! | limits of memory | `evict`, `headroom` |
-//! | commands | `view` (reads), `txn` (writes), `object`, `warm` (prefetching), `programs` (scripts), `users` |
+//! | commands | `view` (reads), `txn` (writes), `object`, `warm` (prefetching), `programs` (scripts), `users`, `primary` (REPLICAOF) |
 //! | observers | `watch`, `changed`, `check` (digests), `stats` |
 
 mod access;
@@ -56,6 +56,7 @@ mod object;
 mod part;
 mod position;
 mod prepared;
+mod primary;
 mod programs;
 mod record;
 mod run;
@@ -97,7 +98,7 @@ pub use prepared::{Offer, Preparation, PreparedValue};
 pub use programs::{Digest, Program, Programs};
 pub use stats::DatasetStats;
 pub use sweep::{SweepCursor, Swept};
-pub use txn::{Event, Expiry, MISSED, Txn};
+pub use txn::{Event, Expiry, MISSED, Removal, Txn};
 pub use users::StoredUsers;
 pub use view::{ScannedKey, View};
 pub use warm::{Ahead, Taken};
@@ -106,11 +107,11 @@ pub use watch::{KeyFingerprint, Watch};
 pub use crate::prefetch::WARM_KEYS;
 
 use crate::engine::{Engine, Reader};
-use crate::ids::{DB_COUNT, DbIndex, LogIndex, RegionId, Term};
+use crate::ids::{ALL_DB_COUNT, DbIndex, LogIndex, RegionId, Term};
 use crate::level::{self, Level};
 use crate::proto::command::ExpiredKey;
 use crate::proto::raft::ConfState;
-use crate::proto::store::{RaftApplyState, Region};
+use crate::proto::store::{Primary, RaftApplyState, Region};
 use crate::types::KeyHasher;
 use crate::{Error, Result, keys};
 
@@ -145,9 +146,9 @@ pub struct Dataset {
     eviction: evict::Eviction,
     loads: loading::Loads,
     /// The physical database of each logical one.
-    mapping: [record::PhysicalDb; DB_COUNT as usize],
+    mapping: [record::PhysicalDb; ALL_DB_COUNT as usize],
     /// By physical number.
-    databases: [database::Database; DB_COUNT as usize],
+    databases: [database::Database; ALL_DB_COUNT as usize],
     /// As of the last entry executed.
     applied: RaftApplyState,
     checkpoint_index: LogIndex,
@@ -170,6 +171,7 @@ pub struct Dataset {
     programs: programs::Programs,
     users: StoredUsers,
     has_new_users: bool,
+    primary: Option<Primary>,
     uploads: uploads::Uploads,
     prepared: Arc<prepared::Offers>,
     watchers: Arc<watch::Watchers>,
@@ -248,6 +250,7 @@ impl Dataset {
             programs: programs::Programs::default(),
             users: StoredUsers::default(),
             has_new_users: false,
+            primary: None,
             uploads: uploads::Uploads::new(),
             prepared: Arc::default(),
             watchers: Arc::default(),
@@ -328,6 +331,7 @@ impl Dataset {
     /// leader proposes to delete. Keys that are only on disk are invisible from their time on; [`Self::expired_on_disk`] finds
     /// them.
     pub fn expired(&self, now_ms: u64, limit: usize) -> Vec<ExpiredKey> {
+        let now_ms = self.removal_time_ms(now_ms);
         let mut found: Vec<ExpiredKey> = Vec::new();
         for (db, &physical) in (0u32..).zip(&self.mapping) {
             let database = self.database(physical);
@@ -391,7 +395,7 @@ impl Dataset {
     fn physical(&self, db: DbIndex) -> record::PhysicalDb {
         #[expect(
             clippy::indexing_slicing,
-            reason = "a DbIndex above 15 is a caller's mistake that must not pass"
+            reason = "a DbIndex out of range is a caller's mistake that must not pass"
         )]
         self.mapping[usize::from(db.get())]
     }

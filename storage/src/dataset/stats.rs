@@ -4,7 +4,7 @@ use std::sync::atomic::{AtomicU64, Ordering};
 
 use super::checkpoint::Frozen;
 use super::{Dataset, Garbage};
-use crate::ids::{DB_COUNT, SLOT_COUNT};
+use crate::ids::{DB_COUNT, DbIndex, SLOT_COUNT};
 
 const DBS: usize = DB_COUNT as usize;
 
@@ -91,7 +91,8 @@ impl Dataset {
 
     /// Figures for INFO.
     pub fn stats(&self) -> DatasetStats {
-        let databases = self.mapping.map(|physical| self.database(physical));
+        let databases: [_; DBS] =
+            std::array::from_fn(|db| self.database(self.physical(DbIndex(db as u8))));
         let discarded = databases
             .iter()
             .map(|database| database.discarded.len() as u64);

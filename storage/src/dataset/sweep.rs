@@ -8,7 +8,7 @@ use super::fetching::UnreadKey;
 use super::object::is_expired;
 use super::position::Position;
 use super::record::{self, ParsedKey, PhysicalDb, RecordKey, Stored};
-use crate::ids::{DB_COUNT, DbIndex, SLOT_COUNT};
+use crate::ids::{ALL_DB_COUNT, DbIndex, SLOT_COUNT};
 use crate::proto::command::ExpiredKey;
 use crate::{Error, Result, keys};
 
@@ -43,6 +43,7 @@ impl Dataset {
     /// Looks at about `budget` records on disk, of slots that are not wholly in memory, for keys that have expired at
     /// `now_ms`, and hashes of which fields have; of large ones, all fields.
     pub fn expired_on_disk(&self, from: SweepCursor, now_ms: u64, budget: usize) -> Result<Swept> {
+        let now_ms = self.removal_time_ms(now_ms);
         let mut swept = Swept::default();
         let mut place = from.0;
         while swept.cost < budget {
@@ -73,7 +74,7 @@ impl Dataset {
                 // Elements stand after all keys of their slot and database.
                 return Ok(last.next_database());
             };
-            if db.0 >= DB_COUNT {
+            if db.0 >= ALL_DB_COUNT {
                 return Err(Error::corrupt("record key", format!("database {}", db.0)));
             }
             let place = DiskPosition::of(db, position);

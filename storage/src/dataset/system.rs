@@ -2,7 +2,8 @@
 //!
 //! | name | value |
 //! |---|---|
-//! | `d` | format, then the physical database of each logical one, then per physical database: `flushed_at`, keys that expire |
+//! | `d` | format, then the physical database of each logical one, then per physical database: `flushed_at`, keys that expire; then the same of the staging databases, once they were used |
+//! | `r` | Primary; absent without REPLICAOF |
 //! | `n` db:u8 chunk:u8 | keys per slot of 128 slots; absent when all are 0 |
 //! | `w` | the newest changes, so that all replicas decide alike whether a watched key has changed; from level 2 on |
 //! | `s` digest:20 | a script: which of those that may go it is, from 1 on, or 0; the source |
@@ -12,21 +13,28 @@
 //! | `g` slot:u16 db:u8 incarnation:u64 | a large collection that is gone; its elements are to be deleted |
 
 use bytes::Bytes;
+use prost::Message;
 
 use super::Dataset;
 use super::cleanup;
+use super::database::Database;
 use super::programs::{LIBRARY, SCRIPT};
 use super::record::{PhysicalDb, put_varint, take_varint};
 use super::uploads;
 use super::users::StoredUsers;
 use super::watch::RecentChanges;
-use crate::ids::{DB_COUNT, LogIndex, RegionId};
+use crate::ids::{ALL_DB_COUNT, DB_COUNT, LogIndex, RegionId};
+use crate::proto::store::Primary;
 use crate::{Error, Result, keys, level};
+
+/// The databases of clients, or the staging ones.
+const HALF: usize = DB_COUNT as usize;
 
 const FORMAT: u8 = 1;
 const STATE: &[u8] = b"d";
 const COUNTS: u8 = b'n';
 const UPLOADS: &[u8] = b"p";
+const PRIMARY: &[u8] = b"r";
 const USERS: &[u8] = b"u";
 const RECENT: &[u8] = b"w";
 
@@ -46,6 +54,13 @@ pub(super) fn records(dataset: &mut Dataset) -> Vec<(Bytes, Option<Bytes>)> {
             keys::system_record(region, UPLOADS),
             uploads::encode(&dataset.uploads),
         ));
+    }
+    if dataset.level() >= level::REPLICATION {
+        let primary = dataset
+            .primary
+            .as_ref()
+            .map(|primary| primary.encode_to_vec().into());
+        records.push((keys::system_record(region, PRIMARY), primary));
     }
     if std::mem::take(&mut dataset.has_new_users) {
         records.push((
@@ -75,10 +90,24 @@ pub(super) fn records(dataset: &mut Dataset) -> Vec<(Bytes, Option<Bytes>)> {
 
 fn encode_state(dataset: &Dataset) -> Bytes {
     let mut bytes = vec![FORMAT];
-    bytes.extend(dataset.mapping.iter().map(|physical| physical.0));
-    for database in &dataset.databases {
-        put_varint(&mut bytes, database.flushed_at.get());
-        put_varint(&mut bytes, database.expiring);
+    // Older versions know no staging databases, and refuse a record that has them.
+    let is_used = |database: &Database| database.flushed_at.get() > 0 || database.expiring > 0;
+    let has_staged = dataset.databases.iter().skip(HALF).any(is_used)
+        || dataset
+            .mapping
+            .iter()
+            .take(HALF)
+            .any(|physical| physical.0 >= DB_COUNT);
+    let halves = dataset
+        .mapping
+        .chunks(HALF)
+        .zip(dataset.databases.chunks(HALF));
+    for (mapping, databases) in halves.take(1 + usize::from(has_staged)) {
+        bytes.extend(mapping.iter().map(|physical| physical.0));
+        for database in databases {
+            put_varint(&mut bytes, database.flushed_at.get());
+            put_varint(&mut bytes, database.expiring);
+        }
     }
     bytes.into()
 }
@@ -96,6 +125,11 @@ pub(super) fn load(dataset: &mut Dataset) -> Result<()> {
                 dataset.users = StoredUsers::decode(&value)
                     .ok_or_else(|| Error::corrupt("users", "no version"))?;
             }
+            Some(PRIMARY) => {
+                let primary = Primary::decode(value)
+                    .map_err(|error| Error::corrupt("primary", error.to_string()))?;
+                dataset.primary = Some(primary);
+            }
             Some(UPLOADS) => {
                 dataset.uploads = uploads::decode(&value)
                     .ok_or_else(|| Error::corrupt("uploads", format!("{value:02x?}")))?;
@@ -109,7 +143,7 @@ pub(super) fn load(dataset: &mut Dataset) -> Result<()> {
                 let loaded = dataset.programs.load(program, &value);
                 loaded.ok_or_else(|| Error::corrupt("script", format!("{program:02x?}")))?;
             }
-            Some(&[COUNTS, db, chunk]) if db < DB_COUNT => dataset
+            Some(&[COUNTS, db, chunk]) if db < ALL_DB_COUNT => dataset
                 .database_mut(PhysicalDb(db))
                 .counts
                 .load_chunk(chunk, &value)
@@ -145,21 +179,26 @@ fn decode_state(dataset: &mut Dataset, value: &[u8]) -> Result<()> {
             known: FORMAT.into(),
         });
     }
-    for physical in &mut dataset.mapping {
-        let (&number, rest) = input
-            .split_first()
-            .filter(|(number, _)| **number < DB_COUNT)
-            .ok_or_else(corrupt)?;
-        *physical = PhysicalDb(number);
-        input = rest;
+    for (mapping, databases) in dataset
+        .mapping
+        .chunks_mut(HALF)
+        .zip(dataset.databases.chunks_mut(HALF))
+    {
+        for physical in mapping {
+            let (&number, rest) = input
+                .split_first()
+                .filter(|(number, _)| **number < ALL_DB_COUNT)
+                .ok_or_else(corrupt)?;
+            *physical = PhysicalDb(number);
+            input = rest;
+        }
+        for database in databases {
+            database.flushed_at = LogIndex(take_varint(&mut input).ok_or_else(corrupt)?);
+            database.expiring = take_varint(&mut input).ok_or_else(corrupt)?;
+        }
+        if input.is_empty() {
+            return Ok(());
+        }
     }
-    for database in &mut dataset.databases {
-        database.flushed_at = LogIndex(take_varint(&mut input).ok_or_else(corrupt)?);
-        database.expiring = take_varint(&mut input).ok_or_else(corrupt)?;
-    }
-    if input.is_empty() {
-        Ok(())
-    } else {
-        Err(corrupt())
-    }
+    Err(corrupt())
 }

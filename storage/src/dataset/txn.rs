@@ -4,6 +4,7 @@ mod collections;
 mod fields;
 mod keyspace;
 mod parts;
+mod primary;
 mod recent;
 mod strings;
 mod transfer;
@@ -54,6 +55,17 @@ pub struct Event {
     pub key: Box<[u8]>,
 }
 
+/// What expiry or eviction has removed. A replica of Redis removes nothing on its own, and has to be told.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct Removal {
+    /// The logical database.
+    pub db: DbIndex,
+    /// The key.
+    pub key: Box<[u8]>,
+    /// Of a hash; `None` for the whole key.
+    pub fields: Option<Vec<Vec<u8>>>,
+}
+
 /// Executes one log entry. Everything here is deterministic: the same entries on the same state give the same state.
 ///
 /// A key that has expired at the entry's time is removed when it is met, which is counted and noted as an event.
@@ -66,6 +78,9 @@ pub struct Txn<'a> {
     physical: PhysicalDb,
     index: LogIndex,
     now_ms: u64,
+    expiry_ms: u64,
+    /// See [`Self::record_removals`].
+    removals: Option<Vec<Removal>>,
     seed: u64,
     touches: bool,
     /// What is changed is no change for who watches the key.
@@ -104,6 +119,8 @@ impl<'a> Txn<'a> {
             physical,
             index,
             now_ms,
+            expiry_ms: now_ms,
+            removals: None,
             seed,
             touches: true,
             quiet: false,
@@ -168,9 +185,37 @@ impl<'a> Txn<'a> {
         self.now_ms
     }
 
+    /// Keys and fields that expire before this time are gone. It is the entry's time, except for [`Self::hold_expiry`].
+    pub fn expiry_ms(&self) -> u64 {
+        self.expiry_ms
+    }
+
+    /// Keeps a list of what expiry and eviction remove in this entry.
+    pub fn record_removals(&mut self) {
+        self.removals = Some(Vec::new());
+    }
+
+    /// That list since the last call.
+    pub fn take_removals(&mut self) -> Vec<Removal> {
+        self.removals
+            .as_mut()
+            .map(std::mem::take)
+            .unwrap_or_default()
+    }
+
+    /// Rises with each [`Self::notify`].
+    pub fn changes(&self) -> u64 {
+        self.dataset.counters.changes
+    }
+
     /// A number from the entry's seed; each call gives another.
     pub fn random(&mut self) -> u64 {
         random::next(&mut self.seed)
+    }
+
+    /// The state of [`Self::random`].
+    pub fn seed_mut(&mut self) -> &mut u64 {
+        &mut self.seed
     }
 
     /// Says that these keys are about to be read and written. See [`View::warm`].
@@ -204,8 +249,8 @@ impl<'a> Txn<'a> {
 
     /// Reads the database at work at the entry's time.
     pub fn view(&self) -> View<'_> {
-        let view = View::new(self.dataset, self.db, self.now_ms).with_focus(&self.focus);
-        if self.touches {
+        let view = View::new(self.dataset, self.db, self.expiry_ms).with_focus(&self.focus);
+        if self.touches && self.expiry_ms == self.now_ms {
             view
         } else {
             view.without_touching()
@@ -214,7 +259,7 @@ impl<'a> Txn<'a> {
 
     /// Reads another database at the entry's time.
     pub fn view_of(&self, db: DbIndex) -> View<'_> {
-        View::new(self.dataset, db, self.now_ms)
+        View::new(self.dataset, db, self.expiry_ms)
     }
 
     /// The data set, for its statistics.
@@ -290,7 +335,10 @@ impl<'a> Txn<'a> {
         let random = self.now_ms.wrapping_mul(self.index.get()).wrapping_add(1);
         let object = found.map(|at| self.object(at, key));
         let object = object.flatten();
-        if let Some(object) = object.as_ref().filter(|_| self.touches) {
+        if let Some(object) = object
+            .as_ref()
+            .filter(|_| self.touches && self.expiry_ms == self.now_ms)
+        {
             object.touch(random::next(&mut { random }));
         }
         Ok(object)
@@ -327,7 +375,7 @@ impl<'a> Txn<'a> {
 
     fn object(&self, at: Position, key: &[u8]) -> Option<Object<'_>> {
         let entry = self.dataset.database(self.physical).find(at, key)?;
-        Some(Object::memory(entry, self.now_ms))
+        Some(Object::memory(entry, self.expiry_ms))
     }
 
     #[inline]
@@ -359,12 +407,12 @@ impl<'a> Txn<'a> {
             }
         };
         let (expire_at_ms, fields) = (entry.expire_at_ms(), entry.next_field_expiry_ms());
-        if is_expired(expire_at_ms, self.now_ms) {
+        if is_expired(expire_at_ms, self.expiry_ms) {
             self.erase(db, at, key)?;
             self.note_expired(db, key);
             return Ok(false);
         }
-        if is_expired(fields, self.now_ms) {
+        if is_expired(fields, self.expiry_ms) {
             return self.bring_fields(db, at, key);
         }
         Ok(true)
@@ -377,13 +425,13 @@ impl<'a> Txn<'a> {
         let Some(stored) = self.dataset.read_cold(db, &self.record_key(db, at, key))? else {
             return Ok(false);
         };
-        if is_expired(stored.expire_at_ms, self.now_ms) {
+        if is_expired(stored.expire_at_ms, self.expiry_ms) {
             self.erase_cold(db, at, key, &stored)?;
             self.note_expired(db, key);
             return Ok(false);
         }
         let (_, last) = stored.field_expiries_ms();
-        if !stored.encoding.is_flat() && is_expired(last, self.now_ms) && db == self.physical {
+        if !stored.encoding.is_flat() && is_expired(last, self.expiry_ms) && db == self.physical {
             self.erase_expired_hash(at, key, &stored)?;
             return Ok(false);
         }
@@ -402,6 +450,15 @@ impl<'a> Txn<'a> {
     fn note_expired(&mut self, db: PhysicalDb, key: &[u8]) {
         self.dataset.counters.expired_keys += 1;
         self.note(db, "expired", key);
+        self.note_removal(db, key, None);
+    }
+
+    fn note_removal(&mut self, db: PhysicalDb, key: &[u8], fields: Option<Vec<Vec<u8>>>) {
+        let db = self.logical(db);
+        if let Some(removals) = &mut self.removals {
+            let key = key.into();
+            removals.push(Removal { db, key, fields });
+        }
     }
 
     /// Notes what time has done to a key in any database.
@@ -422,7 +479,9 @@ impl<'a> Txn<'a> {
     /// Keeps an event, if events are kept.
     #[inline]
     fn note_event(&mut self, kind: &'static str, db: DbIndex, key: &[u8]) {
-        if let Some(events) = &mut self.dataset.events {
+        if let Some(events) = &mut self.dataset.events
+            && !db.is_staging()
+        {
             let key = key.into();
             events.push(Event { kind, db, key });
         }
@@ -443,6 +502,9 @@ impl<'a> Txn<'a> {
     #[inline]
     fn note_change(&mut self, db: PhysicalDb, at: Position, key: &[u8], happened: Happened) {
         let logical = self.logical(db);
+        if logical.is_staging() {
+            return;
+        }
         self.dataset.note_change(self.index, logical, at, happened);
         self.dataset.note_changed(|| Changed::Key(key.into()));
     }

@@ -9,7 +9,7 @@ use bytes::{Buf, BufMut, Bytes};
 
 use super::Dataset;
 use super::record::{ElementPlace, Incarnation, PhysicalDb};
-use crate::ids::DB_COUNT;
+use crate::ids::ALL_DB_COUNT;
 
 /// An upload that gets no part for this long is given up. All members must agree on it.
 const ABANDONED_MS: u64 = 60_000;
@@ -44,7 +44,7 @@ pub(super) fn decode(mut bytes: &[u8]) -> Option<Uploads> {
         let id = bytes.try_get_u64().ok()?;
         let place = ElementPlace {
             slot: bytes.try_get_u16().ok()?,
-            db: PhysicalDb(bytes.try_get_u8().ok().filter(|db| *db < DB_COUNT)?),
+            db: PhysicalDb(bytes.try_get_u8().ok().filter(|db| *db < ALL_DB_COUNT)?),
             incarnation: Incarnation(bytes.try_get_u64().ok()?),
         };
         let (len, last_part_ms) = (bytes.try_get_u64().ok()?, bytes.try_get_u64().ok()?);

@@ -205,6 +205,7 @@ impl<'a> View<'a> {
         let mut met = self.met.borrow_mut();
         if let Some(expire_at_ms) = expire_at_ms
             && met.bytes < MET_MAX_BYTES
+            && self.dataset.primary.is_none()
         {
             met.bytes += size_of::<ExpiredKey>() + key.len();
             met.keys.push(ExpiredKey {
@@ -282,7 +283,7 @@ impl<'a> View<'a> {
     }
 
     /// The value of `key` without the elements of a large collection. No use of it.
-    pub(super) fn head(&self, key: &[u8]) -> Result<Option<Object<'a>>> {
+    pub fn head(&self, key: &[u8]) -> Result<Option<Object<'a>>> {
         self.find(key, false, false)
     }
 

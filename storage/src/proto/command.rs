@@ -22,6 +22,9 @@ pub struct RequestHeader {
     /// by how much now_ms is ahead of Unix time: replies tell it, and nothing else
     #[prost(uint64, tag = "10")]
     pub ahead_ms: u64,
+    /// so scripts may not write what only one replica knows
+    #[prost(bool, tag = "11")]
+    pub has_other_members: bool,
 }
 /// When flat collections become large: the leader's directives of these names. See types::Limits.
 #[derive(Clone, Copy, PartialEq, Eq, Hash, ::prost::Message)]
@@ -123,6 +126,17 @@ pub struct Request {
     /// then it has one command
     #[prost(message, optional, boxed, tag = "31")]
     pub upload: ::core::option::Option<::prost::alloc::boxed::Box<Upload>>,
+    /// then its commands are those of the primary, with SELECT and PUBLISH among them
+    #[prost(message, optional, boxed, tag = "32")]
+    pub primary: ::core::option::Option<::prost::alloc::boxed::Box<PrimaryStep>>,
+}
+/// `told` has the fields that the action names, and from Copy on also `link` and `steps`.
+#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct PrimaryStep {
+    #[prost(enumeration = "PrimaryAction", tag = "1")]
+    pub action: i32,
+    #[prost(message, optional, tag = "2")]
+    pub told: ::core::option::Option<super::store::Primary>,
 }
 /// A large string on its way in parts: see storage::dataset::uploads. `offset` bytes were sent before. The command is `APPEND key part`,
 /// which adds to the upload and not to the key; or, if it `completes`, a command whose empty value stands for the whole string. The
@@ -426,6 +440,54 @@ pub struct RaftMessage {
     /// in requests for votes; otherwise there is no `message`
     #[prost(message, optional, tag = "29")]
     pub log_end: ::core::option::Option<LogEnd>,
+}
+/// What REPLICAOF and its link put into the log: see server::machine::primary.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Hash, PartialOrd, Ord, ::prost::Enumeration)]
+#[repr(i32)]
+pub enum PrimaryAction {
+    /// host, port
+    Follow = 0,
+    Leave = 1,
+    /// host, port: `link` takes the place of any other
+    Connect = 2,
+    /// host, port, error
+    Disconnect = 3,
+    /// copied_bytes, copy_bytes; commands for the staging databases
+    Copy = 4,
+    /// position; commands that load functions
+    Switch = 5,
+    /// position; commands
+    Stream = 6,
+}
+impl PrimaryAction {
+    /// String value of the enum field names used in the ProtoBuf definition.
+    ///
+    /// The values are not transformed in any way and thus are considered stable
+    /// (if the ProtoBuf definition does not change) and safe for programmatic use.
+    pub fn as_str_name(&self) -> &'static str {
+        match self {
+            Self::Follow => "Follow",
+            Self::Leave => "Leave",
+            Self::Connect => "Connect",
+            Self::Disconnect => "Disconnect",
+            Self::Copy => "Copy",
+            Self::Switch => "Switch",
+            Self::Stream => "Stream",
+        }
+    }
+    /// Creates an enum from field names used in the ProtoBuf definition.
+    pub fn from_str_name(value: &str) -> ::core::option::Option<Self> {
+        match value {
+            "Follow" => Some(Self::Follow),
+            "Leave" => Some(Self::Leave),
+            "Connect" => Some(Self::Connect),
+            "Disconnect" => Some(Self::Disconnect),
+            "Copy" => Some(Self::Copy),
+            "Switch" => Some(Self::Switch),
+            "Stream" => Some(Self::Stream),
+            _ => None,
+        }
+    }
 }
 /// Replace: an entry that replaces the users if they still have `version`. Fetch: asks the leader for users that are newer than `version`.
 /// Announce: tells another Store of committed users. Only Replace enters the log.

@@ -112,4 +112,6 @@ pub struct Report {
     pub slow: ::prost::alloc::vec::Vec<SlowCommand>,
     #[prost(message, repeated, tag = "9")]
     pub findings: ::prost::alloc::vec::Vec<Finding>,
+    #[prost(uint64, tag = "10")]
+    pub applied_index: u64,
 }

@@ -150,6 +150,52 @@ pub struct SnapshotHeader {
     #[prost(message, optional, tag = "3")]
     pub apply_state: ::core::option::Option<RaftApplyState>,
 }
+/// A place in the replication stream of a Redis server, and the database that is selected there.
+#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct StreamPosition {
+    #[prost(string, tag = "1")]
+    pub id: ::prost::alloc::string::String,
+    #[prost(uint64, tag = "2")]
+    pub offset: u64,
+    #[prost(uint32, tag = "3")]
+    pub db: u32,
+}
+/// A system record: the Redis server that the Region copies (REPLICAOF).
+#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct Primary {
+    #[prost(string, tag = "1")]
+    pub host: ::prost::alloc::string::String,
+    #[prost(uint32, tag = "2")]
+    pub port: u32,
+    /// absent until the first copy is whole
+    #[prost(message, optional, tag = "3")]
+    pub position: ::core::option::Option<StreamPosition>,
+    /// the only connection whose steps count; 0: none
+    #[prost(fixed64, tag = "4")]
+    pub link: u64,
+    /// of that link so far
+    #[prost(uint64, tag = "5")]
+    pub steps: u64,
+    /// of the leader that has the link
+    #[prost(uint64, tag = "6")]
+    pub term: u64,
+    #[prost(enumeration = "LinkState", tag = "7")]
+    pub state: i32,
+    /// when the primary last sent something, in the Region's time
+    #[prost(uint64, tag = "8")]
+    pub heard_ms: u64,
+    #[prost(uint64, tag = "9")]
+    pub copied_bytes: u64,
+    /// 0: the primary does not tell
+    #[prost(uint64, tag = "10")]
+    pub copy_bytes: u64,
+    /// why the link is down
+    #[prost(string, tag = "11")]
+    pub error: ::prost::alloc::string::String,
+    /// since the last whole copy
+    #[prost(uint64, tag = "12")]
+    pub failed_commands: u64,
+}
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash, PartialOrd, Ord, ::prost::Enumeration)]
 #[repr(i32)]
 pub enum PeerState {
@@ -175,6 +221,35 @@ impl PeerState {
             "Normal" => Some(Self::Normal),
             "Applying" => Some(Self::Applying),
             "Tombstone" => Some(Self::Tombstone),
+            _ => None,
+        }
+    }
+}
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Hash, PartialOrd, Ord, ::prost::Enumeration)]
+#[repr(i32)]
+pub enum LinkState {
+    Down = 0,
+    Copying = 1,
+    Up = 2,
+}
+impl LinkState {
+    /// String value of the enum field names used in the ProtoBuf definition.
+    ///
+    /// The values are not transformed in any way and thus are considered stable
+    /// (if the ProtoBuf definition does not change) and safe for programmatic use.
+    pub fn as_str_name(&self) -> &'static str {
+        match self {
+            Self::Down => "Down",
+            Self::Copying => "Copying",
+            Self::Up => "Up",
+        }
+    }
+    /// Creates an enum from field names used in the ProtoBuf definition.
+    pub fn from_str_name(value: &str) -> ::core::option::Option<Self> {
+        match value {
+            "Down" => Some(Self::Down),
+            "Copying" => Some(Self::Copying),
+            "Up" => Some(Self::Up),
             _ => None,
         }
     }

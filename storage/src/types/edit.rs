@@ -10,6 +10,7 @@ pub struct Edit<'e> {
     limits: &'e Limits,
     hasher: &'e KeyHasher,
     now_ms: u64,
+    expiry_ms: u64,
     records: &'e mut dyn Records,
     changed: bool,
 }
@@ -47,6 +48,7 @@ impl<'e> Edit<'e> {
             limits,
             hasher,
             now_ms,
+            expiry_ms: now_ms,
             records,
             changed: false,
         }
@@ -66,6 +68,15 @@ impl<'e> Edit<'e> {
     /// The entry's time, in milliseconds of Unix time.
     pub fn now_ms(&self) -> u64 {
         self.now_ms
+    }
+
+    /// See [`crate::dataset::Txn::expiry_ms`].
+    pub fn expiry_ms(&self) -> u64 {
+        self.expiry_ms
+    }
+
+    pub(crate) fn with_expiry_ms(self, expiry_ms: u64) -> Self {
+        Self { expiry_ms, ..self }
     }
 
     /// True when something changed.

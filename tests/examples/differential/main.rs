@@ -1,7 +1,7 @@
 //! Random commands, valid and not, also in transactions and scripts, to tinykv-server and to redis-server: replies and data must be the same.
 //!
 //! ```sh
-//! cargo run --release -p tests --example differential -- [--seed N] [--count N] [--seconds N] [--differences N] [--family NAME] [--first-port N] [--cluster]
+//! cargo run --release -p tests --example differential -- [--seed N] [--count N] [--seconds N] [--differences N] [--family NAME] [--first-port N] [--cluster | --replicas]
 //! ```
 //!
 //! A round has its own seed, printed with a difference: `--seed` of it and `--count 1` repeat the round. `--family` draws only
@@ -13,6 +13,7 @@ mod cluster;
 mod compare;
 mod consumers;
 mod grammar;
+mod replicas;
 mod scripts;
 mod servers;
 mod single;
@@ -49,6 +50,9 @@ pub(crate) struct Options {
     /// Three nodes whose leader is killed and started again all the while.
     #[arg(long)]
     cluster: bool,
+    /// Compares each server with a replica of the other kind instead.
+    #[arg(long, conflicts_with_all = ["cluster", "first_port"])]
+    replicas: bool,
 }
 
 fn family(name: &str) -> Result<usize, String> {
@@ -67,6 +71,8 @@ fn main() -> ExitCode {
     let options = Options::parse();
     let done = if options.cluster {
         cluster::fuzz(&options)
+    } else if options.replicas {
+        replicas::fuzz(&options)
     } else {
         single::fuzz(&options)
     };

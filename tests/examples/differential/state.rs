@@ -10,7 +10,7 @@ use crate::grammar::Command;
 use crate::servers::{call, run};
 
 /// Databases that commands use.
-const DATABASES: [&str; 3] = ["0", "1", "2"];
+pub(crate) const DATABASES: [&str; 3] = ["0", "1", "2"];
 
 /// Groups of streams that commands name.
 const GROUPS: [&[u8]; 2] = [b"g", b"h"];
@@ -18,7 +18,7 @@ const GROUPS: [&[u8]; 2] = [b"g", b"h"];
 /// Where a payload of the other server is restored to be looked at.
 const SCRATCH: &[u8] = b"\x01scratch";
 
-fn words(words: &[&[u8]]) -> Command {
+pub(crate) fn words(words: &[&[u8]]) -> Command {
     words.iter().map(|word| word.to_vec()).collect()
 }
 
@@ -180,7 +180,7 @@ fn differ(question: &Command, ours: &Frame, theirs: &Frame) -> String {
     )
 }
 
-fn keys(client: &mut Client) -> io::Result<Vec<Vec<u8>>> {
+pub(crate) fn keys(client: &mut Client) -> io::Result<Vec<Vec<u8>>> {
     let reply = call(client, &[b"KEYS", b"*"])?;
     let keys = reply.as_slice().unwrap_or_default().iter();
     let mut keys: Vec<Vec<u8>> = keys

@@ -3,6 +3,7 @@
 use std::sync::Arc;
 
 use storage::ids::StoreId;
+use storage::proto::store::Primary;
 
 use crate::admin::replicas::Replicas;
 use crate::commands::script::Kept;
@@ -12,6 +13,7 @@ use crate::dispatch::saves::SavesFacts;
 use crate::dispatch::stats::Rates;
 use crate::insight::Histogram;
 use crate::insight::process::{CpuTimes, Memory};
+use crate::machine::backlog::BacklogFacts;
 use crate::raftstore::Status;
 use crate::tracking::Figures;
 use crate::transport::{LinkStatus, SnapshotProgress};
@@ -67,6 +69,10 @@ pub struct Facts {
     pub replicas: Replicas,
     /// The leader's host and port when this Store calls itself a replica of it.
     pub master: Option<(String, u16)>,
+    /// The Redis server that the cluster copies.
+    pub primary: Option<Primary>,
+    /// The stream for replicas of Redis.
+    pub backlog: Option<BacklogFacts>,
     /// This Store.
     pub store_id: StoreId,
     /// Commands that were called or refused since the last CONFIG RESETSTAT.
@@ -139,6 +145,8 @@ pub struct Counters {
     pub net_output_bytes: u64,
     pub rates: Rates,
     pub rejected_connections: u64,
+    /// Full syncs of replicas of Redis, partial ones, and refused partial ones.
+    pub syncs: [u64; 3],
     pub expired_keys: u64,
     pub evicted_keys: u64,
     pub evicted_clients: u64,

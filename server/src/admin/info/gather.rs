@@ -6,6 +6,7 @@ use std::time::{Instant, SystemTime, UNIX_EPOCH};
 use storage::dataset::DatasetStats;
 
 use super::facts::{Clients, CommandCounters, Counters, Database, Facts, Persistence};
+use crate::admin::replicaof::primary;
 use crate::admin::replicas::Replicas;
 use crate::commands::script::{Kept, lua_bytes};
 use crate::dispatch::Shared;
@@ -70,6 +71,8 @@ pub fn facts(shared: &Shared) -> Facts {
             .and_then(|transport| transport.receiving()),
         replicas: Replicas::of(&raft),
         master: shared.says_replica().then(|| master(shared)),
+        primary: primary(shared),
+        backlog: shared.machine.backlog().facts(),
         store_id: shared.store,
         commands,
         errors: errors(shared),
@@ -130,6 +133,12 @@ fn counters(shared: &Shared, data: &DatasetStats, commands_processed: u64) -> Co
         net_input_bytes: stats.net_input_bytes.load(Ordering::Relaxed),
         net_output_bytes: stats.net_output_bytes.load(Ordering::Relaxed),
         rates,
+        syncs: [
+            &stats.full_syncs,
+            &stats.partial_syncs,
+            &stats.refused_partial_syncs,
+        ]
+        .map(|count| count.load(Ordering::Relaxed)),
         rejected_connections: stats.rejected_connections.load(Ordering::Relaxed),
         expired_keys: data.expired_keys,
         evicted_keys: data.evicted_keys,

@@ -3,12 +3,13 @@
 pub mod facts;
 pub mod gather;
 mod redisraft;
+mod replication;
 pub mod sections;
 pub mod text;
 
 use resp::Writer;
 
-use super::answer::now;
+use super::replication::with_current_offset;
 use crate::commands::args::Args;
 use crate::commands::error::CommandResult;
 use crate::commands::spec::{Flags, Group};
@@ -18,12 +19,11 @@ use sections::{SECTIONS, Section};
 use text::Text;
 
 /// The family.
-pub static COMMANDS: &[AdminCommand] =
-    &[
-        AdminCommand::new("info", -1, Group::Server, |call| now(call, info))
-            .counts_keys()
-            .flags(Flags::LOADING.with(Flags::STALE)),
-    ];
+pub static COMMANDS: &[AdminCommand] = &[AdminCommand::new("info", -1, Group::Server, |call| {
+    with_current_offset(call, info)
+})
+.counts_keys()
+.flags(Flags::LOADING.with(Flags::STALE))];
 
 /// INFO [section ...]
 fn info(call: &AdminCall, args: &mut Args<'_>, out: &mut Writer<'_>) -> CommandResult {

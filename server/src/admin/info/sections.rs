@@ -3,6 +3,7 @@
 
 use super::facts::{CommandCounters, Facts};
 use super::redisraft;
+use super::replication;
 use super::text::Text;
 use crate::config::kind::Choice;
 use crate::config::peers;
@@ -61,7 +62,7 @@ pub const SECTIONS: &[Section] = &[
         name: "replication",
         title: "Replication",
         is_default: true,
-        write: replication,
+        write: replication::write,
     },
     Section {
         name: "cpu",
@@ -335,12 +336,15 @@ fn stats(facts: &Facts, text: &mut Text) {
     text.field("pubsub_channels", channels);
     text.field("pubsub_patterns", patterns);
     text.field("pubsubshard_channels", shard_channels);
+    for (name, count) in ["sync_full", "sync_partial_ok", "sync_partial_err"]
+        .into_iter()
+        .zip(counters.syncs)
+    {
+        text.field(name, count);
+    }
     text.zeros(&[
         "latest_fork_usec",
         "total_forks",
-        "sync_full",
-        "sync_partial_ok",
-        "sync_partial_err",
         "migrate_cached_sockets",
         "slave_expires_tracked_keys",
         "active_defrag_hits",
@@ -365,51 +369,6 @@ fn stats(facts: &Facts, text: &mut Text) {
 }
 
 /// Offsets are log indexes.
-fn replication(facts: &Facts, text: &mut Text) {
-    if let Some((host, port)) = &facts.master {
-        text.field("role", "slave");
-        text.field("master_host", host);
-        text.field("master_port", port);
-        let link = if host.is_empty() { "down" } else { "up" };
-        text.field("master_link_status", link);
-        text.field("master_sync_in_progress", 0);
-        text.field("slave_repl_offset", facts.raft.applied_index);
-        text.field("slave_priority", 100);
-        text.field("slave_read_only", 1);
-        text.field("replica_announced", 1);
-        text.field("connected_slaves", 0);
-    } else {
-        text.field("role", "master");
-        text.field("connected_slaves", facts.replicas.connected);
-    }
-    for (number, replica) in facts.replicas.online.iter().enumerate() {
-        let state = if replica.snapshot {
-            "send_bulk"
-        } else {
-            "online"
-        };
-        let (host, port, offset) = (&replica.host, replica.port, replica.matched);
-        text.field(
-            &format!("slave{number}"),
-            format!("ip={host},port={port},state={state},offset={offset},lag=0"),
-        );
-    }
-    text.field("master_failover_state", "no-failover");
-    text.field(
-        "master_replid",
-        format!("{:040x}", u128::from_be_bytes(facts.cluster_id)),
-    );
-    text.field("master_replid2", "0".repeat(40));
-    text.field("master_repl_offset", facts.raft.commit_index);
-    text.field("second_repl_offset", -1);
-    text.zeros(&[
-        "repl_backlog_active",
-        "repl_backlog_size",
-        "repl_backlog_first_byte_offset",
-        "repl_backlog_histlen",
-    ]);
-}
-
 fn cpu(facts: &Facts, text: &mut Text) {
     text.field(
         "used_cpu_sys",

@@ -88,6 +88,8 @@ fn facts() -> Facts {
         cpu: process::cpu_times(),
         raft,
         master: None,
+        primary: None,
+        backlog: None,
         store_id: StoreId(1),
         commands: vec![CommandCounters {
             name: "config|get".into(),

@@ -263,25 +263,13 @@ pub(super) static DOCS: &[Doc] = &[
         .complexity("O(N) where N is the size of the value")
         .categories(&["@keyspace", "@dangerous"])
         .keys(&[KeySpec::new(1, 0, 1, &["OW", "update"])])
-        .arguments(&[
-            Argument::key("key", 0),
-            Argument::integer("ttl"),
-            Argument::string("serialized-value"),
-            Argument::token("replace", "REPLACE")
-                .since("3.0.0")
-                .optional(),
-            Argument::token("absttl", "ABSTTL")
-                .since("5.0.0")
-                .optional(),
-            Argument::integer("seconds")
-                .after("IDLETIME")
-                .since("5.0.0")
-                .optional(),
-            Argument::integer("frequency")
-                .after("FREQ")
-                .since("5.0.0")
-                .optional(),
-        ]),
+        .arguments(RESTORE),
+    Doc::new("restore-asking", "3.0.0", "RESTORE, as MIGRATE of a Redis Cluster sends it.")
+        .complexity("O(N) where N is the size of the value")
+        .system()
+        .categories(&["@keyspace", "@dangerous"])
+        .keys(&[KeySpec::new(1, 0, 1, &["OW", "update"])])
+        .arguments(RESTORE),
     Doc::new(
         "scan",
         "2.8.0",
@@ -363,4 +351,24 @@ pub(super) static DOCS: &[Doc] = &[
         Argument::integer("numreplicas"),
         Argument::integer("timeout"),
     ]),
+];
+
+const RESTORE: &[Argument] = &[
+    Argument::key("key", 0),
+    Argument::integer("ttl"),
+    Argument::string("serialized-value"),
+    Argument::token("replace", "REPLACE")
+        .since("3.0.0")
+        .optional(),
+    Argument::token("absttl", "ABSTTL")
+        .since("5.0.0")
+        .optional(),
+    Argument::integer("seconds")
+        .after("IDLETIME")
+        .since("5.0.0")
+        .optional(),
+    Argument::integer("frequency")
+        .after("FREQ")
+        .since("5.0.0")
+        .optional(),
 ];

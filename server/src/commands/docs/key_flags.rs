@@ -47,8 +47,8 @@ fn flags_of(name: &str, spec: &'static KeySpec, request: &[&[u8]]) -> &'static [
 fn spans(spec: &KeySpec, position: usize, argc: usize) -> bool {
     let first = i64::from(spec.index);
     if spec.unknown || (spec.keyword.is_some() && !spec.is_half()) {
-        // Of the keys that only words among the arguments tell, it is the destination that is found.
-        return spec.flags.contains(&"OW");
+        // Of the keys that only words among the arguments tell, it is the destination or the list at the end that is found.
+        return spec.flags.contains(&"OW") || spec.last < 0;
     }
     if spec.counted || spec.is_half() {
         return position as i64 > first;

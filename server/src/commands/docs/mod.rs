@@ -20,6 +20,7 @@ mod keyspace;
 mod list;
 mod pubsub;
 mod raft;
+mod replication;
 mod reply;
 mod scripting;
 mod server;
@@ -164,7 +165,7 @@ impl KeySpec {
 
     /// True of the first half of what follows a word.
     pub fn is_half(&self) -> bool {
-        self.keyword.is_some() && self.last < 0
+        self.keyword.is_some() && self.last < 0 && self.index > 0
     }
 
     /// Somewhere, for the reason given.
@@ -206,6 +207,7 @@ static TABLES: &[&[Doc]] = &[
     cluster::DOCS,
     server::DOCS,
     raft::DOCS,
+    replication::DOCS,
     transactions::DOCS,
     scripting::DOCS,
     pubsub::DOCS,

@@ -173,7 +173,11 @@ pub(super) static DOCS: &[Doc] = &[
             Argument::token("force", "FORCE").since("7.0.0").optional(),
             Argument::token("abort", "ABORT").since("7.0.0").optional(),
         ]),
-    Doc::new("sync", "1.0.0", "Sends all data as an RDB file."),
+    Doc::new(
+        "sync",
+        "1.0.0",
+        "Sends all data as an RDB file, then every write.",
+    ),
     Doc::new("time", "2.6.0", "Tells the time of the server.")
         .complexity("O(1)")
         .tips(&["nondeterministic_output"]),

@@ -63,6 +63,6 @@ pub(super) fn hincrbyfloat(
 
 /// The value of a field that is there at the entry's time.
 fn value<'h>(hash: &'h Hash, field: &[u8], edit: &Edit<'_>) -> Option<Item<'h>> {
-    let view = hash.as_ref().at(edit.now_ms());
+    let view = hash.as_ref().at(edit.expiry_ms());
     view.get(field, |field| edit.hash(field))
 }

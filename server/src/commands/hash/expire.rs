@@ -152,7 +152,7 @@ pub(super) fn expire_field(
     expire_at_ms: u64,
     edit: &mut Edit<'_>,
 ) -> Outcome {
-    if expire_at_ms <= edit.now_ms() {
+    if expire_at_ms <= edit.expiry_ms() {
         hash.remove(field, edit);
         return Outcome::Deleted;
     }
@@ -181,7 +181,7 @@ fn expire_by(
         let outcomes: Vec<Outcome> = fields
             .iter()
             .map(|field| {
-                let view = hash.as_ref().at(edit.now_ms());
+                let view = hash.as_ref().at(edit.expiry_ms());
                 match view.get_expiring(field, |field| edit.hash(field)) {
                     None => Outcome::NoField,
                     Some((_, old)) if !condition.allows(old, expire_at_ms) => Outcome::NotAllowed,
@@ -276,7 +276,7 @@ pub(super) fn hpersist(
 
 /// Keeps a field from expiring; answers what HPERSIST answers for it.
 pub(super) fn persist_field(hash: &mut Hash, field: &[u8], edit: &mut Edit<'_>) -> i64 {
-    let view = hash.as_ref().at(edit.now_ms());
+    let view = hash.as_ref().at(edit.expiry_ms());
     match view.get_expiring(field, |field| edit.hash(field)) {
         None => NO_FIELD,
         Some((_, None)) => NO_EXPIRY,

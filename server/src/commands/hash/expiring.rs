@@ -69,7 +69,7 @@ pub(super) fn hgetex(
     let (outcomes, emptied) = ctx.txn.edit_hash(key, |hash, edit| {
         hash.expect_expiry(edit);
         let change = |field: &&[u8]| {
-            let view = hash.as_ref().at(edit.now_ms());
+            let view = hash.as_ref().at(edit.expiry_ms());
             match write_value(Some(view), field, |field| edit.hash(field), out) {
                 true => change_expiry(hash, field, expiry, edit),
                 false => Outcome::NoField,
@@ -113,7 +113,7 @@ pub(super) fn hgetdel(
     let (deleted, emptied) = ctx.txn.edit_hash(key, |hash, edit| {
         // One by one: a field that is named twice has no value the second time.
         let delete = |field: &&&[u8]| {
-            let view = hash.as_ref().at(edit.now_ms());
+            let view = hash.as_ref().at(edit.expiry_ms());
             write_value(Some(view), field, |field| edit.hash(field), out)
                 && hash.remove(field, edit)
         };

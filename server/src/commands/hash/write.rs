@@ -66,7 +66,7 @@ pub(super) fn hsetnx(
     let (key, field, value) = (args.bytes()?, args.bytes()?, args.bytes()?);
     check_type(ctx, key)?;
     let added = ctx.txn.edit_hash(key, |hash, edit| {
-        let view = hash.as_ref().at(edit.now_ms());
+        let view = hash.as_ref().at(edit.expiry_ms());
         let there = view.get(field, |field| edit.hash(field)).is_some();
         !there && hash.set(field, value, edit)
     })?;

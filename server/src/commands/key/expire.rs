@@ -102,7 +102,7 @@ fn expire_by(
         return Ok(());
     }
     match u64::try_from(at) {
-        Ok(at) if at > now_ms => {
+        Ok(at) if at > ctx.txn.expiry_ms() => {
             ctx.txn.set_expiry(key, Some(at))?;
             ctx.txn.notify("expire", key);
         }

@@ -14,6 +14,7 @@ pub use debug::DEBUG;
 pub(super) use introspect::help;
 
 use storage::ids::{DB_COUNT, DbIndex};
+use storage::level::REPLICATION;
 
 use super::args::Args;
 use super::conduct::Time;
@@ -103,6 +104,12 @@ pub static COMMANDS: &[DataCommand] = &[
         .selecting(points::key_itself)
         .payload(3)
         .deny_oom(),
+    DataCommand::write("restore-asking", -4, SERVER, Keys::FIRST, dump::restore)
+        .selecting(points::key_itself)
+        .payload(3)
+        .deny_oom()
+        .flags(Flags::ASKING)
+        .since(REPLICATION),
     DataCommand::container("object", KEY, OBJECT),
     DataCommand::container("memory", SERVER, MEMORY),
 ];
@@ -117,6 +124,7 @@ static OBJECT: &[DataCommand] = &[
     )
     .selecting(points::key_of_subcommand),
     DataCommand::read("object|freq", 3, KEY, Keys::SECOND, introspect::freq)
+        .local()
         .selecting(points::key_of_subcommand),
     DataCommand::free("object|help", 2, KEY, introspect::object_help).flags(HELP),
     DataCommand::read(
@@ -126,6 +134,7 @@ static OBJECT: &[DataCommand] = &[
         Keys::SECOND,
         introspect::idletime,
     )
+    .local()
     .selecting(points::key_of_subcommand),
     DataCommand::read(
         "object|refcount",
@@ -145,7 +154,8 @@ static MEMORY: &[DataCommand] = &[
         SERVER,
         Keys::SECOND,
         introspect::memory_usage,
-    ),
+    )
+    .local(),
 ];
 
 const HELP: Flags = Flags::LOADING.with(Flags::STALE);

@@ -2,6 +2,7 @@
 
 mod add;
 mod claim;
+pub(super) mod effects;
 mod group;
 mod info;
 mod parse;

@@ -140,7 +140,7 @@ pub(super) fn getex(
         Change::At(value, unit) => {
             let value = parse_i64(value).ok_or(CommandError::NOT_INTEGER)?;
             let at_ms = absolute_ms(value, unit, ctx.txn.now_ms(), "getex")?;
-            if at_ms <= ctx.txn.now_ms() {
+            if at_ms <= ctx.txn.expiry_ms() {
                 ctx.txn.remove(key)?;
                 ctx.txn.notify("del", key);
             } else {

@@ -142,7 +142,7 @@ impl Filter {
     }
 }
 
-/// Redis's classes of clients. There are no masters and replicas among them: nodes have links of their own.
+/// Redis's classes of clients. There are no masters among them: nodes and REPLICAOF have links of their own.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 enum Class {
     Normal,
@@ -154,6 +154,7 @@ enum Class {
 impl Class {
     fn of(client: &Client) -> Self {
         match client.subscribed.is_any() {
+            _ if client.replica.lock().is_served => Self::Replica,
             true => Self::PubSub,
             false => Self::Normal,
         }

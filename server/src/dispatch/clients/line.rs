@@ -68,6 +68,7 @@ pub fn of(client: &Client, shared: &Shared) -> String {
 fn flags(client: &Client, mode: Option<Mode>, is_broken: bool) -> String {
     let set = [
         (client.is_monitor.load(Ordering::Relaxed), 'O'),
+        (client.replica.lock().is_served, 'S'),
         (client.subscribed.is_any(), 'P'),
         (client.queued().is_some(), 'x'),
         (client.waits(), 'b'),

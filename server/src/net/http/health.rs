@@ -46,6 +46,15 @@ async fn ready(shared: &Shared) -> Answer {
     if leader == shared.store {
         return leads(shared).await;
     }
+    // A rolling upgrade must not count on a member that cannot vote.
+    let members = shared.router.status().members;
+    if !members
+        .list
+        .iter()
+        .any(|member| member.store == shared.store && member.voter)
+    {
+        return Err("this node joins, and does not vote yet".to_owned());
+    }
     let links = shared.transport().map(|transport| transport.links());
     let mut links = links.into_iter().flatten();
     if links.any(|link| link.store == leader && link.connected) {

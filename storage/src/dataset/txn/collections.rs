@@ -117,7 +117,7 @@ impl Txn<'_> {
         key: &[u8],
         change: impl FnOnce(&mut C, &mut Edit<'_>) -> R,
     ) -> Result<R> {
-        let (now_ms, index) = (self.now_ms, self.index);
+        let (now_ms, expiry_ms, index) = (self.now_ms, self.expiry_ms, self.index);
         let Self {
             dataset,
             incarnations,
@@ -146,7 +146,8 @@ impl Txn<'_> {
                 place: entry.collected().map(|(place, _)| place),
             };
             let mut value = take::<C>(entry, scratch)?;
-            let mut edit = Edit::new(limits, hasher, now_ms, &mut records);
+            let mut edit =
+                Edit::new(limits, hasher, now_ms, &mut records).with_expiry_ms(expiry_ms);
             let result = change(&mut value, &mut edit);
             let changed = edit.is_changed();
             let vacant = value.is_vacant();
@@ -170,7 +171,7 @@ impl Txn<'_> {
         key: &[u8],
         change: impl FnOnce(&mut C, &mut Edit<'_>) -> R,
     ) -> Result<R> {
-        let (db, now_ms) = (self.physical, self.now_ms);
+        let (db, now_ms, expiry_ms) = (self.physical, self.now_ms, self.expiry_ms);
         let Self {
             dataset,
             incarnations,
@@ -194,7 +195,7 @@ impl Txn<'_> {
         if C::IS_ALWAYS_LARGE {
             records.begin();
         }
-        let mut edit = Edit::new(limits, hasher, now_ms, &mut records);
+        let mut edit = Edit::new(limits, hasher, now_ms, &mut records).with_expiry_ms(expiry_ms);
         let result = change(&mut value, &mut edit);
         if !edit.is_changed() || value.is_vacant() {
             records.abandon();

@@ -81,6 +81,7 @@ impl Txn<'_> {
         self.note(db, "hexpired", key);
         self.erase_cold(db, at, key, stored)?;
         self.note(db, "del", key);
+        self.note_removal(db, key, None);
         Ok(())
     }
 
@@ -106,8 +107,9 @@ impl Txn<'_> {
             object,
         };
         self.note(db, "hexpired", key);
-        let remove = |hash: &mut Hash, edit: &mut Edit<'_>| hash.remove_expired(limit, edit);
-        let removed = self.edit_part(at, key, part, remove)?;
+        let remove = self.remover(limit);
+        let (removed, names) = self.edit_part(at, key, part, remove)?;
+        self.note_removal(db, key, Some(names));
         self.dataset.counters.expired_fields += removed as u64;
         Ok(removed)
     }
@@ -142,12 +144,34 @@ impl Txn<'_> {
             self.dataset.counters.expired_fields += fields as u64;
             self.erase(db, at, key)?;
             self.note(db, "del", key);
+            self.note_removal(db, key, None);
             return Ok(None);
         }
-        let removed = self.edit_present(db, at, key, |hash: &mut Hash, edit: &mut Edit<'_>| {
-            hash.remove_expired(limit, edit)
-        })?;
+        let remove = self.remover(limit);
+        let (removed, names) = self.edit_present(db, at, key, remove)?;
+        self.note_removal(db, key, Some(names));
         self.dataset.counters.expired_fields += removed as u64;
         Ok(Some(removed))
+    }
+
+    /// An edit that removes up to `limit` expired fields. It answers their number, and their names if removals are recorded.
+    fn remover(
+        &self,
+        limit: usize,
+    ) -> impl FnOnce(&mut Hash, &mut Edit<'_>) -> (usize, Vec<Vec<u8>>) + use<> {
+        let wants_names = self.removals.is_some();
+        move |hash, edit| {
+            let mut names = Vec::new();
+            if !wants_names {
+                return (hash.remove_expired(limit, edit), names);
+            }
+            while names.len() < limit
+                && let Some(name) = hash.first_expired(edit.expiry_ms())
+            {
+                hash.remove_expired(1, edit);
+                names.push(name);
+            }
+            (names.len(), names)
+        }
     }
 }

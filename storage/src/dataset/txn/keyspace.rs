@@ -6,7 +6,7 @@ use crate::dataset::changed::Changed;
 use crate::dataset::object::is_expired;
 use crate::dataset::record::PhysicalDb;
 use crate::dataset::watch::Happened;
-use crate::ids::DbIndex;
+use crate::ids::{DB_COUNT, DbIndex};
 
 impl Txn<'_> {
     /// Deletes `key`. True when it was there.
@@ -64,6 +64,7 @@ impl Txn<'_> {
             self.dataset.counters.evicted_keys += 1;
             self.dataset.note_eviction();
             self.notify("evicted", key);
+            self.note_removal(self.physical, key, None);
         }
         Ok(evicted)
     }
@@ -116,13 +117,13 @@ impl Txn<'_> {
 
     /// Deletes all keys of all databases. O(1).
     pub fn flush_all(&mut self) {
-        for (db, physical) in (0..).zip(self.dataset.mapping) {
+        for (db, physical) in (0..DB_COUNT).zip(self.dataset.mapping) {
             self.flush(physical, DbIndex(db));
         }
         self.dataset.note_changed(|| Changed::All);
     }
 
-    fn flush(&mut self, db: PhysicalDb, logical: DbIndex) {
+    pub(super) fn flush(&mut self, db: PhysicalDb, logical: DbIndex) {
         let index = self.index;
         self.dataset.note_flush(index, logical);
         self.dataset

@@ -74,7 +74,7 @@ impl Txn<'_> {
             return Ok(None);
         };
         let (next, last) = stored.field_expiries_ms();
-        if is_expired(stored.expire_at_ms, self.now_ms) || is_expired(last, self.now_ms) {
+        if is_expired(stored.expire_at_ms, self.expiry_ms) || is_expired(last, self.expiry_ms) {
             return Ok(None);
         }
         if stored.encoding.is_flat() {
@@ -82,11 +82,11 @@ impl Txn<'_> {
             self.dataset.admit(db, at, key, &stored)?;
             return Ok(None);
         }
-        if is_expired(next, self.now_ms) {
+        if is_expired(next, self.expiry_ms) {
             // Whether a part is made is known before anything is removed: else what comes instead would remove more.
             let (place, meta) = stored.elements(db, at.slot)?;
             let reader = self.dataset.reader(place, &stored);
-            if reader.has_many_over(meta, self.now_ms)? {
+            if reader.has_many_over(meta, self.expiry_ms)? {
                 return Ok(None);
             }
             self.remove_fields_of_part(at, key, stored, MET_FIELDS)?;
@@ -100,7 +100,7 @@ impl Txn<'_> {
         };
         let part = self
             .dataset
-            .part_of(db, at.slot, &stored, focus, self.now_ms)?;
+            .part_of(db, at.slot, &stored, focus, self.expiry_ms)?;
         if part.is_some() {
             self.dataset.note_use_of_part(db, key, &stored);
         }
@@ -123,11 +123,11 @@ impl Txn<'_> {
             place: part.place,
             found,
         });
-        Object::fetched(&cached_part.found, self.now_ms)
+        Object::fetched(&cached_part.found, self.expiry_ms)
     }
 
     fn take_cached_part(&mut self, key: &[u8]) -> Option<Part> {
-        let (db, now_ms) = (self.physical, self.now_ms);
+        let (db, now_ms) = (self.physical, self.expiry_ms);
         let CachedPart { place, found, .. } = self.cached_part.take_if(|cached_part| {
             let (next, _) = cached_part.found.stored.field_expiries_ms();
             // Every look at a hash removes some of the fields that have expired.
@@ -149,7 +149,8 @@ impl Txn<'_> {
         change: impl FnOnce(&mut C, &mut Edit<'_>) -> R,
     ) -> Result<R> {
         self.cached_part = None;
-        let (db, now_ms, index) = (self.physical, self.now_ms, self.index);
+        let (db, index) = (self.physical, self.index);
+        let (now_ms, expiry_ms) = (self.now_ms, self.expiry_ms);
         let record_key = self.record_key(db, at, key);
         let Part {
             stored,
@@ -179,7 +180,7 @@ impl Txn<'_> {
             place: Some(place),
         };
         let mut value = C::from_large(large);
-        let mut edit = Edit::new(limits, hasher, now_ms, &mut records);
+        let mut edit = Edit::new(limits, hasher, now_ms, &mut records).with_expiry_ms(expiry_ms);
         let result = change(&mut value, &mut edit);
         let changed = edit.is_changed();
         if value.is_vacant() {
@@ -273,12 +274,12 @@ impl Txn<'_> {
         };
         let (next, last) = stored.field_expiries_ms();
         if stored.encoding.is_flat()
-            || is_expired(stored.expire_at_ms, self.now_ms)
-            || is_expired(last, self.now_ms)
+            || is_expired(stored.expire_at_ms, self.expiry_ms)
+            || is_expired(last, self.expiry_ms)
         {
             return Ok(None);
         }
-        if !is_expired(next, self.now_ms) {
+        if !is_expired(next, self.expiry_ms) {
             return Ok(Some(stored));
         }
         self.remove_fields_of_part(at, key, stored, MET_FIELDS)?;

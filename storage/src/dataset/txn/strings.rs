@@ -52,7 +52,8 @@ impl Txn<'_> {
             return self.store_in_pieces(key, value, expiry);
         }
         let at = self.position(key);
-        let (db, now_ms, index) = (self.physical, self.now_ms, self.index);
+        let (db, index) = (self.physical, self.index);
+        let (now_ms, expiry_ms) = (self.now_ms, self.expiry_ms);
         let record_key = self.record_key(db, at, key);
         let database = self.dataset.database_mut(db);
         let replaced = database.update(at, key, |entry| {
@@ -61,7 +62,7 @@ impl Txn<'_> {
                 value,
                 kind: Kind::String,
                 encoding,
-                expire_at_ms: expiry.after(old, now_ms),
+                expire_at_ms: expiry.after(old, expiry_ms),
             };
             let mut gone = None;
             if entry.collected().is_some() {
@@ -86,7 +87,7 @@ impl Txn<'_> {
                     value,
                     kind: Kind::String,
                     encoding,
-                    expire_at_ms: expiry.after(None, now_ms),
+                    expire_at_ms: expiry.after(None, expiry_ms),
                 };
                 database.create_flat(at, key, parts, now_ms);
                 self.note_new(db, key);
@@ -108,7 +109,7 @@ impl Txn<'_> {
             .database_mut(db)
             .write_flat(&record_key, key, parts, self.index);
         self.note_change(db, at, key, Happened::Written);
-        if is_expired(old_expire, now_ms) {
+        if is_expired(old_expire, expiry_ms) {
             self.note_expired(db, key);
         }
         Ok(())
@@ -123,7 +124,7 @@ impl Txn<'_> {
         parts: Flat<'v>,
         expiry: Expiry,
     ) -> Result<(Option<u64>, Flat<'v>)> {
-        let (db, now_ms) = (self.physical, self.now_ms);
+        let (db, now_ms, expiry_ms) = (self.physical, self.now_ms, self.expiry_ms);
         let stored = self.dataset.read_cold(db, &self.record_key(db, at, key))?;
         if stored.is_none() {
             self.note_new(db, key);
@@ -140,7 +141,7 @@ impl Txn<'_> {
             database.dead.push(place);
         }
         let parts = Flat {
-            expire_at_ms: expiry.after(old_expire, now_ms),
+            expire_at_ms: expiry.after(old_expire, expiry_ms),
             ..parts
         };
         database.create_flat(at, key, parts, now_ms);

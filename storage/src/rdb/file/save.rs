@@ -14,9 +14,13 @@ use crate::lead::Lead;
 pub struct SaveFacts {
     /// The version of Redis that the server is compatible with.
     pub redis_version: String,
-    /// Logical time in milliseconds of Unix time: what has expired by then is left out.
+    /// Logical time in milliseconds of Unix time.
     pub now_ms: u64,
-    /// Of that time: the file tells Unix time.
+    /// What has expired by this time is left out.
+    pub expiry_ms: u64,
+    /// Otherwise the file has only the functions.
+    pub with_keys: bool,
+    /// Of `now_ms`: the file tells Unix time.
     pub lead: Lead,
     /// Memory in use.
     pub memory_bytes: u64,
@@ -49,8 +53,8 @@ pub fn save<W: Write + Seek>(
     }
     let mut saved = Saved::default();
     writer.set_lead(facts.lead);
-    for db in (0..DB_COUNT).map(DbIndex) {
-        save_database(dataset, db, facts.now_ms, &mut writer, &mut saved)?;
+    for db in (0..DB_COUNT).map(DbIndex).filter(|_| facts.with_keys) {
+        save_database(dataset, db, facts.expiry_ms, &mut writer, &mut saved)?;
     }
     Ok((writer.finish()?, saved))
 }

@@ -287,6 +287,8 @@ fn facts(now_ms: u64) -> SaveFacts {
         lead: Lead::default(),
         redis_version: "7.2.0".into(),
         now_ms,
+        expiry_ms: now_ms,
+        with_keys: true,
         memory_bytes: 1,
         writer: 42,
     }

@@ -102,7 +102,7 @@ impl Hash {
             }
             Self::ListpackEx(listpack) => {
                 edit.changed();
-                flat::set(listpack, field, value, keeps, edit.now_ms())
+                flat::set(listpack, field, value, keeps, edit.expiry_ms())
             }
             Self::Table(table) => table.set(field, value, keeps, edit),
         }
@@ -140,7 +140,7 @@ impl Hash {
                     let expire_at_ms = found.and_then(|(_, _, expire_at_ms)| expire_at_ms);
                     listpack.remove(at, flat::STEP);
                     edit.changed();
-                    !is_over(expire_at_ms, edit.now_ms())
+                    !is_over(expire_at_ms, edit.expiry_ms())
                 }
                 None => false,
             },
@@ -184,7 +184,7 @@ impl Hash {
         match self {
             Self::Listpack(_) => 0,
             Self::ListpackEx(listpack) => {
-                let removed = flat::remove_over(listpack, edit.now_ms(), limit);
+                let removed = flat::remove_over(listpack, edit.expiry_ms(), limit);
                 if removed > 0 {
                     edit.changed();
                 }
@@ -192,6 +192,15 @@ impl Hash {
             }
             Self::Table(table) => table.remove_over(limit, edit),
         }
+    }
+
+    /// The field that [`Self::remove_expired`] removes first at `now_ms`.
+    pub(crate) fn first_expired(&self, now_ms: u64) -> Option<Vec<u8>> {
+        if let Self::Table(table) = self {
+            return table.first_over(now_ms);
+        }
+        let (field, _, expire_at_ms) = self.as_ref().iter_expiring().next()?;
+        is_over(expire_at_ms, now_ms).then(|| field.to_vec())
     }
 
     /// Becomes large.

@@ -212,7 +212,7 @@ impl HashTable {
             return true;
         };
         let old = found.parts().2;
-        let is_new = is_over(old, edit.now_ms());
+        let is_new = is_over(old, edit.expiry_ms());
         let expire_at_ms = old.filter(|_| keeps && !is_new);
         edit.put(hash, field, &[RecordHead::new(expire_at_ms).bytes(), value]);
         edit.expire(hash, field, old, expire_at_ms);
@@ -287,7 +287,7 @@ impl HashTable {
         let expire_at_ms = removed.parts().2;
         edit.delete(hash, field);
         edit.expire(hash, field, expire_at_ms, None);
-        !is_over(expire_at_ms, edit.now_ms())
+        !is_over(expire_at_ms, edit.expiry_ms())
     }
 
     /// Removes a field in memory only.
@@ -321,7 +321,7 @@ impl HashTable {
     /// Removes up to `limit` fields that have expired at the entry's time, the earliest first; answers how many.
     pub(super) fn remove_over(&mut self, limit: usize, edit: &mut Edit<'_>) -> usize {
         for removed in 0..limit {
-            let Some(field) = self.first_over(edit.now_ms()) else {
+            let Some(field) = self.first_over(edit.expiry_ms()) else {
                 return removed;
             };
             self.remove(&field, edit);
@@ -330,7 +330,7 @@ impl HashTable {
     }
 
     /// The field that expired first; of several, the one that the index on disk has first.
-    fn first_over(&self, now_ms: u64) -> Option<Vec<u8>> {
+    pub(super) fn first_over(&self, now_ms: u64) -> Option<Vec<u8>> {
         let (&(at_ms, hash), _) = self.expiries.places.first_key_value()?;
         let expiry = Some(at_ms).filter(|at_ms| is_over(Some(*at_ms), now_ms))?;
         let fields = self.fields.with_hash(hash).map(Field::parts);

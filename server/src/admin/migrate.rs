@@ -1,0 +1,292 @@
+//! MIGRATE: moves keys to another server.
+//!
+//! Redis stops all clients meanwhile. Here they go on, and the keys are watched instead: they are deleted only if none has changed since it
+//! was read, and otherwise sent again. So no acknowledged write is lost between the two servers.
+
+use std::io;
+use std::sync::Arc;
+use std::time::Duration;
+
+use bytes::{Bytes, BytesMut};
+use resp::{Frame, FrameDecoder};
+use storage::dataset::Watch;
+use storage::ids::LogIndex;
+use storage::level::TRANSACTIONS;
+use storage::proto::command::{Request, Transaction};
+
+use super::answer::encode;
+use crate::commands::args::Args;
+use crate::commands::error::{CommandError, CommandResult};
+use crate::commands::spec::{Flags, Group, Keys};
+use crate::dispatch::segment::Segment;
+use crate::dispatch::{AdminCall, AdminCommand, AdminFuture, routing, transaction};
+use crate::machine::batch;
+use crate::outbound::Outbound;
+use crate::session::Reads;
+use crate::tls::Tls;
+
+/// How often keys are sent that keep changing.
+const MAX_TRIES: usize = 16;
+
+/// For a timeout that is not positive, as in Redis.
+const DEFAULT_TIMEOUT: Duration = Duration::from_secs(1);
+
+/// The family.
+pub static COMMANDS: &[AdminCommand] = &[AdminCommand::new("migrate", -6, Group::Generic, migrate)
+    .flags(Flags::WRITE.with(Flags::MOVABLEKEYS))
+    .keys(Keys::THIRD_OR_LISTED)];
+
+#[derive(Default)]
+struct Migration {
+    host: String,
+    port: u16,
+    db: i64,
+    timeout: Duration,
+    keeps: bool,
+    replaces: bool,
+    /// The arguments of AUTH.
+    login: Vec<Vec<u8>>,
+    keys: Vec<MovingKey>,
+}
+
+#[derive(Default)]
+struct MovingKey {
+    name: Vec<u8>,
+    /// The payload and the time to live in milliseconds, as last read.
+    value: Option<(Bytes, i64)>,
+    /// The target has it from this command.
+    has_arrived: bool,
+}
+
+/// MIGRATE host port key | "" destination-db timeout [COPY] [REPLACE] [AUTH password | AUTH2 username password] [KEYS key [key ...]]
+fn migrate(call: AdminCall) -> AdminFuture {
+    Box::pin(async move {
+        let migration = Migration::parse(&mut Args::new(&call.slices()))?;
+        let status = migration.run(&call).await?;
+        encode(&call, |out| {
+            out.simple(status);
+            Ok(())
+        })
+    })
+}
+
+impl Migration {
+    fn parse(args: &mut Args<'_>) -> CommandResult<Self> {
+        let host = String::from_utf8_lossy(args.bytes()?).into_owned();
+        let (port, mut keys) = (args.int()?.try_into().unwrap_or(0), args.several(1)?);
+        let mut migration = Self {
+            host,
+            port,
+            db: args.int()?,
+            ..Self::default()
+        };
+        migration.timeout = match args.int()? {
+            ms @ 1.. => Duration::from_millis(ms as u64),
+            _ => DEFAULT_TIMEOUT,
+        };
+        let owned = |words: &[&[u8]]| words.iter().map(|word| word.to_vec()).collect();
+        while !args.is_empty() {
+            match &args.bytes()?.to_ascii_uppercase()[..] {
+                b"COPY" => migration.keeps = true,
+                b"REPLACE" => migration.replaces = true,
+                b"AUTH" => migration.login = owned(args.several(1)?),
+                b"AUTH2" => migration.login = owned(args.several(2)?),
+                b"KEYS" if keys[0].is_empty() => keys = args.rest(),
+                b"KEYS" => {
+                    return Err(CommandError::reply(
+                        "ERR When using MIGRATE KEYS option, the key argument must be set to the empty string",
+                    ));
+                }
+                _ => return Err(CommandError::SYNTAX),
+            }
+        }
+        let keys = keys.iter().map(|name| MovingKey {
+            name: name.to_vec(),
+            ..MovingKey::default()
+        });
+        migration.keys = keys.collect();
+        Ok(migration)
+    }
+
+    async fn run(mut self, call: &AdminCall) -> CommandResult<&'static str> {
+        let shared = &call.shared;
+        transaction::come_into_force(shared, TRANSACTIONS, "migrations").await?;
+        for _ in 0..MAX_TRIES {
+            let watch = self.watch(call).await?;
+            self.read(call).await?;
+            let is_any = self
+                .keys
+                .iter()
+                .any(|key| key.value.is_some() || key.has_arrived);
+            let Some(watch) = watch.filter(|_| is_any) else {
+                return Ok("NOKEY");
+            };
+            let tls = shared
+                .config
+                .load()
+                .tls
+                .cluster
+                .then(|| Arc::clone(&shared.tls));
+            let sending = tokio::task::spawn_blocking(move || (self.send(tls.as_deref()), self));
+            let sent;
+            (sent, self) = sending
+                .await
+                .map_err(|_| CommandError::reply("ERR the server is stopping"))?;
+            let refusal = sent?;
+            if self.keeps || self.delete(call, &watch).await? {
+                return refusal.map_or(Ok("OK"), Err);
+            }
+        }
+        Err(CommandError::reply(
+            "TRYAGAIN the keys keep changing. They stay here, and the target has older copies: repeat with REPLACE",
+        ))
+    }
+
+    async fn watch(&self, call: &AdminCall) -> CommandResult<Option<Watch>> {
+        routing::catch_up(&call.shared).await?;
+        let (dataset, now_ms) = (
+            call.shared.machine.dataset().read(),
+            call.shared.router.now_ms(),
+        );
+        let keys = self
+            .keys
+            .iter()
+            .map(|key| dataset.watched(call.db, &key.name, now_ms));
+        let (mut watch, since) = (None, LogIndex(dataset.apply_state().applied_index));
+        dataset.watch(keys.collect::<Result<_, _>>()?, since, &mut watch);
+        Ok(watch)
+    }
+
+    async fn read(&mut self, call: &AdminCall) -> CommandResult {
+        let mut commands = BytesMut::new();
+        for key in &self.keys {
+            batch::push(&mut commands, &[b"DUMP", &key.name]);
+            batch::push(&mut commands, &[b"PTTL", &key.name]);
+        }
+        let replies = execute(call, commands, Transaction::default())
+            .await?
+            .unwrap_or_default();
+        for (key, replies) in self.keys.iter_mut().zip(replies.chunks(2)) {
+            key.value = match replies {
+                [Frame::Bulk(payload), Frame::Integer(-1)] => Some((payload.clone(), 0)),
+                [Frame::Bulk(payload), Frame::Integer(ttl_ms)] => {
+                    Some((payload.clone(), *ttl_ms.max(&1)))
+                }
+                _ => None,
+            };
+        }
+        Ok(())
+    }
+
+    /// Makes the target's keys what was read. Answers the first refusal of a key; the others have arrived all the same.
+    fn send(&mut self, tls: Option<&Tls>) -> CommandResult<Option<CommandError>> {
+        let failed = |what: &'static str| {
+            move |_: io::Error| CommandError::reply(format!("IOERR error or timeout {what}"))
+        };
+        let (writing, reading) = (
+            failed("writing to target instance"),
+            failed("reading to target instance"),
+        );
+        let refused =
+            |error| CommandError::reply(format!("ERR Target instance replied with error: {error}"));
+        let target = Outbound::connect((&self.host, self.port), tls, self.timeout, &|| true);
+        let mut target = target.map_err(failed("connecting to the client"))?;
+        if !self.login.is_empty() {
+            let auth = [&[b"AUTH".to_vec()], &self.login[..]].concat();
+            target.call(&auth).map_err(reading)?.map_err(refused)?;
+        }
+        target
+            .call(&["SELECT", &self.db.to_string()])
+            .map_err(reading)?
+            .map_err(refused)?;
+        let mut sent = Vec::new();
+        for key in &mut self.keys {
+            match &key.value {
+                Some((payload, ttl_ms)) => {
+                    let ttl_ms = ttl_ms.to_string();
+                    let restore: [&[u8]; 5] = [
+                        b"RESTORE",
+                        &key.name,
+                        ttl_ms.as_bytes(),
+                        payload,
+                        b"REPLACE",
+                    ];
+                    target
+                        .send(&restore[..4 + usize::from(self.replaces || key.has_arrived)])
+                        .map_err(writing)?;
+                }
+                None if key.has_arrived => {
+                    target.send(&[&b"DEL"[..], &key.name]).map_err(writing)?
+                }
+                None => continue,
+            }
+            sent.push(key);
+        }
+        let mut refusal = None;
+        for key in sent {
+            let reply = target.reply().map_err(reading)?;
+            key.has_arrived = reply.is_ok() && key.value.is_some();
+            refusal = refusal.or(reply.err().map(refused));
+        }
+        Ok(refusal)
+    }
+
+    /// Deletes the keys that have arrived. False if a key has changed.
+    async fn delete(&self, call: &AdminCall, watch: &Watch) -> CommandResult<bool> {
+        let mut commands = BytesMut::new();
+        for key in self.keys.iter().filter(|key| key.has_arrived) {
+            batch::push(&mut commands, &[b"DEL", &key.name]);
+        }
+        if commands.is_empty() {
+            return Ok(true);
+        }
+        let Some(index) = call.shared.machine.dataset().read().unchanged_up_to(watch) else {
+            return Ok(false);
+        };
+        let guard = Transaction {
+            unchanged_up_to: index.get(),
+            watched: watch.keys(),
+            ..Transaction::default()
+        };
+        Ok(execute(call, commands, guard).await?.is_some())
+    }
+}
+
+/// Runs a transaction; only one that watches keys writes. `None` if one of them has changed.
+async fn execute(
+    call: &AdminCall,
+    commands: BytesMut,
+    transaction: Transaction,
+) -> CommandResult<Option<Vec<Frame>>> {
+    let reads_only = transaction.watched.is_empty();
+    let request = Request {
+        db: call.db.get().into(),
+        commands: commands.freeze(),
+        takes_long: true,
+        transaction: Some(transaction),
+        ..Request::default()
+    };
+    let segment = Segment {
+        request,
+        commands: 1,
+        reads_only,
+    };
+    let mut decoder = FrameDecoder::new();
+    decoder.push(
+        &routing::run(&call.shared, &segment, Reads::Leader)
+            .await?
+            .replies,
+    );
+    let replies = match decoder.next_frame() {
+        Ok(Some(Frame::NullArray)) => return Ok(None),
+        Ok(Some(Frame::Array(replies))) => replies,
+        Ok(Some(error @ Frame::Error(_))) => vec![error],
+        _ => return Err(CommandError::reply("ERR a value is too large to be moved")),
+    };
+    match replies.iter().find(|reply| reply.is_error()) {
+        Some(error) => Err(CommandError::quoting([error
+            .as_bytes()
+            .unwrap_or_default()])),
+        None => Ok(Some(replies)),
+    }
+}

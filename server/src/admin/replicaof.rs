@@ -1,0 +1,118 @@
+//! REPLICAOF: tells the whole cluster which Redis server to copy. The leader then connects (`crate::replicaof`).
+
+use std::time::Duration;
+
+use storage::level::REPLICATION;
+use storage::proto::command::{PrimaryAction, PrimaryStep, Request};
+use storage::proto::store::{LinkState, Primary};
+use tokio::time::{sleep, timeout};
+
+use super::answer::encode;
+use crate::commands::error::{CommandError, CommandResult};
+use crate::commands::number::parse_i64;
+use crate::commands::spec::{Flags, Group};
+use crate::dispatch::report::Reports;
+use crate::dispatch::segment::Segment;
+use crate::dispatch::{AdminCall, AdminCommand, AdminFuture, Shared, routing, transaction};
+use crate::session::Reads;
+
+/// How long the reply waits for Stores that are behind.
+const SPREAD_LIMIT: Duration = Duration::from_millis(500);
+const LOOK_INTERVAL: Duration = Duration::from_millis(5);
+
+const FLAGS: Flags = Flags::ADMIN
+    .with(Flags::NOSCRIPT)
+    .with(Flags::STALE)
+    .with(Flags::NO_ASYNC_LOADING);
+
+/// The family.
+pub static COMMANDS: &[AdminCommand] = &[
+    AdminCommand::new("replicaof", 3, Group::Server, replicaof).flags(FLAGS),
+    AdminCommand::new("slaveof", 3, Group::Server, replicaof).flags(FLAGS),
+];
+
+/// The server that the cluster copies. The link of an earlier leader counts as down.
+pub(super) fn primary(shared: &Shared) -> Option<Primary> {
+    let known = || shared.machine.dataset().read().primary().cloned();
+    let mut primary = shared.machine.has_primary().then(known)??;
+    let status = shared.router.status();
+    if primary.term < status.term.get() || status.leader.is_none() {
+        primary.set_state(LinkState::Down);
+    }
+    Some(primary)
+}
+
+/// REPLICAOF host port | NO ONE
+fn replicaof(call: AdminCall) -> AdminFuture {
+    Box::pin(async move {
+        let (shared, step) = (&call.shared, parse(&call.args[1], &call.args[2])?);
+        let follows = step.action() == PrimaryAction::Follow;
+        transaction::come_into_force(shared, REPLICATION, "copies of Redis").await?;
+        let request = Request {
+            needs_level: REPLICATION.0,
+            primary: Some(Box::new(step)),
+            ..Request::default()
+        };
+        let segment = Segment {
+            request,
+            commands: 1,
+            reads_only: false,
+        };
+        let is_news = routing::run(shared, &segment, Reads::Leader).await?.replies == ":1\r\n";
+        if is_news {
+            let words = call.args[1..].join(&b' ');
+            tracing::info!(
+                "REPLICAOF {}, from client {}",
+                words.escape_ascii(),
+                call.client_id
+            );
+        }
+        // A Store that stays behind refuses writes until it has caught up.
+        let _ = timeout(SPREAD_LIMIT, until_all_know(shared)).await;
+        encode(&call, |out| {
+            match follows && !is_news {
+                true => out.simple("OK Already connected to specified master"),
+                false => out.ok(),
+            }
+            Ok(())
+        })
+    })
+}
+
+fn parse(host: &[u8], port: &[u8]) -> CommandResult<PrimaryStep> {
+    if host.eq_ignore_ascii_case(b"no") && port.eq_ignore_ascii_case(b"one") {
+        return Ok(PrimaryStep {
+            action: PrimaryAction::Leave.into(),
+            told: None,
+        });
+    }
+    let port = parse_i64(port).and_then(|port| u16::try_from(port).ok());
+    let port = port.ok_or(CommandError::reply("ERR Invalid master port"))?;
+    if host.is_empty() || !host.iter().all(u8::is_ascii_graphic) {
+        return Err(CommandError::reply("ERR Invalid master host"));
+    }
+    let told = Primary {
+        host: String::from_utf8_lossy(host).into_owned(),
+        port: port.into(),
+        ..Primary::default()
+    };
+    Ok(PrimaryStep {
+        action: PrimaryAction::Follow.into(),
+        told: Some(told),
+    })
+}
+
+async fn until_all_know(shared: &Shared) -> CommandResult {
+    routing::catch_up(shared).await?;
+    let index = shared.machine.dataset().read().apply_state().applied_index;
+    loop {
+        let reports = Reports::collect(shared).await.answered;
+        if reports
+            .iter()
+            .all(|report| report.store_id == shared.store.get() || report.applied_index >= index)
+        {
+            return Ok(());
+        }
+        sleep(LOOK_INTERVAL).await;
+    }
+}

@@ -1,0 +1,116 @@
+//! Writes, as a replica of Redis has to execute them.
+//!
+//! Members execute a command with the entry's time and seed. A replica of Redis has neither, runs no scripts for its primary, and lets no
+//! key expire. So it gets the *effects*: the command itself where that is enough, and otherwise commands that set the result (`rules`).
+
+mod rules;
+
+use bytes::{Bytes, BytesMut};
+use resp::{Frame, FrameDecoder, encode_command};
+use storage::dataset::{Removal, Txn};
+use storage::ids::DbIndex;
+use storage::lead::Lead;
+
+use super::spec::Spec;
+
+/// The effects of one log entry, in Redis's protocol. They begin with SELECT, so a replica can start at any entry.
+#[derive(Default)]
+pub struct Effects {
+    ended_steps: BytesMut,
+    /// Of the command, script or transaction at work.
+    step: BytesMut,
+    step_commands: usize,
+    selected: Option<DbIndex>,
+}
+
+/// A write that was executed without an error.
+pub struct Write<'a> {
+    /// Its row.
+    pub spec: &'static Spec,
+    /// The name first.
+    pub args: &'a [&'a [u8]],
+    /// As it was encoded.
+    pub reply: &'a [u8],
+    /// It has caused a keyspace event.
+    pub has_event: bool,
+    /// Of the entry's time.
+    pub lead: Lead,
+}
+
+impl Write<'_> {
+    pub(super) fn decoded_reply(&self) -> Frame {
+        let mut decoder = FrameDecoder::new();
+        decoder.push(self.reply);
+        decoder.next_frame().ok().flatten().unwrap_or(Frame::Null)
+    }
+
+    /// A time of the Region as an argument in milliseconds of Unix time.
+    pub(super) fn unix_ms(&self, at_ms: u64) -> Vec<u8> {
+        self.lead.unix_ms(at_ms).max(1).to_string().into_bytes()
+    }
+}
+
+impl Effects {
+    /// Adds a write that `txn` has just executed.
+    pub fn add_write(&mut self, write: &Write<'_>, txn: &mut Txn<'_>) -> storage::Result<()> {
+        // It has met expired keys before it changed anything.
+        self.add_removals(txn);
+        match rules::of(write.spec.name) {
+            Some(rule) => rule(write, txn, self),
+            None => unreachable!("a test finds a rule for every write"),
+        }
+    }
+
+    /// Adds what expiry and eviction have removed since the last call.
+    pub fn add_removals(&mut self, txn: &mut Txn<'_>) {
+        for Removal { db, key, fields } in txn.take_removals() {
+            match fields {
+                None => self.push(db, &[b"DEL", &key]),
+                Some(fields) => {
+                    self.push_elements(db, b"HDEL", &key, fields.iter().map(Vec::as_slice))
+                }
+            }
+        }
+    }
+
+    /// Ends what has to be atomic.
+    pub fn end_step(&mut self) {
+        let is_transaction = std::mem::take(&mut self.step_commands) > 1;
+        if is_transaction {
+            encode_command(&["MULTI"], &mut self.ended_steps);
+        }
+        self.ended_steps.extend_from_slice(&self.step);
+        self.step.clear();
+        if is_transaction {
+            encode_command(&["EXEC"], &mut self.ended_steps);
+        }
+    }
+
+    /// All of them.
+    pub fn finish(mut self) -> Bytes {
+        self.end_step();
+        self.ended_steps.freeze()
+    }
+
+    pub(super) fn push(&mut self, db: DbIndex, args: &[&[u8]]) {
+        if self.selected.replace(db) != Some(db) {
+            encode_command(&["SELECT", &db.get().to_string()], &mut self.step);
+        }
+        encode_command(args, &mut self.step);
+        self.step_commands += 1;
+    }
+
+    /// Adds `name key element...`, unless there is no element.
+    fn push_elements<'a>(
+        &mut self,
+        db: DbIndex,
+        name: &'a [u8],
+        key: &'a [u8],
+        elements: impl Iterator<Item = &'a [u8]>,
+    ) {
+        let args: Vec<_> = [name, key].into_iter().chain(elements).collect();
+        if args.len() > 2 {
+            self.push(db, &args);
+        }
+    }
+}

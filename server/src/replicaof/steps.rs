@@ -1,0 +1,136 @@
+//! Proposes the steps of one link, in order.
+
+use std::collections::VecDeque;
+
+use anyhow::{Context, bail, ensure};
+use bytes::BytesMut;
+use storage::level::REPLICATION;
+use storage::proto::command::{PrimaryAction, PrimaryStep, RaftCmdResponse, Request};
+use storage::proto::store::{Primary, StreamPosition};
+use tokio::sync::oneshot;
+
+use crate::dispatch::Shared;
+use crate::machine::batch;
+use crate::{identity, raftstore};
+
+/// See the module's page.
+pub(super) struct Steps<'a> {
+    shared: &'a Shared,
+    primary: &'a Primary,
+    link: u64,
+    proposed: u64,
+    under_way: VecDeque<oneshot::Receiver<Result<RaftCmdResponse, raftstore::Error>>>,
+}
+
+impl<'a> Steps<'a> {
+    pub(super) fn new(shared: &'a Shared, primary: &'a Primary) -> Self {
+        Self {
+            shared,
+            primary,
+            link: 0,
+            proposed: 0,
+            under_way: VecDeque::new(),
+        }
+    }
+
+    /// Shuts out all earlier links. Answers how far they have come.
+    pub(super) fn connect(&mut self) -> anyhow::Result<Option<StreamPosition>> {
+        self.link = identity::random_u64()?.max(1);
+        let told = Primary {
+            link: self.link,
+            ..self.address()
+        };
+        self.send(PrimaryAction::Connect, told, 0, BytesMut::new());
+        self.wait(0)?;
+        Ok(super::wanted(self.shared).and_then(|primary| primary.position))
+    }
+
+    /// Tells all members why the link is down, if this Store still can.
+    pub(super) fn disconnect(mut self, error: String) {
+        let told = Primary {
+            error,
+            ..self.address()
+        };
+        self.send(PrimaryAction::Disconnect, told, 0, BytesMut::new());
+    }
+
+    /// Whether this is still the link, and this Store leads in the term in which it connected.
+    pub(super) fn are_wanted(&self) -> bool {
+        let term = self.shared.router.status().term.get();
+        super::wanted(self.shared)
+            .is_some_and(|primary| primary.link == self.link && primary.term >= term)
+    }
+
+    /// Proposes the next step, whose commands begin in `db`.
+    pub(super) fn propose(
+        &mut self,
+        action: PrimaryAction,
+        told: Primary,
+        db: u32,
+        commands: BytesMut,
+    ) -> anyhow::Result<()> {
+        ensure!(
+            !self.shared.router.is_low_on_disk(),
+            "the disk is nearly full"
+        );
+        ensure!(
+            commands.len() <= batch::MAX_BYTES,
+            "a write is larger than 1 GB"
+        );
+        let told = Primary {
+            link: self.link,
+            steps: self.proposed,
+            ..told
+        };
+        self.proposed += 1;
+        self.send(action, told, db, commands);
+        Ok(())
+    }
+
+    /// Waits until at most `left` steps are under way. Answers the first error of their commands.
+    pub(super) fn wait(&mut self, left: usize) -> anyhow::Result<Option<String>> {
+        let mut failed = None;
+        while self.under_way.len() > left
+            && let Some(answer) = self.under_way.pop_front()
+        {
+            let response = answer.blocking_recv().context("the server is stopping")??;
+            match response.replies.trim_ascii_end() {
+                b":1" => {}
+                [b'-', error @ ..] => {
+                    failed = failed.or(Some(String::from_utf8_lossy(error).into_owned()))
+                }
+                _ => bail!("another link has taken over"),
+            }
+        }
+        Ok(failed)
+    }
+
+    fn address(&self) -> Primary {
+        Primary {
+            host: self.primary.host.clone(),
+            port: self.primary.port,
+            ..Primary::default()
+        }
+    }
+
+    fn send(&mut self, action: PrimaryAction, told: Primary, db: u32, commands: BytesMut) {
+        let step = PrimaryStep {
+            action: action.into(),
+            told: Some(told),
+        };
+        let request = Request {
+            db,
+            commands: commands.freeze(),
+            takes_long: true,
+            needs_level: REPLICATION.0,
+            primary: Some(Box::new(step)),
+            ..Request::default()
+        };
+        let (done, answer) = oneshot::channel();
+        // The link may have ended by then.
+        self.shared
+            .router
+            .propose(request, Box::new(|result| drop(done.send(result))));
+        self.under_way.push_back(answer);
+    }
+}

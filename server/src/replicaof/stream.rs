@@ -1,0 +1,188 @@
+//! The primary's writes. All that has arrived while one step was on its way becomes the next one, up to the last whole transaction.
+//!
+//! An offset is acknowledged only when its entry is committed. So WAIT at the primary means that a majority here has the write.
+
+use std::convert::Infallible;
+use std::time::{Duration, Instant};
+
+use anyhow::{anyhow, bail, ensure};
+use bytes::{Buf, BytesMut};
+use resp::{Limits, Request, RequestParser};
+use storage::proto::command::PrimaryAction;
+use storage::proto::store::{Primary, StreamPosition};
+
+use super::steps::Steps;
+use crate::machine::{Replicated, batch};
+use crate::outbound::Outbound;
+
+/// Of the stream, for one step. Readers wait while it is executed.
+const STEP_BYTES: usize = 512 << 10;
+
+/// Between two acknowledgements while nothing arrives. A primary without a disk begins its stream at one.
+const ACK_INTERVAL: Duration = Duration::from_millis(200);
+
+/// Follows the stream from `executed` on, until something fails.
+pub(super) fn run(
+    server: &mut Outbound<'_>,
+    steps: &mut Steps<'_>,
+    mut executed: StreamPosition,
+    timeout: Duration,
+) -> anyhow::Result<Infallible> {
+    let mut splitter = Splitter::new(executed.clone());
+    let (mut heard, mut acknowledged) = (Instant::now(), None::<Instant>);
+    loop {
+        let split = splitter.split();
+        // The first step tells that the link is up.
+        let has_news = splitter.whole.offset > executed.offset || acknowledged.is_none();
+        if has_news {
+            let told = Primary {
+                position: Some(splitter.whole.clone()),
+                ..Primary::default()
+            };
+            steps.propose(
+                PrimaryAction::Stream,
+                told,
+                executed.db,
+                splitter.take_whole(),
+            )?;
+            if let Some(error) = steps.wait(0)? {
+                tracing::error!(
+                    "REPLICAOF: the copy differs, because a command has failed here: {error}"
+                );
+            }
+            executed.clone_from(&splitter.whole);
+        }
+        split?;
+        if has_news || acknowledged.is_some_and(|at| at.elapsed() >= ACK_INTERVAL) {
+            // A broken connection shows when all that it has brought is read.
+            let _ = server.send(&["REPLCONF", "ACK", &executed.offset.to_string()]);
+            acknowledged = Some(Instant::now());
+        }
+        if server.receive(&mut splitter.input, STEP_BYTES)? > 0 {
+            heard = Instant::now();
+        }
+        ensure!(
+            heard.elapsed() < timeout,
+            "the primary is silent for longer than repl-timeout"
+        );
+        ensure!(steps.are_wanted(), "another link has taken over");
+    }
+}
+
+/// Splits the stream into commands for the log.
+struct Splitter {
+    input: BytesMut,
+    parser: RequestParser,
+    request: Request,
+    commands: BytesMut,
+    /// Behind the last command.
+    parsed: StreamPosition,
+    /// Behind the last command outside a transaction, and how much of `commands` leads there.
+    whole: StreamPosition,
+    whole_bytes: usize,
+    in_transaction: bool,
+}
+
+impl Splitter {
+    fn new(position: StreamPosition) -> Self {
+        let limits = Limits {
+            max_bulk_len: batch::MAX_BYTES,
+            ..Limits::default()
+        };
+        Self {
+            input: BytesMut::new(),
+            parser: RequestParser::new(limits),
+            request: Request::new(),
+            commands: BytesMut::new(),
+            parsed: position.clone(),
+            whole: position,
+            whole_bytes: 0,
+            in_transaction: false,
+        }
+    }
+
+    /// Takes all complete commands from the input. It stops with an error before one that cannot be executed: none is skipped.
+    fn split(&mut self) -> anyhow::Result<()> {
+        loop {
+            let parsed = self.parser.parse(&self.input, &mut self.request);
+            let Some(len) = parsed.map_err(|error| anyhow!("the primary's stream: {error}"))?
+            else {
+                return Ok(());
+            };
+            self.add_request()?;
+            self.input.advance(len);
+            self.parsed.offset += len as u64;
+            if !self.in_transaction {
+                (self.whole.offset, self.whole.db) = (self.parsed.offset, self.parsed.db);
+                self.whole_bytes = self.commands.len();
+            }
+        }
+    }
+
+    fn add_request(&mut self) -> anyhow::Result<()> {
+        let args = self.request.args(&self.input);
+        let Some(name) = args.first() else {
+            return Ok(());
+        };
+        if let Some(command) = Replicated::of(&args) {
+            if let Replicated::Select(db) = command {
+                self.parsed.db = db.get().into();
+            }
+            batch::push(&mut self.commands, &args);
+            ensure!(
+                self.commands.len() <= batch::MAX_BYTES,
+                "a transaction is larger than 1 GB"
+            );
+            return Ok(());
+        }
+        match &name.to_ascii_uppercase()[..] {
+            b"MULTI" => self.in_transaction = true,
+            b"EXEC" => self.in_transaction = false,
+            b"PING" | b"REPLCONF" => {}
+            b"SELECT" => bail!("the primary writes to a database above 15"),
+            name => bail!(
+                "the primary has sent {}, which does not exist here. Stop its use, then send REPLICAOF NO ONE and REPLICAOF again",
+                name.escape_ascii()
+            ),
+        }
+        Ok(())
+    }
+
+    fn take_whole(&mut self) -> BytesMut {
+        self.commands
+            .split_to(std::mem::take(&mut self.whole_bytes))
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    /// Feeds commands byte by byte. Answers the number of whole commands and the position behind them.
+    fn feed(splitter: &mut Splitter, commands: &[&str]) -> anyhow::Result<(usize, u64, u32)> {
+        let mut bytes = BytesMut::new();
+        for command in commands {
+            resp::encode_command(&command.split(' ').collect::<Vec<_>>(), &mut bytes);
+        }
+        for byte in bytes {
+            splitter.input.extend_from_slice(&[byte]);
+            splitter.split()?;
+        }
+        Ok((
+            batch::iter(&splitter.take_whole()).count(),
+            splitter.whole.offset,
+            splitter.whole.db,
+        ))
+    }
+
+    #[test]
+    fn the_position_is_never_inside_a_transaction_or_behind_an_unknown_command() {
+        let splitter = &mut Splitter::new(StreamPosition::default());
+        let begun = feed(splitter, &["PING", "DEL a", "MULTI", "SELECT 3", "DEL b"]);
+        assert_eq!(begun.ok(), Some((1, 34, 0)));
+        assert_eq!(feed(splitter, &["EXEC"]).ok(), Some((2, 106, 3)));
+        let error = feed(splitter, &["JSON.SET a"]).expect_err("unknown");
+        assert!(error.to_string().contains("JSON.SET"));
+        assert_eq!(splitter.whole.offset, 106);
+    }
+}

@@ -1,0 +1,38 @@
+//! Writes for the copy of a Redis server: see [`crate::dataset::primary`].
+
+use super::Txn;
+use crate::Result;
+use crate::ids::{DB_COUNT, DbIndex};
+use crate::proto::store::Primary;
+
+impl Txn<'_> {
+    /// Sets the server that the Region copies.
+    pub fn set_primary(&mut self, primary: Option<Primary>) {
+        self.dataset.primary = primary;
+        self.dataset.judge_cache();
+    }
+
+    /// Sets whether commands find keys and fields whose time has passed, as those of a primary must.
+    pub fn hold_expiry(&mut self, holds: bool) {
+        self.unfocus();
+        self.expiry_ms = if holds { 0 } else { self.now_ms };
+    }
+
+    /// Deletes all keys of the staging databases. O(1).
+    pub fn clear_staging(&mut self) {
+        for db in (0..DB_COUNT).map(|db| DbIndex(db).staging()) {
+            if !self.view_of(db).is_empty() {
+                self.flush(self.dataset.physical(db), db);
+            }
+        }
+    }
+
+    /// Puts the staging databases in the place of all others, whose keys are deleted. O(1).
+    pub fn switch_to_staging(&mut self) -> Result<()> {
+        for db in (0..DB_COUNT).map(DbIndex) {
+            self.swap_db(db, db.staging())?;
+        }
+        self.clear_staging();
+        Ok(())
+    }
+}
