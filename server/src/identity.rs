@@ -6,6 +6,7 @@ use anyhow::Context;
 use sha2::{Digest, Sha256};
 use storage::engine::{Durability, Engines};
 use storage::ids::{FIRST_REGION, SLOT_COUNT, StoreId};
+use storage::peer_storage::bootstrap::restored;
 use storage::peer_storage::vacant;
 use storage::peer_storage::{self, PeerStorage, PeerStorageOptions};
 use storage::proto::store::{Peer, Region, RegionEpoch, StoreIdent};
@@ -51,12 +52,18 @@ pub fn establish(settings: &Settings, tls: &Tls, engines: &Engines) -> anyhow::R
         }
         return known(settings, engines, &ident);
     }
+    let is_restored = restored(engines, FIRST_REGION)?.is_some();
     if !settings.join.is_empty() {
+        anyhow::ensure!(
+            !is_restored,
+            "the data directory holds a restored backup: to join a cluster, use an empty dir"
+        );
         return joined(settings, tls, engines);
     }
     let (cluster_id, hash_seed) = match settings.cluster_peers.as_slice() {
+        [] | [_] if is_restored => (random()?, hash_seed(engines)?),
         [] | [_] => (random()?, random()?),
-        _ => founded(settings)?,
+        _ => founded(settings, engines)?,
     };
     let ident = StoreIdent {
         format: 0,
@@ -71,7 +78,7 @@ pub fn establish(settings: &Settings, tls: &Tls, engines: &Engines) -> anyhow::R
         cluster_id,
         store,
         birth: ident.birth,
-        is_new_and_alone: settings.cluster_peers.len() <= 1,
+        is_new_and_alone: settings.cluster_peers.len() <= 1 && !is_restored,
         is_vacant: true,
     })
 }
@@ -137,14 +144,22 @@ fn known(settings: &Settings, engines: &Engines, ident: &StoreIdent) -> anyhow::
 }
 
 /// The id of the cluster that the nodes of `cluster-peers` found.
-pub(super) fn founded_id(settings: &Settings) -> anyhow::Result<[u8; 16]> {
-    Ok(founded(settings)?.0)
+pub(super) fn founded_id(settings: &Settings, engines: &Engines) -> anyhow::Result<[u8; 16]> {
+    Ok(founded(settings, engines)?.0)
 }
 
 /// The id and the hash seed of the cluster that the nodes of `cluster-peers` found.
-fn founded(settings: &Settings) -> anyhow::Result<([u8; 16], [u8; 16])> {
+fn founded(settings: &Settings, engines: &Engines) -> anyhow::Result<([u8; 16], [u8; 16])> {
     let secrets = settings.cluster_secrets().map_err(anyhow::Error::msg)?;
     let secret = secrets.first().map_or("", Secret::expose);
+    // Only founders with the same data find each other, and members of the lost cluster find none of them.
+    if let Some(state) = restored(engines, FIRST_REGION)? {
+        let purpose = format!(
+            "restored {} {} {}",
+            state.applied_index, state.now_ms, state.reply_digest
+        );
+        return Ok((derive(&purpose, secret, settings), hash_seed(engines)?));
+    }
     Ok((
         derive("cluster id", secret, settings),
         derive("hash seed", secret, settings),
@@ -155,7 +170,7 @@ fn founded(settings: &Settings) -> anyhow::Result<([u8; 16], [u8; 16])> {
 pub(super) fn found_anew(settings: &Settings, engines: &Engines) -> anyhow::Result<()> {
     let ident = PeerStorage::any_ident(engines)?.context("the data directory is empty")?;
     let store = settings.store_id().get();
-    let (cluster_id, hash_seed) = founded(settings)?;
+    let (cluster_id, hash_seed) = founded(settings, engines)?;
     let ident = StoreIdent {
         cluster_id: cluster_id.to_vec().into(),
         store_id: store,

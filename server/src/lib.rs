@@ -6,6 +6,7 @@
 pub mod acl;
 pub mod admin;
 pub mod allocator;
+pub mod backup;
 pub mod bootstrap;
 pub mod commands;
 pub mod config;
@@ -21,6 +22,7 @@ pub mod machine;
 pub mod monitor;
 pub mod net;
 mod next_start;
+mod offline;
 pub mod open_files;
 mod outbound;
 pub mod privacy;

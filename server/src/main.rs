@@ -8,6 +8,7 @@ use std::process::{Command, ExitCode};
 
 use rustix::fs::{MemfdFlags, memfd_create};
 use server::allocator::{self, Mimalloc, huge_pages};
+use server::backup::Task;
 use server::bootstrap::{self, PidFile};
 use server::config::Config;
 use server::config::document;
@@ -23,14 +24,40 @@ static ALLOCATOR: Mimalloc = Mimalloc;
 
 fn main() -> ExitCode {
     allocator::set_up();
-    match source::from_args(std::env::args_os().skip(1)) {
+    let mut args = std::env::args_os().skip(1).peekable();
+    let task = match args
+        .next_if_eq("--backup")
+        .map(|_| Task::parse(&mut args))
+        .transpose()
+    {
+        Ok(task) => task,
+        Err(error) => return refuse(&error.to_string()),
+    };
+    match source::from_args(args) {
         Ok(Invocation::Help) => print!("{}", document::usage()),
         Ok(Invocation::DefaultConfig) => print!("{}", document::default_config()),
         Ok(Invocation::Version) => println!("TinyKV server v={TINYKV_VERSION} sha={COMMIT}"),
-        Ok(Invocation::Serve(config)) => return serve(*config),
+        Ok(Invocation::Serve(config)) => {
+            return match task {
+                Some(task) => run_task(&task, &config),
+                None => serve(*config),
+            };
+        }
         Err(error) => return refuse(&error.to_string()),
     }
     ExitCode::SUCCESS
+}
+
+fn run_task(task: &Task, config: &Config) -> ExitCode {
+    let settings = config.snapshot();
+    // Progress goes to the terminal, wherever the server's log is.
+    let done = logging::start(&Config::default())
+        .map_err(anyhow::Error::msg)
+        .and_then(|()| task.run(&settings, &server::server::registry(&settings)?));
+    done.map_or_else(
+        |error| refuse(&format!("{error:#}")),
+        |()| ExitCode::SUCCESS,
+    )
 }
 
 fn serve(config: Config) -> ExitCode {

@@ -52,7 +52,7 @@ pub(super) fn reconsider(
              others with --join"
         ),
         Holding::Nothing { founded: false }
-            if ident.cluster_id.as_ref() != identity::founded_id(settings)?
+            if ident.cluster_id.as_ref() != identity::founded_id(settings, engines)?
                 || ident.store_id != settings.node_id =>
         {
             Ok(Some(NextStart::Found))

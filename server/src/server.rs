@@ -26,6 +26,7 @@ use tokio::sync::oneshot;
 
 use crate::acl;
 use crate::admin;
+use crate::backup;
 use crate::bootstrap::stop_signal;
 use crate::config::peers::{self, PeerAddress};
 use crate::config::{AppendFsync, Config, Settings};
@@ -47,8 +48,8 @@ use crate::next_start::{self, NextStart};
 use crate::open_files;
 use crate::privacy;
 use crate::raftstore::{
-    Member, Members, OpenDataset, PeerConfig, RaftRouter, Role, SharedLimits, SharedPriority,
-    Store, StoreOptions, StoreTransport, boot, fatal, refuse_to_serve,
+    LogHold, Member, Members, OpenDataset, PeerConfig, RaftRouter, Role, SharedLimits,
+    SharedPriority, Store, StoreOptions, StoreTransport, boot, fatal, refuse_to_serve,
 };
 use crate::rejoin;
 use crate::reload;
@@ -97,9 +98,11 @@ pub fn run(config: Config) -> anyhow::Result<End> {
     let settings = config.snapshot();
     let tls = Arc::new(Tls::open(&settings.tls)?);
     let listeners = Listeners::bind(&settings)?;
+    let registry = registry(&settings)?;
     let obsolete = Obsolete::default();
     let next = next_start::read(&settings.dir)?;
     next_start::clear(&settings.dir, next.as_ref())?;
+    backup::restore::at_first_start(&settings, &registry)?;
     let left = unfinished::look(&settings)?;
     let reserve = open_reserve(&settings)?;
     let insight = Arc::new(Insight::default());
@@ -123,7 +126,6 @@ pub fn run(config: Config) -> anyhow::Result<End> {
         dataset.go_on_as_cache();
     }
     admin::count_uses(&settings);
-    let registry = registry(&settings)?;
     let commands = registry.entries().iter().map(|entry| entry.profile);
     let machine = Machine::new(Arc::new(RwLock::new(dataset)))
         .recognising(outstanding)
@@ -131,6 +133,7 @@ pub fn run(config: Config) -> anyhow::Result<End> {
         .with_users(acl::Directory::new(settings.users.clone(), commands))?;
     let links = Arc::new(Links::default());
     let live = Live {
+        log_hold: settings.backup.is_on().then(LogHold::default),
         active_expire: Arc::new(AtomicBool::new(true)),
         limits: SharedLimits::new(settings.limits),
         priority: SharedPriority::new(settings.leader_priority.into()),
@@ -160,6 +163,10 @@ pub fn run(config: Config) -> anyhow::Result<End> {
     open_files::heed_maxclients(&config);
     let io_threads = IoThreads::start(&shared, io_threads(&settings))?;
     let link_thread = LinkThread::start_for(&settings)?;
+    let backups = live
+        .log_hold
+        .map(|hold| backup::start(&shared, hold))
+        .transpose()?;
     let end = runtime.block_on(serve(
         &shared,
         &settings,
@@ -176,6 +183,9 @@ pub fn run(config: Config) -> anyhow::Result<End> {
     // What clients were promised may still go over links.
     let stopped = runtime.spawn_blocking(move || io_threads.stop());
     runtime.block_on(stopped)?;
+    if let Some(backups) = backups {
+        backups.finish();
+    }
     if let Some(transport) = shared.transport() {
         runtime.block_on(transport.shutdown());
     }
@@ -185,7 +195,8 @@ pub fn run(config: Config) -> anyhow::Result<End> {
     Ok(end)
 }
 
-fn registry(settings: &Settings) -> anyhow::Result<Registry> {
+/// Every command, under its configured name.
+pub fn registry(settings: &Settings) -> anyhow::Result<Registry> {
     let mut registry = Registry::new(&connection::FAMILIES, &admin::FAMILIES);
     for (command, name) in &settings.renamed_commands {
         registry
@@ -335,6 +346,7 @@ fn open_dataset(engines: &Engines, settings: &Settings, obsolete: &Obsolete) -> 
 
 /// What changes while the Store runs: by operators, and space on the disk.
 struct Live {
+    log_hold: Option<LogHold>,
     active_expire: Arc<AtomicBool>,
     limits: SharedLimits,
     priority: SharedPriority,
@@ -382,6 +394,7 @@ fn start_store(
         reserve: Arc::clone(&live.reserve),
         checkpoint_bytes: settings.checkpoint_size_bytes as usize,
         checkpoint_interval: Duration::from_millis(settings.checkpoint_interval_ms),
+        log_hold: live.log_hold.clone(),
         sync_interval: (settings.appendfsync == AppendFsync::EverySecond)
             .then(|| Duration::from_secs(1)),
         active_expire: Arc::clone(&live.active_expire),

@@ -113,6 +113,27 @@ fn send(socket: &OsStr, lines: &str) -> io::Result<()> {
     Ok(())
 }
 
+/// Does blocking `work` before the Store runs, and meanwhile says that the start goes on.
+pub fn starting_while(
+    settings: &Settings,
+    status: &str,
+    work: impl FnOnce() -> anyhow::Result<()> + Send,
+) -> anyhow::Result<()> {
+    let runtime = tokio::runtime::Builder::new_current_thread()
+        .enable_time()
+        .build()?;
+    let (done, result) = tokio::sync::oneshot::channel();
+    std::thread::scope(|scope| {
+        scope.spawn(|| drop(done.send(work())));
+        runtime.block_on(async {
+            tokio::select! {
+                result = result => result?,
+                never = starting(settings, || Some(status.to_owned())) => match never {},
+            }
+        })
+    })
+}
+
 #[cfg(test)]
 mod tests {
     use super::*;

@@ -7,7 +7,7 @@ use std::path::Path;
 use anyhow::{Context, ensure};
 
 /// The package of each file is its name below `tinykv`.
-const PACKAGES: [&str; 4] = ["command", "insight", "store", "raft"];
+const PACKAGES: [&str; 5] = ["backup", "command", "insight", "store", "raft"];
 
 fn main() -> anyhow::Result<()> {
     let check = std::env::args().any(|arg| arg == "--check");

@@ -19,5 +19,5 @@ program="$ROOT/target/release/examples/differential"
 "$program" --seed "$seed" --count "$count" --seconds "$((1200 + count / 400))" || fail "differences from redis-server, seed $seed"
 "$program" --seed "$seed" --count "$cluster_count" --seconds "$((300 + cluster_count / 100))" --cluster ||
     fail "differences from redis-server on three nodes, seed $seed"
-"$program" --seed "$seed" --count "$((count / 4))" --seconds "$((600 + count / 400))" --replicas ||
+"$program" --seed "$seed" --count "$((count / 10))" --seconds "$((600 + count / 400))" --replicas ||
     fail "a replica differs from its primary, seed $seed"

@@ -253,7 +253,10 @@ impl Selector {
 
     /// The level from which all members can read these rules.
     pub fn needs_level(&self) -> Level {
-        let is_newer = self.commands.iter().any(|rule| rule.name == "hotkeys");
+        let is_newer = self
+            .commands
+            .iter()
+            .any(|rule| ["hotkeys", "raft.backup"].contains(&&*rule.name));
         if is_newer { INSIGHT } else { USERS }
     }
 

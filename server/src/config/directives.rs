@@ -148,6 +148,10 @@ pub const SECTIONS: &[Section] = &[
         rows: CLUSTER,
     },
     Section {
+        title: "Backups",
+        rows: super::backup::ROWS,
+    },
+    Section {
         title: "Replication from and to Redis",
         rows: super::replication::ROWS,
     },

@@ -71,6 +71,7 @@ TinyKV, a Redis server whose acknowledged writes are never lost.
 Usage: tinykv-server [/path/to/tinykv.conf] [--name value...]... [-]
        tinykv-server -                  read directives from standard input
        tinykv-server --default-config   print a configuration file with every directive explained
+       tinykv-server --backup list | check | export FILE  [/path/to/tinykv.conf] [--name value...]...
        tinykv-server -v | -V | --version
        tinykv-server -h | --help
 

@@ -9,7 +9,7 @@
 //!
 //! | module | what it holds |
 //! |---|---|
-//! | [`directives`], [`memory`], [`collections`], [`insight`], [`replication`], [`tls`] | the rows |
+//! | [`directives`], [`memory`], [`collections`], [`insight`], [`replication`], [`backup`], [`tls`] | the rows |
 //! | [`accepted`], [`inert`] | rows on which nothing depends |
 //! | [`key_events`] | `notify-keyspace-events` |
 //! | `forms` | values with a form of their own: `save`, `client-output-buffer-limit` |
@@ -25,6 +25,7 @@
 //! | [`redis_only`] | Redis's directives that may stay in a file although they mean nothing here |
 
 pub mod accepted;
+pub mod backup;
 pub mod clients_limit;
 pub mod collections;
 pub mod directives;

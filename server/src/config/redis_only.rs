@@ -48,7 +48,7 @@ const UNMET: &[(&[&str], &[&str], &str)] = &[
     (
         &["save"],
         &[""],
-        "every write is in the log at once. For backups, send BGSAVE from cron",
+        "every write is in the log at once. For backups, set backup-url",
     ),
     (
         &["min-replicas-to-write", "min-slaves-to-write"],

@@ -11,6 +11,7 @@ use storage::proto::store::StoreAddress;
 use storage::types::Limits;
 
 use super::accepted::Accepted;
+use super::backup::BackupSettings;
 use super::clients_limit::ClientsLimit;
 use super::directives;
 use super::insight::InsightSettings;
@@ -105,6 +106,7 @@ pub struct Settings {
     pub limits: Limits,
     pub accepted: Accepted,
     pub insight: InsightSettings,
+    pub backup: BackupSettings,
     pub replication: ReplicationSettings,
     /// The values that were given to directives of [`super::inert`].
     pub inert: BTreeMap<&'static str, String>,
@@ -363,6 +365,7 @@ impl Settings {
             limits: Limits::default(),
             accepted: Accepted::default(),
             insight: InsightSettings::default(),
+            backup: BackupSettings::default(),
             replication: ReplicationSettings::default(),
             inert: BTreeMap::new(),
             cluster_enabled: false,

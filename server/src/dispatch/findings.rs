@@ -5,6 +5,7 @@ use std::sync::atomic::Ordering;
 use storage::proto::insight::{Finding, SlowCommand};
 
 use super::Shared;
+use super::backups::BackupFacts;
 use super::others::NoAnswer;
 use super::registry::Runs;
 use super::report::Reports;
@@ -87,6 +88,10 @@ pub(super) fn of_store(shared: &Shared, status: &Status, slow: &[SlowCommand]) -
     let mut found = of_replication(status);
     if shared.reserve.headroom_bytes() == 0 {
         found.push(finding("The disk is nearly full.", "Free space on it, or delete keys. Writes are refused while the leader or a majority has no room."));
+    }
+    if let Some(problem) = BackupFacts::of(shared).problem {
+        let advice = "Check that every node reaches backup-url, and that there is room.";
+        found.push(finding(format!("Backups are behind: {problem}."), advice));
     }
     found.extend(of_primary(shared));
     found.extend(of_memory(shared));

@@ -37,6 +37,7 @@
 //! | [`stats`] | counters for INFO |
 
 pub mod announce;
+pub mod backups;
 pub mod blocking;
 pub mod browser;
 pub mod cache_mark;

@@ -10,6 +10,7 @@ use storage::ids::StoreId;
 use tokio::runtime::Handle;
 use tokio::sync::watch;
 
+use super::backups::Backups;
 use super::clients;
 use super::freshness::Freshness;
 use super::imports::Imports;
@@ -99,6 +100,8 @@ pub struct Shared {
     pub out_of_memory: AtomicBool,
     /// RDB files that were written.
     pub saves: Arc<Saves>,
+    /// How backups are doing.
+    pub backups: Backups,
     /// RDB files that are loaded.
     pub imports: Arc<Imports>,
     /// Whether clients can connect: not yet while a file is imported, and no more once the process stops.
@@ -174,6 +177,7 @@ impl Shared {
             out_of_memory: AtomicBool::new(false),
             lazy_expiry: Arc::default(),
             saves: Arc::default(),
+            backups: Backups::default(),
             imports: Arc::default(),
             accepts_clients: AtomicBool::new(false),
             stop: watch::Sender::new(Stop::No),
@@ -216,6 +220,11 @@ impl Shared {
                 .router
                 .leader()
                 .is_some_and(|leader| leader != self.store)
+    }
+
+    /// Unix time as the cluster has it.
+    pub fn unix_now_ms(&self) -> u64 {
+        self.router.lead_at(self.router.now_ms()).unix_now_ms()
     }
 
     /// A number for reads that choose at random; two calls differ.

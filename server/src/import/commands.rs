@@ -9,6 +9,7 @@ use resp::{Limits, Request, RequestParser};
 use storage::ids::DB_COUNT;
 
 use super::BATCH_BYTES;
+use crate::commands::stream::drop_propagated_limit;
 use crate::machine::{Call, batch};
 
 /// The way around a command that cannot be executed.
@@ -60,7 +61,9 @@ impl<R: Read> Commands<R> {
 
     /// The command that was read last, its name first.
     fn args(&self) -> batch::Arguments<'_> {
-        self.request.iter(&self.buffer).collect()
+        let mut args = self.request.args(&self.buffer);
+        drop_propagated_limit(&mut args);
+        args
     }
 
     fn next(&mut self) -> anyhow::Result<Next> {

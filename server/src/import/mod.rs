@@ -248,7 +248,7 @@ async fn load_keys(
         );
     }
     let (batches, mut arriving) = mpsc::channel(BATCHES_AHEAD);
-    let unix_now_ms = shared.router.lead_at(shared.router.now_ms()).unix_now_ms();
+    let unix_now_ms = shared.unix_now_ms();
     // Nobody else writes to a Store that is alone and serves no clients yet.
     let is_alone =
         order.trigger == Trigger::AtStart && shared.router.status().members.list.len() <= 1;

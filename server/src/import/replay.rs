@@ -8,18 +8,13 @@ use std::fs::{self, File};
 use std::io::{BufReader, ErrorKind, Read, Seek, SeekFrom};
 use std::ops::ControlFlow;
 use std::path::{Path, PathBuf};
-use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};
 
 use anyhow::{Context, bail};
 use bytes::Bytes;
-use parking_lot::RwLock;
 use prost::Message;
 use resp::{Frame, FrameDecoder};
-use storage::dataset::{Dataset, DatasetOptions};
-use storage::engine::Engine;
-use storage::engine::lsm::{LsmEngine, LsmOptions};
-use storage::ids::{DB_COUNT, DbIndex, FIRST_REGION, LogIndex, Term};
+use storage::ids::{DB_COUNT, DbIndex, LogIndex};
 use storage::level;
 use storage::proto::command::{RaftCmdRequest, Request, RequestHeader};
 use storage::rdb::file::FileReader;
@@ -31,28 +26,14 @@ use super::unreadable::Unreadable;
 use super::{BATCHES_AHEAD, BUFFER_BYTES};
 use crate::allocator;
 use crate::dispatch::imports::Totals;
-use crate::machine::{Call, Machine, batch};
+use crate::machine::{Call, batch};
+use crate::offline::Offline;
 
 /// Where the data set lies meanwhile, in the data directory.
 const DIRECTORY: &str = "import-replay";
 
 /// The moment at which time stands.
 const NOW_MS: u64 = 1;
-
-/// What the data set keeps in memory at most, besides what waits for the disk. With `maxmemory`, one part in so many of that.
-const MEMORY_BYTES: u64 = 256 << 20;
-const MEMORY_PARTS: u64 = 4;
-
-/// Bytes of changes that go to the disk together. What never has to go there is imported sooner.
-const CHECKPOINT_BYTES: u64 = 256 << 20;
-/// With `maxmemory`, one part in so many of that.
-const CHECKPOINT_PARTS: u64 = 16;
-
-/// The block cache takes `maxmemory` divided by this, at most.
-const CACHE_PARTS: u64 = 32;
-
-/// Objects that are dropped at once.
-const DROP_BUDGET: usize = 1 << 10;
 
 /// How it is done.
 #[derive(Clone)]
@@ -101,36 +82,16 @@ pub(super) fn forget(dir: &Path) -> anyhow::Result<()> {
 
 /// What has come of the commands so far.
 pub(super) struct Replay {
-    engine: Arc<dyn Engine>,
-    dataset: Arc<RwLock<Dataset>>,
-    machine: Machine,
-    index: LogIndex,
+    data: Offline,
     skip_unreadable: bool,
-    checkpoint_bytes: usize,
 }
 
 impl Replay {
     fn open(place: &Path, circumstances: &Circumstances) -> anyhow::Result<Self> {
-        let part_of_memory = |parts: u64, most: u64| match circumstances.maxmemory_bytes / parts {
-            0 => most,
-            part => part.min(most),
-        };
-        let mut lsm = LsmOptions::kv();
-        lsm.cache_bytes = part_of_memory(CACHE_PARTS, lsm.cache_bytes);
-        let engine: Arc<dyn Engine> = Arc::new(LsmEngine::open(place, lsm)?);
-        let options = DatasetOptions {
-            maxmemory_bytes: part_of_memory(MEMORY_PARTS, MEMORY_BYTES),
-            ..DatasetOptions::default()
-        };
-        let dataset = Dataset::open(FIRST_REGION, Arc::clone(&engine), options)?;
-        let dataset = Arc::new(RwLock::new(dataset));
+        let engine = Offline::engine(place, circumstances.maxmemory_bytes)?;
         let mut replay = Self {
-            machine: Machine::new(Arc::clone(&dataset)),
-            engine,
-            dataset,
-            index: LogIndex(0),
+            data: Offline::open(engine, [0; 16], circumstances.maxmemory_bytes)?,
             skip_unreadable: circumstances.skip_unreadable,
-            checkpoint_bytes: part_of_memory(CHECKPOINT_PARTS, CHECKPOINT_BYTES) as usize,
         };
         replay.apply(RaftCmdRequest {
             raise_level: level::NEWEST.0,
@@ -177,7 +138,7 @@ impl Replay {
         let (batches, mut arriving) = mpsc::channel(BATCHES_AHEAD);
         // Nothing has expired at the beginning of time.
         // The first entry has raised the level.
-        let others = match self.index {
+        let others = match self.data.index() {
             LogIndex(1) => Others::None,
             _ => Others::Replaced,
         };
@@ -234,50 +195,34 @@ impl Replay {
     }
 
     fn request(&mut self, request: Request) -> anyhow::Result<Bytes> {
-        let responses = self.apply(RaftCmdRequest {
+        self.apply(RaftCmdRequest {
             requests: vec![request],
             ..RaftCmdRequest::default()
-        })?;
-        let changed = self.dataset.read().write_set_bytes();
-        if changed >= self.checkpoint_bytes {
-            self.checkpoint()?;
-        }
-        Ok(responses)
+        })
     }
 
     fn apply(&mut self, entry: RaftCmdRequest) -> anyhow::Result<Bytes> {
-        self.index = LogIndex(self.index.get() + 1);
         let entry = RaftCmdRequest {
             header: Some(RequestHeader {
                 now_ms: NOW_MS,
-                seed: self.index.get(),
+                seed: self.data.index().next().get(),
                 ..RequestHeader::default()
             }),
             ..entry
         };
         let data = Bytes::from(entry.encode_to_vec());
-        let mut dataset = self.dataset.write();
-        let mut responses = self
-            .machine
-            .apply(&mut dataset, self.index, Term(1), &data, true)?;
-        drop(dataset.take_garbage());
-        Ok(responses.pop().unwrap_or_default().replies)
-    }
-
-    fn checkpoint(&mut self) -> anyhow::Result<()> {
-        let mut dataset = self.dataset.write();
-        if let Some(checkpoint) = dataset.freeze() {
-            let done = checkpoint.run(self.engine.as_ref())?;
-            dataset.checkpoint_done(done);
-        }
-        while dataset.drop_cold(DROP_BUDGET) == DROP_BUDGET {}
-        Ok(())
+        Ok(self
+            .data
+            .apply(&data, true)?
+            .pop()
+            .unwrap_or_default()
+            .replies)
     }
 
     /// From here on the data set is read from the disk: memory is for the keys that are imported.
     fn leave_memory(&mut self) -> anyhow::Result<()> {
-        self.checkpoint()?;
-        let mut dataset = self.dataset.write();
+        self.data.checkpoint()?;
+        let mut dataset = self.data.machine.dataset().write();
         let durable = dataset.durable()?;
         *dataset = durable;
         drop(dataset);
@@ -287,7 +232,7 @@ impl Replay {
 
     /// Hands all keys over, as if they stood in a file of `size` bytes.
     pub(super) fn feed(&self, mut feed: Feed, size: u64) -> anyhow::Result<Totals> {
-        let dataset = self.dataset.read();
+        let dataset = self.data.machine.dataset().read();
         for (_, library) in dataset.programs().libraries() {
             feed.function(&library.source);
         }

@@ -637,6 +637,7 @@ mod tests {
                 reserve: Arc::new(reserve.expect("there is some space")),
                 checkpoint_bytes: 1,
                 checkpoint_interval: Duration::ZERO,
+                log_hold: None,
                 sync_interval: None,
                 active_expire: Arc::default(),
             },

@@ -1,6 +1,8 @@
 //! Truncates the log behind a durable checkpoint.
 
 use std::collections::BTreeMap;
+use std::sync::Arc;
+use std::sync::atomic::{AtomicU64, Ordering};
 
 use raft::ProgressState;
 use storage::ids::{LogIndex, PeerId, StoreId};
@@ -15,6 +17,17 @@ const CATCH_UP_FACTOR: u64 = 8;
 
 /// How long a follower may be silent after its snapshot arrived: it installs it, and answers nothing meanwhile.
 const INSTALLATION_NS: u64 = 60_000_000_000;
+
+/// Keeps entries in the log until backups have them; at first all. Clones share it.
+#[derive(Clone, Debug, Default)]
+pub struct LogHold(Arc<AtomicU64>);
+
+impl LogHold {
+    /// Gives up the entries before `index`.
+    pub fn keep_from(&self, index: LogIndex) {
+        self.0.store(index.get(), Ordering::Relaxed);
+    }
+}
 
 /// A leader's knowledge of followers that have received a snapshot and not answered since.
 #[derive(Debug, Default)]
@@ -33,7 +46,7 @@ impl Peer {
     /// that are catching up; a follower that is further behind gets a snapshot.
     pub fn on_checkpoint(&mut self, index: LogIndex) -> storage::Result<()> {
         self.raw.mut_store().checkpointed(index);
-        let to = index.min(self.needed());
+        let to = index.min(self.needed()).min(self.backed_up());
         if to >= self.raw.store().first_index() {
             match self.raw.mut_store().compact(to) {
                 // With the next checkpoint, then.
@@ -65,6 +78,20 @@ impl Peer {
             raft::SnapshotStatus::Failure
         };
         self.raw.report_snapshot(store.get(), status);
+    }
+
+    /// The index up to which backups do not need the log. They get as much room as a follower that catches up.
+    fn backed_up(&self) -> LogIndex {
+        let limit = self
+            .config
+            .log_retention_bytes
+            .saturating_mul(CATCH_UP_FACTOR);
+        let has_room =
+            self.raw.store().log_bytes() <= limit && self.disks.own_room() == DiskRoom::Enough;
+        let hold = self.log_hold.as_ref().filter(|_| has_room);
+        LogIndex(hold.map_or(u64::MAX, |hold| {
+            hold.0.load(Ordering::Relaxed).saturating_sub(1)
+        }))
     }
 
     /// The index up to which nobody needs the log who is to be waited for.

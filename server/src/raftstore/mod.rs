@@ -84,6 +84,7 @@ mod timeline;
 
 pub use apply::{Applied, ApplyTask, Callback, CommittedEntry, OpenDataset, ReadCallback};
 pub use clocks::ClockApart;
+pub use compact::LogHold;
 pub use config::{PeerConfig, SharedLimits};
 pub use disk::DiskRoom;
 pub use error::{Error, Result};

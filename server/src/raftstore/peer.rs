@@ -16,7 +16,7 @@ use storage::snapshot::ReceivedSnapshot;
 use super::apply::{Applied, Callback};
 use super::clock::Now;
 use super::clocks::{ClockReport, Clocks};
-use super::compact::Installing;
+use super::compact::{Installing, LogHold};
 use super::config::PeerConfig;
 use super::consistency::Consistency;
 use super::disk::{Disks, Unsaved};
@@ -86,6 +86,7 @@ pub struct Peer {
     pub(super) reads: Reads,
     /// Whose requests go behind those that bring what they wait for.
     pub(super) waits: Arc<Waits>,
+    pub(super) log_hold: Option<LogHold>,
     /// By which keys expire.
     pub(super) time: Arc<LogicalTime>,
     pub(super) clocks: Clocks,
@@ -149,6 +150,7 @@ impl Peer {
             pending: VecDeque::new(),
             reads: Reads::new(mix(config.seed)),
             waits: Arc::default(),
+            log_hold: None,
             time: Arc::default(),
             clocks: Clocks::default(),
             applied,

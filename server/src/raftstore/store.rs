@@ -19,6 +19,7 @@ use tokio::sync::watch;
 use super::apply::{ApplyMessage, ApplyWorker, CheckpointWaiters, OpenDataset};
 use super::checkpoint;
 use super::clock::Now;
+use super::compact::LogHold;
 use super::config::PeerConfig;
 use super::disk::Volume;
 use super::driver::{self, Driver, Output};
@@ -47,6 +48,8 @@ pub struct StoreOptions {
     pub sync_interval: Option<Duration>,
     /// Whether the leader removes expired keys on its own; shared with DEBUG SET-ACTIVE-EXPIRE.
     pub active_expire: Arc<AtomicBool>,
+    /// Of backups, if they are made.
+    pub log_hold: Option<LogHold>,
 }
 
 /// What the store thread needs of the network. Never blocks.
@@ -102,6 +105,7 @@ impl Store {
         let lease = Arc::new(Lease::default());
         let mut peer = Peer::new(config.clone(), storage, lease.clone(), Now::read())?;
         peer.serve(Arc::clone(machine.waits()));
+        peer.log_hold.clone_from(&options.log_hold);
         machine.notices().begin_after(peer.storage().last_index());
         let inbox = Arc::new(Inbox::default());
         let apply = Arc::new(Queue::default());

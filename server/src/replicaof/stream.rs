@@ -12,6 +12,7 @@ use storage::proto::command::PrimaryAction;
 use storage::proto::store::{Primary, StreamPosition};
 
 use super::steps::Steps;
+use crate::commands::stream::drop_propagated_limit;
 use crate::machine::{Replicated, batch};
 use crate::outbound::Outbound;
 
@@ -120,7 +121,8 @@ impl Splitter {
     }
 
     fn add_request(&mut self) -> anyhow::Result<()> {
-        let args = self.request.args(&self.input);
+        let mut args = self.request.args(&self.input);
+        drop_propagated_limit(&mut args);
         let Some(name) = args.first() else {
             return Ok(());
         };

@@ -25,7 +25,7 @@ pub const FIRST_INDEX: LogIndex = LogIndex(1);
 pub const FIRST_TERM: Term = Term(1);
 
 impl PeerStorage {
-    /// Writes the first records of a Store that has one Region, log and data empty.
+    /// Writes the first records of a Store that has one Region, with an empty log. Data that is [`restored`] stays.
     ///
     /// A Store of a new cluster is given the Region with its peers, the same on all Stores: each becomes a voter, and the log
     /// begins after [`FIRST_INDEX`]. A Store that joins later is given the Region without peers: all its indexes are 0, and
@@ -59,10 +59,15 @@ impl PeerStorage {
         founding: &FoundingState,
     ) -> Result<()> {
         let id = RegionId(region.id);
+        let restored = restored(engines, id)?.unwrap_or_default();
         let (index, term) = if region.peers.is_empty() {
             (LogIndex(0), Term(0))
         } else {
-            (FIRST_INDEX, FIRST_TERM)
+            // Records carry the indexes of their entries, so the log goes on behind them.
+            (
+                FIRST_INDEX.max(LogIndex(restored.applied_index)),
+                FIRST_TERM,
+            )
         };
         let hard_state = HardState {
             term: term.get(),
@@ -86,7 +91,7 @@ impl PeerStorage {
             applied_index: index.get(),
             applied_term: term.get(),
             conf_state: Some(conf_state),
-            ..Default::default()
+            ..restored
         };
         let state = RegionLocalState {
             state: PeerState::Normal.into(),
@@ -165,7 +170,7 @@ fn read_ident(engine: &dyn Engine) -> Result<Option<StoreIdent>> {
 fn has_taken_part(engines: &Engines, id: RegionId) -> Result<bool> {
     let state = local_state(engines, id)?;
     let hard_state = state.hard_state.unwrap_or_default();
-    Ok(state.last_index > FIRST_INDEX.get()
+    Ok(state.last_index > state.truncated_index
         || hard_state.term > FIRST_TERM.get()
         || hard_state.vote != 0)
 }
@@ -194,4 +199,15 @@ pub fn region(engines: &Engines, id: RegionId) -> Result<Region> {
     state
         .and_then(|state| state.region)
         .ok_or_else(|| Error::corrupt("RegionLocalState", format!("Region {id} is missing")))
+}
+
+/// Of a Store that has not taken part in a cluster: the state of the data that a backup has put into its kv engine, if any.
+pub fn restored(engines: &Engines, id: RegionId) -> Result<Option<RaftApplyState>> {
+    let state = engines
+        .kv
+        .get(&keys::apply_state(id))?
+        .map(RaftApplyState::decode)
+        .transpose();
+    let state = state.map_err(|error| Error::corrupt("RaftApplyState", error.to_string()))?;
+    Ok(state.filter(|state| state.applied_index > FIRST_INDEX.get()))
 }

@@ -5,8 +5,29 @@ use raft::util::{NO_LIMIT, entry_approximate_size};
 use raft::{GetEntriesContext, RaftState, Storage, StorageError};
 
 use super::{PeerStorage, entry};
-use crate::ids::{LogIndex, Term};
+use crate::engine::Reader;
+use crate::ids::{LogIndex, RegionId, Term};
 use crate::{Error, Result, keys};
+
+/// The entries `low <= index < high` in the raft engine, up to the first one that is missing.
+pub fn stored_entries(
+    engine: &dyn Reader,
+    region: RegionId,
+    low: LogIndex,
+    high: LogIndex,
+) -> impl Iterator<Item = Result<Entry>> {
+    let pairs = engine.scan(
+        &keys::log_entry(region, low),
+        &keys::log_entry(region, high),
+    );
+    pairs
+        .zip((low.get()..).map(LogIndex))
+        .map_while(move |(pair, index)| match pair {
+            Ok((key, value)) => (keys::parse_log_entry(region, &key) == Some(index))
+                .then(|| entry::decode(index, value)),
+            Err(error) => Some(Err(error)),
+        })
+}
 
 impl PeerStorage {
     /// The entries `low <= index < high`, up to `max_bytes` but at least one. All of them must be in the log.
@@ -26,17 +47,9 @@ impl PeerStorage {
         };
         let cached = self.cache.first_index().unwrap_or(high).clamp(low, high);
         if low < cached {
-            let (start, end) = (
-                keys::log_entry(self.region_id, low),
-                keys::log_entry(self.region_id, cached),
-            );
             let mut next = low;
-            for pair in self.engines.raft.scan(&start, &end) {
-                let (key, value) = pair?;
-                if keys::parse_log_entry(self.region_id, &key) != Some(next) {
-                    break;
-                }
-                let entry = entry::decode(next, value)?;
+            for entry in stored_entries(&*self.engines.raft, self.region_id, low, cached) {
+                let entry = entry?;
                 if !budget.take(&entry) {
                     return Ok(entries);
                 }

@@ -2,6 +2,10 @@
 
 // Generated code is neither formatted nor documented here: the .proto files say what everything means.
 
+/// What describes backups.
+#[rustfmt::skip]
+#[allow(missing_docs, unreachable_pub, clippy::all)]
+pub mod backup;
 /// What is proposed and answered.
 #[rustfmt::skip]
 #[allow(missing_docs, unreachable_pub, clippy::all)]

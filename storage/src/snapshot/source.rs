@@ -99,6 +99,18 @@ impl SnapshotSource {
         super::file::metadata(&self.apply_state)
     }
 
+    /// What the records are a state of.
+    pub fn header(&self) -> &SnapshotHeader {
+        &self.header
+    }
+
+    /// All records, ascending, without the stream's framing.
+    pub fn scan(&self) -> impl Iterator<Item = Result<(Bytes, Bytes)>> {
+        self.ranges
+            .iter()
+            .flat_map(|(start, end)| self.view.scan(start, end))
+    }
+
     /// Back to the first chunk.
     pub fn restart(&mut self) {
         self.position = Position::start();

@@ -96,23 +96,19 @@ pub(crate) fn fuzz(options: &Options) -> Done {
         done.commands += commands.len();
         seed += 1;
     }
-    for (name, primary, _) in links {
-        assert_eq!(
-            connect(primary).info("stats", "sync_full"),
-            "1",
-            "a new copy from {name} would hide differences"
-        );
+    // A second copy would hide differences.
+    for (port, field, expected) in [
+        (ours[0].port(), "sync_full", "1"),
+        (theirs[1].port, "sync_full", "1"),
+        (theirs[0].port, "unexpected_error_replies", "0"),
+        (ours[1].port(), "master_failed_commands", "0"),
+    ] {
+        let found = connect(port).info("default", field);
+        if found != expected {
+            println!("{field} is {found}");
+            done.differences += 1;
+        }
     }
-    assert_eq!(
-        connect(theirs[0].port).info("stats", "unexpected_error_replies"),
-        "0"
-    );
-    assert_eq!(
-        ours[1]
-            .client()
-            .info("replication", "master_failed_commands"),
-        "0"
-    );
     println!(
         "{} commands to replicas, {} differences",
         done.commands, done.differences

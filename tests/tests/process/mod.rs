@@ -2,6 +2,7 @@
 
 mod accidents;
 mod addresses;
+mod backups;
 mod blocking;
 mod clients;
 mod cluster;
@@ -15,6 +16,7 @@ mod log;
 mod lost_disk;
 mod membership;
 mod metrics;
+mod moving;
 mod pubsub;
 mod random_scripts;
 mod rdb;

@@ -82,3 +82,16 @@ fn an_endless_script_is_known_and_ended_through_any_node() {
     }
     assert_eq!(clients[leader].info("raft", "raft_term"), term);
 }
+
+#[test]
+fn a_script_may_read_what_differs_between_nodes_but_not_write_after_it() {
+    let cluster = Cluster::start(&["--election-hold-ms", "30000"]);
+    let mut client = cluster.nodes[cluster.leader(None)].client();
+    client.text(&["SET", "k", "v"]);
+    for figure in ["'object', 'idletime'", "'memory', 'usage'"] {
+        let read = format!("redis.call({figure}, 'k')");
+        assert!(client.text(&["EVAL", &format!("return {read}"), "0"]).parse::<u64>().is_ok());
+        let reply = client.text(&["EVAL", &format!("return redis.call('set', 'o', {read})"), "0"]);
+        assert!(reply.contains("differ between nodes"), "{reply}");
+    }
+}

@@ -8,6 +8,7 @@ use storage::proto::store::Primary;
 use crate::admin::replicas::Replicas;
 use crate::commands::script::Kept;
 use crate::config::Settings;
+use crate::dispatch::backups::BackupFacts;
 use crate::dispatch::imports::ImportsFacts;
 use crate::dispatch::saves::SavesFacts;
 use crate::dispatch::stats::Rates;
@@ -73,6 +74,8 @@ pub struct Facts {
     pub primary: Option<Primary>,
     /// The stream for replicas of Redis.
     pub backlog: Option<BacklogFacts>,
+    /// How backups are doing.
+    pub backups: BackupFacts,
     /// This Store.
     pub store_id: StoreId,
     /// Commands that were called or refused since the last CONFIG RESETSTAT.

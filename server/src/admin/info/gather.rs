@@ -10,6 +10,7 @@ use crate::admin::replicaof::primary;
 use crate::admin::replicas::Replicas;
 use crate::commands::script::{Kept, lua_bytes};
 use crate::dispatch::Shared;
+use crate::dispatch::backups::BackupFacts;
 use crate::dispatch::members::Topology;
 use crate::insight::process;
 use crate::pubsub::Space;
@@ -73,6 +74,7 @@ pub fn facts(shared: &Shared) -> Facts {
         master: shared.says_replica().then(|| master(shared)),
         primary: primary(shared),
         backlog: shared.machine.backlog().facts(),
+        backups: BackupFacts::of(shared),
         store_id: shared.store,
         commands,
         errors: errors(shared),

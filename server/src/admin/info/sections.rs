@@ -7,6 +7,7 @@ use super::replication;
 use super::text::Text;
 use crate::config::kind::Choice;
 use crate::config::peers;
+use crate::dispatch::backups::BackupFacts;
 use crate::dispatch::imports::ImportsFacts;
 use crate::insight::process;
 use crate::raftstore::EXPIRE_ROUNDS_PER_SECOND;
@@ -276,6 +277,19 @@ fn persistence(facts: &Facts, text: &mut Text) {
         u8::from(persistence.is_checkpointing),
     );
     text.field("checkpoint_last_time", persistence.last_checkpoint_seconds);
+    backups(&facts.backups, text);
+}
+
+fn backups(backups: &BackupFacts, text: &mut Text) {
+    text.field("backup_status", backups.status);
+    text.field("backup_in_progress", u8::from(backups.is_running));
+    text.field("backup_series", &backups.state.series);
+    text.field("backup_last_time", backups.state.last_ms / 1000);
+    text.field("backup_log_time", backups.state.log_until_ms / 1000);
+    text.field("backup_failures", backups.state.failures);
+    if let Some(problem) = &backups.problem {
+        text.field("backup_problem", problem);
+    }
 }
 
 /// RDB files on their way into the log. The fields of progress are there while one is, like those of Redis's loading.

@@ -9,6 +9,7 @@ use storage::ids::{LogIndex, StoreId, Term};
 use super::facts::{Clients, CommandCounters, Counters, Database, Facts, Persistence};
 use super::render;
 use crate::admin::replicas::{Replicas, tests::three};
+use crate::dispatch::backups::BackupFacts;
 use crate::dispatch::imports::{ImportsFacts, Progress};
 use crate::dispatch::saves::SavesFacts;
 use crate::insight::process;
@@ -88,6 +89,7 @@ fn facts() -> Facts {
         cpu: process::cpu_times(),
         raft,
         master: None,
+        backups: BackupFacts::default(),
         primary: None,
         backlog: None,
         store_id: StoreId(1),

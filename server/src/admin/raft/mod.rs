@@ -43,8 +43,23 @@ pub static COMMANDS: &[AdminCommand] = &[
         .flags(OPERATOR.with(Flags::LOADING).with(Flags::STALE)),
     AdminCommand::new("raft.import", -2, Group::Cluster, import::import).flags(OPERATOR),
     AdminCommand::new("raft.snapshot", 1, Group::Cluster, snapshot).flags(OPERATOR),
+    AdminCommand::new("raft.backup", 1, Group::Cluster, backup)
+        .flags(OPERATOR)
+        .waits_on_purpose(),
     AdminCommand::new("raft.digest", 1, Group::Cluster, digest).flags(OPERATOR),
 ];
+
+/// RAFT.BACKUP: answers when the backup is written and checked.
+fn backup(call: AdminCall) -> AdminFuture {
+    Box::pin(async move {
+        let made = crate::backup::make_now(&call.shared).await;
+        let time = made.map_err(|error| CommandError::reply(format!("ERR {error:#}")))?;
+        encode(&call, |out| {
+            out.bulk(time.as_bytes());
+            Ok(())
+        })
+    })
+}
 
 /// RAFT.INFO [TEXT]: INFO's section of this name, without what all its fields begin with, as RedisRaft names them here.
 fn raft_info(call: &AdminCall, args: &mut Args<'_>, out: &mut Writer<'_>) -> CommandResult {

@@ -8,6 +8,12 @@ const TEXT: Argument = Argument::token("text", "TEXT").optional();
 /// In order of name.
 pub(super) static DOCS: &[Doc] = &[
     Doc::new(
+        "raft.backup",
+        "7.2.0",
+        "Makes a backup now, and tells its time.",
+    )
+    .complexity("O(N) where N is the size of the data"),
+    Doc::new(
         "raft.cluster",
         "7.2.0",
         "Tells the id of a cluster of one node, or lets an empty node join another.",

@@ -11,6 +11,7 @@ mod range;
 mod read;
 
 use resp::Writer;
+use smallvec::SmallVec;
 use storage::dataset::Object;
 use storage::types::stream::{Entry, Group as ConsumerGroup, StreamId, StreamRef};
 
@@ -175,4 +176,43 @@ fn busy_consumers(group: &ConsumerGroup) -> impl Iterator<Item = (&[u8], usize)>
     consumers
         .filter(|(_, consumer)| !consumer.pending.is_empty())
         .map(|(name, consumer)| (&name[..], consumer.pending.len()))
+}
+
+/// Makes an XADD or XTRIM that Redis has propagated one that clients may send. Redis turns `~` into `=`, and leaves LIMIT standing.
+pub fn drop_propagated_limit(args: &mut SmallVec<[&[u8]; 8]>) {
+    let is = |at: usize, word: &str| {
+        args.get(at)
+            .is_some_and(|arg| arg.eq_ignore_ascii_case(word.as_bytes()))
+    };
+    if !is(0, "XADD") && !is(0, "XTRIM") {
+        return;
+    }
+    let mut at = 2;
+    while at + 1 < args.len() {
+        match &args[at].to_ascii_uppercase()[..] {
+            b"NOMKSTREAM" => at += 1,
+            b"MAXLEN" | b"MINID" => at += 2 + usize::from(args[at + 1] == b"="),
+            b"LIMIT" => drop(args.drain(at..at + 2)),
+            _ => return,
+        }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    #[test]
+    fn only_the_option_limit_is_dropped() {
+        for (propagated, executed) in [
+            ("XTRIM k MINID = 5 limit 9", "XTRIM k MINID = 5"),
+            (
+                "XADD k MAXLEN = 5 LIMIT 9 1-1 LIMIT 9",
+                "XADD k MAXLEN = 5 1-1 LIMIT 9",
+            ),
+            ("HSET k LIMIT 9", "HSET k LIMIT 9"),
+        ] {
+            let mut args = propagated.split(' ').map(str::as_bytes).collect();
+            super::drop_propagated_limit(&mut args);
+            assert_eq!(args.join(&b' '), executed.as_bytes());
+        }
+    }
 }

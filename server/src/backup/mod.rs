@@ -1,0 +1,127 @@
+//! Backups while serving, from which any moment can be restored.
+//!
+//! A *backup* holds the records of one checkpoint, as far as they differ from the backup before. The leader also saves every entry of the
+//! log. Entries carry their time and are executed deterministically, so a backup and the entries behind it give every later state.
+//!
+//! A *series* is a history without a hole. A new one begins when the log no longer continues what was saved. Objects below `backup-url`:
+//!
+//! | object | content |
+//! |---|---|
+//! | SERIES`/head` | `Head`: how far the log is saved. The only object that is ever replaced |
+//! | SERIES`/log/`FIRST`-`LAST | the data of these entries; empty for a change of members. Objects may overlap |
+//! | SERIES`/backups/`TIME`-`INDEX | `Manifest`, written when all its parts have been read back |
+//! | SERIES`/parts/`TIME`-`INDEX`.`N | records as key and value, or a key alone for a deleted one |
+//!
+//! Messages are in `storage/proto/backup.proto`. Entries and records are framed by [`crate::machine::batch`], objects by `repository`.
+//!
+//! | module | what it does |
+//! |---|---|
+//! | `repository` | objects in a directory or in S3 |
+//! | `series` | their names, and which of them are kept |
+//! | `layers` | writes and merges the records of backups |
+//! | `shipper`, `maker`, `pace` | the thread that saves the log; the one that makes backups, and its share of the CPU |
+//! | [`restore`] | from objects to a data directory |
+//! | `task` | `--backup list`, `check` and `export` |
+
+mod layers;
+mod maker;
+mod pace;
+mod repository;
+pub mod restore;
+mod series;
+mod shipper;
+mod task;
+mod time;
+
+use std::sync::Arc;
+use std::thread;
+use std::time::Duration;
+
+use anyhow::{Context, ensure};
+use crossbeam_channel::{Receiver, Sender, bounded};
+use tokio::sync::oneshot;
+
+use crate::dispatch::Shared;
+use crate::raftstore::{self, LogHold};
+use repository::Repository;
+pub use task::Task;
+
+/// How often the threads look for work.
+const LOOK_INTERVAL: Duration = Duration::from_millis(100);
+
+/// How long a stopping Store waits until the end of its log is saved.
+const FINISH_LIMIT: Duration = Duration::from_secs(5);
+
+/// The threads of a Store with `backup-url`.
+pub struct Threads {
+    /// Dropped, it stops them.
+    stop: Sender<()>,
+    log_saved: Receiver<()>,
+}
+
+/// Starts them. Wrong settings are an error; storage that does not answer is tried again.
+pub fn start(shared: &Arc<Shared>, hold: LogHold) -> anyhow::Result<Threads> {
+    open(shared).context("backup-url")?;
+    let ((stop, stopped), (saved, log_saved)) = (bounded(0), bounded(1));
+    let (own, own_stopped) = (Arc::clone(shared), stopped.clone());
+    thread::Builder::new()
+        .name("backup".into())
+        .spawn(move || maker::run(&own, &own_stopped))?;
+    let own = Arc::clone(shared);
+    thread::Builder::new()
+        .name("backup-log".into())
+        .spawn(move || {
+            shipper::run(&own, &hold, &stopped);
+            saved.send(())
+        })?;
+    Ok(Threads { stop, log_saved })
+}
+
+impl Threads {
+    /// Saves the end of the log. A backup under way is given up.
+    pub fn finish(self) {
+        drop(self.stop);
+        if self.log_saved.recv_timeout(FINISH_LIMIT).is_err() {
+            tracing::warn!("backup: the end of the log is not saved yet");
+        }
+    }
+}
+
+/// Makes a backup on this Store, whichever leads. Answers its time.
+pub async fn make_now(shared: &Arc<Shared>) -> anyhow::Result<String> {
+    ensure!(
+        shared.config.load().backup.is_on(),
+        "backups are off: start the nodes with backup-url"
+    );
+    let (own, (done, made)) = (Arc::clone(shared), oneshot::channel());
+    thread::Builder::new()
+        .name("backup".into())
+        .spawn(move || drop(done.send(maker::make(&own))))?;
+    Ok(time::show(made.await??))
+}
+
+fn open(shared: &Shared) -> anyhow::Result<Repository> {
+    let settings = &shared.config.snapshot().backup;
+    Repository::open(&settings.url, &settings.credentials_file)
+}
+
+/// Waits a moment. False when the Store stops.
+fn goes_on(stopped: &Receiver<()>) -> bool {
+    stopped
+        .recv_timeout(LOOK_INTERVAL)
+        .is_err_and(|error| error.is_timeout())
+}
+
+/// Asks the Raft core, and blocks until it answers.
+fn ask<T: Send + 'static>(
+    send: impl FnOnce(Box<dyn FnOnce(Result<T, raftstore::Error>) + Send>),
+) -> anyhow::Result<T> {
+    let (done, answer) = oneshot::channel();
+    send(Box::new(|result| drop(done.send(result))));
+    Ok(answer.blocking_recv().context("the server is stopping")??)
+}
+
+/// For one line of INFO.
+fn describe(error: &anyhow::Error) -> String {
+    format!("{error:#}").replace(char::is_control, " ")
+}

@@ -1,0 +1,239 @@
+//! The objects of one series: their names, and which of them are kept.
+
+use std::collections::BTreeSet;
+use std::fmt;
+
+use anyhow::ensure;
+use bytes::Bytes;
+use prost::Message;
+use storage::proto::backup::{Head, Manifest};
+
+use super::repository::{Damaged, Repository, unless_damaged};
+use super::time;
+use crate::machine::batch;
+
+/// A folder named by its start and its cluster, such as `20260301T143000.000Z-` and 32 hexadecimal digits.
+#[derive(Clone)]
+pub(super) struct Series<'r> {
+    pub(super) repository: &'r Repository,
+    pub(super) name: String,
+}
+
+/// Names a backup. It has the entries up to `index`, none of which is newer than `unix_ms`.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
+pub(super) struct BackupId {
+    pub(super) unix_ms: u64,
+    pub(super) index: u64,
+}
+
+impl fmt::Display for BackupId {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        f.write_str(&pair(self.unix_ms, self.index))
+    }
+}
+
+/// Such names sort as their numbers do.
+fn pair(first: u64, second: u64) -> String {
+    format!("{first:016}-{second:016}")
+}
+
+fn parse_pair(name: &str) -> Option<(u64, u64)> {
+    let (first, second) = name.split_once('-')?;
+    Some((first.parse().ok()?, second.parse().ok()?))
+}
+
+fn hex(cluster: [u8; 16]) -> String {
+    format!("{:032x}", u128::from_be_bytes(cluster))
+}
+
+/// Whether a folder of this name is a series.
+fn is_series(name: &str) -> bool {
+    name.split_once("Z-")
+        .is_some_and(|(_, cluster)| cluster.len() == 32)
+}
+
+impl<'r> Series<'r> {
+    /// One that has no objects yet.
+    pub(super) fn new(repository: &'r Repository, cluster: [u8; 16], unix_ms: u64) -> Self {
+        let name = format!(
+            "{}-{}",
+            time::show(unix_ms).replace(['-', ':'], ""),
+            hex(cluster)
+        );
+        Self { repository, name }
+    }
+
+    /// Of all clusters, the oldest first. A repository may also be the folder of one series.
+    pub(super) fn all(repository: &'r Repository) -> anyhow::Result<Vec<Self>> {
+        let mut names = repository.list("")?;
+        if ["backups", "parts"]
+            .iter()
+            .all(|folder| names.iter().any(|name| name == folder))
+        {
+            return Ok(vec![Self {
+                repository,
+                name: String::new(),
+            }]);
+        }
+        names.retain(|name| is_series(name));
+        Ok(names
+            .into_iter()
+            .map(|name| Self { repository, name })
+            .collect())
+    }
+
+    /// The oldest first.
+    pub(super) fn of_cluster(
+        repository: &'r Repository,
+        cluster: [u8; 16],
+    ) -> anyhow::Result<Vec<Self>> {
+        let mut all = Self::all(repository)?;
+        ensure!(
+            all.iter().all(|series| !series.name.is_empty()),
+            "backup-url names a series: give the folder above it"
+        );
+        all.retain(|series| series.name.ends_with(&hex(cluster)));
+        Ok(all)
+    }
+
+    fn path(&self, rest: impl fmt::Display) -> String {
+        format!("{}/{rest}", self.name)
+    }
+
+    /// The object with a part of a layer.
+    pub(super) fn part(&self, layer: &str, number: u32) -> String {
+        self.path(format_args!("parts/{layer}.{number}"))
+    }
+
+    fn segment(&self, (first, last): (u64, u64)) -> String {
+        self.path(format_args!("log/{}", pair(first, last)))
+    }
+
+    fn manifest_path(&self, id: BackupId) -> String {
+        self.path(format_args!("backups/{id}"))
+    }
+
+    fn pairs(&self, folder: &str) -> anyhow::Result<Vec<(u64, u64)>> {
+        let names = self.repository.list(&self.path(folder))?;
+        Ok(names.iter().filter_map(|name| parse_pair(name)).collect())
+    }
+
+    /// All zero if it is missing or damaged.
+    pub(super) fn head(&self) -> anyhow::Result<Head> {
+        let bytes = unless_damaged(self.repository.get(&self.path("head")))?;
+        Ok(Head::decode(bytes.unwrap_or_default())?)
+    }
+
+    pub(super) fn put_head(&self, head: &Head) -> anyhow::Result<()> {
+        self.repository
+            .put(&self.path("head"), &head.encode_to_vec())
+            .map(drop)
+    }
+
+    /// The oldest first.
+    pub(super) fn backups(&self) -> anyhow::Result<Vec<BackupId>> {
+        let pairs = self.pairs("backups")?.into_iter();
+        Ok(pairs
+            .map(|(unix_ms, index)| BackupId { unix_ms, index })
+            .collect())
+    }
+
+    pub(super) fn manifest(&self, id: BackupId) -> anyhow::Result<Manifest> {
+        Ok(Manifest::decode(
+            self.repository.get(&self.manifest_path(id))?,
+        )?)
+    }
+
+    pub(super) fn put_manifest(&self, id: BackupId, manifest: &Manifest) -> anyhow::Result<()> {
+        self.repository
+            .put_checked(&self.manifest_path(id), &manifest.encode_to_vec())
+    }
+
+    /// The first and the last moment that can be restored; `None` without a backup.
+    pub(super) fn span_ms(&self) -> anyhow::Result<Option<(u64, u64)>> {
+        let (backups, head) = (self.backups()?, self.head()?);
+        let ends = backups.first().zip(backups.last());
+        Ok(ends.map(|(first, last)| (first.unix_ms, last.unix_ms.max(head.until_ms))))
+    }
+
+    pub(super) fn put_entries(&self, first: u64, last: u64, entries: &[u8]) -> anyhow::Result<()> {
+        self.repository
+            .put_checked(&self.segment((first, last)), entries)
+    }
+
+    /// Gives the entries behind `index` to `take`, each once and in order, until it answers false. A hole is an error.
+    pub(super) fn read_log(
+        &self,
+        mut index: u64,
+        mut take: impl FnMut(Bytes) -> anyhow::Result<bool>,
+    ) -> anyhow::Result<()> {
+        // Before the list: the log may be growing.
+        let saved = self.head()?.index;
+        let hole = |index: u64| Damaged(format!("entry {} of the log", index + 1));
+        for (first, last) in self.pairs("log")? {
+            if last <= index {
+                continue;
+            }
+            ensure!(first <= index + 1, hole(index));
+            let entries = self.repository.get(&self.segment((first, last)))?;
+            for entry in batch::iter(&entries).skip((index + 1 - first) as usize) {
+                if !take(entries.slice_ref(entry?[0]))? {
+                    return Ok(());
+                }
+                index += 1;
+            }
+            ensure!(index == last, hole(index));
+        }
+        ensure!(index >= saved, hole(index));
+        Ok(())
+    }
+
+    /// Deletes what no moment from `since_ms` on needs.
+    pub(super) fn prune(&self, since_ms: u64) -> anyhow::Result<()> {
+        let backups = self.backups()?;
+        let older = backups.partition_point(|id| id.unix_ms <= since_ms);
+        let (gone, kept) = backups.split_at(older.saturating_sub(1));
+        let Some(index) = kept.iter().map(|id| id.index).min() else {
+            return Ok(());
+        };
+        let mut needed = BTreeSet::new();
+        for id in kept {
+            let manifest = unless_damaged(self.manifest(*id))?.unwrap_or_default();
+            needed.extend(manifest.layers.into_iter().map(|layer| layer.name));
+        }
+        // Manifests first, so that each one that is listed is whole.
+        for id in gone {
+            self.repository.delete(&self.manifest_path(*id))?;
+        }
+        // Newer parts may belong to a backup under way.
+        let oldest = kept[0].to_string();
+        self.delete_parts(|layer| *layer < *oldest && !needed.contains(layer))?;
+        self.delete_in("log", |name| {
+            parse_pair(name).is_some_and(|(_, last)| last <= index)
+        })
+    }
+
+    /// Deletes the parts of the layers whose name `goes`.
+    pub(super) fn delete_parts(&self, goes: impl Fn(&str) -> bool) -> anyhow::Result<()> {
+        self.delete_in("parts", |name| {
+            name.split_once('.').is_some_and(|(layer, _)| goes(layer))
+        })
+    }
+
+    /// Deletes all of it.
+    pub(super) fn delete(&self) -> anyhow::Result<()> {
+        for folder in ["backups", "parts", "log"] {
+            self.delete_in(folder, |_| true)?;
+        }
+        self.repository.delete(&self.path("head"))
+    }
+
+    fn delete_in(&self, folder: &str, goes: impl Fn(&str) -> bool) -> anyhow::Result<()> {
+        let folder = self.path(folder);
+        let names = self.repository.list(&folder)?;
+        names
+            .iter()
+            .filter(|name| goes(name))
+            .try_for_each(|name| self.repository.delete(&format!("{folder}/{name}")))
+    }
+}

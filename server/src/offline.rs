@@ -1,0 +1,107 @@
+//! A data set without a cluster, on which one thread executes entries: those of an append-only file, or of a backup. Its memory is
+//! bounded; the rest lies in an engine of its own.
+
+use std::path::Path;
+use std::sync::Arc;
+
+use bytes::Bytes;
+use parking_lot::RwLock;
+use storage::dataset::{Dataset, DatasetOptions};
+use storage::engine::Engine;
+use storage::engine::lsm::{LsmEngine, LsmOptions};
+use storage::ids::{FIRST_REGION, LogIndex};
+use storage::peer_storage::bootstrap::FIRST_TERM;
+use storage::proto::command::RaftCmdResponse;
+
+use crate::machine::Machine;
+
+/// What the data set keeps in memory at most, besides what waits for the disk. With `maxmemory`, one part in so many of that.
+const MEMORY_BYTES: u64 = 256 << 20;
+const MEMORY_PARTS: u64 = 4;
+
+/// Bytes of changes that go to the disk together. What never has to go there is imported sooner.
+const CHECKPOINT_BYTES: u64 = 256 << 20;
+/// With `maxmemory`, one part in so many of that.
+const CHECKPOINT_PARTS: u64 = 16;
+
+/// The block cache takes `maxmemory` divided by this, at most.
+const CACHE_PARTS: u64 = 32;
+
+/// Objects that are dropped at once.
+const DROP_BUDGET: usize = 1 << 10;
+
+/// See the module's page.
+pub(crate) struct Offline {
+    pub(crate) machine: Machine,
+    engine: Arc<dyn Engine>,
+    checkpoint_bytes: usize,
+}
+
+fn part_of(maxmemory_bytes: u64, parts: u64, most: u64) -> u64 {
+    match maxmemory_bytes / parts {
+        0 => most,
+        part => part.min(most),
+    }
+}
+
+impl Offline {
+    /// An engine for [`Self::open`].
+    pub(crate) fn engine(place: &Path, maxmemory_bytes: u64) -> storage::Result<Arc<dyn Engine>> {
+        let mut options = LsmOptions::kv();
+        options.cache_bytes = part_of(maxmemory_bytes, CACHE_PARTS, options.cache_bytes);
+        Ok(Arc::new(LsmEngine::open(place, options)?))
+    }
+
+    /// The data set in `engine`.
+    pub(crate) fn open(
+        engine: Arc<dyn Engine>,
+        hash_seed: [u8; 16],
+        maxmemory_bytes: u64,
+    ) -> storage::Result<Self> {
+        let options = DatasetOptions {
+            maxmemory_bytes: part_of(maxmemory_bytes, MEMORY_PARTS, MEMORY_BYTES),
+            hash_seed,
+            ..DatasetOptions::default()
+        };
+        let dataset = Dataset::open(FIRST_REGION, Arc::clone(&engine), options)?;
+        Ok(Self {
+            machine: Machine::new(Arc::new(RwLock::new(dataset))),
+            engine,
+            checkpoint_bytes: part_of(maxmemory_bytes, CHECKPOINT_PARTS, CHECKPOINT_BYTES) as usize,
+        })
+    }
+
+    /// Of the last entry executed.
+    pub(crate) fn index(&self) -> LogIndex {
+        LogIndex(self.machine.dataset().read().apply_state().applied_index)
+    }
+
+    /// Executes the next entry. See [`Machine::apply`].
+    pub(crate) fn apply(
+        &self,
+        data: &Bytes,
+        answer: bool,
+    ) -> storage::Result<Vec<RaftCmdResponse>> {
+        let (index, mut dataset) = (self.index().next(), self.machine.change());
+        let responses = self
+            .machine
+            .apply(&mut dataset, index, FIRST_TERM, data, answer)?;
+        drop(dataset.take_garbage());
+        if dataset.write_set_bytes() >= self.checkpoint_bytes {
+            drop(dataset);
+            self.checkpoint()?;
+        }
+        Ok(responses)
+    }
+
+    /// Brings all changes to the engine.
+    pub(crate) fn checkpoint(&self) -> storage::Result<()> {
+        let mut dataset = self.machine.change();
+        if let Some(checkpoint) = dataset.freeze() {
+            let done = checkpoint.run(self.engine.as_ref())?;
+            dataset.checkpoint_done(done);
+        }
+        while dataset.drop_cold(DROP_BUDGET) == DROP_BUDGET {}
+        Ok(())
+    }
+}

@@ -1,0 +1,148 @@
+"""From a running redis-server, and back."""
+
+import subprocess
+import time
+from pathlib import Path
+
+import pytest
+import redis
+from content import Load, assert_holds, contents, fill
+from servers import Server, Servers, free_port, leader, replace_leader, until
+
+
+def follow(replica: Server, port: int) -> None:
+    replica.call("REPLICAOF 127.0.0.1", port)
+    replica.wait_for("master_link_status", "up")
+
+
+def cut_over(old: Server, new: Server) -> None:
+    """As the manual says."""
+    started = time.monotonic()
+    old.call("CLIENT PAUSE 60000 WRITE")
+    offset = int(old.info("master_repl_offset"))
+    until("the offset", lambda: int(new.info("slave_repl_offset")) >= offset)
+    assert "0" in (new.info("master_failed_commands"), new.info("unexpected_error_replies"))
+    new.call("REPLICAOF NO ONE")
+    new.call("DEL nothing")
+    print(f"writes paused for {time.monotonic() - started:.3f} s")
+    assert_holds(new, contents(old))
+    old.call("CLIENT UNPAUSE")
+
+
+@pytest.mark.parametrize("diskless", ["yes", "no"])
+def test_there_and_back_through_failures(servers: Servers, diskless: str) -> None:
+    source, nodes = servers.redis(f"--repl-diskless-sync {diskless}"), servers.tinykv(3)
+    fill(source)
+    nodes[0].call("SET old 1")
+    with Load([source]) as load:
+        follow(nodes[1], source.port)
+        with pytest.raises(redis.ReadOnlyError):
+            nodes[2].call("SET old 2")
+        for _ in range(2):
+            until("the link is cut", lambda: source.call("CLIENT KILL TYPE replica"))
+            load.go_on()
+            source.wait_for("connected_slaves", "1")
+            replace_leader(nodes)
+            load.go_on()
+        nodes[0].wait_for("master_link_status", "up")
+        assert nodes[0].call("ROLE")[:3] == [b"slave", b"127.0.0.1", source.port]
+        cut_over(source, nodes[0])
+    assert source.info("sync_full") == "1"
+    assert int(source.info("sync_partial_ok")) >= 4
+
+    leading = leader(nodes)
+    node = next(it for it in nodes if it is not leading)
+    with Load(nodes) as load:
+        follow(source, node.port)
+        assert node.call("CLIENT KILL TYPE replica") == 1
+        leading.kill()
+        load.go_on()
+        node.wait_for("sync_partial_ok", "1")
+        leading.start()
+        until("it is back", lambda: leading.call("DBSIZE"))
+        load.go_on()
+        assert f"port={source.port},state=online" in node.info("slave0")
+        cut_over(node, source)
+    assert node.info("sync_full") == "1"
+
+
+def test_old_data_stays_until_the_copy_is_whole(servers: Servers) -> None:
+    source, [node] = servers.redis("--repl-diskless-sync yes --rdb-key-save-delay 5000"), servers.tinykv(1)
+    fill(source)
+    source.call("EVAL", "for i = 1, 3000 do redis.call('set', 'pad' .. i, string.rep(i, 2000)) end", 0)
+    node.call("SET old 1")
+    node.call("REPLICAOF 127.0.0.1", source.port)
+    until("a part", lambda: int(node.info("master_sync_read_bytes") or 0))
+    node.call("RAFT.SNAPSHOT")
+    assert node.call("KEYS *") == [b"old"]
+    node.kill()
+    node.start()
+    assert until("it serves", lambda: node.call("KEYS *")) == [b"old"]
+    source.call("CONFIG SET rdb-key-save-delay 0")
+    source.call("CLIENT KILL TYPE replica")
+    node.wait_for("master_link_status", "up")
+    cut_over(source, node)
+
+
+def test_a_key_that_was_prolonged_while_the_link_was_down(servers: Servers) -> None:
+    source, [node] = servers.redis(), servers.tinykv(1)
+    follow(node, source.port)
+    with source.connect() as client:
+        client.set("lease", 1, px=5000)
+        assert client.wait(1, 0) == 1
+    node.call("CONFIG SET masterauth wrong")
+    source.call("CLIENT KILL TYPE replica")
+    assert (source.call("INCR lease"), source.call("PERSIST lease")) == (2, 1)
+    until("its time has passed", lambda: node.call("GET lease") is None)
+    node.call("CONFIG SET masterauth", "")
+    assert until("it is back", lambda: node.call("GET lease")) == b"2"
+    assert source.info("sync_full") == "1"
+
+
+def test_tls_and_users_both_ways(servers: Servers, tmp_path: Path) -> None:
+    new_key = "req -newkey ec -pkeyopt ec_paramgen_curve:P-256 -nodes -x509"
+    for command in (
+        f"{new_key} -subj /CN=authority -keyout ca.key -out ca",
+        f"{new_key} -subj /CN=node -keyout key -out cert -CA ca -CAkey ca.key -addext basicConstraints=CA:false",
+    ):
+        subprocess.run(["openssl", *command.split()], cwd=tmp_path, check=True, capture_output=True)
+    tls = f"--tls-cert-file {tmp_path}/cert --tls-key-file {tmp_path}/key --tls-ca-cert-file {tmp_path}/ca --tls-replication yes"
+    ports = free_port(), free_port()
+    source = servers.redis(f"{tls} --tls-port {ports[0]}")
+    [node] = servers.tinykv(1, f"{tls} --tls-port {ports[1]} --masteruser mover --masterauth mistaken")
+    fill(source)
+    node.call("REPLICAOF 127.0.0.1", ports[0])
+    node.wait_for("master_link_error", "WRONGPASS")
+    assert "mistaken" not in node.log.read_text()
+    for old, new, port in ((source, node, ports[0]), (node, source, ports[1])):
+        old.call("ACL SETUSER mover on >secret +psync +replconf +ping")
+        new.call("CONFIG SET masteruser mover masterauth secret")
+        with Load([old]) as load:
+            follow(new, port)
+            load.go_on()
+            cut_over(old, new)
+
+
+def test_redis_cli_reads_files_and_the_stream(servers: Servers, tmp_path: Path) -> None:
+    [node] = servers.tinykv(1)
+    fill(node)
+    cli = ["redis-cli", "-p", str(node.port)]
+    for option, keys in (("--rdb", node.call("DBSIZE")), ("--functions-rdb", 0)):
+        subprocess.run([*cli, option, tmp_path / "dump.rdb"], check=True, timeout=60)
+        reader = servers.redis(f"--dir {tmp_path}")
+        assert (reader.call("DBSIZE"), len(reader.call("FUNCTION LIST"))) == (keys, 1)
+    with subprocess.Popen(["timeout", "60", *cli, "--replica"], stdout=subprocess.PIPE) as tail:
+        node.wait_for("slave0", "online")
+        drawn = node.call("FCALL draw 1 set")
+        assert b'"SREM","set","%s"\n' % drawn in (tail.stdout or [])
+        tail.terminate()
+
+
+def test_migrate_both_ways(servers: Servers) -> None:
+    source, [node] = servers.redis(), servers.tinykv(1)
+    fill(source)
+    expected, keys = contents(source), source.call("KEYS *")
+    for old, new in ((source, node), (node, source)):
+        assert old.call("MIGRATE 127.0.0.1", new.port, "", 0, 60000, "KEYS", *keys) == b"OK"
+        assert (old.call("DBSIZE"), new.call("DBSIZE")) == (0, len(keys))
+    assert_holds(source, expected)
