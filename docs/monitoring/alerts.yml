@@ -72,3 +72,10 @@ groups:
         annotations:
           summary: "The clocks of {{ $labels.instance }} and node {{ $labels.store }} differ."
           description: Run NTP on all machines.
+      - alert: TinyKVBackupsBehind
+        expr: tinykv_backup_problem > 0
+        for: 5m
+        labels: {severity: warning}
+        annotations:
+          summary: "Backups of {{ $labels.instance }} fail or are late."
+          description: INFO persistence has the reason in backup_problem.

@@ -13,6 +13,7 @@ use crate::layout::root;
 /// Pages whose words in backticks are what an operator types or reads. Those for developers also name code.
 const OPERATORS_PAGES: &[&str] = &[
     "README.md",
+    "docs/backups.md",
     "docs/compatibility.md",
     "docs/configuration.md",
     "docs/durability.md",

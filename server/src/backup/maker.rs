@@ -89,18 +89,23 @@ fn make_and_prune(shared: &Shared) -> anyhow::Result<u64> {
     let since_ms = id
         .unix_ms
         .saturating_sub(shared.config.load().backup.keep_days * 24 * HOUR_MS);
-    series
-        .prune(since_ms)
-        .context("cannot delete old objects")?;
+    if let Err(error) = prune(&series, &older, since_ms) {
+        tracing::warn!("backup: old objects stay until the next one: {error:#}");
+        shared.backups.state.lock().failures += 1;
+    }
+    Ok(id.unix_ms)
+}
+
+fn prune(series: &Series<'_>, older: &[Series<'_>], since_ms: u64) -> anyhow::Result<()> {
     for ended in older {
         if ended
             .span_ms()?
             .is_none_or(|(_, until_ms)| until_ms < since_ms)
         {
-            ended.delete().context("cannot delete an old series")?;
+            ended.delete()?;
         }
     }
-    Ok(id.unix_ms)
+    series.prune(since_ms)
 }
 
 fn add_backup(shared: &Shared, series: &Series<'_>) -> anyhow::Result<BackupId> {

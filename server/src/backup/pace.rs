@@ -10,10 +10,13 @@ use storage::keys;
 const SLICE_BYTES: usize = 256 << 10;
 
 /// For each unit of CPU time that this thread takes, a busy process gets this many without it.
-const REST_FACTOR: u32 = 19;
+const REST_FACTOR: u32 = 24;
 
 /// The process is busy if its other threads take more than one part in this many of a core.
-const BUSY_PARTS: u32 = 3;
+const BUSY_PARTS: u32 = 6;
+
+/// In a shorter time, threads that this one has displaced would look idle.
+const JUDGING_INTERVAL: Duration = Duration::from_millis(50);
 
 const PROGRESS_INTERVAL: Duration = Duration::from_secs(10);
 
@@ -22,28 +25,32 @@ pub(super) struct Pace {
     activity: &'static str,
     yields: bool,
     bytes: usize,
-    /// The time, and the CPU time of this thread and of the process, at the last look.
-    looked: (Instant, Duration, Duration),
+    /// The CPU time of this thread when the slice began.
+    slice_start: Duration,
+    /// When the process was last judged, and the CPU time of its other threads then.
+    judged: (Instant, Duration),
+    is_busy: bool,
     shown: Instant,
 }
 
-fn clocks() -> (Instant, Duration, Duration) {
-    let cpu = |clock| clock_gettime(clock).try_into().unwrap_or_default();
-    (
-        Instant::now(),
-        cpu(ClockId::ThreadCPUTime),
-        cpu(ClockId::ProcessCPUTime),
-    )
+/// Of this thread, and of all others.
+fn cpu_times() -> (Duration, Duration) {
+    let cpu = |clock| Duration::try_from(clock_gettime(clock)).unwrap_or_default();
+    let own = cpu(ClockId::ThreadCPUTime);
+    (own, cpu(ClockId::ProcessCPUTime).saturating_sub(own))
 }
 
 impl Pace {
     /// For a process without clients.
     pub(super) fn full(activity: &'static str) -> Self {
+        let (own, others) = cpu_times();
         Self {
             activity,
             yields: false,
             bytes: 0,
-            looked: clocks(),
+            slice_start: own,
+            judged: (Instant::now(), others),
+            is_busy: true,
             shown: Instant::now(),
         }
     }
@@ -63,12 +70,16 @@ impl Pace {
             return;
         }
         self.bytes = 0;
-        let before = std::mem::replace(&mut self.looked, clocks());
-        let (now, thread, process) = self.looked;
-        let own = thread - before.1;
-        if self.yields && (process - before.2).saturating_sub(own) > (now - before.0) / BUSY_PARTS {
-            std::thread::sleep(own * REST_FACTOR);
+        let (now, (own, others)) = (Instant::now(), cpu_times());
+        if now - self.judged.0 >= JUDGING_INTERVAL {
+            self.is_busy =
+                others.saturating_sub(self.judged.1) > (now - self.judged.0) / BUSY_PARTS;
+            self.judged = (now, others);
         }
+        if self.yields && self.is_busy {
+            std::thread::sleep((own - self.slice_start) * REST_FACTOR);
+        }
+        self.slice_start = own;
         if now - self.shown >= PROGRESS_INTERVAL {
             self.shown = now;
             let percent =

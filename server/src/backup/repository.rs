@@ -3,6 +3,7 @@
 //! An object is `TKVBACK`, a format byte, the xxh3 of the rest (u64), the length of the content (u32), and the content as an LZ4 block.
 //! Integers are little endian.
 
+use std::cell::RefCell;
 use std::collections::BTreeMap;
 use std::fs::{self, File};
 use std::io::Write;
@@ -25,6 +26,9 @@ const FORMAT: u8 = 1;
 
 /// Objects are closed when their content has reached this size.
 pub(super) const OBJECT_BYTES: usize = 4 << 20;
+
+/// A buffer that one huge entry has made larger is given back.
+pub(super) const KEPT_BUFFER_BYTES: usize = 2 * OBJECT_BYTES;
 
 /// Callers try again too, and say so meanwhile.
 const MAX_RETRIES: usize = 3;
@@ -52,6 +56,8 @@ pub(super) struct Repository {
     directory: Option<PathBuf>,
     secrets: Vec<String>,
     runtime: Runtime,
+    /// Kept, because fresh pages would cost more than the compression.
+    packed: RefCell<Vec<u8>>,
 }
 
 impl Repository {
@@ -62,6 +68,7 @@ impl Repository {
             root: Path::default(),
             directory: None,
             secrets: Vec::new(),
+            packed: RefCell::default(),
             runtime: runtime::Builder::new_current_thread()
                 .enable_all()
                 .build()?,
@@ -102,9 +109,7 @@ impl Repository {
     }
 
     fn put_raw(&self, name: &str, content: &[u8]) -> anyhow::Result<Bytes> {
-        let packed = lz4_flex::compress_prepend_size(content);
-        let object =
-            Bytes::from([MAGIC, &[FORMAT], &xxh3_64(&packed).to_le_bytes(), &packed].concat());
+        let object = self.pack(content)?;
         if let Some(directory) = &self.directory {
             let file = directory.join(name);
             write_file(&file, &object)
@@ -116,6 +121,21 @@ impl Repository {
             )?;
         }
         Ok(object)
+    }
+
+    fn pack(&self, content: &[u8]) -> anyhow::Result<Bytes> {
+        let mut buffer = self.packed.take();
+        let room = 4 + lz4_flex::block::get_maximum_output_size(content.len());
+        buffer.resize(room.max(buffer.len()), 0);
+        buffer[..4].copy_from_slice(&u32::try_from(content.len())?.to_le_bytes());
+        let len =
+            4 + lz4_flex::compress_into(content, &mut buffer[4..]).map_err(anyhow::Error::msg)?;
+        let packed = &buffer[..len];
+        let object = [MAGIC, &[FORMAT], &xxh3_64(packed).to_le_bytes(), packed].concat();
+        if buffer.len() <= KEPT_BUFFER_BYTES {
+            self.packed.replace(buffer);
+        }
+        Ok(object.into())
     }
 
     /// The content of an object, or [`Damaged`].

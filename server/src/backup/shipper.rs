@@ -4,7 +4,7 @@
 
 use std::time::{Duration, Instant};
 
-use anyhow::ensure;
+use anyhow::{bail, ensure};
 use bytes::{Bytes, BytesMut};
 use crossbeam_channel::Receiver;
 use prost::Message;
@@ -15,7 +15,7 @@ use storage::proto::backup::{EntryStamp, Head};
 use storage::proto::command::Request;
 use xxhash_rust::xxh3::xxh3_64;
 
-use super::repository::{OBJECT_BYTES, Repository};
+use super::repository::{KEPT_BUFFER_BYTES, OBJECT_BYTES, Repository};
 use super::series::Series;
 use super::{ask, describe, goes_on, open};
 use crate::dispatch::Shared;
@@ -24,6 +24,9 @@ use crate::raftstore::{self, LogHold};
 
 /// After a failure, and the least between two looks of a follower.
 const RETRY_INTERVAL: Duration = Duration::from_secs(1);
+
+/// Under load there are many rounds in this time, and one looks for backups.
+const REPORT_INTERVAL: Duration = Duration::from_millis(500);
 
 /// While failures go on, the log repeats it this often.
 const WARNING_INTERVAL: Duration = Duration::from_secs(60);
@@ -65,6 +68,7 @@ fn keep_saving(
     let mut place: Option<Place<'_>> = None;
     // The last round, and the term in which this Store led then.
     let mut last: Option<(Instant, Option<Term>)> = None;
+    let mut reported = Instant::now();
     while goes_on(stopped) {
         let term = shared.router.term_of(shared.store);
         let waited = last
@@ -97,7 +101,10 @@ fn keep_saving(
             place.save(shared, hold, now_ms - 1)?;
         }
         hold.keep_from(LogIndex(place.head.index));
-        place.report(shared, is_urgent && waited.is_some() && term.is_some())?;
+        if waited.is_none() || reported.elapsed() >= REPORT_INTERVAL {
+            reported = Instant::now();
+            place.report(shared)?;
+        }
     }
     // Any Store may be the last one of its cluster to stop.
     match Place::newest(shared, repository)? {
@@ -110,18 +117,23 @@ fn keep_saving(
 struct Place<'r> {
     series: Series<'r>,
     head: Head,
+    /// For the next object.
+    buffer: BytesMut,
 }
 
 impl<'r> Place<'r> {
+    fn new(head: Head, series: Series<'r>) -> Self {
+        Self {
+            series,
+            head,
+            buffer: BytesMut::new(),
+        }
+    }
+
     fn newest(shared: &Shared, repository: &'r Repository) -> anyhow::Result<Option<Self>> {
         let series = Series::of_cluster(repository, shared.cluster_id)?.pop();
         series
-            .map(|series| {
-                Ok(Self {
-                    head: series.head()?,
-                    series,
-                })
-            })
+            .map(|series| Ok(Self::new(series.head()?, series)))
             .transpose()
     }
 
@@ -152,7 +164,7 @@ impl<'r> Place<'r> {
         };
         // The head needs an entry to name, even in an idle cluster.
         ask(|done| shared.router.propose(Request::default(), done))?;
-        Ok(Self { series, head })
+        Ok(Self::new(head, series))
     }
 
     /// Whether about an object's worth of entries waits.
@@ -186,7 +198,7 @@ impl<'r> Place<'r> {
     /// Saves the next entries, up to `last` at most. True if more are left.
     fn save_object(&mut self, shared: &Shared, last: u64) -> anyhow::Result<bool> {
         let (first, mut index) = (self.head.index + 1, self.head.index);
-        let (mut object, mut end) = (BytesMut::new(), None);
+        let (mut object, mut end) = (std::mem::take(&mut self.buffer), None);
         for data in entries(shared, first, last) {
             let data = data?;
             index += 1;
@@ -213,20 +225,25 @@ impl<'r> Place<'r> {
                 until_ms,
             };
         }
+        if object.len() <= KEPT_BUFFER_BYTES {
+            object.clear();
+            self.buffer = object;
+        }
         Ok(index < last)
     }
 
-    /// Notes a round that has succeeded. Unless it `is_hurried`, it looks for backups that others have made.
-    fn report(&self, shared: &Shared, is_hurried: bool) -> anyhow::Result<()> {
-        let newest = if is_hurried {
-            None
-        } else {
-            self.series.backups()?.pop()
-        };
+    /// Notes a round that has succeeded, and the newest backup, whoever has made it.
+    fn report(&self, shared: &Shared) -> anyhow::Result<()> {
+        let knew_one = shared.backups.state.lock().last_ms > 0;
+        let newest = self.series.backups()?.pop();
         let mut state = shared.backups.state.lock();
         if state.series != self.series.name {
             tracing::info!("backups go to the series {}", self.series.name);
             (state.series, state.last_ms) = (self.series.name.clone(), 0);
+        } else if knew_one && newest.is_none() {
+            // So the next one is due.
+            state.last_ms = 0;
+            bail!("the backups of {} have vanished", self.series.name);
         }
         if let Some(id) = newest.filter(|id| id.unix_ms > state.last_ms) {
             (state.last_ms, state.error) = (id.unix_ms, None);

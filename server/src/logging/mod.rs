@@ -10,6 +10,7 @@ use std::sync::{Arc, OnceLock};
 
 use arc_swap::ArcSwap;
 use tracing_subscriber::filter::LevelFilter;
+use tracing_subscriber::filter::{FilterExt as _, Targets};
 use tracing_subscriber::fmt::MakeWriter;
 use tracing_subscriber::layer::SubscriberExt as _;
 use tracing_subscriber::{Layer as _, Registry, reload};
@@ -72,7 +73,15 @@ where
         .with_writer(writer)
         .with_ansi(colours)
         .with_target(false);
-    (Registry::default().with(lines.with_filter(level)), handle)
+    // The client of S3 tells of each connection and retry. Backups report what comes of them.
+    let quiet = ["object_store", "reqwest", "hyper", "h2"].map(|target| (target, LevelFilter::OFF));
+    let targets = Targets::new()
+        .with_default(LevelFilter::TRACE)
+        .with_targets(quiet);
+    (
+        Registry::default().with(lines.with_filter(level.and(targets))),
+        handle,
+    )
 }
 
 fn filter(level: LogLevel) -> LevelFilter {

@@ -77,7 +77,9 @@ class Load:
         while not self.stops.wait(0.002):
             batch = clients[0].pipeline(transaction=False)
             for write in draw.sample(WRITES, 8):
-                for command in write.format(n=draw.randint(1, 50), r=draw.randrange(99999)).split(";"):
+                for command in write.format(
+                    n=draw.randint(1, 50), r=draw.randrange(99999)
+                ).split(";"):
                     batch.execute_command(*command.split())
             try:
                 batch.execute()
@@ -103,11 +105,16 @@ def value(client: redis.Redis, key: bytes) -> Any:
 
 
 def contents(server: Server) -> dict[Any, Any]:
-    found: dict[Any, Any] = {"functions": [library[-1] for library in server.call("FUNCTION LIST WITHCODE")]}
+    found: dict[Any, Any] = {
+        "functions": [library[-1] for library in server.call("FUNCTION LIST WITHCODE")]
+    }
     for db in DATABASES:
         with server.connect(db) as client:
             for key in client.execute_command("KEYS", "*"):
-                found[db, key] = (client.execute_command("PEXPIRETIME", key), value(client, key))
+                found[db, key] = (
+                    client.execute_command("PEXPIRETIME", key),
+                    value(client, key),
+                )
     return found
 
 

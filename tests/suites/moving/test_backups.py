@@ -9,12 +9,23 @@ from pathlib import Path
 
 import pytest
 from content import Load, assert_holds, contents, fill
-from servers import ENVIRONMENT, TINYKV, Server, Servers, free_port, leader, replace_leader, until
+from servers import (
+    ENVIRONMENT,
+    TINYKV,
+    Server,
+    Servers,
+    free_port,
+    leader,
+    replace_leader,
+    until,
+)
 
 
 def start_s3(servers: Servers) -> Server:
     """With the bucket `backups`, and a file of credentials."""
-    s3 = servers.launch(f"{sys.executable} -m moto.server --host 127.0.0.1", free_port())
+    s3 = servers.launch(
+        f"{sys.executable} -m moto.server --host 127.0.0.1", free_port()
+    )
     (servers.folder / "credentials").write_text(
         f"AWS_ACCESS_KEY_ID=hidden-id\nAWS_SECRET_ACCESS_KEY=hidden-key\nAWS_ENDPOINT_URL=http://127.0.0.1:{s3.port}\n"
     )
@@ -29,7 +40,9 @@ def make_bucket(s3: Server) -> bool:
 
 
 def task(arguments: str) -> str:
-    return subprocess.check_output([TINYKV, "--backup", *arguments.split()], env=ENVIRONMENT, text=True)
+    return subprocess.check_output(
+        [TINYKV, "--backup", *arguments.split()], env=ENVIRONMENT, text=True
+    )
 
 
 def now() -> str:
@@ -46,7 +59,10 @@ def test_any_moment_comes_back(servers: Servers, tmp_path: Path, kind: str) -> N
     if kind == "s3":
         start_s3(servers)
         url = f"s3://backups/shop --backup-credentials-file {tmp_path}/credentials"
-    nodes = servers.tinykv(3, f"--backup-url {url} --backup-log-interval 1 --backup-interval 3 --raft-log-retention 4mb")
+    nodes = servers.tinykv(
+        3,
+        f"--backup-url {url} --backup-log-interval 1 --backup-interval 3 --raft-log-retention 4mb",
+    )
     fill(nodes[0])
     for node in nodes:
         node.wait_for("backup_status", "ok")
@@ -75,7 +91,11 @@ def test_any_moment_comes_back(servers: Servers, tmp_path: Path, kind: str) -> N
     assert_holds(servers.redis(f"--dir {tmp_path}"), states[0][1])
 
     # At the same addresses and with the same secret, and an old member comes back.
-    restored = servers.tinykv(3, f"--restore {url} --restore-time {states[1][0]}", [node.port for node in nodes])
+    restored = servers.tinykv(
+        3,
+        f"--restore {url} --restore-time {states[1][0]}",
+        [node.port for node in nodes],
+    )
     restored.pop().kill()
     nodes[2].start()
     until("it is turned away", lambda: "another cluster" in nodes[2].log.read_text())
@@ -83,10 +103,15 @@ def test_any_moment_comes_back(servers: Servers, tmp_path: Path, kind: str) -> N
     assert restored[0].call("INCR marks") == 5
 
 
-def test_lost_storage_shows_and_backups_begin_again(servers: Servers, tmp_path: Path) -> None:
+def test_lost_storage_shows_and_backups_begin_again(
+    servers: Servers, tmp_path: Path
+) -> None:
     s3, port = start_s3(servers), free_port()
     url = f"s3://backups --backup-credentials-file {tmp_path}/credentials"
-    [node] = servers.tinykv(1, f"--backup-url {url} --backup-log-interval 1 --metrics-port {port} --loglevel debug")
+    [node] = servers.tinykv(
+        1,
+        f"--backup-url {url} --backup-log-interval 1 --metrics-port {port} --loglevel debug",
+    )
     node.wait_for("backup_status", "ok")
     s3.kill()
     node.wait_for("backup_status", "err")

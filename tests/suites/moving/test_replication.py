@@ -21,7 +21,10 @@ def cut_over(old: Server, new: Server) -> None:
     old.call("CLIENT PAUSE 60000 WRITE")
     offset = int(old.info("master_repl_offset"))
     until("the offset", lambda: int(new.info("slave_repl_offset")) >= offset)
-    assert "0" in (new.info("master_failed_commands"), new.info("unexpected_error_replies"))
+    assert "0" in (
+        new.info("master_failed_commands"),
+        new.info("unexpected_error_replies"),
+    )
     new.call("REPLICAOF NO ONE")
     new.call("DEL nothing")
     print(f"writes paused for {time.monotonic() - started:.3f} s")
@@ -67,9 +70,16 @@ def test_there_and_back_through_failures(servers: Servers, diskless: str) -> Non
 
 
 def test_old_data_stays_until_the_copy_is_whole(servers: Servers) -> None:
-    source, [node] = servers.redis("--repl-diskless-sync yes --rdb-key-save-delay 5000"), servers.tinykv(1)
+    source, [node] = (
+        servers.redis("--repl-diskless-sync yes --rdb-key-save-delay 5000"),
+        servers.tinykv(1),
+    )
     fill(source)
-    source.call("EVAL", "for i = 1, 3000 do redis.call('set', 'pad' .. i, string.rep(i, 2000)) end", 0)
+    source.call(
+        "EVAL",
+        "for i = 1, 3000 do redis.call('set', 'pad' .. i, string.rep(i, 2000)) end",
+        0,
+    )
     node.call("SET old 1")
     node.call("REPLICAOF 127.0.0.1", source.port)
     until("a part", lambda: int(node.info("master_sync_read_bytes") or 0))
@@ -105,11 +115,15 @@ def test_tls_and_users_both_ways(servers: Servers, tmp_path: Path) -> None:
         f"{new_key} -subj /CN=authority -keyout ca.key -out ca",
         f"{new_key} -subj /CN=node -keyout key -out cert -CA ca -CAkey ca.key -addext basicConstraints=CA:false",
     ):
-        subprocess.run(["openssl", *command.split()], cwd=tmp_path, check=True, capture_output=True)
+        subprocess.run(
+            ["openssl", *command.split()], cwd=tmp_path, check=True, capture_output=True
+        )
     tls = f"--tls-cert-file {tmp_path}/cert --tls-key-file {tmp_path}/key --tls-ca-cert-file {tmp_path}/ca --tls-replication yes"
     ports = free_port(), free_port()
     source = servers.redis(f"{tls} --tls-port {ports[0]}")
-    [node] = servers.tinykv(1, f"{tls} --tls-port {ports[1]} --masteruser mover --masterauth mistaken")
+    [node] = servers.tinykv(
+        1, f"{tls} --tls-port {ports[1]} --masteruser mover --masterauth mistaken"
+    )
     fill(source)
     node.call("REPLICAOF 127.0.0.1", ports[0])
     node.wait_for("master_link_error", "WRONGPASS")
@@ -131,7 +145,9 @@ def test_redis_cli_reads_files_and_the_stream(servers: Servers, tmp_path: Path) 
         subprocess.run([*cli, option, tmp_path / "dump.rdb"], check=True, timeout=60)
         reader = servers.redis(f"--dir {tmp_path}")
         assert (reader.call("DBSIZE"), len(reader.call("FUNCTION LIST"))) == (keys, 1)
-    with subprocess.Popen(["timeout", "60", *cli, "--replica"], stdout=subprocess.PIPE) as tail:
+    with subprocess.Popen(
+        ["timeout", "60", *cli, "--replica"], stdout=subprocess.PIPE
+    ) as tail:
         node.wait_for("slave0", "online")
         drawn = node.call("FCALL draw 1 set")
         assert b'"SREM","set","%s"\n' % drawn in (tail.stdout or [])
@@ -143,6 +159,9 @@ def test_migrate_both_ways(servers: Servers) -> None:
     fill(source)
     expected, keys = contents(source), source.call("KEYS *")
     for old, new in ((source, node), (node, source)):
-        assert old.call("MIGRATE 127.0.0.1", new.port, "", 0, 60000, "KEYS", *keys) == b"OK"
+        assert (
+            old.call("MIGRATE 127.0.0.1", new.port, "", 0, 60000, "KEYS", *keys)
+            == b"OK"
+        )
         assert (old.call("DBSIZE"), new.call("DBSIZE")) == (0, len(keys))
     assert_holds(source, expected)

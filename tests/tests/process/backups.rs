@@ -7,13 +7,25 @@ use rustix::process::Signal;
 use tests::process::{Cluster, Server, until};
 
 fn start(dir: &Path, url: &str) -> Server {
-    let server = Server::start(dir, &["--backup-url", url, "--backup-log-interval", "1", "--backup-interval", "31536000"]);
+    let server = Server::start(
+        dir,
+        &[
+            "--backup-url",
+            url,
+            "--backup-log-interval",
+            "1",
+            "--backup-interval",
+            "31536000",
+        ],
+    );
     wait_for(&server, "ok");
     server
 }
 
 fn wait_for(server: &Server, status: &str) {
-    until(status, || (server.client().info("persistence", "backup_status") == status).then_some(()));
+    until(status, || {
+        (server.client().info("persistence", "backup_status") == status).then_some(())
+    });
 }
 
 fn stop(server: &mut Server) {
@@ -23,7 +35,9 @@ fn stop(server: &mut Server) {
 
 fn files(dir: impl AsRef<Path>) -> Vec<PathBuf> {
     let entries = fs::read_dir(dir).expect("a directory");
-    let mut paths: Vec<_> = entries.map(|entry| entry.expect("an entry").path()).collect();
+    let mut paths: Vec<_> = entries
+        .map(|entry| entry.expect("an entry").path())
+        .collect();
     paths.sort();
     paths
 }
@@ -33,8 +47,13 @@ fn one_node_comes_back_as_three_with_users_and_scripts() {
     let dir = tempfile::tempdir().expect("a directory");
     let url = format!("{}/backups", dir.path().display());
     let mut old = start(&dir.path().join("old"), &url);
-    old.client().text(&["ACL", "SETUSER", "app", "on", ">pw", "+@all", "~n"]);
-    let script = old.client().text(&["SCRIPT", "LOAD", "redis.pcall('set', 'forbidden', 1) return redis.call('incr', 'n')"]);
+    old.client()
+        .text(&["ACL", "SETUSER", "app", "on", ">pw", "+@all", "~n"]);
+    let script = old.client().text(&[
+        "SCRIPT",
+        "LOAD",
+        "redis.pcall('set', 'forbidden', 1) return redis.call('incr', 'n')",
+    ]);
     let count = |server: &Server| {
         let mut client = server.client();
         assert_eq!(client.text(&["AUTH", "app", "pw"]), "OK");
@@ -55,13 +74,21 @@ fn one_node_comes_back_as_three_with_users_and_scripts() {
     new.nodes[1].start_again();
     new.nodes[1].wait_until_it_answers();
     assert_eq!(count(&new.nodes[1]), "4");
-    assert_eq!(new.join(&dir.path().join("fourth")).client().text(&["DBSIZE"]), "1");
+    assert_eq!(
+        new.join(&dir.path().join("fourth"))
+            .client()
+            .text(&["DBSIZE"]),
+        "1"
+    );
 }
 
 #[test]
 fn damage_is_never_restored_and_the_next_backup_is_sound() {
     let dir = tempfile::tempdir().expect("a directory");
-    let (url, new) = (format!("{}/backups", dir.path().display()), dir.path().join("new"));
+    let (url, new) = (
+        format!("{}/backups", dir.path().display()),
+        dir.path().join("new"),
+    );
     let mut old = start(&dir.path().join("old"), &url);
     old.client().text(&["SET", "k", "v"]);
     stop(&mut old);
@@ -79,27 +106,67 @@ fn damage_is_never_restored_and_the_next_backup_is_sound() {
     let old = start(old.dir(), &url);
     assert!(old.client().text(&["RAFT.BACKUP"]).ends_with('Z'));
     assert_eq!(old.client().info("persistence", "backup_failures"), "1");
-    assert_eq!(Server::start(&new, &["--restore", &url]).client().text(&["GET", "k"]), "v");
+    assert_eq!(
+        Server::start(&new, &["--restore", &url])
+            .client()
+            .text(&["GET", "k"]),
+        "v"
+    );
+}
+
+#[test]
+fn backups_that_vanish_are_noticed_and_made_again() {
+    let dir = tempfile::tempdir().expect("a directory");
+    let url = format!("{}/backups", dir.path().display());
+    let server = start(&dir.path().join("data"), &url);
+    fs::rename(&url, dir.path().join("unmounted")).expect("renamed");
+    until("a failure", || {
+        (server.client().info("persistence", "backup_failures") != "0").then_some(())
+    });
+    until("a backup", || {
+        fs::read_dir(&url)
+            .ok()?
+            .flatten()
+            .find(|series| series.path().join("backups").exists())
+    });
+    wait_for(&server, "ok");
 }
 
 #[test]
 fn a_hole_in_the_log_begins_a_new_series_and_the_old_one_expires() {
     let dir = tempfile::tempdir().expect("a directory");
-    let (url, data) = (format!("{}/backups", dir.path().display()), dir.path().join("data"));
+    let (url, data) = (
+        format!("{}/backups", dir.path().display()),
+        dir.path().join("data"),
+    );
     stop(&mut start(&data, &url));
     let mut unsaved = Server::start(&data, &[]);
     unsaved.client().text(&["SET", "k", "v"]);
     unsaved.client().text(&["RAFT.SNAPSHOT"]);
-    assert!(unsaved.client().text(&["RAFT.BACKUP"]).contains("backups are off"));
+    assert!(
+        unsaved
+            .client()
+            .text(&["RAFT.BACKUP"])
+            .contains("backups are off")
+    );
     stop(&mut unsaved);
     let server = start(&data, &url);
-    until("a second series", || (files(&url).get(1)?.join("backups").exists()).then_some(()));
+    until("a second series", || {
+        (files(&url).get(1)?.join("backups").exists()).then_some(())
+    });
     wait_for(&server, "ok");
     let new = dir.path().join("new");
     assert!(Server::refused(&new, &["--restore", &url]).contains("several series"));
     let second = files(&url).remove(1);
-    assert_eq!(Server::start(&new, &["--restore", &second.to_string_lossy()]).client().text(&["GET", "k"]), "v");
-    server.client().text(&["CONFIG", "SET", "backup-keep-days", "0"]);
+    assert_eq!(
+        Server::start(&new, &["--restore", &second.to_string_lossy()])
+            .client()
+            .text(&["GET", "k"]),
+        "v"
+    );
+    server
+        .client()
+        .text(&["CONFIG", "SET", "backup-keep-days", "0"]);
     assert!(server.client().text(&["RAFT.BACKUP"]).ends_with('Z'));
     assert_eq!(files(second.join("backups")).len(), 1);
     assert_eq!(files(&url), [second]);

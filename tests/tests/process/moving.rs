@@ -7,17 +7,28 @@ fn say(client: &mut Client, command: &str) -> String {
 }
 
 fn becomes(client: &mut Client, command: &str, part: &str) {
-    until(command, || say(client, command).contains(part).then_some(()));
+    until(command, || {
+        say(client, command).contains(part).then_some(())
+    });
 }
 
 #[test]
 fn a_cluster_copies_a_server_through_the_loss_of_its_leader() {
     let dir = tempfile::tempdir().expect("a directory");
-    let (source, mut cluster) = (Server::start(dir.path(), &[]), Cluster::start(&["--election-hold-ms", "30000"]));
+    let (source, mut cluster) = (
+        Server::start(dir.path(), &[]),
+        Cluster::start(&["--election-hold-ms", "30000"]),
+    );
     let leader = cluster.leader(None);
-    let (primary, copy) = (&mut source.client(), &mut cluster.nodes[(leader + 1) % 3].client());
+    let (primary, copy) = (
+        &mut source.client(),
+        &mut cluster.nodes[(leader + 1) % 3].client(),
+    );
     say(copy, "SET old 1");
-    say(copy, &format!("REPLICAOF 127.0.0.1 {}", cluster.nodes[0].port()));
+    say(
+        copy,
+        &format!("REPLICAOF 127.0.0.1 {}", cluster.nodes[0].port()),
+    );
     becomes(copy, "INFO replication", "cannot copy itself");
     assert_eq!(say(copy, "GET old"), "1");
 
@@ -30,7 +41,12 @@ fn a_cluster_copies_a_server_through_the_loss_of_its_leader() {
         assert!(say(copy, write).contains("READONLY"), "{write}");
     }
     cluster.nodes[leader].kill();
-    for write in ["HSETEX h EX 1000 FIELDS 1 kept 1", "HSETEX h PX 1 FIELDS 1 gone 1", "SET brief 1 PX 1", "INCR n"] {
+    for write in [
+        "HSETEX h EX 1000 FIELDS 1 kept 1",
+        "HSETEX h PX 1 FIELDS 1 gone 1",
+        "SET brief 1 PX 1",
+        "INCR n",
+    ] {
         say(primary, write);
     }
     becomes(copy, "GET n", "2");
@@ -45,9 +61,13 @@ fn a_cluster_copies_a_server_through_the_loss_of_its_leader() {
 #[test]
 fn migrate_loses_no_write_that_comes_meanwhile() {
     let dir = tempfile::tempdir().expect("a directory");
-    let [source, target] = ["source", "target"].map(|name| Server::start(&dir.path().join(name), &[]));
+    let [source, target] =
+        ["source", "target"].map(|name| Server::start(&dir.path().join(name), &[]));
     let (from, to) = (&mut source.client(), &mut target.client());
-    let migrate = format!("MIGRATE 127.0.0.1 {}  0 60000 KEYS changed deleted taken", target.port());
+    let migrate = format!(
+        "MIGRATE 127.0.0.1 {}  0 60000 KEYS changed deleted taken",
+        target.port()
+    );
     assert_eq!(say(from, &migrate), "NOKEY");
     say(from, "MSET changed 1 deleted 1 taken ours");
     say(to, "SET taken theirs");
@@ -61,6 +81,7 @@ fn migrate_loses_no_write_that_comes_meanwhile() {
         assert!(moving.join().expect("a reply").contains("BUSYKEY"));
     });
     assert_eq!(from.lines(&["KEYS", "*"]), ["taken"]);
-    let arrived = ["GET changed", "PERSIST changed", "GET deleted", "GET taken"].map(|read| say(to, read));
+    let arrived =
+        ["GET changed", "PERSIST changed", "GET deleted", "GET taken"].map(|read| say(to, read));
     assert_eq!(arrived, ["2", "1", "(nil)", "theirs"]);
 }

@@ -90,8 +90,17 @@ fn a_script_may_read_what_differs_between_nodes_but_not_write_after_it() {
     client.text(&["SET", "k", "v"]);
     for figure in ["'object', 'idletime'", "'memory', 'usage'"] {
         let read = format!("redis.call({figure}, 'k')");
-        assert!(client.text(&["EVAL", &format!("return {read}"), "0"]).parse::<u64>().is_ok());
-        let reply = client.text(&["EVAL", &format!("return redis.call('set', 'o', {read})"), "0"]);
+        assert!(
+            client
+                .text(&["EVAL", &format!("return {read}"), "0"])
+                .parse::<u64>()
+                .is_ok()
+        );
+        let reply = client.text(&[
+            "EVAL",
+            &format!("return redis.call('set', 'o', {read})"),
+            "0",
+        ]);
         assert!(reply.contains("differ between nodes"), "{reply}");
     }
 }
