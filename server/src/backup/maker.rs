@@ -188,8 +188,8 @@ mod tests {
 
     #[test]
     fn a_backup_is_due_at_once_and_then_at_three_each_night() {
-        let (settings, at) = (Settings::default().backup, |hour| {
-            (20_000 * 24 + hour) * HOUR_MS
+        let (settings, at) = (Settings::default().backup, |hour: u64| {
+            (20_000_u64 * 24 + hour) * HOUR_MS
         });
         assert!(is_due(&settings, 0, at(14)));
         assert!(!is_due(&settings, at(14), at(27) - 1));

@@ -2,7 +2,7 @@
 
 import random
 import threading
-from typing import Any
+from typing import Any, Self
 
 import redis
 from servers import Server, until
@@ -58,7 +58,7 @@ class Load:
         self.stops = threading.Event()
         self.thread = threading.Thread(target=self.run)
 
-    def __enter__(self) -> "Load":
+    def __enter__(self) -> Self:
         self.thread.start()
         self.go_on()
         return self

@@ -4,7 +4,7 @@ import http.client
 import subprocess
 import sys
 import time
-from datetime import datetime, timezone
+from datetime import UTC, datetime
 from pathlib import Path
 
 import pytest
@@ -48,7 +48,7 @@ def task(arguments: str) -> str:
 def now() -> str:
     """A moment that no write before or after this call shares."""
     time.sleep(0.01)
-    moment = datetime.now(timezone.utc).isoformat(timespec="milliseconds")
+    moment = datetime.now(UTC).isoformat(timespec="milliseconds")
     time.sleep(0.01)
     return moment
 
