@@ -122,8 +122,6 @@ const IGNORED: &[&str] = &[
     "max-new-tls-connections-per-cycle",
     "mptcp",
     "prefetch-batch-max-size",
-    "primaryauth",
-    "primaryuser",
     "rdb-version-check",
     "rdma-bind",
     "rdma-completion-vector",

@@ -14,7 +14,6 @@ use storage::ids::LogIndex;
 use tokio::sync::Notify;
 
 use crate::config::Settings;
-use crate::pubsub::is_over;
 
 /// The most that a reader takes at once.
 const READ_BYTES: usize = 256 << 10;
@@ -238,7 +237,7 @@ impl Stream {
         self.replicas.retain(|_, replica| {
             let waiting = self.end - replica.sent;
             // Bytes that are kept anyway cost nothing.
-            let exceeds = |bytes| waiting > self.settings.replication.backlog_bytes && is_over(bytes, waiting as usize);
+            let exceeds = |bytes| waiting > self.settings.replication.backlog_bytes && (1..waiting).contains(&bytes);
             replica.over_limit_since = exceeds(limit.soft_bytes).then(|| replica.over_limit_since.unwrap_or_else(Instant::now));
             let is_late = |since: Instant| since.elapsed().as_secs() >= limit.soft_seconds;
             let is_slow = exceeds(limit.hard_bytes) || replica.over_limit_since.is_some_and(is_late);
