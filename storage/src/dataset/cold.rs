@@ -263,6 +263,8 @@ impl Dataset {
         let start = record::prefix(PhysicalDb(from.db), from.position());
         let (_, end) = keys::data_records(0, SLOT_COUNT);
         let mut seen = 0;
+        // The first record may be an element whose key is not on disk yet, as of an upload.
+        self.warm_up.next = from;
         for pair in engine.scan(&start, &end) {
             let (key, value) = pair?;
             let ParsedKey::Meta { db, position, rest } = record::parse_key(&key)? else {
@@ -322,9 +324,14 @@ impl Dataset {
     /// The first place from `from` on whose slot has keys that are not in memory.
     pub(super) fn next_incomplete(&self, from: DiskPosition) -> Option<DiskPosition> {
         let incomplete = |slot: u16, db: u8| !self.database(PhysicalDb(db)).is_complete(slot);
+        let with_cold_keys: Vec<u8> = (0..ALL_DB_COUNT)
+            .filter(|&db| !self.database(PhysicalDb(db)).is_all_in_memory())
+            .collect();
         (from.slot..SLOT_COUNT).find_map(|slot| {
             let first = if slot == from.slot { from.db } else { 0 };
-            let db = (first..ALL_DB_COUNT).find(|&db| incomplete(slot, db))?;
+            let db = *with_cold_keys
+                .iter()
+                .find(|&&db| db >= first && incomplete(slot, db))?;
             let same = slot == from.slot && db == from.db;
             Some(DiskPosition {
                 slot,

@@ -121,3 +121,13 @@ fn a_lost_upload_sets_nothing_and_leaves_nothing() {
         assert_eq!(bench.live_records().len(), before);
     }
 }
+
+#[test]
+fn loading_after_a_start_passes_parts_whose_key_is_not_on_disk() {
+    let mut bench = Bench::memory().raised();
+    upload(&mut bench, |_| ());
+    restart(&mut bench);
+    assert!(bench.entry(0, complete));
+    assert!(bench.dataset.has_cold_keys());
+    assert!(!bench.dataset.load_next(4).unwrap(), "it is at its end");
+}
