@@ -9,7 +9,7 @@ use super::apply::ReadCallback;
 use super::error::Error;
 use super::peer::Peer;
 
-/// Ticks after which an unanswered round is asked again: a message of it may be lost.
+/// Ticks after which another round starts beside an unanswered one: a message of it may be lost, or only slow.
 const RETRY_TICKS: u32 = 4;
 
 /// One round of ReadIndex that Raft has been asked for.
@@ -24,6 +24,7 @@ pub(super) struct Reads {
     /// Begins anywhere: the answer to a round of this Store's former process may still arrive.
     next_round: u64,
     waiting: Vec<ReadCallback>,
+    /// The oldest first. The answer to one confirms those before it too.
     rounds: Vec<Round>,
     /// Confirmed, until the index is applied here.
     confirmed: VecDeque<(LogIndex, Vec<ReadCallback>)>,
@@ -95,10 +96,16 @@ impl Peer {
 
     /// Starts one round for everything that waits. Called by the driver after it has drained its inbox.
     pub fn flush_reads(&mut self) {
-        if self.reads.waiting.is_empty() {
+        let is_overdue = self
+            .reads
+            .rounds
+            .last()
+            .is_some_and(|round| round.ticks >= RETRY_TICKS);
+        if self.reads.waiting.is_empty() && !is_overdue {
             return;
         }
         if self.raw.raft.leader_id == raft::INVALID_ID {
+            self.reads.on_leader_change();
             let leaderless = Error::NotLeader { leader: None };
             for callback in self.reads.waiting.drain(..) {
                 callback(Err(leaderless.clone()));
@@ -123,16 +130,9 @@ impl Peer {
     }
 
     pub(super) fn retry_reads(&mut self) {
-        let mut again = Vec::new();
-        self.reads.rounds.retain_mut(|round| {
+        if let Some(round) = self.reads.rounds.last_mut() {
             round.ticks += 1;
-            let keep = round.ticks < RETRY_TICKS;
-            if !keep {
-                again.append(&mut round.callbacks);
-            }
-            keep
-        });
-        self.reads.waiting.append(&mut again);
+        }
         self.flush_reads();
     }
 
@@ -147,8 +147,15 @@ impl Peer {
                 continue;
             };
             if let Some(at) = self.reads.rounds.iter().position(|round| round.id == id) {
-                let round = self.reads.rounds.swap_remove(at);
-                self.reads.confirm(LogIndex(state.index), round.callbacks);
+                let rounds = &mut self.reads.rounds;
+                let callbacks = rounds
+                    .drain(..=at)
+                    .flat_map(|round| round.callbacks)
+                    .collect();
+                if rounds.iter().all(|retry| retry.callbacks.is_empty()) {
+                    rounds.clear();
+                }
+                self.reads.confirm(LogIndex(state.index), callbacks);
             }
         }
         self.reads.on_applied(self.applied);

@@ -53,6 +53,15 @@ fn what_was_written_is_read() {
 }
 
 #[test]
+fn a_follower_reads_however_long_the_round_trip_is() {
+    let mut world = world();
+    let leader = world.elect();
+    world.write(leader, 1, 42);
+    world.lengthen_lines(40);
+    assert_eq!(world.read(other_than(leader), 1), Some(Some(42)));
+}
+
+#[test]
 fn a_follower_reads_linearizably_by_read_index() {
     let mut world = world();
     let leader = world.elect();
