@@ -94,7 +94,7 @@ lint() {
 system() {
     cp -a "$WORK/debian" "$WORK/machine"
     quietly unshare --mount --pid --fork --root="$WORK/machine" --mount-proc \
-        sh -c 'apt-get update && apt-get install -y --no-install-recommends systemd dbus logrotate redis-server'
+        sh -c 'apt-get update && apt-get install -y --no-install-recommends systemd dbus ca-certificates logrotate redis-server'
     isolated "$HERE/boot.sh" "$WORK/machine" "$WORK/packages" || fail "the package or the archive: see above"
 }
 
