@@ -21,10 +21,9 @@ def cut_over(old: Server, new: Server) -> None:
     old.call("CLIENT PAUSE 60000 WRITE")
     offset = int(old.info("master_repl_offset"))
     until("the offset", lambda: int(new.info("slave_repl_offset")) >= offset)
-    assert "0" in (
-        new.info("master_failed_commands"),
-        new.info("unexpected_error_replies"),
-    )
+    # TinyKV's counter, or else Redis's.
+    failed = new.info("master_failed_commands") or new.info("unexpected_error_replies")
+    assert failed == "0"
     new.call("REPLICAOF NO ONE")
     new.call("DEL nothing")
     print(f"writes paused for {time.monotonic() - started:.3f} s")
