@@ -10,10 +10,16 @@ mkdir "$DISK"
 mount -t tmpfs -o size=600m tmpfs "$DISK" || fail "a file system cannot be mounted, which needs root"
 trap 'kill -9 "$PID" 2>/dev/null || true; wait "$PID" 2>/dev/null || true; umount "$DISK" || true; clean_up' EXIT
 
-# leave MB: fills the file system until so much is left.
+# leave MB [DISK]: fills the file system until at most MB are left. The node takes space too, so what df says may be gone a moment later.
 leave() {
-    rm -f "$DISK/ballast"
-    fallocate -l "$(($(df --output=avail -B 1M "$DISK" | tail -1) - $1))M" "$DISK/ballast"
+    local disk=${2:-$DISK} surplus
+    touch "$disk/ballast"
+    for _ in $(seq 100); do
+        surplus=$(($(df --output=avail -B 1M "$disk" | tail -1) - $1))
+        [ "$surplus" -gt 0 ] || return 0
+        fallocate --offset "$(stat -c %s "$disk/ballast")" --length "${surplus}M" "$disk/ballast" 2>"$WORK/fallocate" && return
+    done
+    fail "$disk cannot be filled: $(<"$WORK/fallocate")"
 }
 
 # says PATTERN COMMAND...: waits until the node answers so.
@@ -103,12 +109,6 @@ wait "$PID" 2>/dev/null || true
 
 # Three nodes with a disk each.
 
-# leave_on ID MB
-leave_on() {
-    rm -f "$WORK/disk-$1/ballast"
-    fallocate -l "$(($(df --output=avail -B 1M "$WORK/disk-$1" | tail -1) - $2))M" "$WORK/disk-$1/ballast"
-}
-
 # cluster_says PATTERN ID COMMAND...
 cluster_says() {
     local pattern=$1
@@ -138,7 +138,7 @@ LEADS=$(leader)
 cluster_says OK "$LEADS" set kept value
 
 FULL=$LEADS
-leave_on "$FULL" 2
+leave 2 "$WORK/disk-$FULL"
 LEADS=$(leader "$FULL")
 cluster_says OK "$LEADS" set while one
 cluster_says OK "$FULL" set while "one is full"
@@ -146,7 +146,7 @@ cluster_says "one is full" "$FULL" get while
 echo "a leader whose disk is full lets another one lead, and two go on"
 
 for id in 1 2 3; do
-    leave_on "$id" 2
+    leave 2 "$WORK/disk-$id"
 done
 for id in 1 2 3; do
     cluster_says "MISCONF*" "$id" set more value
