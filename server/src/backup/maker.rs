@@ -127,6 +127,12 @@ fn add_backup(shared: &Shared, series: &Series<'_>) -> anyhow::Result<BackupId> 
         }
         written => written,
     };
+    // The manifest offers its moment, and the checkpoint lacks the writes since it began. The log may be compacted during one attempt.
+    let save_log = || shipper::save_until(shared, series, id.unix_ms);
+    let written = written.and_then(|written| {
+        save_log().or_else(|_| save_log())?;
+        Ok(written)
+    });
     // Parts that cannot be deleted now are pruned later.
     let written =
         written.inspect_err(|_| drop(series.delete_parts(|layer| layer == id.to_string())))?;

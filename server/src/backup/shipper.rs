@@ -256,6 +256,22 @@ impl<'r> Place<'r> {
     }
 }
 
+/// Makes sure that `series` has every write that was acknowledged until `unix_ms`, which is past. The head is left to the thread.
+pub(super) fn save_until(shared: &Shared, series: &Series<'_>, unix_ms: u64) -> anyhow::Result<()> {
+    let head = series.head()?;
+    if head.until_ms >= unix_ms {
+        return Ok(());
+    }
+    ensure!(
+        continues(shared, &head)?,
+        "the log no longer continues {}",
+        series.name
+    );
+    let (mut place, last) = (Place::new(head, series.clone()), applied(shared));
+    while place.save_object(shared, last)? {}
+    Ok(())
+}
+
 /// When the leader proposed an entry; 0 for an empty one.
 pub(super) fn unix_ms_of(data: &[u8]) -> anyhow::Result<u64> {
     let header = EntryStamp::decode(data)?.header.unwrap_or_default();

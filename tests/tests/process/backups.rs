@@ -2,6 +2,7 @@
 
 use std::fs;
 use std::path::{Path, PathBuf};
+use std::time::UNIX_EPOCH;
 
 use rustix::process::Signal;
 use tests::process::{Cluster, Server, until};
@@ -80,6 +81,51 @@ fn one_node_comes_back_as_three_with_users_and_scripts() {
             .text(&["DBSIZE"]),
         "1"
     );
+}
+
+#[test]
+fn a_backup_has_all_writes_until_its_time_before_the_log_is_due() {
+    let dir = tempfile::tempdir().expect("a directory");
+    let url = format!("{}/backups", dir.path().display());
+    let options = [
+        "--backup-url",
+        &url,
+        "--backup-log-interval",
+        "3600",
+        "--appendfsync",
+        "no",
+    ];
+    let mut old = Server::start(&dir.path().join("old"), &options);
+    wait_for(&old, "ok");
+    // A checkpoint that takes a while.
+    old.client().text(&[
+        "EVAL",
+        "for i = 1, 3000 do redis.call('set', i, i) end",
+        "0",
+    ]);
+    let (mut writer, mut operator) = (old.client(), old.client());
+    assert_eq!(writer.text(&["SET", "n", "0"]), "OK");
+    let backup = std::thread::spawn(move || operator.text(&["RAFT.BACKUP"]));
+    let mut acknowledged_ms = Vec::new();
+    while !backup.is_finished() {
+        assert!(!writer.call(&["INCR", "n"]).expect("a reply").is_error());
+        acknowledged_ms.push(UNIX_EPOCH.elapsed().expect("the time").as_millis());
+    }
+    old.kill();
+
+    let moment = backup.join().expect("its time");
+    let manifest = files(files(&url)[0].join("backups"))
+        .pop()
+        .expect("a backup");
+    let name = manifest.file_name().expect("a name").to_string_lossy();
+    let moment_ms: u128 = name[..16].parse().expect("its time");
+    let promised = acknowledged_ms.partition_point(|at_ms| *at_ms < moment_ms);
+    let new = Server::start(
+        &dir.path().join("new"),
+        &["--restore", &url, "--restore-time", &moment],
+    );
+    let restored: usize = new.client().text(&["GET", "n"]).parse().expect("a count");
+    assert!(restored >= promised, "{restored} of {promised} writes");
 }
 
 #[test]
