@@ -194,11 +194,20 @@ impl Repository {
     ) -> anyhow::Result<T> {
         self.runtime.block_on(request).map_err(|error| match error {
             object_store::Error::NotFound { .. } => Damaged(name.to_owned()).into(),
-            // S3 repeats credentials in its refusals.
-            error => anyhow!(self.secrets.iter().fold(error.to_string(), |text, secret| {
-                text.replace(secret, "(redacted)")
-            })),
+            error => anyhow!(self.describe(&error.into())),
         })
+    }
+
+    fn describe(&self, error: &anyhow::Error) -> String {
+        // The library's text leaves out why a request could not be sent.
+        let (mut text, cause) = (error.to_string(), error.root_cause().to_string());
+        if !text.contains(&cause) {
+            text = format!("{cause}: {text}");
+        }
+        // S3 repeats credentials in its refusals.
+        self.secrets
+            .iter()
+            .fold(text, |text, secret| text.replace(secret, "(redacted)"))
     }
 }
 

@@ -46,6 +46,17 @@ def until(what: str, ask: Callable[[], T | None]) -> T:
     raise TimeoutError(what)
 
 
+def make_certificate(folder: Path) -> None:
+    """The files `cert` and `key` for 127.0.0.1, and `ca`, which has signed them."""
+    new_key = "openssl req -newkey ec -pkeyopt ec_paramgen_curve:P-256 -nodes -x509"
+    leaf = "-addext basicConstraints=CA:false -addext subjectAltName=IP:127.0.0.1"
+    for command in (
+        f"{new_key} -subj /CN=authority -keyout ca.key -out ca",
+        f"{new_key} -subj /CN=node -keyout key -out cert -CA ca -CAkey ca.key {leaf}",
+    ):
+        subprocess.run(command.split(), cwd=folder, check=True, capture_output=True)
+
+
 class Server:
     def __init__(self, command: list[str], port: int, folder: Path) -> None:
         self.command, self.port, self.folder = command, port, folder

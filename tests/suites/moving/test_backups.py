@@ -1,6 +1,7 @@
 """Backups under load; then every machine is lost."""
 
 import http.client
+import ssl
 import subprocess
 import sys
 import time
@@ -16,25 +17,33 @@ from servers import (
     Servers,
     free_port,
     leader,
+    make_certificate,
     replace_leader,
     until,
 )
 
 
-def start_s3(servers: Servers) -> Server:
+def start_s3(servers: Servers, scheme: str = "http") -> Server:
     """With the bucket `backups`, and a file of credentials."""
-    s3 = servers.launch(
-        f"{sys.executable} -m moto.server --host 127.0.0.1", free_port()
-    )
+    command, trust = f"{sys.executable} -m moto.server --host 127.0.0.1", None
+    if scheme == "https":
+        make_certificate(servers.folder)
+        command += f" --ssl-cert {servers.folder}/cert --ssl-key {servers.folder}/key"
+        trust = ssl.create_default_context(cafile=servers.folder / "ca")
+    s3 = servers.launch(command, free_port())
     (servers.folder / "credentials").write_text(
-        f"AWS_ACCESS_KEY_ID=hidden-id\nAWS_SECRET_ACCESS_KEY=hidden-key\nAWS_ENDPOINT_URL=http://127.0.0.1:{s3.port}\n"
+        f"AWS_ACCESS_KEY_ID=hidden-id\nAWS_SECRET_ACCESS_KEY=hidden-key\nAWS_ENDPOINT_URL={scheme}://127.0.0.1:{s3.port}\n"
     )
-    until("the bucket is made", lambda: make_bucket(s3))
+    until("the bucket is made", lambda: make_bucket(s3, trust))
     return s3
 
 
-def make_bucket(s3: Server) -> bool:
-    connection = http.client.HTTPConnection("127.0.0.1", s3.port)
+def make_bucket(s3: Server, trust: ssl.SSLContext | None = None) -> bool:
+    connection = (
+        http.client.HTTPSConnection("127.0.0.1", s3.port, context=trust)
+        if trust
+        else http.client.HTTPConnection("127.0.0.1", s3.port)
+    )
     connection.request("PUT", "/backups")
     return connection.getresponse().status == 200
 
@@ -115,6 +124,7 @@ def test_lost_storage_shows_and_backups_begin_again(
     node.wait_for("backup_status", "ok")
     s3.kill()
     node.wait_for("backup_status", "err")
+    node.wait_for("backup_problem", "Connection refused")
     fill(node)
     metrics = http.client.HTTPConnection("127.0.0.1", port)
     metrics.request("GET", "/metrics")
@@ -126,3 +136,18 @@ def test_lost_storage_shows_and_backups_begin_again(
     log = node.log.read_text()
     assert "the log is not saved" in log
     assert "hidden" not in log
+
+
+def test_https_needs_a_known_authority(
+    servers: Servers, tmp_path: Path, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    start_s3(servers, "https")
+    url = f"s3://backups --backup-credentials-file {tmp_path}/credentials"
+    [node] = servers.tinykv(1, f"--backup-url {url}")
+    fill(node)
+    node.wait_for("backup_problem", "invalid peer certificate")
+    node.kill()
+    monkeypatch.setitem(ENVIRONMENT, "SSL_CERT_FILE", f"{tmp_path}/ca")
+    node.start()
+    node.wait_for("backup_status", "ok")
+    assert_holds(servers.tinykv(1, f"--restore {url}")[0], contents(node))
