@@ -1,17 +1,17 @@
 //! A Store with an empty directory asks a cluster to become a member of it.
 
-use std::io::{self, Read, Write};
-use std::net::{IpAddr, TcpStream, ToSocketAddrs};
+use std::io::{self, Read};
+use std::net::IpAddr;
 use std::time::{Duration, Instant};
 
 use anyhow::Context;
-use bytes::BytesMut;
-use resp::{Frame, FrameDecoder, encode_command};
+use resp::{Frame, FrameDecoder};
 use storage::ids::StoreId;
 use storage::proto::store::StoreAddress;
 
 use crate::config::Settings;
 use crate::config::peers;
+use crate::outbound::Outbound;
 use crate::tls::Tls;
 use crate::transport::joining;
 
@@ -21,7 +21,7 @@ const PATIENCE: Duration = Duration::from_secs(30);
 /// Between two attempts.
 const RETRY_INTERVAL: Duration = Duration::from_millis(500);
 
-/// One connection attempt, and one wait for a reply.
+/// One wait for a reply.
 const IO_TIMEOUT: Duration = Duration::from_secs(10);
 
 /// What the cluster answered.
@@ -98,7 +98,7 @@ fn ask_one(settings: &Settings, tls: &Tls, address: &str) -> Result<Joined, Fail
     } else if !password.is_empty() {
         member.call(&["AUTH", password])?;
     }
-    let own = own_address(settings, member.local_ip)?;
+    let own = own_address(settings, member.server.local_ip()?)?;
     let reply = match member.add(settings, settings.node_id, &own) {
         // There it only names a line, and the cluster gives another id.
         Err(Failed::ForGood(error))
@@ -165,43 +165,19 @@ fn hex<const N: usize>(text: &str) -> Option<[u8; N]> {
     Some(bytes)
 }
 
-/// Plain, or TLS.
-trait Stream: Read + Write {}
-
-impl<S: Read + Write> Stream for S {}
-
 /// A connection to a member, as a client.
 struct Member {
-    stream: Box<dyn Stream>,
-    /// From which this Store reaches it.
-    local_ip: IpAddr,
+    server: Outbound<'static>,
     decoder: FrameDecoder,
 }
 
 impl Member {
-    fn connect(address: &str, tls: Option<&Tls>) -> Result<Self, Failed> {
-        let mut last = io::Error::new(io::ErrorKind::NotFound, "the host name has no address");
-        let host = address.rsplit_once(':').map_or(address, |(host, _)| host);
-        for address in address.to_socket_addrs()? {
-            match TcpStream::connect_timeout(&address, IO_TIMEOUT) {
-                Ok(stream) => {
-                    stream.set_read_timeout(Some(IO_TIMEOUT))?;
-                    stream.set_write_timeout(Some(IO_TIMEOUT))?;
-                    let local_ip = stream.local_addr()?.ip();
-                    let stream: Box<dyn Stream> = match tls {
-                        Some(tls) => Box::new(tls.dial_blocking(host, stream)?),
-                        None => Box::new(stream),
-                    };
-                    return Ok(Self {
-                        stream,
-                        local_ip,
-                        decoder: FrameDecoder::new(),
-                    });
-                }
-                Err(error) => last = error,
-            }
-        }
-        Err(last.into())
+    fn connect(address: &str, tls: Option<&Tls>) -> io::Result<Self> {
+        let address = peers::split_host_port(address).ok_or(io::ErrorKind::InvalidInput)?;
+        Ok(Self {
+            server: Outbound::connect(address, tls, IO_TIMEOUT, &|| true)?,
+            decoder: FrameDecoder::new(),
+        })
     }
 
     /// Asks to become a member, proving the secret: whoever has another one would join, and nobody would talk to it.
@@ -234,10 +210,7 @@ impl Member {
     /// Sends a command and waits for its reply; an error reply is a failure, and one for good unless the cluster is busy with
     /// an election or another change.
     fn call(&mut self, args: &[&str]) -> Result<Frame, Failed> {
-        let mut out = BytesMut::new();
-        encode_command(args, &mut out);
-        self.stream.write_all(&out)?;
-        self.stream.flush()?;
+        self.server.send(args)?;
         loop {
             let frame = self.decoder.next_frame();
             let frame = frame.map_err(|error| Failed::ForGood(error.into()))?;
@@ -254,10 +227,8 @@ impl Member {
                 });
             }
             let mut chunk = [0; 4096];
-            match self.stream.read(&mut chunk)? {
-                0 => return Err(io::Error::from(io::ErrorKind::UnexpectedEof).into()),
-                read => self.decoder.push(&chunk[..read]),
-            }
+            let read = self.server.input().read(&mut chunk)?;
+            self.decoder.push(&chunk[..read]);
         }
     }
 }

@@ -1,7 +1,7 @@
-//! A blocking connection to a Redis server, for REPLICAOF and MIGRATE.
+//! A blocking connection to a Redis server, for REPLICAOF, MIGRATE and joining a cluster.
 
 use std::io::{self, BufRead, BufReader, ErrorKind, Read, Write};
-use std::net::{TcpStream, ToSocketAddrs};
+use std::net::{IpAddr, TcpStream, ToSocketAddrs};
 use std::time::{Duration, Instant};
 
 use bytes::BytesMut;
@@ -91,6 +91,11 @@ impl<'a> Outbound<'a> {
         };
         let input = BufReader::with_capacity(BUFFER_BYTES, patient);
         Ok(Self { input, socket })
+    }
+
+    /// The address from which this process reaches the server.
+    pub(crate) fn local_ip(&self) -> io::Result<IpAddr> {
+        Ok(self.socket.local_addr()?.ip())
     }
 
     /// Sends a command.
