@@ -32,7 +32,7 @@ const LOOK_INTERVAL: Duration = Duration::from_millis(50);
 /// Between the starts of two connections.
 const RETRY_INTERVAL: Duration = Duration::from_secs(1);
 
-/// Each copy costs the primary a fork. While copies fail, the interval doubles up to this.
+/// Each copy costs the primary a fork. While copies fail or the stream is stuck, the interval doubles up to this.
 const MAX_RETRY_INTERVAL: Duration = Duration::from_secs(64);
 
 /// What the link adds to `REPLCONF capa`, so that a node can refuse its own cluster. Redis ignores it.
@@ -77,7 +77,7 @@ fn follow(shared: &Shared, primary: &Primary) {
     while is_wanted() {
         let (started, mut steps) = (Instant::now(), Steps::new(shared, primary));
         let Err(error) = run_link(shared, primary, &mut steps, &is_wanted);
-        interval = match error.is::<copy::Failed>() {
+        interval = match error.is::<copy::Failed>() || error.is::<stream::Stuck>() {
             true => (interval * 2).min(MAX_RETRY_INTERVAL),
             false => RETRY_INTERVAL,
         };
@@ -88,6 +88,10 @@ fn follow(shared: &Shared, primary: &Primary) {
         }
         while started.elapsed() < interval && is_wanted() {
             std::thread::sleep(LOOK_INTERVAL);
+            // REPLICAOF was given anew between two looks, which clears the error.
+            if current().is_some_and(|now| now.error.is_empty()) {
+                interval = RETRY_INTERVAL;
+            }
         }
     }
 }

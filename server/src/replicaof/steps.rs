@@ -52,6 +52,9 @@ impl<'a> Steps<'a> {
             ..self.address()
         };
         self.send(PrimaryAction::Disconnect, told, 0, BytesMut::new());
+        if let Some(answer) = self.under_way.pop_back() {
+            let _executed_or_not = answer.blocking_recv();
+        }
     }
 
     /// Whether this is still the link, and this Store leads in the term in which it connected.

@@ -5,7 +5,7 @@
 use std::convert::Infallible;
 use std::time::{Duration, Instant};
 
-use anyhow::{anyhow, bail, ensure};
+use anyhow::{Context, anyhow, bail, ensure};
 use bytes::{Buf, BytesMut};
 use resp::{Limits, Request, RequestParser};
 use storage::proto::command::PrimaryAction;
@@ -21,6 +21,11 @@ const STEP_BYTES: usize = 512 << 10;
 
 /// Between two acknowledgements while nothing arrives. A primary without a disk begins its stream at one.
 const ACK_INTERVAL: Duration = Duration::from_millis(200);
+
+/// Marks an error in the stream's content: the next connection would stop at the same place.
+#[derive(Debug, thiserror::Error)]
+#[error("the stream cannot go on")]
+pub(super) struct Stuck;
 
 /// Follows the stream from `executed` on, until something fails.
 pub(super) fn run(
@@ -53,7 +58,7 @@ pub(super) fn run(
             }
             executed.clone_from(&splitter.whole);
         }
-        split?;
+        split.context(Stuck)?;
         if has_news || acknowledged.is_some_and(|at| at.elapsed() >= ACK_INTERVAL) {
             // A broken connection shows when all that it has brought is read.
             let _ = server.send(&["REPLCONF", "ACK", &executed.offset.to_string()]);

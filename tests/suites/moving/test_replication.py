@@ -7,7 +7,15 @@ from pathlib import Path
 import pytest
 import redis
 from content import Load, assert_holds, contents, fill
-from servers import Server, Servers, free_port, leader, replace_leader, until
+from servers import (
+    Server,
+    Servers,
+    free_port,
+    leader,
+    make_certificate,
+    replace_leader,
+    until,
+)
 
 
 def follow(replica: Server, port: int) -> None:
@@ -21,9 +29,7 @@ def cut_over(old: Server, new: Server) -> None:
     old.call("CLIENT PAUSE 60000 WRITE")
     offset = int(old.info("master_repl_offset"))
     until("the offset", lambda: int(new.info("slave_repl_offset")) >= offset)
-    # TinyKV's counter, or else Redis's.
-    failed = new.info("master_failed_commands") or new.info("unexpected_error_replies")
-    assert failed == "0"
+    assert new.info("unexpected_error_replies") == "0"
     new.call("REPLICAOF NO ONE")
     new.call("DEL nothing")
     print(f"writes paused for {time.monotonic() - started:.3f} s")
@@ -108,15 +114,32 @@ def test_a_key_that_was_prolonged_while_the_link_was_down(servers: Servers) -> N
     assert source.info("sync_full") == "1"
 
 
+def test_an_unknown_command_stops_the_link_until_a_new_copy(servers: Servers) -> None:
+    source, [node] = servers.redis("--rename-command INCR BUMP"), servers.tinykv(1)
+    follow(node, source.port)
+    for command in ("SET before 1", "BUMP n", "SET after 1"):
+        source.call(command)
+    node.wait_for("master_link_error", "BUMP")
+    assert node.call("KEYS *") == [b"before"]
+    node.call("REPLICAOF NO ONE")
+    follow(node, source.port)
+    assert node.call("MGET before n after") == [b"1"] * 3
+
+
+def test_a_command_that_fails_here_is_counted(servers: Servers) -> None:
+    source, [node] = (
+        servers.redis("--rename-command LPUSH OLD --rename-command APPEND LPUSH"),
+        servers.tinykv(1),
+    )
+    source.call("SET text a")
+    follow(node, source.port)
+    assert source.call("LPUSH text b") == 2
+    node.wait_for("master_failed_commands", "1")
+    assert node.info("unexpected_error_replies") == "1"
+
+
 def test_tls_and_users_both_ways(servers: Servers, tmp_path: Path) -> None:
-    new_key = "req -newkey ec -pkeyopt ec_paramgen_curve:P-256 -nodes -x509"
-    for command in (
-        f"{new_key} -subj /CN=authority -keyout ca.key -out ca",
-        f"{new_key} -subj /CN=node -keyout key -out cert -CA ca -CAkey ca.key -addext basicConstraints=CA:false",
-    ):
-        subprocess.run(
-            ["openssl", *command.split()], cwd=tmp_path, check=True, capture_output=True
-        )
+    make_certificate(tmp_path)
     tls = f"--tls-cert-file {tmp_path}/cert --tls-key-file {tmp_path}/key --tls-ca-cert-file {tmp_path}/ca --tls-replication yes"
     ports = free_port(), free_port()
     source = servers.redis(f"{tls} --tls-port {ports[0]}")

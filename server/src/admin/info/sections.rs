@@ -371,7 +371,11 @@ fn stats(facts: &Facts, text: &mut Text) {
     text.field("tracking_total_items", tracking.items);
     text.field("tracking_total_prefixes", tracking.prefixes);
     text.field("total_error_replies", counters.error_replies);
-    text.field("unexpected_error_replies", 0);
+    let failed_commands = facts
+        .primary
+        .as_ref()
+        .map_or(0, |primary| primary.failed_commands);
+    text.field("unexpected_error_replies", failed_commands);
     for (what, count) in ["auth", "cmd", "key", "channel"]
         .iter()
         .zip(counters.acl_denials)
