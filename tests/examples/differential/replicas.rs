@@ -83,6 +83,15 @@ pub(crate) fn fuzz(options: &Options) -> Done {
     {
         let commands = draw(&grammar, &extras, options.family, seed);
         for (name, primary, replica) in links {
+            let mut commands = commands.clone();
+            if name == "Redis" {
+                // Redis creates the key for a BITFIELD whose writes all fail, and tells no replica.
+                commands.retain(|command| {
+                    !command
+                        .iter()
+                        .any(|word| word.eq_ignore_ascii_case(b"FAIL"))
+                });
+            }
             if let Some((key, difference)) =
                 round(&commands, primary, replica).expect("all servers answer")
             {
@@ -127,13 +136,6 @@ fn draw(grammar: &Grammar, extras: &[&str], family: Option<usize>, seed: u64) ->
     while commands.len() < COMMANDS_PER_ROUND {
         let family = if random.random_ratio(1, 8) { 0 } else { family };
         let command = grammar.command(family, &mut arguments, &mut random);
-        // Redis creates the key for a BITFIELD whose writes all fail, and tells no replica.
-        if command
-            .iter()
-            .any(|word| word.eq_ignore_ascii_case(b"FAIL"))
-        {
-            continue;
-        }
         let key = command.get(1).cloned().unwrap_or_default();
         commands.push(command);
         if random.random_ratio(1, 5)
