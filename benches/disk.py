@@ -11,6 +11,7 @@ import argparse
 import os
 import selectors
 import shutil
+import signal
 import socket
 import sys
 import time
@@ -39,6 +40,10 @@ COMMANDS = 100_000
 COPIES = 16
 # The server is at rest when it did next to nothing for so long.
 QUIET_SECONDS = 2.0
+# Compactions go on for a minute after the sorted sets are loaded, and would count for the first rows.
+SETTLE_SECONDS = 300
+# How long a server is watched after its restart.
+RESTART_SECONDS = 10
 
 # Behind each pipeline: its reply ends what belongs to it.
 MARK = b"the-end-of-it"
@@ -199,8 +204,24 @@ def load(server: Server, data: Data, keys: int, elements: int) -> None:
             client.send_all(data.add(f"key:{key}", 0) for key in range(keys))
         if client.call("DBSIZE") != keys:
             raise AssertionError("keys are missing")
-    Group([server]).settle(QUIET_SECONDS)
+    Group([server]).settle(QUIET_SECONDS, SETTLE_SECONDS)
     read_into_page_cache(server.directory)
+
+
+def watch_start(server: Server) -> str:
+    """What it costs to fill memory from the disk, beside a client that reads."""
+    longest = 0.0
+    with server.connect() as client:
+        end = time.perf_counter() + RESTART_SECONDS
+        while (started := time.perf_counter()) < end:
+            client.call("EXISTS", "key:0")
+            longest = max(longest, time.perf_counter() - started)
+            time.sleep(0.001)
+    return (
+        f"a read waits {longest * 1000:.0f} ms at most, "
+        f"{server.resident_bytes()[1] >> 20} MB are resident at most, "
+        f"{server.cpu_seconds():.1f} s of CPU"
+    )
 
 
 def read_into_page_cache(directory: Path) -> None:
@@ -242,8 +263,8 @@ def print_row(
     print(f"| {' | '.join(cells)} |", flush=True)
 
 
-def run(launcher: Launcher, data: Data, given: argparse.Namespace) -> None:
-    """Prints the rows of one type of data."""
+def run(launcher: Launcher, data: Data, given: argparse.Namespace) -> str:
+    """Prints the rows of one type of data. Answers what a restart costs."""
     elements = given.elements if data.has_elements else 1
     key_bytes = elements * ELEMENT_BYTES if data.has_elements else STRING_BYTES
     keys = (given.times * given.maxmemory_mb << 20) // key_bytes
@@ -260,6 +281,9 @@ def run(launcher: Launcher, data: Data, given: argparse.Namespace) -> None:
                     return make(f"key:{randrange(keys)}", randrange(elements))
 
                 print_row(server, name, command, given)
+        server.stop(signal.SIGTERM)
+        server = launcher.start("tinykv", directory, "everysec", extra=limit)
+        return f"- {data.name}: {watch_start(server)}"
     finally:
         server.stop()
         shutil.rmtree(directory)
@@ -285,9 +309,9 @@ def main() -> None:
     print("| | " + " | ".join(f"{way}, per second | µs each" for way in ways) + " |")
     print("|---|" + "---:|---:|" * len(ways))
     with Launcher("redis-server", binary, given.dir.resolve()) as launcher:
-        for data in DATA:
-            if not given.data or data.name in given.data:
-                run(launcher, data, given)
+        wanted = [data for data in DATA if not given.data or data.name in given.data]
+        restarts = [run(launcher, data, given) for data in wanted]
+    print(f"\nIn the first {RESTART_SECONDS} s after a restart:\n", *restarts, sep="\n")
 
 
 if __name__ == "__main__":

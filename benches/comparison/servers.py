@@ -193,9 +193,9 @@ class Group:
         """Of all servers together."""
         return sum(server.cpu_seconds() for server in self.servers)
 
-    def settle(self, quiet_seconds):
+    def settle(self, quiet_seconds, most_seconds=SETTLE_SECONDS):
         """Waits until the servers did next to nothing for `quiet_seconds`: compactions and rewrites are over."""
-        deadline = time.monotonic() + SETTLE_SECONDS
+        deadline = time.monotonic() + most_seconds
         rest = max(REST_SHARE * quiet_seconds * len(self.servers), 1.5 / TICKS_PER_SECOND)
         before = self.cpu_seconds()
         while time.monotonic() < deadline:

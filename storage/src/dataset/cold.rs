@@ -1,5 +1,6 @@
 //! Keys that are only on disk: reads their records, loads them, and drops unused objects from memory.
 
+use std::collections::VecDeque;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};
 
@@ -24,6 +25,9 @@ const USES_PER_LOAD: u64 = 8;
 /// A use of a part of a collection may cost as much again as loading so many elements.
 const ELEMENTS_PER_USE: u64 = 4;
 
+/// One call stops loading when memory has grown by this. It holds the lock, and one record may stand for thousands of elements.
+const SLICE_BYTES: u64 = 256 << 10;
+
 /// Objects whose last uses are compared before the less used half of them is dropped. More choose better and cost more.
 const SAMPLE_ENTRIES: usize = 256;
 /// Entries looked at per object to be dropped: most may be in the write set, and one call must not take long.
@@ -32,7 +36,7 @@ const LOOKS_PER_DROP: usize = 32;
 /// Keys on disk that are to be loaded, because they were used.
 #[derive(Default)]
 pub(super) struct Promotions {
-    keys: Mutex<Vec<(PhysicalDb, Box<[u8]>)>>,
+    keys: Mutex<VecDeque<(PhysicalDb, Box<[u8]>)>>,
     /// How many uses there were: the number by which it is drawn which of them load their keys.
     uses: AtomicU64,
 }
@@ -49,7 +53,7 @@ impl Promotions {
         if let Some(mut keys) = self.keys.try_lock()
             && keys.len() < WANTED_MAX
         {
-            keys.push((db, key.into()));
+            keys.push_back((db, key.into()));
         }
     }
 }
@@ -59,6 +63,8 @@ impl Promotions {
 pub(super) struct WarmUp {
     next: DiskPosition,
     done: bool,
+    /// A store has dropped objects. Loading more would read the whole disk, and push out what clients use.
+    has_filled_memory: bool,
 }
 
 /// A place in the order of records on disk.
@@ -218,47 +224,46 @@ impl Dataset {
         Ok((place, object))
     }
 
-    /// Loads objects that were used on disk and drawn, at most `budget`. Answers how many keys were looked at.
+    /// Loads objects that were used on disk and drawn: at most `budget`, fewer if they are large. Answers how many keys were looked at.
     pub fn promote(&mut self, budget: usize) -> Result<usize> {
-        let wanted: Vec<_> = {
-            let keys = self.promotions.keys.get_mut();
-            keys.drain(..budget.min(keys.len())).collect()
-        };
-        for (db, key) in &wanted {
-            let at = self.hasher.position(key);
-            if self.database(*db).find(at, key).is_some() || self.database(*db).is_complete(at.slot)
-            {
+        let (mut seen, end_bytes) = (0, self.data_bytes() + SLICE_BYTES);
+        while seen < budget
+            && self.data_bytes() < end_bytes
+            && let Some((db, key)) = self.promotions.keys.get_mut().pop_front()
+        {
+            seen += 1;
+            let at = self.hasher.position(&key);
+            if self.database(db).find(at, &key).is_some() || !self.may_be_cold(db, at) {
                 continue;
             }
-            let stored = self.read_cold(*db, &RecordKey::new(&self.hasher, *db, at, key))?;
-            match stored {
-                Some(stored) if self.is_loaded_later(&stored)? => self.load_later(*db, key),
-                Some(stored) => self.admit(*db, at, key, &stored)?,
+            match self.read_cold(db, &RecordKey::new(&self.hasher, db, at, &key))? {
+                Some(stored) if self.is_loaded_later(&stored)? => self.load_later(db, &key),
+                Some(stored) => self.admit(db, at, &key, &stored)?,
                 None => {}
             }
         }
-        Ok(wanted.len())
+        Ok(seen)
     }
 
-    /// Loads about `budget` further records after [`Dataset::open`], in the order of the disk, while memory has room. False
+    /// Loads about `budget` further records after [`Dataset::open`], fewer if they are large, in the order of the disk. False
     /// when there is nothing left to load, or no room.
     pub fn load_next(&mut self, budget: usize) -> Result<bool> {
         if self.warm_up.done || self.bytes_to_weigh() >= self.load_below_bytes() {
             return Ok(false);
         }
-        let mut seen = 0;
-        while seen < budget {
+        let (mut seen, end_bytes) = (0, self.data_bytes() + SLICE_BYTES);
+        while seen < budget && self.data_bytes() < end_bytes {
             let Some(from) = self.next_incomplete(self.warm_up.next) else {
                 self.warm_up.done = true;
                 return Ok(false);
             };
-            seen += self.load_from(from, budget - seen)?.max(1);
+            seen += self.load_from(from, budget - seen, end_bytes)?.max(1);
         }
         Ok(true)
     }
 
-    /// Loads up to `budget` records from `from` on, until a slot that is complete, and notes where to go on.
-    fn load_from(&mut self, from: DiskPosition, budget: usize) -> Result<usize> {
+    /// Loads up to `budget` records from `from` on, and notes where to go on. Stops at a complete slot, or when the data takes `end_bytes`.
+    fn load_from(&mut self, from: DiskPosition, budget: usize, end_bytes: u64) -> Result<usize> {
         let engine = Arc::clone(&self.engine);
         let start = record::prefix(PhysicalDb(from.db), from.position());
         let (_, end) = keys::data_records(0, SLOT_COUNT);
@@ -278,6 +283,7 @@ impl Dataset {
             // All keys of one place are loaded together, or the next call would not know where to go on.
             if resumed
                 && (seen >= budget
+                    || self.data_bytes() >= end_bytes
                     || (db.0 < ALL_DB_COUNT && self.database(db).is_complete(place.slot)))
             {
                 return Ok(seen);
@@ -394,8 +400,17 @@ impl Dataset {
         self.counters.dropped += dropped as u64;
         if dropped > 0 {
             self.note_drops();
+            self.end_warm_up();
         }
         dropped
+    }
+
+    /// Memory is full. From now on a store loads only what is used. A cache needs all keys, and goes on.
+    fn end_warm_up(&mut self) {
+        if !self.warm_up.has_filled_memory && !self.is_meant_as_cache() {
+            (self.warm_up.has_filled_memory, self.warm_up.done) = (true, true);
+            self.loads.forget_due();
+        }
     }
 
     /// Drops every object that is on disk as it is, whatever the limit. Answers how many.

@@ -33,6 +33,13 @@ pub(super) struct Loads {
     begun: u64,
 }
 
+impl Loads {
+    /// Gives up the loads that have not begun.
+    pub(super) fn forget_due(&mut self) {
+        self.due.clear();
+    }
+}
+
 /// Which load something belongs to.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct LoadId {

@@ -110,6 +110,17 @@ fn ask_for_all(bench: &mut Bench) {
 }
 
 #[test]
+fn after_a_start_none_is_loaded_once_memory_has_been_full() {
+    let mut bench = filled();
+    ask_for_all(&mut bench);
+    assert!(load_next(&mut bench, |_, _| ()));
+    bench.dataset.set_maxmemory(64 << 20);
+    bench.dataset.set_data_budget(1);
+    assert_eq!(bench.dataset.drop_cold(1), 1);
+    assert!(bench.dataset.next_load().unwrap().is_none());
+}
+
+#[test]
 fn what_changes_meanwhile_is_in_it() {
     let (mut bench, mut in_memory) = (filled(), filled());
     ask_for_all(&mut bench);

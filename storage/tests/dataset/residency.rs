@@ -335,6 +335,67 @@ fn warm_up_stops_at_the_limit_and_goes_on_when_it_is_raised() {
     assert_eq!(bench.dataset.stats().resident, 5000);
 }
 
+/// Sixty values of about 100 KB, on disk only.
+fn with_large_values(are_hashes: bool) -> Bench {
+    let mut bench = Bench::memory();
+    for n in 0..60 {
+        if !are_hashes {
+            bench.set(&key(n), &[b'v'; 100_000]);
+            continue;
+        }
+        let filled = bench.entry(0, |txn| {
+            txn.edit_hash(&key(n), |hash, edit| {
+                for field in 0..100 {
+                    hash.set(&key(field), &[b'v'; 1000], edit);
+                }
+            })
+        });
+        filled.unwrap();
+    }
+    bench.checkpoint();
+    bench.reopen();
+    bench
+}
+
+/// Calls `load` until it has no more to do. No call may load more than a few values, and in the end all are in memory.
+fn assert_loads_in_slices(dataset: &mut Dataset, mut load: impl FnMut(&mut Dataset) -> bool) {
+    let mut goes_on = true;
+    while goes_on {
+        let before = dataset.stats().resident;
+        goes_on = load(dataset);
+        let loaded = dataset.stats().resident - before;
+        assert!(loaded <= 3, "{loaded} under one lock");
+    }
+    assert_eq!(dataset.stats().resident, 60);
+}
+
+#[test]
+fn large_values_are_loaded_a_few_at_a_time() {
+    for are_hashes in [false, true] {
+        let mut bench = with_large_values(are_hashes);
+        assert_loads_in_slices(&mut bench.dataset, |it| it.load_next(256).unwrap());
+        bench.reopen();
+        for n in (0..60).cycle().take(6000) {
+            assert!(bench.view(0).lookup(&key(n)).unwrap().is_some());
+        }
+        assert_loads_in_slices(&mut bench.dataset, |it| it.promote(256).unwrap() > 0);
+    }
+}
+
+#[test]
+fn warm_up_ends_when_memory_has_been_full() {
+    let mut bench = with_large_values(true);
+    bench.options.maxmemory_bytes = 3 << 20;
+    bench.reopen();
+    // As the apply worker does: dropping makes room again.
+    while bench.dataset.load_next(1).unwrap() | (bench.dataset.drop_cold(1024) > 0) {}
+    let stats = bench.dataset.stats();
+    assert!(
+        stats.dropped > 0 && stats.dropped + stats.resident < 35,
+        "{stats:?}"
+    );
+}
+
 #[test]
 fn a_system_record_of_no_database_is_corrupt() {
     let (bench, engine) = counting();
