@@ -91,19 +91,20 @@ impl StreamPart<'_, '_> {
             taken.reverse();
         }
         if let (Some((first, ..)), Some((last, _, bytes))) = (taken.first(), taken.last()) {
-            self.take_deletions(*first, Shape::last_in(*last, bytes))?;
+            self.take_deletions(*first, *last, bytes)?;
         }
         let nodes = taken.into_iter().map(|(_, key, value)| (key, value));
         self.records.extend(nodes);
         Ok(done || self.records.len() < PART_MAX_NODES)
     }
 
-    /// Takes the records of entries between two ids that were deleted alone.
-    fn take_deletions(&mut self, first: StreamId, last: StreamId) -> Result<()> {
+    /// Takes the records of entries that were deleted alone, in the nodes from `first` to `last`.
+    fn take_deletions(&mut self, first: StreamId, last: StreamId, last_node: &[u8]) -> Result<()> {
         if self.shape.max_deleted_id < first {
             return Ok(());
         }
-        let (from, to) = (Shape::deletion_key(first), Shape::deletion_key(last));
+        let end = Shape::last_in(last, last_node);
+        let (from, to) = (Shape::deletion_key(first), Shape::deletion_key(end));
         for pair in self.reader.walk(&from, &to, false) {
             let (key, value) = pair?;
             self.records.insert(key, value);
@@ -113,8 +114,11 @@ impl StreamPart<'_, '_> {
 
     /// A node that is there.
     fn node(&mut self, first: StreamId) -> Result<()> {
-        let (key, value) = self.reader.element(&Shape::node_key(first))?;
-        self.take_deletions(first, Shape::last_in(first, &value))?;
+        self.add_node(first, self.reader.element(&Shape::node_key(first))?)
+    }
+
+    fn add_node(&mut self, first: StreamId, (key, value): (Bytes, Bytes)) -> Result<()> {
+        self.take_deletions(first, first, &value)?;
         self.records.insert(key, value);
         Ok(())
     }
@@ -151,11 +155,14 @@ impl StreamPart<'_, '_> {
         Ok(last && head)
     }
 
-    /// The first id of the node that an id is in, or would be.
-    fn node_of(&self, id: StreamId) -> Result<Option<StreamId>> {
-        let mut nodes = self.walk(StreamId::MIN..=id, true);
-        let node = nodes.next().transpose()?;
-        node.map(|(key, _)| Shape::first_of(&key)).transpose()
+    /// The record of the node that an id is in, or would be. `None` before the first node.
+    fn node_of(&self, id: StreamId) -> Result<Option<(Bytes, Bytes)>> {
+        match (self.shape.first, self.shape.last) {
+            (Some(first), _) if id < first => Ok(None),
+            // Readers follow the end. A read by key passes over most tables, and a walk opens all.
+            (_, Some(last)) if id >= last => self.reader.element(&Shape::node_key(last)).map(Some),
+            _ => self.walk(StreamId::MIN..=id, true).next().transpose(),
+        }
     }
 
     /// So many entries of these ids, from one end.
@@ -181,10 +188,16 @@ impl StreamPart<'_, '_> {
                 count_in(first, bytes, shape) || first <= start
             });
         }
-        let from = match self.node_of(start)? {
-            Some(from) => from,
-            None => self.shape.first.unwrap_or(StreamId::MIN),
-        };
+        let mut from = shape.first.unwrap_or(StreamId::MIN);
+        if let Some((key, node)) = self.node_of(start)? {
+            let first = Shape::first_of(&key)?;
+            let is_enough = count_in(first, &node, shape) || shape.last == Some(first);
+            self.add_node(first, (key, node))?;
+            match first.next() {
+                Some(next) if !is_enough => from = next,
+                _ => return Ok(true),
+            }
+        }
         self.take(from..=end, false, |first, bytes| {
             count_in(first, bytes, shape)
         })
