@@ -29,6 +29,15 @@ proc assert_encoding {enc key} {
     assert_match $enc $actual
 }
 
+# Waits until PING is answered like `pattern`, for ten seconds at most. The test's own assertions follow.
+proc await_ping {pattern} {
+    for {set tries 0} {$tries < 1000} {incr tries} {
+        catch {r ping} answer
+        if {[string match $pattern $answer]} {return}
+        after 10
+    }
+}
+
 # The configuration, asked for on a connection of its own.
 proc configuration {} {
     set client [redis [srv 0 host] [srv 0 port] 0 $::tls]

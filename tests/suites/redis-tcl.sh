@@ -33,6 +33,9 @@ unpack_source() {
     # Redis 7.2 words its refusals differently.
     sed -i -E -e 's/(NOPERM\*(key|channel))s/\1/' -e 's/assert_equal "This user has no/assert_match "User * has no/' \
         -e 's/on nopass resetchannels &foo \+@all\}/on nopass sanitize-payload resetchannels \&foo +@all}/' "$tests"/unit/acl*.tcl
+    # On a busy machine an endless script may take longer than 200 ms to begin, or to end.
+    sed -i -e 's/^\( *\)after 200 *$/\1await_ping BUSY*/' -e 's/^\( *\)after 200 ; # Give some time to Lua.*/\1await_ping PONG/' \
+        "$tests"/unit/{scripting,functions,multi}.tcl
     # Behind all support files, before the units.
     echo 'source $::env(TINYKV_TCL)' >>"$tests/support/test.tcl"
     export TINYKV_TCL=$ROOT/tests/suites/redis-7.2.tcl
