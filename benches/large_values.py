@@ -72,6 +72,7 @@ def row(group: Group, kind: str, elements: int) -> list[str]:
         client.call("SELECT", 3)
         cells.append(cell(group, client, "RENAME", "a", "b"))
         cells.append(cell(group, client, "COPY", "b", "c"))
+        cells.append(cell(group, client, "DUMP", "b"))
         payload = client.call("DUMP", "c")
         return [*cells, cell(group, client, "RESTORE", "d", 0, payload)]
 
@@ -94,8 +95,9 @@ def main() -> None:
     parser.add_argument("--dir", type=Path, default=ROOT / "target" / "compare")
     given = parser.parse_args()
     binary = given.binary.resolve() if given.binary else build()
-    print("| ms: own / other | MOVE, just written | MOVE | RENAME | COPY | RESTORE |")
-    print("|---|" + "---:|" * 5)
+    columns = ["MOVE, just written", "MOVE", "RENAME", "COPY", "DUMP", "RESTORE"]
+    print(f"| ms: own / other | {' | '.join(columns)} |")
+    print("|---|" + "---:|" * len(columns))
     with Launcher("redis-server", binary, given.dir.resolve()) as launcher:
         for kind in given.kinds:
             for server in given.servers:
