@@ -144,6 +144,8 @@ fn main() -> ExitCode {
     totals.report(started.elapsed());
     match result {
         Ok(()) => {
+            // A running node would write into the directory while it is removed.
+            drop(nodes);
             std::fs::remove_dir_all(&dir).expect("the directory is ours");
             ExitCode::SUCCESS
         }
