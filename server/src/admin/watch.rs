@@ -1,4 +1,4 @@
-//! What is measured or tidied at intervals: the peak of memory, the history, idle clients and freed buffers.
+//! What is measured or tidied at intervals: the peak of memory, rates, the history, idle clients and freed buffers.
 
 use std::convert::Infallible;
 use std::sync::atomic::Ordering;
@@ -6,6 +6,7 @@ use std::time::{Duration, Instant};
 
 use tokio::time::{MissedTickBehavior, interval};
 
+use super::info::gather::sample_rates;
 use crate::allocator::{self, resident};
 use crate::dispatch::{Shared, closing};
 
@@ -42,6 +43,7 @@ pub async fn run(shared: &Shared) -> Infallible {
             .backlog()
             .tick(shared.config.snapshot(), has_leader, Instant::now());
         insight.hot.advance(Instant::now());
+        sample_rates(shared);
         let used_bytes = dataset_bytes + shared.clients.memory_bytes();
         insight.history.add(
             insight.counts.latencies(),

@@ -147,6 +147,21 @@ fn of_a_slow_pipeline_the_command_that_can_take_long_is_logged() {
 }
 
 #[test]
+fn the_first_info_tells_the_present_rate() {
+    let dir = tempfile::tempdir().expect("a directory");
+    let server = Server::start(dir.path(), &[]);
+    let client = &mut server.client();
+    // Rates are sampled each second: the load lasts for several.
+    run(client, &["SET load 1 PX 3500"]);
+    until("the load is over", || {
+        (run(client, &["EXISTS load"; 20]) == "0").then_some(())
+    });
+    let info = run(client, &["PING", "PING", "PING", "INFO stats"]);
+    assert!(info.contains("instantaneous_ops_per_sec:"), "{info}");
+    assert!(!info.contains("instantaneous_ops_per_sec:0"), "{info}");
+}
+
+#[test]
 fn a_recording_counts_exactly() {
     let dir = tempfile::tempdir().expect("a directory");
     let server = Server::start(dir.path(), &[]);

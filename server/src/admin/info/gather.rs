@@ -56,11 +56,7 @@ pub fn facts(shared: &Shared) -> Facts {
             saves,
             imports: shared.imports.facts(),
         },
-        counters: counters(
-            shared,
-            &data,
-            commands.iter().map(|command| command.calls).sum(),
-        ),
+        counters: counters(shared, &data, calls(&commands)),
         cpu: process::cpu_times(),
         lease_ns: shared.router.lease().left_ns(),
         waiting_clients: shared.machine.waits().len(),
@@ -121,6 +117,15 @@ fn master(shared: &Shared) -> (String, u16) {
 /// Without a leader nothing can be answered: at a start until the first election, and while no majority is reachable.
 fn is_loading(raft: &Status) -> bool {
     raft.leader.is_none()
+}
+
+/// Takes the rates per second anew, so that INFO tells those of the last second even if nobody has asked for long.
+pub fn sample_rates(shared: &Shared) {
+    shared.stats.rates(Instant::now(), calls(&commands(shared)));
+}
+
+fn calls(commands: &[CommandCounters]) -> u64 {
+    commands.iter().map(|command| command.calls).sum()
 }
 
 fn counters(shared: &Shared, data: &DatasetStats, commands_processed: u64) -> Counters {
