@@ -46,6 +46,8 @@ pub struct Builder {
     /// That may come.
     expected: usize,
     commands: usize,
+    arguments: usize,
+    may_be_cold: bool,
     writes: bool,
     has_script: bool,
     takes_long: bool,
@@ -61,11 +63,21 @@ impl Builder {
             framed: BytesMut::new(),
             expected: commands,
             commands: 0,
+            arguments: 0,
+            may_be_cold: false,
             writes: false,
             has_script: false,
             takes_long: false,
             is_alone,
             needs_level: level::FIRST,
+        }
+    }
+
+    /// For a segment with up to `commands` commands, on this Store as it is now.
+    pub fn on(shared: &Shared, commands: usize) -> Self {
+        Self {
+            may_be_cold: shared.machine.may_be_cold(),
+            ..Self::expecting(commands, shared.is_alone())
         }
     }
 
@@ -77,6 +89,7 @@ impl Builder {
         }
         batch::push(&mut self.framed, args);
         self.commands += 1;
+        self.arguments += args.len();
         self.writes |= command.handler.writes(args);
         let is_script = matches!(command.handler, DataHandler::Program(_));
         self.has_script |= is_script;
@@ -87,7 +100,10 @@ impl Builder {
 
     /// Another command of these arguments would make it too large.
     pub fn is_full_for(&self, args: &[&[u8]]) -> bool {
-        self.commands > 0 && self.framed.len() + batch::size_bytes(args) > MAX_SEGMENT_BYTES
+        let is_too_slow =
+            self.may_be_cold && self.arguments + args.len() > batch::MAX_COLD_ARGUMENTS;
+        let is_too_long = self.framed.len() + batch::size_bytes(args) > MAX_SEGMENT_BYTES;
+        self.commands > 0 && (is_too_slow || is_too_long)
     }
 
     /// The segment, as this connection asks for it.

@@ -154,7 +154,7 @@ pub fn plan(
         transaction.unchanged_up_to = index.get();
         transaction.watched = watch.keys();
     }
-    let mut builder = Builder::expecting(queue.len(), shared.is_alone());
+    let mut builder = Builder::on(shared, queue.len());
     let mut commands = 0;
     for queued in queue.iter().filter(|queued| queued.denial.is_none()) {
         match shared.registry.entries()[queued.id].runs {

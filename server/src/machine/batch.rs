@@ -9,12 +9,21 @@ use smallvec::SmallVec;
 /// entry and each value far from the 4 GB that lengths on the disk can tell.
 pub const MAX_BYTES: usize = (1 << 30) - (1 << 20);
 
+/// Arguments of one entry while keys are on disk: 100 to 250 small commands. Each may wait for the disk under the exclusive lock, and
+/// readers come in only between entries. A single command or transaction may have more.
+pub const MAX_COLD_ARGUMENTS: usize = 512;
+
 /// The arguments of one command, the name first, as slices of the batch.
 pub type Arguments<'a> = SmallVec<[&'a [u8]; 8]>;
 
 /// Bytes that a command of these arguments takes.
 pub fn size_bytes(args: &[&[u8]]) -> usize {
     4 + args.iter().map(|arg| 4 + arg.len()).sum::<usize>()
+}
+
+/// The number of arguments of all commands, with their names.
+pub fn count_arguments(bytes: &[u8]) -> usize {
+    iter(bytes).flatten().map(|args| args.len()).sum()
 }
 
 /// Adds a command.

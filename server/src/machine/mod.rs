@@ -240,6 +240,11 @@ impl Machine {
         self.cold.load(Ordering::Relaxed)
     }
 
+    /// The flag behind [`Self::may_be_cold`].
+    pub fn cold_flag(&self) -> &Arc<AtomicBool> {
+        &self.cold
+    }
+
     /// For who holds the lock and has dropped objects or loaded some.
     pub fn note_cold(&self, dataset: &Dataset) {
         self.cold.store(dataset.has_cold_keys(), Ordering::Relaxed);

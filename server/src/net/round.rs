@@ -483,7 +483,7 @@ impl<'c> Round<'c> {
         from: usize,
         passed: Row<'_, 'c>,
     ) -> (Segment, SmallVec<[usize; WARM_KEYS]>) {
-        let mut builder = Builder::expecting(self.pipeline.len() - from, shared.is_alone());
+        let mut builder = Builder::on(shared, self.pipeline.len() - from);
         let mut ids = SmallVec::new();
         // SCRIPT and FUNCTION decide what the scripts behind them are.
         let mut names_change = false;

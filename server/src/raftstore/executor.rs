@@ -94,7 +94,8 @@ impl Executor {
         if bytes > self.drives.own_max_bytes()
             || task.takes_long()
             || self.in_flight > 0
-            || (self.has_others && self.machine.may_be_cold())
+            // The driver would keep the lock from one entry to the next.
+            || ((self.has_others || task.entries.len() > 1) && self.machine.may_be_cold())
             || self.progress.holds_back.load(Ordering::Relaxed)
         {
             return self.hand_over(task);

@@ -3,6 +3,7 @@
 
 use std::collections::VecDeque;
 use std::sync::Arc;
+use std::sync::atomic::AtomicBool;
 
 use raft::eraftpb::MessageType;
 use raft::{RawNode, StateRole};
@@ -36,7 +37,7 @@ use super::read::Reads;
 use super::synced::Synced;
 use super::time::LogicalTime;
 use super::timeline::Timeline;
-use crate::machine::Waits;
+use crate::machine::{Machine, Waits};
 
 /// The context that the `raft` crate gives to the votes of a transfer of leadership.
 const CAMPAIGN_TRANSFER: &[u8] = b"CampaignTransfer";
@@ -86,6 +87,8 @@ pub struct Peer {
     pub(super) reads: Reads,
     /// Whose requests go behind those that bring what they wait for.
     pub(super) waits: Arc<Waits>,
+    /// See [`Machine::may_be_cold`].
+    pub(super) may_be_cold: Arc<AtomicBool>,
     pub(super) log_hold: Option<LogHold>,
     /// By which keys expire.
     pub(super) time: Arc<LogicalTime>,
@@ -150,6 +153,7 @@ impl Peer {
             pending: VecDeque::new(),
             reads: Reads::new(mix(config.seed)),
             waits: Arc::default(),
+            may_be_cold: Arc::default(),
             log_hold: None,
             time: Arc::default(),
             clocks: Clocks::default(),
@@ -191,9 +195,10 @@ impl Peer {
         Ok(peer)
     }
 
-    /// Serves these clients, who wait for keys.
-    pub fn serve(&mut self, waits: Arc<Waits>) {
-        self.waits = waits;
+    /// Serves the clients who wait for keys of this machine, and sizes entries for it.
+    pub fn serve(&mut self, machine: &Machine) {
+        self.waits = Arc::clone(machine.waits());
+        self.may_be_cold = Arc::clone(machine.cold_flag());
     }
 
     /// Raft's log and state.

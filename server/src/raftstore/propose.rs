@@ -1,6 +1,7 @@
 //! From a client's batch to a Raft entry.
 
 use std::sync::Arc;
+use std::sync::atomic::Ordering;
 
 use prost::Message;
 use storage::ids::{LogIndex, StoreId};
@@ -20,7 +21,7 @@ use super::error::{Error, Result};
 use super::peer::{Peer, Pending, mix};
 use super::timeline::Timeline;
 use crate::machine::waits::Take;
-use crate::machine::{Verdict, Waits, unix_time};
+use crate::machine::{Verdict, Waits, batch, unix_time};
 
 /// The context of an entry whose commands may take long: see [`CommittedEntry::takes_long`].
 const TAKES_LONG: &[u8] = b"takes long";
@@ -100,6 +101,8 @@ struct Coalesced {
     requests: Vec<Request>,
     callbacks: Vec<Callback>,
     bytes: usize,
+    /// Counted only while keys are on disk.
+    arguments: usize,
 }
 
 impl Peer {
@@ -137,7 +140,7 @@ impl Peer {
         let mut coalesced = Coalesced {
             requests: Vec::with_capacity(proposals.len()),
             callbacks: Vec::with_capacity(proposals.len()),
-            bytes: 0,
+            ..Coalesced::default()
         };
         for proposal in proposals {
             let mut behind = self.waits.behind(&proposal.request);
@@ -174,10 +177,17 @@ impl Peer {
         if !self.disks.fits(bytes) {
             return callback(Err(Error::Full));
         }
-        if !coalesced.requests.is_empty() && coalesced.bytes + bytes > MAX_ENTRY_BYTES {
+        let arguments = match self.may_be_cold.load(Ordering::Relaxed) {
+            true => batch::count_arguments(&request.commands),
+            false => 0,
+        };
+        if coalesced.bytes + bytes > MAX_ENTRY_BYTES
+            || coalesced.arguments + arguments > batch::MAX_COLD_ARGUMENTS
+        {
             self.propose_entry(std::mem::take(coalesced), None, now);
         }
         coalesced.bytes += bytes;
+        coalesced.arguments += arguments;
         coalesced.requests.push(request);
         coalesced.callbacks.push(callback);
     }

@@ -104,7 +104,7 @@ impl Store {
     ) -> anyhow::Result<Self> {
         let lease = Arc::new(Lease::default());
         let mut peer = Peer::new(config.clone(), storage, lease.clone(), Now::read())?;
-        peer.serve(Arc::clone(machine.waits()));
+        peer.serve(&machine);
         peer.log_hold.clone_from(&options.log_hold);
         machine.notices().begin_after(peer.storage().last_index());
         let inbox = Arc::new(Inbox::default());
