@@ -7,6 +7,7 @@ use super::collection::{Collected, IsCollected};
 use super::entry::Entry;
 use super::record::{Stored, elements_of};
 use crate::types::stream::{Stream, StreamRef};
+use crate::types::table::Order;
 use crate::types::{
     Encoding, Hash, HashRef, Kind, List, ListRef, Set, SetRef, SortedSet, SortedSetRef, StringRef,
     StringValue,
@@ -16,6 +17,7 @@ use crate::types::{
 pub struct Object<'a> {
     source: Source<'a>,
     now_ms: u64,
+    order: Order,
 }
 
 enum Source<'a> {
@@ -52,6 +54,7 @@ impl<'a> Object<'a> {
         Self {
             source: Source::Memory(entry),
             now_ms,
+            order: Order::Any,
         }
     }
 
@@ -59,6 +62,7 @@ impl<'a> Object<'a> {
         Self {
             source: Source::Disk(Held::Own(Box::new(ReadValue { stored, object }))),
             now_ms,
+            order: Order::Any,
         }
     }
 
@@ -66,7 +70,14 @@ impl<'a> Object<'a> {
         Self {
             source: Source::Disk(Held::Fetched(found)),
             now_ms,
+            order: Order::Any,
         }
+    }
+
+    /// The same, whose elements come in this order.
+    #[inline]
+    pub(super) fn in_order(self, order: Order) -> Self {
+        Self { order, ..self }
     }
 
     /// The type.
@@ -163,7 +174,11 @@ impl<'a> Object<'a> {
     /// The fields and values of a hash, as of the time of the lookup; none of any other type.
     #[inline]
     pub fn hash(&self) -> Option<HashRef<'_>> {
-        Some(self.collection::<Hash>()?.at(self.now_ms))
+        Some(
+            self.collection::<Hash>()?
+                .at(self.now_ms)
+                .in_order(self.order),
+        )
     }
 
     /// When the first field of a hash expires, and when the last one does if all do.
@@ -181,7 +196,7 @@ impl<'a> Object<'a> {
     /// The members of a set; none of any other type.
     #[inline]
     pub fn set(&self) -> Option<SetRef<'_>> {
-        self.collection::<Set>()
+        Some(self.collection::<Set>()?.in_order(self.order))
     }
 
     /// The members and scores of a sorted set; none of any other type.

@@ -29,6 +29,7 @@ use crate::ids::{DbIndex, LogIndex};
 use crate::level::{self, Level};
 use crate::random;
 use crate::types::Limits;
+use crate::types::table::Order;
 
 /// What happens to a key's expiry when its value is set.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -249,7 +250,7 @@ impl<'a> Txn<'a> {
 
     /// Reads the database at work at the entry's time.
     pub fn view(&self) -> View<'_> {
-        let view = View::new(self.dataset, self.db, self.expiry_ms).with_focus(&self.focus);
+        let view = self.view_of(self.db).with_focus(&self.focus);
         if self.touches && self.expiry_ms == self.now_ms {
             view
         } else {
@@ -259,7 +260,16 @@ impl<'a> Txn<'a> {
 
     /// Reads another database at the entry's time.
     pub fn view_of(&self, db: DbIndex) -> View<'_> {
-        View::new(self.dataset, db, self.expiry_ms)
+        View::new(self.dataset, db, self.expiry_ms).in_order(self.order())
+    }
+
+    /// What an entry reads may decide what it writes or answers, so all replicas must meet elements in the same order.
+    #[inline]
+    fn order(&self) -> Order {
+        match self.level() >= level::COMMON_ORDER {
+            true => Order::Common,
+            false => Order::Any,
+        }
     }
 
     /// The data set, for its statistics.
@@ -375,7 +385,7 @@ impl<'a> Txn<'a> {
 
     fn object(&self, at: Position, key: &[u8]) -> Option<Object<'_>> {
         let entry = self.dataset.database(self.physical).find(at, key)?;
-        Some(Object::memory(entry, self.expiry_ms))
+        Some(Object::memory(entry, self.expiry_ms).in_order(self.order()))
     }
 
     #[inline]

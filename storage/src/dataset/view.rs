@@ -18,6 +18,7 @@ use crate::ids::{DbIndex, SLOT_COUNT, Slot};
 use crate::proto::command::ExpiredKey;
 use crate::random;
 use crate::types::Kind;
+use crate::types::table::Order;
 
 /// Keys that a window of the hash space holds on average, when a random key is drawn from it.
 const WINDOW_KEYS: u64 = 8;
@@ -39,6 +40,7 @@ pub struct View<'a> {
     physical: PhysicalDb,
     now_ms: u64,
     touches: bool,
+    order: Order,
     hits: Cell<u64>,
     misses: Cell<u64>,
     random: Cell<u64>,
@@ -80,6 +82,7 @@ impl<'a> View<'a> {
             physical: dataset.physical(db),
             now_ms,
             touches: true,
+            order: Order::Any,
             hits: Cell::new(0),
             misses: Cell::new(0),
             random: Cell::new(now_ms),
@@ -129,15 +132,27 @@ impl<'a> View<'a> {
     pub fn again(&self, db: DbIndex) -> Self {
         let mut view = Self::new(self.dataset, db, self.now_ms);
         view.touches = self.touches;
+        view.order = self.order;
         view.loads = self.loads;
         view.notes_missed = self.notes_missed;
         view.fetched = self.fetched;
         view
     }
 
+    /// The order in which the elements of large collections come.
+    pub fn order(&self) -> Order {
+        self.order
+    }
+
     /// The database that is read.
     pub fn db(&self) -> DbIndex {
         self.db
+    }
+
+    /// With the order of a transaction.
+    pub(super) fn in_order(mut self, order: Order) -> Self {
+        self.order = order;
+        self
     }
 
     /// With the focus of a transaction.
@@ -314,7 +329,7 @@ impl<'a> View<'a> {
                 }
             }
         }
-        Ok(found)
+        Ok(found.map(|object| object.in_order(self.order)))
     }
 
     #[cold]

@@ -6,7 +6,7 @@ use super::intset::{Intset, IntsetRef};
 use super::item::Item;
 use super::kind::{Encoding, Kind, parse_int};
 use super::listpack::{self, Listpack, ListpackRef};
-use super::table::{HashRange, Keyed, Step, Table};
+use super::table::{HashRange, Keyed, Order, Step, Table};
 use super::{
     Collection, Draw, Drawn, Elements, Follow, Large, Missing, Parts, check_len, count_absent,
     digest, split_key,
@@ -30,8 +30,8 @@ pub enum SetRef<'a> {
     Intset(IntsetRef<'a>),
     /// Few short members, in order of insertion.
     Listpack(ListpackRef<'a>),
-    /// Anything else.
-    Table(&'a SetTable),
+    /// Anything else, and the order in which it is gone through.
+    Table(&'a SetTable, Order),
 }
 
 /// A large set.
@@ -74,7 +74,7 @@ impl Set {
         match self {
             Self::Intset(intset) => SetRef::Intset(intset.as_ref()),
             Self::Listpack(listpack) => SetRef::Listpack(listpack.as_ref()),
-            Self::Table(table) => SetRef::Table(table),
+            Self::Table(table) => SetRef::Table(table, Order::Any),
         }
     }
 
@@ -207,13 +207,22 @@ impl Set {
 }
 
 impl<'a> SetRef<'a> {
+    /// The same, whose members come in this order.
+    #[inline]
+    pub fn in_order(self, order: Order) -> Self {
+        match self {
+            Self::Table(table, _) => Self::Table(table, order),
+            flat => flat,
+        }
+    }
+
     /// Number of members.
     #[inline]
     pub fn len(self) -> usize {
         match self {
             Self::Intset(intset) => intset.len(),
             Self::Listpack(listpack) => listpack.len(),
-            Self::Table(table) => table.len(),
+            Self::Table(table, _) => table.len(),
         }
     }
 
@@ -225,7 +234,7 @@ impl<'a> SetRef<'a> {
     /// True of few short members, which have an order.
     #[inline]
     pub fn is_flat(self) -> bool {
-        !matches!(self, Self::Table(_))
+        !matches!(self, Self::Table(..))
     }
 
     /// True if `member` is one. `hash` is asked for its keyed hash only if that is needed.
@@ -234,7 +243,7 @@ impl<'a> SetRef<'a> {
         match self {
             Self::Intset(intset) => parse_int(member).is_some_and(|number| intset.contains(number)),
             Self::Listpack(listpack) => listpack.find(member, 1).is_some(),
-            Self::Table(table) => table.members.find(hash(member), member).is_some(),
+            Self::Table(table, _) => table.members.find(hash(member), member).is_some(),
         }
     }
 
@@ -243,7 +252,7 @@ impl<'a> SetRef<'a> {
         SetIter(match self {
             Self::Intset(intset) => Source::Intset(intset, 0),
             Self::Listpack(listpack) => Source::Listpack(listpack.iter()),
-            Self::Table(table) => Source::Table(Box::new(table.members.iter())),
+            Self::Table(table, order) => Source::Table(table.members.iter_in(order)),
         })
     }
 
@@ -252,7 +261,7 @@ impl<'a> SetRef<'a> {
         match self {
             Self::Intset(intset) => intset.get(nth).map(Item::Int),
             Self::Listpack(listpack) => listpack.get(nth),
-            Self::Table(_) => None,
+            Self::Table(..) => None,
         }
     }
 
@@ -263,7 +272,7 @@ impl<'a> SetRef<'a> {
                 let nth = random().checked_rem(self.len() as u64)?;
                 self.nth_flat(nth as usize)
             }
-            Self::Table(table) => {
+            Self::Table(table, _) => {
                 let drawn = table.draw(random);
                 debug_assert!(drawn.is_ok(), "a part has what is drawn from it");
                 let (_, member) = drawn.ok().flatten()?;
@@ -277,7 +286,7 @@ impl<'a> SetRef<'a> {
     pub(crate) fn drawn_ahead(self, seeds: &[u64]) -> impl Iterator<Item = (u32, &'a [u8])> {
         let drawn = match self {
             Self::Intset(_) | Self::Listpack(_) => None,
-            Self::Table(table) => {
+            Self::Table(table, _) => {
                 let (members, complete) = (&table.members, &table.complete);
                 Some(members.draw_ahead(table.absent, complete, seeds))
             }
@@ -291,7 +300,7 @@ impl<'a> SetRef<'a> {
     pub fn scan(self, cursor: u64, count: usize) -> (u64, Vec<Item<'a>>) {
         match self {
             Self::Intset(_) | Self::Listpack(_) => (0, self.iter().collect()),
-            Self::Table(table) => {
+            Self::Table(table, _) => {
                 let Ok(from) = u32::try_from(cursor) else {
                     return (0, Vec::new());
                 };
@@ -496,7 +505,7 @@ impl Collection for Set {
     }
 
     fn large_ref(large: &SetTable) -> SetRef<'_> {
-        SetRef::Table(large)
+        SetRef::Table(large, Order::Any)
     }
 
     fn is_vacant(&self) -> bool {
@@ -556,11 +565,11 @@ mod tests {
                         let mut meta = Vec::new();
                         table.meta(&mut meta);
                         let loaded: SetTable = recorder.load(&meta).unwrap();
-                        prop_assert_eq!(contents(SetRef::Table(&loaded)), model.clone());
+                        prop_assert_eq!(contents(SetRef::Table(&loaded, Order::Any)), model.clone());
                         prop_assert_eq!(loaded.digest(), table.digest());
                         if nth % 4 == 0 {
                             let followed: &SetTable = follower.catch_up(&recorder, &meta);
-                            prop_assert_eq!(contents(SetRef::Table(followed)), model.clone());
+                            prop_assert_eq!(contents(SetRef::Table(followed, Order::Any)), model.clone());
                         }
                     }
                     Set::Intset(set) => prop_assert!(set.as_ref().len() <= intset),

@@ -8,6 +8,8 @@
 
 mod draw;
 
+use std::cmp::Ordering;
+
 pub use self::draw::HashRange;
 pub(crate) use self::draw::drawn_from;
 use crate::prefetch;
@@ -19,6 +21,15 @@ pub trait Keyed {
 
     /// Asks for the memory that the entry owns, without looking into it.
     fn prefetch(&self);
+}
+
+/// In which order the entries of a table come.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum Order {
+    /// The quickest. It depends on how the table came to be, so it differs between replicas.
+    Any,
+    /// The same on all replicas: by hash.
+    Common,
 }
 
 /// What a lookup reads one after the other. Of several keys each step can be waited for together.
@@ -126,6 +137,16 @@ impl<T> Segment<T> {
         self.hashes.iter().copied().zip(&self.entries)
     }
 
+    /// The same in order of hashes, and of keys where these are equal.
+    fn sorted(&self) -> Vec<(u32, &T)>
+    where
+        T: Keyed,
+    {
+        let mut entries: Vec<(u32, &T)> = self.hashed().collect();
+        entries.sort_unstable_by(by_hash);
+        entries
+    }
+
     /// The first place from `from` on that has this hash.
     #[inline]
     fn next_place(&self, hash: u32, from: usize) -> Option<usize> {
@@ -219,6 +240,10 @@ impl<T> Segment<T> {
     fn allocated_bytes(&self) -> usize {
         self.hashes.capacity() * size_of::<u32>() + self.entries.capacity() * size_of::<T>()
     }
+}
+
+fn by_hash<T: Keyed>((a, x): &(u32, &T), (b, y): &(u32, &T)) -> Ordering {
+    a.cmp(b).then_with(|| x.key().cmp(y.key()))
 }
 
 impl<T> Default for Table<T> {
@@ -413,6 +438,20 @@ impl<T> Table<T> {
         self.segments_from(0).flat_map(Segment::iter)
     }
 
+    /// All entries.
+    pub fn iter_in(&self, order: Order) -> Box<dyn Iterator<Item = &T> + '_>
+    where
+        T: Keyed,
+    {
+        match order {
+            Order::Any => Box::new(self.iter()),
+            Order::Common => {
+                let segments = self.segments_from(0);
+                Box::new(segments.flat_map(Segment::sorted).map(|(_, entry)| entry))
+            }
+        }
+    }
+
     /// The segments that hold the hashes from `hash` on: those of one lie below those of the next.
     pub fn segments_from(&self, hash: u32) -> impl Iterator<Item = &Segment<T>> {
         let (one, many) = match self {
@@ -432,7 +471,7 @@ impl<T> Table<T> {
         for segment in self.segments_from(from) {
             let mut entries: Vec<(u32, &T)> =
                 segment.hashed().filter(|(hash, _)| *hash >= from).collect();
-            entries.sort_unstable_by(|(a, x), (b, y)| a.cmp(b).then_with(|| x.key().cmp(y.key())));
+            entries.sort_unstable_by(by_hash);
             let mut last = None;
             for (hash, entry) in entries {
                 if found.len() >= count && last.is_some_and(|last| last != hash) {

@@ -12,6 +12,7 @@ use super::kind::{Encoding, Kind};
 use super::listpack::{self, Listpack, ListpackRef};
 use super::ranked::{self, Ranked, order};
 use super::table::Keyed;
+use super::table::Order;
 use super::{Collection, Large, Parts, score};
 pub use tree::ZSetTree;
 pub(crate) use tree::score_bounds_of_meta;
@@ -329,14 +330,14 @@ impl<'a> SortedSetRef<'a> {
     }
 
     /// A member drawn with equal chances, and its score.
-    pub fn random(self, random: &mut dyn FnMut() -> u64) -> Option<(Item<'a>, f64)> {
+    pub fn random(self, order: Order, random: &mut dyn FnMut() -> u64) -> Option<(Item<'a>, f64)> {
         match self {
             Self::Listpack(_) => {
                 let rank = random().checked_rem(self.len() as u64)? as usize;
                 self.range(rank..rank + 1).next()
             }
             Self::Tree(tree) => {
-                let drawn = tree.draw(random);
+                let drawn = tree.draw(order, random);
                 debug_assert!(drawn.is_ok(), "a part has what is drawn from it");
                 drawn.ok().flatten().map(pair)
             }

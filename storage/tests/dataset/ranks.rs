@@ -10,6 +10,7 @@ use storage::dataset::{
     Checkpoint, ElementNames, Fetch, Fetched, LongSelection, Point, RankSelection, RankSpan,
     Search, Searched, Selection, UnreadKey,
 };
+use storage::types::table::Order;
 use storage::types::{Change, Drawn, Limits, MemberBound};
 
 use super::support::Bench;
@@ -448,7 +449,11 @@ impl World {
                 if let Some(object) = view.lookup(KEY).unwrap() {
                     let mut number = seed;
                     let mut random = || storage::random::next(&mut number);
-                    let (item, score) = object.zset().unwrap().random(&mut random).unwrap();
+                    let (item, score) = object
+                        .zset()
+                        .unwrap()
+                        .random(Order::Any, &mut random)
+                        .unwrap();
                     assert_eq!(scores.get(&item.to_vec()), Some(&score));
                 }
             }

@@ -22,6 +22,7 @@ mod random_scripts;
 mod rdb;
 mod reclaim;
 mod recover;
+mod restarted;
 mod scripts;
 mod secrets;
 mod single;

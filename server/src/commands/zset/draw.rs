@@ -3,7 +3,7 @@
 use std::collections::HashSet;
 
 use resp::Writer;
-use storage::types::SortedSetRef;
+use storage::types::{Item, SortedSetRef};
 
 use super::super::args::Args;
 use super::super::context::ReadContext;
@@ -21,7 +21,7 @@ pub(super) fn zrandmember(
     if args.is_empty() {
         let object = ctx.view.lookup(key)?;
         let set = object.as_ref().map(zset).transpose()?;
-        match set.and_then(|set| set.random(&mut || ctx.random())) {
+        match set.and_then(|set| random(ctx, set)) {
             Some((member, _)) => write_item(member, out),
             None => out.null(),
         }
@@ -49,6 +49,10 @@ pub(super) fn zrandmember(
     }
 }
 
+fn random<'s>(ctx: &ReadContext<'_>, set: SortedSetRef<'s>) -> Option<(Item<'s>, f64)> {
+    set.random(ctx.view.order(), &mut || ctx.random())
+}
+
 fn repeated(
     ctx: &ReadContext<'_>,
     set: SortedSetRef<'_>,
@@ -59,7 +63,7 @@ fn repeated(
     let start = out.mark();
     write_header(count, with_scores, out);
     for _ in 0..count {
-        if let Some(pair) = set.random(&mut || ctx.random()) {
+        if let Some(pair) = random(ctx, set) {
             write_pair(pair, with_scores, out);
             sample::check_reply(out, start)?;
         }
@@ -89,7 +93,7 @@ fn different(
     }
     let mut drawn: HashSet<Vec<u8>> = HashSet::with_capacity(count);
     while drawn.len() < count {
-        let Some(pair) = set.random(&mut || ctx.random()) else {
+        let Some(pair) = random(ctx, set) else {
             return;
         };
         if drawn.insert(pair.0.to_vec()) {

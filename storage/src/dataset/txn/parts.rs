@@ -117,13 +117,14 @@ impl Txn<'_> {
             stored: part.stored,
             object: Some(part.object),
         };
+        let order = self.order();
         let cached_part = self.cached_part.insert(CachedPart {
             db: self.physical,
             key: key.into(),
             place: part.place,
             found,
         });
-        Object::fetched(&cached_part.found, self.expiry_ms)
+        Object::fetched(&cached_part.found, self.expiry_ms).in_order(order)
     }
 
     fn take_cached_part(&mut self, key: &[u8]) -> Option<Part> {

@@ -14,6 +14,7 @@ use super::edit::Edit;
 use super::item::Item;
 use super::kind::{Encoding, Kind};
 use super::listpack::{self, Listpack, ListpackRef};
+use super::table::Order;
 use super::{Collection, Large, Parts};
 use flat::Triples;
 use table::Field;
@@ -36,6 +37,7 @@ pub enum Hash {
 pub struct HashRef<'a> {
     source: Source<'a>,
     now_ms: u64,
+    order: Order,
 }
 
 #[derive(Clone, Copy)]
@@ -66,7 +68,7 @@ impl Hash {
             Self::ListpackEx(listpack) => Source::ListpackEx(listpack.as_ref()),
             Self::Table(table) => Source::Table(table),
         };
-        HashRef { source, now_ms: 0 }
+        HashRef::of(source)
     }
 
     /// Says that these fields are about to be set: what they will not fit becomes large at once, as in Redis, even if some of
@@ -244,6 +246,21 @@ impl<'a> HashRef<'a> {
         Self { now_ms, ..self }
     }
 
+    /// The same, whose fields come in this order.
+    #[inline]
+    pub fn in_order(self, order: Order) -> Self {
+        Self { order, ..self }
+    }
+
+    #[inline]
+    fn of(source: Source<'a>) -> Self {
+        Self {
+            source,
+            now_ms: 0,
+            order: Order::Any,
+        }
+    }
+
     /// Number of fields.
     #[inline]
     pub fn len(self) -> usize {
@@ -318,7 +335,7 @@ impl<'a> HashRef<'a> {
         let walk = match self.source {
             Source::Listpack(listpack) => Walk::Listpack(listpack.iter()),
             Source::ListpackEx(listpack) => Walk::ListpackEx(Triples(listpack.iter())),
-            Source::Table(table) => Walk::Table(Box::new(table.fields.iter())),
+            Source::Table(table) => Walk::Table(table.fields.iter_in(self.order)),
         };
         HashIter {
             walk,
@@ -455,14 +472,11 @@ impl Collection for Hash {
             Encoding::ListpackEx => Source::ListpackEx(listpack),
             _ => Source::Listpack(listpack),
         };
-        HashRef { source, now_ms: 0 }
+        HashRef::of(source)
     }
 
     fn large_ref(large: &HashTable) -> HashRef<'_> {
-        HashRef {
-            source: Source::Table(large),
-            now_ms: 0,
-        }
+        HashRef::of(Source::Table(large))
     }
 
     fn is_vacant(&self) -> bool {

@@ -7,7 +7,7 @@ use super::Change;
 use crate::types::edit::Edit;
 use crate::types::kind::Encoding;
 use crate::types::ranked::{self, Ranked, Ranking, order};
-use crate::types::table::{HashRange, Step, Table};
+use crate::types::table::{HashRange, Order, Step, Table};
 use crate::types::{
     Draw, Elements, Follow, Large, Missing, MissingScores, check_len, count_absent, digest,
     split_key,
@@ -162,12 +162,18 @@ impl ZSetTree {
             .range(ranks.start.saturating_sub(before)..ranks.end.saturating_sub(before))
     }
 
-    /// A member drawn at random; of a part, an error if it misses members that have to be looked at.
+    /// A member drawn at random; of a part, an error if it misses members that have to be looked at. In the common order the whole gives
+    /// the member that a part would.
     pub(super) fn draw(
         &self,
+        order: Order,
         random: &mut dyn FnMut() -> u64,
     ) -> Result<Option<&Ranked>, HashRange> {
         match &self.absent {
+            None if order == Order::Common => {
+                let drawn = self.members.draw(0, &[], random)?;
+                Ok(drawn.map(|(_, member)| member))
+            }
             None => {
                 let rank = random().checked_rem(self.ranking.len() as u64);
                 Ok(rank.and_then(|rank| self.ranking.get(rank as usize)))
@@ -290,7 +296,9 @@ impl Large for ZSetTree {
 
     fn missing_for(&self, draw: Draw) -> Vec<HashRange> {
         draw.missing_of(self.len(), |random| {
-            Ok(self.draw(random)?.map(|entry| &entry.member[..]))
+            Ok(self
+                .draw(Order::Any, random)?
+                .map(|entry| &entry.member[..]))
         })
     }
 

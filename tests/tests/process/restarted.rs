@@ -1,0 +1,75 @@
+//! A node that has restarted holds large collections otherwise than the others: on disk, or built in another order. Entries must not notice.
+
+use std::net::{Ipv4Addr, SocketAddr};
+
+use tests::process::{Cluster, until, wait_for_equal_digests};
+
+/// Reads whose replies have no order that Redis promises.
+const READS: &[&str] = &[
+    "ZRANDMEMBER sorted",
+    "ZRANDMEMBER sorted 5",
+    "ZRANDMEMBER sorted -5",
+    "SRANDMEMBER set 5",
+    "HRANDFIELD hash 5",
+    "SSCAN set 0",
+    "HSCAN hash 0",
+    "ZSCAN sorted 0",
+    "SMEMBERS set",
+    "SRANDMEMBER set 250",
+    "SINTER set set",
+    "SUNION set absent",
+    "SDIFF set absent",
+    "SORT set BY absent* ALPHA",
+    "HGETALL hash",
+    "HKEYS hash",
+    "HVALS hash",
+    "HRANDFIELD hash 500",
+    "DUMP set",
+    "DUMP hash",
+];
+
+/// Stores a digest of the reply of the command that it is given.
+const KEEP: &str = "redis.call('set', 'began', 1) \
+                    return redis.call('rpush', 'seen', redis.sha1hex(cmsgpack.pack(redis.call(unpack(ARGV)))))";
+
+/// The sorted set is too large to be loaded under the lock, so a replica may draw from a part of it.
+const FILL: &str = "for i = 1, 600 do redis.call('sadd', 'set', 'm' .. i) redis.call('hset', 'hash', 'f' .. i, i) end \
+                    for i = 1, 21000 do redis.call('zadd', 'sorted', i, 'm' .. i) end";
+
+#[test]
+fn scripts_and_spop_meet_elements_alike_on_a_restarted_node() {
+    let mut cluster = Cluster::start(&[]);
+    let ports = cluster.ports().into_iter();
+    let addresses: Vec<SocketAddr> = ports
+        .map(|port| (Ipv4Addr::LOCALHOST, port).into())
+        .collect();
+    let leader = cluster.leader(None);
+    let mut client = cluster.nodes[leader].client();
+    assert_eq!(client.text(&["EVAL", FILL, "0"]), "(nil)");
+    wait_for_equal_digests(&addresses);
+    let follower = &mut cluster.nodes[(leader + 1) % 3];
+    let _ = follower.client().call(&["SHUTDOWN"]);
+    follower.wait();
+    // It has no room for the sorted set.
+    follower.add_options(&["--maxmemory", "1mb"]);
+    follower.start_again();
+    follower.wait_until_it_answers();
+    for (nth, read) in (1..).zip(READS) {
+        let script = ["EVAL", KEEP, "0"].into_iter().chain(read.split(' '));
+        assert_eq!(client.text(&script.collect::<Vec<_>>()), nth.to_string());
+    }
+    wait_for_equal_digests(&addresses);
+    // Replicas compare a digest of their replies, and one that differs stops.
+    assert_eq!(client.lines(&["SPOP", "set", "1000"]).len(), 600);
+    let number = |client: &mut tests::process::Client, field| -> u64 {
+        client.info("raft", field).parse().expect("a number")
+    };
+    for _ in 0..2 {
+        let applied = number(&mut client, "raft_applied_index");
+        until("the replicas are compared", || {
+            client.text(&["INCR", "goes on"]);
+            (number(&mut client, "raft_checked_index") > applied + 1).then_some(())
+        });
+    }
+    wait_for_equal_digests(&addresses);
+}
