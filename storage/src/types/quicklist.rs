@@ -443,7 +443,16 @@ impl QuickList {
             let here = left.min(node.len() - within);
             left -= here;
             if here == node.len() {
-                self.remove_node(at, edit);
+                let mut end = at + 1;
+                while let Some(next) = self.nodes.get(end).filter(|next| next.len() <= left) {
+                    left -= next.len();
+                    end += 1;
+                }
+                // A deque removes quickly only near its ends.
+                let is_near_tail = self.nodes.len() - end < at;
+                for last in (at..end).rev() {
+                    self.remove_node(if is_near_tail { last } else { at }, edit);
+                }
                 continue;
             }
             let offset = node.listpack.as_ref().iter_at(within).offset();
