@@ -9,6 +9,8 @@ import sys
 import time
 from collections.abc import Iterator
 from concurrent.futures import ProcessPoolExecutor
+from contextlib import contextmanager
+from itertools import count
 from multiprocessing import Manager
 from pathlib import Path
 from threading import Event
@@ -18,10 +20,23 @@ sys.path.insert(0, str(Path(__file__).resolve().parent))
 from comparison.servers import ROOT, Group, Launcher, build
 from comparison.wire import Client
 
-ADD = {"hash": "HSET", "sorted set": "ZADD", "list": "RPUSH"}
+ADD = {"hash": "HSET", "set": "SADD", "sorted set": "ZADD", "list": "RPUSH"}
+# Commands that go through many elements of `a`, in order.
+LONG = {
+    "hash": ["HGETALL a", "DUMP a"],
+    "set": ["SMEMBERS a", "SORT a ALPHA", "SUNIONSTORE b a", "SPOP a {half}"],
+    "sorted set": [
+        "ZRANGE a 0 -1 WITHSCORES",
+        "ZUNIONSTORE b 1 a",
+        "ZREMRANGEBYRANK a 0 {half}",
+    ],
+    "list": ["LRANGE a 0 -1", "LREM a 0 absent", "LTRIM a 0 {half}"],
+}
 ELEMENTS_PER_COMMAND = 1000
 # Longer than the pause after which a checkpoint begins.
 QUIET_SECONDS = 1.5
+# The other client is writing by then.
+START_SECONDS = 0.3
 
 
 def additions(kind: str, elements: int) -> Iterator[list[object]]:
@@ -29,36 +44,59 @@ def additions(kind: str, elements: int) -> Iterator[list[object]]:
     for start in range(0, elements, ELEMENTS_PER_COMMAND):
         command: list[object] = [ADD[kind], "a"]
         for nth in range(start, start + ELEMENTS_PER_COMMAND):
-            command += [f"element:{nth}"] if kind == "list" else [nth, f"element:{nth}"]
+            command += element(kind, nth)
         yield command
 
 
-def longest_wait(port: int, stop: Event) -> float:
-    """Writes a key every millisecond; the longest time that one write took."""
+def element(kind: str, nth: int) -> list[object]:
+    """The arguments that add one element."""
+    name = f"element:{nth}"
+    return [name] if kind in ("list", "set") else [nth, name]
+
+
+def longest_wait(port: int, stop: Event, kind: str | None) -> float:
+    """Writes every millisecond, to `a` if its kind is given; the longest time that one write took."""
     longest = 0.0
     with Client(port) as client:
-        while not stop.wait(0.001):
+        # No element of an earlier run: that would be no write.
+        for nth in count(time.time_ns()):
+            if stop.wait(0.001):
+                break
+            write = [ADD[kind], "a", *element(kind, nth)] if kind else ["INCR", "other"]
             started = time.perf_counter()
-            client.call("INCR", "other")
+            client.call(*write)
             longest = max(longest, time.perf_counter() - started)
     return longest
 
 
-def cell(group: Group, client: Client, *command: object) -> str:
+def cell(
+    group: Group, client: Client, *command: object, beside: str | None = None
+) -> str:
     """The time of a command, and the longest wait of another client until its background work is over."""
     # A thread would wait while this process copies a large argument.
     with Manager() as manager, ProcessPoolExecutor(1) as pool:
         stop = manager.Event()
-        waited = pool.submit(longest_wait, group.leader.port, stop)
+        waited = pool.submit(longest_wait, group.leader.port, stop, beside)
         try:
+            time.sleep(START_SECONDS)
             started = time.perf_counter()
-            client.call(*command)
+            client.discard(*command)
             seconds = time.perf_counter() - started
             time.sleep(2 * QUIET_SECONDS)
         finally:
             stop.set()
     group.settle(QUIET_SECONDS)
     return f"{seconds * 1000:.0f} / {waited.result() * 1000:.0f}"
+
+
+@contextmanager
+def alone(launcher: Launcher, server: str) -> Iterator[Group]:
+    """One server, whose directory is removed afterwards."""
+    group = launcher.single(server)
+    try:
+        yield group
+    finally:
+        launcher.discard(group)
 
 
 def row(group: Group, kind: str, elements: int) -> list[str]:
@@ -72,47 +110,86 @@ def row(group: Group, kind: str, elements: int) -> list[str]:
         client.call("SELECT", 3)
         cells.append(cell(group, client, "RENAME", "a", "b"))
         cells.append(cell(group, client, "COPY", "b", "c"))
-        cells.append(cell(group, client, "DUMP", "b"))
         payload = client.call("DUMP", "c")
         return [*cells, cell(group, client, "RESTORE", "d", 0, payload)]
 
 
 def string_row(group: Group, megabytes: int) -> list[str]:
-    """SET of a large string, and the most memory that the leader took."""
+    """SET of a large string, the most memory that the leader took for it, and commands on the string."""
     with Client(group.leader.port) as client:
         stored = cell(group, client, "SET", "a", os.urandom(megabytes << 20))
-    return [stored, f"{group.leader.resident_bytes()[1] >> 20}"]
+        peak = f"{group.leader.resident_bytes()[1] >> 20}"
+        read = cell(group, client, "GET", "a")
+        return [stored, peak, read, cell(group, client, "BITOP", "NOT", "b", "a")]
+
+
+def long_cells(
+    launcher: Launcher, server: str, kind: str, elements: int, same_key: bool
+) -> list[str]:
+    """The cells of the long commands of one type, beside writes to another key or to the same."""
+    with alone(launcher, server) as group, Client(group.leader.port) as client:
+        client.send_all(additions(kind, elements))
+        group.settle(QUIET_SECONDS)
+        commands = [line.format(half=elements // 2).split() for line in LONG[kind]]
+        beside = kind if same_key else None
+        return [cell(group, client, *command, beside=beside) for command in commands]
+
+
+def print_long(launcher: Launcher, given: argparse.Namespace) -> None:
+    """The table of commands that go through many elements."""
+    columns = [(server, same) for server in given.servers for same in (False, True)]
+    names = [f"{server}, {'same' if same else 'other'} key" for server, same in columns]
+    print(f"| ms: own / other | {' | '.join(names)} |")
+    print("|---|" + "---:|" * len(columns))
+    for kind in given.kinds:
+        cells = [
+            long_cells(launcher, server, kind, given.elements, same)
+            for server, same in columns
+        ]
+        for line, *row_cells in zip(LONG[kind], *cells):
+            print(f"| {line.split()[0]} | {' | '.join(row_cells)} |", flush=True)
+
+
+def print_keys(launcher: Launcher, given: argparse.Namespace) -> None:
+    """The table of commands that take a collection as a whole."""
+    columns = ["MOVE, just written", "MOVE", "RENAME", "COPY", "RESTORE"]
+    print(f"| ms: own / other | {' | '.join(columns)} |")
+    print("|---|" + "---:|" * len(columns))
+    for kind in given.kinds:
+        for server in given.servers:
+            with alone(launcher, server) as group:
+                cells = row(group, kind, given.elements)
+            print(f"| {kind}, {server} | {' | '.join(cells)} |", flush=True)
+
+
+def print_string(launcher: Launcher, given: argparse.Namespace) -> None:
+    """The table of a large string."""
+    print("| ms: own / other | SET | peak, MB | GET | BITOP NOT |")
+    print("|---|---:|---:|---:|---:|")
+    for server in given.servers:
+        with alone(launcher, server) as group:
+            print(f"| {server} | {' | '.join(string_row(group, given.megabytes))} |")
+
+
+TABLES = {"keys": print_keys, "long": print_long, "string": print_string}
 
 
 def main() -> None:
-    """Prints the table."""
+    """Prints the tables."""
     parser = argparse.ArgumentParser(description=__doc__)
     parser.add_argument("--elements", type=int, default=1_000_000)
     parser.add_argument("--megabytes", type=int, default=256, help="of the string")
     parser.add_argument("--kinds", nargs="*", default=list(ADD), help="of collections")
+    parser.add_argument("--tables", nargs="*", default=list(TABLES), choices=TABLES)
     parser.add_argument("--servers", nargs="*", default=["redis", "tinykv"])
     parser.add_argument("--binary", type=Path, help="instead of building one")
     parser.add_argument("--dir", type=Path, default=ROOT / "target" / "compare")
     given = parser.parse_args()
     binary = given.binary.resolve() if given.binary else build()
-    columns = ["MOVE, just written", "MOVE", "RENAME", "COPY", "DUMP", "RESTORE"]
-    print(f"| ms: own / other | {' | '.join(columns)} |")
-    print("|---|" + "---:|" * len(columns))
     with Launcher("redis-server", binary, given.dir.resolve()) as launcher:
-        for kind in given.kinds:
-            for server in given.servers:
-                group = launcher.single(server)
-                try:
-                    cells = row(group, kind, given.elements)
-                finally:
-                    launcher.discard(group)
-                print(f"| {kind}, {server} | {' | '.join(cells)} |", flush=True)
-        print("\n| string | SET, ms: own / other | peak, MB |\n|---|---:|---:|")
-        for server in given.servers:
-            with launcher.single(server) as group:
-                print(
-                    f"| {server} | {' | '.join(string_row(group, given.megabytes))} |"
-                )
+        for table in given.tables:
+            TABLES[table](launcher, given)
+            print()
 
 
 if __name__ == "__main__":

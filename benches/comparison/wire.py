@@ -51,6 +51,19 @@ class Client:
         self.socket.sendall(encode(*args))
         return self._reply()
 
+    def discard(self, *args):
+        """Waits for the reply without parsing it, which would take longer than the command. An error reply is raised as ReplyError."""
+        end = os.urandom(8).hex().encode()
+        self.socket.sendall(encode(*args) + encode("ECHO", end))
+        if self.replies.peek(1).startswith(b"-"):
+            self._reply()
+        tail = b""
+        while not tail.endswith(end + b"\r\n"):
+            received = self.replies.read1(1 << 20)
+            if not received:
+                raise ConnectionError("the server closed the connection")
+            tail = tail[-32:] + received[-32:]
+
     def _reply(self):
         line = self.replies.readline()
         if not line.endswith(b"\r\n"):
