@@ -83,6 +83,9 @@ const LOG_PART_OF_TABLES: usize = 8;
 /// A collection of so many elements is read before the command that needs all of it runs, and not under the lock: it takes milliseconds.
 const PRELOAD_FROM_ELEMENTS: u64 = 4096;
 
+/// A command that goes through more small elements than these runs without the lock. So many take about 10 ms.
+const LONGEST_WORK: u64 = 50_000;
+
 /// How a Store has ended.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum End {
@@ -143,7 +146,7 @@ pub fn run(config: Config) -> anyhow::Result<End> {
         &settings, &engines, &identity, &machine, &links, &live, open,
     )?;
     let runtime = current_thread_runtime()?;
-    let shared = Arc::new(Shared::new(Parts {
+    let shared = Shared::new(Parts {
         config: Arc::clone(&config),
         tls,
         store: identity.store,
@@ -158,7 +161,7 @@ pub fn run(config: Config) -> anyhow::Result<End> {
         active_expire: live.active_expire,
         background: runtime.handle().clone(),
         seed: identity::random_u64()?,
-    }));
+    });
     admin::install_hooks(&shared, &live.limits, &live.priority);
     open_files::heed_maxclients(&config);
     let io_threads = IoThreads::start(&shared, io_threads(&settings))?;
@@ -330,6 +333,7 @@ fn open_dataset(engines: &Engines, settings: &Settings, obsolete: &Obsolete) -> 
         maxmemory_bytes: settings.maxmemory_bytes,
         eviction: settings.maxmemory_policy,
         preload_from_elements: PRELOAD_FROM_ELEMENTS,
+        longest_work: LONGEST_WORK,
         hash_seed: [0; 16],
     };
     let (obsolete, engines) = (obsolete.clone(), engines.clone());

@@ -9,6 +9,7 @@ use super::points::{Points, PointsFn};
 use super::spec::{Command, DataCommand, Flags, Group};
 use super::unchanged::Probe;
 use super::waiting::Waits;
+use super::work::Work;
 
 /// Whether a command may take much longer than its arguments are long: seconds, on large collections. Such a one runs where it keeps
 /// only those waiting who need the data. A thread that also answers heartbeats must not execute it, or its Store would lose
@@ -54,6 +55,8 @@ pub struct Conduct {
     pub publishes: bool,
     /// Whether it may take long.
     pub time: Time,
+    /// Of a write: what it goes through, if it can be rehearsed.
+    pub work: Option<Work>,
     /// The position of an argument that is a payload of DUMP.
     pub payload: Option<usize>,
     /// The position of an argument that becomes the string at its only key, and that it does not look at.
@@ -84,6 +87,7 @@ impl Conduct {
         answers_with_pushes: false,
         publishes: false,
         time: Time::AsFlagged,
+        work: None,
         payload: None,
         whole_value: None,
         waits: None,
@@ -176,6 +180,12 @@ impl<H: Copy> Command<H> {
     /// See [`Conduct::time`].
     pub const fn time(mut self, time: Time) -> Self {
         self.conduct.time = time;
+        self
+    }
+
+    /// See [`Conduct::work`].
+    pub const fn work(mut self, work: Work) -> Self {
+        self.conduct.work = Some(work);
         self
     }
 

@@ -2,7 +2,7 @@
 
 use std::cell::Cell;
 
-use storage::dataset::{Txn, View};
+use storage::dataset::{Object, Txn, View};
 use storage::lead::Lead;
 use storage::level::Level;
 use storage::random;
@@ -15,6 +15,9 @@ pub struct ReadContext<'a> {
     pub lead: Lead,
     /// A script has called the command, and may write what it answers.
     pub in_script: bool,
+    /// The caller can run the command again without the lock: see [`Self::defers`].
+    pub may_defer: bool,
+    is_deferred: Cell<bool>,
     random: Cell<u64>,
 }
 
@@ -25,6 +28,8 @@ impl<'a> ReadContext<'a> {
             view,
             lead,
             in_script: false,
+            may_defer: false,
+            is_deferred: Cell::new(false),
             random: Cell::new(seed),
         }
     }
@@ -32,6 +37,42 @@ impl<'a> ReadContext<'a> {
     /// Whether a reply may be as it is from `level` on. Only a script needs the same reply from all versions.
     pub fn may_answer_as(&self, level: Level) -> bool {
         !self.in_script || self.view.dataset().level() >= level
+    }
+
+    /// A handler asks this before it goes through many elements, with their [work](Object::work). If true, it returns at once: its reply
+    /// is dropped, and it runs again on an excerpt, without the lock.
+    #[inline]
+    pub fn defers(&self, work: u64) -> bool {
+        let defers = self.is_too_long(work);
+        if defers {
+            self.is_deferred.set(true);
+        }
+        defers
+    }
+
+    /// The same where the number of elements is not known. `elements` is counted only if `most` of them would take long.
+    pub fn defers_counting<I: Iterator>(
+        &self,
+        object: &Object<'_>,
+        most: usize,
+        elements: impl FnOnce() -> I,
+    ) -> bool {
+        let enough = self.view.dataset().longest_work().saturating_add(1);
+        let counted = most.min(usize::try_from(enough).unwrap_or(usize::MAX));
+        self.is_too_long(object.work(most))
+            && self.defers(object.work(elements().take(counted).count()))
+    }
+
+    /// Whether [`Self::defers`] would be true.
+    #[inline]
+    pub fn is_too_long(&self, work: u64) -> bool {
+        self.may_defer && self.view.dataset().is_long(work)
+    }
+
+    /// Whether [`Self::defers`] has been true.
+    #[inline]
+    pub fn is_deferred(&self) -> bool {
+        self.is_deferred.get()
     }
 
     /// The next number of the seeded sequence.

@@ -21,6 +21,7 @@ pub mod spec;
 mod take;
 pub mod unchanged;
 pub mod waiting;
+pub mod work;
 
 pub mod bitmap;
 pub mod geo;

@@ -1,6 +1,7 @@
 //! Elements drawn at random: SRANDMEMBER, HRANDFIELD, ZRANDMEMBER and SPOP.
 
 use resp::{Mark, Writer};
+use storage::dataset::Object;
 
 use super::error::{CommandError, CommandResult};
 
@@ -38,6 +39,14 @@ impl Draw {
             )));
         }
         Ok(Self::Repeated(magnitude))
+    }
+
+    /// See [`Object::work`].
+    pub fn work(self, object: &Object<'_>) -> u64 {
+        match self {
+            Self::Different(count) => object.work(count),
+            Self::Repeated(count) => object.work(count).max(count as u64),
+        }
     }
 
     /// [`Self::Repeated`] more often than one command may be answered is refused.

@@ -211,7 +211,12 @@ fn propose(shared: &Shared, take: Take) {
         shared.router.propose_with(header, request, callback);
     } else {
         // Of a client of this thread: it shares an entry with others.
-        gather::propose(&shared.router, request, callback);
+        let proposal = Proposal {
+            header: None,
+            request,
+            callback,
+        };
+        gather::propose(&shared.router, proposal);
         routing::hand_over_after_this_lap();
     }
 }

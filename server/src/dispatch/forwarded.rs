@@ -10,9 +10,9 @@ use super::blocking;
 use super::clients;
 use super::eviction::{self, is_out_of_memory};
 use super::loading;
+use super::long_writes;
 use super::outcome::{self, Failure, Refusal};
 use super::pause;
-use super::payloads;
 use super::pubsub;
 use super::report;
 use super::routing::read_here;
@@ -107,11 +107,7 @@ fn run_data(shared: &Arc<Shared>, request: Request, reply: ForwardReply) {
             shared.background.spawn(async move {
                 match script::answer_forwarded(&own, &request).await {
                     Ok(Some(replies)) => reply(Ok(respond(replies, request.db))),
-                    Ok(None) => {
-                        loading::settle(&own, &request).await;
-                        eviction::settle(&own, &request).await;
-                        propose(&own, request, arrived_ns, reply);
-                    }
+                    Ok(None) => settle_and_propose(&own, request, arrived_ns, reply).await,
                     Err(error) => reply(Err(error.into())),
                 }
             });
@@ -119,18 +115,11 @@ fn run_data(shared: &Arc<Shared>, request: Request, reply: ForwardReply) {
         Ok(false)
             if loading::may_need(shared)
                 || eviction::is_behind(shared)
-                || payloads::has_large(&request) =>
+                || long_writes::may_wait(shared, &request) =>
         {
             let own = Arc::clone(shared);
             shared.background.spawn(async move {
-                let offers = payloads::prepare(&own, &request).await;
-                let reply = Box::new(move |answer| {
-                    drop(offers);
-                    reply(answer);
-                });
-                loading::settle(&own, &request).await;
-                eviction::settle(&own, &request).await;
-                propose(&own, request, arrived_ns, reply);
+                settle_and_propose(&own, request, arrived_ns, reply).await;
             });
         }
         Ok(false) => propose(shared, request, arrived_ns, reply),
@@ -167,6 +156,25 @@ fn read_at_once(shared: &Shared, request: &Request) -> Option<Bytes> {
         Ok(replies) => replies.filter(|_| shared.router.lease().is_valid()),
         Err(error) => shared.fatal(&error),
     }
+}
+
+/// Proposes a request when all is ready for it.
+async fn settle_and_propose(
+    shared: &Shared,
+    mut request: Request,
+    arrived_ns: u64,
+    mut reply: ForwardReply,
+) {
+    loading::settle(shared, &request).await;
+    eviction::settle(shared, &request).await;
+    if let Some(preparations) = long_writes::prepare(shared, &request).await {
+        preparations.ask_for_seed(&mut request.made_for);
+        reply = Box::new(move |answer| {
+            drop(preparations);
+            reply(answer);
+        });
+    }
+    propose(shared, request, arrived_ns, reply);
 }
 
 fn propose(shared: &Shared, mut request: Request, arrived_ns: u64, reply: ForwardReply) {

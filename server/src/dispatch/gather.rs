@@ -6,9 +6,7 @@
 
 use std::cell::RefCell;
 
-use storage::proto::command::Request;
-
-use crate::raftstore::{Callback, Proposal, RaftRouter};
+use crate::raftstore::{Proposal, RaftRouter};
 
 /// Bytes of commands, about a hundred small ones, that are handed to the store thread without waiting for more: it pays then
 /// that one thread persists while the other parses, unless no disk is waited for. What is less when there is nothing else to
@@ -34,15 +32,11 @@ thread_local! {
 }
 
 /// Keeps a proposal until [`hand_over`], or until there are enough.
-pub fn propose(router: &RaftRouter, request: Request, callback: Callback) {
+pub fn propose(router: &RaftRouter, proposal: Proposal) {
     let enough = GATHERED.with_borrow_mut(|gathered| {
         gathered.router.get_or_insert_with(|| router.clone());
-        gathered.bytes += request.commands.len();
-        gathered.proposals.push(Proposal {
-            header: None,
-            request,
-            callback,
-        });
+        gathered.bytes += proposal.request.commands.len();
+        gathered.proposals.push(proposal);
         let enough_bytes = match gathered.proposals.len() < MANY_PROPOSALS {
             true => ENOUGH_BYTES,
             false => ENOUGH_BYTES_OF_MANY,

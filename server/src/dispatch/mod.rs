@@ -14,6 +14,7 @@
 //! | [`routing`] | where a segment runs: here under the lease, through the log, or at the leader; holding in elections |
 //! | [`freshness`] | how old this Store's memory may be |
 //! | [`loading`] | large collections that are only on disk, loaded without the lock |
+//! | [`long_reads`], [`long_writes`] | commands that go through many elements, run without the lock |
 //! | [`pause`] | commands that wait for the end of CLIENT PAUSE |
 //! | [`clients`] | CLIENT LIST, KILL, UNBLOCK and PAUSE, among the clients of all Stores |
 //! | [`gather`] | proposals of one I/O thread, handed over together |
@@ -28,7 +29,6 @@
 //! | [`others`] | questions to other Stores beside the log |
 //! | [`pubsub`] | messages to subscribers on all Stores |
 //! | [`users`] | changes of users, on all Stores |
-//! | [`payloads`] | large payloads of RESTORE, decoded ahead |
 //! | [`upload`] | large strings, sent through the log in parts |
 //! | [`imports`] | RDB files that are loaded |
 //! | [`saves`] | RDB files that were written |
@@ -54,13 +54,14 @@ pub mod handlers;
 pub mod imports;
 pub mod lazy_expiry;
 pub mod loading;
+pub mod long_reads;
+pub mod long_writes;
 pub mod mailbox;
 pub mod members;
 pub mod notices;
 pub mod others;
 pub mod outcome;
 pub mod pause;
-pub mod payloads;
 pub mod pubsub;
 pub mod reader;
 pub mod redirect;

@@ -10,14 +10,16 @@ use storage::proto::command::{MembershipChange, RaftCmdResponse, Request};
 use tokio::sync::oneshot;
 
 use super::outcome::{Failure, Refusal};
-use super::payloads;
 use super::reader::OnDisk;
-use super::segment::{Segment, counts_keys, is_of_one_key, run_reads};
+use super::segment::{Segment, Unanswered, counts_keys, is_of_one_key, run_reads};
 use super::shared::Shared;
-use super::{eviction, freshness, gather, loading, mailbox, outcome, script, segment};
+use super::{
+    eviction, freshness, gather, loading, long_reads, long_writes, mailbox, outcome, script,
+    segment,
+};
 use crate::machine::{self, Verdict, batch};
-use crate::raftstore;
 use crate::raftstore::clock::monotonic_ns;
+use crate::raftstore::{self, Proposal};
 use crate::session::Reads;
 use crate::transport::ForwardError;
 
@@ -241,8 +243,8 @@ pub async fn read_here(shared: &Shared, request: &Request) -> Result<Bytes, raft
     Ok(replies.unwrap_or_default())
 }
 
-/// Reads on this Store's memory as it stands, while `may_read`; large collections that are only on disk are loaded first, or lent as they
-/// were at some time since this was called, if `may_lend`. None if it may not.
+/// Reads on this Store's memory as it stands; `None` unless `may_read`. Large collections that are only on disk are loaded first. With
+/// `may_be_older` a part of one may be as it was at any time since this call.
 async fn read_memory(
     shared: &Shared,
     request: &Request,
@@ -250,6 +252,7 @@ async fn read_memory(
     may_read: impl Fn() -> bool,
 ) -> Option<Bytes> {
     let (mut loads, mut gave_up) = (0, false);
+    let mut may_defer = true;
     let mut fetched = Vec::new();
     // Kept for the replies.
     let mut _headroom = None;
@@ -259,9 +262,17 @@ async fn read_memory(
             fetched: &fetched,
             as_of_fetch: may_be_older,
         };
-        match run_reads(shared, request, on_disk) {
+        match run_reads(shared, request, on_disk, may_defer && on_disk.refuse) {
             Ok(Ok(replies)) => return Some(replies),
-            Ok(Err(key)) => {
+            Ok(Err(Unanswered::TakesLong)) if !long_reads::fits_an_excerpt(request) => {
+                may_defer = false;
+            }
+            Ok(Err(Unanswered::TakesLong)) => {
+                if let Some(replies) = Box::pin(long_reads::run(shared, request)).await {
+                    return Some(replies);
+                }
+            }
+            Ok(Err(Unanswered::Needs(key))) => {
                 let loaded = loading::read_ahead(shared, &key).await;
                 fetched.extend(loaded.fetched);
                 _headroom = loaded.headroom;
@@ -289,13 +300,24 @@ pub async fn propose(
     shared: &Shared,
     request: &Request,
 ) -> Result<RaftCmdResponse, raftstore::Error> {
-    let _offers = payloads::prepare(shared, request).await;
     loading::settle(shared, request).await;
     eviction::settle(shared, request).await;
+    let (mut header, mut preparations) = (None, None);
+    if long_writes::may_wait(shared, request) {
+        preparations = Box::pin(long_writes::prepare(shared, request)).await;
+    }
+    if let Some(preparations) = &preparations {
+        preparations.ask_for_seed(&mut header);
+    }
     let (callback, answer) = mailbox::expect();
     let mut request = request.clone();
     script::note_lack(shared, &mut request);
-    gather::propose(&shared.router, request, callback);
+    let proposal = Proposal {
+        header,
+        request,
+        callback,
+    };
+    gather::propose(&shared.router, proposal);
     hand_over_after_this_lap();
     answer.await
 }

@@ -1,9 +1,12 @@
 //! Consecutive data commands of a pipeline, framed to be run or sent as one.
 
+use std::ops::Deref;
+use std::time::Duration;
+
 use bytes::{Bytes, BytesMut};
-use parking_lot::RwLockReadGuard;
 use resp::Writer;
 use storage::dataset::{Dataset, UnreadKey};
+use storage::ids::DbIndex;
 use storage::level::{self, Level};
 use storage::proto::command::Request;
 use storage::rdb;
@@ -127,6 +130,36 @@ impl Builder {
     }
 }
 
+/// Finds the commands of a pipeline that would run without the lock. Each gets a segment of its own: behind a write it would run in the entry.
+pub struct LongFinder {
+    is_on: bool,
+}
+
+/// How long it waits for the lock, once. A follower may be executing a long entry, which its clients need not wait for.
+const FINDER_PATIENCE: Duration = Duration::from_millis(10);
+
+impl LongFinder {
+    /// For a pipeline of this many commands.
+    pub fn new(shared: &Shared, commands: usize) -> Self {
+        let is_on = commands > 1 && shared.machine.may_have_large();
+        Self { is_on }
+    }
+
+    /// Whether a command is one, as far as this Store's memory tells.
+    #[inline]
+    pub fn finds(&mut self, shared: &Shared, db: DbIndex, call: Call<'_>) -> bool {
+        if !self.is_on || !call.command.takes_long(call.args) {
+            return false;
+        }
+        if call.writes() && call.command.conduct.work.is_none() {
+            return false;
+        }
+        let dataset = shared.machine.dataset().try_read_for(FINDER_PATIENCE);
+        self.is_on = dataset.is_some();
+        dataset.is_some_and(|dataset| call.is_long(dataset.view(db, dataset.now_ms())))
+    }
+}
+
 /// How a leader ends its refusal of a command that its version does not know.
 pub const NO_DATA_COMMAND: &str = " is not a data command";
 
@@ -164,7 +197,7 @@ pub fn longest(request: &Request) -> usize {
 }
 
 /// The payloads of DUMP among the arguments of a request.
-pub fn payloads(request: &Request) -> impl Iterator<Item = &[u8]> {
+fn payloads(request: &Request) -> impl Iterator<Item = &[u8]> {
     batch::iter(&request.commands).filter_map(|args| {
         let args = args.ok()?;
         let position = Call::find(&args)?.command.conduct.payload?;
@@ -198,17 +231,40 @@ pub fn is_of_one_key(request: &Request) -> bool {
     Call::find(&args).is_some_and(|call| call.command.has_one_key(&args))
 }
 
-/// Replies; or none, but a collection that has to be loaded first.
-pub type Replies = Result<Bytes, Box<UnreadKey>>;
+/// Why reads have no replies yet.
+pub enum Unanswered {
+    /// A collection has to be loaded first.
+    Needs(Box<UnreadKey>),
+    /// One of them takes too long for the lock.
+    TakesLong,
+}
 
-/// Runs a segment of reads on the Region's memory, as it stands.
+impl Unanswered {
+    /// `None` of a read that was answered.
+    pub(super) fn of(ran: Ran) -> Option<Self> {
+        match ran {
+            Ran::Answered => None,
+            Ran::Needs(key) => Some(Self::Needs(key)),
+            Ran::TakesLong => Some(Self::TakesLong),
+            Ran::MustWrite => unreachable!("a write among reads"),
+        }
+    }
+}
+
+/// The replies to reads.
+pub type Replies = Result<Bytes, Unanswered>;
+
+/// Runs a segment of reads on the Region's memory, as it stands. With `may_defer` a long one is not run.
 pub fn run_reads(
     shared: &Shared,
     request: &Request,
     on_disk: OnDisk<'_>,
+    may_defer: bool,
 ) -> storage::Result<Replies> {
     let lock = || Some(shared.machine.dataset().read());
-    let replies = run_reads_under(lock, shared, request, on_disk)?;
+    let mut reader = Reader::of(shared, request, on_disk);
+    reader.traces.may_defer = may_defer;
+    let replies = run_reads_under(lock, shared, request, reader)?;
     Ok(replies.unwrap_or_else(|| Ok(Bytes::new())))
 }
 
@@ -219,7 +275,9 @@ pub fn run_quick_reads(shared: &Shared, request: &Request) -> storage::Result<Op
         return Ok(None);
     }
     let lock = || shared.machine.dataset().try_read();
-    let replies = run_reads_under(lock, shared, request, OnDisk::REFUSED)?;
+    let mut reader = Reader::of(shared, request, OnDisk::REFUSED);
+    reader.traces.may_defer = true;
+    let replies = run_reads_under(lock, shared, request, reader)?;
     Ok(replies.and_then(Result::ok))
 }
 
@@ -246,18 +304,15 @@ pub fn run_program(shared: &Shared, request: &Request) -> (Ran, Bytes) {
     }
 }
 
-/// None if the lock was not to be had.
-fn run_reads_under<'a>(
-    lock: impl Fn() -> Option<RwLockReadGuard<'a, Dataset>>,
-    shared: &'a Shared,
+/// Runs a segment of reads on what `lock` gives. `None` if that gives nothing.
+pub(super) fn run_reads_under<D: Deref<Target = Dataset>>(
+    lock: impl Fn() -> Option<D>,
+    shared: &Shared,
     request: &Request,
-    on_disk: OnDisk<'_>,
+    mut reader: Reader<'_>,
 ) -> storage::Result<Option<Replies>> {
-    let mut reader = Reader::of(shared, request, on_disk);
     if let Some(asked) = &request.transaction {
-        let read = |dataset: RwLockReadGuard<'_, _>| {
-            transaction::read(shared, &dataset, reader, request, asked)
-        };
+        let read = |dataset: D| transaction::read(shared, &dataset, reader, request, asked);
         return lock().map(read).transpose();
     }
     let mut replies = BytesMut::new();
@@ -271,10 +326,8 @@ fn run_reads_under<'a>(
             let call = Call::find(&args)
                 .ok_or_else(|| storage::Error::corrupt("segment", "an unknown command"))?;
             let mut out = Writer::new(&mut replies, machine::protocol(request.protocol));
-            match reader.run(shared, &dataset, call, &mut out)? {
-                Ran::Answered => {}
-                Ran::Needs(key) => return Ok(Some(Err(key))),
-                _ => unreachable!("{} writes", call.command.spec.name),
+            if let Some(why) = Unanswered::of(reader.run(shared, &dataset, call, &mut out)?) {
+                return Ok(Some(Err(why)));
             }
         }
     }

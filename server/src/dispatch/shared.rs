@@ -1,7 +1,7 @@
 //! What every connection and every admin command of a Store sees.
 
 use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
-use std::sync::{Arc, OnceLock};
+use std::sync::{Arc, OnceLock, Weak};
 use std::time::Instant;
 
 use storage::engine::Engines;
@@ -16,6 +16,8 @@ use super::freshness::Freshness;
 use super::imports::Imports;
 use super::lazy_expiry::LazyExpiry;
 use super::loading::LoadTurn;
+use super::long_reads::LongReads;
+use super::long_writes::LongWrites;
 use super::pause::Pause;
 use super::pubsub::PubSub;
 use super::registry::Registry;
@@ -94,6 +96,10 @@ pub struct Shared {
     pub users_lease: UsersLease,
     /// Loads large collections without the lock.
     pub load_turn: LoadTurn,
+    /// Reads that run without the lock.
+    pub long_reads: LongReads,
+    /// Writes that are rehearsed without the lock.
+    pub long_writes: LongWrites,
     /// Scripts that may share an entry.
     pub known_scripts: script::Known,
     /// Whether memory is full and nothing may be deleted. See [`super::eviction`].
@@ -110,6 +116,7 @@ pub struct Shared {
     pub stop: watch::Sender<Stop>,
     /// The main thread's runtime, for what the threads of clients and links shall not wait for.
     pub background: Handle,
+    this: Weak<Self>,
     transport: OnceLock<Arc<Transport>>,
     random: AtomicU64,
 }
@@ -148,8 +155,11 @@ pub struct Parts {
 
 impl Shared {
     /// Puts the parts together.
-    pub fn new(parts: Parts) -> Self {
-        Self {
+    pub fn new(parts: Parts) -> Arc<Self> {
+        Arc::new_cyclic(|this| Self {
+            this: Weak::clone(this),
+            long_reads: LongReads::default(),
+            long_writes: LongWrites::default(),
             stats: Stats::new(parts.registry.entries().len()),
             cluster_enabled: parts.config.load().cluster_enabled,
             config: parts.config,
@@ -184,7 +194,12 @@ impl Shared {
             background: parts.background,
             transport: OnceLock::new(),
             random: AtomicU64::new(parts.seed),
-        }
+        })
+    }
+
+    /// The same, for another thread.
+    pub fn to_arc(&self) -> Arc<Self> {
+        self.this.upgrade().expect("the caller holds it")
     }
 
     /// Whether this Store was removed from the cluster, as it knows itself or was told.

@@ -16,13 +16,13 @@ use super::outcome::{Failure, Refusal};
 use super::reader::{self, Reader};
 use super::registry::Runs;
 use super::routing;
-use super::segment::{Builder, Replies, Segment, needs_memory};
+use super::segment::{Builder, Replies, Segment, Unanswered, needs_memory};
 use super::shared::Shared;
 use crate::commands::args::Args;
 use crate::commands::error::CommandError;
 use crate::commands::key::db_index;
 use crate::commands::spec::{Command, Flags, Group, Keys};
-use crate::machine::{self, Call, Ran, transaction};
+use crate::machine::{self, Call, transaction};
 use crate::session::{Queue, Reads, Session};
 
 /// A command that begins, ends or guards a transaction. Whoever runs connections executes it.
@@ -238,24 +238,21 @@ pub(super) fn read(
         asked,
         &mut state,
         head,
-        |(reader, replies, unread), db, args| {
-            if unread.is_some() {
+        |(reader, replies, unanswered), db, args| {
+            if unanswered.is_some() {
                 return Ok(());
             }
             let call = Call::find(args)
                 .ok_or_else(|| storage::Error::corrupt("transaction", "an unknown command"))?;
             reader.db = machine::database(db)?;
-            match reader.run(shared, dataset, call, &mut Writer::new(replies, protocol))? {
-                Ran::Answered => {}
-                Ran::Needs(key) => *unread = Some(key),
-                _ => unreachable!("{} writes", call.command.spec.name),
-            }
+            let ran = reader.run(shared, dataset, call, &mut Writer::new(replies, protocol))?;
+            *unanswered = Unanswered::of(ran);
             Ok(())
         },
     )?;
-    let (reader, replies, unread) = state;
-    if let Some(key) = unread {
-        return Ok(Err(key));
+    let (reader, replies, unanswered) = state;
+    if let Some(why) = unanswered {
+        return Ok(Err(why));
     }
     reader::leave(shared, reader.traces);
     Ok(Ok(replies.freeze()))

@@ -84,6 +84,8 @@ pub struct Traces {
     pub caller: Caller,
     /// A script calls the command.
     pub in_script: bool,
+    /// A long read ends as [`Ran::TakesLong`].
+    pub may_defer: bool,
 }
 
 /// What became of a command under the shared lock.
@@ -93,7 +95,7 @@ pub enum Ran {
     Answered,
     /// It has something to change, or may have.
     MustWrite,
-    /// It is a script that reads, and goes on for too long to be run here: see [`Call::read_for_long`].
+    /// It reads for too long to be run here. A script goes on in [`Call::read_for_long`], any other command on an excerpt.
     TakesLong,
     /// It needs all of a large collection that is only on disk, which is to be loaded first.
     Needs(Box<UnreadKey>),
@@ -151,6 +153,7 @@ impl<'a> Call<'a> {
         }
         let mut context = ReadContext::new(view, seed, lead);
         context.in_script = traces.in_script;
+        context.may_defer = traces.may_defer && !traces.in_script;
         let ran = match self.command.handler.of(self.args) {
             DataHandler::Read(handler) => {
                 let (mut cursor, mark) = (self.cursor(), out.mark());
@@ -158,6 +161,11 @@ impl<'a> Call<'a> {
                 if let Some(unread) = context.view.take_unread() {
                     out.truncate(mark);
                     return Ok(Ran::Needs(unread));
+                }
+                if context.is_deferred() {
+                    out.truncate(mark);
+                    context.view.forget_lookups();
+                    return Ok(Ran::TakesLong);
                 }
                 if traces.keeper.is_any() {
                     traces.keeper.has_read(self.keys());
@@ -270,7 +278,9 @@ impl<'a> Call<'a> {
             DataHandler::Write(handler) => {
                 let answered = answer(out, |out| {
                     let (mark, changes) = (out.mark(), txn.changes());
-                    handler(&mut WriteContext { txn }, &mut cursor, out)?;
+                    if self.command.conduct.work.is_none() || !self.replay(txn, out)? {
+                        handler(&mut WriteContext { txn }, &mut cursor, out)?;
+                    }
                     txn.note_reply(out.since(mark));
                     if let Some(effects) = around.effects {
                         let write = Write {
@@ -297,14 +307,14 @@ impl<'a> Call<'a> {
     }
 
     /// The keys that it names.
-    fn keys(&self) -> impl Iterator<Item = &'a [u8]> {
+    pub fn keys(&self) -> impl Iterator<Item = &'a [u8]> {
         let args = self.args;
         let positions = self.command.spec.keys.positions(args);
         positions.filter_map(move |at| args.get(at).copied())
     }
 
     #[inline]
-    fn cursor(&self) -> Args<'a> {
+    pub(super) fn cursor(&self) -> Args<'a> {
         match self.first {
             2 => Args::of_subcommand(self.args),
             _ => Args::new(self.args),

@@ -3,6 +3,7 @@
 //! Execution is deterministic: time and randomness come only from the entry's header. An error of this module is fatal, because a replica
 //! that cannot execute an entry must not skip it. An error of a command is its reply, and is the same on every replica.
 
+pub mod ahead;
 pub mod backlog;
 pub mod batch;
 pub mod clearing;
@@ -72,6 +73,8 @@ pub struct Machine {
     dataset: Arc<RwLock<Dataset>>,
     /// Keys may be only on disk. As of the last slice of upkeep.
     cold: Arc<AtomicBool>,
+    /// See [`Dataset::may_have_large`].
+    large: Arc<AtomicBool>,
     /// The greatest level that was seen in force.
     level: Arc<AtomicU32>,
     outstanding: Arc<Outstanding>,
@@ -99,6 +102,7 @@ impl Machine {
             has_primary: Arc::new(has_primary.into()),
             backlog: Arc::default(),
             cold: Arc::new(AtomicBool::new(true)),
+            large: Arc::default(),
             level: Arc::default(),
             outstanding: Arc::default(),
             pressure: Arc::default(),
@@ -248,6 +252,22 @@ impl Machine {
     /// For who holds the lock and has dropped objects or loaded some.
     pub fn note_cold(&self, dataset: &Dataset) {
         self.cold.store(dataset.has_cold_keys(), Ordering::Relaxed);
+        self.note_large(dataset);
+    }
+
+    /// Whether any command may take long. Takes no lock.
+    #[inline]
+    pub fn may_have_large(&self) -> bool {
+        self.large.load(Ordering::Relaxed)
+    }
+
+    /// For who holds the lock and has added elements.
+    #[inline]
+    fn note_large(&self, dataset: &Dataset) {
+        if dataset.may_have_large() != self.may_have_large() {
+            self.large
+                .store(dataset.may_have_large(), Ordering::Relaxed);
+        }
     }
 
     /// Whether the Region copies a Redis server, so that clients may not write. Takes no lock.
@@ -357,6 +377,7 @@ impl Machine {
             },
         }
         .run(&entry.requests)?;
+        self.note_large(dataset);
         if let Some(effects) = effects {
             self.backlog.append(index, effects.into_inner().finish());
         }

@@ -23,7 +23,7 @@ use crate::dispatch::outcome::Failure;
 use crate::dispatch::pause::Mode;
 use crate::dispatch::reader::{self, OnDisk, Reader};
 use crate::dispatch::registry::{Entry, Runs};
-use crate::dispatch::segment::{Builder, READS_PER_LOCK, Segment};
+use crate::dispatch::segment::{Builder, LongFinder, READS_PER_LOCK, Segment};
 use crate::dispatch::{
     AdminCall, AdminCommand, SessionCommand, Shared, TransactionCommand, browser, gates, loading,
     outcome, pause, routing, script, transaction, upload, users,
@@ -120,7 +120,7 @@ impl<'c> Round<'c> {
         let mut chosen = None;
         // Whether the leader has confirmed the users for the present command, or why it has not.
         let (mut is_confirmed, mut no_leader) = (false, None);
-        let shared = self.shared;
+        let (shared, from) = (self.shared, at);
         self.tally.restart();
         while at < self.pipeline.len() && !self.session.closing && self.out.len() < FLUSH_BYTES {
             let are_current = std::mem::take(&mut is_confirmed)
@@ -205,7 +205,10 @@ impl<'c> Round<'c> {
                         _headroom = loaded.headroom;
                         continue;
                     }
-                    if takes_long {
+                    if takes_long && at > from {
+                        // What is answered already does not wait.
+                        break;
+                    } else if takes_long {
                         at = Box::pin(self.run_long(shared, at, rest)).await;
                     } else if !rest.is_empty() {
                         at = self.run_segment(shared, at, rest).await;
@@ -332,6 +335,7 @@ impl<'c> Round<'c> {
         let no_touch = self.session.no_touch();
         let mut reader = Reader::new(shared, self.session.db, no_touch, on_disk);
         reader.traces.caller = Caller::new(shared.machine.users(), &self.session.login.user);
+        reader.traces.may_defer = true;
         if self.session.tracks.keeps_copies() {
             reader.traces.keeper = shared.machine.keeper(self.session.client.id);
         }
@@ -426,9 +430,19 @@ impl<'c> Round<'c> {
             );
             routing::response_of(errors.freeze())
         });
-        self.out.extend_from_slice(&response.replies);
-        for (&id, reply) in ids.iter().zip(replies::iter(&response.replies)) {
-            self.push_reply(id, reply);
+        match ids {
+            &[id] => self.push_reply(id, &response.replies),
+            ids => {
+                for (&id, reply) in ids.iter().zip(replies::iter(&response.replies)) {
+                    self.push_reply(id, reply);
+                }
+            }
+        }
+        if mark == 0 && response.replies.len() > FLUSH_BYTES {
+            // A copy of a long reply would hold up the other connections of this thread.
+            *self.out = response.replies.into();
+        } else {
+            self.out.extend_from_slice(&response.replies);
         }
         let batch = self.tally.lap_of_segment(reads_only, response.times);
         self.count_from(&batch, from);
@@ -448,7 +462,7 @@ impl<'c> Round<'c> {
         read.ok().flatten()
     }
 
-    /// Runs the first of these, a script that reads for long; answers where to go on.
+    /// Runs the first of these, which reads for long; answers where to go on.
     async fn run_long(
         &mut self,
         shared: &Arc<Shared>,
@@ -463,6 +477,11 @@ impl<'c> Round<'c> {
         let mut builder = Builder::expecting(1, false);
         builder.push(first.command, &first.args);
         let segment = builder.finish(self.session);
+        if !first.call().runs_script() {
+            self.show_requests(at..at + 1);
+            let ran = routing::run(shared, &segment, self.session.reads()).await;
+            return self.finish_segment(ran, &[id], true, at);
+        }
         let Ok(Some(reply)) = script::read_for_long(shared, &segment.request).await else {
             // It has something to write; or this Store leads no more.
             return self.run_segment(shared, at, passed).await;
@@ -487,6 +506,7 @@ impl<'c> Round<'c> {
         let mut ids = SmallVec::new();
         // SCRIPT and FUNCTION decide what the scripts behind them are.
         let mut names_change = false;
+        let mut long = LongFinder::new(shared, self.pipeline.len() - from);
         let mut passed = passed.into_iter();
         for at in from..self.pipeline.len() {
             let next = match passed.next() {
@@ -514,12 +534,19 @@ impl<'c> Round<'c> {
             if alone || builder.is_full_for(&next.args) {
                 break;
             }
+            let is_long = long.finds(shared, self.session.db, next.call());
+            if is_long && at > from {
+                break;
+            }
             if next.entry.spec.group == Group::Scripting && !next.call().runs_script() {
                 shared.known_scripts.forget();
                 names_change = true;
             }
             builder.push(next.command, &next.args);
             ids.push(next.entry.id);
+            if is_long {
+                break;
+            }
         }
         let segment = builder.finish(self.session);
         (segment, ids)
@@ -657,7 +684,7 @@ struct Done<'r, 'p> {
     rest: Row<'r, 'p>,
     /// The next one needs all of a large collection which is only on disk.
     cold: Option<Box<UnreadKey>>,
-    /// The first of `rest` is a script that reads for long.
+    /// The first of `rest` reads for long.
     takes_long: bool,
 }
 

@@ -169,6 +169,11 @@ impl ApplyTask {
     pub fn execute(self, machine: &Machine) -> storage::Result<Option<Applied>> {
         let mut applied = None;
         for entry in self.entries {
+            // The leader has prepared its own entries.
+            let _prepared = match entry.takes_long() && entry.callbacks.is_empty() {
+                true => Some(machine.prepare_entry(&entry.entry.data)?),
+                false => None,
+            };
             // Readers may come in between.
             let mut dataset = machine.change();
             applied = Some(entry.execute(&mut dataset, machine)?);

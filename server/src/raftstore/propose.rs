@@ -32,7 +32,7 @@ const HEADER_BYTES: usize = 128;
 /// One connection's batch, waiting to be proposed.
 pub struct Proposal {
     /// For which Region, epoch and term it was made, if that matters; fields that are 0 or absent are not checked, those of the
-    /// epoch neither.
+    /// epoch neither. A request with a seed begins an entry with that seed.
     pub header: Option<Box<RequestHeader>>,
     /// The commands.
     pub request: Request,
@@ -103,6 +103,8 @@ struct Coalesced {
     bytes: usize,
     /// Counted only while keys are on disk.
     arguments: usize,
+    /// The first request was rehearsed with this seed.
+    seed: Option<u64>,
 }
 
 impl Peer {
@@ -181,11 +183,14 @@ impl Peer {
             true => batch::count_arguments(&request.commands),
             false => 0,
         };
-        if coalesced.bytes + bytes > MAX_ENTRY_BYTES
+        let seed = header.map(|header| header.seed).filter(|seed| *seed != 0);
+        if seed.is_some()
+            || coalesced.bytes + bytes > MAX_ENTRY_BYTES
             || coalesced.arguments + arguments > batch::MAX_COLD_ARGUMENTS
         {
             self.propose_entry(std::mem::take(coalesced), None, now);
         }
+        coalesced.seed = coalesced.seed.or(seed);
         coalesced.bytes += bytes;
         coalesced.arguments += arguments;
         coalesced.requests.push(request);
@@ -255,7 +260,8 @@ impl Peer {
         } else {
             Vec::new()
         };
-        let header = self.stamp(index, now);
+        let mut header = self.stamp(index, now);
+        header.seed = coalesced.seed.unwrap_or(header.seed);
         let lead = Lead::new(header.now_ms, header.ahead_ms);
         if lead.is_some() {
             for request in &mut coalesced.requests {

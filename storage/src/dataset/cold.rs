@@ -197,6 +197,7 @@ impl Dataset {
         object: Collected,
         expire_at_ms: Option<u64>,
     ) {
+        self.note_size(&object);
         let value = Value::Collected { place, object };
         let entry = Entry::large(
             at.hash,

@@ -157,7 +157,26 @@ collected! {
     String, Pieces, StringValue;
 }
 
+/// Going through this many bytes is as much work as one small element.
+const BYTES_PER_WORK: usize = 512;
+
 impl Collected {
+    /// See [`super::Object::work`].
+    pub(super) fn work(&self, elements: usize) -> u64 {
+        if let Some(string) = StringValue::large(self).map(StringValue::large_ref) {
+            return (elements.min(string.len()) / BYTES_PER_WORK) as u64;
+        }
+        let len = self.len().max(1);
+        let elements = elements.min(len);
+        let bytes = self.memory_bytes() / len * elements;
+        elements.max(bytes / BYTES_PER_WORK) as u64
+    }
+
+    /// The collection itself if nobody else holds it, or else a copy.
+    pub(super) fn own(shared: Arc<Self>) -> Self {
+        Arc::try_unwrap(shared).unwrap_or_else(|shared| shared.duplicate())
+    }
+
     /// A set.
     pub(super) fn set(&self) -> Option<SetRef<'_>> {
         Set::large(self).map(Set::large_ref)

@@ -62,6 +62,11 @@ pub(super) enum Value {
         place: ElementPlace,
         object: Collected,
     },
+    /// The same, which an excerpt may hold too. An edit copies it if one still does.
+    Shared {
+        place: ElementPlace,
+        object: Arc<Collected>,
+    },
     /// A collection that is being edited.
     Taken,
 }
@@ -142,7 +147,7 @@ impl Entry {
                     };
                     Some(Self::large(hash, key, value, large.expire_at_ms, access))
                 }
-                Value::Collected { .. } | Value::Taken => None,
+                Value::Collected { .. } | Value::Shared { .. } | Value::Taken => None,
             },
         }
     }
@@ -202,6 +207,7 @@ impl Entry {
                     ..
                 } => flat(bytes),
                 Value::Collected { object, .. } => object.hash(),
+                Value::Shared { object, .. } => object.hash(),
                 _ => None,
             },
         }
@@ -213,6 +219,7 @@ impl Entry {
             Self::Large(large) => match &large.value {
                 Value::Flat { kind, .. } => *kind,
                 Value::Collected { object, .. } => object.kind(),
+                Value::Shared { object, .. } => object.kind(),
                 Value::Taken => Kind::String,
             },
         }
@@ -224,6 +231,7 @@ impl Entry {
             Self::Large(large) => match &large.value {
                 Value::Flat { encoding, .. } => *encoding,
                 Value::Collected { object, .. } => object.encoding(),
+                Value::Shared { object, .. } => object.encoding(),
                 Value::Taken => Encoding::Raw,
             },
         }
@@ -249,7 +257,7 @@ impl Entry {
             Self::Packed(packed) => packed.value(),
             Self::Large(large) => match &large.value {
                 Value::Flat { bytes, .. } => bytes,
-                Value::Collected { .. } | Value::Taken => &[],
+                Value::Collected { .. } | Value::Shared { .. } | Value::Taken => &[],
             },
         }
     }
@@ -260,7 +268,7 @@ impl Entry {
             Self::Packed(_) => None,
             Self::Large(large) => match &large.value {
                 Value::Flat { bytes, .. } => Some(Arc::clone(bytes)),
-                Value::Collected { .. } | Value::Taken => None,
+                Value::Collected { .. } | Value::Shared { .. } | Value::Taken => None,
             },
         }
     }
@@ -271,20 +279,30 @@ impl Entry {
         match self {
             Self::Large(large) => match &large.value {
                 Value::Collected { place, object } => Some((*place, object)),
+                Value::Shared { place, object } => Some((*place, object)),
                 Value::Flat { .. } | Value::Taken => None,
             },
             Self::Packed(_) => None,
         }
     }
 
-    /// A large collection, to be changed.
-    pub(super) fn collected_mut(&mut self) -> Option<(&mut ElementPlace, &mut Collected)> {
+    /// A large collection, to be changed. `None` of a shared one, which has not changed since it was shared.
+    pub(super) fn collected_mut(&mut self) -> Option<(ElementPlace, &mut Collected)> {
         match self {
             Self::Large(large) => match &mut large.value {
-                Value::Collected { place, object } => Some((place, object)),
-                Value::Flat { .. } | Value::Taken => None,
+                Value::Collected { place, object } => Some((*place, object)),
+                Value::Flat { .. } | Value::Shared { .. } | Value::Taken => None,
             },
             Self::Packed(_) => None,
+        }
+    }
+
+    /// Notes that the elements of a large collection have new records.
+    pub(super) fn set_place(&mut self, new: ElementPlace) {
+        if let Self::Large(large) = self
+            && let Value::Collected { place, .. } | Value::Shared { place, .. } = &mut large.value
+        {
+            *place = new;
         }
     }
 
@@ -293,10 +311,48 @@ impl Entry {
         match self {
             Self::Large(large) => match std::mem::replace(&mut large.value, Value::Taken) {
                 Value::Collected { object, .. } => Some(object),
+                Value::Shared { object, .. } => Some(Collected::own(object)),
                 value @ (Value::Flat { .. } | Value::Taken) => {
                     large.value = value;
                     None
                 }
+            },
+            Self::Packed(_) => None,
+        }
+    }
+
+    /// A second entry with the same key and value. It takes constant time: the two share a large value.
+    pub(super) fn share(&mut self) -> Option<Self> {
+        let (hash, access) = (self.hash(), self.access().clone());
+        let Self::Large(large) = self else {
+            return self.with_key(hash, self.key(), access);
+        };
+        large.value = match std::mem::replace(&mut large.value, Value::Taken) {
+            Value::Collected { place, object } => Value::Shared {
+                place,
+                object: Arc::new(object),
+            },
+            value => value,
+        };
+        let Value::Shared { place, object } = &large.value else {
+            return self.with_key(hash, self.key(), access);
+        };
+        let value = Value::Shared {
+            place: *place,
+            object: Arc::clone(object),
+        };
+        let expire_at_ms = large.expire_at_ms;
+        Some(Self::large(hash, &large.key, value, expire_at_ms, access))
+    }
+
+    /// A large collection that another entry still shares.
+    pub(super) fn shared(&self) -> Option<(ElementPlace, &Arc<Collected>)> {
+        match self {
+            Self::Large(large) => match &large.value {
+                Value::Shared { place, object } if Arc::strong_count(object) > 1 => {
+                    Some((*place, object))
+                }
+                _ => None,
             },
             Self::Packed(_) => None,
         }
@@ -314,7 +370,7 @@ impl Entry {
             }
             Self::Large(large) => match &mut large.value {
                 Value::Flat { bytes, .. } => std::mem::take(Arc::make_mut(bytes)),
-                Value::Collected { .. } | Value::Taken => Vec::new(),
+                Value::Collected { .. } | Value::Shared { .. } | Value::Taken => Vec::new(),
             },
         }
     }
@@ -421,6 +477,7 @@ impl Entry {
                         size_of::<Vec<u8>>() + 2 * size_of::<usize>() + bytes.capacity()
                     }
                     Value::Collected { object, .. } => object.memory_bytes(),
+                    Value::Shared { object, .. } => object.memory_bytes(),
                     Value::Taken => 0,
                 };
                 size_of::<Large>() + large.key.len() + value

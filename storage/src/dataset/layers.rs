@@ -102,6 +102,12 @@ impl Dataset {
         }
     }
 
+    /// Whether a pending copy may be made of this collection.
+    pub(super) fn may_be_source(&self, place: ElementPlace) -> bool {
+        let copy = self.layers(place.db).pending_copy(place);
+        copy.is_none_or(PendingCopy::may_be_source)
+    }
+
     /// The same as [`Self::snapshot_elements`], and quick even if the collection was just written.
     pub(super) fn share_elements(&mut self, place: ElementPlace) -> Arc<Snapshot> {
         self.database_mut(place.db).write_set.prepare_export(place);

@@ -3,21 +3,28 @@
 //! The loader reads a snapshot, while commands go on working on parts. It then reads the elements again that changed meanwhile, in batches.
 //! It takes the lock for the last batch only.
 //!
-//! A collection is loaded when a command needs all of it, when it is used often, or after a start if memory has room.
+//! A collection is loaded when a command needs all of it, when it is used often, or after a start if memory has room. A collection that
+//! is written while an excerpt shares it comes back the same way. Its loader copies the shared one, and reads only the changes.
 
 use std::collections::VecDeque;
+use std::sync::Arc;
 
 use bytes::Bytes;
 
 use super::Dataset;
 use super::collection::Collected;
+use super::entry::Entry;
 use super::object::is_expired;
 use super::part::{ELEMENT_BYTES, Focus, LOADED_MAX_ELEMENTS, Point, Selection};
-use super::record::{self, ELEMENTS_PREFIX_BYTES, PhysicalDb, RecordKey, Stored, elements_of};
+use super::position::Position;
+use super::record::{
+    self, ELEMENTS_PREFIX_BYTES, ElementPlace, PhysicalDb, RecordKey, Stored, elements_of,
+};
 use super::snapshot::CollectionSnapshot;
 use super::write_set::Followed;
-use crate::Result;
-use crate::ids::DbIndex;
+use crate::ids::{DbIndex, LogIndex};
+use crate::types::Kind;
+use crate::{Result, level};
 
 /// A collection above `maxmemory` divided by this stays on disk, however much it is used.
 pub(super) const LOADED_PARTS: u64 = 8;
@@ -30,6 +37,8 @@ const PROGRESS_BYTES: u64 = 256 << 10;
 #[derive(Default)]
 pub(super) struct Loads {
     due: VecDeque<(PhysicalDb, Box<[u8]>)>,
+    /// Copies of shared collections. Their changes are followed already.
+    copies: VecDeque<Load>,
     begun: u64,
 }
 
@@ -49,13 +58,26 @@ pub struct LoadId {
 
 /// A large collection that is to be loaded.
 pub struct Load {
+    subject: Subject,
+    source: Source,
+}
+
+/// Which collection is loaded.
+struct Subject {
     id: LoadId,
-    collection: CollectionSnapshot,
+    key: Box<[u8]>,
+    place: ElementPlace,
+}
+
+/// The collection as it was when its load began.
+enum Source {
+    Records(Box<CollectionSnapshot>),
+    Shared(Arc<Collected>),
 }
 
 /// A large collection that was read, on its way into memory.
 pub struct Loaded {
-    load: Load,
+    subject: Subject,
     object: Collected,
 }
 
@@ -75,26 +97,39 @@ pub struct Changes(Vec<(Bytes, Option<Bytes>)>);
 impl Load {
     /// To be told to [`Dataset::end_load`] if it cannot be read.
     pub fn id(&self) -> LoadId {
-        self.id
+        self.subject.id
     }
 
     /// Reads it. A million elements take about a second. `progress` is told how many bytes of elements were read so far, after every 256 KB.
     pub fn read(self, mut progress: impl FnMut(u64)) -> Result<Loaded> {
-        let stored = &self.collection.stored;
-        let (mut read, mut told) = (0, 0);
-        let reader = self.collection.reader();
-        let mut elements = reader.elements_from(0).inspect(|element| {
-            let bytes = |(key, value): &(Bytes, Bytes)| (key.len() + value.len()) as u64;
-            read += element.as_ref().map_or(0, bytes);
-            if read - told >= PROGRESS_BYTES {
-                told = read;
-                progress(read);
+        let Self { subject, source } = self;
+        let object = match source {
+            Source::Records(collection) => read_records(&collection, progress)?,
+            Source::Shared(shared) => {
+                progress(shared.memory_bytes() as u64);
+                Collected::own(shared)
             }
-        });
-        let object = Collected::load(stored.kind, stored.meta()?, &mut elements)?;
-        drop(elements);
-        Ok(Loaded { load: self, object })
+        };
+        Ok(Loaded { subject, object })
     }
+}
+
+fn read_records(
+    collection: &CollectionSnapshot,
+    mut progress: impl FnMut(u64),
+) -> Result<Collected> {
+    let stored = &collection.stored;
+    let (mut read, mut told) = (0, 0);
+    let reader = collection.reader();
+    let mut elements = reader.elements_from(0).inspect(|element| {
+        let bytes = |(key, value): &(Bytes, Bytes)| (key.len() + value.len()) as u64;
+        read += element.as_ref().map_or(0, bytes);
+        if read - told >= PROGRESS_BYTES {
+            told = read;
+            progress(read);
+        }
+    });
+    Collected::load(stored.kind, stored.meta()?, &mut elements)
 }
 
 impl Loaded {
@@ -180,12 +215,46 @@ impl Dataset {
         let (place, _) = stored.elements(db, slot)?;
         self.database_mut(db).write_set.prepare_export(place);
         let collection = self.collection_snapshot(db, slot, key, stored)?;
+        Ok(self.follow(key, place, Source::Records(Box::new(collection))))
+    }
+
+    /// Notes from now on which elements change.
+    fn follow(&mut self, key: &[u8], place: ElementPlace, source: Source) -> Load {
         self.loads.begun += 1;
-        let number = self.loads.begun;
-        let followed = Followed::new(number, collection.place.prefix());
+        let (db, number) = (place.db, self.loads.begun);
+        let followed = Followed::new(number, place.prefix());
         self.database_mut(db).write_set.follow([followed]);
-        let id = LoadId { db, number };
-        Ok(Load { id, collection })
+        let subject = Subject {
+            id: LoadId { db, number },
+            key: key.into(),
+            place,
+        };
+        Load { subject, source }
+    }
+
+    /// Whether an excerpt shares the collection at `key`, and a copy takes too long for the lock. Copies of a string share its pieces.
+    pub(super) fn is_slow_to_copy(&self, db: PhysicalDb, at: Position, key: &[u8]) -> bool {
+        let shared = self.database(db).find(at, key).and_then(Entry::shared);
+        // The loader's copy has its elements in another order, which entries show below this level.
+        let shared = shared.filter(|_| self.level() >= level::COMMON_ORDER);
+        shared.is_some_and(|(_, object)| {
+            object.kind() != Kind::String && self.is_long(object.work(usize::MAX))
+        })
+    }
+
+    /// Drops a shared collection from memory, and has the loader bring a copy back. Commands work on parts until then.
+    pub(super) fn copy_later(&mut self, db: PhysicalDb, at: Position, key: &[u8]) {
+        let shared = self.database(db).find(at, key).and_then(Entry::shared);
+        let Some((place, object)) = shared else {
+            return;
+        };
+        let load = self.follow(key, place, Source::Shared(Arc::clone(object)));
+        self.loads.copies.push_back(load);
+        let record_key = RecordKey::new(&self.hasher, db, at, key).to_vec();
+        let index = LogIndex(self.applied.applied_index);
+        let database = self.database_mut(db);
+        database.take(at, key);
+        database.unsaved_cold_keys.insert(record_key, index);
     }
 
     /// A collection is to be loaded that nobody waits for.
@@ -206,6 +275,9 @@ impl Dataset {
 
     /// Begins the next load that nobody waits for, if there is one and memory has room.
     pub fn next_load(&mut self) -> Result<Option<Load>> {
+        if let Some(copy) = self.loads.copies.pop_front() {
+            return Ok(Some(copy));
+        }
         while let Some((db, key)) = self.loads.due.pop_front() {
             let at = self.hasher.position(&key);
             if self.database(db).find(at, &key).is_some() {
@@ -223,8 +295,11 @@ impl Dataset {
 
     /// Takes a collection into memory, or tells what has changed in it since its load began.
     pub fn admit_loaded(&mut self, loaded: Loaded) -> Result<Admission> {
-        let Loaded { load, mut object } = loaded;
-        let (id, place) = (load.id, load.collection.place);
+        let Loaded {
+            subject,
+            mut object,
+        } = loaded;
+        let (id, place) = (subject.id, subject.place);
         // Another memory may have taken the place of the one in which it has begun.
         let followed = self.database_mut(id.db).write_set.followed(id.number);
         let Some(followed) = followed.filter(|followed| !followed.is_lost()) else {
@@ -249,11 +324,11 @@ impl Dataset {
             changes.0.push((Bytes::from(key.into_vec()), newest));
         }
         if is_behind {
-            let loaded = Box::new(Loaded { load, object });
+            let loaded = Box::new(Loaded { subject, object });
             return Ok(Admission::Behind(loaded, changes));
         }
         self.end_load(id);
-        let key = &load.collection.key;
+        let key = &subject.key;
         let at = self.hasher.position(key);
         let now = self.read_cold(id.db, &RecordKey::new(&self.hasher, id.db, at, key))?;
         let is_cold = self.database(id.db).find(at, key).is_none();

@@ -29,7 +29,8 @@
 //! | the newest record | `layers`, with `merge` and `run` |
 //! | keys on disk | `cold` (read, load, drop), `walk` (SCAN's order), `sweep` (expired ones) |
 //! | collections on disk, under the lock | `part` |
-//! | collections, without the lock | `loading` (whole), `fetching` (a part for one reader), `snapshot`, `prepared` (for RESTORE) |
+//! | collections, without the lock | `loading` (whole), `fetching` (a part for one reader), `snapshot` |
+//! | commands without the lock | `excerpt` (reads), `rehearsal` (writes), `prepared` (RESTORE), `offers` |
 //! | limits of memory | `evict`, `headroom` |
 //! | commands | `view` (reads), `txn` (writes), `object`, `warm` (prefetching), `programs` (scripts), `users`, `primary` (REPLICAOF) |
 //! | observers | `watch`, `changed`, `check` (digests), `stats` |
@@ -46,6 +47,7 @@ mod counts;
 mod database;
 mod entry;
 mod evict;
+mod excerpt;
 mod expiry;
 mod fetching;
 mod headroom;
@@ -53,12 +55,14 @@ mod layers;
 mod loading;
 mod merge;
 mod object;
+mod offers;
 mod part;
 mod position;
 mod prepared;
 mod primary;
 mod programs;
 mod record;
+mod rehearsal;
 mod run;
 mod snapshot;
 mod stats;
@@ -85,6 +89,7 @@ pub use checkpoint::{Checkpoint, CheckpointDone, Obsolete};
 pub use cleanup::{Cleanup, CleanupDone};
 pub use database::Garbage;
 pub use evict::{Chooser, EvictionPolicy, Victim};
+pub use excerpt::Excerpt;
 pub use fetching::{Fetch, Fetched, UnreadKey};
 pub use headroom::Headroom;
 pub use loading::{Admission, Changes, Load, LoadId, Loaded};
@@ -96,6 +101,7 @@ pub use part::{
 pub use position::slot_of;
 pub use prepared::{Offer, Preparation, PreparedValue};
 pub use programs::{Digest, Program, Programs};
+pub use rehearsal::{Rehearsal, Rehearsed, Target};
 pub use stats::DatasetStats;
 pub use sweep::{SweepCursor, Swept};
 pub use txn::{Event, Expiry, MISSED, Removal, Txn};
@@ -124,6 +130,8 @@ pub struct DatasetOptions {
     pub eviction: EvictionPolicy,
     /// Large collections of fewer elements are read under the lock when a command needs all of one. Others should not wait for more.
     pub preload_from_elements: u64,
+    /// A command with more [work](Object::work) runs on an [`Excerpt`].
+    pub longest_work: u64,
     /// Seeds the hash of keys. The same on all replicas, for the life of the Region.
     pub hash_seed: [u8; 16],
 }
@@ -143,6 +151,11 @@ pub struct Dataset {
     headroom: Arc<AtomicU64>,
     /// See [`DatasetOptions`].
     preload_from_elements: u64,
+    longest_work: u64,
+    /// A collection of `preload_from_elements` or more has been in memory.
+    has_large: bool,
+    /// Each excerpt holds a clone.
+    excerpts: Arc<()>,
     eviction: evict::Eviction,
     loads: loading::Loads,
     /// The physical database of each logical one.
@@ -173,7 +186,8 @@ pub struct Dataset {
     has_new_users: bool,
     primary: Option<Primary>,
     uploads: uploads::Uploads,
-    prepared: Arc<prepared::Offers>,
+    prepared: Arc<offers::Offers<Offer>>,
+    rehearsed: Arc<offers::Offers<Rehearsed>>,
     watchers: Arc<watch::Watchers>,
     counters: stats::Counters,
 }
@@ -194,6 +208,7 @@ impl Dataset {
         dataset.source = Some(engine);
         dataset.maxmemory_bytes = options.maxmemory_bytes;
         dataset.preload_from_elements = options.preload_from_elements;
+        dataset.longest_work = options.longest_work;
         dataset.set_eviction_policy(options.eviction);
         Ok(dataset)
     }
@@ -228,6 +243,9 @@ impl Dataset {
             data_budget_bytes: u64::MAX,
             headroom: Arc::default(),
             preload_from_elements: 0,
+            longest_work: u64::MAX,
+            has_large: false,
+            excerpts: Arc::default(),
             eviction: evict::Eviction::default(),
             loads: loading::Loads::default(),
             mapping: std::array::from_fn(|number| record::PhysicalDb(number as u8)),
@@ -253,6 +271,7 @@ impl Dataset {
             primary: None,
             uploads: uploads::Uploads::new(),
             prepared: Arc::default(),
+            rehearsed: Arc::default(),
             watchers: Arc::default(),
             counters: stats::Counters::default(),
         };

@@ -144,6 +144,24 @@ impl<'a> Object<'a> {
         }
     }
 
+    /// The work of going through up to `elements` of its elements, or bytes of a string. A small element counts 1, and a long one more.
+    /// Only large values in memory count: all others are bounded by their limits.
+    #[inline]
+    pub fn work(&self, elements: usize) -> u64 {
+        match &self.source {
+            Source::Memory(entry) => entry
+                .collected()
+                .map_or(0, |(_, object)| object.work(elements)),
+            Source::Disk(_) => 0,
+        }
+    }
+
+    /// The work of going through all of it.
+    #[inline]
+    pub fn all_work(&self) -> u64 {
+        self.work(usize::MAX)
+    }
+
     /// The collection; none of any other type.
     #[inline]
     fn collection<C: IsCollected>(&self) -> Option<C::Ref<'_>> {
@@ -191,6 +209,12 @@ impl<'a> Object<'a> {
             }),
             Source::Disk(found) => found.stored.field_expiries_ms(),
         }
+    }
+
+    /// When the key or one of its fields expires first.
+    pub(super) fn first_expiry_ms(&self) -> Option<u64> {
+        let (next_field, _) = self.field_expiries_ms();
+        self.expire_at_ms().into_iter().chain(next_field).min()
     }
 
     /// The members of a set; none of any other type.

@@ -3,7 +3,7 @@
 //! Decoding a payload of a million elements takes about a second. The leader does it first, without the lock, on an empty data set of its
 //! own. RESTORE then takes the finished collection. A replica that has nothing prepared decodes the payload itself, with the same result.
 
-use std::sync::{Arc, Weak};
+use std::sync::Arc;
 
 use bytes::Bytes;
 use parking_lot::Mutex;
@@ -11,9 +11,9 @@ use parking_lot::Mutex;
 use super::Dataset;
 use super::collection::Collected;
 use super::copies::Snapshot;
+use super::offers::Offers;
 use super::txn::Txn;
 use crate::Result;
-use crate::engine::memory::MemoryEngine;
 use crate::ids::{DbIndex, LogIndex, Term};
 use crate::level::Level;
 use crate::types::Limits;
@@ -35,22 +35,16 @@ pub struct Offer {
     value: Mutex<Option<PreparedValue>>,
 }
 
-/// The offers of requests on their way through the log.
-#[derive(Default)]
-pub(super) struct Offers(Mutex<Vec<Weak<Offer>>>);
-
 /// Builds one value, on any thread.
 pub struct Preparation {
     scratch: Dataset,
-    offers: Arc<Offers>,
+    offers: Arc<Offers<Offer>>,
 }
 
 impl Dataset {
     /// Begins to prepare a value for this data set.
     pub fn preparation(&self) -> Result<Preparation> {
-        let mut scratch = Self::read(self.region, MemoryEngine::new(), self.hasher.clone())?;
-        scratch.applied.level = self.applied.level;
-        let offers = Arc::clone(&self.prepared);
+        let (scratch, offers) = (self.scratch()?, Arc::clone(&self.prepared));
         Ok(Preparation { scratch, offers })
     }
 }
@@ -64,7 +58,8 @@ impl Preparation {
         limits: Limits,
         store: impl FnOnce(&mut Txn<'_>, &[u8]) -> Result<()>,
     ) -> Result<Option<Arc<Offer>>> {
-        let mut txn = self.scratch.begin(LogIndex(1), Term(0), 0, 0);
+        let index = LogIndex(self.scratch.applied.applied_index).next();
+        let mut txn = self.scratch.begin(index, Term(0), 0, 0);
         txn.set_limits(limits);
         let (limits, level) = (*txn.limits(), txn.level());
         store(&mut txn, KEY)?;
@@ -73,16 +68,12 @@ impl Preparation {
             return Ok(None);
         };
         let value = Mutex::new(Some(value));
-        let offer = Arc::new(Offer {
+        Ok(Some(self.offers.add(Offer {
             payload,
             limits,
             level,
             value,
-        });
-        let mut offers = self.offers.0.lock();
-        offers.retain(|offer| offer.strong_count() > 0);
-        offers.push(Arc::downgrade(&offer));
-        Ok(Some(offer))
+        })))
     }
 
     fn take_value(&mut self) -> Option<PreparedValue> {
@@ -101,11 +92,10 @@ impl Txn<'_> {
     /// Takes the value that was prepared from `payload` under the limits and the level of this entry.
     pub fn take_prepared(&mut self, payload: &[u8]) -> Option<PreparedValue> {
         let wanted = (self.level(), self.limits(), payload);
-        let offers = self.dataset().prepared.0.lock();
-        let offers = offers.iter().filter_map(Weak::upgrade);
-        offers
-            .filter(|offer| (offer.level, &offer.limits, &offer.payload[..]) == wanted)
-            .find_map(|offer| offer.value.lock().take())
+        self.dataset().prepared.find_map(|offer| {
+            let fits = (offer.level, &offer.limits, &offer.payload[..]) == wanted;
+            offer.value.lock().take_if(|_| fits)
+        })
     }
 }
 

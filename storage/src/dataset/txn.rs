@@ -481,7 +481,7 @@ impl<'a> Txn<'a> {
 
     /// Notes the event of a key that did not exist.
     #[inline]
-    fn note_new(&mut self, db: PhysicalDb, key: &[u8]) {
+    pub(super) fn note_new(&mut self, db: PhysicalDb, key: &[u8]) {
         let logical = self.logical(db);
         self.note_event("new", logical, key);
     }
@@ -510,7 +510,13 @@ impl<'a> Txn<'a> {
 
     /// Notes a change of a key in any database for those who watch it or keep a copy. Not for what expires: see [`super::watch`].
     #[inline]
-    fn note_change(&mut self, db: PhysicalDb, at: Position, key: &[u8], happened: Happened) {
+    pub(super) fn note_change(
+        &mut self,
+        db: PhysicalDb,
+        at: Position,
+        key: &[u8],
+        happened: Happened,
+    ) {
         let logical = self.logical(db);
         if logical.is_staging() {
             return;

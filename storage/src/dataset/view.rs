@@ -139,6 +139,12 @@ impl<'a> View<'a> {
         view
     }
 
+    /// The lookups so far do not count as hits or misses: the command will run again.
+    pub fn forget_lookups(&self) {
+        self.hits.set(0);
+        self.misses.set(0);
+    }
+
     /// The order in which the elements of large collections come.
     pub fn order(&self) -> Order {
         self.order

@@ -21,7 +21,7 @@ use parking_lot::Mutex;
 use smallvec::SmallVec;
 
 use super::Dataset;
-use super::object::is_expired;
+use super::object::{Object, is_expired};
 use super::position::Position;
 use super::record::{put_varint, take_varint};
 use crate::Result;
@@ -114,6 +114,16 @@ impl RecentChanges {
             self.changes.pop_front();
         }
         self.changes.push_back((index, change));
+    }
+
+    /// What has happened to one key, in order. `None` if another key has changed too.
+    pub(super) fn only_of(&self, db: DbIndex, at: Position) -> Option<Vec<Happened>> {
+        let happened = |&(_, change): &(LogIndex, Change)| {
+            [Happened::Written, Happened::Deleted]
+                .into_iter()
+                .find(|&happened| change == Change::new(db, at, happened))
+        };
+        self.changes.iter().map(happened).collect()
     }
 
     fn has_changed(&self, since: LogIndex, place: u64, was_there: bool) -> bool {
@@ -242,6 +252,12 @@ impl Watch {
         self.keys.iter().map(|(_, key)| key.clone()).collect()
     }
 
+    /// Whether one of the keys, or a field of one, has expired at `now_ms`.
+    pub(super) fn has_expired(&self, now_ms: u64) -> bool {
+        let mut times = self.keys.iter().map(|(_, key)| key.until_ms);
+        times.any(|until_ms| until_ms > 0 && is_expired(Some(until_ms), now_ms))
+    }
+
     /// What it takes, with what the Region remembers for it.
     pub fn memory_bytes(&self) -> usize {
         let keys = self.keys.iter();
@@ -258,21 +274,20 @@ impl Drop for Watch {
     }
 }
 
+/// What a watch remembers of a key with this value.
+pub(super) fn watched(db: DbIndex, key: &[u8], object: Option<Object<'_>>) -> WatchedKey {
+    WatchedKey {
+        db: db.get().into(),
+        key: bytes::Bytes::copy_from_slice(key),
+        was_there: object.is_some(),
+        until_ms: object.and_then(|it| it.first_expiry_ms()).unwrap_or(0),
+    }
+}
+
 impl Dataset {
     /// What WATCH has to remember of a key as it is now.
     pub fn watched(&self, db: DbIndex, key: &[u8], now_ms: u64) -> Result<WatchedKey> {
-        let view = self.view(db, now_ms);
-        let object = view.head(key)?;
-        let expiries = object.as_ref().map(|object| {
-            let (next_field, _) = object.field_expiries_ms();
-            object.expire_at_ms().into_iter().chain(next_field)
-        });
-        Ok(WatchedKey {
-            db: db.get().into(),
-            key: bytes::Bytes::copy_from_slice(key),
-            was_there: object.is_some(),
-            until_ms: expiries.into_iter().flatten().min().unwrap_or(0),
-        })
+        Ok(watched(db, key, self.view(db, now_ms).head(key)?))
     }
 
     /// Watches keys that were so as of the entry `since`, besides those that `watch` holds already. The leader may have looked at

@@ -264,9 +264,16 @@ impl<'a> DoubleEndedIterator for Iter<'a> {
 }
 
 /// A listpack to change.
-#[derive(Clone, Debug, PartialEq, Eq)]
+#[derive(Debug, PartialEq, Eq)]
 pub struct Listpack {
     bytes: Vec<u8>,
+}
+
+impl Clone for Listpack {
+    fn clone(&self) -> Self {
+        let bytes = super::room::clone_with_room(&self.bytes);
+        Self { bytes }
+    }
 }
 
 impl Default for Listpack {

@@ -13,6 +13,7 @@
 //! | [`listpack`], `intset` | the flat representations |
 //! | [`table`] | entries by keyed hash, in order of hashes |
 //! | `edit` | what a change is told, and tells |
+//! | `room` | copies that take as much memory as the original |
 //! | `drawn` | what a command that draws elements at random looks at |
 //! | `ranked`, `score` | members by score and rank; scores as text |
 //! | `hash`, `set`, `list`, `zset` | the types |
@@ -31,6 +32,7 @@ mod list;
 pub mod listpack;
 mod quicklist;
 mod ranked;
+mod room;
 mod score;
 mod set;
 pub mod stream;

@@ -12,6 +12,7 @@ use std::cmp::Ordering;
 
 pub use self::draw::HashRange;
 pub(crate) use self::draw::drawn_from;
+use super::room::clone_with_room;
 use crate::prefetch;
 
 /// What an entry of a table is found by.
@@ -89,10 +90,18 @@ pub struct Directory<T> {
 
 /// Entries in no order. The hash of an entry stands at its place in the other array: nearly always only the entry that is
 /// looked for is touched.
-#[derive(Clone)]
 pub struct Segment<T> {
     hashes: Vec<u32>,
     entries: Vec<T>,
+}
+
+impl<T: Clone> Clone for Segment<T> {
+    fn clone(&self) -> Self {
+        Self {
+            hashes: clone_with_room(&self.hashes),
+            entries: clone_with_room(&self.entries),
+        }
+    }
 }
 
 impl<T> Default for Segment<T> {

@@ -82,7 +82,11 @@ fn load_next(bench: &mut Bench, meanwhile: impl FnMut(&mut Bench, usize)) -> boo
     finish(bench, load, meanwhile)
 }
 
-fn finish(bench: &mut Bench, load: Load, mut meanwhile: impl FnMut(&mut Bench, usize)) -> bool {
+pub(super) fn finish(
+    bench: &mut Bench,
+    load: Load,
+    mut meanwhile: impl FnMut(&mut Bench, usize),
+) -> bool {
     meanwhile(bench, 0);
     let mut loaded = load.read(|_| ()).unwrap();
     for nth in 1.. {
@@ -162,7 +166,7 @@ fn what_changes_meanwhile_is_in_it() {
 }
 
 /// Adds something at the end of a list or stream, or takes something from a list's beginning.
-fn grow(txn: &mut Txn<'_>, key: &[u8], number: u64) {
+pub(super) fn grow(txn: &mut Txn<'_>, key: &[u8], number: u64) {
     let value = element(number);
     let takes = key == b"list" && number.is_multiple_of(3);
     let selection = match takes {

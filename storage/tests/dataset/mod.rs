@@ -7,6 +7,7 @@ mod draw;
 mod ends;
 mod entries;
 mod eviction;
+mod excerpts;
 mod fetching;
 mod fields;
 mod golden;

@@ -13,6 +13,7 @@ mod hangup;
 mod import;
 mod insight;
 mod log;
+mod long_commands;
 mod lost_disk;
 mod membership;
 mod metrics;

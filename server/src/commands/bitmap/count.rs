@@ -3,6 +3,7 @@
 use std::ops::Range;
 
 use resp::Writer;
+use storage::dataset::Object;
 use storage::types::StringRef;
 
 use super::super::args::Args;
@@ -77,8 +78,15 @@ pub(super) fn bitcount(
         }
     };
     let range = span.of(string.len());
+    if ctx.defers(work(object.as_ref(), &range)) {
+        return Ok(());
+    }
     out.integer(count_ones(string, &range) as i64);
     Ok(())
+}
+
+fn work(object: Option<&Object<'_>>, bits: &Range<usize>) -> u64 {
+    object.map_or(0, |object| object.work(bits.len() / 8))
 }
 
 /// The ones of the whole bytes in which the range lies, without those beside the range.
@@ -143,6 +151,9 @@ pub(super) fn bitpos(
         span.end = parse_i64(end).ok_or(CommandError::NOT_INTEGER)?;
     }
     let range = span.of(string.len());
+    if ctx.defers(work(object.as_ref(), &range)) {
+        return Ok(());
+    }
     let found = find(string, &range, wanted);
     // Without an end the string counts as followed by zeros.
     let beyond = match (wanted, end_given || range.is_empty()) {

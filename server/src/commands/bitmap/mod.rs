@@ -15,6 +15,7 @@ use super::error::{CommandError, CommandResult};
 use super::number;
 use super::spec::{DataCommand, Group, Keys};
 use super::string::{MAX_STRING_BYTES, string};
+use super::work::Work;
 
 const BITMAP: Group = Group::Bitmap;
 
@@ -31,7 +32,10 @@ pub static COMMANDS: &[DataCommand] = &[
     DataCommand::write("setbit", 4, BITMAP, Keys::FIRST, single::setbit)
         .selecting(points::bit)
         .deny_oom(),
-    DataCommand::write("bitop", -4, BITMAP, Keys::FROM_SECOND, op::bitop).deny_oom(),
+    DataCommand::write("bitop", -4, BITMAP, Keys::FROM_SECOND, op::bitop)
+        .work(Work::All)
+        .overwrites(0)
+        .deny_oom(),
     DataCommand::write("bitfield", -2, BITMAP, Keys::FIRST, field::bitfield)
         .selecting(points::fields)
         .deny_oom(),

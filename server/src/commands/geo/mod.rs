@@ -24,6 +24,7 @@ use super::error::{CommandError, CommandResult};
 use super::number::parse_f64;
 use super::points::{all_members, two_members};
 use super::spec::{DataCommand, Flags, Group, Keys, Words};
+use super::work::Work;
 use cell::Point;
 
 const GEO: Group = Group::Geo;
@@ -64,10 +65,12 @@ pub static COMMANDS: &[DataCommand] = &[
         .time(Time::Quick)
         .deny_oom(),
     DataCommand::write("geosearchstore", -8, GEO, Keys::TWO, search::geosearchstore)
+        .work(Work::Some(search::count_searched))
         .selecting(points::stored_search)
         .overwrites(0)
         .deny_oom(),
     DataCommand::write("georadius", -6, GEO, AROUND_CENTRE, search::georadius)
+        .work(Work::Some(search::count_around))
         .selecting(points::radius)
         .overwrites(1)
         .or_read(stores, search::georadius_read)
@@ -80,6 +83,7 @@ pub static COMMANDS: &[DataCommand] = &[
         AROUND_MEMBER,
         search::georadiusbymember,
     )
+    .work(Work::Some(search::count_around_member))
     .selecting(points::radius_by_member)
     .overwrites(1)
     .or_read(stores, search::georadiusbymember_read)

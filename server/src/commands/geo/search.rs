@@ -1,6 +1,6 @@
 //! Places around a point: GEOSEARCH GEOSEARCHSTORE GEORADIUS GEORADIUSBYMEMBER GEORADIUS_RO GEORADIUSBYMEMBER_RO.
 
-use std::ops::Bound;
+use std::ops::{Bound, Range};
 
 use resp::Writer;
 use storage::dataset::{Object, View};
@@ -124,8 +124,14 @@ fn answer<'a>(
     parse: &Parse<'a, '_>,
 ) -> CommandResult {
     let object = ctx.view.lookup(args.bytes()?)?;
-    let (options, found) = search(&ctx.view, object.as_ref(), args, parse)?;
-    write(&options, found, out);
+    let options = options_of(&ctx.view, object.as_ref(), args, parse)?;
+    if let Some(object) = &object
+        && ctx.is_too_long(object.all_work())
+        && ctx.defers(object.work(count_candidates(object, &options)))
+    {
+        return Ok(());
+    }
+    write(&options, search(object.as_ref(), &options), out);
     Ok(())
 }
 
@@ -142,7 +148,9 @@ fn answer_or_store<'a>(
     let (options, found) = {
         let view = ctx.txn.view();
         let object = view.peek(key)?;
-        search(&view, object.as_ref(), args, parse)?
+        let options = options_of(&view, object.as_ref(), args, parse)?;
+        let found = search(object.as_ref(), &options);
+        (options, found)
     };
     let Some(Store { key, distances }) = options.store else {
         write(&options, found, out);
@@ -160,25 +168,78 @@ fn answer_or_store<'a>(
     store(ctx, key, &members, event, out)
 }
 
-/// Reads the arguments behind the key, and finds what they ask for.
-fn search<'a>(
+/// The members that GEOSEARCHSTORE looks at.
+pub(super) fn count_searched(
+    view: &View<'_>,
+    object: &Object<'_>,
+    args: &mut Args<'_>,
+) -> CommandResult<usize> {
+    let options = options_of(view, Some(object), args, &|args, within| {
+        Options::of_search(args, within, Some(b""))
+    })?;
+    Ok(count_candidates(object, &options))
+}
+
+/// The members that GEORADIUS looks at.
+pub(super) fn count_around(
+    view: &View<'_>,
+    object: &Object<'_>,
+    args: &mut Args<'_>,
+) -> CommandResult<usize> {
+    let options = options_of(view, Some(object), args, &|args, within| {
+        Options::of_radius(args, within, Command::Radius)
+    })?;
+    Ok(count_candidates(object, &options))
+}
+
+/// The members that GEORADIUSBYMEMBER looks at.
+pub(super) fn count_around_member(
+    view: &View<'_>,
+    object: &Object<'_>,
+    args: &mut Args<'_>,
+) -> CommandResult<usize> {
+    let options = options_of(view, Some(object), args, &|args, within| {
+        Options::of_radius_by_member(args, within, Command::Radius)
+    })?;
+    Ok(count_candidates(object, &options))
+}
+
+/// The members in the cells around the shape, or as many as are enough.
+fn count_candidates(object: &Object<'_>, options: &Options<'_>) -> usize {
+    let (Some(set), Some(shape)) = (object.zset(), options.shape()) else {
+        return 0;
+    };
+    let cells = shape.cells().into_iter();
+    let members: usize = cells.map(|cell| ranks_in(set, cell).len()).sum();
+    members.min(options.enough().unwrap_or(usize::MAX))
+}
+
+fn ranks_in(set: SortedSetRef<'_>, cell: Cell) -> Range<usize> {
+    let (min, max) = cell.scores();
+    set.ranks_by_score(Bound::Included(min), Bound::Excluded(max))
+}
+
+/// Reads the arguments behind the key.
+fn options_of<'a>(
     view: &View<'_>,
     object: Option<&Object<'_>>,
     args: &mut Args<'a>,
     parse: &Parse<'a, '_>,
-) -> CommandResult<(Options<'a>, Vec<FoundMember>)> {
+) -> CommandResult<Options<'a>> {
     let set = object.map(zset).transpose()?;
     let hash = |member: &[u8]| view.element_hash(member);
     let within = Within {
         exists: set.is_some(),
         place: &|member| place(set?, member, hash),
     };
-    let options = parse(args, within)?;
-    let found = match (set, options.shape()) {
-        (Some(set), Some(shape)) => find(set, &shape, &options),
+    parse(args, within)
+}
+
+fn search(object: Option<&Object<'_>>, options: &Options<'_>) -> Vec<FoundMember> {
+    match (object.and_then(Object::zset), options.shape()) {
+        (Some(set), Some(shape)) => find(set, &shape, options),
         _ => Vec::new(),
-    };
-    Ok((options, found))
+    }
 }
 
 fn find(set: SortedSetRef<'_>, shape: &Shape, options: &Options<'_>) -> Vec<FoundMember> {
@@ -213,9 +274,7 @@ fn find_in_cell(
     enough: usize,
     found: &mut Vec<FoundMember>,
 ) {
-    let (min, max) = cell.scores();
-    let ranks = set.ranks_by_score(Bound::Included(min), Bound::Excluded(max));
-    for (member, score) in set.range(ranks) {
+    for (member, score) in set.range(ranks_in(set, cell)) {
         let point = Point::of_score(score);
         if let Some(distance_m) = shape.distance_within_m(point) {
             found.push(FoundMember {

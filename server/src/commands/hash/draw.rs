@@ -41,6 +41,9 @@ pub(super) fn hrandfield(
     };
     let hash = hash(&object)?;
     draw.check()?;
+    if ctx.defers(draw.work(&object)) {
+        return Ok(());
+    }
     match draw {
         Draw::Repeated(count) => repeated(ctx, hash, count, with_values, out),
         Draw::Different(count) => {

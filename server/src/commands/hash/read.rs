@@ -1,6 +1,7 @@
 //! Reading hashes: HGET HMGET HGETALL HKEYS HVALS HEXISTS HLEN HSTRLEN HSCAN.
 
 use resp::Writer;
+use storage::dataset::Object;
 use storage::level::READS_OF_7_4;
 use storage::types::{HashRef, Item};
 
@@ -100,7 +101,10 @@ fn with_all(
     write: impl FnOnce(Option<HashRef<'_>>),
 ) -> CommandResult {
     let object = ctx.view.lookup(args.bytes()?)?;
-    write(object.as_ref().map(hash).transpose()?);
+    let hash = object.as_ref().map(hash).transpose()?;
+    if !ctx.defers(object.as_ref().map_or(0, Object::all_work)) {
+        write(hash);
+    }
     Ok(())
 }
 
@@ -124,9 +128,10 @@ pub(super) fn hlen(
     args: &mut Args<'_>,
     out: &mut Writer<'_>,
 ) -> CommandResult {
-    with_all(ctx, args, |hash| {
-        out.integer(hash.map_or(0, HashRef::len) as i64);
-    })
+    let object = ctx.view.lookup(args.bytes()?)?;
+    let hash = object.as_ref().map(hash).transpose()?;
+    out.integer(hash.map_or(0, HashRef::len) as i64);
+    Ok(())
 }
 
 /// HSTRLEN key field
@@ -163,6 +168,9 @@ pub(super) fn hscan(
         true => Options::of_fields(args)?,
         false => Options::of_elements(args)?,
     };
+    if ctx.defers(object.work(options.count)) {
+        return Ok(());
+    }
     let (next, mut pairs) = hash.scan(cursor, options.count);
     pairs.retain(|(field, _)| options.admit(field.bytes(&mut itoa::Buffer::new())));
     out.bulk_integer(next as i64);

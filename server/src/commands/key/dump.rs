@@ -16,6 +16,7 @@ pub(super) fn dump(
     out: &mut Writer<'_>,
 ) -> CommandResult {
     match ctx.view.lookup(args.bytes()?)? {
+        Some(object) if ctx.defers(object.all_work()) => {}
         Some(object) => {
             out.bulk(&rdb::dump(&object));
         }

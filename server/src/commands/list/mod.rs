@@ -19,6 +19,7 @@ use super::error::{CommandError, CommandResult};
 use super::points::key_itself;
 use super::spec::{DataCommand, Flags, Group, Keys};
 use super::unchanged;
+use super::work::{self, Work};
 
 const LIST: Group = Group::List;
 
@@ -49,16 +50,19 @@ pub static COMMANDS: &[DataCommand] = &[
         .deny_oom()
         .fast(),
     DataCommand::write("lpop", -2, LIST, Keys::FIRST, ends::lpop)
+        .work(Work::Some(work::count))
         .selecting(points::first)
         .time(Time::LongIf(args::has_count))
         .probe(unchanged::NOTHING_TO_TAKE)
         .fast(),
     DataCommand::write("rpop", -2, LIST, Keys::FIRST, ends::rpop)
+        .work(Work::Some(work::count))
         .selecting(points::last)
         .time(Time::LongIf(args::has_count))
         .probe(unchanged::NOTHING_TO_TAKE)
         .fast(),
     DataCommand::write("lmpop", -4, LIST, Keys::counted_at(1), ends::lmpop)
+        .work(Work::Some(work::last_count))
         .selecting(points::ends)
         .flags(Flags::MOVABLEKEYS),
     DataCommand::write("blpop", -3, LIST, Keys::ALL_BUT_LAST, blocking::blpop)

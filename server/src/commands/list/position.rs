@@ -57,6 +57,9 @@ pub(super) fn lrange(
         out.array(0);
         return Ok(());
     };
+    if ctx.defers(object.work(to - from)) {
+        return Ok(());
+    }
     out.array(to - from);
     let mut buffer = itoa::Buffer::new();
     for item in list.iter_from(from).take(to - from) {

@@ -13,6 +13,7 @@ use super::super::args::Args;
 use super::super::context::{ReadContext, WriteContext};
 use super::super::error::{CommandError, CommandResult};
 use super::super::number::parse_i64;
+use super::super::work::Work;
 use super::{set, write_item};
 
 /// With more sets than this, what was found or is to be left out is remembered, instead of asking each set for it.
@@ -60,6 +61,9 @@ fn answer(
     out: &mut Writer<'_>,
 ) -> CommandResult {
     let objects = look_up(args.rest(), |key| Ok(ctx.view.lookup(key)?))?;
+    if ctx.defers(operation.work().of(&objects)) {
+        return Ok(());
+    }
     let start = out.mark();
     let mut count = 0;
     operation.run(&ctx.view, &objects, &mut |member| {
@@ -95,6 +99,9 @@ pub(super) fn sintercard(
         limit = number.ok_or(CommandError::NEGATIVE_LIMIT)?;
     }
     let objects = look_up(&keys, |key| Ok(ctx.view.lookup(key)?))?;
+    if ctx.defers(Work::Smallest.of(&objects)) {
+        return Ok(());
+    }
     let mut found = 0;
     Operation::Intersect.run(&ctx.view, &objects, &mut |_| {
         found += 1;
@@ -221,6 +228,14 @@ fn look_up<'v>(
 type Emit<'e> = dyn FnMut(Item<'_>) -> ControlFlow<()> + 'e;
 
 impl Operation {
+    fn work(self) -> Work {
+        match self {
+            Self::Intersect => Work::Smallest,
+            Self::Unite => Work::All,
+            Self::Subtract => Work::First,
+        }
+    }
+
     fn run(
         self,
         view: &View<'_>,

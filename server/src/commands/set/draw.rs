@@ -39,6 +39,9 @@ pub(super) fn srandmember(
     };
     let set = set(&object)?;
     draw.check()?;
+    if ctx.defers(draw.work(&object)) {
+        return Ok(());
+    }
     match draw {
         Draw::Repeated(count) => {
             let start = out.mark();

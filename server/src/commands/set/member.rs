@@ -1,6 +1,7 @@
 //! Members one by one: SADD SREM SMOVE SCARD SISMEMBER SMISMEMBER SMEMBERS SSCAN.
 
 use resp::Writer;
+use storage::dataset::Object;
 use storage::types::SetRef;
 
 use super::super::args::Args;
@@ -62,6 +63,9 @@ pub(super) fn smembers(
 ) -> CommandResult {
     let object = ctx.view.lookup(args.bytes()?)?;
     let set = object.as_ref().map(set).transpose()?;
+    if ctx.defers(object.as_ref().map_or(0, Object::all_work)) {
+        return Ok(());
+    }
     out.set(set.map_or(0, SetRef::len));
     for member in set.into_iter().flat_map(SetRef::iter) {
         write_item(member, out);
@@ -86,6 +90,9 @@ pub(super) fn sscan(
     };
     let set = set(object)?;
     let options = Options::of_elements(args)?;
+    if ctx.defers(object.work(options.count)) {
+        return Ok(());
+    }
     let (next, mut members) = set.scan(cursor, options.count);
     members.retain(|member| options.admit(member.bytes(&mut itoa::Buffer::new())));
     out.bulk_integer(next as i64);

@@ -14,6 +14,7 @@ use super::error::{CommandError, CommandResult};
 use super::points;
 use super::spec::{DataCommand, Flags, Group, Keys};
 use super::unchanged;
+use super::work::{self, Work};
 
 const SET: Group = Group::Set;
 
@@ -56,18 +57,22 @@ pub static COMMANDS: &[DataCommand] = &[
         .selecting(points::member_of_two)
         .fast(),
     DataCommand::write("spop", -2, SET, Keys::FIRST, draw::spop)
+        .work(Work::Some(work::count))
         .selecting(points::taken_at_random)
         .takes(Taken::Drawn)
         .time(Time::LongIf(args::has_count))
         .probe(unchanged::NOTHING_TO_TAKE)
         .fast(),
     DataCommand::write("sinterstore", -3, SET, Keys::ALL, algebra::sinterstore)
+        .work(Work::Smallest)
         .overwrites(0)
         .deny_oom(),
     DataCommand::write("sunionstore", -3, SET, Keys::ALL, algebra::sunionstore)
+        .work(Work::All)
         .overwrites(0)
         .deny_oom(),
     DataCommand::write("sdiffstore", -3, SET, Keys::ALL, algebra::sdiffstore)
+        .work(Work::First)
         .overwrites(0)
         .deny_oom(),
 ];

@@ -6,7 +6,7 @@ mod order;
 mod source;
 
 use resp::Writer;
-use storage::dataset::Object;
+use storage::dataset::{Object, View};
 use storage::lead::Lead;
 use storage::level::SORT_IN_SCRIPTS;
 use storage::types::{End, Kind};
@@ -15,6 +15,7 @@ use super::args::Args;
 use super::context::{ReadContext, WriteContext};
 use super::error::{CommandError, CommandResult};
 use super::spec::{DataCommand, Flags, Group, Keys, Words};
+use super::work::Work;
 
 use options::Options;
 use order::Elements;
@@ -42,6 +43,7 @@ pub fn option_with_lookups(args: &[&[u8]]) -> Option<&'static str> {
 /// The family.
 pub static COMMANDS: &[DataCommand] = &[
     DataCommand::write("sort", -2, KEY, Keys::FIRST.and_behind(&STORE), sort)
+        .work(Work::Some(count_stored))
         .follows_elements()
         .overwrites(1)
         .or_read(may_store, sort_without_store)
@@ -137,6 +139,13 @@ fn answer(
         options.sort_texts();
     }
     let options = &options;
+    if ctx.defers(
+        object
+            .as_ref()
+            .map_or(0, |object| object.work(count(options))),
+    ) {
+        return Ok(());
+    }
     let mut elements = collect(object.as_ref(), options)?;
     let mut source = Source::View(&ctx.view);
     if options.sorts {
@@ -161,6 +170,19 @@ fn answer(
         }
     }
     Ok(())
+}
+
+/// How many elements it goes through at most.
+fn count(options: &Options<'_>) -> usize {
+    match options.sorts {
+        true => usize::MAX,
+        false => options.window(isize::MAX as usize).len(),
+    }
+}
+
+/// The elements that SORT with STORE goes through.
+fn count_stored(_: &View<'_>, _: &Object<'_>, args: &mut Args<'_>) -> CommandResult<usize> {
+    Ok(count(&Options::parse(args, true)?))
 }
 
 /// What STORE stores: what is not there is an empty element.

@@ -22,6 +22,9 @@ pub(super) fn stream(
     let object = object.ok_or(CommandError::NO_SUCH_KEY)?;
     let stream = of_type(&object)?;
     let count = full(args)?;
+    if ctx.defers(object.work(count.unwrap_or(0))) {
+        return Ok(());
+    }
     out.map(if count.is_some() { 9 } else { 10 });
     let mut number = |name: &str, number: u64| {
         out.bulk(name.as_bytes());

@@ -62,6 +62,9 @@ fn range(
         return Ok(());
     };
     let stream = stream(&object)?;
+    if ctx.defers_counting(&object, count, || stream.entries(ids.clone())) {
+        return Ok(());
+    }
     if count == 0 {
         out.null_array();
     } else if backwards {

@@ -211,9 +211,12 @@ pub(super) fn xread(
             continue;
         };
         if stream.last_entry_id().is_some_and(|last| last > after) {
+            let entries = || stream.entries(first..=StreamId::MAX);
+            if ctx.defers_counting(object, request.count, entries) {
+                return Ok(());
+            }
             write_key(key, out);
-            let entries = stream.entries(first..=StreamId::MAX);
-            write_entries(entries.take(request.count), out);
+            write_entries(entries().take(request.count), out);
             streams += 1;
         }
     }

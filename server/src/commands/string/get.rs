@@ -17,6 +17,7 @@ pub(super) fn get(
     out: &mut Writer<'_>,
 ) -> CommandResult {
     match ctx.view.lookup(args.bytes()?)? {
+        Some(object) if object.kind() == Kind::String && ctx.defers(object.all_work()) => {}
         Some(object) => answer(&object, out)?,
         None => out.null(),
     }
@@ -45,13 +46,20 @@ pub(super) fn mget(
 ) -> CommandResult {
     let keys = args.rest();
     out.array(keys.len());
+    let mut work = 0;
     for keys in keys.chunks(WARM_KEYS) {
         // Where they lie is fetched from memory together.
         ctx.view.warm(keys.iter().copied());
         for key in keys {
             let object = ctx.view.lookup(key)?;
             match &object {
-                Some(object) if object.kind() == Kind::String => answer(object, out)?,
+                Some(object) if object.kind() == Kind::String => {
+                    work += object.all_work();
+                    if ctx.defers(work) {
+                        return Ok(());
+                    }
+                    answer(object, out)?;
+                }
                 _ => out.null(),
             }
         }

@@ -4,6 +4,7 @@ use std::borrow::Cow;
 use std::ops::Range;
 
 use resp::Writer;
+use storage::dataset::Object;
 use storage::types::Kind;
 
 use super::super::args::Args;
@@ -12,6 +13,9 @@ use super::super::error::{CommandError, CommandResult};
 
 /// Bytes that the table of lengths may take: Redis's default for the longest string.
 const MAX_TABLE_BYTES: usize = 512 << 20;
+
+/// Cells of the table that take as long as one small element of a collection.
+const CELLS_PER_WORK: u64 = 64;
 
 /// A common run: where it is in either string.
 struct Run {
@@ -54,6 +58,13 @@ pub(super) fn lcs(
         return Err(CommandError::reply(
             "ERR If you want both the length and indexes, please just use IDX.",
         ));
+    }
+    let len = |object: &Option<Object<'_>>| {
+        let string = object.as_ref().and_then(Object::string_ref);
+        string.map_or(0, |string| string.len()) as u64 + 1
+    };
+    if ctx.defers(objects.iter().map(len).product::<u64>() / CELLS_PER_WORK) {
+        return Ok(());
     }
     let texts = objects
         .each_ref()

@@ -38,7 +38,9 @@ pub(super) fn getrange(
         let (from, to) = resolve(start, end, value.len())?;
         Some((to - from, value.slices(from..to)))
     });
+    let work = |len| object.as_ref().map_or(0, |object| object.work(len));
     match part {
+        Some((len, _)) if ctx.defers(work(len)) => {}
         Some((len, slices)) => out.bulk_of(len, slices),
         None => out.bulk(b""),
     }

@@ -11,6 +11,7 @@ use super::super::args::Args;
 use super::super::context::{ReadContext, WriteContext};
 use super::super::error::{CommandError, CommandResult};
 use super::super::number::{parse_f64, parse_i64};
+use super::super::work::Work;
 use super::{store, write_header, write_pair};
 
 /// What is done with several sorted sets.
@@ -77,6 +78,9 @@ fn answer(
     let keys = keys(args, name)?;
     let objects = look_up(keys, |key| Ok(ctx.view.lookup(key)?))?;
     let options = Options::parse(args, operation, Reply::Members, keys.len())?;
+    if ctx.defers(operation.work().of(&objects)) {
+        return Ok(());
+    }
     let members = operation.run(&ctx.view, &objects, &options)?;
     write_header(members.len(), options.with_scores, out);
     for (score, member) in &members {
@@ -94,6 +98,9 @@ pub(super) fn zintercard(
     let keys = keys(args, "zintercard")?;
     let objects = look_up(keys, |key| Ok(ctx.view.lookup(key)?))?;
     let options = Options::parse(args, Operation::Intersect, Reply::Count, keys.len())?;
+    if ctx.defers(Work::Smallest.of(&objects)) {
+        return Ok(());
+    }
     let limit = if options.limit == 0 {
         usize::MAX
     } else {
@@ -327,6 +334,14 @@ fn inputs<'o>(
 }
 
 impl Operation {
+    fn work(self) -> Work {
+        match self {
+            Self::Intersect => Work::Smallest,
+            Self::Unite => Work::All,
+            Self::Subtract => Work::First,
+        }
+    }
+
     /// The members of the result, in their order.
     fn run(
         self,

@@ -40,6 +40,9 @@ pub(super) fn zrandmember(
     };
     let set = zset(&object)?;
     draw.check()?;
+    if ctx.defers(draw.work(&object)) {
+        return Ok(());
+    }
     match draw {
         Draw::Repeated(count) => repeated(ctx, set, count, with_scores, out),
         Draw::Different(count) => {

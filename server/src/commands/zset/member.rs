@@ -167,6 +167,9 @@ pub(super) fn zscan(
     };
     let set = zset(object)?;
     let options = Options::of_elements(args)?;
+    if ctx.defers(object.work(options.count)) {
+        return Ok(());
+    }
     let (next, mut members) = set.scan(cursor, options.count);
     members.retain(|(member, _)| options.admit(member.bytes(&mut itoa::Buffer::new())));
     out.array(2);

@@ -27,6 +27,7 @@ use super::points::{
 };
 use super::spec::{DataCommand, Flags, Group, Keys};
 use super::unchanged;
+use super::work::{self, Work};
 
 const ZSET: Group = Group::SortedSet;
 /// Destination, number of keys, keys.
@@ -107,6 +108,7 @@ pub static COMMANDS: &[DataCommand] = &[
         Keys::FIRST,
         remove::zremrangebyrank,
     )
+    .work(Work::Some(remove::count_by_rank))
     .selecting(points::removed_ranks),
     DataCommand::write(
         "zremrangebyscore",
@@ -115,6 +117,7 @@ pub static COMMANDS: &[DataCommand] = &[
         Keys::FIRST,
         remove::zremrangebyscore,
     )
+    .work(Work::Some(remove::count_by_score))
     .selecting(points::removed_scores),
     DataCommand::write(
         "zremrangebylex",
@@ -123,20 +126,24 @@ pub static COMMANDS: &[DataCommand] = &[
         Keys::FIRST,
         remove::zremrangebylex,
     )
+    .work(Work::Some(remove::count_by_member))
     .selecting(points::removed_members),
     DataCommand::write("zpopmin", -2, ZSET, Keys::FIRST, pop::zpopmin)
+        .work(Work::Some(work::count))
         .selecting(points::lowest)
         .takes(Taken::First)
         .time(Time::LongIf(args::has_count))
         .probe(unchanged::NOTHING_TO_TAKE_OF_MANY)
         .fast(),
     DataCommand::write("zpopmax", -2, ZSET, Keys::FIRST, pop::zpopmax)
+        .work(Work::Some(work::count))
         .selecting(points::highest)
         .takes(Taken::Last)
         .time(Time::LongIf(args::has_count))
         .probe(unchanged::NOTHING_TO_TAKE_OF_MANY)
         .fast(),
     DataCommand::write("zmpop", -4, ZSET, COUNTED, pop::zmpop)
+        .work(Work::Some(work::last_count))
         .selecting(points::ends)
         .flags(Flags::MOVABLEKEYS),
     DataCommand::write("bzpopmin", -3, ZSET, Keys::ALL_BUT_LAST, blocking::bzpopmin)
@@ -157,18 +164,22 @@ pub static COMMANDS: &[DataCommand] = &[
         .flags(Flags::MOVABLEKEYS)
         .since(WAITS),
     DataCommand::write("zrangestore", -5, ZSET, Keys::TWO, range::zrangestore)
+        .work(Work::Some(range::count_stored))
         .selecting(points::stored_range)
         .overwrites(0)
         .deny_oom(),
     DataCommand::write("zunionstore", -4, ZSET, STORED, algebra::zunionstore)
+        .work(Work::All)
         .overwrites(0)
         .deny_oom()
         .flags(Flags::MOVABLEKEYS),
     DataCommand::write("zinterstore", -4, ZSET, STORED, algebra::zinterstore)
+        .work(Work::Smallest)
         .overwrites(0)
         .deny_oom()
         .flags(Flags::MOVABLEKEYS),
     DataCommand::write("zdiffstore", -4, ZSET, STORED, algebra::zdiffstore)
+        .work(Work::First)
         .overwrites(0)
         .deny_oom()
         .flags(Flags::MOVABLEKEYS),

@@ -1,6 +1,7 @@
 //! Ranges of members: ZRANGE ZRANGEBYSCORE ZRANGEBYLEX ZREVRANGE ZREVRANGEBYSCORE ZREVRANGEBYLEX ZRANGESTORE.
 
 use resp::Writer;
+use storage::dataset::{Object, View};
 
 use super::super::args::Args;
 use super::super::context::{ReadContext, WriteContext};
@@ -101,6 +102,9 @@ fn answer(
     };
     let set = zset(&object)?;
     let members = set.range(query.ranks(set));
+    if ctx.defers(object.work(members.len())) {
+        return Ok(());
+    }
     write_header(members.len(), query.with_scores, out);
     if query.reverse {
         for pair in members.rev() {
@@ -129,4 +133,13 @@ pub(super) fn zrangestore(
         members.extend(range.map(|(member, score)| (score, member.to_vec())));
     }
     store(ctx, destination, &members, "zrangestore", out)
+}
+
+/// The members that ZRANGESTORE stores.
+pub(super) fn count_stored(
+    _: &View<'_>,
+    object: &Object<'_>,
+    args: &mut Args<'_>,
+) -> CommandResult<usize> {
+    Ok(Query::parse(args, STORED)?.ranks(zset(object)?).len())
 }

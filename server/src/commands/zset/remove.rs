@@ -3,6 +3,7 @@
 use std::ops::Range;
 
 use resp::Writer;
+use storage::dataset::{Object, View};
 use storage::types::{Edit, SortedSet, SortedSetRef};
 
 use super::super::args::Args;
@@ -60,6 +61,35 @@ pub(super) fn zremrangebylex(
     remove_range(ctx, key, "zremrangebylex", out, |set| {
         set.ranks_by_member(min, max)
     })
+}
+
+/// The members that ZREMRANGEBYRANK removes.
+pub(super) fn count_by_rank(
+    _: &View<'_>,
+    object: &Object<'_>,
+    args: &mut Args<'_>,
+) -> CommandResult<usize> {
+    Ok(rank_range(args.int()?, args.int()?, zset(object)?.len(), false).len())
+}
+
+/// The members that ZREMRANGEBYSCORE removes.
+pub(super) fn count_by_score(
+    _: &View<'_>,
+    object: &Object<'_>,
+    args: &mut Args<'_>,
+) -> CommandResult<usize> {
+    let (min, max) = bounds::scores(args.bytes()?, args.bytes()?)?;
+    Ok(zset(object)?.ranks_by_score(min, max).len())
+}
+
+/// The members that ZREMRANGEBYLEX removes.
+pub(super) fn count_by_member(
+    _: &View<'_>,
+    object: &Object<'_>,
+    args: &mut Args<'_>,
+) -> CommandResult<usize> {
+    let (min, max) = bounds::members(args.bytes()?, args.bytes()?)?;
+    Ok(zset(object)?.ranks_by_member(min, max).len())
 }
 
 fn remove_range(

@@ -98,10 +98,11 @@ impl Txn<'_> {
         change: impl FnOnce(&mut C, &mut Edit<'_>) -> R,
     ) -> Result<R> {
         let at = self.position(key);
-        if !self.focus.is_empty()
-            && let Some(part) = self.part(at, key)?
-        {
-            return self.edit_part(at, key, part, change);
+        if !self.focus.is_empty() {
+            self.avoid_copy(at, key)?;
+            if let Some(part) = self.part(at, key)? {
+                return self.edit_part(at, key, part, change);
+            }
         }
         if self.bring(self.physical, at, key)? {
             self.edit_present(self.physical, at, key, change)

@@ -24,6 +24,9 @@ impl Txn<'_> {
     pub fn remove_expired_fields(&mut self, key: &[u8]) -> Result<()> {
         let at = self.position(key);
         let db = self.physical;
+        if self.dataset.is_slow_to_copy(db, at, key) {
+            self.dataset.copy_later(db, at, key);
+        }
         let database = self.dataset.database(db);
         if database.find(at, key).is_none() {
             if database.is_complete(at.slot) {

@@ -4,6 +4,7 @@ use super::Txn;
 use crate::Result;
 use crate::dataset::changed::Changed;
 use crate::dataset::object::is_expired;
+use crate::dataset::position::Position;
 use crate::dataset::record::PhysicalDb;
 use crate::dataset::watch::Happened;
 use crate::ids::{DB_COUNT, DbIndex};
@@ -12,15 +13,23 @@ impl Txn<'_> {
     /// Deletes `key`. True when it was there.
     pub fn remove(&mut self, key: &[u8]) -> Result<bool> {
         let at = self.position(key);
+        let there = self.erase_if_there(at, key)?;
+        if there {
+            self.note_change(self.physical, at, key, Happened::Deleted);
+        }
+        Ok(there)
+    }
+
+    /// The same, and notes no change.
+    #[inline]
+    pub(super) fn erase_if_there(&mut self, at: Position, key: &[u8]) -> Result<bool> {
         if let Some(stored) = self.cold_collection(at, key)? {
             self.erase_cold(self.physical, at, key, &stored)?;
-            self.note_change(self.physical, at, key, Happened::Deleted);
             return Ok(true);
         }
         let there = self.bring(self.physical, at, key)?;
         if there {
             self.erase(self.physical, at, key)?;
-            self.note_change(self.physical, at, key, Happened::Deleted);
         }
         Ok(there)
     }

@@ -36,17 +36,39 @@ impl Txn<'_> {
         for point in points {
             let at = self.position(point.key);
             let database = self.dataset.database(self.physical);
-            if self.dataset.may_be_cold(self.physical, at) && database.find(at, point.key).is_none()
-            {
+            let may_use_part = match database.find(at, point.key) {
+                Some(entry) => entry.shared().is_some(),
+                None => self.dataset.may_be_cold(self.physical, at),
+            };
+            if may_use_part {
                 let seed = random::next(&mut { self.seed });
                 self.focus.push(Focus::to_change(point, &self.limits, seed));
             }
         }
     }
 
-    /// True when all keys of the database at work are in memory, and a focus means nothing.
+    /// True when a focus means nothing: all keys of the database at work are in memory, and none is shared.
     pub fn is_complete(&self) -> bool {
-        self.dataset.database(self.physical).is_all_in_memory()
+        self.dataset.database(self.physical).is_all_in_memory() && !self.dataset.has_excerpts()
+    }
+
+    /// Avoids the copy that an edit of a shared collection needs, if that takes long and the focus makes a part. The command then works
+    /// on the part.
+    #[cold]
+    pub(super) fn avoid_copy(&mut self, at: Position, key: &[u8]) -> Result<()> {
+        let db = self.physical;
+        if self.dataset.is_slow_to_copy(db, at, key)
+            && let Some(focus) = self.focus.iter().find(|focus| *focus.key == *key)
+            && let Some(stored) = self.dataset.read_cold(db, &self.record_key(db, at, key))?
+        {
+            let part = self
+                .dataset
+                .part_of(db, at.slot, &stored, focus, self.expiry_ms)?;
+            if part.is_some() {
+                self.dataset.copy_later(db, at, key);
+            }
+        }
+        Ok(())
     }
 
     /// The command looks at whatever it likes.

@@ -5,6 +5,7 @@
 use smallvec::SmallVec;
 
 use super::Txn;
+use crate::dataset::Dataset;
 use crate::dataset::collection::ElementRecords;
 use crate::dataset::position::Position;
 use crate::dataset::record::PhysicalDb;
@@ -101,8 +102,14 @@ impl Txn<'_> {
             limits,
             ..
         } = self;
-        let hasher = &dataset.hasher;
-        let Some(database) = dataset.databases.get_mut(usize::from(db.0)) else {
+        let Dataset {
+            hasher,
+            databases,
+            has_large,
+            preload_from_elements,
+            ..
+        } = &mut **dataset;
+        let Some(database) = databases.get_mut(usize::from(db.0)) else {
             return;
         };
         let there = database.edit(at, &key, |entry, write_set, dead| {
@@ -116,9 +123,10 @@ impl Txn<'_> {
                 incarnations,
                 db,
                 slot: at.slot,
-                place: Some(*place),
+                place: Some(place),
             };
             object.write_unwritten(&mut Edit::new(limits, hasher, now_ms, &mut records));
+            *has_large = *has_large || object.work(usize::MAX) >= *preload_from_elements;
         });
         if there.is_some() {
             database.write_back(&record_key, &key, index);

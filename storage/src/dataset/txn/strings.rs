@@ -138,7 +138,7 @@ impl Txn<'_> {
         }
         if let Some(stored) = stored.filter(|stored| !stored.encoding.is_flat()) {
             let (place, _) = stored.elements(db, at.slot)?;
-            database.dead.push(place);
+            database.bury_elements(place);
         }
         let parts = Flat {
             expire_at_ms: expiry.after(old_expire, expiry_ms),

@@ -1,4 +1,4 @@
-//! Gives a value to another key: RENAME, MOVE, COPY, and RESTORE of a prepared value.
+//! Gives a value to another key: RENAME, MOVE, COPY, and a value that was built aside.
 //!
 //! None of them reads or writes the elements of a very large collection. RENAME leaves them where they are. The others need a new
 //! incarnation, which the next checkpoint writes ([`crate::dataset::copies`]). MOVE is among them because a flush drops all records of
@@ -130,6 +130,35 @@ impl Txn<'_> {
         Ok(())
     }
 
+    /// Sets `key` to an entry that was built aside, or deletes it, and notes no change or event. A large collection without `records` is written at
+    /// once. True if the key existed.
+    pub(in crate::dataset) fn install(
+        &mut self,
+        key: &[u8],
+        entry: Option<Entry>,
+        records: Option<Arc<Snapshot>>,
+    ) -> Result<bool> {
+        let (db, at) = (self.physical, self.position(key));
+        self.write_back_now();
+        let existed = self.erase_if_there(at, key)?;
+        // Removing a hash may have noted it for later.
+        self.write_back_now();
+        let Some(entry) = entry else {
+            return Ok(existed);
+        };
+        let to = Destination { db, at, key };
+        let mut entry = entry.rekeyed(at.hash, key, Access::new(self.now_ms));
+        if let Some((_, object)) = entry.collected() {
+            let place = match records {
+                Some(records) => self.write_later(records, object.memory_bytes(), to),
+                None => self.write_now(object, to),
+            };
+            entry.set_place(place);
+        }
+        self.insert(to, entry);
+        Ok(existed)
+    }
+
     /// Finds `key`, and loads it if that is quick. `None` if it does not exist.
     fn residence(&mut self, key: &[u8]) -> Result<Option<Residence>> {
         let (db, at) = (self.physical, self.position(key));
@@ -138,7 +167,7 @@ impl Txn<'_> {
             return Ok(self.bring(db, at, key)?.then_some(Residence::Memory));
         };
         let outline = Outline::of_record(&stored, db, at.slot)?;
-        if self.dataset.takes_long(&stored)? && self.may_be_source(outline.place) {
+        if self.dataset.takes_long(&stored)? && self.dataset.may_be_source(outline.place) {
             return Ok(Some(Residence::Disk(outline)));
         }
         self.dataset.admit(db, at, key, &stored)?;
@@ -185,9 +214,9 @@ impl Txn<'_> {
         };
         self.delete_name(at, from, entry.expire_at_ms());
         let mut entry = entry.rekeyed(to.at.hash, to.key, Access::new(self.now_ms));
-        if !elements_stay && let Some((place, object)) = entry.collected_mut() {
-            let old = *place;
-            *place = self.write_elements(object, old, to);
+        if !elements_stay && let Some((old, object)) = entry.collected() {
+            let place = self.write_elements(object, old, to);
+            entry.set_place(place);
             self.dataset.database_mut(db).bury_elements(old);
         }
         self.create(to, entry);
@@ -231,16 +260,11 @@ impl Txn<'_> {
         self.create_cold(to, &Outline { place, ..outline });
     }
 
-    fn may_be_source(&self, place: ElementPlace) -> bool {
-        let copy = self.dataset.layers(place.db).pending_copy(place);
-        copy.is_none_or(PendingCopy::may_be_source)
-    }
-
     /// Whether a copy of this object is left to the checkpoint. A string is not: the write set shares its pieces.
     fn is_written_later(&self, object: &Collected, place: ElementPlace) -> bool {
         object.kind() != Kind::String
             && object.len() as u64 >= self.dataset.preload_from_elements
-            && self.may_be_source(place)
+            && self.dataset.may_be_source(place)
     }
 
     /// Gives the elements of an object, whose records are at `from`, a new incarnation. Returns its place.
@@ -254,6 +278,10 @@ impl Txn<'_> {
             let source = self.dataset.share_elements(from);
             return self.write_later(source, object.memory_bytes(), to);
         }
+        self.write_now(object, to)
+    }
+
+    fn write_now(&mut self, object: &Collected, to: Destination<'_>) -> ElementPlace {
         let place = self.new_place(to);
         self.put_elements(place, |edit| object.write_all(edit));
         place
@@ -321,7 +349,16 @@ impl Txn<'_> {
 
     /// Creates a key in memory, and writes its record.
     fn create(&mut self, to: Destination<'_>, entry: Entry) {
+        self.insert(to, entry);
+        self.note_created(to);
+    }
+
+    /// The same without an event or a change.
+    fn insert(&mut self, to: Destination<'_>, entry: Entry) {
         self.count_new(to, entry.expire_at_ms());
+        if let Some((_, object)) = entry.collected() {
+            self.dataset.note_size(object);
+        }
         let record_key = self.record_key(to.db, to.at, to.key);
         let database = self.dataset.database_mut(to.db);
         database.insert(to.at, entry);
@@ -331,6 +368,7 @@ impl Txn<'_> {
     /// Creates a key by its record alone.
     fn create_cold(&mut self, to: Destination<'_>, outline: &Outline) {
         self.count_new(to, outline.expire_at_ms);
+        self.note_created(to);
         self.write_cold(to, outline);
     }
 
@@ -362,6 +400,9 @@ impl Txn<'_> {
         let database = self.dataset.database_mut(to.db);
         database.counts.add(to.at.slot);
         database.count_expiring(None, expire_at_ms);
+    }
+
+    fn note_created(&mut self, to: Destination<'_>) {
         self.note_new(to.db, to.key);
         self.note_change(to.db, to.at, to.key, Happened::Written);
     }

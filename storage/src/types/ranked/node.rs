@@ -3,6 +3,7 @@
 use std::cmp::Ordering;
 
 use super::{Ranked, order};
+use crate::types::room::clone_with_room;
 
 /// Entries of a leaf at most: taking its first moves all others. Small in tests, so that few entries make deep trees.
 const LEAF_MAX_ENTRIES: usize = if cfg!(test) { 8 } else { 128 };
@@ -19,10 +20,22 @@ const SHRINK_BELOW: usize = 2;
 /// Built at once, nodes are filled to so many parts of 8.
 const BUILT_PARTS_OF_8: usize = 7;
 
-#[derive(Clone)]
 pub(super) enum Node {
     Leaf(Vec<Ranked>),
     Inner(Box<Inner>),
+}
+
+impl Clone for Node {
+    fn clone(&self) -> Self {
+        match self {
+            Self::Leaf(entries) => Self::Leaf(clone_with_room(entries)),
+            Self::Inner(inner) => Self::Inner(Box::new(Inner {
+                bounds: clone_with_room(&inner.bounds),
+                counts: clone_with_room(&inner.counts),
+                children: clone_with_room(&inner.children),
+            })),
+        }
+    }
 }
 
 impl Default for Node {
@@ -33,7 +46,7 @@ impl Default for Node {
 
 /// Children with how many entries are below each. All entries of a child stand before the next child's bound, and none of the
 /// next child's does; the first bound means nothing.
-#[derive(Clone, Default)]
+#[derive(Default)]
 pub(super) struct Inner {
     pub(super) bounds: Vec<Ranked>,
     pub(super) counts: Vec<usize>,

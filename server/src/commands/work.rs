@@ -1,0 +1,113 @@
+//! How much of its sources a write goes through. A long one is rehearsed without the lock: see [`storage::dataset::Rehearsal`].
+//!
+//! A row names its [`Work`] only if the command changes one key, and does not depend on the time. Reads tell their work themselves
+//! ([`super::context::ReadContext::defers`]).
+
+use storage::dataset::{Object, Target, View};
+
+use super::args::Args;
+use super::error::CommandResult;
+use super::number::parse_i64;
+use super::sort;
+use super::spec::DataCommand;
+
+/// Writing an element, with its record, is this many times the work of reading it.
+const WRITING: u64 = 4;
+
+/// The rehearsal of an edit copies the whole collection, in memory and on disk. That pays from one changed element in this many.
+const EDITED_FROM_ONE_IN: u64 = 32;
+
+/// Counts the elements that a command needs of the value at its first source. The cursor stands behind that key.
+pub type CountFn = fn(&View<'_>, &Object<'_>, &mut Args<'_>) -> CommandResult<usize>;
+
+/// Which elements a command goes through.
+#[derive(Clone, Copy, Debug)]
+pub enum Work {
+    /// All of each source.
+    All,
+    /// All of the smallest source.
+    Smallest,
+    /// All of the first source.
+    First,
+    /// Some of the first source.
+    Some(CountFn),
+}
+
+impl Work {
+    /// The work on these sources, at most. `None` stands for a key that does not exist.
+    pub fn of(self, sources: &[Option<Object<'_>>]) -> u64 {
+        let work = |source: &Option<Object<'_>>| source.as_ref().map_or(0, Object::all_work);
+        let mut each = sources.iter().map(work);
+        match self {
+            Self::All => each.sum(),
+            Self::Smallest => each.min().unwrap_or(0),
+            Self::First | Self::Some(_) => each.next().unwrap_or(0),
+        }
+    }
+}
+
+/// key \[count\]
+pub(super) fn count(_: &View<'_>, _: &Object<'_>, args: &mut Args<'_>) -> CommandResult<usize> {
+    Ok(usize::try_from(args.int()?).unwrap_or(0))
+}
+
+/// key … \[COUNT count\]
+pub(super) fn last_count(
+    _: &View<'_>,
+    _: &Object<'_>,
+    args: &mut Args<'_>,
+) -> CommandResult<usize> {
+    let count = match args.rest() {
+        [.., word, count] if word.eq_ignore_ascii_case(b"COUNT") => parse_i64(count),
+        _ => None,
+    };
+    Ok(count.and_then(|it| usize::try_from(it).ok()).unwrap_or(0))
+}
+
+/// What follows for arguments, the name first.
+impl DataCommand {
+    /// Whether it names keys, and looks at no others.
+    pub fn stays_within_keys(&self, args: &[&[u8]]) -> bool {
+        self.spec.keys.positions(args).next().is_some()
+            && !(self.conduct.follows_elements && sort::option_with_lookups(args).is_some())
+    }
+
+    /// The positions of the keys that it reads.
+    pub fn sources(&self, args: &[&[u8]]) -> impl Iterator<Item = usize> {
+        let overwritten = self.overwritten(args);
+        let keys = self.spec.keys.positions(args);
+        keys.filter(move |&at| Some(at) != overwritten)
+    }
+
+    /// The key that a write with a [`Work`] changes.
+    pub fn target<'a>(&self, args: &[&'a [u8]]) -> Option<Target<'a>> {
+        match self.conduct.overwrites {
+            Some(_) => Some(Target::Overwritten(args.get(self.overwritten(args)?)?)),
+            None => Some(Target::Edited(args.get(self.sources(args).next()?)?)),
+        }
+    }
+
+    /// Whether it is a write that takes long on what is in memory, and can be rehearsed.
+    pub fn is_long_write(&self, view: &View<'_>, args: &[&[u8]]) -> bool {
+        let can_be_rehearsed = self.target(args).is_some() && self.stays_within_keys(args);
+        let Some(work) = self.conduct.work.filter(|_| can_be_rehearsed) else {
+            return false;
+        };
+        let dataset = view.dataset();
+        let resident = |at: usize| dataset.resident(view.db(), args.get(at)?);
+        let sources: Vec<_> = self.sources(args).map(resident).collect();
+        let most = work.of(&sources);
+        if !dataset.is_long(most * WRITING) {
+            return false;
+        }
+        let (Work::Some(count), Some(at), Some(Some(first))) =
+            (work, self.sources(args).next(), sources.first())
+        else {
+            return true;
+        };
+        let elements = count(view, first, &mut Args::new(&args[at..]));
+        let work = first.work(elements.unwrap_or(0));
+        let pays = self.conduct.overwrites.is_some() || work * EDITED_FROM_ONE_IN >= most;
+        pays && dataset.is_long(work * WRITING)
+    }
+}

@@ -1,0 +1,210 @@
+//! Does the long part of a write ahead of its entry, without the lock: decodes large payloads, and rehearses long writes.
+//!
+//! The leader does it before it proposes the request, so that only the sender waits. Other replicas do it just before they execute the
+//! entry, so that their readers go on. The results are only an offer: an entry without them has the same effect.
+
+use std::sync::Arc;
+
+use bytes::{BufMut, Bytes, BytesMut};
+use prost::Message;
+use resp::{Protocol, Writer};
+use storage::dataset::{Dataset, Offer, Rehearsed, Txn, View};
+use storage::lead::Lead;
+use storage::proto::command::{RaftCmdRequest, Request};
+use storage::rdb;
+use storage::types::Limits;
+
+use super::call::Call;
+use super::{Machine, batch, database, protocol};
+use crate::commands::context::{ReadContext, WriteContext};
+use crate::commands::error::CommandError;
+use crate::commands::spec::DataHandler;
+
+/// Smaller payloads are decoded under the lock, in some milliseconds.
+const PREPARED_FROM_BYTES: usize = 128 << 10;
+
+/// Results for the commands of some requests. Dropping them withdraws them, and may take long.
+#[derive(Default)]
+pub struct Prepared {
+    values: Vec<Arc<Offer>>,
+    rehearsed: Vec<Arc<Rehearsed>>,
+}
+
+impl Prepared {
+    /// Whether no source has changed since its rehearsal.
+    pub fn is_current(&self, dataset: &Dataset) -> bool {
+        self.rehearsed.iter().all(|it| dataset.is_current(it))
+    }
+
+    /// Whether the entry must have the seed that was given to [`Machine::prepare`].
+    pub fn needs_seed(&self) -> bool {
+        self.rehearsed.iter().any(|it| it.needs_seed())
+    }
+}
+
+/// Whether a request has a large payload.
+pub fn has_large_payload(request: &Request) -> bool {
+    request.commands.len() >= PREPARED_FROM_BYTES
+        && batch::iter(&request.commands)
+            .flatten()
+            .any(|args| Call::find(&args).is_some_and(|call| call.large_payload().is_some()))
+}
+
+impl Machine {
+    /// Whether [`Self::prepare`] may have anything to do. Takes no lock.
+    #[inline]
+    pub fn may_prepare(&self, request: &Request) -> bool {
+        let has_work = |args: batch::Arguments<'_>| {
+            Call::find(&args).is_some_and(|call| call.command.conduct.work.is_some())
+        };
+        request.takes_long
+            && request.primary.is_none()
+            && (has_large_payload(request)
+                || self.may_have_large() && batch::iter(&request.commands).flatten().any(has_work))
+    }
+
+    /// The keys that the long writes of a request read.
+    pub fn sources_of_long_writes(&self, request: &Request) -> storage::Result<Vec<Box<[u8]>>> {
+        let dataset = self.dataset.read();
+        let view = dataset.view(database(request.db)?, dataset.now_ms());
+        let mut sources = Vec::new();
+        for args in batch::iter(&request.commands) {
+            if let Some(call) = Call::find(&args?).filter(|call| call.is_long_write(&view)) {
+                sources.extend(call.sources().map(Box::from));
+            }
+        }
+        Ok(sources)
+    }
+
+    /// Adds the results for a request, as an entry with these limits and this seed would compute them now.
+    pub fn prepare(
+        &self,
+        request: &Request,
+        (limits, seed): (Limits, u64),
+        prepared: &mut Prepared,
+    ) -> storage::Result<()> {
+        for args in batch::iter(&request.commands) {
+            let args = args?;
+            let Some(call) = Call::find(&args) else {
+                continue;
+            };
+            if let Some(payload) = call.large_payload() {
+                let preparation = self.dataset.read().preparation()?;
+                let payload = request.commands.slice_ref(payload);
+                let value = rdb::prepare(preparation, &payload, limits)?;
+                prepared.values.extend(value);
+            } else if call.command.conduct.work.is_some() {
+                let rehearsed = self.rehearse(call, request, limits, seed)?;
+                prepared.rehearsed.extend(rehearsed);
+            }
+        }
+        Ok(())
+    }
+
+    /// The results for the entry that is executed next. A wrong entry gives none: its execution tells why.
+    pub fn prepare_entry(&self, data: &Bytes) -> storage::Result<Prepared> {
+        let mut prepared = Prepared::default();
+        if (self.may_have_large() || data.len() >= PREPARED_FROM_BYTES)
+            && let Ok(entry) = RaftCmdRequest::decode(data.clone())
+        {
+            let header = entry.header.unwrap_or_default();
+            let limits = header.limits.map(Into::into).unwrap_or_default();
+            for request in entry.requests.iter().filter(|it| self.may_prepare(it)) {
+                self.prepare(request, (limits, header.seed), &mut prepared)?;
+            }
+        }
+        Ok(prepared)
+    }
+
+    fn rehearse(
+        &self,
+        call: Call<'_>,
+        request: &Request,
+        limits: Limits,
+        seed: u64,
+    ) -> storage::Result<Option<Arc<Rehearsed>>> {
+        let db = database(request.db)?;
+        let is_long = {
+            let dataset = self.dataset.read();
+            call.is_long_write(&dataset.view(db, dataset.now_ms()))
+        };
+        let (true, Some(target), DataHandler::Write(handler)) = (
+            is_long,
+            call.command.target(call.args),
+            call.command.handler.of(call.args),
+        ) else {
+            return Ok(None);
+        };
+        let sources: Vec<_> = call.sources().collect();
+        let Some(rehearsal) = self.change().rehearsal(db, &sources, target)? else {
+            return Ok(None);
+        };
+        let protocol = protocol(request.protocol);
+        rehearsal.run(call.identity(protocol), limits, seed, |txn| {
+            let mut reply = BytesMut::new();
+            let mut out = Writer::new(&mut reply, protocol);
+            match handler(&mut WriteContext { txn }, &mut call.cursor(), &mut out) {
+                Ok(()) => Ok(Some(reply.freeze())),
+                Err(CommandError::Reply(_)) => Ok(None),
+                Err(CommandError::Storage(error)) => Err(error),
+            }
+        })
+    }
+}
+
+impl<'a> Call<'a> {
+    /// Whether it would run without the lock now, if it came alone. Counts as no use and no lookup of keys.
+    pub fn is_long(&self, view: View<'_>) -> bool {
+        let DataHandler::Read(handler) = self.command.handler.of(self.args) else {
+            return self.is_long_write(&view);
+        };
+        let dataset = view.dataset();
+        let values = self
+            .keys()
+            .filter_map(|key| dataset.resident(view.db(), key));
+        if !dataset.is_long(values.map(|value| value.all_work()).sum()) {
+            return false;
+        }
+        let view = view.without_touching().without_loading();
+        let mut context = ReadContext::new(view, 0, Lead::default());
+        context.may_defer = true;
+        let mut reply = BytesMut::new();
+        let mut out = Writer::new(&mut reply, Protocol::Resp2);
+        let has_run = handler(&context, &mut self.cursor(), &mut out).is_ok();
+        context.view.forget_lookups();
+        has_run && context.is_deferred()
+    }
+
+    /// Installs the result of its rehearsal, and writes the reply. False if there is none.
+    pub(super) fn replay(&self, txn: &mut Txn<'_>, out: &mut Writer<'_>) -> storage::Result<bool> {
+        let protocol = out.protocol();
+        let reply = txn.replay(|command| command == self.identity(protocol))?;
+        Ok(reply.map(|reply| out.raw(&reply)).is_some())
+    }
+
+    fn is_long_write(&self, view: &View<'_>) -> bool {
+        self.command.conduct.work.is_some() && self.command.is_long_write(view, self.args)
+    }
+
+    fn sources(&self) -> impl Iterator<Item = &'a [u8]> {
+        let args = self.args;
+        let positions = self.command.sources(args);
+        positions.filter_map(move |at| args.get(at).copied())
+    }
+
+    fn large_payload(&self) -> Option<&'a [u8]> {
+        let payload = self.args.get(self.command.conduct.payload?)?;
+        (payload.len() >= PREPARED_FROM_BYTES).then_some(payload)
+    }
+
+    /// All that the reply depends on besides the data.
+    fn identity(&self, protocol: Protocol) -> Bytes {
+        let mut identity = BytesMut::new();
+        identity.put_u8((protocol == Protocol::Resp3).into());
+        batch::push(&mut identity, self.args);
+        identity.freeze()
+    }
+}
+
+#[cfg(test)]
+mod tests;

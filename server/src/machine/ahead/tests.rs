@@ -1,0 +1,316 @@
+//! A replica that rehearses every write is like one that rehearses none.
+
+use std::collections::BTreeSet;
+
+use parking_lot::RwLock;
+use storage::dataset::{DatasetOptions, Event, KeyFingerprint};
+use storage::engine::Engine;
+use storage::engine::memory::MemoryEngine;
+use storage::ids::{FIRST_REGION, LogIndex, Term};
+use storage::proto::command::RequestHeader;
+use storage::{level, random};
+
+use super::*;
+
+/// Every command that can be rehearsed. `S`, `Z`, `L` and `B` stand for a set, sorted set, list and string, `K` for any key, and `N` for a
+/// number.
+const WRITES: &[&str] = &[
+    "sunionstore K S S",
+    "sinterstore K S S",
+    "sdiffstore K S S",
+    "spop S N",
+    "zunionstore K 2 Z S weights 2 3",
+    "zinterstore K 2 Z Z",
+    "zdiffstore K 2 Z Z",
+    "zrangestore K Z 0 N",
+    "zremrangebyrank Z 3 N",
+    "zremrangebyscore Z -inf N",
+    "zremrangebylex equal - [N",
+    "zpopmin Z N",
+    "zpopmax Z N",
+    "zmpop 2 Z Z max count N",
+    "lpop L N",
+    "rpop L N",
+    "lmpop 2 L L left count N",
+    "sort L desc limit 0 N store K",
+    "sort S store K",
+    "geosearchstore K Z fromlonlat -180 -85 byradius N km",
+    "georadius Z -180 -85 N km store K",
+    "georadiusbymember Z N 10 km storedist K",
+    "bitop not K B",
+];
+
+/// What may come between a rehearsal and its entry.
+const OTHERS: &[&str] = &[
+    "sadd S N",
+    "zadd Z N N",
+    "rpush L N",
+    "setbit B N 1",
+    "del K",
+    "pexpire K 15",
+    "pexpire K 100000",
+    "rename K K",
+    "swapdb 0 1",
+];
+
+const KEYS: [&str; 8] = ["S0", "S1", "Z0", "Z1", "L0", "L1", "B0", "other"];
+
+/// What an entry has shown.
+#[derive(Debug, PartialEq)]
+struct Seen {
+    replies: Bytes,
+    events: Vec<Event>,
+    changes: Vec<KeyFingerprint>,
+    digest: u64,
+}
+
+struct Replica {
+    machine: Machine,
+    engine: Arc<dyn Engine>,
+}
+
+impl Replica {
+    fn open(engine: Arc<dyn Engine>, longest_work: u64) -> Self {
+        let options = DatasetOptions {
+            preload_from_elements: 200,
+            longest_work,
+            ..DatasetOptions::default()
+        };
+        let dataset = Dataset::open(FIRST_REGION, Arc::clone(&engine), options);
+        let mut dataset = dataset.expect("a data set");
+        dataset.record_events(true);
+        let machine = Machine::new(Arc::new(RwLock::new(dataset)));
+        Self { machine, engine }
+    }
+
+    fn apply(&self, entry: &Bytes) -> Seen {
+        let mut dataset = self.machine.change();
+        let before = LogIndex(dataset.apply_state().applied_index);
+        let applied = self
+            .machine
+            .apply(&mut dataset, before.next(), Term(1), entry, true);
+        let mut changes = Vec::new();
+        dataset.changed_since(before, |key| changes.push(key));
+        Seen {
+            replies: applied.expect("it is executed").remove(0).replies,
+            events: dataset.take_events(),
+            changes,
+            digest: dataset.check(0).expect("a check").digest,
+        }
+    }
+
+    fn checkpoint(&self) {
+        let mut dataset = self.machine.change();
+        if let Some(checkpoint) = dataset.freeze() {
+            dataset.checkpoint_done(checkpoint.run(&*self.engine).expect("it is written"));
+        }
+        while let Some(cleanup) = dataset.next_cleanup() {
+            dataset.cleanup_done(cleanup.run(&*self.engine).expect("it is deleted"));
+        }
+    }
+
+    fn digest(&self) -> u64 {
+        self.machine.dataset().read().digest().expect("a digest")
+    }
+
+    /// Of what a restart finds.
+    fn durable_digest(&self) -> u64 {
+        self.checkpoint();
+        Self::open(Arc::clone(&self.engine), 0).digest()
+    }
+}
+
+struct Pair {
+    rehearses: Replica,
+    plain: Replica,
+    now_ms: u64,
+    seed: u64,
+}
+
+impl Pair {
+    fn new(seed: u64) -> Self {
+        Self {
+            rehearses: Replica::open(MemoryEngine::new(), 0),
+            plain: Replica::open(MemoryEngine::new(), 0),
+            now_ms: 1000,
+            seed,
+        }
+    }
+
+    fn below(&mut self, end: usize) -> usize {
+        random::next(&mut self.seed) as usize % end
+    }
+
+    fn word(&mut self, word: &str) -> String {
+        match word {
+            "S" | "Z" | "L" => format!("{word}{}", self.below(2)),
+            "B" => "B0".to_owned(),
+            "K" => KEYS[self.below(KEYS.len())].to_owned(),
+            word => word.replace('N', &self.below(450).to_string()),
+        }
+    }
+
+    fn entry(&mut self, pattern: &str) -> Bytes {
+        let words: Vec<String> = pattern.split(' ').map(|word| self.word(word)).collect();
+        let args: Vec<&[u8]> = words.iter().map(String::as_bytes).collect();
+        let mut commands = BytesMut::new();
+        batch::push(&mut commands, &args);
+        self.now_ms += 10;
+        let entry = RaftCmdRequest {
+            header: Some(RequestHeader {
+                now_ms: self.now_ms,
+                seed: random::next(&mut self.seed),
+                ..RequestHeader::default()
+            }),
+            raise_level: level::NEWEST.0,
+            requests: vec![Request {
+                protocol: 2 + self.below(2) as u32,
+                commands: commands.freeze(),
+                takes_long: true,
+                ..Request::default()
+            }],
+            ..RaftCmdRequest::default()
+        };
+        entry.encode_to_vec().into()
+    }
+
+    fn apply(&self, entry: &Bytes, what: &str) {
+        let (rehearsed, plain) = (self.rehearses.apply(entry), self.plain.apply(entry));
+        assert_eq!(rehearsed, plain, "{what}");
+    }
+
+    fn run(&mut self, pattern: &str) {
+        let entry = self.entry(pattern);
+        self.apply(&entry, pattern);
+    }
+
+    /// Makes the keys of a pattern large, unless they have another type by now.
+    fn fill(&mut self, pattern: &str) {
+        for (mark, start, element) in [
+            (" S", "sadd S", " 1N.5"),
+            (" S", "sadd S", " 1N.5"),
+            (" Z", "zadd Z", " N N"),
+            (" L", "rpush L", " N.0000000000000000000000000000001"),
+            (" equal", "zadd equal", " 0 N"),
+            (" B", "setbit B 8500000 1", ""),
+        ] {
+            if pattern.contains(mark) {
+                self.run(&format!("{start}{}", element.repeat(300)));
+            }
+        }
+    }
+
+    /// True if the result of a rehearsal was used.
+    fn rehearse(&mut self, pattern: &str, meanwhile: impl FnOnce(&mut Self)) -> bool {
+        let entry = self.entry(pattern);
+        let prepared = self.rehearses.machine.prepare_entry(&entry);
+        let prepared = prepared.expect("it is rehearsed");
+        meanwhile(self);
+        self.apply(&entry, pattern);
+        prepared.rehearsed.iter().any(|it| it.was_used())
+    }
+}
+
+#[test]
+fn rehearsed_writes_have_the_same_effects() {
+    let mut used = BTreeSet::new();
+    for (seed, pattern) in (0..).zip(WRITES) {
+        let mut pair = Pair::new(seed);
+        for round in 0..16 {
+            if round % 4 == 0 {
+                pair.run("flushall");
+            }
+            pair.fill(pattern);
+            let was_used = pair.rehearse(pattern, |pair| match pair.below(6) {
+                0 | 1 => {
+                    let other = OTHERS[pair.below(OTHERS.len())];
+                    pair.run(other);
+                }
+                2 => {
+                    pair.rehearses.checkpoint();
+                    pair.rehearses.machine.change().drop_all_clean();
+                }
+                _ => {}
+            });
+            if was_used {
+                used.insert(pattern.split(' ').next().expect("a name"));
+            }
+            assert_eq!(pair.rehearses.digest(), pair.plain.digest(), "{pattern}");
+            if round % 4 == 3 {
+                let durable = pair.rehearses.durable_digest();
+                assert_eq!(durable, pair.plain.digest(), "{pattern}");
+            }
+        }
+    }
+    let rows = crate::commands::FAMILIES.iter().copied().flatten();
+    let with_work = rows.filter(|row| row.conduct.work.is_some());
+    assert_eq!(used, with_work.map(|row| row.spec.name).collect());
+}
+
+#[test]
+fn a_result_is_void_when_a_source_changes_or_expires() {
+    for (before, meanwhile, holds) in [
+        ("del other", "set other 1", true),
+        ("set result 1", "del result", true),
+        ("del other", "sadd big more", false),
+        ("del other", "sadd absent more", false),
+        ("del other", "del big", false),
+        ("del other", "flushall", false),
+        ("del other", "swapdb 0 1", false),
+        ("pexpire big 15", "set other 1", false),
+        ("pexpire big 5", "set other 1", false),
+        ("pexpire big 1000", "set other 1", true),
+    ] {
+        let mut pair = Pair::new(1);
+        pair.run(&format!("sadd big{}", " mN".repeat(600)));
+        pair.run(before);
+        let was_used = pair.rehearse("sunionstore result big absent", |pair| pair.run(meanwhile));
+        assert_eq!(was_used, holds, "{before}; {meanwhile}");
+    }
+}
+
+#[test]
+fn only_much_work_is_long() {
+    let replica = Replica::open(MemoryEngine::new(), 1000);
+    let mut words = Pair::new(1);
+    let members = |pair: &str| -> String {
+        (0..20_000)
+            .map(|n| pair.replace('#', &n.to_string()))
+            .collect()
+    };
+    for fill in [
+        format!("sadd big{}", members(" m#")),
+        format!("zadd sorted{}", members(" # m#")),
+        "sadd small a b".to_owned(),
+    ] {
+        replica.apply(&words.entry(&fill));
+    }
+    let dataset = replica.machine.dataset().read();
+    for (command, is_long) in [
+        ("smembers big", true),
+        ("smembers small", false),
+        ("sinter big small", false),
+        ("sdiff small big", false),
+        ("sdiff big small", true),
+        ("sscan big 0", false),
+        ("sscan big 0 count 5000", true),
+        ("zrange sorted 0 9", false),
+        ("zrange sorted 100 5000 byscore", true),
+        ("sort big by nosort limit 0 5", false),
+        ("sort big alpha", true),
+        ("dump big", true),
+        ("sunionstore to big small", true),
+        ("sinterstore to big small", false),
+        ("sunionstore big small", false),
+        ("sort big by w_* store to", false),
+        ("zrangestore to sorted 0 300", true),
+        ("zremrangebyrank sorted 0 300", false),
+        ("zremrangebyrank sorted 0 3000", true),
+        ("spop big", false),
+    ] {
+        let args: Vec<&[u8]> = command.split(' ').map(str::as_bytes).collect();
+        let call = Call::find(&args).expect("a data command");
+        let view = dataset.view(database(0).expect("the first"), 0);
+        assert_eq!(call.is_long(view), is_long, "{command}");
+    }
+}

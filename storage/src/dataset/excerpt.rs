@@ -1,0 +1,118 @@
+//! Some keys as they are at one moment, for a command that takes too long for the lock.
+//!
+//! An excerpt is a data set of its own, so every handler runs on it unchanged. Making one takes constant time for each key: it shares large
+//! collections with the Region's memory. A shared collection never changes. A write to it makes a copy first, or works on a part while the
+//! loader makes the copy ([`super::loading`]).
+
+use std::sync::Arc;
+
+use super::Dataset;
+use super::collection::Collected;
+use super::entry::Entry;
+use super::object::Object;
+use super::position::Position;
+use super::record::{PhysicalDb, RecordKey};
+use crate::Result;
+use crate::engine::memory::MemoryEngine;
+use crate::ids::DbIndex;
+
+/// See the module's page.
+pub struct Excerpt {
+    pub(super) dataset: Dataset,
+    /// Counts it among the excerpts of the Region's memory.
+    _counted: Arc<()>,
+}
+
+impl Excerpt {
+    /// The keys, in the database that they have in the Region.
+    pub fn dataset(&self) -> &Dataset {
+        &self.dataset
+    }
+}
+
+impl Dataset {
+    /// An excerpt with these keys; each counts as a lookup. `None` if one is a large collection that is only on disk.
+    pub fn excerpt(&mut self, db: DbIndex, keys: &[&[u8]]) -> Result<Option<Excerpt>> {
+        let db = self.physical(db);
+        let mut dataset = self.scratch()?;
+        let mut hits = 0;
+        for key in keys {
+            let at = self.hasher.position(key);
+            if !self.load_if_quick(db, at, key)? {
+                return Ok(None);
+            }
+            let shared = self.database_mut(db).update(at, key, Entry::share);
+            let Some(entry) = shared.flatten() else {
+                continue;
+            };
+            hits += 1;
+            let database = dataset.database_mut(db);
+            if database.find(at, key).is_none() {
+                database.counts.add(at.slot);
+                database.count_expiring(None, entry.expire_at_ms());
+                database.insert(at, entry);
+            }
+        }
+        self.counters.add_lookups(hits, keys.len() as u64 - hits);
+        let _counted = Arc::clone(&self.excerpts);
+        Ok(Some(Excerpt { dataset, _counted }))
+    }
+
+    /// False if `key` stays on disk.
+    fn load_if_quick(&mut self, db: PhysicalDb, at: Position, key: &[u8]) -> Result<bool> {
+        if !self.may_be_cold(db, at) || self.database(db).find(at, key).is_some() {
+            return Ok(true);
+        }
+        match self.read_cold(db, &RecordKey::new(&self.hasher, db, at, key))? {
+            Some(stored) if self.takes_long(&stored)? => Ok(false),
+            Some(stored) => self.admit(db, at, key, &stored).map(|()| true),
+            None => Ok(true),
+        }
+    }
+
+    /// A data set without keys and without a disk, which executes commands as this one does.
+    pub(super) fn scratch(&self) -> Result<Self> {
+        let mut scratch = Self::read(self.region, MemoryEngine::new(), self.hasher.clone())?;
+        scratch.applied.level = self.applied.level;
+        scratch.applied.applied_index = self.applied.applied_index;
+        scratch.mapping = self.mapping;
+        scratch.preload_from_elements = self.preload_from_elements;
+        scratch.primary.clone_from(&self.primary);
+        scratch.set_eviction_policy(self.eviction_policy());
+        Ok(scratch)
+    }
+
+    /// Whether any excerpt of this data set is in use.
+    #[inline]
+    pub(super) fn has_excerpts(&self) -> bool {
+        Arc::strong_count(&self.excerpts) > 1
+    }
+
+    /// Whether so much [work](Object::work) takes too long for the lock.
+    #[inline]
+    pub fn is_long(&self, work: u64) -> bool {
+        work > self.longest_work
+    }
+
+    /// The most work that does not.
+    pub fn longest_work(&self) -> u64 {
+        self.longest_work
+    }
+
+    /// False if memory has held only small values so far. Then no command takes long.
+    pub fn may_have_large(&self) -> bool {
+        self.has_large
+    }
+
+    /// Notes a collection that comes into memory.
+    pub(super) fn note_size(&mut self, object: &Collected) {
+        self.has_large |= object.work(usize::MAX) >= self.preload_from_elements;
+    }
+
+    /// The value of `key` if it is in memory, even if it has expired. This counts as no use and no lookup.
+    pub fn resident(&self, db: DbIndex, key: &[u8]) -> Option<Object<'_>> {
+        let database = self.database(self.physical(db));
+        let entry = database.find(self.hasher.position(key), key)?;
+        Some(Object::memory(entry, self.now_ms()))
+    }
+}
