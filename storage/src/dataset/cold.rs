@@ -238,7 +238,9 @@ impl Dataset {
                 continue;
             }
             match self.read_cold(db, &RecordKey::new(&self.hasher, db, at, &key))? {
-                Some(stored) if self.is_loaded_later(&stored)? => self.load_later(db, &key),
+                Some(stored) if self.is_loaded_later(db, at.slot, &stored)? => {
+                    self.load_later(db, &key)
+                }
                 Some(stored) => self.admit(db, at, &key, &stored)?,
                 None => {}
             }
@@ -315,7 +317,7 @@ impl Dataset {
         {
             return Ok(());
         }
-        if self.is_loaded_later(&stored)? {
+        if self.is_loaded_later(db, at.slot, &stored)? {
             self.load_later(db, key);
             return Ok(());
         }

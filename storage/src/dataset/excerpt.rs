@@ -64,7 +64,7 @@ impl Dataset {
             return Ok(true);
         }
         match self.read_cold(db, &RecordKey::new(&self.hasher, db, at, key))? {
-            Some(stored) if self.takes_long(&stored)? => Ok(false),
+            Some(stored) if self.takes_long(db, at.slot, &stored)? => Ok(false),
             Some(stored) => self.admit(db, at, key, &stored).map(|()| true),
             None => Ok(true),
         }

@@ -3,7 +3,7 @@
 use bytes::Bytes;
 
 use super::Dataset;
-use super::object::ReadValue;
+use super::object::{ReadValue, is_expired};
 use super::part::{ELEMENT_BYTES, Effort, Focus, LongSelection, walked};
 use super::record::{PhysicalDb, RecordKey, Stored};
 use super::snapshot::CollectionSnapshot;
@@ -116,7 +116,7 @@ impl Dataset {
         let Some(stored) = self.read_cold(db, &record_key)? else {
             return Ok(None);
         };
-        if !self.is_large_on_disk(&stored)? {
+        if is_expired(stored.expire_at_ms, self.now_ms()) || !self.has_many(&stored)? {
             return Ok(None);
         }
         let share = self.maxmemory_bytes / FETCHED_PARTS / ELEMENT_BYTES;

@@ -15,11 +15,9 @@ use super::Dataset;
 use super::collection::Collected;
 use super::entry::Entry;
 use super::object::is_expired;
-use super::part::{ELEMENT_BYTES, Focus, LOADED_MAX_ELEMENTS, Point, Selection};
+use super::part::{ELEMENT_BYTES, Focus, Point, Selection};
 use super::position::Position;
-use super::record::{
-    self, ELEMENTS_PREFIX_BYTES, ElementPlace, PhysicalDb, RecordKey, Stored, elements_of,
-};
+use super::record::{self, ELEMENTS_PREFIX_BYTES, ElementPlace, PhysicalDb, RecordKey, Stored};
 use super::snapshot::CollectionSnapshot;
 use super::write_set::Followed;
 use crate::ids::{DbIndex, LogIndex};
@@ -164,12 +162,15 @@ impl Dataset {
         point: Option<&Point<'_>>,
     ) -> Result<bool> {
         let db = self.physical(db);
-        let Some((slot, stored)) = self.large_on_disk(db, key)? else {
+        let Some((slot, stored)) = self.only_on_disk(db, key)? else {
             return Ok(false);
         };
         let Some(point) = point else {
-            return Ok(true);
+            return self.takes_long(db, slot, &stored);
         };
+        if !self.has_many(&stored)? {
+            return Ok(false);
+        }
         let now_ms = self.now_ms();
         let (next, _) = stored.field_expiries_ms();
         let is_small = match point.selection {
@@ -184,30 +185,25 @@ impl Dataset {
         Ok(part.is_none())
     }
 
-    /// The record of a key that is large and only on disk, and the key's slot.
-    fn large_on_disk(&self, db: PhysicalDb, key: &[u8]) -> Result<Option<(u16, Stored)>> {
+    /// The slot and the record of a key that is only on disk, and has not expired.
+    fn only_on_disk(&self, db: PhysicalDb, key: &[u8]) -> Result<Option<(u16, Stored)>> {
         let at = self.hasher.position(key);
         if !self.may_be_cold(db, at) || self.database(db).find(at, key).is_some() {
             return Ok(None);
         }
         let stored = self.read_cold(db, &RecordKey::new(&self.hasher, db, at, key))?;
-        match stored {
-            Some(stored) if self.is_large_on_disk(&stored)? => Ok(Some((at.slot, stored))),
-            _ => Ok(None),
-        }
-    }
-
-    /// Whether reading all elements of a key that is only on disk takes so long that others should not wait for it.
-    pub(super) fn is_large_on_disk(&self, stored: &Stored) -> Result<bool> {
-        Ok(!is_expired(stored.expire_at_ms, self.now_ms()) && self.takes_long(stored)?)
+        let stored = stored.filter(|stored| !is_expired(stored.expire_at_ms, self.now_ms()));
+        Ok(stored.map(|stored| (at.slot, stored)))
     }
 
     /// Begins to load the collection at a key. None if there is no large one, or it is in memory.
     pub fn begin_load(&mut self, db: DbIndex, key: &[u8]) -> Result<Option<Load>> {
         let db = self.physical(db);
-        match self.large_on_disk(db, key)? {
-            Some((slot, stored)) => self.load_of(db, slot, key, stored).map(Some),
-            None => Ok(None),
+        match self.only_on_disk(db, key)? {
+            Some((slot, stored)) if self.takes_long(db, slot, &stored)? => {
+                self.load_of(db, slot, key, stored).map(Some)
+            }
+            _ => Ok(None),
         }
     }
 
@@ -268,11 +264,6 @@ impl Dataset {
         }
     }
 
-    /// Whether a collection is too large to be read while the lock is held.
-    pub(super) fn is_loaded_later(&self, stored: &Stored) -> Result<bool> {
-        Ok(!stored.encoding.is_flat() && elements_of(stored.meta()?) > LOADED_MAX_ELEMENTS)
-    }
-
     /// Begins the next load that nobody waits for, if there is one and memory has room.
     pub fn next_load(&mut self) -> Result<Option<Load>> {
         if let Some(copy) = self.loads.copies.pop_front() {
@@ -285,7 +276,7 @@ impl Dataset {
             }
             let stored = self.read_cold(db, &RecordKey::new(&self.hasher, db, at, &key))?;
             if let Some(stored) = stored.filter(|stored| !stored.encoding.is_flat())
-                && self.has_room_now_for(elements_of(stored.meta()?))
+                && self.has_room_now_for(self.size_in_elements(db, at.slot, &stored)?)
             {
                 return self.load_of(db, at.slot, &key, stored).map(Some);
             }

@@ -372,7 +372,7 @@ impl<'a> View<'a> {
             self.dataset.note_use_of_part(self.physical, key, &stored);
             return Ok(Some(Object::disk(stored, Some(part), self.now_ms)));
         }
-        if !self.loads && self.dataset.takes_long(&stored)? {
+        if !self.loads && self.dataset.takes_long(self.physical, at.slot, &stored)? {
             let unread = || {
                 Box::new(UnreadKey {
                     db: self.db,

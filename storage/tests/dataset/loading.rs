@@ -295,3 +295,39 @@ fn what_is_used_much_comes_back() {
     assert_eq!(small.dataset.promote(1).unwrap(), 0);
     assert!(small.dataset.next_load().unwrap().is_none());
 }
+
+#[test]
+fn few_long_elements_are_not_loaded_under_the_lock() {
+    let mut bench = Bench::memory();
+    bench.options.preload_from_elements = 4096;
+    let (long, short) = (vec![b'v'; 100 << 10], [b'v'; 100]);
+    for (key, value) in [(&b"long"[..], &long[..]), (b"short", &short[..])] {
+        bench
+            .entry(0, |txn| {
+                let fields = (0..150).map(element);
+                txn.edit_hash(key, |hash, edit| {
+                    fields.for_each(|field| {
+                        hash.set(&field, value, edit);
+                    })
+                })
+            })
+            .unwrap();
+    }
+    bench.checkpoint();
+    bench.reopen();
+    for (key, is_loaded_first) in [(&b"long"[..], true), (b"short", false)] {
+        let view = bench.view(0).without_loading();
+        view.lookup(key).unwrap();
+        assert_eq!(view.take_unread().is_some(), is_loaded_first);
+        let for_a_write = bench.dataset.is_to_be_loaded(DbIndex(0), key, None);
+        assert_eq!(for_a_write.unwrap(), is_loaded_first);
+    }
+    while bench.dataset.load_next(1000).unwrap() {}
+    assert_eq!(bench.dataset.stats().resident, 1, "only the short one");
+    assert!(load_next(&mut bench, |_, _| ()));
+    // Memory has no room for it.
+    bench.options.maxmemory_bytes = 8 << 20;
+    bench.reopen();
+    while bench.dataset.load_next(1000).unwrap() {}
+    assert!(bench.dataset.next_load().unwrap().is_none());
+}

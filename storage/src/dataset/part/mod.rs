@@ -12,6 +12,7 @@ mod reader;
 mod search;
 mod selection;
 mod stream;
+mod weight;
 
 use std::collections::BTreeSet;
 
@@ -132,14 +133,6 @@ pub(super) fn walked(
 }
 
 impl Dataset {
-    /// Whether reading all elements takes so long that others should not wait for it.
-    pub(super) fn takes_long(&self, stored: &Stored) -> Result<bool> {
-        if stored.encoding.is_flat() {
-            return Ok(false);
-        }
-        Ok(elements_of(stored.meta()?) >= self.preload_from_elements)
-    }
-
     /// The elements of a large collection that is only on disk.
     pub(super) fn reader(&self, place: ElementPlace, stored: &Stored) -> ElementReader<'_> {
         let layers = self.layers(place.db);

@@ -167,7 +167,9 @@ impl Txn<'_> {
             return Ok(self.bring(db, at, key)?.then_some(Residence::Memory));
         };
         let outline = Outline::of_record(&stored, db, at.slot)?;
-        if self.dataset.takes_long(&stored)? && self.dataset.may_be_source(outline.place) {
+        if self.dataset.takes_long(db, at.slot, &stored)?
+            && self.dataset.may_be_source(outline.place)
+        {
             return Ok(Some(Residence::Disk(outline)));
         }
         self.dataset.admit(db, at, key, &stored)?;
