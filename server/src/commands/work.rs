@@ -89,25 +89,29 @@ impl DataCommand {
 
     /// Whether it is a write that takes long on what is in memory, and can be rehearsed.
     pub fn is_long_write(&self, view: &View<'_>, args: &[&[u8]]) -> bool {
-        let can_be_rehearsed = self.target(args).is_some() && self.stays_within_keys(args);
-        let Some(work) = self.conduct.work.filter(|_| can_be_rehearsed) else {
-            return false;
-        };
+        let work = self.conduct.work.map(|work| self.work_on(work, view, args));
+        work.is_some_and(|work| view.dataset().is_long(work * WRITING))
+            && self.target(args).is_some()
+            && self.stays_within_keys(args)
+    }
+
+    /// 0 where a rehearsal would not pay.
+    fn work_on(&self, work: Work, view: &View<'_>, args: &[&[u8]]) -> u64 {
         let dataset = view.dataset();
         let resident = |at: usize| dataset.resident(view.db(), args.get(at)?);
-        let sources: Vec<_> = self.sources(args).map(resident).collect();
-        let most = work.of(&sources);
-        if !dataset.is_long(most * WRITING) {
-            return false;
-        }
-        let (Work::Some(count), Some(at), Some(Some(first))) =
-            (work, self.sources(args).next(), sources.first())
-        else {
-            return true;
+        let mut sources = self.sources(args);
+        let Work::Some(count) = work else {
+            return work.of(&sources.map(resident).collect::<Vec<_>>());
         };
-        let elements = count(view, first, &mut Args::new(&args[at..]));
-        let work = first.work(elements.unwrap_or(0));
-        let pays = self.conduct.overwrites.is_some() || work * EDITED_FROM_ONE_IN >= most;
-        pays && dataset.is_long(work * WRITING)
+        let Some((at, first)) = sources.next().and_then(|at| Some((at, resident(at)?))) else {
+            return 0;
+        };
+        let all = first.all_work();
+        if !dataset.is_long(all * WRITING) {
+            return 0;
+        }
+        let some = first.work(count(view, &first, &mut Args::new(&args[at..])).unwrap_or(0));
+        let pays = self.conduct.overwrites.is_some() || some * EDITED_FROM_ONE_IN >= all;
+        if pays { some } else { 0 }
     }
 }

@@ -130,9 +130,21 @@ impl Builder {
     }
 }
 
-/// Finds the commands of a pipeline that would run without the lock. Each gets a segment of its own: behind a write it would run in the entry.
+/// Keeps the commands that run without the lock apart from the writes of their pipeline. A long read would run in their entry, and the
+/// rehearsal of a command that stores would not see them.
 pub struct LongFinder {
     is_on: bool,
+}
+
+/// Where a segment ends, seen from its next command.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum Cut {
+    /// Not here.
+    Later,
+    /// Before the command.
+    Before,
+    /// Right behind it.
+    Behind,
 }
 
 /// How long it waits for the lock, once. A follower may be executing a long entry, which its clients need not wait for.
@@ -141,17 +153,34 @@ const FINDER_PATIENCE: Duration = Duration::from_millis(10);
 impl LongFinder {
     /// For a pipeline of this many commands.
     pub fn new(shared: &Shared, commands: usize) -> Self {
-        let is_on = commands > 1 && shared.machine.may_have_large();
+        let is_on = commands > 1 && shared.machine.large_slots().is_any();
         Self { is_on }
     }
 
-    /// Whether a command is one, as far as this Store's memory tells.
+    /// Where the segment ends if `next` follows, as far as this Store's memory tells.
     #[inline]
-    pub fn finds(&mut self, shared: &Shared, db: DbIndex, call: Call<'_>) -> bool {
-        if !self.is_on || !call.command.takes_long(call.args) {
-            return false;
+    pub fn cut(&mut self, shared: &Shared, db: DbIndex, segment: &Builder, next: Call<'_>) -> Cut {
+        if !self.is_on || !(segment.writes || next.writes()) {
+            return Cut::Later;
         }
-        if call.writes() && call.command.conduct.work.is_none() {
+        let mut reads = batch::iter(&segment.framed).flatten();
+        let is_long_read = |args: batch::Arguments<'_>| {
+            Call::find(&args).is_some_and(|call| self.is_long(shared, db, call))
+        };
+        if !segment.writes && reads.any(is_long_read) {
+            return Cut::Before;
+        }
+        match (self.is_long(shared, db, next), segment.commands) {
+            (false, _) => Cut::Later,
+            (true, 0) => Cut::Behind,
+            (true, _) => Cut::Before,
+        }
+    }
+
+    fn is_long(&mut self, shared: &Shared, db: DbIndex, call: Call<'_>) -> bool {
+        // Removals are frequent and seldom long. They are looked at only once, before they are proposed.
+        let is_removal = call.writes() && call.command.conduct.overwrites.is_none();
+        if !self.is_on || is_removal || !call.may_be_long(&shared.machine) {
             return false;
         }
         let dataset = shared.machine.dataset().try_read_for(FINDER_PATIENCE);

@@ -55,12 +55,13 @@ impl Machine {
     #[inline]
     pub fn may_prepare(&self, request: &Request) -> bool {
         let has_work = |args: batch::Arguments<'_>| {
-            Call::find(&args).is_some_and(|call| call.command.conduct.work.is_some())
+            Call::find(&args).is_some_and(|call| call.may_be_long_write(self))
         };
         request.takes_long
             && request.primary.is_none()
             && (has_large_payload(request)
-                || self.may_have_large() && batch::iter(&request.commands).flatten().any(has_work))
+                || self.large_slots.is_any()
+                    && batch::iter(&request.commands).flatten().any(has_work))
     }
 
     /// The keys that the long writes of a request read.
@@ -93,7 +94,7 @@ impl Machine {
                 let payload = request.commands.slice_ref(payload);
                 let value = rdb::prepare(preparation, &payload, limits)?;
                 prepared.values.extend(value);
-            } else if call.command.conduct.work.is_some() {
+            } else if call.may_be_long_write(self) {
                 let rehearsed = self.rehearse(call, request, limits, seed)?;
                 prepared.rehearsed.extend(rehearsed);
             }
@@ -104,7 +105,7 @@ impl Machine {
     /// The results for the entry that is executed next. A wrong entry gives none: its execution tells why.
     pub fn prepare_entry(&self, data: &Bytes) -> storage::Result<Prepared> {
         let mut prepared = Prepared::default();
-        if (self.may_have_large() || data.len() >= PREPARED_FROM_BYTES)
+        if (self.large_slots.is_any() || data.len() >= PREPARED_FROM_BYTES)
             && let Ok(entry) = RaftCmdRequest::decode(data.clone())
         {
             let header = entry.header.unwrap_or_default();
@@ -153,6 +154,24 @@ impl Machine {
 }
 
 impl<'a> Call<'a> {
+    /// False if [`Self::is_long`] is certainly false. Takes no lock.
+    #[inline]
+    pub fn may_be_long(&self, machine: &Machine) -> bool {
+        match self.writes() {
+            true => self.may_be_long_write(machine),
+            false => self.meets_large(machine),
+        }
+    }
+
+    fn may_be_long_write(&self, machine: &Machine) -> bool {
+        self.command.conduct.work.is_some() && self.meets_large(machine)
+    }
+
+    fn meets_large(&self, machine: &Machine) -> bool {
+        self.command.takes_long(self.args)
+            && self.sources().any(|key| machine.large_slots.may_hold(key))
+    }
+
     /// Whether it would run without the lock now, if it came alone. Counts as no use and no lookup of keys.
     pub fn is_long(&self, view: View<'_>) -> bool {
         let DataHandler::Read(handler) = self.command.handler.of(self.args) else {
@@ -183,7 +202,7 @@ impl<'a> Call<'a> {
     }
 
     fn is_long_write(&self, view: &View<'_>) -> bool {
-        self.command.conduct.work.is_some() && self.command.is_long_write(view, self.args)
+        self.command.is_long_write(view, self.args)
     }
 
     fn sources(&self) -> impl Iterator<Item = &'a [u8]> {

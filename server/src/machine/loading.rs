@@ -27,10 +27,7 @@ impl Machine {
         let mut clearing = Clearing::new(self);
         let mut loaded = load.read(|read| clearing.has_read(read))?;
         loop {
-            let mut dataset = self.change();
-            let admission = dataset.admit_loaded(loaded)?;
-            self.note_cold(&dataset);
-            drop(dataset);
+            let admission = self.change().admit_loaded(loaded)?;
             match admission {
                 Admission::Behind(behind, changes) => {
                     loaded = *behind;

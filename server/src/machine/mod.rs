@@ -34,7 +34,7 @@ use parking_lot::{RwLock, RwLockWriteGuard};
 use prost::Message;
 use resp::{Protocol, Writer};
 use smallvec::SmallVec;
-use storage::dataset::{Ahead, Dataset, Taken, Txn, WARM_KEYS};
+use storage::dataset::{Ahead, Dataset, LargeSlots, Taken, Txn, WARM_KEYS};
 use storage::ids::{DB_COUNT, DbIndex, LogIndex, Term};
 use storage::lead::Lead;
 use storage::level::{self, Level};
@@ -73,8 +73,7 @@ pub struct Machine {
     dataset: Arc<RwLock<Dataset>>,
     /// Keys may be only on disk. As of the last slice of upkeep.
     cold: Arc<AtomicBool>,
-    /// See [`Dataset::may_have_large`].
-    large: Arc<AtomicBool>,
+    large_slots: Arc<LargeSlots>,
     /// The greatest level that was seen in force.
     level: Arc<AtomicU32>,
     outstanding: Arc<Outstanding>,
@@ -97,12 +96,13 @@ impl Machine {
     /// A machine over the Region's memory.
     pub fn new(dataset: Arc<RwLock<Dataset>>) -> Self {
         let has_primary = dataset.read().primary().is_some();
+        let large_slots = Arc::clone(dataset.read().large_slots());
         Self {
             dataset,
             has_primary: Arc::new(has_primary.into()),
             backlog: Arc::default(),
             cold: Arc::new(AtomicBool::new(true)),
-            large: Arc::default(),
+            large_slots,
             level: Arc::default(),
             outstanding: Arc::default(),
             pressure: Arc::default(),
@@ -252,22 +252,12 @@ impl Machine {
     /// For who holds the lock and has dropped objects or loaded some.
     pub fn note_cold(&self, dataset: &Dataset) {
         self.cold.store(dataset.has_cold_keys(), Ordering::Relaxed);
-        self.note_large(dataset);
     }
 
-    /// Whether any command may take long. Takes no lock.
+    /// Where commands may take long. Takes no lock.
     #[inline]
-    pub fn may_have_large(&self) -> bool {
-        self.large.load(Ordering::Relaxed)
-    }
-
-    /// For who holds the lock and has added elements.
-    #[inline]
-    fn note_large(&self, dataset: &Dataset) {
-        if dataset.may_have_large() != self.may_have_large() {
-            self.large
-                .store(dataset.may_have_large(), Ordering::Relaxed);
-        }
+    pub fn large_slots(&self) -> &LargeSlots {
+        &self.large_slots
     }
 
     /// Whether the Region copies a Redis server, so that clients may not write. Takes no lock.
@@ -377,7 +367,6 @@ impl Machine {
             },
         }
         .run(&entry.requests)?;
-        self.note_large(dataset);
         if let Some(effects) = effects {
             self.backlog.append(index, effects.into_inner().finish());
         }

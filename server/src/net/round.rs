@@ -23,7 +23,7 @@ use crate::dispatch::outcome::Failure;
 use crate::dispatch::pause::Mode;
 use crate::dispatch::reader::{self, OnDisk, Reader};
 use crate::dispatch::registry::{Entry, Runs};
-use crate::dispatch::segment::{Builder, LongFinder, READS_PER_LOCK, Segment};
+use crate::dispatch::segment::{Builder, Cut, LongFinder, READS_PER_LOCK, Segment};
 use crate::dispatch::{
     AdminCall, AdminCommand, SessionCommand, Shared, TransactionCommand, browser, gates, loading,
     outcome, pause, routing, script, transaction, upload, users,
@@ -534,8 +534,8 @@ impl<'c> Round<'c> {
             if alone || builder.is_full_for(&next.args) {
                 break;
             }
-            let is_long = long.finds(shared, self.session.db, next.call());
-            if is_long && at > from {
+            let cut = long.cut(shared, self.session.db, &builder, next.call());
+            if cut == Cut::Before {
                 break;
             }
             if next.entry.spec.group == Group::Scripting && !next.call().runs_script() {
@@ -544,7 +544,7 @@ impl<'c> Round<'c> {
             }
             builder.push(next.command, &next.args);
             ids.push(next.entry.id);
-            if is_long {
+            if cut == Cut::Behind {
                 break;
             }
         }

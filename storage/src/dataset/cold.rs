@@ -197,7 +197,7 @@ impl Dataset {
         object: Collected,
         expire_at_ms: Option<u64>,
     ) {
-        self.note_size(&object);
+        self.note_size(at.slot, &object);
         let value = Value::Collected { place, object };
         let entry = Entry::large(
             at.hash,

@@ -190,6 +190,7 @@ impl Dataset {
     pub fn succeed(&mut self, before: &Self) {
         self.set_maxmemory(before.maxmemory_bytes);
         self.data_budget_bytes = before.data_budget_bytes;
+        self.large_slots.clone_from(&before.large_slots);
         self.eviction = Eviction {
             policy: before.eviction.policy,
             agreed: before.eviction.agreed,

@@ -9,6 +9,7 @@ use std::sync::Arc;
 use super::Dataset;
 use super::collection::Collected;
 use super::entry::Entry;
+use super::large_slots::LargeSlots;
 use super::object::Object;
 use super::position::Position;
 use super::record::{PhysicalDb, RecordKey};
@@ -99,14 +100,16 @@ impl Dataset {
         self.longest_work
     }
 
-    /// False if memory has held only small values so far. Then no command takes long.
-    pub fn may_have_large(&self) -> bool {
-        self.has_large
+    /// Where commands may take long. A data set that [succeeds](Self::succeed) this one keeps them.
+    pub fn large_slots(&self) -> &Arc<LargeSlots> {
+        &self.large_slots
     }
 
     /// Notes a collection that comes into memory.
-    pub(super) fn note_size(&mut self, object: &Collected) {
-        self.has_large |= object.work(usize::MAX) >= self.preload_from_elements;
+    pub(super) fn note_size(&self, slot: u16, object: &Collected) {
+        if object.work(usize::MAX) >= self.preload_from_elements {
+            self.large_slots.add(slot);
+        }
     }
 
     /// The value of `key` if it is in memory, even if it has expired. This counts as no use and no lookup.

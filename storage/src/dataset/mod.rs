@@ -30,7 +30,7 @@
 //! | keys on disk | `cold` (read, load, drop), `walk` (SCAN's order), `sweep` (expired ones) |
 //! | collections on disk, under the lock | `part` |
 //! | collections, without the lock | `loading` (whole), `fetching` (a part for one reader), `snapshot` |
-//! | commands without the lock | `excerpt` (reads), `rehearsal` (writes), `prepared` (RESTORE), `offers` |
+//! | commands without the lock | `excerpt` (reads), `rehearsal` (writes), `prepared` (RESTORE), `offers`, `large_slots` |
 //! | limits of memory | `evict`, `headroom` |
 //! | commands | `view` (reads), `txn` (writes), `object`, `warm` (prefetching), `programs` (scripts), `users`, `primary` (REPLICAOF) |
 //! | observers | `watch`, `changed`, `check` (digests), `stats` |
@@ -51,6 +51,7 @@ mod excerpt;
 mod expiry;
 mod fetching;
 mod headroom;
+mod large_slots;
 mod layers;
 mod loading;
 mod merge;
@@ -92,6 +93,7 @@ pub use evict::{Chooser, EvictionPolicy, Victim};
 pub use excerpt::Excerpt;
 pub use fetching::{Fetch, Fetched, UnreadKey};
 pub use headroom::Headroom;
+pub use large_slots::LargeSlots;
 pub use loading::{Admission, Changes, Load, LoadId, Loaded};
 pub use object::Object;
 pub use part::{
@@ -152,8 +154,8 @@ pub struct Dataset {
     /// See [`DatasetOptions`].
     preload_from_elements: u64,
     longest_work: u64,
-    /// A collection of `preload_from_elements` or more has been in memory.
-    has_large: bool,
+    /// Large means `preload_from_elements` of work, or more.
+    large_slots: Arc<LargeSlots>,
     /// Each excerpt holds a clone.
     excerpts: Arc<()>,
     eviction: evict::Eviction,
@@ -244,7 +246,7 @@ impl Dataset {
             headroom: Arc::default(),
             preload_from_elements: 0,
             longest_work: u64::MAX,
-            has_large: false,
+            large_slots: Arc::default(),
             excerpts: Arc::default(),
             eviction: evict::Eviction::default(),
             loads: loading::Loads::default(),

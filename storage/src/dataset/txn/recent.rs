@@ -105,7 +105,7 @@ impl Txn<'_> {
         let Dataset {
             hasher,
             databases,
-            has_large,
+            large_slots,
             preload_from_elements,
             ..
         } = &mut **dataset;
@@ -126,7 +126,9 @@ impl Txn<'_> {
                 place: Some(place),
             };
             object.write_unwritten(&mut Edit::new(limits, hasher, now_ms, &mut records));
-            *has_large = *has_large || object.work(usize::MAX) >= *preload_from_elements;
+            if !large_slots.has(at.slot) && object.work(usize::MAX) >= *preload_from_elements {
+                large_slots.add(at.slot);
+            }
         });
         if there.is_some() {
             database.write_back(&record_key, &key, index);

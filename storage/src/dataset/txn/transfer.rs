@@ -359,7 +359,7 @@ impl Txn<'_> {
     fn insert(&mut self, to: Destination<'_>, entry: Entry) {
         self.count_new(to, entry.expire_at_ms());
         if let Some((_, object)) = entry.collected() {
-            self.dataset.note_size(object);
+            self.dataset.note_size(to.at.slot, object);
         }
         let record_key = self.record_key(to.db, to.at, to.key);
         let database = self.dataset.database_mut(to.db);
