@@ -23,6 +23,9 @@ use crate::commands::spec::DataHandler;
 /// Smaller payloads are decoded under the lock, in some milliseconds.
 const PREPARED_FROM_BYTES: usize = 128 << 10;
 
+/// Results that are held at once, each as large as a collection. Further long writes run in their entry.
+const MOST_REHEARSED: usize = 4;
+
 /// Results for the commands of some requests. Dropping them withdraws them, and may take long.
 #[derive(Default)]
 pub struct Prepared {
@@ -94,7 +97,7 @@ impl Machine {
                 let payload = request.commands.slice_ref(payload);
                 let value = rdb::prepare(preparation, &payload, limits)?;
                 prepared.values.extend(value);
-            } else if call.may_be_long_write(self) {
+            } else if prepared.rehearsed.len() < MOST_REHEARSED && call.may_be_long_write(self) {
                 let rehearsed = self.rehearse(call, request, limits, seed)?;
                 prepared.rehearsed.extend(rehearsed);
             }

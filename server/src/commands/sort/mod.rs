@@ -139,11 +139,8 @@ fn answer(
         options.sort_texts();
     }
     let options = &options;
-    if ctx.defers(
-        object
-            .as_ref()
-            .map_or(0, |object| object.work(count(options))),
-    ) {
+    let work = object.as_ref().map_or(0, |it| it.work(count(options)));
+    if ctx.defers(work) {
         return Ok(());
     }
     let mut elements = collect(object.as_ref(), options)?;

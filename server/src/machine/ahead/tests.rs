@@ -270,6 +270,22 @@ fn a_result_is_void_when_a_source_changes_or_expires() {
 }
 
 #[test]
+fn few_results_are_held_at_once() {
+    let mut pair = Pair::new(1);
+    pair.run(&format!("sadd big{}", " mN".repeat(600)));
+    let one = RaftCmdRequest::decode(pair.entry("sunionstore result big")).expect("an entry");
+    let many = RaftCmdRequest {
+        requests: vec![one.requests[0].clone(); MOST_REHEARSED + 1],
+        ..one
+    };
+    let entry = many.encode_to_vec().into();
+    let prepared = pair.rehearses.machine.prepare_entry(&entry);
+    let prepared = prepared.expect("they are rehearsed");
+    assert_eq!(prepared.rehearsed.len(), MOST_REHEARSED);
+    pair.apply(&entry, "the last one is not rehearsed");
+}
+
+#[test]
 fn only_much_work_is_long() {
     let replica = Replica::open(MemoryEngine::new(), 1000);
     let mut words = Pair::new(1);

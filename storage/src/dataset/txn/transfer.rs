@@ -130,8 +130,8 @@ impl Txn<'_> {
         Ok(())
     }
 
-    /// Sets `key` to an entry that was built aside, or deletes it, and notes no change or event. A large collection without `records` is written at
-    /// once. True if the key existed.
+    /// Sets `key` to an entry that was built aside, or deletes it, and notes no change or event. A large collection without `records` is
+    /// written at once. True if the key existed.
     pub(in crate::dataset) fn install(
         &mut self,
         key: &[u8],
