@@ -1,4 +1,4 @@
-//! The leader's part in preparing long writes ([`crate::machine::ahead`]).
+//! The leader's part in preparing long writes ([`crate::machine::preparation`]).
 //!
 //! A rehearsal is void if a source changes before its entry. So other writes that name a source wait meanwhile, and the rehearsal begins
 //! when those on their way are executed. Reads go on, and so do writes to all other keys.
@@ -13,7 +13,7 @@ use tokio::runtime::Handle;
 use tokio::sync::{OwnedMutexGuard, oneshot};
 
 use super::shared::Shared;
-use crate::machine::ahead::{self, Prepared};
+use crate::machine::preparation::{self, Prepared};
 use crate::machine::{Call, batch};
 
 /// A script or a client that waited may change a source all the same. After this many rehearsals the entry executes the command itself.
@@ -116,7 +116,7 @@ pub async fn prepare(shared: &Shared, request: &Request) -> Option<Preparations>
     }
     let seed = random::next(&mut shared.random());
     let mut prepared = None;
-    if hold.is_some() || ahead::has_large_payload(request) {
+    if hold.is_some() || preparation::has_large_payload(request) {
         prepared = Some(compute(shared, request, seed).await);
     }
     if hold.is_none() && held.are_named_by(request) {

@@ -3,10 +3,10 @@
 //! Execution is deterministic: time and randomness come only from the entry's header. An error of this module is fatal, because a replica
 //! that cannot execute an entry must not skip it. An error of a command is its reply, and is the same on every replica.
 
-pub mod ahead;
 pub mod backlog;
 pub mod batch;
 pub mod clearing;
+pub mod preparation;
 pub mod transaction;
 pub mod unix_time;
 pub mod waits;
