@@ -86,9 +86,12 @@ impl<'a> Args<'a> {
     }
 }
 
-/// Whether something follows the key, as the number of elements that LPOP and its like take.
-pub(super) fn has_count(args: &[&[u8]]) -> bool {
-    args.len() > 2
+/// A pop of this many elements is still quick.
+const QUICK_COUNT: i64 = 100;
+
+/// Whether LPOP or its like takes many elements. Their number is the last argument, if one follows the key.
+pub(super) fn has_large_count(args: &[&[u8]]) -> bool {
+    matches!(args, [_, _, .., count] if number::parse_i64(count).is_some_and(|count| count > QUICK_COUNT))
 }
 
 #[cfg(test)]

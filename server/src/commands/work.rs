@@ -11,11 +11,12 @@ use super::number::parse_i64;
 use super::sort;
 use super::spec::DataCommand;
 
-/// Writing an element, with its record, is this many times the work of reading it.
-const WRITING: u64 = 4;
+/// Storing an element, with its record, is this many times the work of reading it.
+const STORING: u64 = 4;
 
-/// The rehearsal of an edit copies the whole collection, in memory and on disk. That pays from one changed element in this many.
-const EDITED_FROM_ONE_IN: u64 = 32;
+/// The rehearsal of a removal copies the whole collection, in memory and on disk. So a removal gets no such factor, and is rehearsed only
+/// if it takes at least one element in this many.
+const REMOVED_FROM_ONE_IN: u64 = 32;
 
 /// Counts the elements that a command needs of the value at its first source. The cursor stands behind that key.
 pub type CountFn = fn(&View<'_>, &Object<'_>, &mut Args<'_>) -> CommandResult<usize>;
@@ -90,7 +91,7 @@ impl DataCommand {
     /// Whether it is a write that takes long on what is in memory, and can be rehearsed.
     pub fn is_long_write(&self, view: &View<'_>, args: &[&[u8]]) -> bool {
         let work = self.conduct.work.map(|work| self.work_on(work, view, args));
-        work.is_some_and(|work| view.dataset().is_long(work * WRITING))
+        work.is_some_and(|work| view.dataset().is_long(work))
             && self.target(args).is_some()
             && self.stays_within_keys(args)
     }
@@ -98,20 +99,22 @@ impl DataCommand {
     /// 0 where a rehearsal would not pay.
     fn work_on(&self, work: Work, view: &View<'_>, args: &[&[u8]]) -> u64 {
         let dataset = view.dataset();
+        let stores = self.conduct.overwrites.is_some();
+        let factor = if stores { STORING } else { 1 };
         let resident = |at: usize| dataset.resident(view.db(), args.get(at)?);
         let mut sources = self.sources(args);
         let Work::Some(count) = work else {
-            return work.of(&sources.map(resident).collect::<Vec<_>>());
+            return factor * work.of(&sources.map(resident).collect::<Vec<_>>());
         };
         let Some((at, first)) = sources.next().and_then(|at| Some((at, resident(at)?))) else {
             return 0;
         };
         let all = first.all_work();
-        if !dataset.is_long(all * WRITING) {
+        if !dataset.is_long(factor * all) {
             return 0;
         }
         let some = first.work(count(view, &first, &mut Args::new(&args[at..])).unwrap_or(0));
-        let pays = self.conduct.overwrites.is_some() || some * EDITED_FROM_ONE_IN >= all;
-        if pays { some } else { 0 }
+        let pays = stores || some * REMOVED_FROM_ONE_IN >= all;
+        if pays { factor * some } else { 0 }
     }
 }

@@ -2,7 +2,7 @@
 //! takes about a second: under the Region's lock, which the command holds, nobody else would be served meanwhile. Only the client
 //! that asked waits, and whoever needs the same collection.
 
-use storage::dataset::{Dataset, Fetched, Headroom, UnreadKey};
+use storage::dataset::{Dataset, Fetched, Headroom, Point, UnreadKey};
 use storage::ids::DbIndex;
 use storage::proto::command::Request;
 use storage::types::Limits;
@@ -20,6 +20,9 @@ pub const MAX_PER_READ: usize = 8;
 
 /// Collections that are loaded for one segment; further ones are loaded under the lock.
 const MAX_PER_SEGMENT: usize = 64;
+
+/// Keys on disk that a connection reads on its own thread. Changing the thread costs about as much as one read.
+const KEYS_READ_HERE: usize = 4;
 
 /// Lets one collection be loaded at a time: those who need the same one find it in memory then.
 #[derive(Default)]
@@ -50,7 +53,7 @@ pub async fn read_ahead(shared: &Shared, unread: &UnreadKey) -> ReadAhead {
 /// Loads what the commands of a request need all of, before they go into the log: the leader would execute them, and load it,
 /// under the exclusive lock.
 pub async fn settle(shared: &Shared, request: &Request) {
-    if !may_need(shared) {
+    if !may_need(shared) || !may_load(shared, request).await {
         return;
     }
     let needed = |dataset: &Dataset| match needed_by(dataset, request) {
@@ -72,6 +75,28 @@ pub async fn settle(shared: &Shared, request: &Request) {
             return;
         }
     }
+}
+
+/// False if nothing is to be loaded for a request. Reads many keys on another thread and without the lock, so that other clients go on.
+async fn may_load(shared: &Shared, request: &Request) -> bool {
+    let db = DbIndex(request.db as u8);
+    let (cold, found) = {
+        let dataset = shared.machine.dataset().read();
+        let mut cold = dataset.cold_keys();
+        let found = find_key(request, |key, point| {
+            Ok(!dataset.add_cold_key(&mut cold, db, key, point.is_some())
+                && dataset.is_to_be_loaded(db, key, point)?)
+        });
+        (cold, found)
+    };
+    if !matches!(found, Ok(None)) || (1..=KEYS_READ_HERE).contains(&cold.count()) {
+        return true;
+    }
+    if cold.count() == 0 {
+        return false;
+    }
+    let read = tokio::task::spawn_blocking(move || cold.may_need_loading());
+    !matches!(read.await, Ok(Ok(false)))
 }
 
 /// Whether [`settle`] has anything to look at.
@@ -135,6 +160,16 @@ fn load(machine: &Machine, db: DbIndex, key: &[u8]) -> storage::Result<ReadAhead
 /// The first collection that a command of a request needs all of.
 fn needed_by(dataset: &Dataset, request: &Request) -> storage::Result<Option<Box<[u8]>>> {
     let db = DbIndex(request.db as u8);
+    find_key(request, |key, point| {
+        dataset.is_to_be_loaded(db, key, point)
+    })
+}
+
+/// The first key that `is_it` accepts, among those of which a command may need all. It is told the part that the command names.
+fn find_key(
+    request: &Request,
+    mut is_it: impl FnMut(&[u8], Option<&Point<'_>>) -> storage::Result<bool>,
+) -> storage::Result<Option<Box<[u8]>>> {
     for args in batch::iter(&request.commands) {
         let args = args?;
         let Some(Call { command, .. }) = Call::find(&args) else {
@@ -156,7 +191,7 @@ fn needed_by(dataset: &Dataset, request: &Request) -> storage::Result<Option<Box
             if point.is_some_and(|point| command.is_small(point)) {
                 continue;
             }
-            if dataset.is_to_be_loaded(db, key, point)? {
+            if is_it(key, point)? {
                 return Ok(Some((*key).into()));
             }
         }

@@ -14,6 +14,7 @@ pub mod waits;
 mod call;
 mod called;
 mod caller;
+mod early_reads;
 mod loading;
 mod long_run;
 mod notices;

@@ -175,8 +175,9 @@ impl ApplyTask {
                 false => None,
             };
             // Readers may come in between.
-            let mut dataset = machine.change();
-            applied = Some(entry.execute(&mut dataset, machine)?);
+            let data = entry.entry.data.clone();
+            let execute = |dataset: &mut Dataset| entry.execute(dataset, machine);
+            applied = Some(machine.change_for_entry(&data, execute)?);
         }
         Ok(applied)
     }

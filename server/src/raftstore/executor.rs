@@ -32,6 +32,9 @@ impl Drives {
     }
 }
 
+/// The same while keys are on disk: a few commands. The driver reads the disk under the exclusive lock, and the worker before it.
+const OWN_MAX_COLD_BYTES: usize = 1 << 10;
+
 /// How long it waits for readers to let go of the Region's memory before it leaves the task to the worker.
 const OWN_PATIENCE: Duration = Duration::from_millis(2);
 
@@ -94,8 +97,7 @@ impl Executor {
         if bytes > self.drives.own_max_bytes()
             || task.takes_long()
             || self.in_flight > 0
-            // The driver would keep the lock from one entry to the next.
-            || ((self.has_others || task.entries.len() > 1) && self.machine.may_be_cold())
+            || ((self.has_others || bytes > OWN_MAX_COLD_BYTES) && self.machine.may_be_cold())
             || self.progress.holds_back.load(Ordering::Relaxed)
         {
             return self.hand_over(task);
@@ -155,6 +157,14 @@ mod tests {
         let dataset = Dataset::open(FIRST_REGION, MemoryEngine::new(), options);
         let dataset = Arc::new(RwLock::new(dataset.expect("an empty data set")));
         Executor::new(Machine::new(dataset), Arc::default(), Progress::default())
+    }
+
+    /// It knows that no key is on disk.
+    fn executor_in_memory() -> Executor {
+        let executor = executor();
+        let machine = &executor.machine;
+        machine.note_cold(&machine.dataset().read());
+        executor
     }
 
     fn task(index: u64, value: &[u8], takes_long: bool) -> ApplyTask {
@@ -227,7 +237,7 @@ mod tests {
 
     #[test]
     fn an_io_thread_executes_less() {
-        let mut executor = executor();
+        let mut executor = executor_in_memory();
         executor.driven_by(Drives::IoThread, false);
         executor.execute(task(1, &[0; MAX_BYTES / 2], false));
         assert_eq!(outcome(&mut executor).1.len(), 1);
@@ -245,6 +255,13 @@ mod tests {
         machine.note_cold(&machine.dataset().read());
         executor.execute(task(1, b"value", false));
         assert_eq!(outcome(&mut executor).0, Some(LogIndex(1)));
+    }
+
+    #[test]
+    fn the_worker_gets_all_but_a_few_commands_while_keys_are_on_disk() {
+        let mut executor = executor();
+        executor.execute(task(1, &[0; OWN_MAX_COLD_BYTES], false));
+        assert_eq!(outcome(&mut executor).1.len(), 1);
     }
 
     #[test]
@@ -272,7 +289,7 @@ mod tests {
 
     #[test]
     fn the_worker_looks_now_and_then() {
-        let mut executor = executor();
+        let mut executor = executor_in_memory();
         let value = [0; MAX_BYTES / 2];
         let looks = (1..=8).map(|index| {
             executor.execute(task(index, &value, false));

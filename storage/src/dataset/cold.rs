@@ -12,6 +12,7 @@ use super::access::Access;
 use super::collection::Collected;
 use super::database::{Database, SlotTable};
 use super::entry::{Entry, Flat, Value};
+use super::layers::Layers;
 use super::loading::LOADED_PARTS;
 use super::position::Position;
 use super::record::{self, ElementPlace, ParsedKey, PhysicalDb, RecordKey, Stored, elements_of};
@@ -125,7 +126,17 @@ impl Dataset {
     /// The record of a key that is not in memory. The caller knows that the slot is not complete.
     #[cold]
     pub(super) fn read_cold(&self, db: PhysicalDb, key: &RecordKey<'_>) -> Result<Option<Stored>> {
-        let Some(value) = self.layers(db).get(key)? else {
+        self.read_record(self.layers(db), db, key)
+    }
+
+    /// The same through given layers.
+    pub(super) fn read_record(
+        &self,
+        layers: Layers<'_>,
+        db: PhysicalDb,
+        key: &RecordKey<'_>,
+    ) -> Result<Option<Stored>> {
+        let Some(value) = layers.get(key)? else {
             return Ok(None);
         };
         let stored = Stored::decode(&value)?;

@@ -98,7 +98,10 @@ impl Dataset {
         Layers {
             newest: Layer::Newest(&self.database(db).write_set),
             frozen: frozen.map_or(Layer::Nothing, Layer::Frozen),
-            disk: self.engine.as_ref(),
+            disk: match &self.early_reads {
+                Some(early) => early,
+                None => self.engine.as_ref(),
+            },
         }
     }
 
@@ -137,6 +140,11 @@ impl<'d> Layers<'d> {
         }
     }
 
+    /// The same layers above another way to the disk.
+    pub(super) fn above(self, disk: &'d dyn Reader) -> Self {
+        Self { disk, ..self }
+    }
+
     /// Only the disk, for records that have not changed since the last checkpoint.
     pub(super) fn settled(self) -> Self {
         Self::only(self.disk)
@@ -145,7 +153,7 @@ impl<'d> Layers<'d> {
     /// The layers of one collection. The source of a copy takes the place of the disk until the copy is written.
     pub(super) fn of_collection(self, place: ElementPlace) -> Self {
         match self.pending_copy(place) {
-            Some(disk) => Self { disk, ..self },
+            Some(copy) => self.above(copy),
             None => self,
         }
     }

@@ -28,6 +28,7 @@
 //! | the way to the disk | `write_set`, `checkpoint`, `copies` (of large collections), `cleanup` (of deleted ones), `uploads` (of large strings) |
 //! | the newest record | `layers`, with `merge` and `run` |
 //! | keys on disk | `cold` (read, load, drop), `walk` (SCAN's order), `sweep` (expired ones) |
+//! | keys on disk, before their entry | `looking_ahead`, `early_reads` |
 //! | collections on disk, under the lock | `part` |
 //! | collections, without the lock | `loading` (whole), `fetching` (a part for one reader), `snapshot` |
 //! | commands without the lock | `excerpt` (reads), `rehearsal` (writes), `prepared` (RESTORE), `offers`, `large_slots` |
@@ -45,6 +46,7 @@ mod collection;
 mod copies;
 mod counts;
 mod database;
+mod early_reads;
 mod entry;
 mod evict;
 mod excerpt;
@@ -54,6 +56,7 @@ mod headroom;
 mod large_slots;
 mod layers;
 mod loading;
+mod looking_ahead;
 mod merge;
 mod object;
 mod offers;
@@ -89,12 +92,14 @@ pub use check::Checked;
 pub use checkpoint::{Checkpoint, CheckpointDone, Obsolete};
 pub use cleanup::{Cleanup, CleanupDone};
 pub use database::Garbage;
+pub use early_reads::EarlyReads;
 pub use evict::{Chooser, EvictionPolicy, Victim};
 pub use excerpt::Excerpt;
 pub use fetching::{Fetch, Fetched, UnreadKey};
 pub use headroom::Headroom;
 pub use large_slots::LargeSlots;
 pub use loading::{Admission, Changes, Load, LoadId, Loaded};
+pub use looking_ahead::ColdKeys;
 pub use object::Object;
 pub use part::{
     ElementNames, LongSelection, Point, RankSelection, RankSpan, Search, Searched, Selection,
@@ -145,6 +150,8 @@ pub struct Dataset {
     engine: Arc<dyn Reader>,
     /// The engine, unless this data set is one of [`Self::durable`].
     source: Option<Arc<dyn Engine>>,
+    /// Stands in for the engine while an entry is executed.
+    early_reads: Option<EarlyReads>,
     hasher: KeyHasher,
     maxmemory_bytes: u64,
     /// What the data may take of it: see [`Self::set_data_budget`].
@@ -240,6 +247,7 @@ impl Dataset {
             region,
             engine,
             source: None,
+            early_reads: None,
             hasher,
             maxmemory_bytes: 0,
             data_budget_bytes: u64::MAX,

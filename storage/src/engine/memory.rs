@@ -32,6 +32,7 @@ struct Inner {
     unsynced: Vec<Ops>,
     faults: Faults,
     counts: Counts,
+    reads: u64,
 }
 
 #[derive(Default)]
@@ -107,6 +108,18 @@ impl MemoryEngine {
         self.inner.lock().counts
     }
 
+    /// How many lookups and scans there were, except those of views.
+    pub fn reads(&self) -> u64 {
+        self.inner.lock().reads
+    }
+
+    /// Counts a read.
+    fn read(&self) -> Arc<Map> {
+        let mut inner = self.inner.lock();
+        inner.reads += 1;
+        Arc::clone(&inner.visible)
+    }
+
     fn holding(map: Map) -> Arc<Self> {
         let visible = Arc::new(map.clone());
         Arc::new(Self {
@@ -167,17 +180,15 @@ impl Inner {
 
 impl Reader for MemoryEngine {
     fn get(&self, key: &[u8]) -> Result<Option<Bytes>> {
-        Ok(self.inner.lock().visible.get(key).cloned())
+        Ok(self.read().get(key).cloned())
     }
 
     fn scan(&self, start: &[u8], end: &[u8]) -> Scan<'_> {
-        let map = Arc::clone(&self.inner.lock().visible);
-        Box::new(MapScan::new(map, start, end))
+        Box::new(MapScan::new(self.read(), start, end))
     }
 
     fn scan_back(&self, start: &[u8], end: &[u8]) -> Scan<'_> {
-        let map = Arc::clone(&self.inner.lock().visible);
-        Box::new(MapScanBack::new(map, start, end))
+        Box::new(MapScanBack::new(self.read(), start, end))
     }
 }
 

@@ -7,7 +7,7 @@ use resp::Frame;
 use tests::process::{Client, Cluster, Server, wait_for_equal_digests};
 
 /// More than a command goes through under the lock.
-const ELEMENTS: usize = 52_000;
+const ELEMENTS: usize = 53_000;
 
 fn fill(client: &mut Client, command: &str, key: &str, with_numbers: bool) {
     for from in (0..ELEMENTS).step_by(1000) {
@@ -118,23 +118,23 @@ fn long_writes_are_alike_on_all_nodes() {
     fill(&mut client, "SADD", "set", false);
     fill(&mut client, "ZADD", "sorted", true);
     let writes: [&[&str]; 2] = [
-        &["ZINCRBY", "sorted", "1", "first"],
-        &["ZINCRBY", "sorted", "1", "second"],
+        &["ZINCRBY", "sorted", "-1", "first"],
+        &["ZINCRBY", "sorted", "-1", "second"],
     ];
     beside_writes(cluster.nodes[leader].client(), &writes, || {
         assert_ne!(client.text(&["ZUNIONSTORE", "copy", "1", "sorted"]), "0");
         let scores = ["first", "second"].map(|it| client.text(&["ZSCORE", "copy", it]));
         assert_eq!(scores[0], scores[1]);
-        let removed = client.text(&["ZREMRANGEBYSCORE", "sorted", "30000", "+inf"]);
-        assert_eq!(removed, (ELEMENTS - 30_000).to_string());
+        let removed = client.text(&["ZREMRANGEBYSCORE", "sorted", "(1999", "+inf"]);
+        assert_eq!(removed, (ELEMENTS - 2000).to_string());
     });
-    let popped = client.lines(&["SPOP", "set", "20000"]);
+    let popped = client.lines(&["SPOP", "set", "51000"]);
     assert_eq!(client.text(&["SISMEMBER", "set", &popped[0]]), "0");
     cluster.nodes[leader].kill();
     cluster.nodes[leader].start_again();
     assert_eq!(
         client.text(&["SCARD", "set"]),
-        (ELEMENTS - 20_000).to_string()
+        (ELEMENTS - 51_000).to_string()
     );
     let ports = cluster.ports().into_iter();
     let nodes: Vec<_> = ports

@@ -52,17 +52,18 @@ pub static COMMANDS: &[DataCommand] = &[
     DataCommand::write("lpop", -2, LIST, Keys::FIRST, ends::lpop)
         .work(Work::Some(work::count))
         .selecting(points::first)
-        .time(Time::LongIf(args::has_count))
+        .time(Time::LongIf(args::has_large_count))
         .probe(unchanged::NOTHING_TO_TAKE)
         .fast(),
     DataCommand::write("rpop", -2, LIST, Keys::FIRST, ends::rpop)
         .work(Work::Some(work::count))
         .selecting(points::last)
-        .time(Time::LongIf(args::has_count))
+        .time(Time::LongIf(args::has_large_count))
         .probe(unchanged::NOTHING_TO_TAKE)
         .fast(),
     DataCommand::write("lmpop", -4, LIST, Keys::counted_at(1), ends::lmpop)
         .work(Work::Some(work::last_count))
+        .time(Time::LongIf(args::has_large_count))
         .selecting(points::ends)
         .flags(Flags::MOVABLEKEYS),
     DataCommand::write("blpop", -3, LIST, Keys::ALL_BUT_LAST, blocking::blpop)

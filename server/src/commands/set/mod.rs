@@ -60,7 +60,7 @@ pub static COMMANDS: &[DataCommand] = &[
         .work(Work::Some(work::count))
         .selecting(points::taken_at_random)
         .takes(Taken::Drawn)
-        .time(Time::LongIf(args::has_count))
+        .time(Time::LongIf(args::has_large_count))
         .probe(unchanged::NOTHING_TO_TAKE)
         .fast(),
     DataCommand::write("sinterstore", -3, SET, Keys::ALL, algebra::sinterstore)

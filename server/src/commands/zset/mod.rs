@@ -132,18 +132,19 @@ pub static COMMANDS: &[DataCommand] = &[
         .work(Work::Some(work::count))
         .selecting(points::lowest)
         .takes(Taken::First)
-        .time(Time::LongIf(args::has_count))
+        .time(Time::LongIf(args::has_large_count))
         .probe(unchanged::NOTHING_TO_TAKE_OF_MANY)
         .fast(),
     DataCommand::write("zpopmax", -2, ZSET, Keys::FIRST, pop::zpopmax)
         .work(Work::Some(work::count))
         .selecting(points::highest)
         .takes(Taken::Last)
-        .time(Time::LongIf(args::has_count))
+        .time(Time::LongIf(args::has_large_count))
         .probe(unchanged::NOTHING_TO_TAKE_OF_MANY)
         .fast(),
     DataCommand::write("zmpop", -4, ZSET, COUNTED, pop::zmpop)
         .work(Work::Some(work::last_count))
+        .time(Time::LongIf(args::has_large_count))
         .selecting(points::ends)
         .flags(Flags::MOVABLEKEYS),
     DataCommand::write("bzpopmin", -3, ZSET, Keys::ALL_BUT_LAST, blocking::bzpopmin)

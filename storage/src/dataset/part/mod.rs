@@ -29,6 +29,7 @@ use self::selection::{DRAWN_MAX, WALKED_MAX};
 pub use self::selection::{ElementNames, LongSelection, Point, Selection};
 use super::Dataset;
 use super::collection::Collected;
+use super::layers::Layers;
 use super::position::Position;
 use super::record::{self, ElementPlace, PhysicalDb, RecordKey, Stored, elements_of};
 use crate::Result;
@@ -135,7 +136,16 @@ pub(super) fn walked(
 impl Dataset {
     /// The elements of a large collection that is only on disk.
     pub(super) fn reader(&self, place: ElementPlace, stored: &Stored) -> ElementReader<'_> {
-        let layers = self.layers(place.db);
+        self.reader_in(self.layers(place.db), place, stored)
+    }
+
+    /// The same through given layers.
+    pub(super) fn reader_in<'d>(
+        &'d self,
+        layers: Layers<'d>,
+        place: ElementPlace,
+        stored: &Stored,
+    ) -> ElementReader<'d> {
         // Whoever changes an element writes the key's own record too.
         let has_changed = stored.index > self.checkpoint_index;
         ElementReader {
@@ -158,8 +168,20 @@ impl Dataset {
         focus: &Focus,
         now_ms: u64,
     ) -> Result<Option<(ElementPlace, Collected)>> {
-        let (place, meta) = stored.elements(db, slot)?;
-        let reader = self.reader(place, stored);
+        let (place, _) = stored.elements(db, slot)?;
+        let part = self.read_part(self.reader(place, stored), stored, focus, now_ms)?;
+        Ok(part.map(|part| (place, part)))
+    }
+
+    /// The same through a given reader.
+    pub(super) fn read_part(
+        &self,
+        reader: ElementReader<'_>,
+        stored: &Stored,
+        focus: &Focus,
+        now_ms: u64,
+    ) -> Result<Option<Collected>> {
+        let meta = stored.meta()?;
         let found = match stored.kind {
             Kind::List => match ListEnds::of(meta) {
                 Some(ends) => reader.of_list(&ends, &focus.selection, &focus.limits)?,
@@ -189,8 +211,7 @@ impl Dataset {
                         drawn,
                         now_ms,
                     };
-                    let drawn = self.drawn(&reader, stored, meta, draw, focus.changes)?;
-                    return Ok(drawn.map(|part| (place, part)));
+                    return self.drawn(&reader, stored, meta, draw, focus.changes);
                 }
                 selection => reader.named(selection)?,
             }),
@@ -199,8 +220,7 @@ impl Dataset {
             return Ok(None);
         };
         let part = load(&reader, stored, meta, &mut found, (now_ms, focus.changes))?;
-        let part = part.filter(|part| focus.selection.keeps_large(part, &focus.limits));
-        Ok(part.map(|part| (place, part)))
+        Ok(part.filter(|part| focus.selection.keeps_large(part, &focus.limits)))
     }
 
     /// Whether so many elements are drawn from a part, unless many fields of the hash have expired.

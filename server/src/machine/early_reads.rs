@@ -1,0 +1,67 @@
+//! Reads from the disk what the next entry needs, under the shared lock: see [`storage::dataset::EarlyReads`].
+
+use bytes::Bytes;
+use prost::Message;
+use storage::dataset::{Dataset, EarlyReads};
+use storage::proto::command::RaftCmdRequest;
+use storage::types::Limits;
+
+use super::call::Call;
+use super::{Machine, batch, database};
+
+impl Machine {
+    /// Reads what the entry with this data needs, and then lets `execute` change the Region's memory.
+    pub fn change_for_entry<R>(&self, data: &Bytes, execute: impl FnOnce(&mut Dataset) -> R) -> R {
+        let early = self.read_early(data);
+        self.change().with_early_reads(early, execute)
+    }
+
+    /// `None` while all keys are in memory, and for an entry without commands.
+    fn read_early(&self, data: &Bytes) -> Option<EarlyReads> {
+        if !self.may_be_cold() {
+            return None;
+        }
+        let entry = RaftCmdRequest::decode(data.clone()).ok()?;
+        let dataset = self.dataset.read();
+        let early = dataset.early_reads();
+        // The entry meets the same error, if it needs that record.
+        read_entry(&dataset, &early, &entry).ok()?;
+        Some(early)
+    }
+}
+
+fn read_entry(
+    dataset: &Dataset,
+    early: &EarlyReads,
+    entry: &RaftCmdRequest,
+) -> storage::Result<()> {
+    let limits = entry.header.as_ref().and_then(|header| header.limits);
+    let limits: Limits = limits.map(Into::into).unwrap_or_default();
+    for expired in entry.delete_expired.iter().flat_map(|all| &all.keys) {
+        let key = (database(expired.db)?, &expired.key[..]);
+        dataset.read_early(early, key, || None, &limits)?;
+    }
+    for request in &entry.requests {
+        let db = database(request.db)?;
+        for args in batch::iter(&request.commands) {
+            let args = args?;
+            let Some(call) = Call::find(&args) else {
+                continue;
+            };
+            // Most keys are in memory or small, and need no point.
+            let mut points = None;
+            for key in call.keys() {
+                let point = || {
+                    let points = points.get_or_insert_with(|| call.command.points(&args, &limits));
+                    let mut points = points.iter().flatten();
+                    points.find(|point| point.key == key).cloned()
+                };
+                dataset.read_early(early, (db, key), point, &limits)?;
+            }
+        }
+    }
+    Ok(())
+}
+
+#[cfg(test)]
+mod tests;

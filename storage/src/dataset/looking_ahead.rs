@@ -1,0 +1,137 @@
+//! Looks at keys on disk before their commands are executed, and keeps no reader waiting for it.
+
+use std::sync::Arc;
+
+use super::Dataset;
+use super::early_reads::EarlyReads;
+use super::layers::Layers;
+use super::part::{Focus, Point, Selection};
+use super::position::Position;
+use super::record::{PhysicalDb, RecordKey, Stored, elements_of};
+use crate::Result;
+use crate::engine::Reader;
+use crate::ids::DbIndex;
+use crate::types::Limits;
+
+/// Keys whose newest records are on disk. It reads them without any lock, to tell whether one may have to be loaded.
+pub struct ColdKeys {
+    disk: Arc<dyn Reader>,
+    /// The engine key of each, and the number of elements from which its collection may be loaded.
+    keys: Vec<(Vec<u8>, u64)>,
+}
+
+impl ColdKeys {
+    /// The number of keys.
+    pub fn count(&self) -> usize {
+        self.keys.len()
+    }
+
+    /// False if [`Dataset::is_to_be_loaded`] is false for all of them.
+    pub fn may_need_loading(&self) -> Result<bool> {
+        let mut is_any = false;
+        // All are read, so that the next look finds them in a cache.
+        for (key, from_elements) in &self.keys {
+            if let Some(record) = self.disk.get(key)? {
+                let stored = Stored::decode(&record)?;
+                is_any |=
+                    !stored.encoding.is_flat() && elements_of(stored.meta()?) >= *from_elements;
+            }
+        }
+        Ok(is_any)
+    }
+}
+
+impl Dataset {
+    /// An empty list for [`Self::add_cold_key`].
+    pub fn cold_keys(&self) -> ColdKeys {
+        ColdKeys {
+            disk: Arc::clone(&self.engine),
+            keys: Vec::new(),
+        }
+    }
+
+    /// Adds `key` if only the disk has its record. False otherwise. With `has_point` a command names the elements that it needs.
+    pub fn add_cold_key(
+        &self,
+        cold: &mut ColdKeys,
+        db: DbIndex,
+        key: &[u8],
+        has_point: bool,
+    ) -> bool {
+        let db = self.physical(db);
+        let Some(at) = self.cold_position(db, key) else {
+            return false;
+        };
+        let key = RecordKey::new(&self.hasher, db, at, key);
+        if self.is_pending(db, &key) {
+            return false;
+        }
+        let from_elements = match has_point {
+            true => self.preload_from_elements,
+            false => 0,
+        };
+        cold.keys.push((key.to_vec(), from_elements));
+        true
+    }
+
+    /// Begins the reads for the next entry.
+    pub fn early_reads(&self) -> EarlyReads {
+        EarlyReads::new(Arc::clone(&self.engine), self.checkpoint_index)
+    }
+
+    /// Reads the record of `key` if it is not in memory, and the part of its collection that `point` gives.
+    pub fn read_early<'k>(
+        &self,
+        early: &EarlyReads,
+        (db, key): (DbIndex, &[u8]),
+        point: impl FnOnce() -> Option<Point<'k>>,
+        limits: &Limits,
+    ) -> Result<()> {
+        let db = self.physical(db);
+        let Some(at) = self.cold_position(db, key) else {
+            return Ok(());
+        };
+        let layers = self.layers(db).above(early);
+        let stored = self.read_record(layers, db, &RecordKey::new(&self.hasher, db, at, key))?;
+        match stored.filter(|stored| !stored.encoding.is_flat()) {
+            Some(stored) => self.read_part_early(layers, (db, at), &stored, point(), limits),
+            None => Ok(()),
+        }
+    }
+
+    fn read_part_early(
+        &self,
+        layers: Layers<'_>,
+        (db, at): (PhysicalDb, Position),
+        stored: &Stored,
+        point: Option<Point<'_>>,
+        limits: &Limits,
+    ) -> Result<()> {
+        // Only the entry knows the seed of a draw.
+        let point = point.filter(|point| !matches!(point.selection, Selection::Draw(_)));
+        if let Some(point) = point {
+            let reader = self.reader_in(layers, stored.elements(db, at.slot)?.0, stored);
+            let focus = Focus::to_change(point, limits, 0);
+            self.read_part(reader, stored, &focus, self.now_ms())?;
+        }
+        Ok(())
+    }
+
+    /// Lets `execute` find in memory what was read early. It must not end a checkpoint.
+    pub fn with_early_reads<R>(
+        &mut self,
+        early: Option<EarlyReads>,
+        execute: impl FnOnce(&mut Self) -> R,
+    ) -> R {
+        self.early_reads = early.and_then(|early| early.finish(self.checkpoint_index));
+        let result = execute(self);
+        self.early_reads = None;
+        result
+    }
+
+    /// The position of a key that may exist, and is not in memory.
+    fn cold_position(&self, db: PhysicalDb, key: &[u8]) -> Option<Position> {
+        let at = self.hasher.position(key);
+        (self.may_be_cold(db, at) && self.database(db).find(at, key).is_none()).then_some(at)
+    }
+}
