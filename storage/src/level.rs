@@ -15,6 +15,7 @@
 //! | 3 | CLIENT TRACKING: entries tell whose reads they hold; PUBLISH in scripts; large strings in pieces; elements in the slot of a former key; newer payloads in RESTORE; users |
 //! | 4 | scripts and users know of SLOWLOG, LATENCY, HOTKEYS and their kin; XREAD `+` and HSCAN NOVALUES in scripts; `hll-sparse-max-bytes`; uploads; SORT of sets in scripts; SETBIT that changes nothing; REPLICAOF; no writes in a script after OBJECT IDLETIME and its kin |
 //! | 5 | entries go through large sets and hashes, and draw from sorted sets, alike on all replicas |
+//! | 6 | a request may tell when its deliveries of stream entries began |
 
 use std::fmt;
 
@@ -26,7 +27,7 @@ pub struct Level(pub u32);
 pub const FIRST: Level = Level(0);
 
 /// The greatest level that this version executes.
-pub const NEWEST: Level = Level(5);
+pub const NEWEST: Level = Level(6);
 
 /// From here on entries hold transactions, and checkpoints what decides them.
 pub const TRANSACTIONS: Level = Level(2);
@@ -81,6 +82,9 @@ pub const NO_LOCAL_FIGURES: Level = Level(4);
 
 /// From here on entries meet the elements of a large collection in an order that does not depend on how it came into memory.
 pub const COMMON_ORDER: Level = Level(5);
+
+/// From here on entries follow [`crate::proto::command::Request::began_ms`].
+pub const EARLY_DELIVERIES: Level = Level(6);
 
 impl fmt::Display for Level {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {

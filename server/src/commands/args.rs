@@ -20,6 +20,11 @@ impl<'a> Args<'a> {
         Self { all, next: 2 }
     }
 
+    /// A cursor behind the argument at this position.
+    pub fn behind(all: &'a [&'a [u8]], at: usize) -> Self {
+        Self { all, next: at + 1 }
+    }
+
     /// Every argument, the name first.
     pub fn all(&self) -> &'a [&'a [u8]] {
         self.all
@@ -86,12 +91,12 @@ impl<'a> Args<'a> {
     }
 }
 
-/// A pop of this many elements is still quick.
-const QUICK_COUNT: i64 = 100;
+/// A command that takes this many elements is still quick.
+pub(super) const QUICK_COUNT: usize = 100;
 
 /// Whether LPOP or its like takes many elements. Their number is the last argument, if one follows the key.
 pub(super) fn has_large_count(args: &[&[u8]]) -> bool {
-    matches!(args, [_, _, .., count] if number::parse_i64(count).is_some_and(|count| count > QUICK_COUNT))
+    matches!(args, [_, _, .., count] if number::parse_i64(count).is_some_and(|count| count > QUICK_COUNT as i64))
 }
 
 #[cfg(test)]

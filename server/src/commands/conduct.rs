@@ -57,6 +57,8 @@ pub struct Conduct {
     pub time: Time,
     /// Of a write: what it goes through, if it can be rehearsed.
     pub work: Option<Work>,
+    /// It notes when it delivers entries of a stream, so its rehearsal needs a time.
+    pub delivers: bool,
     /// The position of an argument that is a payload of DUMP.
     pub payload: Option<usize>,
     /// The position of an argument that becomes the string at its only key, and that it does not look at.
@@ -88,6 +90,7 @@ impl Conduct {
         publishes: false,
         time: Time::AsFlagged,
         work: None,
+        delivers: false,
         payload: None,
         whole_value: None,
         waits: None,
@@ -186,6 +189,12 @@ impl<H: Copy> Command<H> {
     /// See [`Conduct::work`].
     pub const fn work(mut self, work: Work) -> Self {
         self.conduct.work = Some(work);
+        self
+    }
+
+    /// See [`Conduct::delivers`].
+    pub const fn delivers(mut self) -> Self {
+        self.conduct.delivers = true;
         self
     }
 
@@ -307,6 +316,7 @@ mod tests {
             "xadd k * f v",
             "xadd k nomkstream * f v",
             "xautoclaim k g c 0 0",
+            "xreadgroup group g c count 100 streams k >",
             "get k",
             "expire k 10",
         ];
@@ -322,6 +332,7 @@ mod tests {
             "zpopmin k 1000000",
             "xadd k maxlen 0 * f v",
             "xautoclaim k g c 0 0 count 1000000",
+            "xreadgroup group g c streams k >",
             "xadd k nomkstream MINID 5 * f v",
             "rename a b",
             "renamenx a b",

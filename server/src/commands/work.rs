@@ -1,9 +1,10 @@
 //! How much of its sources a write goes through. A long one is rehearsed without the lock: see [`storage::dataset::Rehearsal`].
 //!
-//! A row names its [`Work`] only if the command changes one key, and does not depend on the time. Reads tell their work themselves
+//! A row names its [`Work`] only if the command changes one key, and does not depend on the entry's time. Reads tell their work themselves
 //! ([`super::context::ReadContext::defers`]).
 
 use storage::dataset::{Object, Target, View};
+use storage::level::EARLY_DELIVERIES;
 
 use super::args::Args;
 use super::error::CommandResult;
@@ -14,9 +15,8 @@ use super::spec::DataCommand;
 /// Storing an element, with its record, is this many times the work of reading it.
 const STORING: u64 = 4;
 
-/// The rehearsal of a removal copies the whole collection, in memory and on disk. So a removal gets no such factor, and is rehearsed only
-/// if it takes at least one element in this many.
-const REMOVED_FROM_ONE_IN: u64 = 32;
+/// The rehearsal of an edit copies the whole collection, in memory and on disk. That pays from one changed element in this many.
+pub(super) const EDITED_FROM_ONE_IN: u64 = 32;
 
 /// Counts the elements that a command needs of the value at its first source. The cursor stands behind that key.
 pub type CountFn = fn(&View<'_>, &Object<'_>, &mut Args<'_>) -> CommandResult<usize>;
@@ -92,6 +92,7 @@ impl DataCommand {
     pub fn is_long_write(&self, view: &View<'_>, args: &[&[u8]]) -> bool {
         let work = self.conduct.work.map(|work| self.work_on(work, view, args));
         work.is_some_and(|work| view.dataset().is_long(work))
+            && (!self.conduct.delivers || view.dataset().level() >= EARLY_DELIVERIES)
             && self.target(args).is_some()
             && self.stays_within_keys(args)
     }
@@ -100,7 +101,11 @@ impl DataCommand {
     fn work_on(&self, work: Work, view: &View<'_>, args: &[&[u8]]) -> u64 {
         let dataset = view.dataset();
         let stores = self.conduct.overwrites.is_some();
-        let factor = if stores { STORING } else { 1 };
+        let factor = if stores || self.conduct.delivers {
+            STORING
+        } else {
+            1
+        };
         let resident = |at: usize| dataset.resident(view.db(), args.get(at)?);
         let mut sources = self.sources(args);
         let Work::Some(count) = work else {
@@ -113,8 +118,8 @@ impl DataCommand {
         if !dataset.is_long(factor * all) {
             return 0;
         }
-        let some = first.work(count(view, &first, &mut Args::new(&args[at..])).unwrap_or(0));
-        let pays = stores || some * REMOVED_FROM_ONE_IN >= all;
+        let some = first.work(count(view, &first, &mut Args::behind(args, at)).unwrap_or(0));
+        let pays = stores || some * EDITED_FROM_ONE_IN >= all;
         if pays { factor * some } else { 0 }
     }
 }

@@ -20,7 +20,7 @@ use tokio::time::{Instant, sleep, sleep_until, timeout};
 use super::outcome::{self, Failure};
 use super::routing::{self, held};
 use super::segment::Segment;
-use super::{gather, shared::Shared};
+use super::{gather, long_writes, shared::Shared};
 use crate::commands::waiting::Ready;
 use crate::machine::waits::{self, Take, Waited};
 use crate::machine::{Claim, Verdict};
@@ -202,11 +202,18 @@ async fn run_now(
 }
 
 fn propose(shared: &Shared, take: Take) {
+    let proposal = Proposal::of_take(take, shared.machine.waits());
+    if long_writes::may_wait(shared, &proposal.request) {
+        // A task of its own: the queue must hear the outcome, even if the client is gone.
+        let prepared = prepare_and_propose(shared.to_arc(), proposal);
+        shared.background.spawn(prepared);
+        return;
+    }
     let Proposal {
         header,
         request,
         callback,
-    } = Proposal::of_take(take, shared.machine.waits());
+    } = proposal;
     if header.is_some() {
         shared.router.propose_with(header, request, callback);
     } else {
@@ -219,6 +226,24 @@ fn propose(shared: &Shared, take: Take) {
         gather::propose(&shared.router, proposal);
         routing::hand_over_after_this_lap();
     }
+}
+
+/// Rehearses a long delivery, or waits for the rehearsal that holds the keys. The client is in the queue meanwhile, and cannot leave.
+async fn prepare_and_propose(shared: Arc<Shared>, proposal: Proposal) {
+    let Proposal {
+        mut header,
+        mut request,
+        callback,
+    } = proposal;
+    let preparations = long_writes::prepare(&shared, &request).await;
+    if let Some(preparations) = &preparations {
+        preparations.mark(&mut request, &mut header);
+    }
+    let callback = Box::new(move |result| {
+        drop(preparations);
+        callback(result);
+    });
+    shared.router.propose_with(header, request, callback);
 }
 
 /// Proposes the requests of clients for whom entries have brought something. Runs as long as the Store.

@@ -11,17 +11,18 @@ use super::clients;
 use super::eviction::{self, is_out_of_memory};
 use super::loading;
 use super::long_writes;
-use super::outcome::{self, Failure, Refusal};
+use super::outcome;
 use super::pause;
 use super::pubsub;
 use super::report;
 use super::routing::read_here;
 use super::running_script;
 use super::script;
-use super::segment::{counts_keys, longest, needs_memory, reads_only, run_quick_reads};
+use super::segment::{
+    check_length, counts_keys, may_be_too_long, needs_memory, reads_only, run_quick_reads,
+};
 use super::shared::Shared;
 use super::users;
-use crate::machine::batch;
 use crate::raftstore::clock::monotonic_ns;
 use crate::transport::{ForwardError, ForwardReply};
 
@@ -96,12 +97,6 @@ fn run_data(shared: &Arc<Shared>, request: Request, reply: ForwardReply) {
             reply(Err(ForwardError::Full));
         }
         Err(reason) => reply(Err(ForwardError::Refused { reason })),
-        // Of a Store of an older version: newer ones have looked.
-        Ok(false) if longest(&request) > batch::MAX_BYTES => {
-            reply(Err(ForwardError::Refused {
-                reason: outcome::text(&Failure::Refused(Refusal::TooLong(longest(&request)))),
-            }));
-        }
         Ok(false) if script::is_one(&request) => {
             let own = Arc::clone(shared);
             shared.background.spawn(async move {
@@ -114,6 +109,7 @@ fn run_data(shared: &Arc<Shared>, request: Request, reply: ForwardReply) {
         }
         Ok(false)
             if loading::may_need(shared)
+                || may_be_too_long(&request)
                 || eviction::is_behind(shared)
                 || long_writes::may_wait(shared, &request) =>
         {
@@ -165,10 +161,19 @@ async fn settle_and_propose(
     arrived_ns: u64,
     mut reply: ForwardReply,
 ) {
+    // A Store of an older version has not looked.
+    if may_be_too_long(&request)
+        && let Err(failure) = check_length(&request).await
+    {
+        let reason = outcome::text(&failure);
+        return reply(Err(ForwardError::Refused { reason }));
+    }
     loading::settle(shared, &request).await;
     eviction::settle(shared, &request).await;
     if let Some(preparations) = long_writes::prepare(shared, &request).await {
-        preparations.ask_for_seed(&mut request.made_for);
+        let mut header = request.made_for.take();
+        preparations.mark(&mut request, &mut header);
+        request.made_for = header;
         reply = Box::new(move |answer| {
             drop(preparations);
             reply(answer);

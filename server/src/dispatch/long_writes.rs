@@ -7,6 +7,7 @@ use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
 
 use parking_lot::Mutex;
+use storage::level::EARLY_DELIVERIES;
 use storage::proto::command::{Request, RequestHeader};
 use storage::random;
 use tokio::runtime::Handle;
@@ -71,13 +72,15 @@ impl Drop for Hold {
 pub struct Preparations {
     prepared: Prepared,
     seed: u64,
+    began_ms: u64,
     background: Handle,
     _hold: Option<Hold>,
 }
 
 impl Preparations {
-    /// Asks for the entry's seed in `header`, if a rehearsal has drawn numbers.
-    pub fn ask_for_seed(&self, header: &mut Option<Box<RequestHeader>>) {
+    /// Gives the entry what the rehearsals depend on: their time, and their seed if they have drawn numbers.
+    pub fn mark(&self, request: &mut Request, header: &mut Option<Box<RequestHeader>>) {
+        request.began_ms = self.began_ms;
         if self.prepared.needs_seed() {
             header.get_or_insert_default().seed = self.seed;
         }
@@ -115,8 +118,16 @@ pub async fn prepare(shared: &Shared, request: &Request) -> Option<Preparations>
         drain_log(shared).await?;
     }
     let seed = random::next(&mut shared.random());
+    let began_ms = match hold.is_some() && shared.machine.level() >= EARLY_DELIVERIES {
+        true => shared.router.now_ms(),
+        false => 0,
+    };
     let mut prepared = None;
     if hold.is_some() || preparation::has_large_payload(request) {
+        let request = Request {
+            began_ms,
+            ..request.clone()
+        };
         prepared = Some(compute(shared, request, seed).await);
     }
     if hold.is_none() && held.are_named_by(request) {
@@ -125,6 +136,7 @@ pub async fn prepare(shared: &Shared, request: &Request) -> Option<Preparations>
     Some(Preparations {
         prepared: prepared?,
         seed,
+        began_ms,
         background: shared.background.clone(),
         _hold: hold,
     })
@@ -140,8 +152,8 @@ async fn drain_log(shared: &Shared) -> Option<()> {
     wait.await.ok()?.ok().map(drop)
 }
 
-async fn compute(shared: &Shared, request: &Request, seed: u64) -> Prepared {
-    let (machine, request) = (shared.machine.clone(), request.clone());
+async fn compute(shared: &Shared, request: Request, seed: u64) -> Prepared {
+    let machine = shared.machine.clone();
     let limits = shared.config.load().limits;
     let computed = tokio::task::spawn_blocking(move || {
         for _ in 0..TRIES {

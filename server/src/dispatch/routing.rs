@@ -140,9 +140,8 @@ async fn respond(
     segment: &Segment,
     reads: Reads,
 ) -> Result<RaftCmdResponse, Failure> {
-    let longest = segment::longest(&segment.request);
-    if !segment.reads_only && longest > batch::MAX_BYTES {
-        return Err(Failure::Refused(Refusal::TooLong(longest)));
+    if !segment.reads_only && segment::may_be_too_long(&segment.request) {
+        Box::pin(segment::check_length(&segment.request)).await?;
     }
     held(shared, segment.reads_only, async |leader| {
         run_at(shared, segment, reads, leader).await
@@ -306,11 +305,11 @@ pub async fn propose(
     if long_writes::may_wait(shared, request) {
         preparations = Box::pin(long_writes::prepare(shared, request)).await;
     }
+    let mut request = request.clone();
     if let Some(preparations) = &preparations {
-        preparations.ask_for_seed(&mut header);
+        preparations.mark(&mut request, &mut header);
     }
     let (callback, answer) = mailbox::expect();
-    let mut request = request.clone();
     script::note_lack(shared, &mut request);
     let proposal = Proposal {
         header,

@@ -11,12 +11,14 @@ use storage::level::{self, Level};
 use storage::proto::command::Request;
 use storage::rdb;
 
+use super::outcome::{Failure, Refusal};
 use super::reader::{self, OnDisk, Reader};
 use super::shared::Shared;
 use super::transaction;
 use crate::acl::DEFAULT_USER;
 use crate::commands::spec::{DataCommand, DataHandler, Flags};
 use crate::machine::{self, Call, Ran, batch};
+use crate::raftstore;
 use crate::session::Session;
 
 /// Bytes of commands beyond which a segment is closed: the next command starts another. One entry, and one exclusive lock,
@@ -214,15 +216,29 @@ pub fn needs_level(args: &[&[u8]]) -> Level {
     Call::find(args).map_or(level::FIRST, |call| call.command.needs_level(args))
 }
 
-/// The bytes of a request, or of the longest value that it makes, if that is longer: a payload of RESTORE may be compressed.
-pub fn longest(request: &Request) -> usize {
-    let bytes = request.commands.len();
-    if bytes <= batch::MAX_BYTES / rdb::MOST_COMPRESSION {
-        return bytes;
+/// False if [`check_length`] certainly passes.
+#[inline]
+pub fn may_be_too_long(request: &Request) -> bool {
+    request.commands.len() > batch::MAX_BYTES / rdb::MOST_COMPRESSION
+}
+
+/// Refuses a request that is too long, or makes a value that is: a payload of RESTORE may be compressed. Going through a payload takes
+/// about 5 ms a megabyte, so another thread does it.
+pub async fn check_length(request: &Request) -> Result<(), Failure> {
+    let request = request.clone();
+    let longest = tokio::task::spawn_blocking(move || longest(&request));
+    match longest.await {
+        Ok(bytes) if bytes > batch::MAX_BYTES => Err(Failure::Refused(Refusal::TooLong(bytes))),
+        Ok(_) => Ok(()),
+        Err(_) => Err(raftstore::Error::Stopped.into()),
     }
+}
+
+/// The bytes of a request, or of the longest value that it makes.
+fn longest(request: &Request) -> usize {
     payloads(request)
         .map(rdb::longest_string)
-        .fold(bytes, usize::max)
+        .fold(request.commands.len(), usize::max)
 }
 
 /// The payloads of DUMP among the arguments of a request.

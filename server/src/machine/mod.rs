@@ -600,6 +600,7 @@ impl Execution<'_, '_> {
     fn command(&mut self, request: &Request, db: u32, args: &[&[u8]]) -> storage::Result<()> {
         self.txn.select(database(db)?);
         self.txn.set_touching(!request.no_touch);
+        self.txn.set_delivery_ms(began_ms(request));
         let Some(call) = Call::find(args) else {
             let name =
                 String::from_utf8_lossy(args.first().copied().unwrap_or_default()).into_owned();
@@ -636,6 +637,12 @@ fn taken_by<'a>(window: &[Decoded<'a>]) -> Option<(&'a [u8], Taken)> {
     let is_same = |args: &[&[u8]]| matches!(*args, [other, of] if of == key && other.eq_ignore_ascii_case(name));
     let all = window.iter().all(|(_, args)| is_same(args));
     all.then_some((key, taken))
+}
+
+/// When the leader began to rehearse a request, if it tells.
+#[inline]
+fn began_ms(request: &Request) -> Option<u64> {
+    Some(request.began_ms).filter(|at_ms| *at_ms > 0)
 }
 
 /// What a command of these arguments is about to look at.

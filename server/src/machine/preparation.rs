@@ -15,7 +15,7 @@ use storage::rdb;
 use storage::types::Limits;
 
 use super::call::Call;
-use super::{Machine, batch, database, protocol};
+use super::{Machine, batch, began_ms, database, protocol};
 use crate::commands::context::{ReadContext, WriteContext};
 use crate::commands::error::CommandError;
 use crate::commands::spec::DataHandler;
@@ -127,6 +127,9 @@ impl Machine {
         limits: Limits,
         seed: u64,
     ) -> storage::Result<Option<Arc<Rehearsed>>> {
+        if call.command.conduct.delivers && began_ms(request).is_none() {
+            return Ok(None);
+        }
         let db = database(request.db)?;
         let is_long = {
             let dataset = self.dataset.read();
@@ -144,7 +147,9 @@ impl Machine {
             return Ok(None);
         };
         let protocol = protocol(request.protocol);
-        rehearsal.run(call.identity(protocol), limits, seed, |txn| {
+        let identity = call.identity(protocol, request.began_ms);
+        rehearsal.run(identity, limits, seed, |txn| {
+            txn.set_delivery_ms(began_ms(request));
             let mut reply = BytesMut::new();
             let mut out = Writer::new(&mut reply, protocol);
             match handler(&mut WriteContext { txn }, &mut call.cursor(), &mut out) {
@@ -199,8 +204,8 @@ impl<'a> Call<'a> {
 
     /// Installs the result of its rehearsal, and writes the reply. False if there is none.
     pub(super) fn replay(&self, txn: &mut Txn<'_>, out: &mut Writer<'_>) -> storage::Result<bool> {
-        let protocol = out.protocol();
-        let reply = txn.replay(|command| command == self.identity(protocol))?;
+        let (protocol, delivery_ms) = (out.protocol(), txn.delivery_ms());
+        let reply = txn.replay(|command| command == self.identity(protocol, delivery_ms))?;
         Ok(reply.map(|reply| out.raw(&reply)).is_some())
     }
 
@@ -220,9 +225,12 @@ impl<'a> Call<'a> {
     }
 
     /// All that the reply depends on besides the data.
-    fn identity(&self, protocol: Protocol) -> Bytes {
+    fn identity(&self, protocol: Protocol, delivery_ms: u64) -> Bytes {
         let mut identity = BytesMut::new();
         identity.put_u8((protocol == Protocol::Resp3).into());
+        if self.command.conduct.delivers {
+            identity.put_u64(delivery_ms);
+        }
         batch::push(&mut identity, self.args);
         identity.freeze()
     }

@@ -38,6 +38,9 @@ pub(super) const FLUSH_BYTES: usize = 256 << 10;
 /// Reads from which on it is worth it to touch their keys together first.
 const WARM_FROM: usize = 4;
 
+/// Commands of a pipeline, from which on writes to keys on disk are not probed.
+const LONG_PIPELINE: usize = 8;
+
 /// An admin command is over by then, as a rule.
 const GRACE: Duration = Duration::from_millis(250);
 
@@ -173,7 +176,7 @@ impl<'c> Round<'c> {
                     }
                     Box::pin(self.run_blocking(shared, at, first)).await;
                 }
-                Next::Data(first) if first.must_write() => {
+                Next::Data(first) if first.must_write() || self.skips_probe(&first, at) => {
                     at = self.run_segment(shared, at, smallvec![first]).await;
                     continue;
                 }
@@ -255,6 +258,18 @@ impl<'c> Round<'c> {
         }
         self.settle_choice(&mut chosen, at);
         at
+    }
+
+    /// Whether a write goes to the log without the question whether it would change anything. The answer may take a read of the disk,
+    /// which stops this thread, and a long pipeline shares an entry anyway.
+    #[inline]
+    fn skips_probe(&self, first: &Passed<'_, '_>, at: usize) -> bool {
+        let (machine, call) = (&self.shared.machine, first.call());
+        if !machine.may_be_cold() || self.pipeline.len() - at < LONG_PIPELINE {
+            return false;
+        }
+        let is_cold = |key| machine.dataset().read().is_cold(self.session.db, key);
+        call.probe().is_some() && call.keys().any(is_cold)
     }
 
     /// Forgets the choice of CLIENT CACHING behind the command, or transaction, that it was about.

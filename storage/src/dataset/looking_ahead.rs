@@ -129,6 +129,11 @@ impl Dataset {
         result
     }
 
+    /// Whether `key` may exist, and is not in memory.
+    pub fn is_cold(&self, db: DbIndex, key: &[u8]) -> bool {
+        self.cold_position(self.physical(db), key).is_some()
+    }
+
     /// The position of a key that may exist, and is not in memory.
     fn cold_position(&self, db: PhysicalDb, key: &[u8]) -> Option<Position> {
         let at = self.hasher.position(key);

@@ -4,7 +4,7 @@
 //! repeats the command's events and changes. That is allowed if nothing differs that the command depends on: its sources, limits, level and
 //! seed. Otherwise, and where nobody has rehearsed it, the entry executes the command itself. Both ways give the same values and replies.
 //!
-//! A rehearsed command changes one key, its *target*. It must not depend on the time.
+//! A rehearsed command changes one key, its *target*. It must not depend on the entry's time: see [`Txn::set_delivery_ms`].
 
 use std::sync::Arc;
 
@@ -105,6 +105,7 @@ impl Dataset {
         let mut watch = None;
         let since = LogIndex(self.applied.applied_index);
         self.watch(watched.collect(), since, &mut watch);
+        let watch = watch.inspect(Watch::include_quiet_changes);
         Ok(watch.map(|sources| Rehearsal {
             excerpt,
             db,
@@ -177,7 +178,9 @@ impl Rehearsal {
         let scratch = &mut self.excerpt.dataset;
         let at = scratch.hasher.position(&self.target);
         let changes = scratch.recent.only_of(self.db, at)?;
-        if changes.is_empty() {
+        // A quiet change does not tell its key, so there must be only one.
+        let is_quiet_edit = scratch.counters.quiet_changes > 0 && self.sources.keys().len() == 1;
+        if changes.is_empty() && !is_quiet_edit {
             return None;
         }
         let physical = scratch.physical(self.db);
@@ -232,6 +235,9 @@ impl Txn<'_> {
             let at = self.dataset().hasher.position(key);
             if outcome.is_new || !existed {
                 self.note_new(db, key);
+            }
+            if outcome.changes.is_empty() {
+                self.note_quiet_change(db, at);
             }
             for happened in outcome.changes {
                 if existed || happened != Happened::Deleted {

@@ -20,6 +20,8 @@ pub(super) struct Counters {
     pub(super) evicted_keys: u64,
     /// Never set back.
     pub(super) changes: u64,
+    /// Changes that are none for WATCH.
+    pub(super) quiet_changes: u64,
 }
 
 impl Counters {

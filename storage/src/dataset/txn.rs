@@ -80,6 +80,8 @@ pub struct Txn<'a> {
     index: LogIndex,
     now_ms: u64,
     expiry_ms: u64,
+    /// See [`Self::set_delivery_ms`].
+    delivery_ms: Option<u64>,
     /// See [`Self::record_removals`].
     removals: Option<Vec<Removal>>,
     seed: u64,
@@ -121,6 +123,7 @@ impl<'a> Txn<'a> {
             index,
             now_ms,
             expiry_ms: now_ms,
+            delivery_ms: None,
             removals: None,
             seed,
             touches: true,
@@ -189,6 +192,17 @@ impl<'a> Txn<'a> {
     /// Keys and fields that expire before this time are gone. It is the entry's time, except for [`Self::hold_expiry`].
     pub fn expiry_ms(&self) -> u64 {
         self.expiry_ms
+    }
+
+    /// The time at which XREADGROUP and XAUTOCLAIM deliver entries of streams.
+    pub fn delivery_ms(&self) -> u64 {
+        self.delivery_ms.unwrap_or(self.now_ms)
+    }
+
+    /// Sets that time to the one of a rehearsal; `None`: to the entry's.
+    #[inline]
+    pub fn set_delivery_ms(&mut self, at_ms: Option<u64>) {
+        self.delivery_ms = at_ms;
     }
 
     /// Keeps a list of what expiry and eviction remove in this entry.
@@ -506,6 +520,13 @@ impl<'a> Txn<'a> {
         let mapping = &self.dataset.mapping;
         let logical = mapping.iter().position(|&physical| physical == db);
         DbIndex(logical.unwrap_or_default() as u8)
+    }
+
+    /// Notes a change that only rehearsals have to know of.
+    #[inline]
+    pub(super) fn note_quiet_change(&mut self, db: PhysicalDb, at: Position) {
+        let logical = self.logical(db);
+        self.dataset.note_quiet_change(self.index, logical, at);
     }
 
     /// Notes a change of a key in any database for those who watch it or keep a copy. Not for what expires: see [`super::watch`].

@@ -168,6 +168,8 @@ struct Watcher {
     /// Earlier changes are known.
     since: LogIndex,
     changed: Arc<AtomicBool>,
+    /// See [`Watch::include_quiet_changes`].
+    includes_quiet: bool,
 }
 
 impl Watcher {
@@ -221,6 +223,15 @@ impl Watchers {
         }
     }
 
+    #[cold]
+    fn tell_quiet(&self, index: LogIndex, place: u64) {
+        for watcher in self.by_place.lock().get(&place).into_iter().flatten() {
+            if watcher.includes_quiet {
+                watcher.tell(index);
+            }
+        }
+    }
+
     /// Tells those who watch keys of a database for which `is_changed` says so.
     fn tell_all(
         &self,
@@ -250,6 +261,16 @@ impl Watch {
     /// The keys, as they were.
     pub fn keys(&self) -> Vec<WatchedKey> {
         self.keys.iter().map(|(_, key)| key.clone()).collect()
+    }
+
+    /// From now on a change of a stream's groups counts too, which is none for WATCH.
+    pub(super) fn include_quiet_changes(&self) {
+        let mut by_place = self.watchers.by_place.lock();
+        for (place, _) in &self.keys {
+            for watcher in by_place.get_mut(place).into_iter().flatten() {
+                watcher.includes_quiet |= Arc::ptr_eq(&watcher.changed, &self.changed);
+            }
+        }
     }
 
     /// Whether one of the keys, or a field of one, has expired at `now_ms`.
@@ -322,6 +343,7 @@ impl Dataset {
                     was_there: watched.was_there,
                     since,
                     changed: Arc::clone(&watch.changed),
+                    includes_quiet: false,
                 },
             );
             watch.since = watch.since.min(since);
@@ -379,6 +401,15 @@ impl Dataset {
         self.recent.note(index, change);
         if !self.watchers.is_empty() {
             self.watchers.tell(index, change);
+        }
+    }
+
+    /// Notes a change of the key at `at` that is none for WATCH.
+    #[inline]
+    pub(super) fn note_quiet_change(&mut self, index: LogIndex, db: DbIndex, at: Position) {
+        self.counters.quiet_changes += 1;
+        if !self.watchers.is_empty() {
+            self.watchers.tell_quiet(index, place(db, at));
         }
     }
 

@@ -129,6 +129,9 @@ pub struct Request {
     /// then its commands are those of the primary, with SELECT and PUBLISH among them
     #[prost(message, optional, boxed, tag = "32")]
     pub primary: ::core::option::Option<::prost::alloc::boxed::Box<PrimaryStep>>,
+    /// when the leader began to rehearse it: the time at which it delivers entries of streams. 0: the entry's time
+    #[prost(uint64, tag = "33")]
+    pub began_ms: u64,
 }
 /// `told` has the fields that the action names, and from Copy on also `link` and `steps`.
 #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]

@@ -109,6 +109,24 @@ fn a_long_read_counts_once_and_keeps_its_place_in_a_pipeline() {
     assert_eq!(replies, [1, elements + 1, 2, elements - 1, 1].map(Some));
 }
 
+/// Delivers a long stream to a client that would wait, and hands it on to another consumer.
+fn deliver_many(client: &mut Client) {
+    let fill = "for _ = 1, ARGV[1] do redis.call('XADD', KEYS[1], '*', 'f', 'v') end";
+    let all = ELEMENTS.to_string();
+    client.text(&["EVAL", fill, "1", "stream", &all]);
+    assert_eq!(client.text(&["XGROUP", "CREATE", "stream", "g", "0"]), "OK");
+    let read = "XREADGROUP GROUP g first BLOCK 0 STREAMS stream >";
+    let claim = "XAUTOCLAIM stream g second 0 0 COUNT 1000000 JUSTID";
+    let list = "XPENDING stream g - + 1000000 second";
+    let [.., pending] = [read, claim, list].map(|command| {
+        let words: Vec<&str> = command.split(' ').collect();
+        client.call(&words).expect("a reply")
+    });
+    assert_eq!(pending.as_slice().map(<[Frame]>::len), Some(ELEMENTS));
+    let removed = client.text(&["XGROUP", "DELCONSUMER", "stream", "g", "first"]);
+    assert_eq!(removed, "0");
+}
+
 #[test]
 fn long_writes_are_alike_on_all_nodes() {
     let mut cluster = Cluster::start(&["--election-hold-ms", "30000"]);
@@ -130,6 +148,7 @@ fn long_writes_are_alike_on_all_nodes() {
     });
     let popped = client.lines(&["SPOP", "set", "51000"]);
     assert_eq!(client.text(&["SISMEMBER", "set", &popped[0]]), "0");
+    deliver_many(&mut client);
     cluster.nodes[leader].kill();
     cluster.nodes[leader].start_again();
     assert_eq!(

@@ -3,6 +3,7 @@
 use std::ops::Bound::{Included, Unbounded};
 
 use resp::Writer;
+use storage::dataset::{Object, View};
 use storage::types::Edit;
 use storage::types::stream::{Group, Pending, Stream, StreamId};
 
@@ -52,6 +53,10 @@ pub(super) fn xpending(
     let group = stream.and_then(|stream| stream.group(name));
     let group = group.ok_or_else(|| no_group(key, name))?;
     match filter {
+        Some(filter)
+            if object
+                .as_ref()
+                .is_some_and(|it| filter.defers(ctx, it, group)) => {}
         Some(filter) => filter.write(group, ctx.view.now_ms(), out),
         None => write_summary(group, out),
     }
@@ -127,6 +132,12 @@ impl<'a> Filter<'a> {
         Box::new(own.filter_map(|&id| Some((id, group.pending.get(&id)?))))
     }
 
+    /// See [`ReadContext::defers`].
+    fn defers(&self, ctx: &ReadContext<'_>, object: &Object<'_>, group: &Group) -> bool {
+        self.start <= self.end
+            && ctx.defers_counting(object, self.count, || self.of_consumer(group))
+    }
+
     fn write(&self, group: &Group, now_ms: u64, out: &mut Writer<'_>) {
         let (mark, mut count) = (out.mark(), 0);
         if self.start <= self.end {
@@ -159,6 +170,7 @@ struct Claim<'a> {
     group: &'a [u8],
     consumer: &'a [u8],
     min_idle_ms: u64,
+    now_ms: u64,
     /// When the entries count as delivered.
     delivered_ms: u64,
     retry_count: Option<u64>,
@@ -175,7 +187,7 @@ impl Claim<'_> {
         edit: &mut Edit<'_>,
         out: &mut Writer<'_>,
     ) -> bool {
-        let now_ms = edit.now_ms();
+        let now_ms = self.now_ms;
         let group = stream.as_ref().group(self.group);
         let pending = group.and_then(|group| group.pending.get(&id)).cloned();
         let count = match &pending {
@@ -234,6 +246,7 @@ pub(super) fn xclaim(
             group,
             consumer,
             min_idle_ms,
+            now_ms,
             delivered_ms: now_ms,
             retry_count: None,
             force: false,
@@ -317,27 +330,16 @@ pub(super) fn xautoclaim(
     let (key, group, consumer) = (args.bytes()?, args.bytes()?, args.bytes()?);
     let min_idle_ms = min_idle_ms(args.bytes()?, "XAUTOCLAIM")?;
     let start = parse::start(args.bytes()?)?;
-    let (mut count, mut just_id) = (100, false);
-    while !args.is_empty() {
-        if args.remaining() > 1 && args.flag("COUNT") {
-            let number = parse_i64(args.bytes()?).and_then(|number| usize::try_from(number).ok());
-            count = number
-                .filter(|number| (1..=isize::MAX as usize / 16).contains(number))
-                .ok_or(CommandError::reply("ERR COUNT must be > 0"))?;
-        } else if args.flag("JUSTID") {
-            just_id = true;
-        } else {
-            return Err(CommandError::SYNTAX);
-        }
-    }
+    let (count, just_id) = autoclaim_options(args)?;
     if look(ctx, key, |stream| stream.group(group).is_some())? != Some(true) {
         return Err(no_group(key, group));
     }
-    let now_ms = ctx.txn.now_ms();
+    let now_ms = ctx.txn.delivery_ms();
     let claim = Claim {
         group,
         consumer,
         min_idle_ms,
+        now_ms,
         delivered_ms: now_ms,
         retry_count: None,
         force: false,
@@ -352,6 +354,36 @@ pub(super) fn xautoclaim(
         ctx.txn.notify("xgroup-createconsumer", key);
     }
     Ok(())
+}
+
+/// COUNT and JUSTID.
+fn autoclaim_options(args: &mut Args<'_>) -> CommandResult<(usize, bool)> {
+    let (mut count, mut just_id) = (100, false);
+    while !args.is_empty() {
+        if args.remaining() > 1 && args.flag("COUNT") {
+            let number = parse_i64(args.bytes()?).and_then(|number| usize::try_from(number).ok());
+            count = number
+                .filter(|number| (1..=isize::MAX as usize / 16).contains(number))
+                .ok_or(CommandError::reply("ERR COUNT must be > 0"))?;
+        } else if args.flag("JUSTID") {
+            just_id = true;
+        } else {
+            return Err(CommandError::SYNTAX);
+        }
+    }
+    Ok((count, just_id))
+}
+
+/// The entries that XAUTOCLAIM claims, at most.
+pub(super) fn count_claimed(
+    _: &View<'_>,
+    object: &Object<'_>,
+    args: &mut Args<'_>,
+) -> CommandResult<usize> {
+    let group = stream(object)?.group(args.bytes()?);
+    let (_consumer, _min_idle, _start) = (args.bytes()?, args.bytes()?, args.bytes()?);
+    let (count, _) = autoclaim_options(args)?;
+    Ok(group.map_or(0, |group| count.min(group.pending.len())))
 }
 
 /// Claims up to `count` entries from `start` on. Answers where to go on, the entries, and those that are no longer there.

@@ -1,6 +1,7 @@
 //! Groups and their consumers: XGROUP.
 
 use resp::Writer;
+use storage::dataset::{Object, View};
 use storage::types::stream::StreamId;
 
 use super::super::args::Args;
@@ -8,7 +9,7 @@ use super::super::context::{ReadContext, WriteContext};
 use super::super::error::{CommandError, CommandResult};
 use super::super::key::help as write_help;
 use super::super::number::parse_i64;
-use super::{look, no_group_of_key, parse};
+use super::{look, no_group_of_key, parse, stream};
 
 const NO_KEY: &str = "ERR The XGROUP subcommand requires the key to exist. Note that for CREATE you may want to use the MKSTREAM \
                       option to create an empty stream automatically.";
@@ -128,6 +129,16 @@ pub(super) fn destroy(
     Ok(())
 }
 
+/// The pending entries that XGROUP DESTROY removes.
+pub(super) fn count_of_group(
+    _: &View<'_>,
+    object: &Object<'_>,
+    args: &mut Args<'_>,
+) -> CommandResult<usize> {
+    let group = stream(object)?.group(args.bytes()?);
+    Ok(group.map_or(0, |group| group.pending.len()))
+}
+
 /// XGROUP CREATECONSUMER key group consumer
 pub(super) fn create_consumer(
     ctx: &mut WriteContext<'_, '_>,
@@ -167,6 +178,17 @@ pub(super) fn delete_consumer(
     }
     out.integer(pending.unwrap_or(0) as i64);
     Ok(())
+}
+
+/// The pending entries that XGROUP DELCONSUMER removes.
+pub(super) fn count_of_consumer(
+    _: &View<'_>,
+    object: &Object<'_>,
+    args: &mut Args<'_>,
+) -> CommandResult<usize> {
+    let (group, name) = (stream(object)?.group(args.bytes()?), args.bytes()?);
+    let consumer = group.and_then(|group| group.consumers.get(name));
+    Ok(consumer.map_or(0, |consumer| consumer.pending.len()))
 }
 
 /// XGROUP HELP

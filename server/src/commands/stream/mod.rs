@@ -20,6 +20,7 @@ use super::context::WriteContext;
 use super::error::{CommandError, CommandResult};
 use super::points::key_itself;
 use super::spec::{DataCommand, Flags, Group, Keys};
+use super::work::Work;
 
 const STREAM: Group = Group::Stream;
 const HELP: Flags = Flags::LOADING.with(Flags::STALE);
@@ -61,10 +62,15 @@ pub static COMMANDS: &[DataCommand] = &[
         read::xreadgroup,
     )
     .waits(read::FOR_NEWS)
+    .work(Work::Some(read::count_delivered))
+    .delivers()
+    .time(Time::LongIf(read::may_deliver_many))
     .flags(Flags::MOVABLEKEYS),
     DataCommand::write("xack", -4, STREAM, Keys::FIRST, claim::xack).fast(),
     DataCommand::write("xclaim", -6, STREAM, Keys::FIRST, claim::xclaim).fast(),
     DataCommand::write("xautoclaim", -6, STREAM, Keys::FIRST, claim::xautoclaim)
+        .work(Work::Some(claim::count_claimed))
+        .delivers()
         .time(Time::LongIf(claim::has_count))
         .fast(),
     DataCommand::container("xgroup", STREAM, XGROUP),
@@ -80,7 +86,9 @@ static XINFO: &[DataCommand] = &[
 static XGROUP: &[DataCommand] = &[
     DataCommand::write("xgroup|create", -5, STREAM, Keys::SECOND, group::create).deny_oom(),
     DataCommand::write("xgroup|setid", -5, STREAM, Keys::SECOND, group::set_id),
-    DataCommand::write("xgroup|destroy", 4, STREAM, Keys::SECOND, group::destroy).ends_waits(),
+    DataCommand::write("xgroup|destroy", 4, STREAM, Keys::SECOND, group::destroy)
+        .work(Work::Some(group::count_of_group))
+        .ends_waits(),
     DataCommand::write(
         "xgroup|createconsumer",
         5,
@@ -95,7 +103,8 @@ static XGROUP: &[DataCommand] = &[
         STREAM,
         Keys::SECOND,
         group::delete_consumer,
-    ),
+    )
+    .work(Work::Some(group::count_of_consumer)),
     DataCommand::free("xgroup|help", 2, STREAM, group::help).flags(HELP),
 ];
 

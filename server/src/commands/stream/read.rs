@@ -1,17 +1,18 @@
 //! Reading new entries: XREAD XREADGROUP.
 
 use resp::Writer;
-use storage::dataset::Object;
+use storage::dataset::{Object, View};
 use storage::level::READS_OF_7_4;
 use storage::types::Edit;
 use storage::types::stream::{Stream, StreamId};
 
-use super::super::args::Args;
+use super::super::args::{Args, QUICK_COUNT};
 use super::super::context::{ReadContext, WriteContext};
 use super::super::error::{CommandError, CommandResult};
 use super::super::number::parse_i64;
 use super::super::spec::Keys;
 use super::super::waiting::{self, Ready, Waits};
+use super::super::work::EDITED_FROM_ONE_IN;
 use super::{look, parse, stream, write_entries, write_entry, write_id};
 
 /// The arguments of XREAD and XREADGROUP.
@@ -279,6 +280,7 @@ pub(super) fn xreadgroup(
             consumer,
             noack: request.noack,
             count: request.count,
+            now_ms: ctx.txn.delivery_ms(),
         };
         let (answered, is_new) = ctx
             .txn
@@ -292,6 +294,42 @@ pub(super) fn xreadgroup(
     Ok(())
 }
 
+/// Whether an XREADGROUP has no small COUNT.
+pub(super) fn may_deliver_many(args: &[&[u8]]) -> bool {
+    Request::parse(&mut Args::new(args), true).is_ok_and(|request| request.count > QUICK_COUNT)
+}
+
+/// The entries that XREADGROUP delivers, as far as it matters for a rehearsal. 0 with several streams: it would change more than one key.
+pub(super) fn count_delivered(
+    view: &View<'_>,
+    object: &Object<'_>,
+    args: &mut Args<'_>,
+) -> CommandResult<usize> {
+    let request = Request::parse(&mut Args::new(args.all()), true)?;
+    let (Some((name, consumer)), &[id]) = (request.group, request.ids) else {
+        return Ok(0);
+    };
+    let stream = stream(object)?;
+    let Some(group) = stream.group(name) else {
+        return Ok(0);
+    };
+    // They are counted one by one, so no further than is needed.
+    let enough = (object.all_work() / EDITED_FROM_ONE_IN).max(view.dataset().longest_work());
+    let most = request.count.min((enough as usize).saturating_add(1));
+    let after = match id {
+        b">" => group.last_id,
+        id => parse::id(id, 0)?,
+    };
+    let Some(ids) = after.next().map(|first| first..=StreamId::MAX) else {
+        return Ok(0);
+    };
+    Ok(match (id, group.consumers.get(consumer)) {
+        (b">", _) => stream.entries(ids).take(most).count(),
+        (_, Some(consumer)) => consumer.pending.range(ids).take(most).count(),
+        (_, None) => 0,
+    })
+}
+
 /// Entries on their way to a consumer.
 struct Delivery<'a> {
     key: &'a [u8],
@@ -299,6 +337,7 @@ struct Delivery<'a> {
     consumer: &'a [u8],
     noack: bool,
     count: usize,
+    now_ms: u64,
 }
 
 impl Delivery<'_> {
@@ -310,7 +349,7 @@ impl Delivery<'_> {
         edit: &mut Edit<'_>,
         out: &mut Writer<'_>,
     ) -> (bool, bool) {
-        let now_ms = edit.now_ms();
+        let now_ms = self.now_ms;
         let is_new = stream.see_consumer(self.group, self.consumer, now_ms, false, edit);
         let answered = match wanted {
             GroupRead::New => self.new_entries(stream, edit, out),
@@ -347,7 +386,7 @@ impl Delivery<'_> {
             count += 1;
         }
         out.array_since(start, count);
-        let now_ms = edit.now_ms();
+        let now_ms = self.now_ms;
         if let Some(&last) = delivered.last() {
             stream.set_group(self.group, last, read, edit);
         }
@@ -393,7 +432,7 @@ impl Delivery<'_> {
             }
         }
         out.array_since(start, count);
-        let now_ms = edit.now_ms();
+        let now_ms = self.now_ms;
         for (id, count) in again {
             stream.set_pending(self.group, id, self.consumer, now_ms, count, edit);
         }

@@ -12,8 +12,8 @@ use storage::{level, random};
 
 use super::*;
 
-/// Every command that can be rehearsed. `S`, `Z`, `L` and `B` stand for a set, sorted set, list and string, `K` for any key, and `N` for a
-/// number.
+/// Every command that can be rehearsed. `S`, `Z`, `L`, `X` and `B` stand for a set, sorted set, list, stream and string, `K` for any key, and
+/// `N` for a number.
 const WRITES: &[&str] = &[
     "sunionstore K S S",
     "sinterstore K S S",
@@ -38,6 +38,12 @@ const WRITES: &[&str] = &[
     "georadius Z -180 -85 N km store K",
     "georadiusbymember Z N 10 km storedist K",
     "bitop not K B",
+    "xreadgroup group g cN count N streams X >",
+    "xreadgroup group g first streams X 0",
+    "xreadgroup group g first streams X X > >",
+    "xautoclaim X g cN 15 0 count N",
+    "xgroup delconsumer X g first",
+    "xgroup destroy X g",
 ];
 
 /// What may come between a rehearsal and its entry.
@@ -46,6 +52,7 @@ const OTHERS: &[&str] = &[
     "zadd Z N N",
     "rpush L N",
     "setbit B N 1",
+    "xack X g 0-N 0-N 0-N",
     "del K",
     "pexpire K 15",
     "pexpire K 100000",
@@ -53,7 +60,7 @@ const OTHERS: &[&str] = &[
     "swapdb 0 1",
 ];
 
-const KEYS: [&str; 8] = ["S0", "S1", "Z0", "Z1", "L0", "L1", "B0", "other"];
+const KEYS: [&str; 9] = ["S0", "S1", "Z0", "Z1", "L0", "L1", "B0", "X0", "other"];
 
 /// What an entry has shown.
 #[derive(Debug, PartialEq)]
@@ -143,7 +150,7 @@ impl Pair {
 
     fn word(&mut self, word: &str) -> String {
         match word {
-            "S" | "Z" | "L" => format!("{word}{}", self.below(2)),
+            "S" | "Z" | "L" | "X" => format!("{word}{}", self.below(2)),
             "B" => "B0".to_owned(),
             "K" => KEYS[self.below(KEYS.len())].to_owned(),
             word => word.replace('N', &self.below(450).to_string()),
@@ -151,10 +158,12 @@ impl Pair {
     }
 
     fn entry(&mut self, pattern: &str) -> Bytes {
-        let words: Vec<String> = pattern.split(' ').map(|word| self.word(word)).collect();
-        let args: Vec<&[u8]> = words.iter().map(String::as_bytes).collect();
         let mut commands = BytesMut::new();
-        batch::push(&mut commands, &args);
+        for command in pattern.split_terminator(';') {
+            let words: Vec<String> = command.split(' ').map(|word| self.word(word)).collect();
+            let args: Vec<&[u8]> = words.iter().map(String::as_bytes).collect();
+            batch::push(&mut commands, &args);
+        }
         self.now_ms += 10;
         let entry = RaftCmdRequest {
             header: Some(RequestHeader {
@@ -167,6 +176,7 @@ impl Pair {
                 protocol: 2 + self.below(2) as u32,
                 commands: commands.freeze(),
                 takes_long: true,
+                began_ms: self.now_ms - 3,
                 ..Request::default()
             }],
             ..RaftCmdRequest::default()
@@ -198,6 +208,19 @@ impl Pair {
                 self.run(&format!("{start}{}", element.repeat(300)));
             }
         }
+        if pattern.contains(" X") {
+            let key = self.word("X");
+            self.fill_stream(&key);
+        }
+    }
+
+    /// Adds entries, and delivers half of them to the consumer `first` of the group `g`.
+    fn fill_stream(&mut self, key: &str) {
+        self.run(&format!("xadd {key} 0-* field N;").repeat(400));
+        self.run(&format!("xgroup create {key} g 0"));
+        self.run(&format!(
+            "xreadgroup group g first count 200 streams {key} >"
+        ));
     }
 
     /// True if the result of a rehearsal was used.
@@ -233,7 +256,8 @@ fn rehearsed_writes_have_the_same_effects() {
                 _ => {}
             });
             if was_used {
-                used.insert(pattern.split(' ').next().expect("a name"));
+                let args: Vec<&[u8]> = pattern.split(' ').map(str::as_bytes).collect();
+                used.insert(Call::find(&args).expect("a command").command.spec.name);
             }
             assert_eq!(pair.rehearses.digest(), pair.plain.digest(), "{pattern}");
             if round % 4 == 3 {
@@ -243,6 +267,7 @@ fn rehearsed_writes_have_the_same_effects() {
         }
     }
     let rows = crate::commands::FAMILIES.iter().copied().flatten();
+    let rows = rows.flat_map(|row| std::iter::once(row).chain(row.subcommands));
     let with_work = rows.filter(|row| row.conduct.work.is_some());
     assert_eq!(used, with_work.map(|row| row.spec.name).collect());
 }
@@ -266,6 +291,24 @@ fn a_result_is_void_when_a_source_changes_or_expires() {
         pair.run(before);
         let was_used = pair.rehearse("sunionstore result big absent", |pair| pair.run(meanwhile));
         assert_eq!(was_used, holds, "{before}; {meanwhile}");
+    }
+}
+
+#[test]
+fn a_result_is_void_when_the_groups_of_its_stream_change() {
+    let deliver = "xreadgroup group g second streams big >";
+    for (commands, meanwhile, holds) in [
+        (deliver, "xack other g 0-1", true),
+        (deliver, "xack big g 0-1", false),
+        (deliver, "xgroup setid big g 0-300", false),
+        (&format!("{deliver};{deliver}"), "del other", true),
+    ] {
+        let mut pair = Pair::new(1);
+        pair.fill_stream("big");
+        pair.fill_stream("other");
+        let was_used = pair.rehearse(commands, |pair| pair.run(meanwhile));
+        assert_eq!(was_used, holds, "{meanwhile}");
+        assert_eq!(pair.rehearses.durable_digest(), pair.plain.digest());
     }
 }
 

@@ -46,8 +46,9 @@ impl Txn<'_> {
 
     /// Notes a change of a collection that was there.
     pub(super) fn note_edit(&mut self, db: PhysicalDb, at: Position, key: &[u8]) {
-        if !self.quiet {
-            self.note_change(db, at, key, Happened::Written);
+        match self.quiet {
+            true => self.note_quiet_change(db, at),
+            false => self.note_change(db, at, key, Happened::Written),
         }
     }
 
