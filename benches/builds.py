@@ -12,15 +12,18 @@ from statistics import median, quantiles
 
 from comparison.servers import ROOT, Launcher, Server
 
-# The command, the depth of its pipeline, and the requests of one turn.
+# A test of redis-benchmark or a command, the depth of its pipeline, and the requests of one turn.
 ROWS = [
     ("get", 1, 40_000),
     ("get", 16, 400_000),
     ("set", 1, 30_000),
     ("set", 16, 200_000),
+    ("zremrangebyscore large -2 -1", 16, 100_000),
 ]
 
-RESTRICTED = ("on", ">pw", "~key:*", "+@read", "+@write", "-@dangerous", "+config|get")
+FILL_LARGE = "zadd large __rand_int__ member:__rand_int__"
+
+RESTRICTED = ("on", ">pw", "~key:*", "~large", "+@read", "+@write", "-@dangerous", "+config|get")
 
 
 def cpu_ns(server: Server) -> int:
@@ -33,8 +36,9 @@ def turn(
 ) -> float:
     """Nanoseconds of CPU for each command."""
     before = cpu_ns(server)
-    load = f"redis-benchmark -p {server.port} -t {test} -P {depth} -n {requests} -r 100000 -d 64 -q"
-    subprocess.run(load.split() + login, check=True, capture_output=True)
+    load = f"redis-benchmark -p {server.port} -P {depth} -n {requests} -r 100000 -d 64 -q"
+    command = test.split() if " " in test else ["-t", test]
+    subprocess.run(load.split() + login + command, check=True, capture_output=True)
     return (cpu_ns(server) - before) / requests
 
 
@@ -68,6 +72,8 @@ def main() -> None:
                 )
                 group = stack.enter_context(launcher.single(kind))
                 turn(group.leader, [], "set", 16, 300_000)
+                if "large" in row[0]:
+                    turn(group.leader, [], FILL_LARGE, 16, 300_000)
                 group.settle(1.5)
                 servers.append(group.leader)
             if given.restricted:

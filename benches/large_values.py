@@ -20,7 +20,13 @@ sys.path.insert(0, str(Path(__file__).resolve().parent))
 from comparison.servers import ROOT, Group, Launcher, build
 from comparison.wire import Client
 
-ADD = {"hash": "HSET", "set": "SADD", "sorted set": "ZADD", "list": "RPUSH"}
+ADD = {
+    "hash": "HSET",
+    "set": "SADD",
+    "sorted set": "ZADD",
+    "list": "RPUSH",
+    "stream": "XADD",
+}
 # Commands that go through many elements of `a`, in order.
 LONG = {
     "hash": ["HGETALL a", "DUMP a"],
@@ -31,6 +37,12 @@ LONG = {
         "ZREMRANGEBYRANK a 0 {half}",
     ],
     "list": ["LRANGE a 0 -1", "LREM a 0 absent", "LTRIM a 0 {half}"],
+    "stream": [
+        "XREADGROUP GROUP g first STREAMS a >",
+        "XAUTOCLAIM a g second 0 0 COUNT {half}",
+        "XPENDING a g - + {half}",
+        "XGROUP DESTROY a g",
+    ],
 }
 ELEMENTS_PER_COMMAND = 1000
 # Longer than the pause after which a checkpoint begins.
@@ -41,6 +53,10 @@ START_SECONDS = 0.3
 
 def additions(kind: str, elements: int) -> Iterator[list[object]]:
     """The commands that make the collection at the key `a`."""
+    if kind == "stream":
+        yield from (["XADD", "a", *element(kind, nth)] for nth in range(elements))
+        yield ["XGROUP", "CREATE", "a", "g", 0]
+        return
     for start in range(0, elements, ELEMENTS_PER_COMMAND):
         command: list[object] = [ADD[kind], "a"]
         for nth in range(start, start + ELEMENTS_PER_COMMAND):
@@ -51,6 +67,8 @@ def additions(kind: str, elements: int) -> Iterator[list[object]]:
 def element(kind: str, nth: int) -> list[object]:
     """The arguments that add one element."""
     name = f"element:{nth}"
+    if kind == "stream":
+        return ["*", "field", name]
     return [name] if kind in ("list", "set") else [nth, name]
 
 

@@ -29,7 +29,7 @@
 //! `handle_raft_ready`, in any order, from one thread at a time. It touches no socket, no clock and no thread: time comes in as
 //! [`clock::Now`], messages and apply tasks leave through [`Outbox`], the disk is behind `storage::engine::Engine`. The
 //! store thread and the simulated world are two drivers of the same code. On a single node an I/O thread that has gathered
-//! little drives it too, while no other thread does (`driver::Seat`).
+//! little drives it too, while no other thread does (`driver::DriverLock`).
 //!
 //! A founder of a cluster takes part only when enough others know it ([`Peer::is_admitted`]): one that has lost its disk never does. A Peer whose log may lack its end, after a power cut with
 //! `appendfsync everysec`, votes when it has that again (`forgetful`).
