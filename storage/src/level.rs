@@ -83,7 +83,7 @@ pub const NO_LOCAL_FIGURES: Level = Level(4);
 /// From here on entries meet the elements of a large collection in an order that does not depend on how it came into memory.
 pub const COMMON_ORDER: Level = Level(5);
 
-/// From here on entries follow [`crate::proto::command::Request::began_ms`].
+/// From here on requests may have [`crate::proto::command::Request::began_ms`].
 pub const EARLY_DELIVERIES: Level = Level(6);
 
 impl fmt::Display for Level {

@@ -89,14 +89,15 @@ async fn may_load(shared: &Shared, request: &Request) -> bool {
         });
         (cold, found)
     };
-    if !matches!(found, Ok(None)) || (1..=KEYS_READ_HERE).contains(&cold.count()) {
-        return true;
+    // After an error the caller looks again, and meets it.
+    match (found, cold.count()) {
+        (Ok(None), 0) => false,
+        (Ok(None), count) if count > KEYS_READ_HERE => {
+            let read = tokio::task::spawn_blocking(move || cold.may_need_loading());
+            !matches!(read.await, Ok(Ok(false)))
+        }
+        _ => true,
     }
-    if cold.count() == 0 {
-        return false;
-    }
-    let read = tokio::task::spawn_blocking(move || cold.may_need_loading());
-    !matches!(read.await, Ok(Ok(false)))
 }
 
 /// Whether [`settle`] has anything to look at.

@@ -9,8 +9,8 @@ use smallvec::SmallVec;
 /// entry and each value far from the 4 GB that lengths on the disk can tell.
 pub const MAX_BYTES: usize = (1 << 30) - (1 << 20);
 
-/// Arguments of one entry while keys are on disk: 100 to 250 small commands. Each may wait for the disk under the exclusive lock, and
-/// readers come in only between entries. A single command or transaction may have more.
+/// Arguments of one entry while keys are on disk: 100 to 250 small commands. This bounds what is read early, and what is
+/// read under the exclusive lock. A single command or transaction may have more.
 pub const MAX_COLD_ARGUMENTS: usize = 512;
 
 /// The arguments of one command, the name first, as slices of the batch.

@@ -3,7 +3,7 @@
 use bytes::Bytes;
 use prost::Message;
 use storage::dataset::{Dataset, EarlyReads};
-use storage::proto::command::RaftCmdRequest;
+use storage::proto::command::{RaftCmdRequest, Request};
 use storage::types::Limits;
 
 use super::call::Call;
@@ -14,6 +14,24 @@ impl Machine {
     pub fn change_for_entry<R>(&self, data: &Bytes, execute: impl FnOnce(&mut Dataset) -> R) -> R {
         let early = self.read_early(data);
         self.change().with_early_reads(early, execute)
+    }
+
+    /// False if all keys that the entry with this data names are in memory. Does not wait for the lock.
+    pub fn may_name_cold_key(&self, data: &Bytes) -> bool {
+        let entry = RaftCmdRequest::decode(data.clone());
+        let (Ok(entry), Some(dataset)) = (entry, self.dataset.try_read()) else {
+            return true;
+        };
+        let names_cold_key = |request: &Request| {
+            let Ok(db) = database(request.db) else {
+                return true;
+            };
+            let is_cold = |key: &[u8]| dataset.is_cold(db, key);
+            batch::iter(&request.commands)
+                .flatten()
+                .any(|args| Call::find(&args).is_some_and(|call| call.keys().any(is_cold)))
+        };
+        entry.delete_expired.is_some() || entry.requests.iter().any(names_cold_key)
     }
 
     /// `None` while all keys are in memory, and for an entry without commands.

@@ -9,7 +9,7 @@ use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, AtomicUsize, Ordering};
 use std::time::Duration;
 
-use super::apply::{Applied, ApplyMessage, ApplyTask};
+use super::apply::{Applied, ApplyMessage, ApplyTask, CommittedEntry};
 use super::queue::Queue;
 use super::store::fatal;
 use crate::machine::Machine;
@@ -32,7 +32,7 @@ impl Drives {
     }
 }
 
-/// The same while keys are on disk: a few commands. The driver reads the disk under the exclusive lock, and the worker before it.
+/// The same for a task with keys on disk: a few commands. The driver reads the disk under the exclusive lock, and the worker before it.
 const OWN_MAX_COLD_BYTES: usize = 1 << 10;
 
 /// How long it waits for readers to let go of the Region's memory before it leaves the task to the worker.
@@ -97,7 +97,7 @@ impl Executor {
         if bytes > self.drives.own_max_bytes()
             || task.takes_long()
             || self.in_flight > 0
-            || ((self.has_others || bytes > OWN_MAX_COLD_BYTES) && self.machine.may_be_cold())
+            || (self.machine.may_be_cold() && self.may_read_too_much(&task, bytes))
             || self.progress.holds_back.load(Ordering::Relaxed)
         {
             return self.hand_over(task);
@@ -115,6 +115,12 @@ impl Executor {
             Ok(Err(task)) => self.hand_over(task),
             Err(error) => fatal("cannot apply a committed entry", &error),
         }
+    }
+
+    /// Whether a task of this size may read more from the disk than the driver should.
+    fn may_read_too_much(&self, task: &ApplyTask, bytes: usize) -> bool {
+        let is_cold = |entry: &CommittedEntry| self.machine.may_name_cold_key(&entry.entry.data);
+        self.has_others || (bytes > OWN_MAX_COLD_BYTES && task.entries.iter().any(is_cold))
     }
 
     fn hand_over(&mut self, task: ApplyTask) {
@@ -150,21 +156,16 @@ mod tests {
 
     use super::*;
     use crate::machine::batch;
-    use crate::raftstore::CommittedEntry;
 
     fn executor() -> Executor {
-        let options = DatasetOptions::default();
-        let dataset = Dataset::open(FIRST_REGION, MemoryEngine::new(), options);
-        let dataset = Arc::new(RwLock::new(dataset.expect("an empty data set")));
-        Executor::new(Machine::new(dataset), Arc::default(), Progress::default())
+        executor_on(MemoryEngine::new())
     }
 
-    /// It knows that no key is on disk.
-    fn executor_in_memory() -> Executor {
-        let executor = executor();
-        let machine = &executor.machine;
-        machine.note_cold(&machine.dataset().read());
-        executor
+    fn executor_on(engine: Arc<MemoryEngine>) -> Executor {
+        let options = DatasetOptions::default();
+        let dataset = Dataset::open(FIRST_REGION, engine, options);
+        let dataset = Arc::new(RwLock::new(dataset.expect("an empty data set")));
+        Executor::new(Machine::new(dataset), Arc::default(), Progress::default())
     }
 
     fn task(index: u64, value: &[u8], takes_long: bool) -> ApplyTask {
@@ -237,7 +238,7 @@ mod tests {
 
     #[test]
     fn an_io_thread_executes_less() {
-        let mut executor = executor_in_memory();
+        let mut executor = executor();
         executor.driven_by(Drives::IoThread, false);
         executor.execute(task(1, &[0; MAX_BYTES / 2], false));
         assert_eq!(outcome(&mut executor).1.len(), 1);
@@ -258,9 +259,17 @@ mod tests {
     }
 
     #[test]
-    fn the_worker_gets_all_but_a_few_commands_while_keys_are_on_disk() {
-        let mut executor = executor();
+    fn the_worker_gets_all_but_a_few_commands_on_cold_keys() {
+        let engine = MemoryEngine::new();
+        let mut executor = executor_on(engine.clone());
         executor.execute(task(1, &[0; OWN_MAX_COLD_BYTES], false));
+        assert_eq!(outcome(&mut executor).0, Some(LogIndex(1)));
+        let mut dataset = executor.machine.change();
+        let checkpoint = dataset.freeze().expect("a key has changed");
+        dataset.checkpoint_done(checkpoint.run(&*engine).expect("it is written"));
+        assert_eq!(dataset.drop_all_clean(), 1);
+        drop(dataset);
+        executor.execute(task(2, &[0; OWN_MAX_COLD_BYTES], false));
         assert_eq!(outcome(&mut executor).1.len(), 1);
     }
 
@@ -289,7 +298,7 @@ mod tests {
 
     #[test]
     fn the_worker_looks_now_and_then() {
-        let mut executor = executor_in_memory();
+        let mut executor = executor();
         let value = [0; MAX_BYTES / 2];
         let looks = (1..=8).map(|index| {
             executor.execute(task(index, &value, false));

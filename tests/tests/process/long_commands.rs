@@ -9,6 +9,9 @@ use tests::process::{Client, Cluster, Server, wait_for_equal_digests};
 /// More than a command goes through under the lock.
 const ELEMENTS: usize = 53_000;
 
+/// More entries of a stream than are delivered under the lock.
+const DELIVERED: usize = 13_000;
+
 fn fill(client: &mut Client, command: &str, key: &str, with_numbers: bool) {
     for from in (0..ELEMENTS).step_by(1000) {
         let mut words = vec![command.to_owned(), key.to_owned()];
@@ -112,7 +115,7 @@ fn a_long_read_counts_once_and_keeps_its_place_in_a_pipeline() {
 /// Delivers a long stream to a client that would wait, and hands it on to another consumer.
 fn deliver_many(client: &mut Client) {
     let fill = "for _ = 1, ARGV[1] do redis.call('XADD', KEYS[1], '*', 'f', 'v') end";
-    let all = ELEMENTS.to_string();
+    let all = DELIVERED.to_string();
     client.text(&["EVAL", fill, "1", "stream", &all]);
     assert_eq!(client.text(&["XGROUP", "CREATE", "stream", "g", "0"]), "OK");
     let read = "XREADGROUP GROUP g first BLOCK 0 STREAMS stream >";
@@ -122,7 +125,7 @@ fn deliver_many(client: &mut Client) {
         let words: Vec<&str> = command.split(' ').collect();
         client.call(&words).expect("a reply")
     });
-    assert_eq!(pending.as_slice().map(<[Frame]>::len), Some(ELEMENTS));
+    assert_eq!(pending.as_slice().map(<[Frame]>::len), Some(DELIVERED));
     let removed = client.text(&["XGROUP", "DELCONSUMER", "stream", "g", "first"]);
     assert_eq!(removed, "0");
 }

@@ -7,7 +7,7 @@ use parking_lot::RwLock;
 use storage::dataset::DatasetOptions;
 use storage::engine::memory::MemoryEngine;
 use storage::ids::{FIRST_REGION, LogIndex, Term};
-use storage::proto::command::{Request, RequestHeader};
+use storage::proto::command::RequestHeader;
 use storage::{level, random};
 
 use super::*;
