@@ -3,7 +3,7 @@
 
 use std::sync::Arc;
 
-use bytes::Bytes;
+use bytes::{Bytes, BytesMut};
 use storage::proto::command::Request;
 use tokio::sync::Semaphore;
 
@@ -14,6 +14,10 @@ use crate::machine::{self, Call, batch};
 
 /// Long reads that run at once; further ones wait. Each takes a core, and memory for its reply.
 const AT_ONCE: usize = 4;
+
+/// The first size of a reply's buffer. A block of this size has a mapping of its own: only what is written becomes resident, and growing
+/// leaves no smaller blocks behind.
+const REPLY_BYTES: usize = 8 << 20;
 
 /// Bounds the long reads of a Store.
 pub struct LongReads(Arc<Semaphore>);
@@ -70,6 +74,7 @@ fn read(shared: &Shared, request: &Request) -> storage::Result<Option<Bytes>> {
         keeper.has_read(keys.iter().copied());
     }
     drop(dataset);
-    let replies = run_reads_under(|| Some(excerpt.dataset()), shared, request, reader)?;
+    let buffer = BytesMut::with_capacity(REPLY_BYTES);
+    let replies = run_reads_under(|| Some(excerpt.dataset()), shared, request, reader, buffer)?;
     Ok(replies.and_then(Result::ok))
 }

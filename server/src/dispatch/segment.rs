@@ -309,7 +309,7 @@ pub fn run_reads(
     let lock = || Some(shared.machine.dataset().read());
     let mut reader = Reader::of(shared, request, on_disk);
     reader.traces.may_defer = may_defer;
-    let replies = run_reads_under(lock, shared, request, reader)?;
+    let replies = run_reads_under(lock, shared, request, reader, BytesMut::new())?;
     Ok(replies.unwrap_or_else(|| Ok(Bytes::new())))
 }
 
@@ -322,7 +322,7 @@ pub fn run_quick_reads(shared: &Shared, request: &Request) -> storage::Result<Op
     let lock = || shared.machine.dataset().try_read();
     let mut reader = Reader::of(shared, request, OnDisk::REFUSED);
     reader.traces.may_defer = true;
-    let replies = run_reads_under(lock, shared, request, reader)?;
+    let replies = run_reads_under(lock, shared, request, reader, BytesMut::new())?;
     Ok(replies.and_then(Result::ok))
 }
 
@@ -349,18 +349,18 @@ pub fn run_program(shared: &Shared, request: &Request) -> (Ran, Bytes) {
     }
 }
 
-/// Runs a segment of reads on what `lock` gives. `None` if that gives nothing.
+/// Runs a segment of reads on what `lock` gives, with an empty buffer for the replies. `None` if that gives nothing.
 pub(super) fn run_reads_under<D: Deref<Target = Dataset>>(
     lock: impl Fn() -> Option<D>,
     shared: &Shared,
     request: &Request,
     mut reader: Reader<'_>,
+    mut replies: BytesMut,
 ) -> storage::Result<Option<Replies>> {
     if let Some(asked) = &request.transaction {
         let read = |dataset: D| transaction::read(shared, &dataset, reader, request, asked);
         return lock().map(read).transpose();
     }
-    let mut replies = BytesMut::new();
     let mut commands = batch::iter(&request.commands).peekable();
     while commands.peek().is_some() {
         let Some(dataset) = lock() else {
