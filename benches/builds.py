@@ -23,7 +23,16 @@ ROWS = [
 
 FILL_LARGE = "zadd large __rand_int__ member:__rand_int__"
 
-RESTRICTED = ("on", ">pw", "~key:*", "~large", "+@read", "+@write", "-@dangerous", "+config|get")
+RESTRICTED = (
+    "on",
+    ">pw",
+    "~key:*",
+    "~large",
+    "+@read",
+    "+@write",
+    "-@dangerous",
+    "+config|get",
+)
 
 
 def cpu_ns(server: Server) -> int:
@@ -36,7 +45,9 @@ def turn(
 ) -> float:
     """Nanoseconds of CPU for each command."""
     before = cpu_ns(server)
-    load = f"redis-benchmark -p {server.port} -P {depth} -n {requests} -r 100000 -d 64 -q"
+    load = (
+        f"redis-benchmark -p {server.port} -P {depth} -n {requests} -r 100000 -d 64 -q"
+    )
     command = test.split() if " " in test else ["-t", test]
     subprocess.run(load.split() + login + command, check=True, capture_output=True)
     return (cpu_ns(server) - before) / requests
