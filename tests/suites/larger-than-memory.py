@@ -22,7 +22,7 @@ ALLOWED_MB = 8
 AIMED_STALL_MS, MAX_STALL_MS = 200, 600
 AIMED_P99_MS, MAX_P99_MS = 10, 50
 # Whole collections are read where they are no larger than this. The bound holds meanwhile where that is an eighth of `maxmemory` at
-# most. The reply that holds all of it comes on top for a moment.
+# most: it and the reply that holds all of it are in memory for a moment.
 MAX_WHOLE_MB, WHOLE_PARTS = 32, 8
 VALUE_BYTES = 700
 BATCH_BYTES = 1 << 18
@@ -260,7 +260,7 @@ def main():
     bound_mb = maxmemory_mb * RSS_TIMES_MAXMEMORY + ALLOWED_MB
     failures = []
 
-    def phase(name, action, bounded=True, reply_mb=0.0):
+    def phase(name, action, bounded=True):
         watching = Watch(port, pid)
         started = time.monotonic()
         result = action()
@@ -268,8 +268,8 @@ def main():
         resident_mb, slowest_ms = watching.finish()
         figures = f"RSS at most {resident_mb:6.1f} MB   slowest probe {slowest_ms:7.1f} ms (aimed at: {AIMED_STALL_MS})"
         print(f"{name:28} {elapsed:7.1f} s   {figures}", flush=True)
-        if bounded and resident_mb > bound_mb + reply_mb:
-            failures.append(f"{name}: {resident_mb:.1f} MB resident, allowed are {bound_mb + reply_mb:.1f}")
+        if bounded and resident_mb > bound_mb:
+            failures.append(f"{name}: {resident_mb:.1f} MB resident, allowed are {bound_mb:.1f}")
         if slowest_ms > MAX_STALL_MS:
             failures.append(f"{name}: a probe waited for {slowest_ms:.1f} ms")
         return result
@@ -280,7 +280,7 @@ def main():
     failures += phase("collections, point by point", lambda: check_collections(client, small, large))
     if (whole := large * ELEMENT_BYTES) <= MAX_WHOLE_MB << 20:
         bounded = whole * WHOLE_PARTS <= maxmemory_mb << 20
-        failures += phase("collections as a whole", lambda: check_wholes(client, large), bounded, whole / (1 << 20))
+        failures += phase("collections as a whole", lambda: check_wholes(client, large), bounded)
     latencies = phase("GET, zipfian", lambda: read(client, strings, seconds))
     at = lambda part: latencies[min(len(latencies) - 1, int(len(latencies) * part))]
     print(f"{len(latencies)} GETs: p50 {at(0.5):.3f} ms, p99 {at(0.99):.3f} ms (aimed at: {AIMED_P99_MS}), at most {latencies[-1]:.1f} ms")
