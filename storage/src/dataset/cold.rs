@@ -123,6 +123,11 @@ pub(super) struct Hand {
 }
 
 impl Dataset {
+    /// Whether a key may exist, and is not in memory.
+    pub(super) fn is_cold_at(&self, db: PhysicalDb, at: Position, key: &[u8]) -> bool {
+        self.may_be_cold(db, at) && self.database(db).find(at, key).is_none()
+    }
+
     /// The record of a key that is not in memory. The caller knows that the slot is not complete.
     #[cold]
     pub(super) fn read_cold(&self, db: PhysicalDb, key: &RecordKey<'_>) -> Result<Option<Stored>> {
@@ -245,7 +250,7 @@ impl Dataset {
         {
             seen += 1;
             let at = self.hasher.position(&key);
-            if self.database(db).find(at, &key).is_some() || !self.may_be_cold(db, at) {
+            if !self.is_cold_at(db, at, &key) {
                 continue;
             }
             match self.read_cold(db, &RecordKey::new(&self.hasher, db, at, &key))? {

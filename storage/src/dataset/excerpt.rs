@@ -61,7 +61,7 @@ impl Dataset {
 
     /// False if `key` stays on disk.
     fn load_if_quick(&mut self, db: PhysicalDb, at: Position, key: &[u8]) -> Result<bool> {
-        if !self.may_be_cold(db, at) || self.database(db).find(at, key).is_some() {
+        if !self.is_cold_at(db, at, key) {
             return Ok(true);
         }
         match self.read_cold(db, &RecordKey::new(&self.hasher, db, at, key))? {

@@ -109,7 +109,7 @@ impl Dataset {
         let Some(selection) = unread.selection.clone() else {
             return Ok(None);
         };
-        if !self.may_be_cold(db, at) || self.database(db).find(at, key).is_some() {
+        if !self.is_cold_at(db, at, key) {
             return Ok(None);
         }
         let record_key = RecordKey::new(&self.hasher, db, at, key);

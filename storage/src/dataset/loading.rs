@@ -188,7 +188,7 @@ impl Dataset {
     /// The slot and the record of a key that is only on disk, and has not expired.
     fn only_on_disk(&self, db: PhysicalDb, key: &[u8]) -> Result<Option<(u16, Stored)>> {
         let at = self.hasher.position(key);
-        if !self.may_be_cold(db, at) || self.database(db).find(at, key).is_some() {
+        if !self.is_cold_at(db, at, key) {
             return Ok(None);
         }
         let stored = self.read_cold(db, &RecordKey::new(&self.hasher, db, at, key))?;

@@ -137,6 +137,6 @@ impl Dataset {
     /// The position of a key that may exist, and is not in memory.
     fn cold_position(&self, db: PhysicalDb, key: &[u8]) -> Option<Position> {
         let at = self.hasher.position(key);
-        (self.may_be_cold(db, at) && self.database(db).find(at, key).is_none()).then_some(at)
+        self.is_cold_at(db, at, key).then_some(at)
     }
 }

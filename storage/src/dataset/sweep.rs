@@ -139,7 +139,7 @@ impl Dataset {
     ) -> Result<Option<ExpiredKey>> {
         let (db, name) = (self.physical(key.db), &*key.key);
         let at = self.hasher.position(name);
-        if !self.may_be_cold(db, at) || self.database(db).find(at, name).is_some() {
+        if !self.is_cold_at(db, at, name) {
             return Ok(None);
         }
         let record_key = RecordKey::new(&self.hasher, db, at, name);
