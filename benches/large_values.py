@@ -10,7 +10,7 @@ import time
 from collections.abc import Iterator
 from concurrent.futures import ProcessPoolExecutor
 from contextlib import contextmanager
-from itertools import count
+from itertools import chain, count
 from multiprocessing import Manager
 from pathlib import Path
 from threading import Event
@@ -30,7 +30,14 @@ ADD = {
 # Commands that go through many elements of `a`, in order.
 LONG = {
     "hash": ["HGETALL a", "DUMP a"],
-    "set": ["SMEMBERS a", "SORT a ALPHA", "SUNIONSTORE b a", "SPOP a {half}"],
+    "set": [
+        "SMEMBERS a",
+        "SORT a ALPHA",
+        "SORT a BY weight:* GET weight:*",
+        "SORT a BY weight:* STORE b",
+        "SUNIONSTORE b a",
+        "SPOP a {half}",
+    ],
     "sorted set": [
         "ZRANGE a 0 -1 WITHSCORES",
         "ZUNIONSTORE b 1 a",
@@ -39,6 +46,7 @@ LONG = {
     "list": ["LRANGE a 0 -1", "LREM a 0 absent", "LTRIM a 0 {half}"],
     "stream": [
         "XREADGROUP GROUP g first STREAMS a >",
+        "XREADGROUP GROUP g first STREAMS a empty 0 0",
         "XAUTOCLAIM a g second 0 0 COUNT {half}",
         "XPENDING a g - + {half}",
         "XGROUP DESTROY a g",
@@ -56,12 +64,20 @@ def additions(kind: str, elements: int) -> Iterator[list[object]]:
     if kind == "stream":
         yield from (["XADD", "a", *element(kind, nth)] for nth in range(elements))
         yield ["XGROUP", "CREATE", "a", "g", 0]
+        yield ["XGROUP", "CREATE", "empty", "g", 0, "MKSTREAM"]
         return
     for start in range(0, elements, ELEMENTS_PER_COMMAND):
         command: list[object] = [ADD[kind], "a"]
         for nth in range(start, start + ELEMENTS_PER_COMMAND):
             command += element(kind, nth)
         yield command
+
+
+def weights(elements: int) -> Iterator[list[object]]:
+    """The commands that give each member of a set a key with a number."""
+    for command in additions("set", elements):
+        pairs = ((f"weight:{member}", nth) for nth, member in enumerate(command[2:]))
+        yield ["MSET", *chain.from_iterable(pairs)]
 
 
 def element(kind: str, nth: int) -> list[object]:
@@ -147,6 +163,8 @@ def long_cells(
     """The cells of the long commands of one type, beside writes to another key or to the same."""
     with alone(launcher, server) as group, Client(group.leader.port) as client:
         client.send_all(additions(kind, elements))
+        if kind == "set":
+            client.send_all(weights(elements))
         group.settle(QUIET_SECONDS)
         commands = [line.format(half=elements // 2).split() for line in LONG[kind]]
         beside = kind if same_key else None
@@ -165,7 +183,7 @@ def print_long(launcher: Launcher, given: argparse.Namespace) -> None:
             for server, same in columns
         ]
         for line, *row_cells in zip(LONG[kind], *cells):
-            print(f"| {line.split()[0]} | {' | '.join(row_cells)} |", flush=True)
+            print(f"| {line} | {' | '.join(row_cells)} |", flush=True)
 
 
 def print_keys(launcher: Launcher, given: argparse.Namespace) -> None:

@@ -9,7 +9,7 @@ use super::points::{Points, PointsFn};
 use super::spec::{Command, DataCommand, Flags, Group};
 use super::unchanged::Probe;
 use super::waiting::Waits;
-use super::work::Work;
+use super::work::{StepsFn, Work};
 
 /// Whether a command may take much longer than its arguments are long: seconds, on large collections. Such a one runs where it keeps
 /// only those waiting who need the data. A thread that also answers heartbeats must not execute it, or its Store would lose
@@ -57,6 +57,8 @@ pub struct Conduct {
     pub time: Time,
     /// Of a write: what it goes through, if it can be rehearsed.
     pub work: Option<Work>,
+    /// Of a write that may change several keys: its steps, which are rehearsed one by one. The handler takes their results.
+    pub steps: Option<StepsFn>,
     /// It notes when it delivers entries of a stream, so its rehearsal needs a time.
     pub delivers: bool,
     /// The position of an argument that is a payload of DUMP.
@@ -90,6 +92,7 @@ impl Conduct {
         publishes: false,
         time: Time::AsFlagged,
         work: None,
+        steps: None,
         delivers: false,
         payload: None,
         whole_value: None,
@@ -189,6 +192,12 @@ impl<H: Copy> Command<H> {
     /// See [`Conduct::work`].
     pub const fn work(mut self, work: Work) -> Self {
         self.conduct.work = Some(work);
+        self
+    }
+
+    /// See [`Conduct::steps`].
+    pub const fn in_steps(mut self, steps: StepsFn) -> Self {
+        self.conduct.steps = Some(steps);
         self
     }
 

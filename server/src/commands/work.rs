@@ -1,9 +1,11 @@
 //! How much of its sources a write goes through. A long one is rehearsed without the lock: see [`storage::dataset::Rehearsal`].
 //!
-//! A row names its [`Work`] only if the command changes one key, and does not depend on the entry's time. Reads tell their work themselves
-//! ([`super::context::ReadContext::defers`]).
+//! A row names its [`Work`] only if the command changes one key, or has steps that do, and does not depend on the entry's time. Reads tell
+//! their work themselves ([`super::context::ReadContext::defers`]).
 
-use storage::dataset::{Object, Target, View};
+use bytes::{BufMut, Bytes, BytesMut};
+use resp::Protocol;
+use storage::dataset::{COLD_KEY_WORK, KeyPattern, MOST_PATTERNS, Object, Target, Txn, View};
 use storage::level::EARLY_DELIVERIES;
 
 use super::args::Args;
@@ -20,6 +22,9 @@ pub(super) const EDITED_FROM_ONE_IN: u64 = 32;
 
 /// Counts the elements that a command needs of the value at its first source. The cursor stands behind that key.
 pub type CountFn = fn(&View<'_>, &Object<'_>, &mut Args<'_>) -> CommandResult<usize>;
+
+/// Splits a command into commands of the same name that change one key each. Empty if it changes only one.
+pub type StepsFn = for<'a> fn(&[&'a [u8]]) -> Vec<Vec<&'a [u8]>>;
 
 /// Which elements a command goes through.
 #[derive(Clone, Copy, Debug)]
@@ -47,6 +52,35 @@ impl Work {
     }
 }
 
+/// The work of an element for which this many keys are looked up.
+pub fn with_lookups(view: &View<'_>, keys: usize) -> u64 {
+    let each = if view.is_complete() { 1 } else { COLD_KEY_WORK };
+    1 + keys as u64 * each
+}
+
+/// All that the reply of a rehearsed write depends on besides the data. Only one that delivers entries of a stream has a time.
+pub fn identity(args: &[&[u8]], protocol: Protocol, delivery_ms: Option<u64>) -> Bytes {
+    let mut identity = BytesMut::new();
+    identity.put_u8((protocol == Protocol::Resp3).into());
+    identity.put_u64(delivery_ms.unwrap_or(0));
+    for arg in args {
+        identity.put_u32(arg.len() as u32);
+        identity.put_slice(arg);
+    }
+    identity.freeze()
+}
+
+/// Installs the result of a write's rehearsal, and returns its reply. `None` if there is none.
+pub fn replay(
+    txn: &mut Txn<'_>,
+    args: &[&[u8]],
+    protocol: Protocol,
+    delivers: bool,
+) -> storage::Result<Option<Bytes>> {
+    let delivery_ms = delivers.then(|| txn.delivery_ms());
+    txn.replay(|command| command == identity(args, protocol, delivery_ms))
+}
+
 /// key \[count\]
 pub(super) fn count(_: &View<'_>, _: &Object<'_>, args: &mut Args<'_>) -> CommandResult<usize> {
     Ok(usize::try_from(args.int()?).unwrap_or(0))
@@ -67,10 +101,12 @@ pub(super) fn last_count(
 
 /// What follows for arguments, the name first.
 impl DataCommand {
-    /// Whether it names keys, and looks at no others.
-    pub fn stays_within_keys(&self, args: &[&[u8]]) -> bool {
-        self.spec.keys.positions(args).next().is_some()
-            && !(self.conduct.follows_elements && sort::option_with_lookups(args).is_some())
+    /// The patterns by which it finds keys that it does not name.
+    pub fn key_patterns(&self, args: &[&[u8]]) -> Vec<KeyPattern> {
+        match self.conduct.follows_elements {
+            true => sort::key_patterns(args),
+            false => Vec::new(),
+        }
     }
 
     /// The positions of the keys that it reads.
@@ -94,18 +130,17 @@ impl DataCommand {
         work.is_some_and(|work| view.dataset().is_long(work))
             && (!self.conduct.delivers || view.dataset().level() >= EARLY_DELIVERIES)
             && self.target(args).is_some()
-            && self.stays_within_keys(args)
+            && self.key_patterns(args).len() <= MOST_PATTERNS
     }
 
     /// 0 where a rehearsal would not pay.
     fn work_on(&self, work: Work, view: &View<'_>, args: &[&[u8]]) -> u64 {
         let dataset = view.dataset();
         let stores = self.conduct.overwrites.is_some();
-        let factor = if stores || self.conduct.delivers {
-            STORING
-        } else {
-            1
-        };
+        let mut factor = with_lookups(view, self.key_patterns(args).len());
+        if stores || self.conduct.delivers {
+            factor += STORING - 1;
+        }
         let resident = |at: usize| dataset.resident(view.db(), args.get(at)?);
         let mut sources = self.sources(args);
         let Work::Some(count) = work else {

@@ -4,6 +4,7 @@
 use std::sync::Arc;
 
 use bytes::{Bytes, BytesMut};
+use storage::dataset::{KeyPattern, MOST_PATTERNS};
 use storage::proto::command::Request;
 use tokio::sync::Semaphore;
 
@@ -28,33 +29,49 @@ impl Default for LongReads {
     }
 }
 
-/// Whether the keys of a request are all that it looks at.
-pub fn fits_an_excerpt(request: &Request) -> bool {
-    let is_plain = request
-        .transaction
-        .as_ref()
-        .is_none_or(|asked| asked.watched.is_empty() && asked.selected.is_empty());
-    is_plain
-        && batch::iter(&request.commands)
-            .flatten()
-            .all(|args| Call::find(&args).is_some_and(|call| call.command.stays_within_keys(&args)))
+/// Why a long read has no reply.
+pub enum NoReply {
+    /// A large collection at one of its keys is only on disk.
+    NotLoaded,
+    /// It has to run under the lock.
+    NeedsLock,
 }
 
-/// Answers a request that [fits an excerpt](fits_an_excerpt), as of a moment during this call. `None` if a large collection at one of
-/// its keys is only on disk.
-pub async fn run(shared: &Shared, request: &Request) -> Option<Bytes> {
+/// Answers a request as of a moment during this call.
+pub async fn run(shared: &Shared, request: &Request) -> Result<Bytes, NoReply> {
+    let patterns = key_patterns(request).ok_or(NoReply::NeedsLock)?;
     let turn = Arc::clone(&shared.long_reads.0).acquire_owned().await;
     let (shared, request) = (shared.to_arc(), request.clone());
     let ran = tokio::task::spawn_blocking(move || {
         // The read goes on when its client is gone.
         let _turn = turn;
-        read(&shared, &request).unwrap_or_else(|error| shared.fatal(&error))
+        read(&shared, &request, patterns).unwrap_or_else(|error| shared.fatal(&error))
     });
     // The runtime is about to stop.
-    ran.await.ok()?
+    ran.await.unwrap_or(Err(NoReply::NeedsLock))
 }
 
-fn read(shared: &Shared, request: &Request) -> storage::Result<Option<Bytes>> {
+/// The patterns by which a request finds keys besides those that it names. `None` if no excerpt can hold what it looks at.
+fn key_patterns(request: &Request) -> Option<Vec<KeyPattern>> {
+    if let Some(asked) = &request.transaction
+        && !(asked.watched.is_empty() && asked.selected.is_empty())
+    {
+        return None;
+    }
+    let mut patterns = Vec::new();
+    for args in batch::iter(&request.commands).flatten() {
+        // A command without keys looks at the whole database.
+        let call = Call::find(&args).filter(|call| call.keys().next().is_some())?;
+        patterns.extend(call.command.key_patterns(&args));
+    }
+    (patterns.len() <= MOST_PATTERNS).then_some(patterns)
+}
+
+fn read(
+    shared: &Shared,
+    request: &Request,
+    patterns: Vec<KeyPattern>,
+) -> storage::Result<Result<Bytes, NoReply>> {
     let mut keys = Vec::new();
     for args in batch::iter(&request.commands) {
         let args = args?;
@@ -64,10 +81,11 @@ fn read(shared: &Shared, request: &Request) -> storage::Result<Option<Bytes>> {
         }
     }
     let mut dataset = shared.machine.change();
-    let Some(excerpt) = dataset.excerpt(machine::database(request.db)?, &keys)? else {
-        return Ok(None);
-    };
     let mut reader = Reader::of(shared, request, OnDisk::REFUSED);
+    let lookups = shared.machine.lookups(patterns, reader.now_ms);
+    let Some(excerpt) = dataset.excerpt(machine::database(request.db)?, &keys, lookups)? else {
+        return Ok(Err(NoReply::NotLoaded));
+    };
     // Still under the lock: the client's copies are out of date with the next change, not only when the reply is ready.
     let keeper = std::mem::take(&mut reader.traces.keeper);
     if keeper.is_any() {
@@ -76,5 +94,8 @@ fn read(shared: &Shared, request: &Request) -> storage::Result<Option<Bytes>> {
     drop(dataset);
     let buffer = BytesMut::with_capacity(REPLY_BYTES);
     let replies = run_reads_under(|| Some(excerpt.dataset()), shared, request, reader, buffer)?;
-    Ok(replies.and_then(Result::ok))
+    if excerpt.is_void() {
+        return Ok(Err(NoReply::NeedsLock));
+    }
+    Ok(replies.and_then(Result::ok).ok_or(NoReply::NotLoaded))
 }

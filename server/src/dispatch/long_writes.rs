@@ -14,7 +14,7 @@ use tokio::runtime::Handle;
 use tokio::sync::{OwnedMutexGuard, oneshot};
 
 use super::shared::Shared;
-use crate::machine::preparation::{self, Prepared};
+use crate::machine::preparation::{self, Prepared, Sources};
 use crate::machine::{Call, batch};
 
 /// A script or a client that waited may change a source all the same. After this many rehearsals the entry executes the command itself.
@@ -32,11 +32,11 @@ pub struct LongWrites {
 #[derive(Default)]
 struct HeldKeys {
     is_any: AtomicBool,
-    keys: Mutex<Vec<Box<[u8]>>>,
+    keys: Mutex<Sources>,
 }
 
 impl HeldKeys {
-    fn set(&self, keys: Vec<Box<[u8]>>) {
+    fn set(&self, keys: Sources) {
         self.is_any.store(!keys.is_empty(), Ordering::Relaxed);
         *self.keys.lock() = keys;
     }
@@ -49,7 +49,7 @@ impl HeldKeys {
     #[cold]
     fn search(&self, request: &Request) -> bool {
         let held = self.keys.lock();
-        let is_held = |key: &[u8]| held.iter().any(|held| **held == *key);
+        let is_held = |key: &[u8]| held.contains(key);
         batch::iter(&request.commands).flatten().any(|args| {
             Call::find(&args).is_some_and(|call| call.writes() && call.keys().any(is_held))
         })
@@ -64,7 +64,7 @@ struct Hold {
 
 impl Drop for Hold {
     fn drop(&mut self) {
-        self.held.set(Vec::new());
+        self.held.set(Sources::default());
     }
 }
 
@@ -104,7 +104,7 @@ pub fn may_wait(shared: &Shared, request: &Request) -> bool {
 /// Prepares the long writes of a request, or waits for the rehearsal that holds its keys. The request is to be proposed at once then.
 pub async fn prepare(shared: &Shared, request: &Request) -> Option<Preparations> {
     let LongWrites { turn, held } = &shared.long_writes;
-    let mut sources = Vec::new();
+    let mut sources = Sources::default();
     if shared.machine.may_prepare(request) {
         let found = shared.machine.sources_of_long_writes(request);
         sources = found.unwrap_or_else(|error| shared.fatal(&error));

@@ -9,6 +9,7 @@ use storage::ids::StoreId;
 use storage::proto::command::{MembershipChange, RaftCmdResponse, Request};
 use tokio::sync::oneshot;
 
+use super::long_reads::NoReply;
 use super::outcome::{Failure, Refusal};
 use super::reader::OnDisk;
 use super::segment::{Segment, Unanswered, counts_keys, is_of_one_key, run_reads};
@@ -263,12 +264,11 @@ async fn read_memory(
         };
         match run_reads(shared, request, on_disk, may_defer && on_disk.refuse) {
             Ok(Ok(replies)) => return Some(replies),
-            Ok(Err(Unanswered::TakesLong)) if !long_reads::fits_an_excerpt(request) => {
-                may_defer = false;
-            }
             Ok(Err(Unanswered::TakesLong)) => {
-                if let Some(replies) = Box::pin(long_reads::run(shared, request)).await {
-                    return Some(replies);
+                match Box::pin(long_reads::run(shared, request)).await {
+                    Ok(replies) => return Some(replies),
+                    Err(NoReply::NeedsLock) => may_defer = false,
+                    Err(NoReply::NotLoaded) => {}
                 }
             }
             Ok(Err(Unanswered::Needs(key))) => {

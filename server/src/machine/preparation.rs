@@ -5,10 +5,10 @@
 
 use std::sync::Arc;
 
-use bytes::{BufMut, Bytes, BytesMut};
+use bytes::{Bytes, BytesMut};
 use prost::Message;
 use resp::{Protocol, Writer};
-use storage::dataset::{Dataset, Offer, Rehearsed, Txn, View};
+use storage::dataset::{Dataset, KeyPattern, Lookups, Offer, Rehearsed, Txn, View};
 use storage::lead::Lead;
 use storage::proto::command::{RaftCmdRequest, Request};
 use storage::rdb;
@@ -19,11 +19,13 @@ use super::{Machine, batch, began_ms, database, protocol};
 use crate::commands::context::{ReadContext, WriteContext};
 use crate::commands::error::CommandError;
 use crate::commands::spec::DataHandler;
+use crate::commands::work;
 
 /// Smaller payloads are decoded under the lock, in some milliseconds.
 const PREPARED_FROM_BYTES: usize = 128 << 10;
 
-/// Results that are held at once, each as large as a collection. Further long writes run in their entry.
+/// Results that are held at once, each as large as a collection. Further long writes run in their entry. The steps of one command are all
+/// rehearsed, or none.
 const MOST_REHEARSED: usize = 4;
 
 /// Results for the commands of some requests. Dropping them withdraws them, and may take long.
@@ -42,6 +44,25 @@ impl Prepared {
     /// Whether the entry must have the seed that was given to [`Machine::prepare`].
     pub fn needs_seed(&self) -> bool {
         self.rehearsed.iter().any(|it| it.needs_seed())
+    }
+}
+
+/// The keys that long writes read.
+#[derive(Default)]
+pub struct Sources {
+    named: Vec<Box<[u8]>>,
+    patterns: Vec<KeyPattern>,
+}
+
+impl Sources {
+    /// True if there is no long write.
+    pub fn is_empty(&self) -> bool {
+        self.named.is_empty()
+    }
+
+    /// Whether `key` may be one of them.
+    pub fn contains(&self, key: &[u8]) -> bool {
+        self.named.iter().any(|it| **it == *key) || self.patterns.iter().any(|it| it.matches(key))
     }
 }
 
@@ -68,16 +89,31 @@ impl Machine {
     }
 
     /// The keys that the long writes of a request read.
-    pub fn sources_of_long_writes(&self, request: &Request) -> storage::Result<Vec<Box<[u8]>>> {
+    pub fn sources_of_long_writes(&self, request: &Request) -> storage::Result<Sources> {
         let dataset = self.dataset.read();
         let view = dataset.view(database(request.db)?, dataset.now_ms());
-        let mut sources = Vec::new();
+        let mut sources = Sources::default();
         for args in batch::iter(&request.commands) {
-            if let Some(call) = Call::find(&args?).filter(|call| call.is_long_write(&view)) {
-                sources.extend(call.sources().map(Box::from));
+            let args = args?;
+            let Some(whole) = Call::find(&args) else {
+                continue;
+            };
+            for args in &whole.long_steps(&view) {
+                let step = Call { args, ..whole };
+                sources.named.extend(step.sources().map(Box::from));
+                sources.patterns.extend(step.command.key_patterns(args));
             }
         }
         Ok(sources)
+    }
+
+    /// What an excerpt needs to read keys by these patterns at `now_ms`. `None` without patterns.
+    pub fn lookups(&self, patterns: Vec<KeyPattern>, now_ms: u64) -> Option<Lookups> {
+        (!patterns.is_empty()).then(|| Lookups {
+            memory: Arc::clone(&self.dataset),
+            patterns,
+            now_ms,
+        })
     }
 
     /// Adds the results for a request, as an entry with these limits and this seed would compute them now.
@@ -98,8 +134,14 @@ impl Machine {
                 let value = rdb::prepare(preparation, &payload, limits)?;
                 prepared.values.extend(value);
             } else if prepared.rehearsed.len() < MOST_REHEARSED && call.may_be_long_write(self) {
-                let rehearsed = self.rehearse(call, request, limits, seed)?;
-                prepared.rehearsed.extend(rehearsed);
+                let steps = {
+                    let dataset = self.dataset.read();
+                    call.long_steps(&dataset.view(database(request.db)?, dataset.now_ms()))
+                };
+                for args in &steps {
+                    let rehearsed = self.rehearse(Call { args, ..call }, request, limits, seed)?;
+                    prepared.rehearsed.extend(rehearsed);
+                }
             }
         }
         Ok(())
@@ -131,23 +173,20 @@ impl Machine {
             return Ok(None);
         }
         let db = database(request.db)?;
-        let is_long = {
-            let dataset = self.dataset.read();
-            call.is_long_write(&dataset.view(db, dataset.now_ms()))
-        };
-        let (true, Some(target), DataHandler::Write(handler)) = (
-            is_long,
+        let (Some(target), DataHandler::Write(handler)) = (
             call.command.target(call.args),
             call.command.handler.of(call.args),
         ) else {
             return Ok(None);
         };
         let sources: Vec<_> = call.sources().collect();
-        let Some(rehearsal) = self.change().rehearsal(db, &sources, target)? else {
+        let lookups = self.lookups(call.command.key_patterns(call.args), 0);
+        let Some(rehearsal) = self.change().rehearsal(db, &sources, lookups, target)? else {
             return Ok(None);
         };
         let protocol = protocol(request.protocol);
-        let identity = call.identity(protocol, request.began_ms);
+        let delivery_ms = call.command.conduct.delivers.then_some(request.began_ms);
+        let identity = work::identity(call.args, protocol, delivery_ms);
         rehearsal.run(identity, limits, seed, |txn| {
             txn.set_delivery_ms(began_ms(request));
             let mut reply = BytesMut::new();
@@ -183,13 +222,14 @@ impl<'a> Call<'a> {
     /// Whether it would run without the lock now, if it came alone. Counts as no use and no lookup of keys.
     pub fn is_long(&self, view: View<'_>) -> bool {
         let DataHandler::Read(handler) = self.command.handler.of(self.args) else {
-            return self.is_long_write(&view);
+            return !self.long_steps(&view).is_empty();
         };
         let dataset = view.dataset();
         let values = self
             .keys()
             .filter_map(|key| dataset.resident(view.db(), key));
-        if !dataset.is_long(values.map(|value| value.all_work()).sum()) {
+        let each = work::with_lookups(&view, self.command.key_patterns(self.args).len());
+        if !dataset.is_long(values.map(|value| each * value.all_work()).sum()) {
             return false;
         }
         let view = view.without_touching().without_loading();
@@ -202,15 +242,28 @@ impl<'a> Call<'a> {
         has_run && context.is_deferred()
     }
 
-    /// Installs the result of its rehearsal, and writes the reply. False if there is none.
-    pub(super) fn replay(&self, txn: &mut Txn<'_>, out: &mut Writer<'_>) -> storage::Result<bool> {
-        let (protocol, delivery_ms) = (out.protocol(), txn.delivery_ms());
-        let reply = txn.replay(|command| command == self.identity(protocol, delivery_ms))?;
-        Ok(reply.map(|reply| out.raw(&reply)).is_some())
+    /// The arguments of those [steps](crate::commands::conduct::Conduct::steps) of a write that take long and can be rehearsed.
+    fn long_steps(&self, view: &View<'_>) -> Vec<Vec<&'a [u8]>> {
+        let is_long = |args: &[&[u8]]| self.command.is_long_write(view, args);
+        let mut steps = self
+            .command
+            .conduct
+            .steps
+            .map_or_else(Vec::new, |it| it(self.args));
+        steps.retain(|args| is_long(args));
+        steps.extend(is_long(self.args).then(|| self.args.to_vec()));
+        steps
     }
 
-    fn is_long_write(&self, view: &View<'_>) -> bool {
-        self.command.is_long_write(view, self.args)
+    /// Installs the result of its rehearsal, and writes the reply. False if there is none.
+    pub(super) fn replay(&self, txn: &mut Txn<'_>, out: &mut Writer<'_>) -> storage::Result<bool> {
+        let reply = work::replay(
+            txn,
+            self.args,
+            out.protocol(),
+            self.command.conduct.delivers,
+        )?;
+        Ok(reply.map(|reply| out.raw(&reply)).is_some())
     }
 
     fn sources(&self) -> impl Iterator<Item = &'a [u8]> {
@@ -222,17 +275,6 @@ impl<'a> Call<'a> {
     fn large_payload(&self) -> Option<&'a [u8]> {
         let payload = self.args.get(self.command.conduct.payload?)?;
         (payload.len() >= PREPARED_FROM_BYTES).then_some(payload)
-    }
-
-    /// All that the reply depends on besides the data.
-    fn identity(&self, protocol: Protocol, delivery_ms: u64) -> Bytes {
-        let mut identity = BytesMut::new();
-        identity.put_u8((protocol == Protocol::Resp3).into());
-        if self.command.conduct.delivers {
-            identity.put_u64(delivery_ms);
-        }
-        batch::push(&mut identity, self.args);
-        identity.freeze()
     }
 }
 

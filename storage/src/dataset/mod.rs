@@ -31,7 +31,7 @@
 //! | keys on disk, before their entry | `looking_ahead`, `early_reads` |
 //! | collections on disk, under the lock | `part` |
 //! | collections, without the lock | `loading` (whole), `fetching` (a part for one reader), `snapshot` |
-//! | commands without the lock | `excerpt` (reads), `rehearsal` (writes), `prepared` (RESTORE), `offers`, `large_slots` |
+//! | commands without the lock | `excerpt` (reads), `rehearsal` (writes), `patterns` (SORT), `prepared` (RESTORE), `offers`, `large_slots` |
 //! | limits of memory | `evict`, `headroom` |
 //! | commands | `view` (reads), `txn` (writes), `object`, `warm` (prefetching), `programs` (scripts), `users`, `primary` (REPLICAOF) |
 //! | observers | `watch`, `changed`, `check` (digests), `stats` |
@@ -61,6 +61,7 @@ mod merge;
 mod object;
 mod offers;
 mod part;
+mod patterns;
 mod position;
 mod prepared;
 mod primary;
@@ -81,8 +82,8 @@ mod warm;
 mod watch;
 mod write_set;
 
-use std::sync::Arc;
 use std::sync::atomic::AtomicU64;
+use std::sync::{Arc, Weak};
 
 use prost::Message;
 
@@ -105,6 +106,7 @@ pub use part::{
     ElementNames, LongSelection, Point, RankSelection, RankSpan, Search, Searched, Selection,
     index_range,
 };
+pub use patterns::{COLD_KEY_WORK, KeyPattern, Lookups, MOST_PATTERNS, PatternReader};
 pub use position::slot_of;
 pub use prepared::{Offer, Preparation, PreparedValue};
 pub use programs::{Digest, Program, Programs};
@@ -165,6 +167,10 @@ pub struct Dataset {
     large_slots: Arc<LargeSlots>,
     /// Each excerpt holds a clone.
     excerpts: Arc<()>,
+    /// The keys that excerpts read here by patterns. Nearly always empty.
+    matches_of_excerpts: Vec<Weak<patterns::Matches>>,
+    /// Of an excerpt: the keys that it reads by patterns.
+    own_matches: Option<Arc<patterns::Matches>>,
     eviction: evict::Eviction,
     loads: loading::Loads,
     /// The physical database of each logical one.
@@ -256,6 +262,8 @@ impl Dataset {
             longest_work: u64::MAX,
             large_slots: Arc::default(),
             excerpts: Arc::default(),
+            matches_of_excerpts: Vec::new(),
+            own_matches: None,
             eviction: evict::Eviction::default(),
             loads: loading::Loads::default(),
             mapping: std::array::from_fn(|number| record::PhysicalDb(number as u8)),

@@ -16,6 +16,7 @@ use super::copies::{PendingCopy, Snapshot};
 use super::entry::{Entry, Flat};
 use super::excerpt::Excerpt;
 use super::offers::Offers;
+use super::patterns::{Lookups, Matches};
 use super::txn::Txn;
 use super::watch::{self, Happened, Watch};
 use crate::Result;
@@ -50,6 +51,7 @@ pub struct Rehearsed {
     /// Before and after the command, if it has drawn numbers.
     seeds: Option<(u64, u64)>,
     sources: Watch,
+    matches: Option<Arc<Matches>>,
     outcome: Mutex<Option<Outcome>>,
 }
 
@@ -69,14 +71,16 @@ struct Outcome {
 }
 
 impl Dataset {
-    /// Begins a rehearsal of a command that reads the keys `sources`. `None` if there can be none now.
+    /// Begins a rehearsal of a command that reads the keys `sources`. `None` if there can be none now. `lookups` must see expired keys, so
+    /// its time is 0.
     pub fn rehearsal(
         &mut self,
         db: DbIndex,
         sources: &[&[u8]],
+        lookups: Option<Lookups>,
         target: Target<'_>,
     ) -> Result<Option<Rehearsal>> {
-        let Some(mut excerpt) = self.excerpt(db, sources)? else {
+        let Some(mut excerpt) = self.excerpt(db, sources, lookups)? else {
             return Ok(None);
         };
         let scratch = &mut excerpt.dataset;
@@ -115,9 +119,16 @@ impl Dataset {
         }))
     }
 
+    /// Whether the result of any rehearsal waits for its entry.
+    pub fn has_rehearsals(&self) -> bool {
+        self.rehearsed.find_map(|_| Some(())).is_some()
+    }
+
     /// Whether the sources of a rehearsal are still as they were.
     pub fn is_current(&self, rehearsed: &Rehearsed) -> bool {
+        let matches = rehearsed.matches.as_ref();
         self.unchanged_up_to(&rehearsed.sources).is_some()
+            && matches.is_none_or(|it| it.are_current(self))
     }
 }
 
@@ -130,6 +141,12 @@ impl Rehearsed {
     /// Whether an entry has taken the result.
     pub fn was_used(&self) -> bool {
         self.outcome.lock().is_none()
+    }
+
+    /// Whether something that it has read has expired at `now_ms`.
+    fn has_expired(&self, now_ms: u64) -> bool {
+        let matches = self.matches.as_ref();
+        self.sources.has_expired(now_ms) || matches.is_some_and(|it| it.has_expired(now_ms))
     }
 }
 
@@ -170,6 +187,7 @@ impl Rehearsal {
             level,
             seeds: (next_seed != seed).then_some((seed, next_seed)),
             sources: self.sources,
+            matches: self.excerpt.dataset.own_matches.take(),
             outcome: Mutex::new(Some(outcome)),
         })))
     }
@@ -218,7 +236,7 @@ impl Txn<'_> {
                 && command(&offer.command)
                 && offer.seeds.is_none_or(|(before, _)| before == seed)
                 && dataset.is_current(offer)
-                && !offer.sources.has_expired(self.now_ms());
+                && !offer.has_expired(self.now_ms());
             Some((offer.outcome.lock().take_if(|_| holds)?, offer.seeds))
         });
         let Some((outcome, seeds)) = found else {

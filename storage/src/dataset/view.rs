@@ -139,6 +139,27 @@ impl<'a> View<'a> {
         view
     }
 
+    /// A view of the same database in another data set, which touches keys and notes missed ones as this one does.
+    pub(super) fn of_other<'o>(&self, other: &'o Dataset, now_ms: u64) -> View<'o> {
+        let mut view = View::new(other, self.db, now_ms);
+        view.touches = self.touches;
+        view.notes_missed = self.notes_missed;
+        self.random.set(self.random.get().wrapping_add(1));
+        view.random.set(self.random.get());
+        view
+    }
+
+    /// Adds keys that another view has not found to [`Self::take_missed`].
+    pub(super) fn add_missed(&self, keys: Vec<Box<[u8]>>) {
+        self.met.borrow_mut().missed.extend(keys);
+    }
+
+    /// Whether `key` may exist, and is not in memory.
+    pub(super) fn is_cold(&self, key: &[u8]) -> bool {
+        let dataset = self.dataset;
+        !self.is_complete() && dataset.is_cold_at(self.physical, dataset.hasher.position(key), key)
+    }
+
     /// The lookups so far do not count as hits or misses: the command will run again.
     pub fn forget_lookups(&self) {
         self.hits.set(0);

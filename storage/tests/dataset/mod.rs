@@ -13,6 +13,7 @@ mod fields;
 mod golden;
 mod loading;
 mod model;
+mod patterns;
 mod ranks;
 mod residency;
 mod scan;

@@ -96,6 +96,30 @@ fn a_long_read_sees_one_moment() {
 }
 
 #[test]
+fn a_long_sort_sees_the_keys_of_its_patterns_at_one_moment() {
+    let dir = tempfile::tempdir().expect("a directory");
+    let server = Server::start(dir.path(), &[]);
+    let mut client = server.client();
+    fill(&mut client, "SADD", "set", false);
+    let last = format!("w_m{}", ELEMENTS - 1);
+    assert_eq!(client.text(&["MSET", "w_m0", "1", &last, "1"]), "OK");
+    let writes: [&[&str]; 2] = [&["INCR", "w_m0"], &["INCR", &last]];
+    let sort = [
+        "SORT", "set", "BY", "w_*", "DESC", "LIMIT", "0", "2", "GET", "#", "GET", "w_*",
+    ];
+    beside_writes(server.client(), &writes, || {
+        for _ in 0..3 {
+            let read = client.lines(&sort);
+            assert_eq!(client.text(&[&sort[..], &["STORE", "top"]].concat()), "4");
+            for top in [read, client.lines(&["LRANGE", "top", "0", "-1"])] {
+                assert_eq!([&top[0], &top[2]], [&last[2..], "m0"]);
+                assert_eq!(top[1], top[3]);
+            }
+        }
+    });
+}
+
+#[test]
 fn a_long_read_counts_once_and_keeps_its_place_in_a_pipeline() {
     let dir = tempfile::tempdir().expect("a directory");
     let server = Server::start(dir.path(), &[]);
@@ -118,7 +142,8 @@ fn deliver_many(client: &mut Client) {
     let all = DELIVERED.to_string();
     client.text(&["EVAL", fill, "1", "stream", &all]);
     assert_eq!(client.text(&["XGROUP", "CREATE", "stream", "g", "0"]), "OK");
-    let read = "XREADGROUP GROUP g first BLOCK 0 STREAMS stream >";
+    client.text(&["XGROUP", "CREATE", "empty", "g", "0", "MKSTREAM"]);
+    let read = "XREADGROUP GROUP g first BLOCK 0 STREAMS empty stream > >";
     let claim = "XAUTOCLAIM stream g second 0 0 COUNT 1000000 JUSTID";
     let list = "XPENDING stream g - + 1000000 second";
     let [.., pending] = [read, claim, list].map(|command| {

@@ -6,7 +6,7 @@ mod order;
 mod source;
 
 use resp::Writer;
-use storage::dataset::{Object, View};
+use storage::dataset::{KeyPattern, Object, View};
 use storage::lead::Lead;
 use storage::level::SORT_IN_SCRIPTS;
 use storage::types::{End, Kind};
@@ -15,9 +15,9 @@ use super::args::Args;
 use super::context::{ReadContext, WriteContext};
 use super::error::{CommandError, CommandResult};
 use super::spec::{DataCommand, Flags, Group, Keys, Words};
-use super::work::Work;
+use super::work::{self, Work};
 
-use options::Options;
+use options::{Options, Pattern};
 use order::Elements;
 use source::Source;
 
@@ -33,11 +33,22 @@ static STORE: Words = Words {
 /// The option of a request that looks up keys which the elements name: `BY` or `GET`.
 pub fn option_with_lookups(args: &[&[u8]]) -> Option<&'static str> {
     let options = Options::parse(&mut Args::new(args.get(1..)?), true).ok()?;
-    let looks_up = |pattern: &options::Pattern<'_>| matches!(pattern, options::Pattern::Key { .. });
+    let looks_up = |pattern: &Pattern| pattern.of_keys().is_some();
     if options.by.iter().any(looks_up) {
         return Some("BY");
     }
     options.get.iter().any(looks_up).then_some("GET")
+}
+
+/// The patterns by which a request looks keys up.
+pub fn key_patterns(args: &[&[u8]]) -> Vec<KeyPattern> {
+    let options = args
+        .get(1..)
+        .map(|args| Options::parse(&mut Args::new(args), true));
+    match options {
+        Some(Ok(options)) => options.key_patterns().cloned().collect(),
+        _ => Vec::new(),
+    }
 }
 
 /// The family.
@@ -140,7 +151,7 @@ fn answer(
     }
     let options = &options;
     let work = object.as_ref().map_or(0, |it| it.work(count(options)));
-    if ctx.defers(work) {
+    if ctx.defers(work * work::with_lookups(&ctx.view, options.key_patterns().count())) {
         return Ok(());
     }
     let mut elements = collect(object.as_ref(), options)?;
@@ -155,18 +166,13 @@ fn answer(
         }
         return Ok(());
     }
-    let mut value = Vec::new();
-    for element in elements.iter() {
-        for pattern in &options.get {
-            value.clear();
-            if source.value(pattern, element, &mut value)? {
-                out.bulk(&value);
-            } else {
-                out.null();
-            }
+    source.for_each_value(elements.iter(), &options.get, |value| {
+        match value {
+            Some(value) => out.bulk(value),
+            None => out.null(),
         }
-    }
-    Ok(())
+        Ok(())
+    })
 }
 
 /// How many elements it goes through at most.
@@ -192,14 +198,10 @@ fn results(
         return Ok(elements);
     }
     let mut results = Elements::default();
-    let mut value = Vec::new();
-    for element in elements.iter() {
-        for pattern in &options.get {
-            value.clear();
-            source.value(pattern, element, &mut value)?;
-            results.push(&value);
-        }
-    }
+    source.for_each_value(elements.iter(), &options.get, |value| {
+        results.push(value.unwrap_or_default());
+        Ok(())
+    })?;
     Ok(results)
 }
 

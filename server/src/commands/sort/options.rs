@@ -2,13 +2,15 @@
 
 use std::ops::Range;
 
+use storage::dataset::KeyPattern;
+
 use super::super::args::Args;
 use super::super::error::{CommandError, CommandResult};
 
 /// The options of SORT and SORT_RO.
 pub(super) struct Options<'a> {
     /// What the elements are compared by; none: by themselves.
-    pub(super) by: Option<Pattern<'a>>,
+    pub(super) by: Option<Pattern>,
     /// False: they stay in the order that they have (BY a pattern without a star).
     pub(super) sorts: bool,
     pub(super) descending: bool,
@@ -17,31 +19,24 @@ pub(super) struct Options<'a> {
     start: i64,
     count: i64,
     /// What is answered of each element; empty: the element.
-    pub(super) get: Vec<Pattern<'a>>,
+    pub(super) get: Vec<Pattern>,
     /// Where the result is to be stored.
     pub(super) store: Option<&'a [u8]>,
 }
 
 /// What an element stands for.
-pub(super) enum Pattern<'a> {
+pub(super) enum Pattern {
     /// `#`: itself.
     Element,
     /// Without a star: nothing.
     Nothing,
     /// The string at a key, or a field of the hash at a key.
-    Key {
-        /// What the key begins with; the element follows.
-        before: &'a [u8],
-        /// What it ends with.
-        after: &'a [u8],
-        /// The field, behind `->`.
-        field: Option<&'a [u8]>,
-    },
+    Key(KeyPattern),
 }
 
-impl<'a> Pattern<'a> {
+impl Pattern {
     /// Redis's patterns are C strings: star and arrow count only before a zero byte.
-    fn parse(pattern: &'a [u8]) -> Self {
+    fn parse(pattern: &[u8]) -> Self {
         if pattern == b"#" {
             return Self::Element;
         }
@@ -55,10 +50,18 @@ impl<'a> Pattern<'a> {
         let arrow = arrow
             .map(|at| star + 1 + at)
             .filter(|at| at + 2 < text.len());
-        Self::Key {
-            before: &pattern[..star],
-            after: &pattern[star + 1..arrow.unwrap_or(pattern.len())],
-            field: arrow.map(|at| &pattern[at + 2..]),
+        Self::Key(KeyPattern {
+            before: pattern[..star].into(),
+            after: pattern[star + 1..arrow.unwrap_or(pattern.len())].into(),
+            field: arrow.map(|at| pattern[at + 2..].into()),
+        })
+    }
+
+    /// `None` if it looks at no key.
+    pub(super) fn of_keys(&self) -> Option<&KeyPattern> {
+        match self {
+            Self::Key(pattern) => Some(pattern),
+            Self::Element | Self::Nothing => None,
         }
     }
 }
@@ -89,7 +92,7 @@ impl<'a> Options<'a> {
                 options.store = Some(args.bytes()?);
             } else if args.flag("BY") {
                 let by = Pattern::parse(args.bytes()?);
-                options.sorts &= matches!(by, Pattern::Key { .. });
+                options.sorts &= by.of_keys().is_some();
                 options.by = Some(by);
             } else if args.flag("GET") {
                 options.get.push(Pattern::parse(args.bytes()?));
@@ -103,6 +106,11 @@ impl<'a> Options<'a> {
     /// What has no order of its own must be stored in one: that of its elements as texts.
     pub(super) fn sort_texts(&mut self) {
         (self.sorts, self.alpha, self.by) = (true, true, None);
+    }
+
+    /// The patterns of BY and GET that look at keys.
+    pub(super) fn key_patterns(&self) -> impl Iterator<Item = &KeyPattern> {
+        self.by.iter().chain(&self.get).filter_map(Pattern::of_keys)
     }
 
     /// Which of `len` elements in order are asked for.
@@ -165,11 +173,11 @@ mod tests {
         let parts = |pattern: &'static [u8]| match Pattern::parse(pattern) {
             Pattern::Element => "element".to_owned(),
             Pattern::Nothing => "nothing".to_owned(),
-            Pattern::Key {
+            Pattern::Key(KeyPattern {
                 before,
                 after,
                 field,
-            } => format!(
+            }) => format!(
                 "{}|{}|{}",
                 before.escape_ascii(),
                 after.escape_ascii(),

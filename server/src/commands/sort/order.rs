@@ -10,7 +10,7 @@ use storage::types::Item;
 
 use super::super::error::{CommandError, CommandResult};
 use super::super::number;
-use super::options::Options;
+use super::options::{Options, Pattern};
 use super::source::Source;
 
 /// Where an element lies in [`Elements::bytes`].
@@ -25,9 +25,15 @@ pub(super) struct Elements {
 
 impl Elements {
     pub(super) fn push(&mut self, element: &[u8]) {
+        let span = self.store(element);
+        self.spans.push(span);
+    }
+
+    /// Adds bytes that are no element yet.
+    fn store(&mut self, bytes: &[u8]) -> Span {
         let start = self.bytes.len();
-        self.bytes.extend_from_slice(element);
-        self.spans.push(start..self.bytes.len());
+        self.bytes.extend_from_slice(bytes);
+        start..self.bytes.len()
     }
 
     pub(super) fn extend<'i>(&mut self, items: impl Iterator<Item = Item<'i>>) {
@@ -85,9 +91,9 @@ impl Elements {
                         .then_with(elements),
                 )
             })
-        } else if options.by.is_some() {
+        } else if let Some(by) = &options.by {
             let mut texts = Self::default();
-            let weighed = self.texts(options, source, &mut texts)?;
+            let weighed = self.weigh(by, source, |value| Ok(value.map(|it| texts.store(it))))?;
             // What has no weight comes first.
             let text = |span: &Option<Span>| {
                 span.as_ref()
@@ -112,47 +118,24 @@ impl Elements {
         options: &Options<'_>,
         source: &mut Source<'_, '_>,
     ) -> CommandResult<Vec<(f64, Span)>> {
-        let mut weighed = Vec::with_capacity(self.len());
-        let mut value = Vec::new();
-        for (element, span) in self.iter().zip(&self.spans) {
-            let weight = match &options.by {
-                None => number::parse_f64_in_range(element),
-                Some(by) => {
-                    value.clear();
-                    if source.value(by, element, &mut value)? {
-                        number::parse_f64_in_range(&value)
-                    } else {
-                        Some(0.0)
-                    }
-                }
-            };
-            let weight = weight.ok_or(CommandError::NOT_SORTABLE)?;
-            weighed.push((weight, span.clone()));
-        }
-        Ok(weighed)
+        let number =
+            |text: &[u8]| number::parse_f64_in_range(text).ok_or(CommandError::NOT_SORTABLE);
+        let by = options.by.as_ref().unwrap_or(&Pattern::Element);
+        self.weigh(by, source, |value| value.map_or(Ok(0.0), number))
     }
 
-    /// Adds the weights to `texts`.
-    fn texts(
+    /// Each element with its weight.
+    fn weigh<W>(
         &self,
-        options: &Options<'_>,
+        by: &Pattern,
         source: &mut Source<'_, '_>,
-        texts: &mut Self,
-    ) -> CommandResult<Vec<(Option<Span>, Span)>> {
+        mut weight: impl FnMut(Option<&[u8]>) -> CommandResult<W>,
+    ) -> CommandResult<Vec<(W, Span)>> {
         let mut weighed = Vec::with_capacity(self.len());
-        let mut value = Vec::new();
-        for (element, span) in self.iter().zip(&self.spans) {
-            value.clear();
-            let mut weight = None;
-            if let Some(by) = &options.by
-                && source.value(by, element, &mut value)?
-            {
-                let start = texts.bytes.len();
-                texts.bytes.extend_from_slice(&value);
-                weight = Some(start..texts.bytes.len());
-            }
-            weighed.push((weight, span.clone()));
-        }
+        source.for_each_value(self.iter(), std::slice::from_ref(by), |value| {
+            weighed.push((weight(value)?, self.spans[weighed.len()].clone()));
+            Ok(())
+        })?;
         Ok(weighed)
     }
 }

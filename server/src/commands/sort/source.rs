@@ -1,6 +1,6 @@
 //! The values that SORT looks up in other keys for each element.
 
-use storage::dataset::{Object, Txn, View};
+use storage::dataset::{KeyPattern, PatternReader, Txn, View};
 
 use super::super::error::CommandResult;
 use super::options::Pattern;
@@ -9,64 +9,64 @@ use super::options::Pattern;
 pub(super) enum Source<'s, 'a> {
     /// By a read.
     View(&'s View<'a>),
-    /// Within an entry.
+    /// Within an entry, or its rehearsal.
     Txn(&'s mut Txn<'a>),
 }
 
 impl Source<'_, '_> {
-    /// Appends what `element` stands for to `out`. False if there is no such thing.
-    pub(super) fn value(
+    /// Gives `visit` what each element stands for by each pattern; `None` if there is no such thing.
+    pub(super) fn for_each_value<'e>(
         &mut self,
-        pattern: &Pattern<'_>,
-        element: &[u8],
-        out: &mut Vec<u8>,
-    ) -> CommandResult<bool> {
-        let (before, after, field) = match *pattern {
-            Pattern::Element => {
-                out.extend_from_slice(element);
-                return Ok(true);
+        elements: impl Iterator<Item = &'e [u8]>,
+        patterns: &[Pattern],
+        visit: impl FnMut(Option<&[u8]>) -> CommandResult,
+    ) -> CommandResult {
+        let view_of_txn;
+        let view = match self {
+            Self::View(view) => *view,
+            Self::Txn(txn) if txn.dataset().reads_patterns_elsewhere() => {
+                view_of_txn = txn.view();
+                &view_of_txn
             }
-            Pattern::Nothing => return Ok(false),
-            Pattern::Key {
-                before,
-                after,
-                field,
-            } => (before, after, field),
-        };
-        let key = [before, element, after].concat();
-        match self {
-            Self::View(view) => Ok(append(view, view.lookup(&key)?, field, out)),
             Self::Txn(txn) => {
-                // Removes it if it has expired, and brings it into memory otherwise.
-                txn.lookup(&key)?;
-                let view = txn.view();
-                Ok(append(&view, view.peek(&key)?, field, out))
+                return visit_all(elements, patterns, visit, |pattern, key, out| {
+                    // Removes it if it has expired, and brings it into memory otherwise.
+                    txn.lookup(key)?;
+                    let view = txn.view();
+                    Ok(pattern.append(&view, view.peek(key)?.as_ref(), out))
+                });
             }
-        }
+        };
+        let mut reader = PatternReader::new(view);
+        visit_all(elements, patterns, visit, |pattern, key, out| {
+            reader.append(pattern, key, out)
+        })
     }
 }
 
-fn append(
-    view: &View<'_>,
-    object: Option<Object<'_>>,
-    field: Option<&[u8]>,
-    out: &mut Vec<u8>,
-) -> bool {
-    let Some(object) = object else {
-        return false;
-    };
-    let Some(field) = field else {
-        let Some(string) = object.string() else {
-            return false;
-        };
-        out.extend_from_slice(&string);
-        return true;
-    };
-    let hash = object.hash();
-    let value = hash.and_then(|hash| hash.get(field, |field| view.element_hash(field)));
-    let Some(value) = value else {
-        return false;
-    };
-    out.extend_from_slice(value.bytes(&mut itoa::Buffer::new()));
-    true
+/// `append` adds what a pattern names at a key to a buffer, and tells whether there is such a thing.
+fn visit_all<'e>(
+    elements: impl Iterator<Item = &'e [u8]>,
+    patterns: &[Pattern],
+    mut visit: impl FnMut(Option<&[u8]>) -> CommandResult,
+    mut append: impl FnMut(&KeyPattern, &[u8], &mut Vec<u8>) -> storage::Result<bool>,
+) -> CommandResult {
+    let (mut key, mut value) = (Vec::new(), Vec::new());
+    for element in elements {
+        for pattern in patterns {
+            visit(match pattern {
+                Pattern::Element => Some(element),
+                Pattern::Nothing => None,
+                Pattern::Key(pattern) => {
+                    key.clear();
+                    key.extend_from_slice(&pattern.before);
+                    key.extend_from_slice(element);
+                    key.extend_from_slice(&pattern.after);
+                    value.clear();
+                    append(pattern, &key, &mut value)?.then_some(&value)
+                }
+            })?;
+        }
+    }
+    Ok(())
 }

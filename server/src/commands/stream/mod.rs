@@ -63,6 +63,7 @@ pub static COMMANDS: &[DataCommand] = &[
     )
     .waits(read::FOR_NEWS)
     .work(Work::Some(read::count_delivered))
+    .in_steps(read::each_stream)
     .delivers()
     .time(Time::LongIf(read::may_deliver_many))
     .flags(Flags::MOVABLEKEYS),

@@ -12,7 +12,7 @@ use super::super::error::{CommandError, CommandResult};
 use super::super::number::parse_i64;
 use super::super::spec::Keys;
 use super::super::waiting::{self, Ready, Waits};
-use super::super::work::EDITED_FROM_ONE_IN;
+use super::super::work::{self, EDITED_FROM_ONE_IN};
 use super::{look, parse, stream, write_entries, write_entry, write_id};
 
 /// The arguments of XREAD and XREADGROUP.
@@ -273,7 +273,17 @@ pub(super) fn xreadgroup(
         });
     }
     let (start, mut streams) = (out.mark(), 0);
-    for (key, wanted) in request.keys.iter().zip(wanted) {
+    let steps = match ctx.txn.dataset().has_rehearsals() {
+        true => each_stream(args.all()),
+        false => Vec::new(),
+    };
+    for (nth, (key, wanted)) in request.keys.iter().zip(wanted).enumerate() {
+        if let Some(step) = steps.get(nth)
+            && let Some(reply) = work::replay(ctx.txn, step, out.protocol(), true)?
+        {
+            streams += usize::from(write_only_stream(&reply, out));
+            continue;
+        }
         let delivery = Delivery {
             key,
             group,
@@ -294,12 +304,32 @@ pub(super) fn xreadgroup(
     Ok(())
 }
 
+/// The steps of an XREADGROUP of several streams: one for each.
+pub(super) fn each_stream<'a>(args: &[&'a [u8]]) -> Vec<Vec<&'a [u8]>> {
+    let streams = Request::parse(&mut Args::new(args), true).map_or(0, |it| it.keys.len());
+    if streams < 2 {
+        return Vec::new();
+    }
+    let (options, rest) = args.split_at(args.len() - 2 * streams);
+    let (keys, ids) = rest.split_at(streams);
+    let step = |(&key, &id)| [options, &[key, id]].concat();
+    keys.iter().zip(ids).map(step).collect()
+}
+
+/// Adds what the reply of a step has of its stream. False if it has nothing.
+fn write_only_stream(reply: &[u8], out: &mut Writer<'_>) -> bool {
+    let stream = reply
+        .strip_prefix(b"*1\r\n")
+        .or(reply.strip_prefix(b"%1\r\n"));
+    stream.inspect(|stream| out.raw(stream)).is_some()
+}
+
 /// Whether an XREADGROUP has no small COUNT.
 pub(super) fn may_deliver_many(args: &[&[u8]]) -> bool {
     Request::parse(&mut Args::new(args), true).is_ok_and(|request| request.count > QUICK_COUNT)
 }
 
-/// The entries that XREADGROUP delivers, as far as it matters for a rehearsal. 0 with several streams: it would change more than one key.
+/// The entries that XREADGROUP delivers, as far as it matters for a rehearsal. 0 with several streams: see [`each_stream`].
 pub(super) fn count_delivered(
     view: &View<'_>,
     object: &Object<'_>,

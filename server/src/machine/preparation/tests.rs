@@ -6,7 +6,7 @@ use parking_lot::RwLock;
 use storage::dataset::{DatasetOptions, Event, KeyFingerprint};
 use storage::engine::Engine;
 use storage::engine::memory::MemoryEngine;
-use storage::ids::{FIRST_REGION, LogIndex, Term};
+use storage::ids::{DbIndex, FIRST_REGION, LogIndex, Term};
 use storage::proto::command::RequestHeader;
 use storage::{level, random};
 
@@ -34,6 +34,7 @@ const WRITES: &[&str] = &[
     "lmpop 2 L L left count N",
     "sort L desc limit 0 N store K",
     "sort S store K",
+    "sort Z by w* get # get w* get h*->f store K",
     "geosearchstore K Z fromlonlat -180 -85 byradius N km",
     "georadius Z -180 -85 N km store K",
     "georadiusbymember Z N 10 km storedist K",
@@ -41,6 +42,7 @@ const WRITES: &[&str] = &[
     "xreadgroup group g cN count N streams X >",
     "xreadgroup group g first streams X 0",
     "xreadgroup group g first streams X X > >",
+    "xreadgroup group g cN count N streams X X X 0 > >",
     "xautoclaim X g cN 15 0 count N",
     "xgroup delconsumer X g first",
     "xgroup destroy X g",
@@ -58,6 +60,7 @@ const OTHERS: &[&str] = &[
     "pexpire K 100000",
     "rename K K",
     "swapdb 0 1",
+    "mset wN N wN N wN N",
 ];
 
 const KEYS: [&str; 9] = ["S0", "S1", "Z0", "Z1", "L0", "L1", "B0", "X0", "other"];
@@ -203,12 +206,16 @@ impl Pair {
             (" L", "rpush L", " N.0000000000000000000000000000001"),
             (" equal", "zadd equal", " 0 N"),
             (" B", "setbit B 8500000 1", ""),
+            (" w*", "mset", " wN N"),
         ] {
             if pattern.contains(mark) {
                 self.run(&format!("{start}{}", element.repeat(300)));
             }
         }
-        if pattern.contains(" X") {
+        if pattern.contains(" h*") {
+            self.run(&"hset hN f N;".repeat(300));
+        }
+        for _ in pattern.matches(" X") {
             let key = self.word("X");
             self.fill_stream(&key);
         }
@@ -295,13 +302,55 @@ fn a_result_is_void_when_a_source_changes_or_expires() {
 }
 
 #[test]
+fn a_result_is_void_when_a_key_changes_or_expires_that_a_pattern_names() {
+    for (before, meanwhile, holds) in [
+        ("del other", "set other 1", true),
+        ("del other", "get w1", true),
+        ("del other", "set w1 7", false),
+        ("del other", "set w2 7", false),
+        ("del other", "del w1", false),
+        ("del other", "hset h1 f new", false),
+        ("del other", "rename w1 other", false),
+        ("pexpire w1 15", "set other 1", false),
+        ("pexpire w1 5", "set other 1", false),
+        ("pexpire w1 1000", "set other 1", true),
+        ("hset h1 g 1;hpexpire h1 15 fields 1 g", "del other", false),
+        ("sadd w2 member;pexpire w2 15", "del other", false),
+    ] {
+        for is_cold in [false, true] {
+            let mut pair = Pair::new(1);
+            pair.run(&format!("rpush big 1 2{}", " N".repeat(5000)));
+            pair.run(&format!("set w1 5;hset h1 f old;{before}"));
+            if is_cold {
+                pair.rehearses.checkpoint();
+                pair.rehearses.machine.change().drop_all_clean();
+                let mut dataset = pair.rehearses.machine.change();
+                let load = dataset.begin_load(DbIndex(0), b"big").expect("a list");
+                drop(dataset);
+                let loaded = pair.rehearses.machine.load(load.expect("it is on disk"));
+                assert!(loaded.expect("it is read").is_some());
+            }
+            let sort = "sort big by w* get h*->f store result";
+            let was_used = pair.rehearse(sort, |pair| pair.run(meanwhile));
+            assert_eq!(was_used, holds, "{before}; {meanwhile}; cold: {is_cold}");
+            assert_eq!(pair.rehearses.digest(), pair.plain.digest());
+        }
+    }
+}
+
+#[test]
 fn a_result_is_void_when_the_groups_of_its_stream_change() {
     let deliver = "xreadgroup group g second streams big >";
+    let both = "xreadgroup group g second streams big other > >";
     for (commands, meanwhile, holds) in [
         (deliver, "xack other g 0-1", true),
         (deliver, "xack big g 0-1", false),
         (deliver, "xgroup setid big g 0-300", false),
         (&format!("{deliver};{deliver}"), "del other", true),
+        (both, "xack other g 0-1", true),
+        (both, "xack big g 0-1", true),
+        (both, "xack big g 0-1;xack other g 0-1", false),
+        (both, "xgroup destroy other g", false),
     ] {
         let mut pair = Pair::new(1);
         pair.fill_stream("big");
@@ -361,7 +410,7 @@ fn only_much_work_is_long() {
         ("sunionstore to big small", true),
         ("sinterstore to big small", false),
         ("sunionstore big small", false),
-        ("sort big by w_* store to", false),
+        ("sort big by w_* store to", true),
         ("zrangestore to sorted 0 300", true),
         ("zremrangebyrank sorted 0 300", false),
         ("zremrangebyrank sorted 0 3000", true),
