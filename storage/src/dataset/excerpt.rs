@@ -31,7 +31,7 @@ impl Excerpt {
         &self.dataset
     }
 
-    /// Whether keys that were read by [patterns](super::patterns) have changed too much. What a command has answered means nothing then.
+    /// Whether keys that were read by patterns have changed too much. What a command has answered means nothing then.
     pub fn is_void(&self) -> bool {
         self.dataset
             .own_matches
