@@ -107,12 +107,13 @@ enum OldValue {
     Unknown,
 }
 
-struct Kept {
+/// A key that an entry has looked at since the excerpt was made.
+struct TouchedKey {
     key: Box<[u8]>,
     value: OldValue,
 }
 
-impl Keyed for Kept {
+impl Keyed for TouchedKey {
     fn key(&self) -> &[u8] {
         &self.key
     }
@@ -124,7 +125,7 @@ impl Keyed for Kept {
 pub(super) struct Matches {
     lookups: Lookups,
     /// The old values of each pattern.
-    kept: Vec<Mutex<Table<Kept>>>,
+    kept: Vec<Mutex<Table<TouchedKey>>>,
     /// How much more they may take.
     room_bytes: AtomicU64,
     db: DbIndex,
@@ -168,7 +169,7 @@ impl Matches {
         !self.is_void()
     }
 
-    fn each(&self) -> impl Iterator<Item = (&KeyPattern, &Mutex<Table<Kept>>)> {
+    fn each(&self) -> impl Iterator<Item = (&KeyPattern, &Mutex<Table<TouchedKey>>)> {
         self.lookups.patterns.iter().zip(&self.kept)
     }
 
@@ -223,7 +224,7 @@ impl Matches {
             let value = self.old_value(&mut view, pattern, key);
             let value = value.unwrap_or(OldValue::Unknown);
             view.forget_lookups();
-            let mut bytes = size_of::<Kept>() + key.len();
+            let mut bytes = size_of::<TouchedKey>() + key.len();
             if let OldValue::Bytes(value) = &value {
                 bytes += value.len();
             }
@@ -233,7 +234,7 @@ impl Matches {
                 return self.make_void();
             }
             let key = key.into();
-            kept.insert(hash, Kept { key, value });
+            kept.insert(hash, TouchedKey { key, value });
         }
     }
 

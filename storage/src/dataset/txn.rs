@@ -402,7 +402,7 @@ impl<'a> Txn<'a> {
         Some(Object::memory(entry, self.expiry_ms).in_order(self.order()))
     }
 
-    /// Every change of a key begins here.
+    /// Slot and hash of `key`. Every change of a key begins here, so this is where its old value is kept for excerpts.
     #[inline]
     fn position(&mut self, key: &[u8]) -> Position {
         if !self.dataset.matches_of_excerpts.is_empty() {
