@@ -52,7 +52,7 @@ impl Work {
     }
 }
 
-/// The work of an element for which this many keys are looked up.
+/// The most work of an element for which this many keys are looked up.
 pub fn with_lookups(view: &View<'_>, keys: usize) -> u64 {
     let each = if view.is_complete() { 1 } else { COLD_KEY_WORK };
     1 + keys as u64 * each

@@ -49,6 +49,14 @@ pub struct KeyPattern {
 }
 
 impl KeyPattern {
+    /// Sets `key` to the key of an element.
+    pub fn write_key(&self, element: &[u8], key: &mut Vec<u8>) {
+        key.clear();
+        for part in [&self.before, element, &self.after] {
+            key.extend_from_slice(part);
+        }
+    }
+
     /// Whether `key` is the key of some element.
     pub fn matches(&self, key: &[u8]) -> bool {
         let rest = key.strip_prefix(&*self.before);

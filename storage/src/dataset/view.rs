@@ -155,7 +155,7 @@ impl<'a> View<'a> {
     }
 
     /// Whether `key` may exist, and is not in memory.
-    pub(super) fn is_cold(&self, key: &[u8]) -> bool {
+    pub fn is_cold(&self, key: &[u8]) -> bool {
         let dataset = self.dataset;
         !self.is_complete() && dataset.is_cold_at(self.physical, dataset.hasher.position(key), key)
     }

@@ -6,7 +6,7 @@ mod order;
 mod source;
 
 use resp::Writer;
-use storage::dataset::{KeyPattern, Object, View};
+use storage::dataset::{COLD_KEY_WORK, KeyPattern, Object, View};
 use storage::lead::Lead;
 use storage::level::SORT_IN_SCRIPTS;
 use storage::types::{End, Kind};
@@ -22,6 +22,9 @@ use order::Elements;
 use source::Source;
 
 const KEY: Group = Group::Generic;
+
+/// So many elements tell how many keys of the patterns are only on disk.
+const SAMPLED_ELEMENTS: usize = 32;
 
 /// Where the destination is.
 static STORE: Words = Words {
@@ -151,10 +154,16 @@ fn answer(
     }
     let options = &options;
     let work = object.as_ref().map_or(0, |it| it.work(count(options)));
-    if ctx.defers(work * work::with_lookups(&ctx.view, options.key_patterns().count())) {
+    let lookups = options.key_patterns().count();
+    if ctx.defers(work * (1 + lookups as u64)) {
         return Ok(());
     }
     let mut elements = collect(object.as_ref(), options)?;
+    if ctx.is_too_long(work * work::with_lookups(&ctx.view, lookups))
+        && ctx.defers(work_on_disk(&ctx.view, &elements, options))
+    {
+        return Ok(());
+    }
     let mut source = Source::View(&ctx.view);
     if options.sorts {
         elements.order(options, &mut source)?;
@@ -181,6 +190,19 @@ fn count(options: &Options<'_>) -> usize {
         true => usize::MAX,
         false => options.window(isize::MAX as usize).len(),
     }
+}
+
+/// The work of reading those keys of its patterns that are only on disk, estimated by a sample of the elements.
+fn work_on_disk(view: &View<'_>, elements: &Elements, options: &Options<'_>) -> u64 {
+    let step = elements.len().div_ceil(SAMPLED_ELEMENTS).max(1);
+    let (mut key, mut cold) = (Vec::new(), 0);
+    for element in elements.iter().step_by(step) {
+        for pattern in options.key_patterns() {
+            pattern.write_key(element, &mut key);
+            cold += u64::from(view.is_cold(&key));
+        }
+    }
+    cold * step as u64 * COLD_KEY_WORK
 }
 
 /// The elements that SORT with STORE goes through.

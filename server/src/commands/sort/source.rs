@@ -58,10 +58,7 @@ fn visit_all<'e>(
                 Pattern::Element => Some(element),
                 Pattern::Nothing => None,
                 Pattern::Key(pattern) => {
-                    key.clear();
-                    key.extend_from_slice(&pattern.before);
-                    key.extend_from_slice(element);
-                    key.extend_from_slice(&pattern.after);
+                    pattern.write_key(element, &mut key);
                     value.clear();
                     append(pattern, &key, &mut value)?.then_some(&value)
                 }

@@ -422,3 +422,25 @@ fn only_much_work_is_long() {
         assert_eq!(call.is_long(view), is_long, "{command}");
     }
 }
+
+#[test]
+fn a_sort_is_long_by_the_keys_that_are_only_on_disk() {
+    let replica = Replica::open(MemoryEngine::new(), 10_000);
+    let mut words = Pair::new(1);
+    let each = |text: &str| -> String {
+        let numbered = |n: usize| text.replace('#', &n.to_string());
+        (0..1000).map(numbered).collect()
+    };
+    replica.apply(&words.entry(&format!("mset{}", each(" cold# 1"))));
+    replica.checkpoint();
+    replica.machine.change().drop_all_clean();
+    replica.apply(&words.entry(&format!("mset{}", each(" hot# 1"))));
+    replica.apply(&words.entry(&format!("sadd set{}", each(" #"))));
+    let dataset = replica.machine.dataset().read();
+    for (command, is_long) in [("sort set by hot*", false), ("sort set by cold*", true)] {
+        let args: Vec<&[u8]> = command.split(' ').map(str::as_bytes).collect();
+        let call = Call::find(&args).expect("a data command");
+        let view = dataset.view(DbIndex(0), 0);
+        assert_eq!(call.is_long(view), is_long, "{command}");
+    }
+}
