@@ -38,7 +38,7 @@ const KEPT_BYTES_PER_ELEMENT: u64 = 128;
 const KEPT_BYTES_AT_LEAST: u64 = 8 << 20;
 
 /// Makes a key of an element, and names the string there, or a field of the hash there.
-#[derive(Clone, Debug, PartialEq, Eq)]
+#[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub struct KeyPattern {
     /// What the key begins with. The element follows.
     pub before: Box<[u8]>,
@@ -279,10 +279,13 @@ impl Dataset {
     pub(super) fn follow_patterns(
         &mut self,
         db: DbIndex,
-        lookups: Lookups,
+        mut lookups: Lookups,
         elements: u64,
     ) -> Arc<Matches> {
         assert!(lookups.patterns.len() <= MOST_PATTERNS);
+        // BY and GET often have the same one.
+        lookups.patterns.sort_unstable();
+        lookups.patterns.dedup();
         let physical = self.physical(db);
         let room_bytes = (elements * KEPT_BYTES_PER_ELEMENT).max(KEPT_BYTES_AT_LEAST);
         let matches = Arc::new(Matches {
