@@ -101,19 +101,22 @@ fn a_long_sort_sees_the_keys_of_its_patterns_at_one_moment() {
     let server = Server::start(dir.path(), &[]);
     let mut client = server.client();
     fill(&mut client, "SADD", "set", false);
-    let last = format!("w_m{}", ELEMENTS - 1);
-    assert_eq!(client.text(&["MSET", "w_m0", "1", &last, "1"]), "OK");
-    let writes: [&[&str]; 2] = [&["INCR", "w_m0"], &["INCR", &last]];
-    let sort = [
-        "SORT", "set", "BY", "w_*", "DESC", "LIMIT", "0", "2", "GET", "#", "GET", "w_*",
-    ];
+    // The first and the last member as texts: their keys are read far apart.
+    assert_eq!(client.text(&["MSET", "w_m0", "1", "w_m9999", "1"]), "OK");
+    let writes: [&[&str]; 2] = [&["INCR", "w_m0"], &["INCR", "w_m9999"]];
+    let sort = ["SORT", "set", "ALPHA", "GET", "w_*"];
     beside_writes(server.client(), &writes, || {
         for _ in 0..3 {
-            let read = client.lines(&sort);
-            assert_eq!(client.text(&[&sort[..], &["STORE", "top"]].concat()), "4");
-            for top in [read, client.lines(&["LRANGE", "top", "0", "-1"])] {
-                assert_eq!([&top[0], &top[2]], [&last[2..], "m0"]);
-                assert_eq!(top[1], top[3]);
+            let read = client.call(&sort).expect("a reply");
+            let stored = client.text(&[&sort[..], &["STORE", "list"]].concat());
+            assert_eq!(stored, ELEMENTS.to_string());
+            let stored = client
+                .call(&["LRANGE", "list", "0", "-1"])
+                .expect("a reply");
+            for values in [read, stored] {
+                let values = values.as_slice().expect("an array");
+                let first = values[0].as_str().expect("a number");
+                assert_eq!(values[ELEMENTS - 1].as_str(), Some(first));
             }
         }
     });
