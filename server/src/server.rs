@@ -721,6 +721,10 @@ impl transport::Handler for Arrivals {
         pubsub::parted(&self.shared, store);
     }
 
+    fn out_of_reach(&self, store: StoreId) {
+        blocking::send_back(&self.shared, store);
+    }
+
     fn forwarded(&self, request: Request, reply: ForwardReply) {
         forwarded::run(&self.shared, request, reply);
     }

@@ -8,7 +8,7 @@ use storage::types::Limits;
 use super::points::{Points, PointsFn};
 use super::spec::{Command, DataCommand, Flags, Group};
 use super::unchanged::Probe;
-use super::waiting::Waits;
+use super::waiting::{CountFn, Waits};
 use super::work::{StepsFn, Work};
 
 /// Whether a command may take much longer than its arguments are long: seconds, on large collections. Such a one runs where it keeps
@@ -67,7 +67,9 @@ pub struct Conduct {
     pub whole_value: Option<usize>,
     /// How it waits when it finds nothing.
     pub waits: Option<Waits>,
-    /// It takes away what others wait for: they are told.
+    /// How many elements it adds to its last key, by its arguments: it serves that many blocked clients.
+    pub brings: Option<CountFn>,
+    /// It changes a group of a stream so that blocked consumers may get an answer.
     pub ends_waits: bool,
     /// The client asks it to wait, so its time is no latency.
     pub waits_on_purpose: bool,
@@ -97,6 +99,7 @@ impl Conduct {
         payload: None,
         whole_value: None,
         waits: None,
+        brings: None,
         ends_waits: false,
         waits_on_purpose: false,
         is_local: false,
@@ -207,6 +210,12 @@ impl<H: Copy> Command<H> {
         self
     }
 
+    /// See [`Conduct::brings`].
+    pub const fn brings(mut self, count: CountFn) -> Self {
+        self.conduct.brings = Some(count);
+        self
+    }
+
     /// See [`Conduct::ends_waits`].
     pub const fn ends_waits(mut self) -> Self {
         self.conduct.ends_waits = true;
@@ -275,6 +284,13 @@ impl DataCommand {
         let mut keys = self.spec.keys.positions(args);
         let is_one = keys.next().is_some() && keys.next().is_none();
         is_one && !self.conduct.follows_elements
+    }
+
+    /// Whether a write may give an answer to clients that are blocked on its keys. One that only takes elements does not.
+    pub fn may_end_waits(&self) -> bool {
+        self.conduct.ends_waits
+            || self.spec.flags.has(Flags::DENYOOM)
+            || matches!(self.spec.group, Group::Generic | Group::Scripting)
     }
 
     /// The level that must be in force.

@@ -3,7 +3,10 @@
 //! Their handlers never block: inside a transaction or a script they return null at once. `dispatch::blocking` decides which clients wait,
 //! and where. The command's row ([`Waits`]) gives it the keys, the timeout, and the test for available data.
 
+use resp::Frame;
+use storage::dataset::{Object, View};
 use storage::types::Kind;
+use storage::types::stream::StreamId;
 
 use super::args::Args;
 use super::context::ReadContext;
@@ -16,8 +19,8 @@ use super::spec::{Command, Flags, Keys};
 pub enum Ready {
     /// Nothing: it waits.
     Nothing,
-    /// Something for so many clients that ask alike.
-    For(usize),
+    /// An answer.
+    Something,
     /// What it refuses when it is sent. Whoever waits already goes on waiting.
     Wrong,
 }
@@ -29,22 +32,82 @@ pub struct Waits {
     pub keys: Keys,
     /// For how many milliseconds at most, 0 for ever. `None` if these arguments, the name first, do not make it wait, or are wrong.
     pub timeout_ms: fn(&[&[u8]]) -> Option<u64>,
+    /// What it waits for at each of its keys.
+    pub wants: fn(&[&[u8]]) -> Want,
     /// Whether it would find something.
     pub ready: ReadyFn,
+    /// For a command whose reply holds the only copy of what it took.
+    pub put_back: Option<PutBackFn>,
 }
 
 /// Looks for arguments, the name first, at their keys.
 pub type ReadyFn = fn(&ReadContext<'_>, Keys, &[&[u8]]) -> storage::Result<Ready>;
 
-impl Waits {
-    /// For any of the keys before the time-out, which comes last.
-    pub(super) const fn for_keys(ready: ReadyFn) -> Self {
-        Self {
-            keys: Keys::ALL_BUT_LAST,
-            timeout_ms: last,
-            ready,
-        }
+/// Makes the command that undoes a take, of the take's arguments and its reply. `None` if the reply holds no element.
+pub type PutBackFn = fn(&[&[u8]], &Frame) -> Option<Vec<Vec<u8>>>;
+
+/// Counts the elements that a command adds, by its arguments.
+pub type CountFn = fn(&[&[u8]]) -> usize;
+
+/// What a client waits for at a key.
+#[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord)]
+pub enum Want {
+    /// An element of a list.
+    List,
+    /// A member of a sorted set.
+    SortedSet,
+    /// An entry of a stream that this group has not delivered.
+    News(Box<[u8]>),
+    /// An entry of a stream, only to read it.
+    Entries,
+}
+
+/// What a key has for the clients that wait for it with one [`Want`].
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum Supply {
+    /// An answer for this many of them, if each takes one element.
+    For(usize),
+    /// A stream with this last entry, or no entry. Each reader has its own position.
+    UpTo(Option<StreamId>),
+}
+
+impl Want {
+    /// What `key` has for `clients` that want this.
+    pub fn supply(&self, view: &View<'_>, key: &[u8], clients: usize) -> storage::Result<Supply> {
+        let elements = |kind| {
+            let size = view.size(key)?.filter(|(found, _)| *found == kind);
+            Ok(Supply::For(size.map_or(0, |(_, size)| size.min(clients))))
+        };
+        let group = match self {
+            Self::List => return elements(Kind::List),
+            Self::SortedSet => return elements(Kind::ZSet),
+            Self::News(group) => Some(group),
+            Self::Entries => None,
+        };
+        let object = view.peek(key)?;
+        let stream = object.as_ref().and_then(Object::stream);
+        let Some(group) = group else {
+            return Ok(Supply::UpTo(stream.and_then(|it| it.last_entry_id())));
+        };
+        let Some((stream, group)) = stream.and_then(|it| Some((it, it.group(group)?))) else {
+            // All are told that the group is gone.
+            return Ok(Supply::For(clients));
+        };
+        let first = group.last_id.next();
+        let first = first.filter(|first| stream.last_entry_id() >= Some(*first));
+        let news = first.map(|first| stream.entries(first..=StreamId::MAX).take(clients).count());
+        Ok(Supply::For(news.unwrap_or(0)))
     }
+}
+
+/// For `brings`: one element.
+pub(super) fn one(_: &[&[u8]]) -> usize {
+    1
+}
+
+/// For `brings`: each argument behind the key.
+pub(super) fn each_argument(args: &[&[u8]]) -> usize {
+    args.len().saturating_sub(2)
 }
 
 impl<H: Copy> Command<H> {
@@ -89,7 +152,7 @@ pub(super) fn first(args: &[&[u8]]) -> Option<u64> {
     seconds(&mut Args::new(args)).ok()
 }
 
-/// Looks for collections of one kind: the first key that is there decides, as it does when the command runs.
+/// Looks for a collection of this kind at any of the keys.
 pub(super) fn collections(
     ctx: &ReadContext<'_>,
     keys: Keys,
@@ -100,9 +163,7 @@ pub(super) fn collections(
     for position in keys.positions(args) {
         match ctx.view.size(args[position])? {
             None => {}
-            Some((found, size)) if found == kind => {
-                return Ok(Ready::For(if is_wrong { 1 } else { size }));
-            }
+            Some((found, _)) if found == kind => return Ok(Ready::Something),
             Some(_) => is_wrong = true,
         }
     }

@@ -23,6 +23,7 @@ mod pressure;
 mod primary;
 mod script;
 mod table;
+mod takers;
 mod told;
 
 use std::cell::RefCell;
@@ -44,13 +45,12 @@ use storage::proto::command::{
 };
 
 use crate::acl::Directory;
-use crate::commands::context::ReadContext;
 use crate::commands::effects::Effects;
 use crate::commands::error::CommandResult;
-use crate::commands::waiting::Ready;
 use crate::insight::Insight;
 use crate::tracking::{Keeper, Tracking};
 use backlog::Backlog;
+use takers::Standby;
 use told::Told;
 
 pub use call::{Call, Circumstances, Ran, Traces};
@@ -358,6 +358,7 @@ impl Machine {
             txn,
             replies: BytesMut::new(),
             still_waits: false,
+            standby: Standby::default(),
             executed: 0,
             answers: Answers {
                 answer: answer.map(|answer| answer as &mut dyn FnMut(_)),
@@ -401,6 +402,8 @@ struct Execution<'d, 'a> {
     replies: BytesMut,
     /// The present request has found nothing, and waits on.
     still_waits: bool,
+    /// The blocked clients behind the present request.
+    standby: Standby,
     /// Commands since answers left.
     executed: usize,
     answers: Answers<'a>,
@@ -442,7 +445,10 @@ impl Execution<'_, '_> {
         let mut current = 0;
         self.end_step();
         for (number, request) in requests.iter().enumerate() {
-            if request.transaction.is_some()
+            let behind = &requests[number + 1..];
+            let has_takers = behind.first().is_some_and(|next| next.waiting.is_some());
+            if has_takers
+                || request.transaction.is_some()
                 || request.waiting.is_some()
                 || request.users.is_some()
                 || request.upload.is_some()
@@ -453,6 +459,11 @@ impl Execution<'_, '_> {
                     self.respond(request);
                 }
                 current = number;
+                if request.waiting.is_some() {
+                    self.serve(request)?;
+                    continue;
+                }
+                self.standby = Standby::of(behind, self.txn.level());
                 match request {
                     Request {
                         transaction: Some(transaction),
@@ -470,7 +481,7 @@ impl Execution<'_, '_> {
                         primary: Some(step),
                         ..
                     } => self.primary_step(request, step)?,
-                    _ => self.serve(request)?,
+                    _ => self.commands_beside_takers(request)?,
                 }
                 continue;
             }
@@ -513,6 +524,7 @@ impl Execution<'_, '_> {
             let request = &requests[number];
             self.command(request, request.db, &args)?;
             self.end_step();
+            self.serve_readers()?;
         }
         if self.executed >= COMMANDS_PER_ANSWER {
             self.executed = 0;
@@ -575,24 +587,6 @@ impl Execution<'_, '_> {
             && self.txn.add_to_upload(upload.id, key, upload.offset, part)
         {
             Writer::new(&mut self.replies, Protocol::Resp2).ok();
-        }
-        Ok(())
-    }
-
-    /// Executes the command of a client that waits, if there is something for it.
-    fn serve(&mut self, request: &Request) -> storage::Result<()> {
-        for args in batch::iter(&request.commands) {
-            let args = args?;
-            self.txn.select(database(request.db)?);
-            self.txn.unfocus();
-            let context = ReadContext::new(self.txn.view(), 0, self.around.lead);
-            if matches!(waits::ready_in(&context, &args)?, Ready::For(_)) {
-                drop(context);
-                self.command(request, request.db, &args)?;
-                self.still_waits = waits::is_nothing(&self.replies);
-            } else {
-                self.still_waits = true;
-            }
         }
         Ok(())
     }

@@ -1,5 +1,7 @@
 //! A transaction: the commands of one request as one step, or none of them.
 
+use std::cell::Cell;
+
 use resp::Writer;
 use storage::dataset::Txn;
 use storage::ids::LogIndex;
@@ -70,8 +72,16 @@ impl Execution<'_, '_> {
         let head = |execution: &mut Self, commands| {
             Writer::new(&mut execution.replies, protocol(request.protocol)).array(commands);
         };
+        let executed = Cell::new(0);
         run(request, transaction, self, head, |execution, db, args| {
-            execution.command(request, db, args)
-        })
+            execution.command(request, db, args)?;
+            execution.standby.note(args);
+            executed.set(executed.get() + 1);
+            match transaction.next.binary_search(&executed.get()) {
+                Ok(_) => execution.serve_blocked(request),
+                Err(_) => Ok(()),
+            }
+        })?;
+        self.serve_blocked(request)
     }
 }

@@ -1,16 +1,29 @@
 //! A connection's blocking commands.
+//!
+//! A wait is never just dropped, because an element may be on its way to the client.
+//!
+//! | what happens | an element that was taken meanwhile |
+//! |---|---|
+//! | the Store stops | is answered before the connection closes |
+//! | the client hangs up, is killed, or loses its user | is put back |
 
+use std::cell::Cell;
 use std::io;
+use std::net::Shutdown;
+use std::pin::pin;
 use std::sync::Arc;
 use std::time::Duration;
 
 use bytes::BytesMut;
 use resp::Writer;
+use socket2::SockRef;
 use storage::proto::command::RaftCmdResponse;
+use storage::proto::insight::WriteTimes;
 use tokio::io::AsyncWriteExt;
+use tokio::time::sleep;
 
 use super::connection::Socket;
-use super::hang_up::hang_up;
+use super::hang_up::{hang_up, has_hung_up, was_reset};
 use super::permissions::{revoked, until};
 use super::pipeline::RequestArgs;
 use super::round::{Passed, Round, note_bytes};
@@ -20,11 +33,23 @@ use crate::dispatch::segment::{Builder, Segment};
 use crate::dispatch::{Shared, blocking, outcome, routing, users};
 use crate::machine::Call;
 use crate::machine::waits::is_nothing;
-use crate::session::Session;
+use crate::session::{ReplyMode, Session};
 
 /// The part of its time after which a client is told that nothing has come. Client libraries give up after the time itself: redis-py after
 /// 5 s, which is what Django Channels asks for.
 const PUNCTUALITY: f64 = 0.999;
+
+/// How long a client that has closed its end gets to refuse a reply: more than a round trip within one part of the world.
+const RESET_PATIENCE: Duration = Duration::from_millis(100);
+
+/// Why a wait ends before its time.
+#[derive(Clone, Copy, PartialEq, Eq)]
+enum Ending {
+    /// The Store stops, or the client has closed its end. It may still read a reply.
+    Gently,
+    /// The connection is closed from here.
+    Abruptly,
+}
 
 impl<'c> Round<'c> {
     /// Runs a command that may wait.
@@ -33,35 +58,24 @@ impl<'c> Round<'c> {
         let client = Arc::clone(&self.session.client);
         client.note_command(id);
         self.show_requests(at..at + 1);
-        let ended = {
+        let answered = {
             let _waits = client.blocked.begin(first.timeout_ms() != Some(0));
             let waits = WaitingConnection {
                 shared,
                 session: self.session,
+                ending: Cell::new(None),
             };
-            let answered = waits.wait(&first);
-            tokio::pin!(answered);
-            loop {
-                tokio::select! {
-                    biased;
-                    answered = &mut answered => {
-                        break Some(answered.map(|reply| reply.ok_or(client.blocked.has_error())));
-                    }
-                    () = hang_up(self.stream.socket()) => break None,
-                    // The Store stops.
-                    _ = client.until_done() => break None,
-                    () = until(|| self.session.is_to_close(shared.machine.users())) => break None,
-                    () = self.session.subscriptions.arrived() => {
-                        if waits.deliver(self.stream).await.is_err() {
-                            break None;
-                        }
-                    }
+            let outcome = waits.wait_beside(self.stream, &first).await;
+            match waits.settle(self.stream, &first, outcome).await {
+                Settled::Answer(outcome) => {
+                    outcome.map(|reply| reply.ok_or(client.blocked.has_error()))
+                }
+                Settled::Sent(bytes) => return self.count_wait(id, at, bytes, None),
+                Settled::Close => {
+                    self.session.closing = true;
+                    return;
                 }
             }
-        };
-        let Some(answered) = ended else {
-            self.session.closing = true;
-            return;
         };
         let mut out = Writer::new(self.out, self.session.protocol);
         let mut times = None;
@@ -84,19 +98,122 @@ impl<'c> Round<'c> {
             let error = self.out[mark..].to_vec();
             shared.stats.add_error(Some(id), false, &error);
         }
-        self.tally.push(id, self.out.len() - mark);
+        self.count_wait(id, at, self.out.len() - mark, times);
+    }
+
+    fn count_wait(&mut self, id: usize, at: usize, reply_bytes: usize, times: Option<WriteTimes>) {
+        self.tally.push(id, reply_bytes);
         let batch = self.tally.lap_of_wait(times);
         self.count_from(&batch, at);
     }
+}
+
+/// The reply; `None` if nothing came in time.
+type Outcome = Result<Option<RaftCmdResponse>, Failure>;
+
+/// What is left to do when a wait is over.
+enum Settled {
+    /// The client is to be told this.
+    Answer(Outcome),
+    /// A reply of this many bytes was sent.
+    Sent(usize),
+    /// Nothing stays taken for the client, and its connection ends without a reply.
+    Close,
 }
 
 /// A connection while its command waits.
 struct WaitingConnection<'w> {
     shared: &'w Shared,
     session: &'w Session,
+    ending: Cell<Option<Ending>>,
 }
 
 impl WaitingConnection<'_> {
+    /// Waits for the outcome, and looks after the connection meanwhile. If that ends, the client leaves the queue, and the outcome is
+    /// still waited for: something may be on its way.
+    async fn wait_beside(&self, stream: &mut dyn Socket, first: &Passed<'_, '_>) -> Outcome {
+        let (client, users) = (&self.session.client, self.shared.machine.users());
+        let mut outcome = pin!(self.wait(first));
+        let ending = loop {
+            tokio::select! {
+                biased;
+                outcome = &mut outcome => return outcome,
+                gently = client.until_done() => {
+                    break if gently { Ending::Gently } else { Ending::Abruptly };
+                }
+                () = hang_up(stream.socket()) => break Ending::Gently,
+                () = until(|| self.session.is_to_close(users)) => break Ending::Abruptly,
+                () = self.session.subscriptions.arrived() => tokio::select! {
+                    biased;
+                    delivered = self.deliver(stream) => if delivered.is_err() {
+                        break Ending::Abruptly;
+                    },
+                    _ = client.until_done() => break Ending::Abruptly,
+                },
+            }
+        };
+        self.ending.set(Some(ending));
+        if ending == Ending::Abruptly {
+            // The client may have closed it already.
+            let _ = SockRef::from(&stream.socket()).shutdown(Shutdown::Both);
+        }
+        outcome.await
+    }
+
+    /// Finds out whether the client can still get what was taken for it, and puts that back if not.
+    async fn settle(
+        &self,
+        stream: &mut dyn Socket,
+        first: &Passed<'_, '_>,
+        outcome: Outcome,
+    ) -> Settled {
+        let (client, ending) = (&self.session.client, self.ending.get());
+        let is_closed = ending == Some(Ending::Abruptly) || client.is_killed();
+        let response = match outcome {
+            Ok(Some(response)) => response,
+            Ok(None) if ending.is_some() => return Settled::Close,
+            _ if is_closed => return Settled::Close,
+            outcome => return Settled::Answer(outcome),
+        };
+        let is_only_copy = first
+            .command
+            .conduct
+            .waits
+            .is_some_and(|it| it.put_back.is_some());
+        if !is_closed && (!is_only_copy || !has_hung_up(stream.socket())) {
+            return Settled::Answer(Ok(Some(response)));
+        }
+        // `echo BLPOP … | nc` closes its sending half, and reads what is there already. For Redis, one that has to wait is gone.
+        let may_read = !is_closed && response.at_once && self.session.reply == ReplyMode::On;
+        if may_read && self.is_accepted(stream, &response.replies).await {
+            return Settled::Sent(response.replies.len());
+        }
+        let taken = self.one(first.command, &first.args).request;
+        blocking::put_back(self.shared, &taken, &response).await;
+        Settled::Close
+    }
+
+    /// Sends a reply to a client that has closed its end. False if it refuses the reply.
+    async fn is_accepted(&self, stream: &mut dyn Socket, reply: &[u8]) -> bool {
+        let sent = tokio::select! {
+            biased;
+            sent = self.send(stream, reply) => sent.is_ok(),
+            false = self.session.client.until_done() => false,
+        };
+        if !sent || was_reset(stream.socket()) {
+            return false;
+        }
+        sleep(RESET_PATIENCE).await;
+        !was_reset(stream.socket())
+    }
+
+    async fn send(&self, stream: &mut dyn Socket, bytes: &[u8]) -> io::Result<()> {
+        stream.write_all(bytes).await?;
+        stream.flush().await?;
+        note_bytes(self.shared, 0, bytes.len());
+        Ok(())
+    }
+
     /// Sends messages that have come meanwhile.
     async fn deliver(&self, stream: &mut dyn Socket) -> io::Result<()> {
         if self.session.subscriptions.has_lost_messages() {
@@ -105,14 +222,10 @@ impl WaitingConnection<'_> {
         let mut messages = BytesMut::new();
         let subscriptions = &self.session.subscriptions;
         subscriptions.take_all(self.session.protocol, &mut messages);
-        stream.write_all(&messages).await?;
-        stream.flush().await?;
-        note_bytes(self.shared, 0, messages.len());
-        Ok(())
+        self.send(stream, &messages).await
     }
 
-    /// The reply; `None` if nothing came in time.
-    async fn wait(&self, first: &Passed<'_, '_>) -> Result<Option<RaftCmdResponse>, Failure> {
+    async fn wait(&self, first: &Passed<'_, '_>) -> Outcome {
         let shared = self.shared;
         let mut ids = Vec::new();
         let mut args: RequestArgs<'_> = first.args.iter().copied().collect();
@@ -140,6 +253,7 @@ impl WaitingConnection<'_> {
             tokio::select! {
                 biased;
                 () = client.until_released() => {}
+                () = until(|| self.ending.get().is_some()) => {}
                 () = until(|| revoked(shared, self.session, first).is_some()) => {}
             }
         };

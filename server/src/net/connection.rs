@@ -22,6 +22,7 @@ use crate::acl::DEFAULT_USER;
 use crate::allocator;
 use crate::config::Followed;
 use crate::config::settings::Limit;
+use crate::dispatch::shared::Stop;
 use crate::dispatch::users;
 use crate::dispatch::{Shared, closing};
 use crate::pubsub::is_over;
@@ -175,6 +176,10 @@ impl<S: Socket> Connection<S> {
                     // What is left, if anything, is the beginning of a request whose rest has not arrived.
                     break;
                 }
+            }
+            if client.is_finishing() && *self.shared.stop.borrow() == Stop::Now {
+                // A client that never pauses would be cut off in the middle of a write.
+                return Ok(End::ByServer);
             }
         }
     }

@@ -13,6 +13,7 @@ use std::thread;
 
 use parking_lot::Mutex;
 use rustix::event::epoll::{self, CreateFlags, Event, EventData, EventFlags};
+use rustix::event::{PollFd, PollFlags, Timespec, poll};
 
 /// Closes that are taken notice of at once.
 const EVENTS: usize = 256;
@@ -141,6 +142,22 @@ pub(super) async fn hang_up(socket: BorrowedFd<'_>) {
             std::future::pending().await
         }
     }
+}
+
+/// Whether the client has closed its end by now.
+pub(super) fn has_hung_up(socket: BorrowedFd<'_>) -> bool {
+    shows(socket, PollFlags::RDHUP)
+}
+
+/// Whether the client has refused bytes that were sent to it. One that has closed only its sending half does not.
+pub(super) fn was_reset(socket: BorrowedFd<'_>) -> bool {
+    shows(socket, PollFlags::ERR)
+}
+
+fn shows(socket: BorrowedFd<'_>, flag: PollFlags) -> bool {
+    let mut polled = [PollFd::from_borrowed_fd(socket, flag)];
+    let at_once = Timespec::default();
+    poll(&mut polled, Some(&at_once)).is_ok() && polled[0].revents().contains(flag)
 }
 
 #[cfg(test)]

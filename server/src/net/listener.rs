@@ -7,7 +7,7 @@ use std::os::unix::fs::PermissionsExt;
 use std::sync::Arc;
 use std::sync::atomic::Ordering;
 use std::thread::JoinHandle;
-use std::time::Duration;
+use std::time::{Duration, Instant};
 
 use anyhow::Context;
 use socket2::{Domain, Protocol, SockRef, Socket, TcpKeepalive, Type};
@@ -28,8 +28,8 @@ use crate::config::Settings;
 use crate::dispatch::shared::Stop;
 use crate::dispatch::{Shared, gather};
 use crate::logging::Recurring;
-use crate::session::Address;
 use crate::session::clients::{OpenSocket, is_loopback};
+use crate::session::{Address, Client};
 use crate::tls;
 
 /// Connections that may wait for one I/O thread to begin with them.
@@ -40,6 +40,9 @@ const WAKE_INTERVAL: Duration = Duration::from_secs(1);
 
 /// How long connections may go on with what they were sent when the Store stops.
 const FINISH_LIMIT: Duration = Duration::from_secs(1);
+
+/// The same while a write is under way, or a blocked client may be getting an element: the reply may hold the only copy of a job.
+const WRITES_LIMIT: Duration = Duration::from_secs(5);
 
 /// How long a client may take for its TLS handshake.
 const TLS_HANDSHAKE_LIMIT: Duration = Duration::from_secs(10);
@@ -316,9 +319,21 @@ async fn serve_all(shared: Arc<Shared>, mut accepted: mpsc::Receiver<Accepted>) 
     for client in shared.clients.all() {
         client.finish();
     }
-    let all = async { while connections.join_next().await.is_some() {} };
-    if timeout(FINISH_LIMIT, all).await.is_err() {
-        tracing::info!("some connections had not finished and are closed");
+    let begun = Instant::now();
+    loop {
+        let all = async { while connections.join_next().await.is_some() {} };
+        if timeout(FINISH_LIMIT, all).await.is_ok() {
+            return;
+        }
+        let may_take = |client: &Arc<Client>| client.is_writing() || client.blocked.is();
+        if !shared.clients.all().iter().any(may_take) {
+            return tracing::info!("some connections had not finished and are closed");
+        }
+        if begun.elapsed() >= WRITES_LIMIT {
+            return tracing::warn!(
+                "connections are closed while their writes are under way: a majority of the nodes does not answer"
+            );
+        }
     }
 }
 

@@ -94,6 +94,7 @@ impl CommittedEntry {
         let mut callbacks = callbacks.into_iter();
         machine.notices().prepare(dataset, index);
         machine.tracking().prepare(dataset);
+        machine.waits().prepare(dataset);
         let mut answer = |mut response| {
             answered += 1;
             if let Some(callback) = callbacks.next() {

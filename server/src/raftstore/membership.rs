@@ -14,7 +14,7 @@ use raft::eraftpb::{ConfChangeSingle, ConfChangeType, ConfChangeV2, ConfState, E
 use raft::{ProgressState, StateRole};
 use storage::ids::{LogIndex, PeerId, StoreId};
 use storage::proto::command::{
-    MemberAction, MemberStep, MembershipChange, MembershipEntry, RaftCmdResponse,
+    MemberAction, MemberStep, MembershipChange, MembershipEntry, Origin, RaftCmdResponse, Request,
 };
 use storage::proto::raft as proto;
 use storage::proto::store::{Peer as RegionPeer, Region, StoreAddress};
@@ -121,6 +121,13 @@ fn next_store_id(region: &Region) -> u64 {
     region.next_store_id.max(greatest.map_or(0, |id| id + 1))
 }
 
+/// The Stores that a leader's newest change of members removes, and the term in which it was appended.
+#[derive(Default)]
+pub(super) struct Leaving {
+    term: u64,
+    stores: Vec<u64>,
+}
+
 /// What a request comes to.
 enum Plan {
     /// It is so already.
@@ -176,6 +183,12 @@ impl Peer {
             header: Some(self.stamp(index, now)),
             stores,
         };
+        let is_removal = |it: &&ConfChangeSingle| it.change_type == ConfChangeType::RemoveNode;
+        let removed = changes.iter().filter(is_removal).map(|it| it.node_id);
+        let leaving = Leaving {
+            term: self.raw.raft.term,
+            stores: removed.collect(),
+        };
         let change = ConfChangeV2 {
             changes: changes.into(),
             ..ConfChangeV2::default()
@@ -192,12 +205,19 @@ impl Peer {
             index.get(),
             "Raft accepted a change of members without appending it"
         );
+        self.leaving = leaving;
         self.pending.push_back(Pending {
             index,
             term: self.term(),
             callbacks: vec![callback],
             timeline: Timeline::proposed(now.monotonic_ns),
         });
+    }
+
+    /// Whether a request comes from a Store whose removal this leader has appended.
+    pub(super) fn is_of_leaving_store(&self, request: &Request) -> bool {
+        let is_leaving = |origin: &Origin| self.leaving.stores.contains(&origin.store_id);
+        self.leaving.term == self.raw.raft.term && request.origin.as_deref().is_some_and(is_leaving)
     }
 
     /// Whether the change may be made, and what it comes to. A refusal says what to do.

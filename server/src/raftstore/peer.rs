@@ -30,7 +30,7 @@ use super::lease::{Echoes, Lease};
 use super::levels::Levels;
 use super::listeners::Listeners;
 use super::logger::raft_logger;
-use super::membership::Members;
+use super::membership::{Leaving, Members};
 use super::priority::Priorities;
 use super::propose::Held;
 use super::read::Reads;
@@ -87,6 +87,7 @@ pub struct Peer {
     pub(super) reads: Reads,
     /// Whose requests go behind those that bring what they wait for.
     pub(super) waits: Arc<Waits>,
+    pub(super) leaving: Leaving,
     /// See [`Machine::may_be_cold`].
     pub(super) may_be_cold: Arc<AtomicBool>,
     pub(super) log_hold: Option<LogHold>,
@@ -153,6 +154,7 @@ impl Peer {
             pending: VecDeque::new(),
             reads: Reads::new(mix(config.seed)),
             waits: Arc::default(),
+            leaving: Leaving::default(),
             may_be_cold: Arc::default(),
             log_hold: None,
             time: Arc::default(),

@@ -52,6 +52,15 @@ impl Proposal {
     }
 }
 
+/// The same callback, whose answer waits for the blocked clients that its entry has something for: see [`Waits::hold`].
+fn answered_behind_takes(callback: Callback, waits: &Arc<Waits>) -> Callback {
+    let waits = Arc::clone(waits);
+    Box::new(move |result| match result {
+        Ok(_) => waits.hold(Box::new(move || callback(result))),
+        Err(_) => callback(result),
+    })
+}
+
 fn verdict(result: Result<RaftCmdResponse>) -> Verdict {
     match result {
         Ok(response) => Verdict::Executed(response),
@@ -144,23 +153,27 @@ impl Peer {
             callbacks: Vec::with_capacity(proposals.len()),
             ..Coalesced::default()
         };
-        for proposal in proposals {
-            let mut behind = self.waits.behind(&proposal.request);
-            self.gather(proposal, &mut coalesced, now);
+        for mut proposal in proposals {
+            let behind = self.waits.behind(&proposal.request);
+            if behind.may_serve_others {
+                proposal.callback = answered_behind_takes(proposal.callback, &self.waits);
+            }
+            self.gather(proposal, true, &mut coalesced, now);
             // What one takes may be brought to another one, by BLMOVE. Nobody is in there twice.
-            while !behind.is_empty() {
-                for take in std::mem::take(&mut behind) {
-                    behind.extend(self.waits.behind(&take.request));
+            let mut takes = behind.takes;
+            while !takes.is_empty() {
+                for take in std::mem::take(&mut takes) {
+                    takes.extend(self.waits.behind(&take.request).takes);
                     let proposal = Proposal::of_take(take, &self.waits);
-                    self.gather(proposal, &mut coalesced, now);
+                    self.gather(proposal, false, &mut coalesced, now);
                 }
             }
         }
         self.propose_entry(coalesced, None, now);
     }
 
-    /// Adds a proposal to the next entry, or refuses it.
-    fn gather(&mut self, proposal: Proposal, coalesced: &mut Coalesced, now: Now) {
+    /// Adds a proposal to the next entry, or refuses it. If the entry is full, it begins another one, provided that it `may_begin` one.
+    fn gather(&mut self, proposal: Proposal, may_begin: bool, coalesced: &mut Coalesced, now: Now) {
         let Proposal {
             header,
             request,
@@ -169,6 +182,10 @@ impl Peer {
         let checked = self.check_proposal(header.as_deref());
         if let Err(error) = checked.and_then(|()| self.check_level(&request)) {
             return callback(Err(error));
+        }
+        if request.waiting.is_some() && self.is_of_leaving_store(&request) {
+            // Its Store might never hear what it has taken.
+            return callback(Err(Error::ProposalDropped));
         }
         if let Some(change) = &request.membership {
             // An entry of its own; those before it go first.
@@ -184,10 +201,9 @@ impl Peer {
             false => 0,
         };
         let seed = header.map(|header| header.seed).filter(|seed| *seed != 0);
-        if seed.is_some()
-            || coalesced.bytes + bytes > MAX_ENTRY_BYTES
-            || coalesced.arguments + arguments > batch::MAX_COLD_ARGUMENTS
-        {
+        let is_full = coalesced.bytes + bytes > MAX_ENTRY_BYTES
+            || coalesced.arguments + arguments > batch::MAX_COLD_ARGUMENTS;
+        if seed.is_some() || (is_full && may_begin) {
             self.propose_entry(std::mem::take(coalesced), None, now);
         }
         coalesced.seed = coalesced.seed.or(seed);

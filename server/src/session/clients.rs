@@ -422,6 +422,11 @@ impl Client {
         self.wake();
     }
 
+    /// True after `finish`.
+    pub fn is_finishing(&self) -> bool {
+        self.finishing.load(Ordering::Acquire)
+    }
+
     /// Has the connection give its empty buffers back until the next request.
     pub fn trim_buffers(&self) {
         self.trimming.store(true, Ordering::Release);
@@ -460,7 +465,7 @@ impl Client {
     pub async fn until_done(&self) -> bool {
         poll_fn(|context| {
             self.wakes(context.waker());
-            match (self.is_killed(), self.finishing.load(Ordering::Acquire)) {
+            match (self.is_killed(), self.is_finishing()) {
                 (true, _) => Poll::Ready(false),
                 (false, true) => Poll::Ready(true),
                 (false, false) => Poll::Pending,
@@ -501,11 +506,11 @@ impl Client {
         .await
     }
 
-    /// Ready when the connection was killed.
+    /// Ready when the connection was killed, and is not blocked: a blocking command ends by itself, and leaves nothing taken.
     pub async fn until_killed(&self) {
         poll_fn(|context| {
             self.wakes(context.waker());
-            if self.is_killed() {
+            if self.is_killed() && !self.blocked.is() {
                 Poll::Ready(())
             } else {
                 Poll::Pending

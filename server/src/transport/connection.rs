@@ -216,6 +216,11 @@ impl Connection {
         }
     }
 
+    /// Whether two pings in a row are missing: the peer may be frozen or cut off.
+    pub(super) fn is_quiet(&self) -> bool {
+        self.last_alive.elapsed() > 2 * self.liveness.ping_interval
+    }
+
     fn on_tick(&mut self, may_read: bool) -> Result<(), LinkError> {
         let now = Instant::now();
         // If this process stood still, the peer's words may lie unread; so they do while nobody reads.

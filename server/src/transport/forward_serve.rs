@@ -2,6 +2,7 @@
 
 use std::collections::VecDeque;
 use std::sync::Arc;
+use std::sync::atomic::{AtomicUsize, Ordering};
 
 use bytes::{Buf, Bytes};
 use parking_lot::Mutex;
@@ -21,6 +22,8 @@ const BATCH_BYTES: usize = 256 * 1024;
 struct Answers {
     queue: Mutex<Queue>,
     wake: Notify,
+    /// Open requests of blocked clients. The peer's `maxclients` bounds them, and they keep no other request out.
+    blocked: AtomicUsize,
 }
 
 #[derive(Default)]
@@ -75,6 +78,7 @@ fn answer_bytes(result: &ForwardResult) -> usize {
 struct Promise {
     id: u64,
     answers: Arc<Answers>,
+    is_blocked: bool,
     kept: bool,
 }
 
@@ -87,6 +91,9 @@ impl Promise {
 
 impl Drop for Promise {
     fn drop(&mut self) {
+        if self.is_blocked {
+            self.answers.blocked.fetch_sub(1, Ordering::Relaxed);
+        }
         if !self.kept {
             self.answers.push(self.id, Err(ForwardError::Unknown));
         }
@@ -121,12 +128,17 @@ async fn run(
         // Whoever does not take its answers may ask no more.
         let waiting_bytes = connection.out.remaining() + answers.queue.lock().bytes;
         let may_read = waiting_bytes <= limits.queued_bytes;
-        if connection.step(&answers.wake, may_read).await? != Step::Read {
+        let step = connection.step(&answers.wake, may_read).await?;
+        if step == Step::Tick && connection.is_quiet() {
+            context.handler.out_of_reach(connection.peer);
+        }
+        if step != Step::Read {
             continue;
         }
         while let Some(frame) = connection.next(&[Kind::ForwardRequest, Kind::Ping])? {
             // The other side keeps to the same bound; one that does not is told so.
-            if *open >= limits.in_flight * 2 {
+            if open.saturating_sub(answers.blocked.load(Ordering::Relaxed)) >= limits.in_flight * 2
+            {
                 let (id, _) = take_request(frame.payload)?;
                 *open += 1;
                 answers.push(id, Err(ForwardError::Busy));
@@ -140,8 +152,13 @@ async fn run(
 
 fn accept(context: &Context, answers: &Arc<Answers>, payload: Bytes) -> Result<(), LinkError> {
     let (id, request) = take_request(payload)?;
+    let is_blocked = request.as_ref().is_some_and(|it| it.waiting.is_some());
+    if is_blocked {
+        answers.blocked.fetch_add(1, Ordering::Relaxed);
+    }
     let promise = Promise {
         id,
+        is_blocked,
         answers: Arc::clone(answers),
         kept: false,
     };

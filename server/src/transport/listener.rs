@@ -16,7 +16,7 @@ use tracing::{debug, warn};
 use super::auth::{Purpose, Role};
 use super::connection::{Connection, LinkError};
 use super::handshake::{self, Caller, HandshakeError};
-use super::link::Context;
+use super::link::{Context, FINISH_LIMIT};
 use super::socket::LinkSocket;
 use super::{counters, forward_serve, raft_link, snapshot_receive};
 use crate::logging::Recurring;
@@ -180,6 +180,10 @@ impl Gate {
                 Some(remote) => remote.removed().await,
                 None => std::future::pending().await,
             }
+            if purpose == Purpose::Forward {
+                // Entries before the removal may still be executed, and their answers are to reach it.
+                tokio::time::sleep(FINISH_LIMIT).await;
+            }
         };
         let end = tokio::select! {
             end = self.serve_purpose(purpose, connection) => end,
@@ -194,6 +198,9 @@ impl Gate {
             standing.remove(&(peer, purpose));
         }
         drop(standing);
+        if purpose == Purpose::Forward {
+            self.context.handler.out_of_reach(peer);
+        }
         let on_purpose = matches!(end, LinkError::Removed | LinkError::Shutdown);
         if purpose == Purpose::Forward && is_last && !on_purpose {
             self.context.handler.parted(peer);

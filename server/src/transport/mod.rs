@@ -141,6 +141,8 @@ pub trait Handler: Send + Sync + 'static {
     fn met(&self, _store: StoreId) {}
     /// That link has ended, and the peer has begun no other.
     fn parted(&self, _store: StoreId) {}
+    /// Answers to what a peer has forwarded so far may never reach it: its link has ended, or is silent.
+    fn out_of_reach(&self, _store: StoreId) {}
     /// A peer forwards a request. If it was certainly not appended, say why with anything but `Unknown`.
     fn forwarded(&self, request: Request, reply: ForwardReply);
     /// A snapshot has arrived, verified and durable; step its MsgSnapshot.

@@ -3,6 +3,9 @@
 use std::thread;
 use std::time::{Duration, Instant};
 
+use bytes::BytesMut;
+use resp::encode_command;
+
 use super::node::{Client, Node, show};
 use crate::common::until;
 
@@ -259,4 +262,125 @@ fn a_pipeline_waits_at_its_place() {
     for expected in ["l a", "2", "1", "l b"] {
         assert_eq!(show(&client.next().expect("a reply")), expected);
     }
+}
+
+/// Sends commands at once, and answers their replies.
+fn pipeline(client: &mut Client, commands: &str) -> String {
+    let commands: Vec<&str> = commands.split("; ").collect();
+    let mut bytes = BytesMut::new();
+    for command in &commands {
+        encode_command(&command.split(' ').collect::<Vec<_>>(), &mut bytes);
+    }
+    client.send(&bytes);
+    let replies = commands.iter().map(|_| client.next().expect("a reply"));
+    let replies: Vec<String> = replies.map(|reply| show(&reply)).collect();
+    replies.join("; ")
+}
+
+#[test]
+fn waiters_are_served_before_the_next_command_of_a_pipeline() {
+    let node = node();
+    let mut client = node.connect();
+    for (waits, commands, replies, served) in [
+        ("BLPOP l 0", "RPUSH l a b; DEL l", "2; 0", ["l a", "l b"]),
+        (
+            "BLPOP l 0",
+            "LPUSH l a; LPUSH l b; LPOP l",
+            "1; 1; (nil)",
+            ["l a", "l b"],
+        ),
+        (
+            "BLPOP l 0",
+            "RPUSHX l x; RPUSH m a b; RENAME m l; LLEN l",
+            "0; 2; OK; 0",
+            ["l a", "l b"],
+        ),
+        (
+            "BLPOP l 0",
+            "EVAL redis.call('rpush',KEYS[1],'a','b') 1 l; DEL l",
+            "(nil); 0",
+            ["l a", "l b"],
+        ),
+        (
+            "BLPOP l 0",
+            "MULTI; RPUSH l x a b; LPOP l; EXEC; MULTI; DEL l; EXEC",
+            "OK; QUEUED; QUEUED; 3 x; OK; QUEUED; 0",
+            ["l a", "l b"],
+        ),
+        (
+            "BLMOVE l m LEFT RIGHT 0",
+            "RPUSH l a b; LPOP m 2",
+            "2; a b",
+            ["a", "b"],
+        ),
+        (
+            "BZPOPMIN z 0",
+            "ZADD z NX CH 1 a 2 b; ZPOPMIN z",
+            "2; ",
+            ["z a 1", "z b 2"],
+        ),
+        (
+            "XREAD BLOCK 0 STREAMS x 0",
+            "XADD x 5-1 a b; DEL x",
+            "5-1; 1",
+            ["x 5-1 a b", "x 5-1 a b"],
+        ),
+    ] {
+        let waiting = [(); 2].map(|()| wait(&node, waits));
+        assert_eq!(pipeline(&mut client, commands), replies, "{commands}");
+        let got = waiting.map(|waiting| waiting.join().expect("no panic"));
+        assert_eq!(got, served, "{commands}");
+    }
+}
+
+#[test]
+fn a_pusher_is_answered_when_its_waiters_are_served() {
+    let node = node();
+    let mut client = node.connect();
+    for brings in [
+        "EVAL redis.call('rpush','l','a','b','c') 0",
+        "SELECT 1; RPUSH l a b c; SWAPDB 0 1; SELECT 0",
+        "RPUSH m a b c; RENAME m l",
+    ] {
+        let waiting = [(); 3].map(|()| wait(&node, "BLPOP l 0"));
+        pipeline(&mut client, brings);
+        assert_eq!(client.text("LLEN l"), "0", "{brings}");
+        let served = waiting.map(|waiting| waiting.join().expect("no panic"));
+        assert_eq!(served, ["l a", "l b", "l c"], "{brings}");
+    }
+}
+
+#[test]
+fn whatever_takes_a_stream_or_its_group_away_ends_the_wait() {
+    let node = node();
+    let mut client = node.connect();
+    for (ends, error) in [
+        ("PEXPIRE x 50", "NOGROUP "),
+        ("EVAL redis.call('xgroup','destroy','x','g') 0", "NOGROUP "),
+        ("MULTI; XGROUP DESTROY x g; EXEC", "NOGROUP "),
+        ("DEL x; XGROUP CREATE x g $ MKSTREAM", "NOGROUP "),
+        ("RENAME x y", "NOGROUP "),
+        ("MOVE x 1", "NOGROUP "),
+        ("SWAPDB 0 1", "NOGROUP "),
+        ("FLUSHDB", "NOGROUP "),
+        ("SET x 1", "WRONGTYPE "),
+    ] {
+        pipeline(&mut client, "FLUSHALL; XGROUP CREATE x g $ MKSTREAM");
+        let waiting = [(); 3].map(|()| wait(&node, "XREADGROUP GROUP g c BLOCK 0 STREAMS x >"));
+        pipeline(&mut client, ends);
+        for waiting in waiting {
+            let served = waiting.join().expect("no panic");
+            assert!(served.starts_with(error), "{ends}: {served}");
+        }
+    }
+}
+
+#[test]
+fn an_element_that_its_waiter_has_passed_over_goes_to_the_next() {
+    let node = node();
+    let mut client = node.connect();
+    let waiting = ["BLPOP z a 0", "BLPOP a 0"].map(|command| wait(&node, command));
+    client.text("EVAL redis.call('rpush','a','1')redis.call('rpush','z','2') 0");
+    let served = waiting.map(|waiting| waiting.join().expect("no panic"));
+    assert_eq!(served, ["z 2", "a 1"]);
 }

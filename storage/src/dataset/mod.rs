@@ -34,7 +34,7 @@
 //! | commands without the lock | `excerpt` (reads), `rehearsal` (writes), `patterns` (SORT), `prepared` (RESTORE), `offers`, `large_slots` |
 //! | limits of memory | `evict`, `headroom` |
 //! | commands | `view` (reads), `txn` (writes), `object`, `warm` (prefetching), `programs` (scripts), `users`, `primary` (REPLICAOF) |
-//! | observers | `watch`, `changed`, `check` (digests), `stats` |
+//! | observers | `watch`, `changed`, `touches`, `check` (digests), `stats` |
 
 mod access;
 mod changed;
@@ -73,6 +73,7 @@ mod snapshot;
 mod stats;
 mod sweep;
 mod system;
+mod touches;
 mod txn;
 mod uploads;
 mod users;
@@ -113,6 +114,7 @@ pub use programs::{Digest, Program, Programs};
 pub use rehearsal::{Rehearsal, Rehearsed, Target};
 pub use stats::DatasetStats;
 pub use sweep::{SweepCursor, Swept};
+pub use touches::Touches;
 pub use txn::{Event, Expiry, MISSED, Removal, Txn};
 pub use users::StoredUsers;
 pub use view::{ScannedKey, View};
@@ -195,6 +197,8 @@ pub struct Dataset {
     scratch: Vec<u8>,
     events: Option<Vec<Event>>,
     changes: Option<Vec<Changed>>,
+    /// Kept while clients are blocked.
+    touches: Option<Touches>,
     recent: watch::RecentChanges,
     programs: programs::Programs,
     users: StoredUsers,
@@ -282,6 +286,7 @@ impl Dataset {
             scratch: Vec::new(),
             events: None,
             changes: None,
+            touches: None,
             recent: watch::RecentChanges::default(),
             programs: programs::Programs::default(),
             users: StoredUsers::default(),

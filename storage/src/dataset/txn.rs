@@ -20,10 +20,11 @@ use super::part::Focus;
 use super::position::Position;
 use super::programs::{Digest, Program};
 use super::record::{PhysicalDb, RecordKey};
+use super::touches::Touches;
 use super::uploads::Upload;
 use super::view::View;
 use super::warm::{Ahead, Taken};
-use super::watch::Happened;
+use super::watch::{Happened, KeyFingerprint};
 use crate::Result;
 use crate::ids::{DbIndex, LogIndex};
 use crate::level::{self, Level};
@@ -474,9 +475,16 @@ impl<'a> Txn<'a> {
         Ok(())
     }
 
+    /// See [`Dataset::take_touches`].
+    pub fn take_touches(&mut self) -> Touches {
+        self.dataset.take_touches()
+    }
+
     #[cold]
     fn note_expired(&mut self, db: PhysicalDb, key: &[u8]) {
         self.dataset.counters.expired_keys += 1;
+        let expired = self.dataset.place(self.logical(db), key);
+        self.dataset.note_touch(expired);
         self.note(db, "expired", key);
         self.note_removal(db, key, None);
     }
@@ -527,11 +535,12 @@ impl<'a> Txn<'a> {
         DbIndex(logical.unwrap_or_default() as u8)
     }
 
-    /// Notes a change that only rehearsals have to know of.
+    /// Notes a change that only rehearsals and blocked clients have to know of.
     #[inline]
     pub(super) fn note_quiet_change(&mut self, db: PhysicalDb, at: Position) {
         let logical = self.logical(db);
         self.dataset.note_quiet_change(self.index, logical, at);
+        self.dataset.note_touch(KeyFingerprint::new(logical, at));
     }
 
     /// Notes a change of a key in any database for those who watch it or keep a copy. Not for what expires: see [`super::watch`].
@@ -550,5 +559,6 @@ impl<'a> Txn<'a> {
         }
         self.dataset.note_change(self.index, logical, at, happened);
         self.dataset.note_changed(|| Changed::Key(key.into()));
+        self.dataset.note_touch(KeyFingerprint::new(logical, at));
     }
 }

@@ -87,6 +87,13 @@ fn place(db: DbIndex, at: Position) -> u64 {
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash, PartialOrd, Ord)]
 pub struct KeyFingerprint(u64);
 
+impl KeyFingerprint {
+    #[inline]
+    pub(super) fn new(db: DbIndex, at: Position) -> Self {
+        Self(place(db, at))
+    }
+}
+
 /// The newest changes, and the entries that made them.
 #[derive(Debug, Default)]
 pub(super) struct RecentChanges {

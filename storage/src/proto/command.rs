@@ -305,7 +305,7 @@ pub struct ResponseHeader {
 }
 /// One per Request: the encoded replies in order, and the database selected at the end.
 /// `store_id` answers a MembershipChange: the Store of its first step.
-/// `still_waits` answers a Waiting that has found nothing.
+/// `still_waits` answers a Waiting that has found nothing, and `at_once` one that has found something when it came.
 #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
 pub struct RaftCmdResponse {
     #[prost(message, optional, tag = "1")]
@@ -320,6 +320,8 @@ pub struct RaftCmdResponse {
     pub still_waits: bool,
     #[prost(message, optional, tag = "6")]
     pub times: ::core::option::Option<super::insight::WriteTimes>,
+    #[prost(bool, tag = "7")]
+    pub at_once: bool,
 }
 /// The wall clock of a member is ahead of the leader's by so much, negative if it is behind; that may be wrong by `error_ms`.
 #[derive(Clone, Copy, PartialEq, Eq, Hash, ::prost::Message)]

@@ -12,6 +12,7 @@ mod encodings;
 mod hangup;
 mod import;
 mod insight;
+mod jobs;
 mod log;
 mod long_commands;
 mod lost_disk;

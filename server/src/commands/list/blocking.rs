@@ -1,6 +1,6 @@
 //! Blocking list commands: BLPOP BRPOP BLMPOP BLMOVE BRPOPLPUSH. [`super::super::waiting`] explains where they wait.
 
-use resp::Writer;
+use resp::{Frame, Writer};
 use storage::types::{End, Kind};
 
 use super::super::args::Args;
@@ -8,12 +8,25 @@ use super::super::context::{ReadContext, WriteContext};
 use super::super::error::CommandResult;
 use super::super::spec::Keys;
 use super::super::take::Wanted;
-use super::super::waiting::{self, Ready, Waits};
+use super::super::waiting::{self, PutBackFn, Ready, Waits, Want};
 use super::ends::take_of_first;
 use super::{end, length, moves, notify_removal, popped};
 
-/// For any of the keys before the time-out.
-pub(super) const FOR_KEYS: Waits = Waits::for_keys(ready);
+/// For the first element of any of the keys before the time-out.
+pub(super) const FOR_HEAD: Waits = for_keys(|_, reply| put_back(End::Head, reply));
+
+/// For the last element.
+pub(super) const FOR_TAIL: Waits = for_keys(|_, reply| put_back(End::Tail, reply));
+
+const fn for_keys(put_back: PutBackFn) -> Waits {
+    Waits {
+        keys: Keys::ALL_BUT_LAST,
+        timeout_ms: waiting::last,
+        wants: |_| Want::List,
+        ready,
+        put_back: Some(put_back),
+    }
+}
 
 /// For any of the keys that are counted behind the time-out.
 pub(super) const FOR_COUNTED: Waits = Waits {
@@ -22,7 +35,12 @@ pub(super) const FOR_COUNTED: Waits = Waits {
         Wanted::parse(&mut Args::new(args.get(1..)?), end).ok()?;
         waiting::first(args)
     },
+    wants: |_| Want::List,
     ready,
+    put_back: Some(|args, reply| {
+        let wanted = Wanted::parse(&mut Args::new(args.get(1..)?), end).ok()?;
+        put_back(wanted.end, reply)
+    }),
 };
 
 /// For the source.
@@ -36,11 +54,31 @@ pub(super) const FOR_SOURCE: Waits = Waits {
         }
         waiting::last(args)
     },
+    wants: |_| Want::List,
     ready,
+    // The element is in the destination.
+    put_back: None,
 };
 
 fn ready(ctx: &ReadContext<'_>, keys: Keys, args: &[&[u8]]) -> storage::Result<Ready> {
     waiting::collections(ctx, keys, args, Kind::List)
+}
+
+/// The push that undoes a pop from this end. The reply is the key, then one element or an array of them.
+fn put_back(end: End, reply: &Frame) -> Option<Vec<Vec<u8>>> {
+    let [key, taken] = reply.as_slice()? else {
+        return None;
+    };
+    let name = match end {
+        End::Head => "LPUSH",
+        End::Tail => "RPUSH",
+    };
+    let mut command = vec![name.into(), key.as_bytes()?.to_vec()];
+    let elements = taken.as_slice().unwrap_or(std::slice::from_ref(taken));
+    for element in elements.iter().rev() {
+        command.push(element.as_bytes()?.to_vec());
+    }
+    Some(command)
 }
 
 /// BLPOP key [key ...] timeout

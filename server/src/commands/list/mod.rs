@@ -19,6 +19,7 @@ use super::error::{CommandError, CommandResult};
 use super::points::key_itself;
 use super::spec::{DataCommand, Flags, Group, Keys};
 use super::unchanged;
+use super::waiting;
 use super::work::{self, Work};
 
 const LIST: Group = Group::List;
@@ -32,10 +33,12 @@ pub static COMMANDS: &[DataCommand] = &[
     DataCommand::read("lrange", 4, LIST, Keys::FIRST, position::lrange).selecting(points::range),
     DataCommand::read("lpos", -3, LIST, Keys::FIRST, find::lpos),
     DataCommand::write("lpush", -3, LIST, Keys::FIRST, ends::lpush)
+        .brings(waiting::each_argument)
         .selecting(points::added_first)
         .deny_oom()
         .fast(),
     DataCommand::write("rpush", -3, LIST, Keys::FIRST, ends::rpush)
+        .brings(waiting::each_argument)
         .selecting(points::added_last)
         .deny_oom()
         .fast(),
@@ -69,12 +72,12 @@ pub static COMMANDS: &[DataCommand] = &[
     DataCommand::write("blpop", -3, LIST, Keys::ALL_BUT_LAST, blocking::blpop)
         .selecting(points::heads)
         .time(Time::Quick)
-        .waits(blocking::FOR_KEYS)
+        .waits(blocking::FOR_HEAD)
         .since(WAITS),
     DataCommand::write("brpop", -3, LIST, Keys::ALL_BUT_LAST, blocking::brpop)
         .selecting(points::tails)
         .time(Time::Quick)
-        .waits(blocking::FOR_KEYS)
+        .waits(blocking::FOR_TAIL)
         .since(WAITS),
     DataCommand::write("blmpop", -5, LIST, Keys::counted_at(2), blocking::blmpop)
         .selecting(points::ends_behind_timeout)
@@ -86,20 +89,24 @@ pub static COMMANDS: &[DataCommand] = &[
     DataCommand::write("linsert", 5, LIST, Keys::FIRST, find::linsert).deny_oom(),
     DataCommand::write("lrem", 4, LIST, Keys::FIRST, find::lrem),
     DataCommand::write("lmove", 5, LIST, Keys::TWO, moves::lmove)
+        .brings(waiting::one)
         .selecting(points::moved)
         .time(Time::Quick)
         .deny_oom(),
     DataCommand::write("rpoplpush", 3, LIST, Keys::TWO, moves::rpoplpush)
+        .brings(waiting::one)
         .selecting(points::moved)
         .time(Time::Quick)
         .deny_oom(),
     DataCommand::write("blmove", 6, LIST, Keys::TWO, blocking::blmove)
+        .brings(waiting::one)
         .selecting(points::moved)
         .time(Time::Quick)
         .deny_oom()
         .waits(blocking::FOR_SOURCE)
         .since(WAITS),
     DataCommand::write("brpoplpush", 4, LIST, Keys::TWO, blocking::brpoplpush)
+        .brings(waiting::one)
         .selecting(points::moved)
         .time(Time::Quick)
         .deny_oom()

@@ -40,6 +40,7 @@ pub static COMMANDS: &[DataCommand] = &[
     DataCommand::read("xpending", -3, STREAM, Keys::FIRST, claim::xpending),
     DataCommand::container("xinfo", STREAM, XINFO),
     DataCommand::write("xadd", -5, STREAM, Keys::FIRST, add::xadd)
+        .brings(super::waiting::one)
         .selecting(points::added)
         .time(Time::LongIf(add::trims))
         .deny_oom()
@@ -86,7 +87,7 @@ static XINFO: &[DataCommand] = &[
 
 static XGROUP: &[DataCommand] = &[
     DataCommand::write("xgroup|create", -5, STREAM, Keys::SECOND, group::create).deny_oom(),
-    DataCommand::write("xgroup|setid", -5, STREAM, Keys::SECOND, group::set_id),
+    DataCommand::write("xgroup|setid", -5, STREAM, Keys::SECOND, group::set_id).ends_waits(),
     DataCommand::write("xgroup|destroy", 4, STREAM, Keys::SECOND, group::destroy)
         .work(Work::Some(group::count_of_group))
         .ends_waits(),

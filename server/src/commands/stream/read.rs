@@ -11,7 +11,7 @@ use super::super::context::{ReadContext, WriteContext};
 use super::super::error::{CommandError, CommandResult};
 use super::super::number::parse_i64;
 use super::super::spec::Keys;
-use super::super::waiting::{self, Ready, Waits};
+use super::super::waiting::{self, Ready, Waits, Want};
 use super::super::work::{self, EDITED_FROM_ONE_IN};
 use super::{look, parse, stream, write_entries, write_entry, write_id};
 
@@ -121,14 +121,23 @@ fn finish(start: resp::Mark, streams: usize, out: &mut Writer<'_>) {
 pub(super) const FOR_ENTRIES: Waits = Waits {
     keys: Keys::streams_from(1),
     timeout_ms: |args| Request::parse(&mut Args::new(args), false).ok()?.block_ms,
+    wants: |_| Want::Entries,
     ready: has_entries,
+    put_back: None,
 };
 
 /// How XREADGROUP waits.
 pub(super) const FOR_NEWS: Waits = Waits {
     keys: Keys::streams_from(4),
     timeout_ms: |args| Request::parse(&mut Args::new(args), true).ok()?.block_ms,
+    wants: |args| {
+        let request = Request::parse(&mut Args::new(args), true).ok();
+        let (group, _) = request.and_then(|it| it.group).unwrap_or_default();
+        Want::News(group.into())
+    },
     ready: has_news,
+    // The entries are pending for the consumer.
+    put_back: None,
 };
 
 fn has_entries(ctx: &ReadContext<'_>, _: Keys, args: &[&[u8]]) -> storage::Result<Ready> {
@@ -142,7 +151,7 @@ fn has_entries(ctx: &ReadContext<'_>, _: Keys, args: &[&[u8]]) -> storage::Resul
         };
         let after = parse::id(id, 0).unwrap_or(StreamId::MAX);
         if stream.last_entry_id().is_some_and(|last| last > after) {
-            return Ok(Ready::For(usize::MAX));
+            return Ok(Ready::Something);
         }
     }
     Ok(Ready::Nothing)
@@ -170,7 +179,7 @@ fn has_news(ctx: &ReadContext<'_>, _: Keys, args: &[&[u8]]) -> storage::Result<R
                 && stream.last_entry_id() <= Some(group.last_id)
         });
         if !waits {
-            return Ok(Ready::For(1));
+            return Ok(Ready::Something);
         }
     }
     Ok(Ready::Nothing)

@@ -101,6 +101,13 @@ impl Rules {
     }
 }
 
+/// How many members the arguments of ZADD or ZINCRBY name.
+pub(super) fn count_members(args: &[&[u8]]) -> usize {
+    let (mut args, mut rules) = (Args::behind(args, 1), Rules::default());
+    while rules.take(&mut args) {}
+    args.remaining() / 2
+}
+
 /// ZADD key [NX | XX] [GT | LT] [CH] [INCR] score member [score member ...]
 pub(super) fn zadd(
     ctx: &mut WriteContext<'_, '_>,

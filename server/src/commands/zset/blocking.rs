@@ -1,6 +1,6 @@
 //! Blocking pops: BZPOPMIN BZPOPMAX BZMPOP. [`super::super::waiting`] explains where they wait.
 
-use resp::Writer;
+use resp::{Frame, Writer};
 use storage::types::Kind;
 
 use super::super::args::Args;
@@ -8,11 +8,17 @@ use super::super::context::{ReadContext, WriteContext};
 use super::super::error::CommandResult;
 use super::super::spec::Keys;
 use super::super::take::Wanted;
-use super::super::waiting::{self, Ready, Waits};
+use super::super::waiting::{self, Ready, Waits, Want};
 use super::pop::{End, end, len, pop, take_of_first};
 
 /// For any of the keys before the time-out.
-pub(super) const FOR_KEYS: Waits = Waits::for_keys(ready);
+pub(super) const FOR_KEYS: Waits = Waits {
+    keys: Keys::ALL_BUT_LAST,
+    timeout_ms: waiting::last,
+    wants: |_| Want::SortedSet,
+    ready,
+    put_back: Some(put_back),
+};
 
 /// For any of the keys that are counted behind the time-out.
 pub(super) const FOR_COUNTED: Waits = Waits {
@@ -21,11 +27,34 @@ pub(super) const FOR_COUNTED: Waits = Waits {
         Wanted::parse(&mut Args::new(args.get(1..)?), end).ok()?;
         waiting::first(args)
     },
+    wants: |_| Want::SortedSet,
     ready,
+    put_back: Some(put_back),
 };
 
 fn ready(ctx: &ReadContext<'_>, keys: Keys, args: &[&[u8]]) -> storage::Result<Ready> {
     waiting::collections(ctx, keys, args, Kind::ZSet)
+}
+
+/// The ZADD that undoes a pop. A member that was added again meanwhile keeps its newer score.
+fn put_back(_: &[&[u8]], reply: &Frame) -> Option<Vec<Vec<u8>>> {
+    let (key, taken) = reply.as_slice()?.split_first()?;
+    let pairs = match taken {
+        [Frame::Array(pairs)] => pairs.iter().filter_map(Frame::as_slice).collect(),
+        pair => vec![pair],
+    };
+    let mut command = vec!["ZADD".into(), key.as_bytes()?.to_vec(), "NX".into()];
+    for pair in pairs {
+        let [member, score] = pair else {
+            return None;
+        };
+        command.push(match score {
+            Frame::Double(score) => format!("{score:e}").into(),
+            text => text.as_bytes()?.to_vec(),
+        });
+        command.push(member.as_bytes()?.to_vec());
+    }
+    Some(command)
 }
 
 /// BZPOPMIN key [key ...] timeout

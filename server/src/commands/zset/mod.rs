@@ -89,11 +89,13 @@ pub static COMMANDS: &[DataCommand] = &[
         .flags(Flags::MOVABLEKEYS),
     DataCommand::read("zdiff", -3, ZSET, COUNTED, algebra::zdiff).flags(Flags::MOVABLEKEYS),
     DataCommand::write("zadd", -4, ZSET, Keys::FIRST, add::zadd)
+        .brings(add::count_members)
         .selecting(points::added)
         .probe(unchanged::ALL_SCORES)
         .deny_oom()
         .fast(),
     DataCommand::write("zincrby", 4, ZSET, Keys::FIRST, add::zincrby)
+        .brings(add::count_members)
         .selecting(member_behind_number)
         .deny_oom()
         .fast(),

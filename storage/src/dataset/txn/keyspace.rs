@@ -135,6 +135,7 @@ impl Txn<'_> {
     pub(super) fn flush(&mut self, db: PhysicalDb, logical: DbIndex) {
         let index = self.index;
         self.dataset.note_flush(index, logical);
+        self.dataset.note_touch_of_all();
         self.dataset
             .uploads
             .retain(|_, upload| upload.place.db != db);
@@ -145,6 +146,7 @@ impl Txn<'_> {
     /// Exchanges the contents of two databases. O(1), but for who watches keys in them.
     pub fn swap_db(&mut self, a: DbIndex, b: DbIndex) -> Result<()> {
         self.dataset.note_swap(self.index, a, b)?;
+        self.dataset.note_touch_of_all();
         self.dataset.note_changed(|| Changed::All);
         self.dataset
             .mapping

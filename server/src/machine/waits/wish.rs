@@ -1,0 +1,108 @@
+//! What the request of a blocked client asks for. It has one command.
+
+use bytes::{Bytes, BytesMut};
+use resp::Writer;
+use smallvec::SmallVec;
+use storage::dataset::{Dataset, View};
+use storage::ids::DbIndex;
+use storage::lead::Lead;
+use storage::proto::command::Request;
+
+use crate::commands::context::ReadContext;
+use crate::commands::waiting::{Ready, Want};
+use crate::machine::{Call, Ran, Traces, batch, protocol};
+
+/// What a request waits for, and where.
+pub(in crate::machine) struct Wish {
+    pub(in crate::machine) db: u32,
+    pub(in crate::machine) want: Want,
+    /// No key twice.
+    pub(in crate::machine) keys: SmallVec<[Bytes; 1]>,
+}
+
+impl Wish {
+    /// `None` if the request holds no command that waits.
+    pub(in crate::machine) fn of(request: &Request) -> Option<Self> {
+        let args = batch::iter(&request.commands).next()?.ok()?;
+        let waits = Call::find(&args)?.command.conduct.waits?;
+        let keys = waits.keys.positions(&args);
+        let mut keys: SmallVec<_> = keys
+            .map(|at| request.commands.slice_ref(args[at]))
+            .collect();
+        keys.sort_unstable();
+        keys.dedup();
+        Some(Self {
+            db: request.db,
+            want: (waits.wants)(&args),
+            keys,
+        })
+    }
+}
+
+/// What the command of a request would find.
+pub fn ready(dataset: &Dataset, request: &Request) -> storage::Result<Ready> {
+    ready_at(dataset.view(db_of(request), dataset.now_ms()), request)
+}
+
+fn ready_at(view: View<'_>, request: &Request) -> storage::Result<Ready> {
+    match batch::iter(&request.commands).next() {
+        Some(args) => ready_in(&ReadContext::new(view, 0, Lead::default()), &args?),
+        None => Ok(Ready::Wrong),
+    }
+}
+
+/// The same for its arguments, the name first.
+pub(in crate::machine) fn ready_in(
+    ctx: &ReadContext<'_>,
+    args: &[&[u8]],
+) -> storage::Result<Ready> {
+    match Call::find(args).and_then(|call| call.command.conduct.waits) {
+        Some(waits) => (waits.ready)(ctx, waits.keys, args),
+        None => Ok(Ready::Wrong),
+    }
+}
+
+/// Whether a reply says that nothing was found.
+pub fn is_nothing(reply: &[u8]) -> bool {
+    matches!(reply, b"*-1\r\n" | b"$-1\r\n" | b"_\r\n")
+}
+
+/// Whether the command of a request writes. One that only reads needs no place in the log.
+pub fn writes(request: &Request) -> bool {
+    let args = batch::iter(&request.commands).next();
+    args.is_some_and(|args| {
+        args.is_ok_and(|args| Call::find(&args).is_some_and(|call| call.writes()))
+    })
+}
+
+/// What a request that only reads finds.
+pub(super) enum Found {
+    Nothing,
+    Reply(Bytes),
+    /// Something that is not at hand: the request has to go through the log.
+    OnDisk,
+}
+
+/// Runs a request that only reads, if there is something for it.
+pub(super) fn read(dataset: &Dataset, now_ms: u64, request: &Request) -> storage::Result<Found> {
+    let view = || dataset.view(db_of(request), now_ms);
+    if ready_at(view(), request)? != Ready::Something {
+        return Ok(Found::Nothing);
+    }
+    let args = batch::iter(&request.commands).next().transpose()?;
+    let Some(call) = args.as_deref().and_then(Call::find) else {
+        return Ok(Found::Nothing);
+    };
+    let mut reply = BytesMut::new();
+    let mut out = Writer::new(&mut reply, protocol(request.protocol));
+    // Expired keys are left to others.
+    let ran = call.read(view(), 0, Lead::default(), &mut Traces::default(), &mut out)?;
+    Ok(match ran {
+        Ran::Answered => Found::Reply(reply.freeze()),
+        _ => Found::OnDisk,
+    })
+}
+
+fn db_of(request: &Request) -> DbIndex {
+    DbIndex(request.db as u8)
+}

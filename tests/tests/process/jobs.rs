@@ -1,0 +1,229 @@
+//! No job is lost when a worker, its node or the leader goes.
+
+use std::collections::BTreeSet;
+use std::net::Shutdown;
+use std::sync::atomic::{AtomicUsize, Ordering};
+use std::thread;
+
+use resp::Frame;
+use rustix::process::Signal;
+use tests::process::{Client, Cluster, Server, until};
+
+/// Waits until this many clients of all nodes are in the leader's queue.
+fn until_waiting(leader: &Server, clients: usize) {
+    let mut leader = leader.client();
+    until("the queue has this length", || {
+        (leader.info("raft", "raft_waiting_clients") == clients.to_string()).then_some(())
+    });
+}
+
+/// Workers at a node that have sent a command.
+fn workers(node: &Server, count: usize, command: &str) -> Vec<Client> {
+    let worker = |_| {
+        let mut worker = node.client();
+        worker
+            .send(format!("{command}\r\n").as_bytes())
+            .expect("sent");
+        worker
+    };
+    (0..count).map(worker).collect()
+}
+
+/// The job in a reply of BLPOP.
+fn job(reply: &Frame) -> String {
+    let job = reply.as_slice().and_then(|reply| reply.get(1)?.as_str());
+    job.unwrap_or_else(|| panic!("{reply:?} is no job"))
+        .to_owned()
+}
+
+/// The cluster, and the places of its leader and of a follower.
+fn cluster() -> (Cluster, usize, usize) {
+    let cluster = Cluster::start(&[]);
+    // A cluster that has just been founded lets nobody wait yet.
+    let mut client = cluster.nodes[0].client();
+    until("clients may wait", || {
+        (client.text(&["BLPOP", "none", "0.001"]) == "(nil)").then_some(())
+    });
+    let leader = cluster.leader(None);
+    (cluster, leader, (leader + 1) % 3)
+}
+
+#[test]
+fn waiters_of_a_dead_node_take_nothing() {
+    let (mut cluster, leader, follower) = cluster();
+    let _workers = workers(&cluster.nodes[follower], 3, "BLPOP jobs 0");
+    until_waiting(&cluster.nodes[leader], 3);
+    cluster.nodes[follower].kill();
+    until_waiting(&cluster.nodes[leader], 0);
+    let mut producer = cluster.nodes[leader].client();
+    assert_eq!(producer.text(&["RPUSH", "jobs", "a", "b"]), "2");
+    assert_eq!(producer.text(&["LLEN", "jobs"]), "2");
+}
+
+#[test]
+fn waiters_of_a_frozen_node_take_nothing_until_it_thaws() {
+    let (cluster, leader, follower) = cluster();
+    let mut workers = workers(&cluster.nodes[follower], 3, "BLPOP jobs 0");
+    until_waiting(&cluster.nodes[leader], 3);
+    cluster.nodes[follower].pause();
+    let mut producer = cluster.nodes[leader].client();
+    // The leader may not know yet: this one is kept for the worker.
+    assert_eq!(producer.text(&["RPUSH", "jobs", "a"]), "1");
+    until_waiting(&cluster.nodes[leader], 0);
+    producer.text(&["RPUSH", "jobs", "b", "c"]);
+    assert_eq!(producer.lines(&["LRANGE", "jobs", "-2", "-1"]), ["b", "c"]);
+    cluster.nodes[follower].go_on();
+    let jobs = workers
+        .iter_mut()
+        .map(|it| job(&it.reply().expect("a job")));
+    assert_eq!(
+        jobs.collect::<BTreeSet<_>>(),
+        ["a", "b", "c"].map(String::from).into()
+    );
+}
+
+#[test]
+fn waiters_leave_a_frozen_leader() {
+    let (cluster, leader, follower) = cluster();
+    let mut workers = workers(&cluster.nodes[follower], 1, "BLPOP jobs 0");
+    until_waiting(&cluster.nodes[leader], 1);
+    cluster.nodes[leader].pause();
+    let next = &cluster.nodes[cluster.leader(Some(leader))];
+    until_waiting(next, 1);
+    assert_eq!(next.client().text(&["RPUSH", "jobs", "a"]), "1");
+    assert_eq!(job(&workers[0].reply().expect("a job")), "a");
+}
+
+#[test]
+fn what_is_taken_for_a_client_that_has_hung_up_is_put_back() {
+    let (cluster, leader, follower) = cluster();
+    let list = (
+        &["RPUSH", "k", "a", "b", "c"][..],
+        &["LRANGE", "k", "0", "-1"][..],
+        "a b c",
+    );
+    let zset = (
+        &["ZADD", "k", "-inf", "a", "0.1", "b", "inf", "c"][..],
+        &["ZRANGE", "k", "0", "-1", "WITHSCORES"][..],
+        "a -inf b 0.1 c inf",
+    );
+    let mut producer = cluster.nodes[leader].client();
+    for (waits, (push, show, expected)) in [
+        ("BLPOP none k 0", list),
+        ("BRPOP k 0", list),
+        ("BLMPOP 0 1 k LEFT COUNT 2", list),
+        ("BLMPOP 0 1 k RIGHT COUNT 2", list),
+        ("BZPOPMIN k 0", zset),
+        ("BZMPOP 0 1 k MAX COUNT 2", zset),
+    ] {
+        for (node, protocol) in [(leader, "2"), (follower, "2"), (follower, "3")] {
+            let (node, mut watcher) = (&cluster.nodes[node], cluster.nodes[node].client());
+            let mut worker = node.client();
+            worker.call(&["HELLO", protocol]).expect("a reply");
+            worker
+                .send(format!("{waits}\r\n").as_bytes())
+                .expect("sent");
+            until_waiting(&cluster.nodes[leader], 1);
+            // A follower that stands still cannot tell the leader in time.
+            let is_follower = node.port() != cluster.nodes[leader].port();
+            if is_follower {
+                node.pause();
+            }
+            drop(worker);
+            assert_eq!(producer.text(push), "3");
+            node.go_on();
+            until("the worker's node is done with it", || {
+                (watcher.info("clients", "blocked_clients") == "0").then_some(())
+            });
+            assert_eq!(producer.lines(show).join(" "), expected, "{waits}");
+            producer.text(&["DEL", "k"]);
+        }
+    }
+}
+
+#[test]
+fn a_client_that_has_closed_its_sending_half_gets_what_is_there() {
+    let (cluster, leader, _) = cluster();
+    let mut producer = cluster.nodes[leader].client();
+    assert_eq!(producer.text(&["RPUSH", "jobs", "a", "b"]), "2");
+    let mut workers = workers(&cluster.nodes[leader], 1, "BLPOP jobs 0");
+    workers[0].stream().shutdown(Shutdown::Write).expect("open");
+    assert_eq!(job(&workers[0].reply().expect("a job")), "a");
+    workers[0].reply().expect_err("the end");
+    assert_eq!(producer.lines(&["LRANGE", "jobs", "0", "-1"]), ["b"]);
+}
+
+/// Stops a node while its workers are busy. Every acknowledged job is with a worker then, or in the queue.
+fn stop_under_load(node: &mut Server, producer_port: u16) {
+    let (port, taken) = (node.port(), AtomicUsize::new(0));
+    let work = || {
+        let (mut worker, mut jobs) = (Client::connect(port).expect("it runs"), Vec::new());
+        while let Ok(reply) = worker.call(&["BLPOP", "jobs", "0"]) {
+            if !reply.is_error() {
+                jobs.push(job(&reply));
+                taken.fetch_add(1, Ordering::Relaxed);
+            }
+        }
+        jobs
+    };
+    let produce = || {
+        let mut producer = Client::connect(producer_port).expect("it runs");
+        let mut pushed = Vec::new();
+        // A producer at another node ends by the port of the stopped one.
+        for batch in (0..).take_while(|_| port == producer_port || Client::connect(port).is_ok()) {
+            let jobs = [0, 1, 2, 3].map(|nth| format!("{batch}.{nth}"));
+            let mut push = vec!["RPUSH", "jobs"];
+            push.extend(jobs.iter().map(String::as_str));
+            match producer.call(&push) {
+                Ok(Frame::Integer(_)) => pushed.extend(jobs),
+                Ok(_) => {}
+                Err(_) => break,
+            }
+        }
+        pushed
+    };
+    let (pushed, mut found) = thread::scope(|scope| {
+        let workers = [(); 8].map(|()| scope.spawn(work));
+        let producer = scope.spawn(produce);
+        until("jobs flow", || {
+            (taken.load(Ordering::Relaxed) > 100).then_some(())
+        });
+        node.signal(Signal::TERM);
+        let found = workers
+            .into_iter()
+            .flat_map(|it| it.join().expect("no panic"));
+        let found: BTreeSet<String> = found.collect();
+        (producer.join().expect("no panic"), found)
+    });
+    assert!(node.wait().success());
+    node.start_again();
+    node.wait_until_it_answers();
+    let mut client = node.client();
+    until("it serves", || {
+        client.call(&["LLEN", "jobs"]).ok()?.as_integer()
+    });
+    found.extend(client.lines(&["LRANGE", "jobs", "0", "-1"]));
+    let lost: Vec<_> = pushed.iter().filter(|job| !found.contains(*job)).collect();
+    assert!(lost.is_empty(), "acknowledged jobs are lost: {lost:?}");
+    client.text(&["DEL", "jobs"]);
+}
+
+#[test]
+fn an_orderly_stop_of_a_single_node_loses_no_job() {
+    let dir = tempfile::tempdir().expect("a directory");
+    let mut node = Server::start(dir.path(), &[]);
+    let port = node.port();
+    for _ in 0..3 {
+        stop_under_load(&mut node, port);
+    }
+}
+
+#[test]
+fn an_orderly_stop_of_a_member_loses_no_job() {
+    let (mut cluster, _, _) = cluster();
+    for behind_leader in [0, 1] {
+        let at = (cluster.leader(None) + behind_leader) % 3;
+        let other = cluster.nodes[(at + 1) % 3].port();
+        stop_under_load(&mut cluster.nodes[at], other);
+    }
+}
