@@ -2,6 +2,7 @@
 
 use std::net::{Ipv4Addr, SocketAddr};
 use std::path::{Path, PathBuf};
+use std::process::ExitStatus;
 use std::sync::Arc;
 
 use rustix::process::Signal;
@@ -56,6 +57,9 @@ pub(crate) struct Nodes {
     dir: PathBuf,
     network: Arc<Network>,
     free: FreePorts,
+    spare_port: u16,
+    /// What every node is started with, besides what makes it a node.
+    options: Vec<String>,
     /// Directories used so far.
     generation: usize,
     /// Nodes that the cluster began with.
@@ -72,6 +76,7 @@ impl Nodes {
         dir: &Path,
         network: &Arc<Network>,
         mut free: FreePorts,
+        options: Vec<String>,
     ) -> Self {
         let ports: Vec<Ports> = (0..count).map(|_| free.of_node(network)).collect();
         let peers: Vec<String> = ports
@@ -87,7 +92,9 @@ impl Nodes {
             places: Vec::new(),
             dir: dir.to_owned(),
             network: Arc::clone(network),
+            spare_port: free.take(),
             free,
+            options,
             generation: 0,
             founders: count,
         };
@@ -135,6 +142,7 @@ impl Nodes {
         ];
         let named = named.into_iter();
         options.extend(named.flat_map(|(name, value)| [name.to_owned(), value]));
+        options.extend_from_slice(&self.options);
         self.places.push(Place {
             port: ports.client,
             options,
@@ -181,6 +189,21 @@ impl Nodes {
         (self.network.host(place), self.places[place].port).into()
     }
 
+    /// Of all places.
+    pub(crate) fn addresses(&self) -> Vec<SocketAddr> {
+        (0..self.count()).map(|place| self.address(place)).collect()
+    }
+
+    /// Where their logs and data are.
+    pub(crate) fn dir(&self) -> &Path {
+        &self.dir
+    }
+
+    /// A port for a server beside them.
+    pub(crate) fn spare_port(&self) -> u16 {
+        self.spare_port
+    }
+
     /// Places whose process runs and is not paused.
     pub(crate) fn alive(&self) -> Vec<usize> {
         let lives = |place: &usize| self.places[*place].running && !self.places[*place].paused;
@@ -208,11 +231,12 @@ impl Nodes {
     }
 
     /// SIGTERM, and waits for the end.
-    pub(crate) fn terminate(&mut self, place: usize) {
+    pub(crate) fn terminate(&mut self, place: usize) -> ExitStatus {
         self.server(place).signal(Signal::TERM);
-        self.server(place).wait();
+        let status = self.server(place).wait();
         self.network.close(place);
         self.places[place].running = false;
+        status
     }
 
     pub(crate) fn start_again(&mut self, place: usize) {
@@ -314,11 +338,15 @@ impl Nodes {
         })
     }
 
+    /// Removes the node at `place` from the members; its process goes on. The cluster must be whole.
+    pub(crate) fn dismiss(&self, place: usize) {
+        self.remove(&self.id(place).to_string(), (place + 1) % self.count());
+    }
+
     /// Removes the node at `place`, as if its disk were lost, and lets an empty one join in its place. The cluster must be whole.
     pub(crate) fn replace(&mut self, place: usize) {
-        let id = self.id(place).to_string();
         let other = (place + 1) % self.count();
-        self.remove(&id, other);
+        self.dismiss(place);
         self.kill(place);
         self.network.open(place);
         let through = self.address(other).to_string();
@@ -361,8 +389,7 @@ impl Nodes {
 
     /// Waits until all nodes have the same data.
     pub(crate) fn wait_for_equal_digests(&self) {
-        let nodes: Vec<SocketAddr> = (0..self.count()).map(|place| self.address(place)).collect();
-        wait_for_equal_digests(&nodes);
+        wait_for_equal_digests(&self.addresses());
     }
 
     fn server(&mut self, place: usize) -> &mut Server {

@@ -27,6 +27,8 @@ pub(crate) struct Rule {
 
 /// How the nodes of a run are connected.
 pub(crate) enum Network {
+    /// Nothing stands between them, so no rule can be set.
+    Direct,
     Proxies(Proxies),
     Namespaces(Namespaces),
 }
@@ -51,6 +53,7 @@ impl Network {
     /// Whether something can be delayed.
     pub(crate) fn delays(&self) -> bool {
         match self {
+            Self::Direct => false,
             Self::Proxies(_) => true,
             Self::Namespaces(namespaces) => namespaces.delays,
         }
@@ -59,7 +62,7 @@ impl Network {
     /// Where the node at `place` listens, and other nodes find it.
     pub(crate) fn host(&self, place: usize) -> IpAddr {
         match self {
-            Self::Proxies(_) => Ipv4Addr::LOCALHOST.into(),
+            Self::Direct | Self::Proxies(_) => Ipv4Addr::LOCALHOST.into(),
             Self::Namespaces(namespaces) => namespaces.host(place).into(),
         }
     }
@@ -67,6 +70,7 @@ impl Network {
     /// Prepares for a node at `place`.
     pub(crate) fn add(&self, place: usize, ports: Ports) {
         match self {
+            Self::Direct => {}
             Self::Proxies(proxies) => proxies.stand_before(place, ports.announced_bus, ports.bus),
             Self::Namespaces(namespaces) => namespaces.add(place),
         }
@@ -76,14 +80,14 @@ impl Network {
     pub(crate) fn announced(&self, bus: u16, free: impl FnOnce() -> u16) -> u16 {
         match self {
             Self::Proxies(_) => free(),
-            Self::Namespaces(_) => bus,
+            Self::Direct | Self::Namespaces(_) => bus,
         }
     }
 
     /// Does what starts a process, so that it belongs to `place`.
     pub(crate) fn inside<R: Send>(&self, place: usize, start: impl FnOnce() -> R + Send) -> R {
         match self {
-            Self::Proxies(_) => start(),
+            Self::Direct | Self::Proxies(_) => start(),
             Self::Namespaces(namespaces) => namespaces.inside(place, start),
         }
     }
@@ -105,6 +109,7 @@ impl Network {
     /// Nobody is at this place any more.
     pub(crate) fn forget(&self, place: usize) {
         match self {
+            Self::Direct => {}
             Self::Proxies(proxies) => proxies.forget(place),
             Self::Namespaces(namespaces) => namespaces.forget(place),
         }
@@ -120,6 +125,7 @@ impl Network {
     /// From now on this holds from one node to another.
     pub(crate) fn set(&self, from: usize, to: usize, rule: Rule) {
         match self {
+            Self::Direct => panic!("a direct network has no rules"),
             Self::Proxies(proxies) => proxies.set(from, to, rule),
             Self::Namespaces(namespaces) => namespaces.set(from, to, rule),
         }
@@ -128,6 +134,7 @@ impl Network {
     /// No rule holds any more.
     pub(crate) fn heal(&self) {
         match self {
+            Self::Direct => {}
             Self::Proxies(proxies) => proxies.heal(),
             Self::Namespaces(namespaces) => namespaces.heal(),
         }
