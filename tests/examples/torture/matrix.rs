@@ -128,22 +128,28 @@ fn names(pattern: &str, case: [&str; 3]) -> bool {
     })
 }
 
-/// Keeps `count` scenes. No event comes a second time before each has come once.
+/// Keeps `count` scenes, with events and targets that are as different as can be.
 fn sample(scenes: &mut Vec<Scene>, count: usize, random: &mut ChaCha8Rng) {
     scenes.shuffle(random);
-    let earlier = |nth: usize| {
-        let before = scenes[..nth].iter();
-        before
-            .filter(|other| other.event == scenes[nth].event)
-            .count()
-    };
-    let mut order: Vec<usize> = (0..scenes.len()).collect();
-    order.sort_by_key(|&nth| earlier(nth));
-    *scenes = order
-        .into_iter()
-        .take(count)
-        .map(|nth| scenes[nth].clone())
-        .collect();
+    for next in 0..count.min(scenes.len()) {
+        let (chosen, rest) = scenes.split_at(next);
+        let repeats = |scene: &Scene| {
+            let events = chosen.iter().filter(|one| one.event == scene.event);
+            let targets = chosen.iter().filter(|one| one.target == scene.target);
+            (events.count(), targets.count())
+        };
+        let best = (0..rest.len()).min_by_key(|&nth| repeats(&rest[nth]));
+        scenes.swap(next, next + best.expect("some are left"));
+    }
+    scenes.truncate(count);
+}
+
+/// Each node has reserved 96 MB, which tell nothing about a failure.
+fn drop_reserves(dir: &Path) {
+    for entry in std::fs::read_dir(dir).into_iter().flatten().flatten() {
+        // Logs lie there too.
+        let _ = std::fs::remove_file(entry.path().join("reserve"));
+    }
 }
 
 impl Scene {
@@ -187,6 +193,7 @@ impl Scene {
         if failed.is_empty() {
             std::fs::remove_dir_all(dir).expect("the directory is ours");
         } else {
+            drop_reserves(dir);
             lines.push(format!("       {story}; see {}", dir.display()));
         }
         println!("{}", lines.join("\n"));

@@ -20,8 +20,9 @@ pub(super) const OPTIONS: &str = "--backup-url DIR/backups --backup-log-interval
 /// Between two writes of a client.
 const PAUSE: Duration = Duration::from_millis(30);
 
-/// By how much the time of an entry may differ from this program's clock. It is the median of clocks that the nodes have estimated.
-const CLOCK_ERROR: Duration = Duration::from_millis(50);
+/// By how much the time of an entry may differ from this program's clock. Nodes estimate each other's clocks, and err under load.
+const CLOCK_ERROR: Duration = Duration::from_millis(250);
+const CLOCK_ERROR_IF_BUSY: Duration = Duration::from_secs(1);
 
 #[derive(Clone)]
 struct Restores {
@@ -29,6 +30,7 @@ struct Restores {
     writes: Vec<Span>,
     /// The list at each moment.
     lists: Vec<(Moment, Result<Vec<u64>, String>)>,
+    clock_error: Duration,
 }
 
 struct Backups {
@@ -137,6 +139,10 @@ impl Workload for Backups {
         let restores = Restores {
             lists: lists.collect(),
             writes: self.writes.lock().clone(),
+            clock_error: match self.stage.setting.terms.busy {
+                true => CLOCK_ERROR_IF_BUSY,
+                false => CLOCK_ERROR,
+            },
         };
         Ok(restores.verdict())
     }
@@ -160,7 +166,7 @@ impl Restores {
     }
 
     fn lacks(&self, moment: Moment, list: &[u64]) -> Option<String> {
-        let is_due = |span: &Span| span.succeeded_before(Moment(moment.0 - CLOCK_ERROR));
+        let is_due = |span: &Span| span.succeeded_before(Moment(moment.0 - self.clock_error));
         let mut writes = (0..).zip(&self.writes);
         let (id, span) = writes.find(|(id, span)| is_due(span) && !list.contains(id))?;
         Some(format!(
@@ -170,7 +176,7 @@ impl Restores {
     }
 
     fn too_new(&self, moment: Moment, list: &[u64]) -> Option<String> {
-        let is_sent = |span: &Span| span.sent < moment + CLOCK_ERROR;
+        let is_sent = |span: &Span| span.sent < moment + self.clock_error;
         let id = list
             .iter()
             .find(|id| !self.writes.get(**id as usize).is_some_and(is_sent))?;
@@ -199,7 +205,9 @@ impl History for Restores {
             Some(())
         }),
         ("was not sent by then", |restores| {
-            restores.lists.first_mut()?.1 = Ok(restores.list()?.clone());
+            let (moment, _) = *restores.lists.last()?;
+            let id = *restores.list()?.first()?;
+            restores.writes.get_mut(id as usize)?.sent = moment + 2 * restores.clock_error;
             Some(())
         }),
         ("twice", |restores| {

@@ -142,7 +142,13 @@ impl Cache {
             let mut client = self.stage.connect(place)?;
             match call(&mut client, &push) {
                 Err(error) if error.contains("OOM") => {}
-                _ => return Err(format!("node {} takes writes beyond maxmemory", place + 1)),
+                Err(error) => return Err(error),
+                Ok(length) => {
+                    let (node, length) = (place + 1, number(&length).unwrap_or(0));
+                    return Err(format!(
+                        "node {node} takes {length} values of 700 KB that may not be evicted"
+                    ));
+                }
             }
             call(&mut client, "DEL backlog")?;
             match call(&mut client, "SET next 1") {
