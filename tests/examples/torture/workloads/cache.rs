@@ -177,6 +177,8 @@ impl Workload for Cache {
     fn finish(mut self: Box<Self>) -> Result<Verdict, String> {
         self.writers.stop();
         self.read_hot_keys()?;
+        // Quicker than to have every key evicted.
+        self.stage.ask("FLUSHALL")?;
         for place in self.stage.serving() {
             self.make_room(place)?;
         }
