@@ -37,11 +37,11 @@ use std::sync::Arc;
 use std::thread;
 use std::time::Duration;
 
-use anyhow::{Context, ensure};
+use anyhow::{Context, anyhow, ensure};
 use crossbeam_channel::{Receiver, Sender, bounded};
 use tokio::sync::oneshot;
 
-use crate::dispatch::Shared;
+use crate::dispatch::{Shared, outcome, routing};
 use crate::raftstore::{self, LogHold};
 use repository::Repository;
 pub use task::Task;
@@ -93,6 +93,9 @@ pub async fn make_now(shared: &Arc<Shared>) -> anyhow::Result<String> {
         shared.config.load().backup.is_on(),
         "backups are off: start the nodes with backup-url"
     );
+    // An election is waited for, as by any command.
+    let caught_up = routing::catch_up(shared).await;
+    caught_up.map_err(|failure| anyhow!(outcome::text(&failure)))?;
     let (own, (done, made)) = (Arc::clone(shared), oneshot::channel());
     thread::Builder::new()
         .name("backup".into())
