@@ -333,7 +333,8 @@ const NETWORK: &[Directive] = &[
         "client-query-buffer-limit",
         "1gb",
         memory_of!(client_query_buffer_limit_bytes, MB, LONG_MAX),
-        "How much of a request that is not complete may be held for one client.",
+        "The most that is held of one client's requests: of an incomplete request, or of a pipeline that waits because the client \
+         reads no replies. Beyond it the client is closed.",
     )
     .run_time(),
     Directive::new(
@@ -342,7 +343,7 @@ const NETWORK: &[Directive] = &[
         Kind::Words { get: forms::get_output_limits, set: forms::set_output_limits, repeats: true },
         "For each class of clients a hard limit, a soft limit and seconds: a client is closed when replies beyond the hard \
          limit wait for it, or replies beyond the soft limit for so long; 0 is no limit. Class replica has no clients. \
-         Whatever the limits, nothing more is read from a client for which more than 256 KB wait.",
+         Whatever the limits, a client's next command waits while more than 256 KB wait for it.",
     )
     .run_time(),
     Directive::new(

@@ -14,6 +14,7 @@ use tokio_rustls::TlsStream;
 
 use super::permissions::until_outdated;
 use super::pipeline::Pipeline;
+use super::read_ahead::ReadAhead;
 use super::registered::Registered;
 use super::replica;
 use super::round::{Round, note_bytes};
@@ -62,6 +63,12 @@ impl Socket for TlsStream<TcpStream> {
     }
 }
 
+impl<S: Socket> Socket for ReadAhead<S> {
+    fn socket(&self) -> BorrowedFd<'_> {
+        self.inner().socket()
+    }
+}
+
 /// Serves a connection until either side closes it.
 pub(super) async fn serve<S: Socket>(client: Registered, stream: S) {
     let id = client.client().id;
@@ -73,7 +80,7 @@ pub(super) async fn serve<S: Socket>(client: Registered, stream: S) {
         Ok(End::ByClient | End::Idle) => {}
         Ok(End::ByServer) => {
             connection.session.subscriptions.end();
-            connection.linger().await;
+            linger(connection.stream.into_inner()).await;
         }
         Err(error) => tracing::debug!(client = id, "connection closed: {error}"),
     }
@@ -91,7 +98,7 @@ struct Connection<S> {
     shared: Arc<Shared>,
     settings: Followed,
     session: Session,
-    stream: S,
+    stream: ReadAhead<S>,
     pipeline: Pipeline,
     out: BytesMut,
     tally: Tally,
@@ -107,9 +114,9 @@ impl<S: Socket> Connection<S> {
         );
         Self {
             session: Session::new(Arc::clone(client.client()), &users, requirepass),
+            stream: ReadAhead::new(stream, Arc::clone(&shared), Arc::clone(client.client())),
             shared,
             settings,
-            stream,
             pipeline: Pipeline::new(Limits::default()),
             out: BytesMut::new(),
             tally: Tally::default(),
@@ -281,9 +288,12 @@ impl<S: Socket> Connection<S> {
             return Ok(());
         }
         let mut out = std::mem::take(&mut self.out);
+        // All of the buffer is held until its last byte is sent.
+        self.session.client.note_output_capacity(out.capacity());
         self.send(&out).await?;
         if out.capacity() > KEEP_BYTES {
             allocator::note_freed(out.capacity());
+            self.session.client.note_output_capacity(0);
         } else {
             out.clear();
             self.out = out;
@@ -299,6 +309,7 @@ impl<S: Socket> Connection<S> {
             true => limits.normal,
             false => limits.pubsub,
         };
+        self.stream.is_authenticated = self.session.authenticated;
         let mut sent = 0;
         let mut over_since = None;
         while sent < out.len() {
@@ -358,25 +369,25 @@ impl<S: Socket> Connection<S> {
         }
         Ok(())
     }
+}
 
-    /// See [`LINGER`].
-    async fn linger(&mut self) {
-        let drained = async {
-            self.stream.shutdown().await?;
-            let mut dropped = 0;
-            let mut buffer = BytesMut::with_capacity(KEEP_BYTES);
-            while dropped < LINGER_BYTES {
-                buffer.clear();
-                match self.stream.read_buf(&mut buffer).await? {
-                    0 => break,
-                    read => dropped += read,
-                }
+/// See [`LINGER`].
+async fn linger(mut stream: impl Socket) {
+    let drained = async {
+        stream.shutdown().await?;
+        let mut dropped = 0;
+        let mut buffer = BytesMut::with_capacity(KEEP_BYTES);
+        while dropped < LINGER_BYTES {
+            buffer.clear();
+            match stream.read_buf(&mut buffer).await? {
+                0 => break,
+                read => dropped += read,
             }
-            io::Result::Ok(())
-        };
-        // However it ends, the connection is gone now.
-        let _ = tokio::time::timeout(LINGER, drained).await;
-    }
+        }
+        io::Result::Ok(())
+    };
+    // However it ends, the connection is gone now.
+    let _ = tokio::time::timeout(LINGER, drained).await;
 }
 
 fn killed() -> io::Error {

@@ -5,7 +5,7 @@
 //!
 //! The life of a round ([`connection`]): everything that has arrived is parsed in place; leading reads run at once under the
 //! leader's lease; from the first write on, consecutive data commands travel as one segment; then one write sends all
-//! replies.
+//! replies. While that write waits, the connection goes on reading (`read_ahead`).
 
 mod blocking;
 pub mod connection;
@@ -17,6 +17,7 @@ mod paused;
 mod permissions;
 mod pipeline;
 mod publish;
+mod read_ahead;
 mod registered;
 mod replica;
 mod replies;

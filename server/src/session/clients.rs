@@ -101,6 +101,9 @@ pub struct Client {
     last_active_ms: AtomicU64,
     query_bytes: AtomicUsize,
     query_capacity: AtomicUsize,
+    /// Received while replies wait, and not in the query buffer yet; and the memory for that.
+    backlog_bytes: AtomicUsize,
+    backlog_capacity: AtomicUsize,
     arguments_bytes: AtomicUsize,
     output_bytes: AtomicUsize,
     /// Lines that wait for a monitor, besides.
@@ -201,6 +204,8 @@ impl Client {
             last_active_ms: AtomicU64::new(0),
             query_bytes: AtomicUsize::new(0),
             query_capacity: AtomicUsize::new(0),
+            backlog_bytes: AtomicUsize::new(0),
+            backlog_capacity: AtomicUsize::new(0),
             arguments_bytes: AtomicUsize::new(0),
             output_bytes: AtomicUsize::new(0),
             lines_bytes: AtomicUsize::new(0),
@@ -308,6 +313,12 @@ impl Client {
             .store(arguments_bytes, Ordering::Relaxed);
     }
 
+    /// Notes the bytes that were received while replies wait, and their memory. They count as part of the query buffer.
+    pub fn note_backlog(&self, bytes: usize, capacity: usize) {
+        self.backlog_capacity.store(capacity, Ordering::Relaxed);
+        self.backlog_bytes.store(bytes, Ordering::Relaxed);
+    }
+
     /// Notes the commands that wait for EXEC.
     pub fn note_queue(&self, queue: Option<&Queue>) {
         let queued = queue.map_or(NO_QUEUE, Queue::len);
@@ -342,10 +353,11 @@ impl Client {
     /// Memory of its buffers.
     pub fn buffers(&self) -> Buffers {
         let load = |bytes: &AtomicUsize| bytes.load(Ordering::Relaxed);
-        let query = load(&self.query_bytes);
+        let query = load(&self.query_bytes) + load(&self.backlog_bytes);
+        let capacity = load(&self.query_capacity) + load(&self.backlog_capacity);
         Buffers {
             query,
-            query_free: load(&self.query_capacity).saturating_sub(query),
+            query_free: capacity.saturating_sub(query),
             arguments: load(&self.arguments_bytes),
             output: load(&self.output_bytes)
                 + load(&self.lines_bytes)
@@ -371,6 +383,7 @@ impl Client {
             + self.watch_bytes.load(Ordering::Relaxed)
             + self.prefixes_bytes.load(Ordering::Relaxed)
             + buffers.output_room
+            + self.mailbox.waiting_bytes()
             + self.lines_bytes.load(Ordering::Relaxed)
     }
 

@@ -19,6 +19,7 @@ mod lost_disk;
 mod membership;
 mod metrics;
 mod moving;
+mod pipelines;
 mod pubsub;
 mod random_scripts;
 mod rdb;

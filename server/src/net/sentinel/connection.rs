@@ -14,6 +14,7 @@ use super::{Event, Sentinel, commands};
 use crate::commands::error::CommandError;
 use crate::dispatch::users;
 use crate::net::pipeline::Pipeline;
+use crate::net::read_ahead::ReadAhead;
 use crate::net::registered::Registered;
 use crate::session::{ReplyMode, Session};
 
@@ -34,10 +35,11 @@ pub(super) async fn serve(
     );
     session.is_sentinel = true;
     session.client.listens.store(true, Ordering::Relaxed);
+    let (shared, own) = (Arc::clone(&sentinel.shared), Arc::clone(client.client()));
     let mut connection = Connection {
         sentinel,
         session,
-        stream: Box::new(stream),
+        stream: ReadAhead::new(Box::new(stream), shared, own),
         pipeline: Pipeline::new(Limits::default()),
         out: BytesMut::new(),
         subscriptions: Subscriptions::default(),
@@ -55,7 +57,7 @@ impl<S: AsyncRead + AsyncWrite + Unpin + Send + Sync> Stream for S {}
 pub(super) struct Connection {
     pub(super) sentinel: Arc<Sentinel>,
     pub(super) session: Session,
-    stream: Box<dyn Stream>,
+    stream: ReadAhead<Box<dyn Stream>>,
     pipeline: Pipeline,
     pub(super) out: BytesMut,
     pub(super) subscriptions: Subscriptions,
@@ -83,6 +85,7 @@ impl Connection {
                     Err(RecvError::Closed) => return Ok(()),
                 },
             }
+            self.stream.is_authenticated = self.session.authenticated;
             tokio::select! {
                 _ = client.until_killed() => return Ok(()),
                 written = self.stream.write_all(&self.out) => written?,

@@ -1,0 +1,141 @@
+//! Clients that send a whole pipeline before they read a reply.
+
+use std::fs;
+use std::net::Shutdown;
+
+use bytes::BytesMut;
+use resp::encode_command;
+use tests::process::{Authority, Client, Server, free_port, until};
+
+/// Requests of [`echoes`]: with [`VALUE_BYTES`], more than the sockets of both sides hold.
+const ECHOES: usize = 640;
+const VALUE_BYTES: usize = 100_000;
+
+fn value(number: usize) -> String {
+    number.to_string() + &"v".repeat(VALUE_BYTES)
+}
+
+fn echoes() -> BytesMut {
+    let mut pipeline = BytesMut::new();
+    for number in 0..ECHOES {
+        encode_command(&["ECHO", &value(number)], &mut pipeline);
+    }
+    pipeline
+}
+
+fn expect_echoes(client: &mut Client) {
+    for number in 0..ECHOES {
+        let reply = client.reply().expect("a reply");
+        assert!(reply.as_str() == Some(&value(number)), "reply {number}");
+    }
+}
+
+/// A number in a client's line of CLIENT LIST.
+fn listed(judge: &mut Client, id: &str, name: &str) -> usize {
+    let line = judge.text(&["CLIENT", "LIST", "ID", id]);
+    let mut fields = line.split_ascii_whitespace();
+    let value = fields.find_map(|field| field.strip_prefix(name)?.strip_prefix('='));
+    value.expect("a field").parse().expect("a number")
+}
+
+#[test]
+fn waiting_requests_are_counted_and_all_are_answered() {
+    let dir = tempfile::tempdir().expect("a directory");
+    let server = Server::start(dir.path(), &[]);
+    let (mut judge, mut client) = (server.client(), server.client());
+    let (id, pipeline) = (client.text(&["CLIENT", "ID"]), echoes());
+    client.send(&pipeline).expect("the server reads on");
+    until("the requests are counted", || {
+        (listed(&mut judge, &id, "qbuf") > pipeline.len() / 2).then_some(())
+    });
+    assert!(listed(&mut judge, &id, "tot-mem") > pipeline.len() / 2);
+    assert!(listed(&mut judge, &id, "omem") < 1 << 20);
+    expect_echoes(&mut client);
+    until("the memory is given back", || {
+        (listed(&mut judge, &id, "tot-mem") < 1 << 20).then_some(())
+    });
+    assert_eq!(client.text(&["PING"]), "PONG");
+}
+
+#[test]
+fn a_client_that_closes_its_sending_half_gets_all_replies() {
+    let dir = tempfile::tempdir().expect("a directory");
+    let server = Server::start(dir.path(), &[]);
+    let mut client = server.client();
+    client.send(&echoes()).expect("the server reads on");
+    client.stream().shutdown(Shutdown::Write).expect("open");
+    expect_echoes(&mut client);
+    let end = client.reply().expect_err("the end");
+    assert_eq!(end.kind(), std::io::ErrorKind::UnexpectedEof);
+}
+
+#[test]
+fn the_tls_port_and_the_sentinel_port_read_on_too() {
+    let dir = tempfile::tempdir().expect("a directory");
+    let (authority, port) = (Authority::new(), free_port());
+    let mut words = authority.write(&dir.path().join("tls"), "node").options();
+    words.extend(["--tls-port".to_owned(), port.to_string()]);
+    let options: Vec<&str> = words.iter().map(String::as_str).collect();
+    let _server = Server::start(&dir.path().join("data"), &options);
+    let config = authority.client_of(&authority);
+    let mut client = Client::connect_tls(port, &config).expect("served");
+    client.send(&echoes()).expect("the server reads on");
+    expect_echoes(&mut client);
+
+    let port = free_port();
+    let options = ["--sentinel-port", &port.to_string()];
+    let _server = Server::start(&dir.path().join("plain"), &options);
+    let mut client = Client::connect(port).expect("served");
+    let mut pings = BytesMut::new();
+    (0..ECHOES).for_each(|number| encode_command(&["PING", &value(number)], &mut pings));
+    client.send(&pings).expect("the server reads on");
+    expect_echoes(&mut client);
+}
+
+#[test]
+fn a_subscriber_may_send_while_messages_wait_for_it() {
+    let dir = tempfile::tempdir().expect("a directory");
+    let unlimited = ["--client-output-buffer-limit", "pubsub", "0", "0", "0"];
+    let server = Server::start(dir.path(), &unlimited);
+    let (mut publisher, mut client) = (server.client(), server.client());
+    client.call(&["HELLO", "3"]).expect("a reply");
+    client.call(&["SUBSCRIBE", "news"]).expect("a reply");
+    // A blocked client gets its messages from another writer.
+    client.send(b"BLPOP jobs 0\r\n").expect("sent");
+    until("it is blocked", || {
+        (publisher.info("clients", "blocked_clients") == "1").then_some(())
+    });
+    let message = "m".repeat(16 << 20);
+    assert_eq!(publisher.text(&["PUBLISH", "news", &message]), "1");
+    client.send(&echoes()).expect("the server reads on");
+    assert_eq!(publisher.text(&["RPUSH", "jobs", "job"]), "1");
+    for last in [&message, "job"] {
+        let reply = client.reply().expect("a reply");
+        let found = reply.as_slice().and_then(|words| words.last()?.as_str());
+        assert!(found == Some(last));
+    }
+    expect_echoes(&mut client);
+}
+
+#[test]
+fn a_client_that_never_reads_is_closed_at_each_limit() {
+    let limits = [
+        ("--client-query-buffer-limit", "2mb", "client-query-buffer"),
+        ("--maxmemory-clients", "2mb", "maxmemory-clients"),
+    ];
+    for (option, limit, reason) in limits {
+        let dir = tempfile::tempdir().expect("a directory");
+        let log = dir.path().join("log");
+        let options = [option, limit, "--logfile", log.to_str().expect("UTF-8")];
+        let server = Server::start(&dir.path().join("data"), &options);
+        let (mut judge, mut client) = (server.client(), server.client());
+        let closed = format!("client {} at ", client.text(&["CLIENT", "ID"]));
+        client.send(&echoes()).expect_err("it is closed");
+        until("the log says why", || {
+            let log = fs::read_to_string(&log).expect("a log");
+            let says_why = |line: &str| line.contains(&closed) && line.contains(reason);
+            log.lines().any(says_why).then_some(())
+        });
+        assert_eq!(judge.text(&["CLIENT", "LIST"]).lines().count(), 1);
+    }
+}
