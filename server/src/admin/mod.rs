@@ -111,6 +111,7 @@ pub fn install_hooks(shared: &Arc<Shared>, limits: &SharedLimits, priority: &Sha
                 .change_unless_busy()
                 .map_err(|busy| busy.to_string())?;
             limit_memory(&mut dataset, settings);
+            machine.pressure().look(&dataset);
             drop(dataset);
             machine.pressure().rouse();
             Ok(())

@@ -23,6 +23,7 @@ use super::segment::needs_memory;
 use super::shared::Shared;
 use super::stats::Stats;
 use crate::config::kind::Choice;
+use crate::machine::batch;
 
 /// Between two looks while memory is full, or it is open whether keys may be deleted: a new leader has to decide before much is written.
 const INTERVAL: Duration = Duration::from_millis(10);
@@ -42,9 +43,20 @@ const WRITE_PATIENCE: Duration = Duration::from_secs(1);
 /// How often the log says that the operator has to agree.
 const ADVICE_INTERVAL: Duration = Duration::from_secs(3600);
 
-/// Whether memory is full and nothing may be deleted.
+/// Whether memory is full and nothing may be deleted. Only the leader's memory counts: it decides for what is forwarded to it too.
+#[inline]
 pub fn is_out_of_memory(shared: &Shared) -> bool {
-    shared.out_of_memory.load(Ordering::Relaxed)
+    shared.machine.pressure().is_full() && shared.router.leader() == Some(shared.store)
+}
+
+/// Whether a full leader refuses a forwarded request. Its Store then sends the commands, or transactions, one by one. That is also needed
+/// for scripts in a pipeline: a command before them may make room.
+pub fn is_refused_when_full(request: &Request) -> bool {
+    let has_several = match &request.transaction {
+        Some(transaction) => !transaction.next.is_empty(),
+        None => batch::iter(&request.commands).nth(1).is_some(),
+    };
+    needs_memory(request) || (has_several && runs_some(request))
 }
 
 /// Whether [`settle`] may have to wait.
@@ -72,8 +84,6 @@ pub async fn keep_room(shared: &Arc<Shared>) -> Infallible {
         let leads = shared.router.lease().is_valid();
         keeper.take_stand(shared, leads).await;
         if !leads {
-            // Another Store decides now, for what is forwarded to it too.
-            shared.out_of_memory.store(false, Ordering::Relaxed);
             shared.machine.pressure().give_up();
             keeper.exceeded = Exceeded::default();
         }
@@ -206,11 +216,6 @@ impl Evictor {
             return false;
         };
         self.exceeded.look(over, Instant::now(), &shared.stats);
-        let is_out = over && victims.is_empty();
-        shared.out_of_memory.store(is_out, Ordering::Relaxed);
-        if is_out {
-            shared.machine.pressure().give_up();
-        }
         if victims.is_empty() {
             return false;
         }
@@ -236,6 +241,8 @@ impl Evictor {
         let dataset = || shared.machine.dataset().try_read_for(LOCK_PATIENCE);
         let (over, spare) = {
             let dataset = dataset()?;
+            // Keys are also loaded without an entry.
+            shared.machine.pressure().look(&dataset);
             (dataset.bytes_to_evict(), dataset.spare_bytes())
         };
         if over == 0 {

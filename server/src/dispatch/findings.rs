@@ -1,7 +1,5 @@
 //! What is wrong, and what to do about it: for the status page, LATENCY DOCTOR and MEMORY DOCTOR.
 
-use std::sync::atomic::Ordering;
-
 use storage::proto::insight::{Finding, SlowCommand};
 
 use super::Shared;
@@ -171,7 +169,7 @@ fn of_replication(status: &Status) -> Vec<Finding> {
 /// Of this Store's memory.
 pub fn of_memory(shared: &Shared) -> Vec<Finding> {
     let mut found = Vec::new();
-    if shared.out_of_memory.load(Ordering::Relaxed) {
+    if super::eviction::is_out_of_memory(shared) {
         found.push(finding(
             "Memory is full and no key may be evicted, so writes are refused.",
             "Raise maxmemory, or choose another maxmemory-policy.",

@@ -90,7 +90,7 @@ fn run_data(shared: &Arc<Shared>, request: Request, reply: ForwardReply) {
         reads_only(&request)
     };
     match reads_only {
-        Ok(_) if is_out_of_memory(shared) && needs_memory(&request) => {
+        Ok(_) if is_out_of_memory(shared) && eviction::is_refused_when_full(&request) => {
             reply(Err(ForwardError::OutOfMemory));
         }
         Ok(_) if shared.router.is_low_on_disk() && needs_memory(&request) => {

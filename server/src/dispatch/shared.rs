@@ -102,8 +102,6 @@ pub struct Shared {
     pub long_writes: LongWrites,
     /// Scripts that may share an entry.
     pub known_scripts: script::Known,
-    /// Whether memory is full and nothing may be deleted. See [`super::eviction`].
-    pub out_of_memory: AtomicBool,
     /// RDB files that were written.
     pub saves: Arc<Saves>,
     /// How backups are doing.
@@ -184,7 +182,6 @@ impl Shared {
             started: Instant::now(),
             run_id: parts.run_id,
             active_expire: parts.active_expire,
-            out_of_memory: AtomicBool::new(false),
             lazy_expiry: Arc::default(),
             saves: Arc::default(),
             backups: Backups::default(),

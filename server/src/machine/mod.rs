@@ -496,8 +496,14 @@ impl Execution<'_, '_> {
         for request in &requests[current.min(requests.len())..] {
             self.respond(request);
         }
-        self.answers.leave();
+        self.send_answers();
         Ok(())
+    }
+
+    fn send_answers(&mut self) {
+        // First: a client that hears of its deletion may write at once, and must find the room.
+        self.machine.pressure.look(self.txn.dataset());
+        self.answers.leave();
     }
 
     fn execute(
@@ -528,7 +534,7 @@ impl Execution<'_, '_> {
         }
         if self.executed >= COMMANDS_PER_ANSWER {
             self.executed = 0;
-            self.answers.leave();
+            self.send_answers();
         }
         Ok(())
     }

@@ -1,5 +1,8 @@
 //! How far a cache exceeds its memory limit, as seen by the thread that executes an entry. Eviction starts as soon as the limit is
-//! exceeded, and writers wait when eviction lags behind.
+//! exceeded, and writers wait when eviction lags behind. Memory is *full* when no key may be evicted.
+//!
+//! It is derived from the Region's memory before an entry's answers leave, on every replica. So it is never older than a reply, and a new
+//! leader knows it from its first entry on.
 
 use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
 
@@ -13,6 +16,7 @@ const HIGH_PARTS: u64 = 64;
 #[derive(Default)]
 pub struct Pressure {
     over_bytes: AtomicU64,
+    is_full: AtomicBool,
     /// For a look that costs nothing.
     is_high: AtomicBool,
     high: watch::Sender<bool>,
@@ -20,7 +24,7 @@ pub struct Pressure {
 }
 
 impl Pressure {
-    /// An entry was executed.
+    /// To be called under the lock, when the data, the limit or the policy may have changed.
     pub fn look(&self, dataset: &Dataset) {
         let over = dataset.bytes_to_evict();
         if over == 0 && self.over_bytes.load(Ordering::Relaxed) == 0 {
@@ -29,9 +33,11 @@ impl Pressure {
         if self.over_bytes.swap(over, Ordering::Relaxed) == 0 {
             self.risen.notify_one();
         }
+        let is_full = over > 0 && !dataset.has_evictable_keys();
+        self.is_full.store(is_full, Ordering::Relaxed);
         let was_high = self.is_high.load(Ordering::Relaxed);
         let bound = dataset.maxmemory() / HIGH_PARTS;
-        let is_high = over > if was_high { bound / 2 } else { bound };
+        let is_high = !is_full && over > if was_high { bound / 2 } else { bound };
         if is_high != was_high {
             self.set_high(is_high);
         }
@@ -47,6 +53,12 @@ impl Pressure {
         self.risen.notified().await;
     }
 
+    /// Whether the limit is exceeded and no key may be evicted.
+    #[inline]
+    pub fn is_full(&self) -> bool {
+        self.is_full.load(Ordering::Relaxed)
+    }
+
     /// Whether writers are to wait.
     #[inline]
     pub fn is_high(&self) -> bool {
@@ -59,7 +71,7 @@ impl Pressure {
         let _ = self.high.subscribe().wait_for(|high| !high).await;
     }
 
-    /// Nothing can be deleted: nobody waits for it.
+    /// This Store evicts nothing for now: nobody waits for it.
     pub fn give_up(&self) {
         if self.is_high() {
             self.set_high(false);

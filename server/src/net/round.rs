@@ -19,6 +19,7 @@ use super::tally::Tally;
 use crate::commands::args::Args;
 use crate::commands::error::{CommandError, CommandResult};
 use crate::commands::spec::{DataCommand, Group};
+use crate::dispatch::eviction::is_out_of_memory;
 use crate::dispatch::outcome::Failure;
 use crate::dispatch::pause::Mode;
 use crate::dispatch::reader::{self, OnDisk, Reader};
@@ -539,6 +540,8 @@ impl<'c> Round<'c> {
             alone |= next.call().runs_script()
                 && at > from
                 && (names_change || !self.is_quick(shared, &next));
+            // A command before it may make the room that it needs.
+            alone |= at > from && next.call().runs_script() && is_out_of_memory(shared);
             // Behind a stale read, the users may not be current.
             alone |= at > from
                 && matches!(self.session.reads(), Reads::Stale(_))

@@ -246,6 +246,15 @@ impl Dataset {
         }
     }
 
+    /// Whether the policy allows any key in memory to be deleted. An expired key counts: its removal makes room too.
+    pub fn has_evictable_keys(&self) -> bool {
+        let mut databases = self.databases.iter();
+        match self.eviction.policy.is_volatile() {
+            true => databases.any(|database| database.expiry.keys() > 0),
+            false => databases.any(|database| database.resident > 0),
+        }
+    }
+
     /// Bytes that are freed besides, so that the next write does not need a deletion.
     pub fn spare_bytes(&self) -> u64 {
         self.maxmemory_bytes / SPARE_PARTS

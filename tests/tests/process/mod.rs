@@ -9,6 +9,7 @@ mod cluster;
 mod cold;
 mod dialects;
 mod encodings;
+mod full_cache;
 mod hangup;
 mod import;
 mod insight;

@@ -1,0 +1,88 @@
+//! A cache that is full and may evict nothing: a write finds the room that was made just before it.
+
+use bytes::BytesMut;
+use resp::{Frame, encode_command};
+use tests::process::{Client, Cluster, Server, until};
+
+const OPTIONS: [&str; 4] = ["--maxmemory", "4mb", "--maxmemory-policy", "volatile-lru"];
+
+const WRITE: &[&str] = &["SET", "next", "1"];
+const SCRIPT: &[&str] = &["EVAL", "return redis.call('SET', 'next', 1)", "0"];
+
+/// Commands after which there is room, or something to evict.
+const WAYS_TO_MAKE_ROOM: [&[&str]; 6] = [
+    &["DEL", "backlog"],
+    &["UNLINK", "backlog"],
+    &["FLUSHALL"],
+    &["LPOP", "backlog", "3"],
+    &["PEXPIRE", "backlog", "1"],
+    &["EXPIRE", "backlog", "1000"],
+];
+
+fn is_oom(reply: &Frame) -> bool {
+    reply.is_error() && reply.as_str().is_some_and(|text| text.starts_with("OOM"))
+}
+
+/// Sends the commands at once; the reply to the last one.
+fn pipeline(client: &mut Client, commands: &[&[&str]]) -> Frame {
+    let mut bytes = BytesMut::new();
+    for command in commands {
+        encode_command(command, &mut bytes);
+    }
+    client.send(&bytes).expect("sent");
+    let mut replies: Vec<_> = commands.iter().map(|_| client.reply()).collect();
+    replies.pop().expect("a command").expect("a reply")
+}
+
+fn fill(client: &mut Client) {
+    client.text(&["DEL", "backlog"]);
+    let element = "x".repeat(500_000);
+    until("memory is full", || {
+        is_oom(&pipeline(client, &[&["RPUSH", "backlog", &element]])).then_some(())
+    });
+    for write in [WRITE, SCRIPT] {
+        assert!(is_oom(&pipeline(client, &[write])), "{write:?}");
+    }
+}
+
+fn check_all_ways(client: &mut Client) {
+    let expect_ok = |reply: Frame, way: &[&str]| assert_eq!(reply.as_str(), Some("OK"), "{way:?}");
+    for way in WAYS_TO_MAKE_ROOM {
+        fill(client);
+        assert!(!pipeline(client, &[way]).is_error());
+        expect_ok(pipeline(client, &[WRITE]), way);
+    }
+    let delete = WAYS_TO_MAKE_ROOM[0];
+    for write in [WRITE, SCRIPT] {
+        fill(client);
+        expect_ok(pipeline(client, &[delete, write]), write);
+        fill(client);
+        let (multi, exec): (&[&str], &[&str]) = (&["MULTI"], &["EXEC"]);
+        let replies = pipeline(client, &[multi, delete, exec, multi, write, exec]);
+        expect_ok(replies.as_slice().expect("an array")[0].clone(), write);
+    }
+}
+
+#[test]
+fn a_write_finds_the_room_that_was_just_made() {
+    let dir = tempfile::tempdir().expect("a directory");
+    let server = Server::start(dir.path(), &OPTIONS);
+    let mut client = server.client();
+    check_all_ways(&mut client);
+    fill(&mut client);
+    let raise: &[&str] = &["CONFIG", "SET", "maxmemory", "8mb"];
+    assert_eq!(pipeline(&mut client, &[raise, WRITE]).as_str(), Some("OK"));
+}
+
+#[test]
+fn so_it_does_through_a_follower_and_under_a_new_leader() {
+    let mut cluster = Cluster::start(&OPTIONS);
+    let leader = cluster.leader(None);
+    let mut client = cluster.nodes[(leader + 1) % 3].client();
+    check_all_ways(&mut client);
+    fill(&mut client);
+    cluster.nodes[leader].kill();
+    cluster.leader(Some(leader));
+    let delete = WAYS_TO_MAKE_ROOM[0];
+    assert_eq!(pipeline(&mut client, &[delete, WRITE]).as_str(), Some("OK"));
+}
