@@ -16,7 +16,7 @@
 //! | 4 | scripts and users know of SLOWLOG, LATENCY, HOTKEYS and their kin; XREAD `+` and HSCAN NOVALUES in scripts; `hll-sparse-max-bytes`; uploads; SORT of sets in scripts; SETBIT that changes nothing; REPLICAOF; no writes in a script after OBJECT IDLETIME and its kin |
 //! | 5 | entries go through large sets and hashes, and draw from sorted sets, alike on all replicas |
 //! | 6 | a request may tell when its deliveries of stream entries began |
-//! | 7 | blocked clients are served between the commands of a pipeline; an entry tells how much work its scripts may do, and commands count; the global `server` in scripts |
+//! | 7 | blocked clients are served between the commands of a pipeline; an entry tells how much work its scripts may do, and commands count; the global `server` in scripts; transactions pin watched keys |
 
 use std::fmt;
 
@@ -86,6 +86,9 @@ pub const COMMON_ORDER: Level = Level(5);
 
 /// From here on requests may have [`crate::proto::command::Request::began_ms`].
 pub const EARLY_DELIVERIES: Level = Level(6);
+
+/// From here on a transaction that recent changes cannot decide pins its watched keys, and checkpoints hold the pins.
+pub const PINS: Level = Level(7);
 
 /// From here on an entry tells how much work its scripts may do, and the work of their commands counts.
 pub const SCRIPT_WORK: Level = Level(7);

@@ -19,7 +19,7 @@ use crate::commands::args::Args;
 use crate::commands::error::{CommandError, CommandResult};
 use crate::commands::spec::{Flags, Group, Keys};
 use crate::dispatch::segment::Segment;
-use crate::dispatch::{AdminCall, AdminCommand, AdminFuture, routing, transaction};
+use crate::dispatch::{AdminCall, AdminCommand, AdminFuture, routing, transaction, watch};
 use crate::machine::batch;
 use crate::outbound::Outbound;
 use crate::session::Reads;
@@ -163,9 +163,7 @@ impl Migration {
             batch::push(&mut commands, &[b"DUMP", &key.name]);
             batch::push(&mut commands, &[b"PTTL", &key.name]);
         }
-        let replies = execute(call, commands, Transaction::default())
-            .await?
-            .unwrap_or_default();
+        let replies = execute(call, commands, None).await?.unwrap_or_default();
         for (key, replies) in self.keys.iter_mut().zip(replies.chunks(2)) {
             key.value = match replies {
                 [Frame::Bulk(payload), Frame::Integer(-1)] => Some((payload.clone(), 0)),
@@ -240,15 +238,7 @@ impl Migration {
         if commands.is_empty() {
             return Ok(true);
         }
-        let Some(index) = call.shared.machine.dataset().read().unchanged_up_to(watch) else {
-            return Ok(false);
-        };
-        let guard = Transaction {
-            unchanged_up_to: index.get(),
-            watched: watch.keys(),
-            ..Transaction::default()
-        };
-        Ok(execute(call, commands, guard).await?.is_some())
+        Ok(execute(call, commands, Some(watch)).await?.is_some())
     }
 }
 
@@ -256,14 +246,14 @@ impl Migration {
 async fn execute(
     call: &AdminCall,
     commands: BytesMut,
-    transaction: Transaction,
+    watch: Option<&Watch>,
 ) -> CommandResult<Option<Vec<Frame>>> {
-    let reads_only = transaction.watched.is_empty();
+    let reads_only = watch.is_none();
     let request = Request {
         db: call.db.get().into(),
         commands: commands.freeze(),
         takes_long: true,
-        transaction: Some(transaction),
+        transaction: Some(Transaction::default()),
         ..Request::default()
     };
     let segment = Segment {
@@ -271,14 +261,16 @@ async fn execute(
         commands: 1,
         reads_only,
     };
+    let response = match watch {
+        Some(watch) => watch::run_if_unchanged(&call.shared, segment, watch, Reads::Leader).await?,
+        None => Some(routing::run(&call.shared, &segment, Reads::Leader).await?),
+    };
+    let Some(response) = response else {
+        return Ok(None);
+    };
     let mut decoder = FrameDecoder::new();
-    decoder.push(
-        &routing::run(&call.shared, &segment, Reads::Leader)
-            .await?
-            .replies,
-    );
+    decoder.push(&response.replies);
     let replies = match decoder.next_frame() {
-        Ok(Some(Frame::NullArray)) => return Ok(None),
         Ok(Some(Frame::Array(replies))) => replies,
         Ok(Some(error @ Frame::Error(_))) => vec![error],
         _ => return Err(CommandError::reply("ERR a value is too large to be moved")),

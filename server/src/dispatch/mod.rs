@@ -77,6 +77,7 @@ pub mod stats;
 pub mod transaction;
 pub mod upload;
 pub mod users;
+pub mod watch;
 
 pub use handlers::{
     AdminCall, AdminCommand, AdminFuture, AdminHandler, SessionCommand, SessionHandler,

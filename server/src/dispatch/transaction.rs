@@ -1,12 +1,12 @@
 //! MULTI, EXEC and WATCH, as far as they concern data.
 //!
 //! The session queues the commands between MULTI and EXEC. EXEC combines the data commands into one request. The request is executed as one
-//! step ([`crate::machine::transaction`]), or read under one lock if no command writes. `storage::dataset::watch` explains WATCH.
+//! step ([`crate::machine::transaction`]), or read under one lock if no command writes. [`super::watch`] explains WATCH.
 
-use bytes::{Bytes, BytesMut};
+use bytes::BytesMut;
 use prost::Message;
 use resp::Writer;
-use storage::dataset::{Dataset, Watch};
+use storage::dataset::Dataset;
 use storage::ids::LogIndex;
 use storage::level::{Level, TRANSACTIONS};
 use storage::proto::command::{Request, Selected, Transaction, WatchedKey};
@@ -91,69 +91,17 @@ pub async fn come_into_force(shared: &Shared, level: Level, what: &str) -> Resul
     ))))
 }
 
-/// Watches keys of the session's database: EXEC will do nothing if one of them changes from now on.
-pub async fn watch(shared: &Shared, session: &mut Session, keys: &[&[u8]]) -> Result<(), Failure> {
-    let db = session.db.get().into();
-    let watched = keys.iter().map(|key| WatchedKey {
-        db,
-        key: Bytes::copy_from_slice(key),
-        ..WatchedKey::default()
-    });
-    let asked = Transaction {
-        watched: watched.collect(),
-        begins: true,
-        ..Transaction::default()
-    };
-    let segment = Segment {
-        request: Request {
-            db,
-            transaction: Some(asked),
-            ..Request::default()
-        },
-        commands: 1,
-        reads_only: true,
-    };
-    // The leader looks: its memory is what the client's reads will see.
-    let told = routing::run(shared, &segment, Reads::Leader).await?.replies;
-    let told = Transaction::decode(told).map_err(|error| {
-        Failure::Refused(Refusal::Remote(format!("the leader's answer: {error}")))
-    })?;
-    shared.machine.dataset().read().watch(
-        told.watched,
-        LogIndex(told.unchanged_up_to),
-        &mut session.watch,
-    );
-    Ok(())
-}
-
-/// What EXEC sends wherever data is: the queue's data commands as one step.
-pub enum Plan {
-    /// A watched key has changed: nothing is executed.
-    Off,
-    /// Nothing of it needs data.
-    NoData,
-    /// The reply is EXEC's, of these commands alone.
-    Data(Box<Segment>),
-}
-
-/// Plans the execution of a session's queue. If it is all data, and watches nothing, `follow` may add the next whole transaction of the
-/// connection to it, and answers the number of its commands.
+/// The data commands of a session's queue as one step, whose reply is EXEC's of these commands alone. `None` if nothing needs data. If the
+/// queue is all data, and nothing is watched, `follow` may add the next whole transaction of the connection, and answers the number of its
+/// commands.
 pub fn plan(
     shared: &Shared,
     session: &Session,
     queue: &Queue,
-    watch: Option<Watch>,
+    is_watching: bool,
     mut follow: impl FnMut(&mut Builder) -> Option<usize>,
-) -> Plan {
+) -> Option<Segment> {
     let mut transaction = Transaction::default();
-    if let Some(watch) = &watch {
-        let unchanged = shared.machine.dataset().read().unchanged_up_to(watch);
-        let Some(index) = unchanged else {
-            return Plan::Off;
-        };
-        transaction.unchanged_up_to = index.get();
-        transaction.watched = watch.keys();
-    }
     let mut builder = Builder::on(shared, queue.len());
     let mut commands = 0;
     for queued in queue.iter().filter(|queued| queued.denial.is_none()) {
@@ -171,10 +119,10 @@ pub fn plan(
             _ => {}
         }
     }
-    if commands == 0 && watch.is_none() {
-        return Plan::NoData;
+    if commands == 0 && !is_watching {
+        return None;
     }
-    if commands as usize == queue.len() && watch.is_none() {
+    if commands as usize == queue.len() && !is_watching {
         while let Some(more) = follow(&mut builder) {
             transaction.next.push(commands);
             commands += more as u32;
@@ -185,7 +133,7 @@ pub fn plan(
     segment.request.needs_level = segment.request.needs_level.max(TRANSACTIONS.0);
     // One reply: it is refused, or its outcome unknown, as a whole.
     segment.commands = 1;
-    Plan::Data(Box::new(segment))
+    Some(segment)
 }
 
 /// Refuses a transaction that needs what there is none of.

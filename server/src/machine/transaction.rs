@@ -3,7 +3,6 @@
 use std::cell::Cell;
 
 use resp::Writer;
-use storage::dataset::Txn;
 use storage::ids::LogIndex;
 use storage::proto::command::{Request, Transaction};
 
@@ -50,13 +49,6 @@ pub fn run<T>(
     Ok(())
 }
 
-/// Whether a key that the transaction watches may have changed. Alike on all replicas.
-fn is_off(txn: &Txn<'_>, transaction: &Transaction) -> bool {
-    let since = LogIndex(transaction.unchanged_up_to);
-    txn.dataset()
-        .may_have_changed(&transaction.watched, since, txn.now_ms())
-}
-
 impl Execution<'_, '_> {
     /// Executes a transaction; its reply is that of EXEC.
     pub(super) fn transaction(
@@ -65,7 +57,8 @@ impl Execution<'_, '_> {
         transaction: &Transaction,
     ) -> storage::Result<()> {
         let mut out = Writer::new(&mut self.replies, protocol(request.protocol));
-        if is_off(&self.txn, transaction) {
+        let since = LogIndex(transaction.unchanged_up_to);
+        if !self.txn.decide_watch(&transaction.watched, since) {
             out.null_array();
             return Ok(());
         }

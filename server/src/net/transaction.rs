@@ -15,8 +15,8 @@ use crate::dispatch::eviction::is_out_of_memory;
 use crate::dispatch::outcome::Failure;
 use crate::dispatch::registry::{Entry, Runs};
 use crate::dispatch::segment::Builder;
-use crate::dispatch::transaction::{self, Plan, Verb};
-use crate::dispatch::{Shared, outcome, routing, users};
+use crate::dispatch::transaction::{self, Verb};
+use crate::dispatch::{Shared, outcome, routing, users, watch};
 use crate::insight::{Batch, BatchKind};
 use crate::session::{Multi, Queue, ReplyMode};
 
@@ -184,7 +184,7 @@ impl Round<'_> {
         }
         let watched = async {
             come_into_force(self.shared).await?;
-            transaction::watch(self.shared, self.session, keys).await
+            watch::begin(self.shared, self.session, keys).await
         };
         watched
             .await
@@ -232,11 +232,6 @@ impl Round<'_> {
             Sent::Refused(error) => return Err(error),
             Sent::Answered(replies, batch) => (replies, batch),
         };
-        if replies.starts_with(b"_") || replies.starts_with(b"*-") {
-            // Null: a watched key has changed.
-            self.out.extend_from_slice(&replies);
-            return Ok(());
-        }
         // Nothing that follows changes data, and CLIENT PAUSE waits for those who do.
         self.session.client.note_writing(false);
         let mut replies = replies::iter(&replies);
@@ -265,21 +260,26 @@ impl Round<'_> {
             others.push(other);
             others.last().map(Vec::len)
         };
-        let segment = match transaction::plan(self.shared, self.session, queue, watch, follow) {
-            Plan::Off => return Sent::Off,
-            Plan::NoData => return Sent::Answered(Bytes::new(), self.tally.lap(BatchKind::Other)),
-            Plan::Data(segment) => segment,
+        let (shared, reads) = (self.shared, self.session.reads());
+        let planned = transaction::plan(shared, self.session, queue, watch.is_some(), follow);
+        let Some(segment) = planned else {
+            return Sent::Answered(Bytes::new(), self.tally.lap(BatchKind::Other));
         };
         if let Err(error) = transaction::check_room(self.shared, &segment) {
             let text = format!("EXECABORT Transaction discarded because of: {error}");
             return Sent::Refused(CommandError::reply(text));
         }
-        match routing::run(self.shared, &segment, self.session.reads()).await {
-            Ok(response) => Sent::Answered(
-                response.replies,
-                self.tally
-                    .lap_of_segment(segment.reads_only, response.times),
-            ),
+        let reads_only = segment.reads_only;
+        let ran = match &watch {
+            Some(watch) => watch::run_if_unchanged(shared, segment, watch, reads).await,
+            None => routing::run(shared, &segment, reads).await.map(Some),
+        };
+        match ran {
+            Ok(Some(response)) => {
+                let batch = self.tally.lap_of_segment(reads_only, response.times);
+                Sent::Answered(response.replies, batch)
+            }
+            Ok(None) => Sent::Off,
             Err(failure) => Sent::Failed(failure),
         }
     }

@@ -213,8 +213,15 @@ fn what_ends_a_watch() {
 fn a_watched_key_that_expires_has_changed() {
     let node = Node::start(&[]);
     let mut client = node.connect();
-    client.text("SET k 1 PX 60");
-    assert_eq!(client.text("WATCH k"), "OK");
+    crate::common::until("the key is watched before it expires", || {
+        let steps = [
+            ("UNWATCH", "OK"),
+            ("SET k 1 PX 200", "OK"),
+            ("WATCH k", "OK"),
+        ];
+        converse(&mut client, &steps);
+        (client.text("EXISTS k") == "1").then_some(())
+    });
     crate::common::until("the key expires", || {
         (client.text("EXISTS k") == "0").then_some(())
     });

@@ -34,7 +34,7 @@
 //! | commands without the lock | `excerpt` (reads), `rehearsal` (writes), `patterns` (SORT), `prepared` (RESTORE), `offers`, `large_slots` |
 //! | limits of memory | `evict`, `headroom` |
 //! | commands | `view` (reads), `txn` (writes), `object`, `warm` (prefetching), `programs` (scripts), `users`, `primary` (REPLICAOF) |
-//! | observers | `watch`, `changed`, `touches`, `check` (digests), `stats` |
+//! | observers | `watch`, `pins`, `changed`, `touches`, `check` (digests), `stats` |
 
 mod access;
 mod changed;
@@ -62,6 +62,7 @@ mod object;
 mod offers;
 mod part;
 mod patterns;
+mod pins;
 mod position;
 mod prepared;
 mod primary;
@@ -200,6 +201,7 @@ pub struct Dataset {
     /// Kept while clients are blocked.
     touches: Option<Touches>,
     recent: watch::RecentChanges,
+    pins: pins::Pins,
     programs: programs::Programs,
     users: StoredUsers,
     has_new_users: bool,
@@ -288,6 +290,7 @@ impl Dataset {
             changes: None,
             touches: None,
             recent: watch::RecentChanges::default(),
+            pins: pins::Pins::default(),
             programs: programs::Programs::default(),
             users: StoredUsers::default(),
             has_new_users: false,
@@ -366,6 +369,7 @@ impl Dataset {
         if !self.uploads.is_empty() {
             self.bury_abandoned_uploads();
         }
+        self.pins.expire(self.applied.now_ms);
         Txn::new(self, seed)
     }
 

@@ -6,6 +6,7 @@
 //! | `r` | Primary; absent without REPLICAOF |
 //! | `n` db:u8 chunk:u8 | keys per slot of 128 slots; absent when all are 0 |
 //! | `w` | the newest changes, so that all replicas decide alike whether a watched key has changed; from level 2 on |
+//! | `k` | pins of watched keys: their end, then fingerprint and entry of each; from level 7 on, absent without any |
 //! | `s` digest:20 | a script: which of those that may go it is, from 1 on, or 0; the source |
 //! | `l` name | a library of functions: its source |
 //! | `u` | the users: version:u64, then their table; absent until the first change |
@@ -18,6 +19,7 @@ use prost::Message;
 use super::Dataset;
 use super::cleanup;
 use super::database::Database;
+use super::pins::Pins;
 use super::programs::{LIBRARY, SCRIPT};
 use super::record::{PhysicalDb, put_varint, take_varint};
 use super::uploads;
@@ -33,6 +35,7 @@ const HALF: usize = DB_COUNT as usize;
 const FORMAT: u8 = 1;
 const STATE: &[u8] = b"d";
 const COUNTS: u8 = b'n';
+const PINS: &[u8] = b"k";
 const UPLOADS: &[u8] = b"p";
 const PRIMARY: &[u8] = b"r";
 const USERS: &[u8] = b"u";
@@ -48,6 +51,10 @@ pub(super) fn records(dataset: &mut Dataset) -> Vec<(Bytes, Option<Bytes>)> {
     if dataset.level() >= level::TRANSACTIONS {
         let recent = Bytes::from(dataset.recent.encode());
         records.push((keys::system_record(region, RECENT), Some(recent)));
+    }
+    if dataset.level() >= level::PINS {
+        let pins = dataset.pins.encode().map(Bytes::from);
+        records.push((keys::system_record(region, PINS), pins));
     }
     if dataset.level() >= level::UPLOADS {
         records.push((
@@ -138,6 +145,10 @@ pub(super) fn load(dataset: &mut Dataset) -> Result<()> {
                 dataset.recent = RecentChanges::decode(&value).ok_or_else(|| {
                     Error::corrupt("newest changes", format!("{} bytes", value.len()))
                 })?;
+            }
+            Some(PINS) => {
+                dataset.pins = Pins::decode(&value)
+                    .ok_or_else(|| Error::corrupt("pins", format!("{} bytes", value.len())))?;
             }
             Some(program @ [SCRIPT | LIBRARY, ..]) => {
                 let loaded = dataset.programs.load(program, &value);

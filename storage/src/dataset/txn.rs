@@ -28,6 +28,7 @@ use super::watch::{Happened, KeyFingerprint};
 use crate::Result;
 use crate::ids::{DbIndex, LogIndex};
 use crate::level::{self, Level};
+use crate::proto::command::WatchedKey;
 use crate::random;
 use crate::types::Limits;
 use crate::types::table::Order;
@@ -173,6 +174,12 @@ impl<'a> Txn<'a> {
         }
         self.dataset.applied.level = before.max(level).0;
         Ok(())
+    }
+
+    /// Whether a transaction may run: none of its watched keys has expired, or changed after the entry `since`. Alike on all replicas.
+    /// If that entry is too long ago to tell, the answer is no, and the keys are pinned for the next try.
+    pub fn decide_watch(&mut self, keys: &[WatchedKey], since: LogIndex) -> bool {
+        self.dataset.decide_watch(keys, since)
     }
 
     /// The database at work.

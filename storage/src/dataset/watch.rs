@@ -1,12 +1,14 @@
 //! WATCH: whether keys have changed since a client looked at them.
 //!
-//! A transaction holds if no key that it watches has changed between WATCH and its execution. Two things together answer that:
+//! A transaction holds if no key that it watches has changed between WATCH and its execution. Three things together answer that:
 //!
 //! - [`Watchers`], this Store's own, follow the keys that its clients watch, entry by entry. They answer for any time, up to the last
 //!   entry that was executed here when EXEC arrives.
 //! - [`RecentChanges`] holds the newest changes of all keys. Every replica has the same, because it is part of the state: it is written
 //!   by checkpoints and travels with snapshots. So all replicas decide alike about the few entries between EXEC's arrival and its
 //!   own. Where it does not reach back far enough, the answer is that a key may have changed.
+//! - A transaction that fails for this reason [pins](super::pins) its keys. Its Store knows better, and sends it again. The pins then
+//!   decide it, however many other keys have changed.
 //!
 //! Changes are noted by a fingerprint of the key. If two keys share one, a transaction may fail needlessly, but never succeeds wrongly.
 //!
@@ -24,9 +26,9 @@ use super::Dataset;
 use super::object::{Object, is_expired};
 use super::position::Position;
 use super::record::{put_varint, take_varint};
-use crate::Result;
 use crate::ids::{DbIndex, LogIndex};
 use crate::proto::command::WatchedKey;
+use crate::{Result, level};
 
 /// Changes that [`RecentChanges`] holds at most, and entries that it reaches back: a leader under full load has fewer between it and the
 /// slowest follower that serves clients.
@@ -66,10 +68,19 @@ impl Change {
         self.0 >> HAPPENED_BITS
     }
 
+    fn is_of_database(self) -> bool {
+        self.0 & 3 > Happened::Deleted as u64
+    }
+
+    /// Whether it is in the database of the key at `place`.
+    fn is_beside(self, place: u64) -> bool {
+        self.place() >> PLACE_BITS == place >> PLACE_BITS
+    }
+
     /// Whether it is one for who watches the key at `place` and saw it, or saw none.
     fn concerns(self, place: u64, was_there: bool) -> bool {
         let is_same = self.place() == place;
-        let is_same_db = self.place() >> PLACE_BITS == place >> PLACE_BITS;
+        let is_same_db = self.is_beside(place);
         match self.0 & 3 {
             0 => is_same,
             1 => is_same && was_there,
@@ -280,8 +291,13 @@ impl Watch {
         }
     }
 
+    /// From now on it counts as if one of the keys had changed.
+    pub fn count_as_changed(&self) {
+        self.changed.store(true, Ordering::Relaxed);
+    }
+
     /// Whether one of the keys, or a field of one, has expired at `now_ms`.
-    pub(super) fn has_expired(&self, now_ms: u64) -> bool {
+    pub fn has_expired(&self, now_ms: u64) -> bool {
         let mut times = self.keys.iter().map(|(_, key)| key.until_ms);
         times.any(|until_ms| until_ms > 0 && is_expired(Some(until_ms), now_ms))
     }
@@ -340,7 +356,7 @@ impl Dataset {
                 continue;
             }
             if self.recent.has_changed(since, place, watched.was_there) {
-                watch.changed.store(true, Ordering::Relaxed);
+                watch.count_as_changed();
             }
             self.watchers.add(
                 place,
@@ -371,13 +387,18 @@ impl Dataset {
         KeyFingerprint(place(db, self.hasher.position(key)))
     }
 
+    /// Whether the list of recent changes holds all changes after the entry `since`.
+    pub fn remembers_changes_since(&self, since: LogIndex) -> bool {
+        since >= self.recent.known_since
+    }
+
     /// Names the places whose keys have changed after the entry `since`. False if there may be more: it is too long ago, or databases
     /// have changed as a whole.
     pub fn changed_since(&self, since: LogIndex, mut each: impl FnMut(KeyFingerprint)) -> bool {
         let newer = self.recent.changes.iter().rev();
-        let mut all = since >= self.recent.known_since;
+        let mut all = self.remembers_changes_since(since);
         for (_, change) in newer.take_while(|(index, _)| *index > since) {
-            all &= change.0 & 3 <= Happened::Deleted as u64;
+            all &= !change.is_of_database();
             each(KeyFingerprint(change.place()));
         }
         all
@@ -387,12 +408,43 @@ impl Dataset {
     pub fn may_have_changed(&self, keys: &[WatchedKey], since: LogIndex, now_ms: u64) -> bool {
         keys.iter().any(|watched| {
             let until_ms = Some(watched.until_ms).filter(|until_ms| *until_ms > 0);
-            let place = place(
-                DbIndex(watched.db as u8),
-                self.hasher.position(&watched.key),
-            );
-            is_expired(until_ms, now_ms) || self.recent.has_changed(since, place, watched.was_there)
+            let place = self.place_of(watched);
+            is_expired(until_ms, now_ms)
+                || (!self.pins.prove_unchanged(place, since)
+                    && self.recent.has_changed(since, place, watched.was_there))
         })
+    }
+
+    fn place_of(&self, watched: &WatchedKey) -> u64 {
+        self.place(DbIndex(watched.db as u8), &watched.key).0
+    }
+
+    /// Decides a transaction in the entry that is being executed: see [`super::Txn::decide_watch`].
+    pub(super) fn decide_watch(&mut self, keys: &[WatchedKey], since: LogIndex) -> bool {
+        let (index, now_ms) = (LogIndex(self.applied.applied_index), self.applied.now_ms);
+        let holds = !self.may_have_changed(keys, since, now_ms);
+        if !holds && !self.remembers_changes_since(since) && self.level() >= level::PINS {
+            let places: Vec<u64> = keys.iter().map(|key| self.place_of(key)).collect();
+            self.pins.add(&places, index, now_ms);
+        }
+        holds
+    }
+
+    /// Notes a change in the state that all replicas share.
+    #[inline]
+    fn record_change(&mut self, index: LogIndex, change: Change) {
+        self.recent.note(index, change);
+        if !self.pins.is_empty() {
+            self.unpin(change);
+        }
+    }
+
+    #[cold]
+    fn unpin(&mut self, change: Change) {
+        match change.is_of_database() {
+            true => self.pins.remove_where(|place| change.is_beside(place)),
+            false => self.pins.remove(change.place()),
+        }
     }
 
     /// Notes a change of the key at `at`.
@@ -405,7 +457,7 @@ impl Dataset {
         happened: Happened,
     ) {
         let change = Change::new(db, at, happened);
-        self.recent.note(index, change);
+        self.record_change(index, change);
         if !self.watchers.is_empty() {
             self.watchers.tell(index, change);
         }
@@ -422,8 +474,7 @@ impl Dataset {
 
     /// Notes that all keys of a database are about to be deleted.
     pub(super) fn note_flush(&mut self, index: LogIndex, db: DbIndex) {
-        self.recent
-            .note(index, Change::of_database(db, Happened::Flushed));
+        self.record_change(index, Change::of_database(db, Happened::Flushed));
         // It looks at no key, and so cannot fail.
         let _ = self
             .watchers
@@ -437,8 +488,7 @@ impl Dataset {
         }
         let now_ms = self.applied.now_ms;
         for (db, other) in [(a, b), (b, a)] {
-            self.recent
-                .note(index, Change::of_database(db, Happened::Swapped));
+            self.record_change(index, Change::of_database(db, Happened::Swapped));
             let (own, other) = (self.view(db, now_ms), self.view(other, now_ms));
             self.watchers.tell_all(index, db, |key, was_there| {
                 Ok((was_there && own.exists(key)?) || other.exists(key)?)

@@ -129,3 +129,68 @@ fn a_data_set_that_was_replaced_answers_for_no_earlier_watch() {
     bench.reopen();
     assert_eq!(bench.dataset.unchanged_up_to(&watch.expect("begun")), None);
 }
+
+/// One entry with more changes than replicas remember.
+fn bulk_load(bench: &mut Bench) {
+    bench.entry(0, |txn| {
+        for key in [b"a", b"b"].iter().cycle().take(17_000) {
+            change(txn, 0, *key, b"").expect("the engine works");
+        }
+    });
+}
+
+/// Whether a transaction runs whose EXEC arrives before a bulk load, and whose entry comes after it. `between` happens in between too.
+fn try_beside_load(
+    bench: &mut Bench,
+    keys: &[WatchedKey],
+    between: impl FnOnce(&mut Bench),
+) -> bool {
+    let since = applied(bench);
+    between(bench);
+    bulk_load(bench);
+    bench.entry(0, |txn| txn.decide_watch(keys, since))
+}
+
+#[test]
+fn the_second_try_is_decided_however_much_else_changes() {
+    let mut bench = bench().raised();
+    let (before, keys) = (applied(&bench), [watched(&bench, b"k")]);
+    assert!(!try_beside_load(&mut bench, &keys, |_| {}));
+    assert!(try_beside_load(&mut bench, &keys, |bench| {
+        bench.entry(1, |txn| txn.flush_db());
+        bench.checkpoint();
+        bench.reopen();
+    }));
+    let holds = bench.entry(0, |txn| txn.decide_watch(&keys, before));
+    assert!(!holds, "a pin says nothing about the time before it");
+    bench.now_ms += 3_600_000;
+    assert!(!try_beside_load(&mut bench, &keys, |_| {}), "pins end");
+}
+
+#[test]
+fn a_pin_hides_no_change_of_its_key() {
+    for way in [0, 1, 3, 5, 6, 7, 8] {
+        let mut bench = bench().raised();
+        bench.set(b"k", b"0");
+        let keys = [watched(&bench, b"k")];
+        assert!(!try_beside_load(&mut bench, &keys, |_| {}));
+        // The checkpoint has the pin; the next one must not.
+        bench.checkpoint();
+        let holds = try_beside_load(&mut bench, &keys, |bench| {
+            let changed = bench.entry(0, |txn| change(txn, way, b"k", b"other"));
+            changed.expect("the engine works");
+            bench.checkpoint();
+            bench.reopen();
+        });
+        assert!(!holds, "way {way}");
+    }
+}
+
+#[test]
+fn nothing_is_pinned_while_a_member_knows_no_pins() {
+    let mut bench = bench();
+    let keys = [watched(&bench, b"k")];
+    for _ in 0..2 {
+        assert!(!try_beside_load(&mut bench, &keys, |_| {}));
+    }
+}

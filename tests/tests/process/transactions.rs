@@ -1,5 +1,6 @@
 //! Transactions through all nodes of a cluster.
 
+use std::sync::atomic::{AtomicBool, Ordering};
 use std::thread;
 
 use resp::Frame;
@@ -79,5 +80,57 @@ fn nothing_is_lost_or_done_twice_while_a_node_is_killed() {
         let mut client = node.client();
         assert_eq!(client.text(&["GET", "n"]), expected.len().to_string());
         assert_eq!(client.lines(&["LRANGE", "n:all", "0", "-1"]), expected);
+    }
+}
+
+/// Runs `work` with the port of each node, side by side, while other keys change faster than replicas remember changes.
+fn beside_a_bulk_load(cluster: &Cluster, work: impl Fn(u16) + Sync) {
+    let is_over = AtomicBool::new(false);
+    let mut batch = bytes::BytesMut::new();
+    let pairs = ["a", "1", "b", "1"].repeat(9_000);
+    resp::encode_command(&[&["MSET"], &pairs[..]].concat(), &mut batch);
+    let mut loader = cluster.nodes[cluster.leader(None)].client();
+    thread::scope(|scope| {
+        scope.spawn(|| {
+            while !is_over.load(Ordering::Relaxed) {
+                loader.send(&batch).expect("sent");
+                assert_eq!(loader.reply().expect("a reply").as_str(), Some("OK"));
+            }
+        });
+        let (ports, work) = (cluster.ports().into_iter(), &work);
+        let workers: Vec<_> = ports.map(|port| scope.spawn(move || work(port))).collect();
+        let ends: Vec<_> = workers.into_iter().map(|worker| worker.join()).collect();
+        is_over.store(true, Ordering::Relaxed);
+        assert!(ends.iter().all(Result::is_ok), "a worker has failed");
+    });
+}
+
+#[test]
+fn large_writes_to_other_keys_abort_nothing_and_hide_no_change() {
+    const EACH: usize = 3;
+    let cluster = Cluster::start(&["--election-timeout-ms", "3000"]);
+    beside_a_bulk_load(&cluster, |port| {
+        let mut client = Client::connect(port).expect("a connection");
+        let own = format!("own:{port}");
+        for count in 1..=EACH {
+            assert!(increment(&mut client, &own).expect("an answer"));
+            for command in [&["WATCH", &own][..], &["MULTI"], &["GET", &own]] {
+                client.call(command).expect("a reply");
+            }
+            assert_eq!(client.lines(&["EXEC"]), [count.to_string()]);
+        }
+        while !increment(&mut client, "shared").expect("an answer") {}
+    });
+    cluster.wait_until_all_have_everything();
+    for node in &cluster.nodes {
+        // From this node's own memory: all replicas have decided alike.
+        let mut client = node.client();
+        assert_eq!(client.text(&["READONLY"]), "OK");
+        let all = client.lines(&["LRANGE", "shared:all", "0", "-1"]);
+        assert_eq!(all, ["1", "2", "3"]);
+        for port in cluster.ports() {
+            let pushed = client.text(&["LLEN", &format!("own:{port}:all")]);
+            assert_eq!(pushed, EACH.to_string());
+        }
     }
 }
