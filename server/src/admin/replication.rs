@@ -16,6 +16,7 @@ use crate::commands::number::parse_i64;
 use crate::commands::spec::{Flags, Group};
 use crate::dispatch::members::Topology;
 use crate::dispatch::{AdminCall, AdminCommand, AdminFuture, Shared, routing};
+use crate::machine::backlog::Mark;
 use crate::raftstore::Role;
 
 /// How often WAIT looks at the voters' progress, which is published once a tick.
@@ -132,16 +133,24 @@ fn replica_role(host: &str, port: u32, state: LinkState, offset: i64, out: &mut 
 ///
 /// What was acknowledged has been applied here or at the leader. On the leader, voters are counted that have the log up to
 /// what is applied now, which includes it. On another Store the answer is what an acknowledgement itself proves: a majority.
+/// If the voters are too few, the replicas of Redis that follow this Store count too.
 fn wait(call: AdminCall) -> AdminFuture {
     Box::pin(async move {
         let (wanted, timeout) = parse_wait(&call.slices())?;
         let written = applied(&call.shared);
         let deadline = timeout.map(|timeout| Instant::now() + timeout);
-        let mut held = holding(&call.shared, written);
-        while (held as i64) < wanted && is_left(deadline) {
+        let mut mark = None;
+        let held = loop {
+            let mut held = holding(&call.shared, written);
+            if (held as i64) < wanted {
+                let replicas = acknowledging(&call.shared, &mut mark, deadline).await;
+                held += replicas.unwrap_or(0);
+            }
+            if held as i64 >= wanted || !is_left(deadline) {
+                break held;
+            }
             tokio::time::sleep(LOOK_INTERVAL).await;
-            held = holding(&call.shared, written);
-        }
+        };
         encode(&call, |out| {
             out.integer(held as i64);
             Ok(())
@@ -224,6 +233,22 @@ fn synced(shared: &Shared, index: LogIndex) -> (u64, u64) {
 fn holding(shared: &Shared, written: LogIndex) -> u64 {
     let status = shared.router.status();
     Replicas::of(&status).holding(written, &status)
+}
+
+/// How many replicas of Redis have executed the stream up to `mark`, which is set behind all acknowledged writes at the first call. `None`
+/// without a stream or a leader.
+async fn acknowledging(
+    shared: &Shared,
+    mark: &mut Option<Mark>,
+    deadline: Option<Instant>,
+) -> Option<u64> {
+    let backlog = shared.machine.backlog();
+    let count = |mark: &Option<Mark>| backlog.count_acknowledgements(mark.as_ref()?);
+    if count(mark).is_none() && backlog.facts().is_some() {
+        acknowledged(shared, deadline).await?;
+        *mark = backlog.ask_for_acknowledgements();
+    }
+    count(mark)
 }
 
 /// The number of replicas and how long to wait for them; no time means for ever.

@@ -19,6 +19,7 @@ use crate::config::Settings;
 const READ_BYTES: usize = 256 << 10;
 
 const PING: Bytes = Bytes::from_static(b"*1\r\n$4\r\nPING\r\n");
+const GETACK: Bytes = Bytes::from_static(b"*3\r\n$8\r\nREPLCONF\r\n$6\r\nGETACK\r\n$1\r\n*\r\n");
 
 /// See the module's page.
 #[derive(Default)]
@@ -85,6 +86,13 @@ pub struct BacklogFacts {
     pub kept: std::ops::Range<u64>,
     /// Who reads it.
     pub replicas: Vec<Replica>,
+}
+
+/// A position in a stream that replicas are to acknowledge.
+#[derive(Debug)]
+pub struct Mark {
+    id: String,
+    offset: u64,
 }
 
 impl Backlog {
@@ -193,6 +201,28 @@ impl Backlog {
             backlog: Arc::clone(self),
             client,
         }
+    }
+
+    /// Marks the end of the stream, and asks the replicas for their offsets. `None` without a stream.
+    pub fn ask_for_acknowledgements(&self) -> Option<Mark> {
+        let mut stream = self.stream.lock();
+        let stream = stream.as_mut()?;
+        if stream.chunks.back().is_none_or(|last| last.bytes != GETACK) {
+            stream.push(LogIndex(0), GETACK);
+            self.changed.notify_waiters();
+        }
+        // A replica answers with its offset before the question.
+        let offset = stream.end - GETACK.len() as u64;
+        let id = stream.id.clone();
+        Some(Mark { id, offset })
+    }
+
+    /// How many replicas have executed the stream up to `mark`. `None` if that stream has ended.
+    pub fn count_acknowledgements(&self, mark: &Mark) -> Option<u64> {
+        let stream = self.stream.lock();
+        let stream = stream.as_ref().filter(|stream| stream.id == mark.id)?;
+        let offsets = stream.replicas.values().filter_map(|it| it.acknowledged);
+        Some(offsets.filter(|(offset, _)| *offset >= mark.offset).count() as u64)
     }
 
     /// `None` without a stream.

@@ -85,3 +85,20 @@ fn migrate_loses_no_write_that_comes_meanwhile() {
         ["GET changed", "PERSIST changed", "GET deleted", "GET taken"].map(|read| say(to, read));
     assert_eq!(arrived, ["2", "1", "(nil)", "theirs"]);
 }
+
+#[test]
+fn wait_counts_a_replica_when_it_has_the_write() {
+    let dir = tempfile::tempdir().expect("a directory");
+    let [source, copy] = ["source", "copy"].map(|name| Server::start(&dir.path().join(name), &[]));
+    let (primary, replica) = (&mut source.client(), &mut copy.client());
+    say(primary, "SET n 1");
+    say(replica, &format!("REPLICAOF 127.0.0.1 {}", source.port()));
+    assert_eq!(say(primary, "WAIT 1 0"), "1");
+    assert_eq!(say(replica, "GET n"), "1");
+    copy.pause();
+    say(primary, "INCR n");
+    assert_eq!(say(primary, "WAIT 1 100"), "0");
+    copy.go_on();
+    assert_eq!(say(primary, "WAIT 1 0"), "1");
+    assert_eq!(say(replica, "GET n"), "2");
+}
