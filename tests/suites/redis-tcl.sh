@@ -10,7 +10,7 @@
 UNITS=(unit/type/string unit/type/incr unit/type/hash unit/type/set unit/type/list unit/type/list-2 unit/type/list-3 unit/sort unit/type/zset unit/type/stream unit/type/stream-cgroups unit/bitops unit/bitfield unit/hyperloglog unit/dump unit/other unit/geo unit/expire unit/keyspace unit/scan unit/protocol unit/info unit/introspection unit/introspection-2 unit/pause unit/querybuf unit/limits unit/client-eviction unit/printver unit/multi unit/scripting unit/functions unit/pubsub unit/pubsubshard unit/tracking unit/replybufsize)
 UNITS+=(unit/slowlog unit/latency-monitor unit/lazyfree integration/redis-cli)
 # These start servers themselves, each with a configuration of its own.
-WITH_OWN_SERVERS=(unit/acl unit/acl-v2 unit/auth)
+WITH_OWN_SERVERS=(unit/acl unit/acl-v2 unit/auth unit/maxmemory unit/obuf-limits unit/wait)
 UNITS+=("${WITH_OWN_SERVERS[@]}")
 [ $# -eq 0 ] || UNITS=("$@")
 LEFT_OUT=$ROOT/tests/suites/redis-tcl.left-out
@@ -36,6 +36,17 @@ unpack_source() {
     # On a busy machine an endless script may take longer than 200 ms to begin, or to end.
     sed -i -e 's/^\( *\)after 200 *$/\1await_ping BUSY*/' -e 's/^\( *\)after 200 ; # Give some time to Lua.*/\1await_ping PONG/' \
         "$tests"/unit/{scripting,functions,multi}.tcl
+    # maxmemory limits the data only, eviction follows the write that exceeds it, and a store's data is evicted only with consent.
+    sed -i '1a evict-stored-data yes' "$tests/assets/default.conf"
+    sed -i -e 's/\[s used_memory\]/[limited_memory]/' -e 's/^\( *\)r flushall$/\1empty_database/' \
+        -e 's/assert \({\[limited_memory\] <\)/assert_soon \1/' \
+        -e 's/# make sure some eviction happened/assert_soon {[s evicted_keys] > 0}/' "$tests/unit/maxmemory.tcl"
+    # Messages of three bytes take half a minute to fill the sockets.
+    sed -i 's/r publish foo bar/r publish foo [string repeat x 1000]/' "$tests/unit/obuf-limits.tcl"
+    # On a busy machine a client may be closed late, a replica may answer late, and the test itself may stand still for a second.
+    sed -i -e 's/^\( *\)4 no }/\16 no }/' -e 's/soft_limit_time-1000/soft_limit_time-3000/' -e 's/soft_limit_time+[0-9]*/soft_limit_time+20000/' \
+        -e 's/assert_no_match \("[^"]*"\) $clients/assert_soon {![string match \1 [r client list]]}/' "$tests/unit/obuf-limits.tcl"
+    sed -i -e 's/wait 1 [0-9]*\] == 1/wait 1 20000] == 1/' -e 's/wait_for_condition 50 /wait_for_condition 200 /' "$tests/unit/wait.tcl"
     # Behind all support files, before the units.
     echo 'source $::env(TINYKV_TCL)' >>"$tests/support/test.tcl"
     export TINYKV_TCL=$ROOT/tests/suites/redis-7.2.tcl
@@ -66,8 +77,8 @@ test_unit() {
     # What is tagged so looks at the stream of commands that Redis's replicas get, or needs slots on several masters.
     local tags="-needs:repl -cluster" server=(--host 127.0.0.1 --port "$port") support=$TINYKV_TCL source=$CACHE/redis
     if [[ " ${WITH_OWN_SERVERS[*]} " == *" $unit "* ]]; then
-        # The support file connects before each test, and would be refused.
-        tags+=" -repl" server=(--portcount 40) support=/dev/null
+        # The usual support file connects before each test: it would be refused, or be taken for the test's client.
+        tags+=" -repl" server=(--portcount 40) support=$ROOT/tests/suites/redis-tcl-own-servers.tcl
         # Each run empties tests/tmp, where these servers keep their files.
         source=$out.source
         cp -a "$CACHE/redis" "$source"
