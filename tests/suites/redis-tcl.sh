@@ -45,7 +45,7 @@ unpack_source() {
     sed -i 's/r publish foo bar/r publish foo [string repeat x 1000]/' "$tests/unit/obuf-limits.tcl"
     # On a busy machine a client may be closed late, a replica may answer late, and the test itself may stand still for a second.
     sed -i -e 's/^\( *\)4 no }/\16 no }/' -e 's/soft_limit_time-1000/soft_limit_time-3000/' -e 's/soft_limit_time+[0-9]*/soft_limit_time+20000/' \
-        -e 's/assert_no_match \("[^"]*"\) $clients/assert_soon {![string match \1 [r client list]]}/' "$tests/unit/obuf-limits.tcl"
+        -e 's/assert_no_match \("[^"]*"\) .clients/assert_soon {![string match \1 [r client list]]}/' "$tests/unit/obuf-limits.tcl"
     sed -i -e 's/wait 1 [0-9]*\] == 1/wait 1 20000] == 1/' -e 's/wait_for_condition 50 /wait_for_condition 200 /' "$tests/unit/wait.tcl"
     # Behind all support files, before the units.
     echo 'source $::env(TINYKV_TCL)' >>"$tests/support/test.tcl"
