@@ -14,6 +14,9 @@ use crate::nodes::{FreePorts, Nodes};
 use crate::stage::{Blow, Health, Moment, Setting, Stage, Terms};
 use crate::workloads::{Phase, Row, Verdict, Workload};
 
+/// Nodes of a cluster before the event.
+pub(crate) const FOUNDERS: usize = 3;
+
 /// Clients hurry for this time at the event and at its repair.
 const HURRY: Duration = Duration::from_millis(250);
 
@@ -111,7 +114,7 @@ impl Target {
 
     /// Its place among three nodes.
     pub(crate) fn place(self, leader: usize) -> usize {
-        (leader + self as usize) % 3
+        (leader + self as usize) % FOUNDERS
     }
 }
 
@@ -122,7 +125,13 @@ pub(crate) fn start_cluster(dir: &Path, rows: &[&Row], free: FreePorts, terms: T
     let options = rows.iter().map(|row| row.options).chain(patient);
     let words = options.flat_map(str::split_whitespace);
     let options = words.map(|word| word.replace("DIR", &dir.display().to_string()));
-    Nodes::start(3, dir, &Arc::new(Network::Direct), free, options.collect())
+    Nodes::start(
+        FOUNDERS,
+        dir,
+        &Arc::new(Network::Direct),
+        free,
+        options.collect(),
+    )
 }
 
 /// An event on a stage.

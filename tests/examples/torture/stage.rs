@@ -175,6 +175,12 @@ impl Stage {
         self.state.lock().blow
     }
 
+    /// The event, if no connection to another node may break by it.
+    pub(crate) fn harmless_blow(&self) -> Option<Blow> {
+        let is_harmless = |blow: &Blow| !blow.event.freezes() && !self.setting.terms.busy;
+        self.blow().filter(is_harmless)
+    }
+
     pub(crate) fn note(&self, blow: Blow) {
         self.state.lock().blow = Some(blow);
     }

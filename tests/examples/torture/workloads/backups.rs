@@ -50,8 +50,8 @@ pub(super) fn start(stage: &Arc<Stage>) -> Result<Box<dyn Workload>, String> {
     }
     clients.at(stage.setting.writers_at[1], |line| {
         line.rest_until_the_event()?;
-        // The event may make it fail.
-        line.call("RAFT.BACKUP").map(drop)
+        // The event may make it fail. The node's status says `err` until it is repeated there.
+        line.demand("RAFT.BACKUP").map(drop)
     });
     Ok(Box::new(Backups {
         stage: Arc::clone(stage),

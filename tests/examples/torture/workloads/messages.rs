@@ -153,8 +153,7 @@ impl Workload for Messages {
         // The checker says what is still missing after this.
         let _ = stage.wait(|| self.news.lock().silence(|_| true, end).map_or(Ok(()), Err));
         let mut news = self.news.lock().clone();
-        let is_harmless = |blow: &Blow| !blow.event.freezes() && !stage.setting.terms.busy;
-        news.harmless = stage.blow().filter(is_harmless);
+        news.harmless = stage.harmless_blow();
         Ok(news.verdict())
     }
 }

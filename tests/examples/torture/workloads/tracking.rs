@@ -1,7 +1,8 @@
 //! Clients at all nodes that keep copies of keys (CLIENT TRACKING), while others change them.
 //!
 //! A read is as fresh as any other. After a change, each client with a copy is told to drop it, or to drop all, or is disconnected. Most
-//! keys change once only, so that no later invalidation hides one that was lost.
+//! keys change once only, so that no later invalidation hides one that was lost. Clients of other nodes are disconnected only when a node
+//! freezes.
 
 use std::collections::BTreeMap;
 use std::io;
@@ -13,7 +14,8 @@ use resp::Frame;
 
 use super::{Forgery, History, Phase, Span, Verdict, Workload, ensure};
 use crate::crew::{Crew, Line};
-use crate::stage::{Health, Moment, Stage, items, number, text};
+use crate::events::FOUNDERS;
+use crate::stage::{Blow, Health, Moment, Stage, items, number, text};
 
 /// Keys that change all the time. They come first.
 const BUSY_KEYS: usize = 4;
@@ -78,6 +80,10 @@ struct Copies {
     /// The next key that changes once.
     next_key: usize,
     invalidations: usize,
+    /// The places at which a client lost its connection, and when.
+    hangups: Vec<(usize, Moment)>,
+    /// An event that only the clients of its node may notice.
+    harmless: Option<Blow>,
 }
 
 struct Tracking {
@@ -96,6 +102,8 @@ pub(super) fn start(stage: &Arc<Stage>) -> Result<Box<dyn Workload>, String> {
         reads: Vec::new(),
         next_key: BUSY_KEYS,
         invalidations: 0,
+        hangups: Vec::new(),
+        harmless: None,
     }));
     let (mut writers, mut holders) = (Crew::new(stage), Crew::new(stage));
     for place in 0..stage.setting.places {
@@ -109,7 +117,10 @@ pub(super) fn start(stage: &Arc<Stage>) -> Result<Box<dyn Workload>, String> {
             });
             holders.at(place, move |line| {
                 let result = hold(line, &shared, me, mode);
-                shared.lock().holders[me].copies.clear();
+                let mut all = shared.lock();
+                if !std::mem::take(&mut all.holders[me].copies).is_empty() {
+                    all.hangups.push((place, Moment::now()));
+                }
                 result
             });
         }
@@ -147,6 +158,7 @@ impl Workload for Tracking {
 
     fn finish(mut self: Box<Self>) -> Result<Verdict, String> {
         self.writers.stop();
+        self.copies.lock().harmless = self.stage.harmless_blow();
         let (stage, end) = (&self.stage, Moment::now());
         let fresh = stage.wait(|| {
             let copies = self.copies.lock();
@@ -281,6 +293,19 @@ impl Copies {
         })
     }
 
+    fn disturbed(&self) -> Option<String> {
+        let blow = self.harmless?;
+        let is_bystander = |place: usize| place != blow.place && place < FOUNDERS;
+        let (place, at) = self
+            .hangups
+            .iter()
+            .find(|(place, _)| is_bystander(*place))?;
+        Some(format!(
+            "a client at node {} is disconnected at {at}, although nothing happened to its node",
+            place + 1
+        ))
+    }
+
     fn old_read(&self) -> Option<String> {
         self.reads.iter().find_map(|(holder, key, read)| {
             let (value, mut changes) = (read.value?, self.changes[*key].iter());
@@ -304,6 +329,11 @@ impl History for Copies {
             copies.holders[holder].copies.insert(key, read);
             Some(())
         }),
+        ("although nothing happened", |copies| {
+            copies.harmless = Some(Blow::elsewhere(Moment::now()));
+            copies.hangups.push((0, Moment::now()));
+            Some(())
+        }),
         ("reads an old value", |copies| {
             let (_, _, read) = copies.reads.iter_mut().rfind(|(_, key, _)| *key == 0)?;
             read.value = Some(0);
@@ -312,7 +342,11 @@ impl History for Copies {
     ];
 
     fn faults(&self) -> Vec<Option<String>> {
-        vec![self.stale(|_| true, Moment::now()), self.old_read()]
+        vec![
+            self.stale(|_| true, Moment::now()),
+            self.old_read(),
+            self.disturbed(),
+        ]
     }
 
     fn counts(&self) -> Vec<(&'static str, usize)> {
@@ -320,6 +354,7 @@ impl History for Copies {
             ("changes", self.changes.iter().map(Vec::len).sum()),
             ("reads", self.reads.len()),
             ("invalidations", self.invalidations),
+            ("clients disconnected", self.hangups.len()),
         ]
     }
 }

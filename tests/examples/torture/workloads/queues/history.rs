@@ -1,11 +1,12 @@
 //! What became of each job.
 //!
 //! No job is delivered twice, or invented. BLMOVE and XREADGROUP lose nothing. BLPOP and BZPOPMIN lose a job only in a kill: at most one
-//! for each client that waited at that node, and none that was pushed clearly after the kill.
+//! for each client that waited at that node, and none that was pushed clearly after the kill. Workers of other nodes notice
+//! nothing.
 
 use std::collections::BTreeSet;
 
-use crate::events::Event;
+use crate::events::{Event, FOUNDERS};
 use crate::stage::{Blow, Moment, Terms};
 use crate::workloads::{Forgery, History, Span};
 
@@ -179,6 +180,21 @@ impl Queue {
         ))
     }
 
+    /// A node that joins refuses commands at first.
+    fn disturbed(&self, blow: Blow) -> Option<String> {
+        let is_bystander = |one: &&Worker| one.place != blow.place && one.place < FOUNDERS;
+        let mut bystanders = self.workers.iter().filter(is_bystander);
+        let worker =
+            bystanders.find(|one| !one.broken_waits.is_empty() || !one.errors.is_empty())?;
+        Some(format!(
+            "a worker of {} at node {} is disturbed, although nothing happened to its node: {} broken connections, errors {:?}",
+            self.key,
+            worker.place + 1,
+            worker.broken_waits.len(),
+            worker.errors
+        ))
+    }
+
     fn lose_a_job(&mut self) -> Option<Span> {
         let job = self.deliveries.pop()?.job;
         self.kept.retain(|kept| *kept != job);
@@ -224,6 +240,13 @@ impl History for Jobs {
             jobs.blow.as_mut()?.event = Event::Kill;
             jobs.first(Take::Group)?.lose_a_job().map(drop)
         }),
+        ("is disturbed", |jobs| {
+            jobs.terms.busy = false;
+            jobs.blow = Some(Blow::elsewhere(Moment::now()));
+            let worker = jobs.first(Take::Pop)?.workers.first_mut()?;
+            worker.errors.insert("UNCERTAIN".to_owned());
+            Some(())
+        }),
         ("long after the kill", |jobs| {
             let push = jobs.first(Take::Pop)?.lose_a_job()?;
             let blow = jobs.blow.as_mut()?;
@@ -243,6 +266,7 @@ impl History for Jobs {
             any(&Queue::forgotten),
             any(&|queue| queue.too_many_lost(kill)),
             any(&|queue| queue.lost_late(noticed?)),
+            any(&|queue| queue.disturbed(self.blow.filter(|_| !self.terms.busy)?)),
         ]
     }
 
