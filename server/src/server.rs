@@ -488,6 +488,7 @@ async fn serve(
     if how != Stop::Restart {
         supervisor::stopping(settings);
     }
+    shared.router.report_stopping();
     // A script that never ends would hold up all that follows.
     shared.machine.long_run().stop();
     hand_over(shared).await;

@@ -1,6 +1,6 @@
 #!/usr/bin/env bash
-# Clients of other kinds of high availability, redis-py's and ioredis's for Redis Cluster and for Sentinels, and redis-cli -c:
-# each goes on through the loss of the leader.
+# Clients of other kinds of high availability, those of redis-py, ioredis and node-redis for Redis Cluster and for Sentinels, and
+# redis-cli -c: each goes on through the loss of the leader.
 . "$(dirname "$0")/lib.sh"
 
 need_redis_py
@@ -9,8 +9,9 @@ need_node_clients
 # dialect KIND OFFSET OPTIONS...: three nodes; every library asks at their ports plus OFFSET.
 dialect() {
     local kind=$1 offset=$2 id asked library client
+    local clients=$ROOT/tests/suites/clients
     shift 2
-    for library in "$PYTHON $ROOT/tests/suites/clients/dialects.py" "node $ROOT/tests/suites/clients/dialects.js"; do
+    for library in "$PYTHON $clients/dialects.py" "node $clients/dialects.js" "node $clients/dialects_replicas.js"; do
         rm -rf "$WORK"/cluster-* "$WORK/ready" "$WORK/killed"
         start_nodes "$offset" "$@"
         asked=""
@@ -64,7 +65,8 @@ start_nodes() {
     LEADER_PID=""
     for _ in $(seq 600); do
         for id in 0 1 2; do
-            if redis-cli -p "${PORTS[id]}" info raft | holds "^raft_role:leader"; then
+            # Only a leader counts both others.
+            if redis-cli -p "${PORTS[id]}" info replication | holds "^connected_slaves:2"; then
                 LEADER_PID=${NODE_PIDS[id]}
             else
                 FOLLOWER=${PORTS[id]}
@@ -77,6 +79,6 @@ start_nodes() {
 }
 
 dialect cluster 0 --cluster-enabled yes
-echo "Redis Cluster's dialect: redis-py, ioredis and redis-cli -c go on through the loss of the leader"
+echo "Redis Cluster's dialect: redis-py, ioredis, node-redis and redis-cli -c go on through the loss of the leader"
 dialect sentinel 5000
-echo "Sentinel's dialect: redis-py and ioredis go on through the loss of the leader"
+echo "Sentinel's dialect: redis-py, ioredis and node-redis go on through the loss of the leader"

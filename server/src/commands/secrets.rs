@@ -1,7 +1,7 @@
 //! The arguments that MONITOR and the slow log never show.
 
 /// Directives whose values are secret.
-const DIRECTIVES: [&str; 9] = [
+const DIRECTIVES: [&str; 10] = [
     "cluster-secret",
     "join-password",
     "masterauth",
@@ -9,6 +9,7 @@ const DIRECTIVES: [&str; 9] = [
     "primaryauth",
     "primaryuser",
     "requirepass",
+    "sentinel-password",
     "tls-client-key-file-pass",
     "tls-key-file-pass",
 ];

@@ -674,6 +674,20 @@ const CLUSTER: &[Directive] = &[
     )
     .own(),
     Directive::new(
+        "sentinel-password",
+        "\"\"",
+        secret_of!(sentinel_password),
+        "The password of sentinel-port, which opens no other port. Empty: clients log in there as they do at port.",
+    )
+    .own(),
+    Directive::new(
+        "sentinel-nopass",
+        "no",
+        bool_of!(sentinel_nopass),
+        "yes: sentinel-port asks for no password, even if port does. Whoever reaches it can list the nodes and change the leader.",
+    )
+    .own(),
+    Directive::new(
         "leader-priority",
         "50",
         int_of!(leader_priority, 0, 1000),

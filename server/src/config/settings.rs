@@ -115,6 +115,8 @@ pub struct Settings {
     /// 0: none.
     pub sentinel_port: u16,
     pub sentinel_master_name: String,
+    pub sentinel_password: Secret,
+    pub sentinel_nopass: bool,
     /// As given; 0: not given. See [`Settings::store_id`].
     pub node_id: u64,
     /// Empty: a single Store.
@@ -371,6 +373,8 @@ impl Settings {
             cluster_enabled: false,
             sentinel_port: 0,
             sentinel_master_name: String::new(),
+            sentinel_password: Secret::default(),
+            sentinel_nopass: false,
             node_id: 0,
             cluster_peers: Vec::new(),
             cluster_port: 0,
@@ -398,6 +402,11 @@ impl Settings {
     /// Whether clients are served in a dialect that knows masters and replicas.
     pub fn speaks_dialect(&self) -> bool {
         self.cluster_enabled || self.sentinel_port != 0
+    }
+
+    /// Whether the Sentinel port has a password of its own, or none, in place of the users of the other ports.
+    pub fn sentinel_has_own_login(&self) -> bool {
+        self.sentinel_nopass || !self.sentinel_password.is_empty()
     }
 
     /// The port that clients are told of: `port`, or `tls-port` where there is no other. 0: none.
@@ -525,6 +534,11 @@ impl Settings {
         if !self.cluster_secret.is_empty() && !self.cluster_secret_file.is_empty() {
             return Err(
                 "cluster-secret and cluster-secret-file are both given: remove one".to_owned(),
+            );
+        }
+        if self.sentinel_nopass && !self.sentinel_password.is_empty() {
+            return Err(
+                "sentinel-password and sentinel-nopass are both given: remove one".to_owned(),
             );
         }
         if self.election_timeout_min_ms < 3 * self.heartbeat_interval_ms {

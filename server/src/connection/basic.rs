@@ -165,10 +165,8 @@ fn auth(
 ) -> CommandResult {
     let (user, password) = match args.rest() {
         [password] => {
-            let users = shared.machine.users().newest();
-            if shared.config.load().requirepass.is_empty()
-                && users.default_user().passwords().is_none()
-            {
+            let (users, requirepass) = users::logins(shared, session.is_sentinel);
+            if requirepass.is_empty() && users.default_user().passwords().is_none() {
                 return Err(CommandError::reply(
                     "ERR AUTH <password> called without any password configured for the default user. Are you sure your \
                      configuration is correct?",
@@ -191,8 +189,8 @@ fn authenticate(
     user: &[u8],
     password: &[u8],
 ) -> CommandResult {
-    let (users, settings) = (shared.machine.users().newest(), shared.config.load());
-    if session.log_in(&users, settings.requirepass.expose(), user, Some(password)) {
+    let (users, requirepass) = users::logins(shared, session.is_sentinel);
+    if session.log_in(&users, requirepass.expose(), user, Some(password)) {
         return Ok(());
     }
     users::log(shared, session, Refusal::of_login(command, user));
@@ -239,10 +237,8 @@ fn reset(
     out: &mut Writer<'_>,
 ) -> CommandResult {
     shared.machine.tracking().end(session.client.id);
-    session.reset(
-        &shared.machine.users().newest(),
-        shared.config.load().requirepass.expose(),
-    );
+    let (users, requirepass) = users::logins(shared, session.is_sentinel);
+    session.reset(&users, requirepass.expose());
     out.set_protocol(session.protocol);
     out.simple("RESET");
     Ok(())

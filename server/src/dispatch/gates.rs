@@ -35,6 +35,13 @@ pub fn pass<'r>(
     Ok((entry, first))
 }
 
+/// Whether this session's user may run the command `name`, which has no keys.
+pub fn permission(shared: &Shared, session: &Session, name: &str) -> CommandResult {
+    let args = [name.as_bytes()];
+    let (entry, _) = exists(&shared.registry, &args)?;
+    permitted(entry, shared, session, &args)
+}
+
 fn exists<'r>(registry: &'r Registry, args: &[&[u8]]) -> CommandResult<(&'r Entry, usize)> {
     match registry.find(args) {
         Found::Command(entry, first) => Ok((entry, first)),

@@ -1,6 +1,9 @@
 //! The Stores of the cluster as clients see them: their addresses, the leader, and their names in Redis's dialects.
 //!
 //! Redirects, CLUSTER, ROLE, INFO and the Sentinel port all get these facts from here.
+//!
+//! The leader decides who is lost, and tells the others with its heartbeats (`raftstore::roster`). A Store without a leader, or with one of
+//! an older version, goes by its own links.
 
 use std::fmt::Write as _;
 use std::time::Duration;
@@ -10,7 +13,7 @@ use storage::ids::StoreId;
 
 use super::routing::barrier;
 use super::shared::Shared;
-use crate::raftstore::{Role, Status};
+use crate::raftstore::Status;
 
 /// Between two questions for the leader while none answers.
 const RETRY_INTERVAL: Duration = Duration::from_millis(5);
@@ -33,13 +36,21 @@ pub struct Member {
     pub bus_port: u16,
     /// Whether it is this Store.
     pub is_own: bool,
-    /// Whether it is known not to answer. Only the leader knows.
+    /// Whether clients must not be sent there: it does not answer, stops, or waits for a snapshot.
     pub is_lost: bool,
     /// The last log index that it has for certain.
     pub offset: u64,
 }
 
 impl Member {
+    /// Where a client is sent that uses TLS, or does not.
+    pub fn port_for(&self, is_tls: bool) -> u16 {
+        match self.tls_port {
+            tls_port if is_tls && tls_port != 0 => tls_port,
+            _ => self.port,
+        }
+    }
+
     /// Where clients without TLS are served; 0: nowhere.
     pub fn plain_port(&self) -> u16 {
         if self.port == self.tls_port {
@@ -85,30 +96,34 @@ impl Topology {
                 } else {
                     member.tls_port
                 };
-                let (is_lost, offset) = progress(&status, member.store, is_own);
+                let host = match member.host.is_empty() && is_own {
+                    true => &settings.cluster_announce_ip,
+                    false => &member.host,
+                };
                 Member {
                     store: member.store,
                     name: name(shared, "node", member.store.get()),
-                    host: member.host.clone(),
+                    host: host.clone(),
                     port,
                     tls_port,
                     bus_port,
                     is_own,
-                    is_lost,
-                    offset,
+                    is_lost: is_lost(shared, &status, member.store),
+                    offset: offset(&status, member.store, is_own),
                 }
             })
             .collect();
         all.sort_by_key(|member| member.store);
         Self {
             all,
-            leader: shared.router.leader(),
+            leader: status.leader,
             term: status.term.get(),
         }
     }
 
     /// The same when a leader has confirmed that it leads, or when a request would have waited long enough for that
-    /// (`election-hold-ms`): nobody is sent to a leader that is lost while the others have not noticed it yet.
+    /// (`election-hold-ms`): nobody is sent to a leader that is lost while the others have not noticed it yet. The
+    /// confirmation takes a round of heartbeats, which brings the leader's roster here.
     pub async fn with_leader(shared: &Shared) -> Self {
         let hold = Duration::from_millis(shared.config.load().election_hold_ms);
         let mut leaders = shared.router.subscribe_leader();
@@ -127,10 +142,8 @@ impl Topology {
 
     /// As a client is to see them: one that uses TLS is sent to ports for TLS.
     pub fn seen_by(mut self, is_tls: bool) -> Self {
-        if is_tls {
-            for member in self.all.iter_mut().filter(|member| member.tls_port != 0) {
-                member.port = member.tls_port;
-            }
+        for member in &mut self.all {
+            member.port = member.port_for(is_tls);
         }
         self
     }
@@ -155,18 +168,32 @@ impl Topology {
     }
 }
 
-/// Whether a Store is known not to answer, and how far its log is.
-fn progress(status: &Status, store: StoreId, is_own: bool) -> (bool, u64) {
-    if is_own {
-        return (false, status.applied_index.get());
+fn is_lost(shared: &Shared, status: &Status, store: StoreId) -> bool {
+    let has_roster = !status.roster.is_empty();
+    let is_struck = has_roster && !status.roster.contains(&store);
+    match status.leader {
+        Some(leader) if leader == store => false,
+        Some(_) if has_roster => is_struck,
+        _ => store != shared.store && (is_struck || !is_linked(shared, store)),
     }
-    let peer = status.peers.iter().find(|peer| peer.store == store);
-    match peer {
-        Some(peer) if status.role == Role::Leader => (!peer.active, peer.matched.get()),
+}
+
+fn is_linked(shared: &Shared, store: StoreId) -> bool {
+    let links = shared.transport().map(|transport| transport.links());
+    let mut links = links.iter().flatten();
+    links.any(|link| link.store == store && link.connected)
+}
+
+/// How far a Store's log is.
+fn offset(status: &Status, store: StoreId, is_own: bool) -> u64 {
+    let index = match status.peers.iter().find(|peer| peer.store == store) {
+        _ if is_own => status.applied_index,
+        Some(peer) => peer.matched,
         // What is committed is on the leader.
-        _ if status.leader == Some(store) => (false, status.commit_index.get()),
-        _ => (false, status.applied_index.get()),
-    }
+        None if status.leader == Some(store) => status.commit_index,
+        None => status.applied_index,
+    };
+    index.get()
 }
 
 /// Forty hexadecimal digits that name something of this cluster, the same on every Store and for good.

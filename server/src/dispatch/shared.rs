@@ -230,11 +230,7 @@ impl Shared {
     /// Whether this Store calls itself a replica: clients of Redis Cluster and of Sentinel look for one master. Without
     /// such a dialect every Store forwards and is as good as a master, and says so.
     pub fn says_replica(&self) -> bool {
-        self.config.load().speaks_dialect()
-            && self
-                .router
-                .leader()
-                .is_some_and(|leader| leader != self.store)
+        self.config.load().speaks_dialect() && self.router.leader() != Some(self.store)
     }
 
     /// Unix time as the cluster has it.

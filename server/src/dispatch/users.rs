@@ -26,7 +26,7 @@ use super::shared::Shared;
 use super::{clients, others, routing, transaction};
 use crate::acl::{Refusal, Users};
 use crate::commands::error::{CommandError, CommandResult};
-use crate::config::Settings;
+use crate::config::{Secret, Settings};
 use crate::raftstore::clock::monotonic_ns;
 use crate::session::{Client, Reads, Session};
 use crate::transport::ForwardReply;
@@ -313,6 +313,19 @@ pub async fn wake_at_changes(shared: Arc<Shared>) {
     while users.changed().await.is_ok() {
         shared.clients.all().iter().for_each(|client| client.wake());
     }
+}
+
+/// The users as whom a connection may log in, and the `requirepass` that counts for it. A Sentinel port with a login of its own has only
+/// the user `default`.
+pub fn logins(shared: &Shared, is_sentinel: bool) -> (Arc<Users>, Secret) {
+    let settings = shared.config.load();
+    if is_sentinel && settings.sentinel_has_own_login() {
+        return (Arc::default(), settings.sentinel_password.clone());
+    }
+    (
+        shared.machine.users().newest(),
+        settings.requirepass.clone(),
+    )
 }
 
 /// Brings the user of a connection up to date. `are_current` was found out before this call.

@@ -198,6 +198,10 @@ impl DriverLock {
 impl Driver {
     /// What must follow every input.
     fn settle(&mut self) {
+        // Before reads are answered: a client that has waited for the leader's word gets the roster that came with it.
+        if self.peer.take_roster_change() {
+            *self.router.status.write() = self.peer.status();
+        }
         self.peer.flush_reads();
         self.handle_readies();
         let is_idle = || self.router.inbox.is_empty();
@@ -270,6 +274,7 @@ impl Driver {
                     self.peer.note_disk_ns(ns);
                     self.output.note_fsync(ns);
                 }
+                StoreMessage::Stopping => self.peer.begin_to_stop(),
                 StoreMessage::Stop => return false,
             }
         }

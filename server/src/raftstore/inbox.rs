@@ -39,6 +39,8 @@ pub(super) enum StoreMessage {
     WantSynced(LogIndex),
     /// The log was made durable in the background, which took so many nanoseconds.
     Synced(u64),
+    /// This Store takes no new clients any more.
+    Stopping,
     Stop,
 }
 

@@ -75,6 +75,7 @@ mod propose;
 mod queue;
 mod read;
 mod ready;
+mod roster;
 mod router;
 mod status;
 mod store;

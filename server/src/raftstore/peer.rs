@@ -34,6 +34,7 @@ use super::membership::{Leaving, Members};
 use super::priority::Priorities;
 use super::propose::Held;
 use super::read::Reads;
+use super::roster::Roster;
 use super::synced::Synced;
 use super::time::LogicalTime;
 use super::timeline::Timeline;
@@ -123,6 +124,7 @@ pub struct Peer {
     pub(super) levels: Levels,
     pub(super) listeners: Listeners,
     pub(super) large: Large,
+    pub(super) roster: Roster,
     /// The newest check that was executed here.
     pub(super) checked: Option<Checked>,
     votes_refused_until_ns: u64,
@@ -183,6 +185,7 @@ impl Peer {
             levels: Levels::default(),
             listeners: Listeners::default(),
             large: Large::default(),
+            roster: Roster::default(),
             checked: None,
             stale_deadline_ns: None,
             config,
@@ -296,6 +299,7 @@ impl Peer {
         self.observe(now);
         self.mind_gap();
         self.mind_heartbeats();
+        self.mind_roster();
         if self.waits_for_room() {
             // Whoever leads and reaches nobody steps down; nobody is asked for a vote.
             self.raw.raft.msgs.clear();
@@ -387,6 +391,7 @@ impl Peer {
             };
             self.raw.mut_store().receive(file);
         }
+        self.heed_roster(&inner, &message.roster, message.is_stopping);
         if self.raw.step(inner).is_err() {
             return Step::Ignored("refused by Raft");
         }
@@ -408,6 +413,7 @@ impl Peer {
         if self.own_echo_ns(message.probe_echo_ns, term) > 0 {
             self.echoes.record(PeerId(from), message.probe_echo_ns);
             self.synced.record(PeerId(from), message.synced_index);
+            self.note_answer(from, message.is_stopping);
             if kind == MessageType::MsgHeartbeatResponse {
                 self.heed_voter_gap(PeerId(from), message.gap, commit);
                 let ns = now.monotonic_ns.saturating_sub(message.probe_echo_ns);
@@ -452,6 +458,7 @@ impl Peer {
 
     /// The host of this Store refuses connections: its process is gone.
     pub fn report_gone(&mut self, store: StoreId) {
+        self.strike_from_roster(store);
         if self.leader_store() == Some(store) && !self.is_leader() {
             let silent_ticks = self.raw.raft.election_elapsed;
             self.election.on_gone(store, silent_ticks);
@@ -539,6 +546,9 @@ impl Peer {
         if matches!(seen.role, StateRole::PreCandidate | StateRole::Candidate) {
             self.elections += 1;
         }
+        if seen.role == StateRole::PreCandidate {
+            self.roster.on_silence();
+        }
         self.draw_election_timeout();
         if seen.leader != 0 && (seen.leader, seen.term) != (before.leader, before.term) {
             self.election.on_leader();
@@ -557,6 +567,7 @@ impl Peer {
             self.synced.on_lead();
             self.forgetful.on_lead(seen.term);
             self.levels.on_lead();
+            self.roster.on_lead(self.config.store);
             self.forget_installing();
         } else if seen.role != StateRole::Leader && before.role == StateRole::Leader {
             self.term_start = None;

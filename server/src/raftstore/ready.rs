@@ -187,6 +187,7 @@ impl Peer {
         let (gap, log_end) = self.gap_stamps(&message);
         self.heed_answer(&message);
         self.listeners.heed(&message);
+        let roster = self.roster.sent_with(message.get_msg_type());
         let envelope = RaftMessage {
             wall_ms,
             clocks,
@@ -206,6 +207,8 @@ impl Peer {
             sync_wanted_index: sync_wanted_index.get(),
             gap,
             log_end,
+            roster,
+            is_stopping: self.roster.is_stopping,
             ..self.envelope(to_store.get())
         };
         let Some(index) = snapshot else {

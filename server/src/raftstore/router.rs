@@ -177,6 +177,11 @@ impl RaftRouter {
         self.inbox.push(StoreMessage::SnapshotSent { to, ok });
     }
 
+    /// This Store takes no new clients any more: the others stop offering it.
+    pub fn report_stopping(&self) {
+        self.inbox.push(StoreMessage::Stopping);
+    }
+
     /// Asks the Peer on `to` to take over leadership.
     pub fn transfer_leader(&self, to: StoreId) {
         self.inbox.push(StoreMessage::Transfer(to));

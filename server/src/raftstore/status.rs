@@ -1,5 +1,6 @@
 //! The status of the Raft core for INFO, ROLE and WAIT: a copy that the store thread publishes.
 
+use std::collections::BTreeSet;
 use std::sync::Arc;
 
 use raft::StateRole;
@@ -50,7 +51,7 @@ pub struct PeerProgress {
     pub matched: LogIndex,
     /// Up to where it has told that its log is on its disk.
     pub synced: LogIndex,
-    /// It has answered within the last election time-out.
+    /// It answers, and does not stop.
     pub active: bool,
     /// It may vote.
     pub voter: bool,
@@ -87,6 +88,8 @@ pub struct Status {
     pub log_bytes: u64,
     /// Progress of every Peer; only the leader knows it.
     pub peers: Vec<PeerProgress>,
+    /// The members to which clients may be sent, as the leader has told last. Empty while none has told.
+    pub roster: BTreeSet<StoreId>,
     /// The Region's epoch; 0 on a Store that does not know the Region yet.
     pub epoch: RegionEpoch,
     /// Number of voters of the Region.
@@ -141,6 +144,7 @@ impl Peer {
             checked_index: self.checked.map_or(LogIndex(0), |checked| checked.index),
             log_bytes: storage.log_bytes(),
             peers: self.progress(),
+            roster: self.roster.stores().clone(),
             epoch: storage.region().epoch.unwrap_or_default(),
             voters: self.voters().len(),
             members: Arc::clone(&self.members),
@@ -171,7 +175,7 @@ impl Peer {
                 store: store_of(id),
                 matched: LogIndex(progress.matched),
                 synced: self.synced.of(PeerId(id), LogIndex(progress.matched)),
-                active: self.answers(id),
+                active: self.is_active(id),
                 voter: voters.contains(&id),
                 snapshot: progress.state == raft::ProgressState::Snapshot,
             })

@@ -236,7 +236,8 @@ impl Client {
         self.set_protocol(Protocol::Resp2);
     }
 
-    pub(super) fn set_users_version(&self, version: u64) {
+    /// Notes up to which version of the users its connection has followed them.
+    pub fn set_users_version(&self, version: u64) {
         self.users_version.store(version, Ordering::Relaxed);
     }
 

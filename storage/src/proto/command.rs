@@ -445,6 +445,12 @@ pub struct RaftMessage {
     /// in requests for votes; otherwise there is no `message`
     #[prost(message, optional, tag = "29")]
     pub log_end: ::core::option::Option<LogEnd>,
+    /// in a leader's heartbeats and when it hands over: the Stores to which clients may be sent, ascending
+    #[prost(uint64, repeated, tag = "45")]
+    pub roster: ::prost::alloc::vec::Vec<u64>,
+    /// the sender takes no new clients
+    #[prost(bool, tag = "46")]
+    pub is_stopping: bool,
 }
 /// What REPLICAOF and its link put into the log: see server::machine::primary.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash, PartialOrd, Ord, ::prost::Enumeration)]

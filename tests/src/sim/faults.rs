@@ -184,6 +184,14 @@ impl World {
         self.settle(StoreId(store));
     }
 
+    /// The Store takes no new clients any more, as after SIGTERM. It goes on answering other Stores.
+    pub fn begin_to_stop(&mut self, store: u64) {
+        tracing::info!(target: "sim", "{store} begins to stop");
+        if let Some(running) = self.node(store).running.as_mut() {
+            running.peer.begin_to_stop();
+        }
+    }
+
     /// The Store is to lead rather than those of a lower priority; at first all have 0.
     pub fn prefer(&mut self, store: u64, priority: i64) {
         tracing::info!(target: "sim", "{store} has priority {priority}");

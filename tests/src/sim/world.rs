@@ -348,6 +348,13 @@ impl World {
             .term()
     }
 
+    /// The Stores to which this one sends clients.
+    pub fn roster(&self, store: u64) -> Vec<u64> {
+        let running = self.nodes[&StoreId(store)].running.as_ref();
+        let roster = running.expect("the Store runs").peer.status().roster;
+        roster.into_iter().map(StoreId::get).collect()
+    }
+
     /// The Stores that this leader takes for lost.
     pub fn lost(&self, leader: u64) -> Vec<u64> {
         let running = self.nodes[&StoreId(leader)].running.as_ref();

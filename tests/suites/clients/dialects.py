@@ -39,8 +39,9 @@ if kind == "cluster":
 else:
     sentinel = Sentinel([("127.0.0.1", port) for port in ports], socket_timeout=5)
     first = sentinel.discover_master("mymaster")
-    replicas = sentinel.discover_slaves("mymaster")
-    assert len(replicas) == 2
+    while len(replicas := sentinel.discover_slaves("mymaster")) < 2:
+        assert time.monotonic() < deadline, replicas
+        time.sleep(0.01)
     client = sentinel.master_for("mymaster", retry=Retry(ConstantBackoff(0.1), 50))
     replica = sentinel.slave_for("mymaster")
     client.set("near", "by")
@@ -71,6 +72,7 @@ assert broken <= 1, f"{broken} broken connections"
 if kind == "sentinel":
     second = sentinel.discover_master("mymaster")
     assert second != first
+    assert first not in sentinel.discover_slaves("mymaster")
     switched = f"mymaster {first[0]} {first[1]} {second[0]} {second[1]}".encode()
     for subscriber in events:
         message = subscriber.get_message(timeout=10)

@@ -11,7 +11,7 @@ fn follower(leader: usize) -> usize {
 }
 
 /// The reply as one line of text, nested or not.
-fn show(frame: &Frame) -> String {
+pub(super) fn show(frame: &Frame) -> String {
     match frame {
         Frame::Array(items) => {
             let items: Vec<String> = items.iter().map(show).collect();
@@ -25,7 +25,7 @@ fn show(frame: &Frame) -> String {
     }
 }
 
-fn call(client: &mut Client, words: &str) -> String {
+pub(super) fn call(client: &mut Client, words: &str) -> String {
     let args: Vec<&str> = words.split(' ').collect();
     show(
         &client
@@ -119,8 +119,10 @@ fn a_cluster_s_clients_are_sent_to_the_leader() {
     assert_eq!(at_leader.info("cluster", "cluster_enabled"), "1");
 
     // Everyone tells the same, and after the loss of the leader the new one, without a moment of none.
-    let slots = call(&mut elsewhere, "CLUSTER SLOTS");
-    assert_eq!(slots, call(&mut at_leader, "CLUSTER SLOTS"));
+    let slots = until("both tell the same", || {
+        let slots = call(&mut elsewhere, "CLUSTER SLOTS");
+        (slots == call(&mut at_leader, "CLUSTER SLOTS")).then_some(slots)
+    });
     let name = call(&mut at_leader, "CLUSTER MYID");
     assert!(
         name.len() == 40

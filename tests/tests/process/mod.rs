@@ -27,6 +27,7 @@ mod recover;
 mod restarted;
 mod scripts;
 mod secrets;
+mod sentinel;
 mod single;
 mod supervised;
 mod tls;

@@ -37,6 +37,10 @@ fn a_cluster_copies_a_server_through_the_loss_of_its_leader() {
     assert_eq!(say(copy, &follow), "OK");
     assert!(say(copy, &follow).contains("Already"));
     becomes(copy, "GET old", "nil");
+    // The Sentinels of the server neither promote the copy nor offer it to readers.
+    for field in ["slave_priority", "replica_announced"] {
+        assert_eq!(copy.info("replication", field), "0");
+    }
     for write in ["INCR n", "EVAL redis.call('incr','n') 0"] {
         assert!(say(copy, write).contains("READONLY"), "{write}");
     }

@@ -7,6 +7,7 @@ mod golden;
 mod levels;
 mod members;
 mod power;
+mod roster;
 mod sabotage;
 mod scenarios;
 mod swarm;

@@ -125,7 +125,7 @@ fn shard_node(member: &Member, members: &Topology, out: &mut Writer<'_>) {
         (b"tls-port", member.tls_port),
     ];
     let ports: Vec<_> = ports.iter().filter(|(_, port)| *port != 0).collect();
-    out.map(5 + ports.len() + usize::from(hostname.is_some()));
+    out.map(6 + ports.len() + usize::from(hostname.is_some()));
     out.bulk(b"id");
     out.bulk(member.name.as_bytes());
     for (name, port) in ports {

@@ -22,6 +22,8 @@ pub(super) fn write(facts: &Facts, text: &mut Text) {
                 (id, offset) = (position.id.clone(), position.offset);
             }
             as_replica(&primary.host, primary.port, primary.state(), offset, text);
+            // The Sentinels of the server that is copied find this copy too. Only the operator switches over to it.
+            standing(false, text);
             link(facts, primary, text);
         }
         (None, Some((host, port))) => {
@@ -37,6 +39,7 @@ pub(super) fn write(facts: &Facts, text: &mut Text) {
                 facts.raft.applied_index.get(),
                 text,
             );
+            standing(true, text);
         }
         (None, None) => text.field("role", "master"),
     }
@@ -104,9 +107,13 @@ fn as_replica(host: &str, port: u32, state: LinkState, offset: u64, text: &mut T
     );
     text.field("slave_read_repl_offset", offset);
     text.field("slave_repl_offset", offset);
-    text.field("slave_priority", 100);
+}
+
+/// Whether a Redis Sentinel may promote this replica, and offer it to readers.
+fn standing(is_eligible: bool, text: &mut Text) {
+    text.field("slave_priority", if is_eligible { 100 } else { 0 });
     text.field("slave_read_only", 1);
-    text.field("replica_announced", 1);
+    text.field("replica_announced", u8::from(is_eligible));
 }
 
 fn link(facts: &Facts, primary: &Primary, text: &mut Text) {

@@ -144,7 +144,7 @@ fn transfer_leader(call: AdminCall) -> AdminFuture {
 }
 
 /// Lets a node lead; returns when it does. It is asked again meanwhile: one that has yet to execute a change of members refuses.
-async fn hand_over(shared: &Shared, to: StoreId) -> CommandResult {
+pub async fn hand_over(shared: &Shared, to: StoreId) -> CommandResult {
     let mut leaders = shared.router.subscribe_leader();
     let arrived = async {
         loop {

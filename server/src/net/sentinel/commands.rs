@@ -1,10 +1,12 @@
 //! What a client may ask on the Sentinel port.
 
 use std::net::SocketAddr;
+use std::sync::atomic::Ordering;
 
 use resp::{Protocol, Writer};
 
 use super::connection::Connection;
+use super::failover;
 use super::instances::{self, Fields};
 use super::subscriptions::{By, Subscriptions};
 use crate::admin::{answer, clients};
@@ -17,6 +19,18 @@ use crate::version::{REDIS_VERSION, TINYKV_VERSION};
 
 /// Commands of the connection itself: the same as on the port of data.
 const OF_THE_CONNECTION: [&str; 6] = ["auth", "client", "hello", "ping", "quit", "reset"];
+
+/// The subcommands of CLIENT for a connection that is none of the cluster's users: they tell nothing of other clients or of keys.
+const OF_ITSELF: [&str; 8] = [
+    "client|capa",
+    "client|getname",
+    "client|help",
+    "client|id",
+    "client|info",
+    "client|reply",
+    "client|setinfo",
+    "client|setname",
+];
 
 /// Those that a subscriber may say in RESP2.
 const OF_SUBSCRIBERS: [&str; 7] = [
@@ -90,6 +104,12 @@ async fn of_the_connection(
 ) -> CommandResult {
     let shared = &connection.sentinel.shared;
     let (entry, first) = gates::pass(shared, &connection.session, args)?;
+    if name == "client" && connection.has_own_login && !OF_ITSELF.contains(&entry.spec.name) {
+        return Err(CommandError::reply(format!(
+            "NOPERM The login of the Sentinel port has no permissions to run the '{}' command",
+            entry.spec.name
+        )));
+    }
     connection.session.client.note_command(entry.id);
     let Runs::Session(command) = entry.runs else {
         // Of CLIENT, those that reach others.
@@ -108,6 +128,11 @@ async fn of_the_connection(
     (command.handler)(&mut connection.session, shared, &mut cursor, &mut out)?;
     if name == "reset" {
         connection.session.is_sentinel = true;
+        connection
+            .session
+            .client
+            .listens
+            .store(true, Ordering::Relaxed);
         connection.subscriptions = Subscriptions::default();
     }
     Ok(())
@@ -137,9 +162,9 @@ async fn master(connection: &Connection) -> (Topology, Option<(String, u16)>) {
         .await
         .seen_by(is_tls);
     let last = || {
-        let last = connection.sentinel.last.read();
-        last.as_ref()
-            .map(|place| (place.host.clone(), place.port(is_tls)))
+        let told = connection.sentinel.told.read();
+        told.as_ref()
+            .map(|told| (told.master.host.clone(), told.master.port_for(is_tls)))
     };
     let known = members
         .leader()
@@ -173,9 +198,13 @@ async fn sentinel(connection: &mut Connection, rest: &[Vec<u8>]) -> CommandResul
     let argc = match name.as_str() {
         "help" | "masters" | "myid" => 0,
         "is-master-down-by-addr" => 4,
-        "ckquorum" | "get-master-addr-by-name" | "master" | "replicas" | "sentinels" | "slaves" => {
-            1
-        }
+        "ckquorum"
+        | "failover"
+        | "get-master-addr-by-name"
+        | "master"
+        | "replicas"
+        | "sentinels"
+        | "slaves" => 1,
         _ => return Err(gates::unknown_subcommand("sentinel", sub)),
     };
     if rest.len() != argc {
@@ -223,6 +252,7 @@ async fn sentinel(connection: &mut Connection, rest: &[Vec<u8>]) -> CommandResul
             Err(CommandError::reply("ERR No such master with that name"))
         }
         "ckquorum" => quorum(connection, &members),
+        "failover" => failover::run(connection, &members).await,
         "master" => {
             let fields = master_fields(connection, &members, address.as_ref());
             let fields = fields.ok_or(CommandError::reply("ERR No such master with that name"))?;
@@ -241,6 +271,8 @@ async fn sentinel(connection: &mut Connection, rest: &[Vec<u8>]) -> CommandResul
                 }
                 _ => members
                     .replicas()
+                    // Without a leader the last one is still the master.
+                    .filter(|member| (&member.host, member.port) != (&host, port))
                     .map(|member| instances::replica(member, (&host, port), &settings))
                     .collect(),
             };
@@ -288,7 +320,7 @@ fn is_down(
     Ok(())
 }
 
-/// SENTINEL CKQUORUM name: with a leader there is a majority; only the leader can say more.
+/// SENTINEL CKQUORUM name: with a leader there is a majority.
 fn quorum(connection: &mut Connection, members: &Topology) -> CommandResult {
     if members.leader.is_none() {
         return Err(CommandError::reply(
@@ -339,6 +371,7 @@ fn help(out: &mut Writer<'_>) {
             "CKQUORUM <master-name>",
             "Tell whether a majority of the nodes is there.",
         ),
+        ("FAILOVER <master-name>", "Let another node lead."),
         (
             "GET-MASTER-ADDR-BY-NAME <master-name>",
             "Tell the address of the master.",

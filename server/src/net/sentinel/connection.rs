@@ -10,7 +10,7 @@ use tokio::io::{AsyncRead, AsyncReadExt, AsyncWrite, AsyncWriteExt};
 use tokio::sync::broadcast::error::RecvError;
 
 use super::subscriptions::Subscriptions;
-use super::{Event, Sentinel, commands};
+use super::{Change, Sentinel, commands};
 use crate::commands::error::CommandError;
 use crate::dispatch::users;
 use crate::net::pipeline::Pipeline;
@@ -23,18 +23,12 @@ pub(super) async fn serve(
     client: Registered,
     stream: impl AsyncRead + AsyncWrite + Unpin + Send + Sync + 'static,
 ) {
-    let (users, settings) = (
-        sentinel.shared.machine.users().newest(),
-        sentinel.shared.config.snapshot(),
-    );
-    let mut session = Session::new(
-        Arc::clone(client.client()),
-        &users,
-        settings.requirepass.expose(),
-    );
+    let (users, requirepass) = users::logins(&sentinel.shared, true);
+    let mut session = Session::new(Arc::clone(client.client()), &users, requirepass.expose());
     session.is_sentinel = true;
     session.client.listens.store(true, Ordering::Relaxed);
     let mut connection = Connection {
+        has_own_login: sentinel.shared.config.load().sentinel_has_own_login(),
         sentinel,
         session,
         stream: Box::new(stream),
@@ -42,6 +36,7 @@ pub(super) async fn serve(
         out: BytesMut::new(),
         subscriptions: Subscriptions::default(),
     };
+    connection.follow_users(false);
     if let Err(error) = connection.run().await {
         tracing::debug!("a connection to the Sentinel port is closed: {error}");
     }
@@ -55,6 +50,8 @@ impl<S: AsyncRead + AsyncWrite + Unpin + Send + Sync> Stream for S {}
 pub(super) struct Connection {
     pub(super) sentinel: Arc<Sentinel>,
     pub(super) session: Session,
+    /// It is none of the cluster's users, and may affect only itself.
+    pub(super) has_own_login: bool,
     stream: Box<dyn Stream>,
     pipeline: Pipeline,
     pub(super) out: BytesMut,
@@ -64,7 +61,7 @@ pub(super) struct Connection {
 impl Connection {
     async fn run(&mut self) -> io::Result<()> {
         let client = Arc::clone(&self.session.client);
-        let mut events = self.sentinel.events.subscribe();
+        let mut changes = self.sentinel.changes.subscribe();
         while !self.session.closing {
             tokio::select! {
                 biased;
@@ -76,10 +73,11 @@ impl Connection {
                     client.note_activity();
                     self.run_requests().await?;
                 }
-                event = events.recv() => match event {
-                    Ok(event) => self.push(&event),
-                    // The oldest are lost; what follows is not.
-                    Err(RecvError::Lagged(_)) => {}
+                change = changes.recv() => match change {
+                    Ok(change) => self.push(&change),
+                    Err(RecvError::Lagged(_)) if self.subscriptions.count() == 0 => {}
+                    // Clients ask for the master again when they reconnect.
+                    Err(RecvError::Lagged(_)) => return Err(io::Error::other("it has missed events")),
                     Err(RecvError::Closed) => return Ok(()),
                 },
             }
@@ -127,11 +125,12 @@ impl Connection {
 
     async fn run_request(&mut self, args: &[Vec<u8>]) {
         let (shared, mark) = (Arc::clone(&self.sentinel.shared), self.out.len());
-        let are_current = users::are_current(&shared) || users::try_confirm(&shared).await;
-        users::follow(&shared, &mut self.session, are_current);
+        let are_current =
+            self.has_own_login || users::are_current(&shared) || users::try_confirm(&shared).await;
+        self.follow_users(are_current);
         let result = commands::run(self, args).await;
         // It may have been AUTH.
-        users::follow(&shared, &mut self.session, are_current);
+        self.follow_users(are_current);
         if let Err(error) = result {
             self.out.truncate(mark);
             match error {
@@ -144,17 +143,29 @@ impl Connection {
         }
     }
 
+    fn follow_users(&mut self, are_current: bool) {
+        if self.has_own_login {
+            // No change of the users has to wait for this connection.
+            self.session.client.set_users_version(u64::MAX);
+        } else {
+            users::follow(&self.sentinel.shared, &mut self.session, are_current);
+        }
+    }
+
     pub(super) fn writer(&mut self) -> Writer<'_> {
         Writer::new(&mut self.out, self.session.protocol)
     }
 
-    fn push(&mut self, event: &Event) {
+    fn push(&mut self, change: &Change) {
         let mut out = Writer::new(&mut self.out, self.session.protocol);
-        let text = match self.session.client.address.is_tls {
-            true => &event.tls_text,
-            false => &event.text,
+        let events = match self.session.client.address.is_tls {
+            true => &change.tls,
+            false => &change.plain,
         };
-        self.subscriptions.deliver(event.channel, text, &mut out);
+        for event in events {
+            self.subscriptions
+                .deliver(event.channel, &event.text, &mut out);
+        }
     }
 
     /// In RESP2 a subscriber can say little else.

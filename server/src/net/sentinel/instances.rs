@@ -8,10 +8,14 @@ use crate::dispatch::members::{Member, Topology};
 /// Fields of one instance.
 pub(super) type Fields = Vec<(&'static str, String)>;
 
-/// The port at which another member's Sentinel is: as far from its client port as ours is from ours.
-fn sentinel_port(member: &Member, members: &Topology, settings: &Settings) -> u16 {
+/// From this Store's client port to its Sentinel port.
+pub(super) fn sentinel_distance(members: &Topology, settings: &Settings) -> i32 {
     let own = members.own().map_or(settings.port, |own| own.port);
-    let distance = i32::from(settings.sentinel_port) - i32::from(own);
+    i32::from(settings.sentinel_port) - i32::from(own)
+}
+
+/// The port at which another member's Sentinel is: as far from its client port as ours is from ours.
+pub(super) fn sentinel_port(member: &Member, distance: i32) -> u16 {
     u16::try_from(i32::from(member.port) + distance).unwrap_or_default()
 }
 
@@ -102,11 +106,11 @@ pub(super) fn replica(member: &Member, address: (&str, u16), settings: &Settings
 /// Another member's Sentinel.
 pub(super) fn sentinel(member: &Member, members: &Topology, settings: &Settings) -> Fields {
     let flags = if member.is_lost {
-        "s_down,sentinel"
+        "s_down,sentinel,disconnected"
     } else {
         "sentinel"
     };
-    let port = sentinel_port(member, members, settings);
+    let port = sentinel_port(member, sentinel_distance(members, settings));
     let mut fields = instance(member.name.clone(), &member.host, port, &member.name, flags);
     fields.extend([
         (

@@ -1,18 +1,27 @@
 //! A port that speaks as Redis Sentinel does (`sentinel-port`), for clients that ask Sentinels where the master is.
 //!
 //! Every Store acts as a Sentinel for the others. It reports the leader as the master `sentinel-master-name`, and the other members as its
-//! replicas. It publishes `+switch-master` when leadership changes. This module only reports Raft's decisions. A query for the master waits
-//! for a leader as long as any request does (`election-hold-ms`). After that it returns the last known leader.
+//! replicas. This module only reports Raft's decisions and the leader's roster ([`crate::dispatch::members`]). A query waits for a leader as
+//! long as any request does (`election-hold-ms`). After that it returns the last known leader.
+//!
+//! Clients log in as on the other ports, unless this one has a password of its own or none. That login gives no right over other clients.
+//!
+//! Subscriptions end with their connection, and so with this Store's process. A subscriber that falls behind is disconnected. A Store that
+//! was frozen or cut off publishes what is different when it is back, not each step between.
 //!
 //! | file | what it holds |
 //! |---|---|
 //! | [`connection`] | one connection of a client |
 //! | [`commands`] | what it may ask |
+//! | [`events`] | what subscribers hear |
+//! | [`failover`] | SENTINEL FAILOVER |
 //! | [`instances`] | masters, replicas and Sentinels as lists of fields |
 //! | [`subscriptions`] | channels and patterns of a connection |
 
 mod commands;
 mod connection;
+mod events;
+mod failover;
 mod instances;
 mod subscriptions;
 
@@ -24,59 +33,30 @@ use tokio::net::{TcpListener, TcpStream};
 use tokio::sync::broadcast;
 use tokio::time::timeout;
 
+use self::events::{Event, View};
 use super::listener;
 use super::registered::Registered;
 use crate::dispatch::Shared;
-use crate::dispatch::members::{Member, Topology};
+use crate::dispatch::members::Topology;
 use crate::session::Address;
 use crate::session::clients::OpenSocket;
 use crate::tls;
 
-/// Messages that a connection may be behind; one that is further behind misses the oldest.
-const MAX_EVENTS: usize = 64;
+/// Changes of the cluster that a subscriber may be behind; one that is further behind is disconnected.
+const MAX_CHANGES: usize = 64;
+
+/// Between two looks at the members. A change of leader is seen at once.
+const LOOK_INTERVAL: Duration = Duration::from_millis(100);
 
 /// How long a client may say nothing before it counts as one without TLS, which may stay silent.
 const FIRST_BYTE_LIMIT: Duration = Duration::from_secs(10);
 
-/// A message to subscribers.
-#[derive(Clone, Debug, PartialEq, Eq)]
-struct Event {
-    channel: &'static str,
-    text: String,
+/// The messages about one change of the cluster.
+#[derive(Debug)]
+struct Change {
+    plain: Vec<Event>,
     /// For subscribers that use TLS.
-    tls_text: String,
-}
-
-/// Where clients find a Store.
-#[derive(Clone, Debug, PartialEq, Eq)]
-struct ClientAddress {
-    host: String,
-    port: u16,
-    /// For clients that use TLS.
-    tls_port: u16,
-}
-
-impl ClientAddress {
-    fn of(member: &Member) -> Self {
-        Self {
-            host: member.host.clone(),
-            port: member.port,
-            tls_port: match member.tls_port {
-                0 => member.port,
-                port => port,
-            },
-        }
-    }
-
-    /// The port for one or the other.
-    fn port(&self, is_tls: bool) -> u16 {
-        if is_tls { self.tls_port } else { self.port }
-    }
-
-    /// `host port`, as events have it.
-    fn text(&self, is_tls: bool) -> String {
-        format!("{} {}", self.host, self.port(is_tls))
-    }
+    tls: Vec<Event>,
 }
 
 /// What the connections share.
@@ -84,9 +64,11 @@ pub(super) struct Sentinel {
     shared: Arc<Shared>,
     /// Name of the one master.
     name: String,
-    /// Where the last leader is.
-    last: RwLock<Option<ClientAddress>>,
-    events: broadcast::Sender<Event>,
+    /// What subscribers were told last.
+    told: RwLock<Option<View>>,
+    changes: broadcast::Sender<Arc<Change>>,
+    /// Held during SENTINEL FAILOVER.
+    failover: tokio::sync::Mutex<()>,
 }
 
 impl Sentinel {
@@ -94,60 +76,54 @@ impl Sentinel {
         Self {
             shared: Arc::clone(shared),
             name: shared.config.load().sentinel_master_name.clone(),
-            last: RwLock::new(None),
-            events: broadcast::Sender::new(MAX_EVENTS),
+            told: RwLock::new(None),
+            changes: broadcast::Sender::new(MAX_CHANGES),
+            failover: tokio::sync::Mutex::default(),
         }
     }
 
-    /// `text` writes the message for subscribers with and without TLS.
-    fn publish(&self, channel: &'static str, text: impl Fn(bool) -> String) {
-        let event = Event {
-            channel,
-            text: text(false),
-            tls_text: text(true),
-        };
-        tracing::debug!("{channel} {}", event.text);
-        // Nobody may be there to hear it.
-        let _ = self.events.send(event);
-    }
-
-    /// Publishes changes of leadership, for as long as it is polled and the Store runs.
+    /// Publishes changes of the cluster, for as long as it is polled and the Store runs.
     pub(super) async fn watch(self: Arc<Self>) {
         let mut leaders = self.shared.router.subscribe_leader();
         loop {
             leaders.borrow_and_update();
-            let members = Topology::of(&self.shared);
-            self.note(members.leader().map(ClientAddress::of));
-            if leaders.changed().await.is_err() {
+            let view = self.view(&Topology::of(&self.shared));
+            if view.is_some_and(|view| self.is_news(&view)) {
+                // Only what a leader confirms is told. A leader that wakes from a freeze would call all others lost.
+                self.publish(&Topology::with_leader(&self.shared).await);
+            }
+            if let Ok(Err(_)) = timeout(LOOK_INTERVAL, leaders.changed()).await {
                 return;
             }
         }
     }
 
-    /// Publishes what `leader` changes.
-    fn note(&self, leader: Option<ClientAddress>) {
-        let last = self.last.read().clone();
-        let name = &self.name;
-        match (last, leader) {
-            (Some(old), None) => {
-                self.publish("+odown", |is_tls| {
-                    format!("master {name} {}", old.text(is_tls))
-                });
-            }
-            (Some(old), Some(new)) => {
-                if old == new {
-                    self.publish("-odown", |is_tls| {
-                        format!("master {name} {}", new.text(is_tls))
-                    });
-                } else {
-                    self.publish("+switch-master", |is_tls| {
-                        format!("{name} {} {}", old.text(is_tls), new.text(is_tls))
-                    });
-                }
-                *self.last.write() = Some(new);
-            }
-            (None, leader) => *self.last.write() = leader,
+    fn view(&self, members: &Topology) -> Option<View> {
+        let distance = instances::sentinel_distance(members, &self.shared.config.load());
+        View::of(members, self.told.read().as_ref(), distance)
+    }
+
+    fn is_news(&self, view: &View) -> bool {
+        let told = self.told.read();
+        told.as_ref()
+            .is_none_or(|told| !view.events_since(told, &self.name, false).is_empty())
+    }
+
+    /// Tells subscribers what is new in `members`.
+    fn publish(&self, members: &Topology) {
+        let Some(view) = self.view(members) else {
+            return;
+        };
+        let Some(before) = self.told.write().replace(view.clone()) else {
+            return;
+        };
+        let [plain, tls] =
+            [false, true].map(|is_tls| view.events_since(&before, &self.name, is_tls));
+        for Event { channel, text } in &plain {
+            tracing::debug!("{channel} {text}");
         }
+        // Nobody may be there to hear it.
+        let _ = self.changes.send(Arc::new(Change { plain, tls }));
     }
 
     /// Accepts connections, for as long as it is polled. A client with TLS is known by its first byte.

@@ -1,0 +1,44 @@
+//! SENTINEL FAILOVER: RAFT.TRANSFER_LEADER under the name that Sentinel's users know.
+
+use storage::ids::StoreId;
+
+use super::connection::Connection;
+use crate::admin::raft::hand_over;
+use crate::commands::error::{CommandError, CommandResult};
+use crate::dispatch::members::Topology;
+use crate::dispatch::{Shared, gates};
+
+/// Answers when another node leads. Redis Sentinel answers at once, and may fail later.
+pub(super) async fn run(connection: &mut Connection, members: &Topology) -> CommandResult {
+    let sentinel = &connection.sentinel;
+    // It takes the permission of the command that it stands for.
+    gates::permission(
+        &sentinel.shared,
+        &connection.session,
+        "raft.transfer_leader",
+    )?;
+    let Ok(turn) = sentinel.failover.try_lock() else {
+        return Err(CommandError::reply("INPROG Failover already in progress"));
+    };
+    let to = successor(&sentinel.shared, members).ok_or(CommandError::reply(
+        "NOGOODSLAVE No suitable replica to promote",
+    ))?;
+    hand_over(&sentinel.shared, to).await?;
+    drop(turn);
+    connection.writer().ok();
+    Ok(())
+}
+
+/// Only the leader knows whose log is longest. Another Store names itself, or else any voter that answers.
+fn successor(shared: &Shared, members: &Topology) -> Option<StoreId> {
+    let status = shared.router.status();
+    if members.leader? == shared.store {
+        return status.successor();
+    }
+    let votes = |store| status.members.get(store).is_some_and(|it| it.voter);
+    members
+        .replicas()
+        .filter(|member| !member.is_lost && votes(member.store))
+        .max_by_key(|member| member.is_own)
+        .map(|member| member.store)
+}
