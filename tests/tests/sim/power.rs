@@ -3,7 +3,7 @@
 use storage::engine::Durability;
 use tests::sim::{Client, Options, Sabotage, World, swarm};
 
-use super::sabotage::fails;
+use super::sabotage::{COMMITTED_TWICE, assert_noticed, assert_noticed_in};
 
 /// Seeds of an ordinary test run.
 const SEEDS: u64 = 60;
@@ -86,20 +86,18 @@ fn fail_one_after_the_other(sabotage: Sabotage) {
 
 #[test]
 fn one_that_fails_before_the_other_has_caught_up_takes_nothing_along() {
-    fail_one_after_the_other(Sabotage::None);
-    assert!(fails(|| fail_one_after_the_other(
-        Sabotage::IgnorePowerCuts
-    )));
+    assert_noticed(
+        fail_one_after_the_other,
+        Sabotage::IgnorePowerCuts,
+        COMMITTED_TWICE,
+    );
 }
 
 #[test]
 fn power_cuts_that_nobody_notices_are_noticed_by_the_swarm() {
-    let noticed = (0..SEEDS).any(|seed| {
-        fails(|| {
-            swarm::run_unsynced(seed, Sabotage::IgnorePowerCuts);
-        })
+    assert_noticed_in(0..SEEDS, COMMITTED_TWICE, |seed| {
+        swarm::run_unsynced(seed, Sabotage::IgnorePowerCuts);
     });
-    assert!(noticed);
 }
 
 /// The power fails everywhere. Whatever any disk still has is there afterwards.

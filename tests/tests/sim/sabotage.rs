@@ -1,9 +1,10 @@
-//! The proof that the checkers notice a broken rule: builds that break one on purpose, each of which some check must catch.
+//! The proof that the checkers notice a broken rule: builds that break one on purpose, each of which a named check must catch.
 //!
 //! Most are caught by the swarm within a few seeds. Where chance would have to be kind, a scenario leads to the spot; without the
-//! broken rule it must pass.
+//! broken rule it must pass. A panic counts only if it has the message of the check that guards the rule.
 
 use std::cell::Cell;
+use std::ops::Range;
 use std::panic::{AssertUnwindSafe, catch_unwind};
 use std::sync::Once;
 
@@ -19,13 +20,28 @@ const SEEDS: u64 = 200;
 /// Longer than any election.
 const LONG_MS: u64 = 3_000;
 
+/// How much of an unexpected message is shown.
+const QUOTED_CHARS: usize = 300;
+
+/// The checker of histories.
+const NOT_LINEARIZABLE: &str = "is not linearizable";
+
+/// The checker of the one committed log.
+pub(super) const COMMITTED_TWICE: &str = "and, with another entry, in term";
+
+/// The invariant, checked at a start, that the log begins no later than the checkpoint ends.
+const TRUNCATED_TOO_FAR: &str = "is above checkpoint's applied index";
+
+/// The scenarios that forward one increment.
+const EXECUTED_TWICE: &str = "the increment is not executed exactly once";
+
 thread_local! {
     /// Whether panics of this thread are expected, and not printed.
     static EXPECTED: Cell<bool> = const { Cell::new(false) };
 }
 
-/// Whether a check fails in what `run` does; what it says is not printed. Other tests, which run meanwhile, are heard.
-pub(super) fn fails(run: impl FnOnce()) -> bool {
+/// The message with which `run` panics, if it does; it is not printed. Other tests, which run meanwhile, are heard.
+fn complaint(run: impl FnOnce()) -> Option<String> {
     static HOOK: Once = Once::new();
     HOOK.call_once(|| {
         let report = std::panic::take_hook();
@@ -36,19 +52,41 @@ pub(super) fn fails(run: impl FnOnce()) -> bool {
         }));
     });
     EXPECTED.set(true);
-    let failed = catch_unwind(AssertUnwindSafe(run)).is_err();
+    let panic = catch_unwind(AssertUnwindSafe(run)).err();
     EXPECTED.set(false);
-    failed
+    let text = panic?.downcast::<String>().map(|text| *text);
+    Some(text.unwrap_or_else(|other| other.downcast_ref::<&str>().unwrap_or(&"").to_string()))
 }
 
-/// The swarm must fail with one of the seeds.
-fn assert_noticed(sabotage: Sabotage) {
-    let noticed = (0..SEEDS).any(|seed| {
-        fails(|| {
-            swarm::run(seed, sabotage);
-        })
+/// One of the `cases` must fail with a message that contains `expected`. Others may trip over the broken rule elsewhere first.
+pub(super) fn assert_noticed_in(cases: Range<u64>, expected: &str, run: impl Fn(u64)) {
+    let mut others = Vec::new();
+    for case in cases {
+        match complaint(|| run(case)) {
+            Some(text) if text.contains(expected) => return,
+            Some(text) => others.push(text.chars().take(QUOTED_CHARS).collect::<String>()),
+            None => {}
+        }
+    }
+    panic!("no check says {expected:?}; other failures: {others:#?}");
+}
+
+/// `scenario` must pass as it is, and fail with `expected` when the rule is broken.
+pub(super) fn assert_noticed(scenario: fn(Sabotage), sabotage: Sabotage, expected: &str) {
+    scenario(Sabotage::None);
+    assert_noticed_in(0..1, expected, |_| scenario(sabotage));
+}
+
+fn assert_swarm_notices(sabotage: Sabotage, expected: &str) {
+    assert_noticed_in(0..SEEDS, expected, |seed| {
+        swarm::run(seed, sabotage);
     });
-    assert!(noticed, "{sabotage:?} is not noticed within {SEEDS} seeds");
+}
+
+#[test]
+#[should_panic(expected = "no check says")]
+fn another_panic_does_not_count() {
+    assert_noticed_in(0..1, NOT_LINEARIZABLE, |_| panic!("a mistake in the test"));
 }
 
 fn world(seed: u64, sabotage: Sabotage) -> World {
@@ -60,46 +98,53 @@ fn world(seed: u64, sabotage: Sabotage) -> World {
 
 #[test]
 fn a_log_that_is_not_synced_is_noticed() {
-    assert_noticed(Sabotage::SkipFsync);
+    assert_swarm_notices(Sabotage::SkipFsync, COMMITTED_TWICE);
 }
 
 #[test]
 fn acknowledgements_before_the_fsync_are_noticed() {
-    assert_noticed(Sabotage::AcknowledgeBeforeFsync);
+    assert_swarm_notices(Sabotage::AcknowledgeBeforeFsync, COMMITTED_TWICE);
 }
 
 #[test]
 fn a_log_compacted_beyond_the_durable_checkpoint_is_noticed() {
-    assert_noticed(Sabotage::CompactBeyondCheckpoint);
+    assert_swarm_notices(Sabotage::CompactBeyondCheckpoint, TRUNCATED_TOO_FAR);
 }
 
 #[test]
 fn replicas_that_execute_at_random_are_noticed() {
-    assert_noticed(Sabotage::ApplyAtRandom);
+    assert_swarm_notices(Sabotage::ApplyAtRandom, "replicas differ");
 }
 
 #[test]
 fn reads_without_a_lease_are_noticed() {
-    assert_noticed(Sabotage::IgnoreLease);
+    assert_swarm_notices(Sabotage::IgnoreLease, NOT_LINEARIZABLE);
 }
 
 #[test]
 fn reads_without_read_index_are_noticed() {
-    assert_noticed(Sabotage::SkipReadIndex);
+    assert_swarm_notices(Sabotage::SkipReadIndex, NOT_LINEARIZABLE);
 }
 
 #[test]
 fn a_watch_that_is_ignored_is_noticed() {
-    assert_noticed(Sabotage::IgnoreWatch);
+    assert_swarm_notices(Sabotage::IgnoreWatch, NOT_LINEARIZABLE);
 }
 
 #[test]
 fn a_watch_that_is_judged_before_the_log_executes_is_noticed() {
-    let options = Options {
-        sabotage: Sabotage::JudgeAtArrival,
-        ..Options::new(1)
+    let scenario = |sabotage| {
+        let options = Options {
+            sabotage,
+            ..Options::new(1)
+        };
+        swap_behind(options, |_, _, _| {});
     };
-    assert!(fails(|| swap_behind(options, |_, _, _| {})));
+    assert_noticed(
+        scenario,
+        Sabotage::JudgeAtArrival,
+        "EXEC has missed the change",
+    );
 }
 
 /// A follower gets a snapshot, and its power fails with the `nth` write to its disk from then on.
@@ -132,9 +177,9 @@ fn an_installation_without_its_mark_is_noticed() {
     for nth in writes() {
         cut_power_while_installing(nth, Sabotage::None);
     }
-    let noticed =
-        writes().any(|nth| fails(|| cut_power_while_installing(nth, Sabotage::InstallWithoutMark)));
-    assert!(noticed);
+    assert_noticed_in(writes(), TRUNCATED_TOO_FAR, |nth| {
+        cut_power_while_installing(nth, Sabotage::InstallWithoutMark)
+    });
 }
 
 /// A leader does not hear that the others have its entry, and is deposed; they commit it.
@@ -156,10 +201,11 @@ fn commit_what_the_leader_lost(sabotage: Sabotage) {
 
 #[test]
 fn an_unknown_outcome_that_is_called_a_refusal_is_noticed() {
-    commit_what_the_leader_lost(Sabotage::None);
-    assert!(fails(|| commit_what_the_leader_lost(
-        Sabotage::RefuseTheUnknown
-    )));
+    assert_noticed(
+        commit_what_the_leader_lost,
+        Sabotage::RefuseTheUnknown,
+        NOT_LINEARIZABLE,
+    );
 }
 
 /// A deposed leader's tail is longer than what replaces it, and it restarts.
@@ -189,8 +235,11 @@ fn replace_a_longer_tail(sabotage: Sabotage) {
 
 #[test]
 fn a_stale_tail_that_stays_is_noticed() {
-    replace_a_longer_tail(Sabotage::None);
-    assert!(fails(|| replace_a_longer_tail(Sabotage::KeepStaleTail)));
+    assert_noticed(
+        replace_a_longer_tail,
+        Sabotage::KeepStaleTail,
+        "the term falls at entry",
+    );
 }
 
 /// A voter elects a leader, restarts, and is asked by another candidate of the same term, which has not heard of that leader.
@@ -223,8 +272,7 @@ fn vote_twice(sabotage: Sabotage) {
 
 #[test]
 fn a_forgotten_vote_is_noticed() {
-    vote_twice(Sabotage::None);
-    assert!(fails(|| vote_twice(Sabotage::ForgetVote)));
+    assert_noticed(vote_twice, Sabotage::ForgetVote, COMMITTED_TWICE);
 }
 
 /// A voter on which the leader's lease rests restarts again and again, while another Store, which does not hear the leader, asks for
@@ -261,9 +309,9 @@ fn loyalty_that_is_forgotten_in_a_restart_is_noticed() {
     for seed in 0..3 {
         campaign_under_a_lease(seed, Sabotage::None);
     }
-    let noticed =
-        (0..SEEDS).any(|seed| fails(|| campaign_under_a_lease(seed, Sabotage::ForgetLoyalty)));
-    assert!(noticed);
+    assert_noticed_in(0..SEEDS, NOT_LINEARIZABLE, |seed| {
+        campaign_under_a_lease(seed, Sabotage::ForgetLoyalty)
+    });
 }
 
 /// What was made for another Region, epoch or term must be refused, and leave nothing behind.
@@ -307,7 +355,7 @@ fn propose_the_outdated(sabotage: Sabotage) {
     ];
     for header in outdated {
         let outcome = world.write_made_for(leader, 1, 2, header);
-        assert_eq!(outcome, Outcome::Refused, "{header:?}");
+        assert_eq!(outcome, Outcome::Refused, "not refused: {header:?}");
         assert_eq!(world.read(leader, 1), Some(Some(1)));
     }
     world.converge();
@@ -316,8 +364,7 @@ fn propose_the_outdated(sabotage: Sabotage) {
 
 #[test]
 fn an_epoch_that_nobody_checks_is_noticed() {
-    propose_the_outdated(Sabotage::None);
-    assert!(fails(|| propose_the_outdated(Sabotage::IgnoreEpoch)));
+    assert_noticed(propose_the_outdated, Sabotage::IgnoreEpoch, "not refused");
 }
 
 /// A follower forwards an increment, and does not hear that it was executed.
@@ -331,15 +378,18 @@ fn forward_unheard(sabotage: Sabotage) {
     world.run_ms(1_500);
     world.heal();
     world.run_until(LONG_MS, "an answer", |world| !world.is_waiting(id));
-    assert_eq!(world.outcome(id), Some(Outcome::Number(1)));
+    assert_eq!(
+        world.outcome(id),
+        Some(Outcome::Number(1)),
+        "{EXECUTED_TWICE}"
+    );
     world.converge();
     world.assert_linearizable();
 }
 
 #[test]
 fn a_forwarded_write_that_is_sent_twice_is_noticed() {
-    forward_unheard(Sabotage::None);
-    assert!(fails(|| forward_unheard(Sabotage::SendTwice)));
+    assert_noticed(forward_unheard, Sabotage::SendTwice, EXECUTED_TWICE);
 }
 
 /// A forwarded increment is under way for so long that its leader leads again, in a later term, when it comes.
@@ -365,15 +415,14 @@ fn forward_late(sabotage: Sabotage) {
     assert_eq!(world.outcome(id), Some(Outcome::Number(1)));
     world.run_ms(LONG_MS);
     assert_eq!(world.elect(), leader);
-    assert_eq!(world.read(leader, 1), Some(Some(1)));
+    assert_eq!(world.read(leader, 1), Some(Some(1)), "{EXECUTED_TWICE}");
     world.converge();
     world.assert_linearizable();
 }
 
 #[test]
 fn a_forwarded_write_that_is_bound_to_no_term_is_noticed() {
-    forward_late(Sabotage::None);
-    assert!(fails(|| forward_late(Sabotage::UnbindForwarded)));
+    assert_noticed(forward_late, Sabotage::UnbindForwarded, EXECUTED_TWICE);
 }
 
 /// A snapshot takes the place of the entry that a forwarded increment is in.
@@ -411,6 +460,9 @@ fn forward_behind_a_snapshot(sabotage: Sabotage) {
 
 #[test]
 fn a_claim_that_outlives_a_snapshot_is_noticed() {
-    forward_behind_a_snapshot(Sabotage::None);
-    assert!(fails(|| forward_behind_a_snapshot(Sabotage::KeepClaims)));
+    assert_noticed(
+        forward_behind_a_snapshot,
+        Sabotage::KeepClaims,
+        NOT_LINEARIZABLE,
+    );
 }

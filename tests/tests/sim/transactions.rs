@@ -39,7 +39,7 @@ pub(super) fn swap_behind(options: Options, between: impl FnOnce(&mut World, u64
     let (_, outcome) = ask(&mut world, follower, swap);
     world.converge();
     world.assert_linearizable();
-    assert_eq!(outcome, Outcome::Changed);
+    assert_eq!(outcome, Outcome::Changed, "EXEC has missed the change");
     assert_eq!(world.peek(follower, REGISTER), Some(2));
 }
 
