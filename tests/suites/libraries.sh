@@ -3,12 +3,12 @@
 #
 #   tests/suites/libraries.sh [redis-py | fakeredis | redis-rs]...
 #
-# Prints counts for both servers. A test that fails twice on tinykv-server makes the script fail, unless it also fails on redis-server
-# or libraries/NAME.left-out gives a reason.
+# Prints counts for both servers. Each test runs once. One that fails on tinykv-server makes the script fail, unless it also fails on
+# redis-server or libraries/NAME.left-out excuses it. Tests that race against the clock run at the end, one at a time, and only on
+# tinykv-server. They need a machine that does nothing else.
 # shellcheck source=/dev/null
 . "$(dirname "$0")/lib.sh"
 
-# They run side by side. The tests of fakeredis mostly sleep, so they start first.
 NAMES=(fakeredis redis-py redis-rs)
 [ $# -eq 0 ] || NAMES=("$@")
 HERE=$ROOT/tests/suites/libraries
@@ -60,17 +60,28 @@ prepare_redis_rs() {
     quietly cargo test --no-run --message-format json-render-diagnostics --target-dir "$SOURCE/target" "${options[@]}" >"$SOURCE/built.jsonl"
 }
 
-# start_tests NAME SERVER OUT: in a network with only loopback, so the tests reach no server but their own. All their processes end
+# start_tests NAME SERVER PHASE: in a network with only loopback, so the tests reach no server but their own. All their processes end
 # with the first one in the namespace. The data is in memory: an fsync on a busy disk can outlast the timeouts of the libraries.
 start_tests() {
-    mkdir -p "$3"
+    local out=$LOGS/$1/$2 binary
+    binary=$(realpath "$TINYKV_BIN")
+    [ "$2" = tinykv-server ] || binary=$(command -v "$2")
+    mkdir -p "$out"
     # shellcheck disable=SC2016
     TMPDIR=$WORK timeout --kill-after 1 "$TIMEOUT_S" unshare --map-root-user --net --pid --fork --kill-child --mount-proc \
         sh -c 'ip link set lo up && mount -t tmpfs data "$TMPDIR" && exec "$@"' sh \
-        "$PYTHON" "$HERE/run.py" "$1" "$SOURCE" "$2" "$3" </dev/null &
+        "${PYTHONS[$1]}" "$HERE/run.py" "$1" "${SOURCES[$1]}" "$binary" "$out" "$3" </dev/null &
     PIDS+=("$!")
 }
 
+# await_tests NAME SERVER: waits for the tests that were started first.
+await_tests() {
+    wait "${PIDS[0]}" || fail "the tests of $1 on $2 did not come to their end; logs are in $LOGS"
+    PIDS=("${PIDS[@]:1}")
+}
+
+# No test runs while something is compiled or installed.
+declare -A PYTHONS SOURCES
 for name in "${NAMES[@]}"; do
     case $name in
         redis-py) prepare_python redis ;;
@@ -78,17 +89,23 @@ for name in "${NAMES[@]}"; do
         redis-rs) prepare_redis_rs ;;
         *) fail "there is no $name" ;;
     esac
+    PYTHONS[$name]=$PYTHON SOURCES[$name]=$SOURCE
     rm -rf "${LOGS:?}/$name"
-    start_tests "$name" "$(realpath "$TINYKV_BIN")" "$LOGS/$name/tinykv-server"
-    start_tests "$name" "$(command -v redis-server)" "$LOGS/$name/redis-server"
 done
+echo "prepared ($SECONDS s so far)"
+
+for step in start_tests await_tests; do
+    for name in "${NAMES[@]}"; do
+        "$step" "$name" tinykv-server together
+        "$step" "$name" redis-server together
+    done
+done
+echo "the tests that run side by side have ended ($SECONDS s so far)"
 
 failed=()
 for name in "${NAMES[@]}"; do
-    for server in tinykv-server redis-server; do
-        wait "${PIDS[0]}" || fail "the tests of $name on $server did not come to their end; logs are in $LOGS"
-        PIDS=("${PIDS[@]:1}")
-    done
+    start_tests "$name" tinykv-server alone
+    await_tests "$name" tinykv-server
     echo "$name ($SECONDS s so far)"
     python3 "$HERE/judge.py" "$name" "$LOGS/$name" || failed+=("$name")
 done

@@ -7,7 +7,7 @@ from pathlib import Path
 from textwrap import indent
 from typing import get_args
 
-from results import LeftOut, Outcome, Result, attempts, without_parameters
+from results import LeftOut, Outcome, Result, saved, without_parameters
 
 # A little under the usual counts. With fewer, the setup is broken.
 MIN_PASSED = {"redis-py": 2400, "fakeredis": 1800, "redis-rs": 430}
@@ -18,16 +18,15 @@ Results = dict[str, Result]
 
 
 def summarize(folder: Path) -> Results:
-    """Prints the counts of one server. Returns the last result of each test."""
-    history = attempts(folder)
-    last = {str(result): result for result in history}
-    counts = Counter(result.outcome for result in last.values())
+    """Prints the counts of one server, and returns its results by name."""
+    results = saved(folder)
+    counts = Counter(result.outcome for result in results)
     columns = (f"{counts[outcome]:5} {outcome}" for outcome in get_args(Outcome))
     print(f"  {folder.name:14}", *columns)
-    for result in history:
-        if result.outcome == "failed" and last[str(result)].outcome == "passed":
-            print(f"    passes at the second attempt: {result}")
-    return last
+    by_name = {str(result): result for result in results}
+    if len(by_name) < len(results):
+        sys.exit(f"a test has run twice on {folder.name}")
+    return by_name
 
 
 def having(outcome: Outcome, results: Results) -> set[str]:
@@ -37,10 +36,11 @@ def having(outcome: Outcome, results: Results) -> set[str]:
 def problems(library: str, ours: Results, theirs: Results) -> Iterator[str]:
     left_out = LeftOut(library)
     for name in sorted(having("failed", ours) - having("failed", theirs)):
-        if ours[name].test not in left_out:
+        if not left_out.excuses(ours[name].test):
             detail = ours[name].detail.strip()[-DETAIL_CHARS:]
             yield f"{name}\n{indent(detail, ' ' * 6)}"
-    for name in sorted(ours.keys() ^ theirs.keys()):
+    compared = {name for name in ours if not left_out.isolates(ours[name].test)}
+    for name in sorted(compared ^ theirs.keys()):
         yield f"a result on one server only: {name}"
     known = {without_parameters(result.test) for result in ours.values()}
     for test in sorted(left_out.reasons.keys() - known):
@@ -58,7 +58,7 @@ def remarks(library: str, ours: Results, theirs: Results) -> Iterator[str]:
     passed = having("passed", ours)
     good = {without_parameters(ours[name].test) for name in passed}
     good -= {without_parameters(ours[name].test) for name in having("failed", ours)}
-    for test in sorted(good & LeftOut(library).reasons.keys()):
+    for test in sorted(filter(LeftOut(library).excuses, good)):
         yield f"left out, but passes: {test}"
 
 

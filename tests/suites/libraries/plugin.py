@@ -41,6 +41,8 @@ def pytest_collection_modifyitems(items: list[pytest.Function]) -> None:
     left_out = LeftOut(JOB["library"])
     selected = []
     for item in filter(uses_server, items):
+        if left_out.isolates(item.nodeid) != JOB["alone"]:
+            continue
         if left_out.forbids(item.nodeid):
             save(item.nodeid, "not begun")
         else:

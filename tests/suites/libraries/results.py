@@ -2,7 +2,8 @@
 
 A line of LIBRARY.left-out is `TEST -- REASON`. It counts for both protocols and
 all parameters of the test. If the reason begins with "not begun: ", the test
-runs on neither server.
+runs on neither server. If it begins with "alone: ", the test must pass, and runs
+on tinykv-server when nothing else runs.
 """
 
 import json
@@ -15,7 +16,7 @@ Outcome = Literal["passed", "failed", "skipped", "not begun"]
 
 
 class Result(NamedTuple):
-    """One attempt at a test. The detail says why it did not pass."""
+    """The outcome of a test. The detail says why it did not pass."""
 
     test: str
     protocol: str
@@ -30,8 +31,8 @@ class Result(NamedTuple):
             print(json.dumps(self), file=file)
 
 
-def attempts(folder: Path) -> list[Result]:
-    """All saved results, oldest first."""
+def saved(folder: Path) -> list[Result]:
+    """All results of one server."""
     with (folder / "results.jsonl").open() as file:
         return [Result(*json.loads(line)) for line in file]
 
@@ -49,8 +50,14 @@ class LeftOut:
             line.split(" -- ", 1) for line in lines if line and line[0] != "#"
         )
 
-    def __contains__(self, test: str) -> bool:
-        return without_parameters(test) in self.reasons
+    def reason(self, test: str) -> str:
+        return self.reasons.get(without_parameters(test), "")
+
+    def excuses(self, test: str) -> bool:
+        return bool(self.reason(test)) and not self.isolates(test)
 
     def forbids(self, test: str) -> bool:
-        return self.reasons.get(without_parameters(test), "").startswith("not begun: ")
+        return self.reason(test).startswith("not begun: ")
+
+    def isolates(self, test: str) -> bool:
+        return self.reason(test).startswith("alone: ")

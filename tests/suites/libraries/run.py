@@ -1,7 +1,8 @@
-"""Runs a library's tests on one server, and those that fail a second time.
+"""Runs a library's tests on one server, each of them once.
 
-    run.py LIBRARY SOURCE SERVER OUT
+    run.py LIBRARY SOURCE SERVER OUT together|alone
 
+With `alone` it runs the tests that race against the clock, otherwise all others.
 Results and logs go to the folder OUT. libraries.sh provides the network namespace.
 """
 
@@ -19,7 +20,7 @@ from contextlib import contextmanager, suppress
 from dataclasses import dataclass
 from pathlib import Path
 
-from results import HERE, LeftOut, Result, attempts
+from results import HERE, LeftOut, Result
 
 # For one test, and for the start of a server.
 TIMEOUT_S = 30
@@ -59,6 +60,7 @@ class Job:
     library: str
     source: Path
     out: Path
+    alone: bool
 
 
 def answers(port: int) -> bool:
@@ -96,12 +98,25 @@ def new_server(job: Job, port: int) -> Iterator[None]:
         server.wait()
 
 
-def pytest_once(job: Job, protocol: str, port: int, arguments: list[str]) -> None:
-    settings = {"library": job.library, "protocol": protocol, "out": str(job.out)}
+def run_pytest(
+    job: Job, protocol: str, port: int, options: list[str], files: list[str]
+) -> None:
+    settings = {
+        "library": job.library,
+        "protocol": protocol,
+        "out": str(job.out),
+        "alone": job.alone,
+    }
+    if job.alone:
+        # Most files have no such test, and collecting them takes seconds.
+        left_out = LeftOut(job.library)
+        tests = filter(left_out.isolates, left_out.reasons)
+        places = {test.partition("::")[0] for test in tests}
+        files = sorted(place for place in places if place.startswith(tuple(files)))
     env = os.environ | {"JOB": json.dumps(settings), "PYTHONPATH": str(HERE)}
     command = [sys.executable, "-m", "pytest", "-p", "plugin", "-p", "no:cacheprovider"]
     command += ["-p", "no:warnings", "--tb=native", "--durations=20"]
-    command += [f"--timeout={TIMEOUT_S}", *arguments]
+    command += [f"--timeout={TIMEOUT_S}", *options, *files]
     env["PYTHONPYCACHEPREFIX"] = str(job.source.parent / "bytecode")
     path = job.out / "pytest.log"
     with new_server(job, port), path.open("a") as log:
@@ -111,21 +126,6 @@ def pytest_once(job: Job, protocol: str, port: int, arguments: list[str]) -> Non
     # 1 means that all tests ran, and some failed.
     if status not in (0, 1):
         sys.exit(f"{path.read_text()[-3000:]}\npytest ended with status {status}")
-
-
-def run_pytest(
-    job: Job, protocol: str, port: int, options: list[str], files: list[str]
-) -> None:
-    pytest_once(job, protocol, port, options + files)
-    left_out = LeftOut(job.library)
-    failed = [
-        result.test
-        for result in attempts(job.out)
-        if (result.protocol, result.outcome) == (protocol, "failed")
-        and result.test not in left_out
-    ]
-    if failed:
-        pytest_once(job, protocol, port, options + failed)
 
 
 def run_redis_py(job: Job) -> None:
@@ -190,19 +190,19 @@ def run_redis_rs(job: Job) -> None:
             return Result(test, protocol, "not begun")
         return rust_once(*case)
 
-    cases = [(*test, protocol) for test in rust_tests(job.source) for protocol in "23"]
-    failed = []
-    with ThreadPoolExecutor(AT_ONCE) as pool:
-        for case, result in zip(cases, pool.map(attempt, cases), strict=True):
+    cases = [
+        (program, test, protocol)
+        for program, test in rust_tests(job.source)
+        for protocol in "23"
+        if left_out.isolates(test) == job.alone
+    ]
+    with ThreadPoolExecutor(1 if job.alone else AT_ONCE) as pool:
+        for result in pool.map(attempt, cases):
             result.save(job.out)
-            if result.outcome == "failed" and result.test not in left_out:
-                failed.append(case)
-    for case in failed:
-        attempt(case).save(job.out)
 
 
 def main() -> None:
-    library, source, server, out = sys.argv[1:]
+    library, source, server, out, phase = sys.argv[1:]
     # The tests empty whichever server they find on the usual ports.
     if os.getpid() != 1:
         sys.exit("not in a namespace of its own: use libraries.sh")
@@ -215,7 +215,7 @@ def main() -> None:
         "fakeredis": run_fakeredis,
         "redis-rs": run_redis_rs,
     }
-    runners[library](Job(library, Path(source), Path(out)))
+    runners[library](Job(library, Path(source), Path(out), phase == "alone"))
 
 
 if __name__ == "__main__":
