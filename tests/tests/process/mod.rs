@@ -29,6 +29,7 @@ mod recover;
 mod restarted;
 mod scripts;
 mod secrets;
+mod sentinel;
 mod single;
 mod supervised;
 mod tls;
