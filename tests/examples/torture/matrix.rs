@@ -155,7 +155,7 @@ fn drop_reserves(dir: &Path) {
 impl Scene {
     /// Prints a line for each case, and returns the names of those that failed. Their logs and data stay in `dir`.
     fn run(&self, options: &Options, dir: &Path, first_port: Option<u16>) -> Vec<String> {
-        let (mut verdicts, mut story) = (Vec::new(), String::new());
+        let (mut verdicts, mut story, began) = (Vec::new(), String::new(), Instant::now());
         let result =
             reported(|| self.play(options.terms, dir, first_port, &mut verdicts, &mut story));
         verdicts.resize_with(self.rows.len(), || Verdict::failed("no verdict".to_owned()));
@@ -180,7 +180,8 @@ impl Scene {
             } else {
                 "FAILED"
             };
-            lines.push(format!("{word} {name}: {}", verdict.summary()));
+            let seconds = began.elapsed().as_secs();
+            lines.push(format!("{word} {name}, {seconds} s: {}", verdict.summary()));
             lines.extend(
                 forged
                     .iter()
