@@ -8,15 +8,16 @@
 //! - One that only reads runs without the check, and this Store checks afterwards.
 //!
 //! A watch ends with its connection, and so with its node. It survives a change of leader. It counts as changed when its node installs a
-//! snapshot, or finds no leader to confirm a null.
+//! snapshot, or cannot catch up in time to check a null.
 
-use std::time::{Duration, Instant};
+use std::time::Duration;
 
 use bytes::Bytes;
 use prost::Message;
 use storage::dataset::Watch;
 use storage::ids::LogIndex;
 use storage::proto::command::{RaftCmdResponse, Request, Transaction, WatchedKey};
+use tokio::time::{Instant, sleep, timeout_at};
 
 use super::outcome::{Failure, Refusal};
 use super::routing;
@@ -26,6 +27,9 @@ use crate::session::{Reads, Session};
 
 /// How often a transaction that writes is sent; then EXEC answers null. Two tries are enough, unless a member is too old for pins.
 const MOST_TRIES: usize = 16;
+
+/// The longest wait for a Store that lags; then EXEC answers null, or WATCH an error. A single huge write may take seconds.
+const LAG_LIMIT: Duration = Duration::from_secs(30);
 
 /// Between two questions to a leader that has executed less than this Store.
 const ASK_INTERVAL: Duration = Duration::from_millis(5);
@@ -88,15 +92,14 @@ async fn ask_leader(
     Ok((told.watched, LogIndex(told.unchanged_up_to)))
 }
 
-/// Waits until the leader has executed the entry `index`, for `election-hold-ms` at most.
+/// Waits until the leader has executed the entry `index`, for [`LAG_LIMIT`] at most.
 async fn until_leader_has(shared: &Shared, index: LogIndex) -> Result<(), Failure> {
-    let hold = Duration::from_millis(shared.config.load().election_hold_ms);
     let begun = Instant::now();
     while ask_leader(shared, Vec::new()).await?.1 < index {
-        if begun.elapsed() > hold {
-            return Err(Failure::Refused(Refusal::NoLeader(hold)));
+        if begun.elapsed() > LAG_LIMIT {
+            return Err(Failure::Refused(Refusal::NoLeader(LAG_LIMIT)));
         }
-        tokio::time::sleep(ASK_INTERVAL).await;
+        sleep(ASK_INTERVAL).await;
     }
     Ok(())
 }
@@ -109,6 +112,7 @@ pub async fn run_if_unchanged(
     reads: Reads,
 ) -> Result<Option<RaftCmdResponse>, Failure> {
     segment.request.transaction.get_or_insert_default().watched = watch.keys();
+    let mut deadline = None;
     for _ in 0..MOST_TRIES {
         let Some(known) = unchanged_up_to(shared, watch) else {
             break;
@@ -116,12 +120,13 @@ pub async fn run_if_unchanged(
         if let Some(response) = send(shared, &mut segment, known, reads).await? {
             return Ok(Some(response));
         }
-        if !is_unchanged_now(shared, watch).await {
+        let deadline = *deadline.get_or_insert_with(|| Instant::now() + LAG_LIMIT);
+        if !is_unchanged_now(shared, watch, deadline).await {
             break;
         }
         if segment.reads_only {
             let read = send(shared, &mut segment, LogIndex(u64::MAX), reads).await?;
-            let holds = read.is_some() && is_unchanged_now(shared, watch).await;
+            let holds = read.is_some() && is_unchanged_now(shared, watch, deadline).await;
             return Ok(read.filter(|_| holds));
         }
     }
@@ -149,10 +154,13 @@ fn unchanged_up_to(shared: &Shared, watch: &Watch) -> Option<LogIndex> {
     known.filter(|_| !watch.has_expired(dataset.now_ms()))
 }
 
-/// Whether the keys are unchanged after all entries that any node has executed so far.
-async fn is_unchanged_now(shared: &Shared, watch: &Watch) -> bool {
+/// Whether the keys are unchanged after all entries that any node has executed so far. False if that is not known by `deadline`.
+async fn is_unchanged_now(shared: &Shared, watch: &Watch, deadline: Instant) -> bool {
     // A known change needs no question to the leader.
     unchanged_up_to(shared, watch).is_some()
-        && routing::catch_up(shared).await.is_ok()
+        && matches!(
+            timeout_at(deadline, routing::catch_up(shared)).await,
+            Ok(Ok(()))
+        )
         && unchanged_up_to(shared, watch).is_some()
 }
