@@ -39,7 +39,7 @@ pub(crate) struct Options {
     #[arg(long, default_value_t = 1)]
     repeat: usize,
     /// Clusters that run at the same time.
-    #[arg(long, default_value_t = 2, value_parser = clap::value_parser!(u16).range(1..))]
+    #[arg(long, default_value_t = 3, value_parser = clap::value_parser!(u16).range(1..))]
     jobs: u16,
     /// Also shows each checker forged histories, and fails unless it answers each with the right message. It needs an event that loses
     /// nothing, such as `*/handover/third`.

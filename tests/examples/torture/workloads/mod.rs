@@ -45,10 +45,8 @@ pub(crate) const GROUPS: &[&[Row]] = &[
         row("events", messages::OPTIONS, messages::start_events),
         row("tracking", "", tracking::start),
     ],
-    &[
-        row("watch", "", watch::start),
-        row("backups", backups::OPTIONS, backups::start),
-    ],
+    &[row("watch", "", watch::start)],
+    &[row("backups", backups::OPTIONS, backups::start)],
     &[row("pauses", "", pauses::start)],
     &[row("cache", cache::OPTIONS, cache::start)],
     &[row("link", "", link::start)],
