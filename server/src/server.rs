@@ -34,8 +34,8 @@ use crate::connection;
 use crate::dispatch::registry::Registry;
 use crate::dispatch::shared::{Parts, Stop};
 use crate::dispatch::{
-    Shared, announce, blocking, cache_mark, cold_expiry, eviction, forwarded, notices, pubsub,
-    users,
+    Shared, announce, blocking, cache_mark, cold_expiry, eviction, forwarded, notices, pause,
+    pubsub, users, uses,
 };
 use crate::dump_file;
 use crate::identity::{self, Identity};
@@ -163,6 +163,7 @@ pub fn run(config: Config) -> anyhow::Result<End> {
         seed: identity::random_u64()?,
     });
     admin::install_hooks(&shared, &live.limits, &live.priority);
+    pause::follow_log(&shared);
     open_files::heed_maxclients(&config);
     let io_threads = IoThreads::start(&shared, io_threads(&settings))?;
     let link_thread = LinkThread::start_for(&settings)?;
@@ -427,6 +428,7 @@ async fn serve(
     tokio::spawn(reload::at_hangup(Arc::clone(shared)));
     tokio::spawn(blocking::serve_due(Arc::clone(shared)));
     tokio::spawn(notices::serve(Arc::clone(shared)));
+    tokio::spawn(uses::serve(Arc::clone(shared)));
     tokio::spawn(supervisor::stay_awake(shared.config.snapshot()));
     tokio::spawn(users::wake_at_changes(Arc::clone(shared)));
     listeners.answer_watchers(shared)?;

@@ -16,7 +16,7 @@
 //! | 4 | scripts and users know of SLOWLOG, LATENCY, HOTKEYS and their kin; XREAD `+` and HSCAN NOVALUES in scripts; `hll-sparse-max-bytes`; uploads; SORT of sets in scripts; SETBIT that changes nothing; REPLICAOF; no writes in a script after OBJECT IDLETIME and its kin |
 //! | 5 | entries go through large sets and hashes, and draw from sorted sets, alike on all replicas |
 //! | 6 | a request may tell when its deliveries of stream entries began |
-//! | 7 | blocked clients are served between the commands of a pipeline; an entry tells how much work its scripts may do, and commands count; the global `server` in scripts; transactions pin watched keys |
+//! | 7 | blocked clients are served between the commands of a pipeline; an entry tells how much work its scripts may do, and commands count; the global `server` in scripts; transactions pin watched keys; CLIENT PAUSE; PUBLISH in transactions |
 
 use std::fmt;
 
@@ -95,6 +95,12 @@ pub const SCRIPT_WORK: Level = Level(7);
 
 /// From here on the blocked clients behind a request are served between its commands.
 pub const TAKES_BETWEEN_COMMANDS: Level = Level(7);
+
+/// From here on entries begin and end pauses, and checkpoints hold them.
+pub const PAUSES: Level = Level(7);
+
+/// From here on a transaction may hold messages for subscribers.
+pub const PUBLISHING_TRANSACTIONS: Level = Level(7);
 
 impl fmt::Display for Level {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {

@@ -65,9 +65,9 @@ pub async fn run(call: AdminCall) -> CommandResult<BytesMut> {
             return integer(&call, is_released.into());
         }
         Errand::Pause(mode, length) => clients::pause(asked, mode, length).await?,
-        Errand::Unpause => clients::unpause(asked).await,
+        Errand::Unpause => clients::unpause(asked).await?,
         // There is no such row.
-        Errand::HoldBack(..) => return Err(CommandError::SYNTAX),
+        Errand::HoldBack(..) | Errand::Learn => return Err(CommandError::SYNTAX),
     }
     encode(&call, |out| {
         out.ok();

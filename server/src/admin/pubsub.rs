@@ -8,9 +8,9 @@ use super::answer::{self, encode, subcommand_now};
 use crate::commands::args::Args;
 use crate::commands::error::{CommandError, CommandResult};
 use crate::commands::spec::{Flags, Group, Keys};
-use crate::dispatch::pubsub::{self, Message};
+use crate::dispatch::pubsub;
 use crate::dispatch::{AdminCall, AdminCommand, AdminFuture, AdminHandler};
-use crate::pubsub::Space;
+use crate::pubsub::{Message, Said, Space};
 
 const OF_PUBSUB: Flags = ANY_TIME.with(Flags::PUBSUB);
 
@@ -52,10 +52,14 @@ fn publish(space: Space, call: AdminCall) -> AdminFuture {
             space,
             channel: &call.args[1],
             text: &call.args[2],
+            said: Said::Now,
         };
-        let receivers = pubsub::publish(&call.shared, &[message]).await;
+        let receivers = match call.is_published {
+            true => pubsub::receivers(&call.shared, &message).await,
+            false => pubsub::publish(&call.shared, &[message]).await[0],
+        };
         encode(&call, |out| {
-            out.integer(receivers[0] as i64);
+            out.integer(receivers as i64);
             Ok(())
         })
     })

@@ -220,10 +220,13 @@ fn replay(
     Ok(reached_ms)
 }
 
-/// A restored cluster that went on with REPLICAOF would replace what was restored.
+/// A restored cluster that went on with REPLICAOF would replace what was restored. It has no paused clients either.
 fn leave_primary(data: &Offline) {
     let (index, mut dataset) = (data.index().next(), data.machine.change());
     let mut txn = dataset.begin(index, FIRST_TERM, 0, 0);
     txn.clear_staging();
     txn.set_primary(None);
+    if txn.dataset().pause().until_ms > 0 {
+        txn.end_pause();
+    }
 }

@@ -51,6 +51,8 @@ pub struct Conduct {
     pub while_subscribed: bool,
     /// It answers in the form of messages, which CLIENT REPLY does not hold back.
     pub answers_with_pushes: bool,
+    /// It subscribes to messages.
+    pub subscribes: bool,
     /// It publishes a message: to a shard channel, if that stands where a key would.
     pub publishes: bool,
     /// Whether it may take long.
@@ -91,6 +93,7 @@ impl Conduct {
         never_waits: false,
         while_subscribed: false,
         answers_with_pushes: false,
+        subscribes: false,
         publishes: false,
         time: Time::AsFlagged,
         work: None,
@@ -177,6 +180,12 @@ impl<H: Copy> Command<H> {
     /// See [`Conduct::answers_with_pushes`].
     pub const fn answers_with_pushes(mut self) -> Self {
         self.conduct.answers_with_pushes = true;
+        self
+    }
+
+    /// See [`Conduct::subscribes`].
+    pub const fn subscribes(mut self) -> Self {
+        self.conduct.subscribes = true;
         self
     }
 

@@ -15,19 +15,22 @@ use crate::session::Session;
 pub static COMMANDS: &[SessionCommand] = &[
     row("subscribe", -2, |session, shared, args, out| {
         subscribe(Space::Channels, session, shared, args, out)
-    }),
+    })
+    .subscribes(),
     row("unsubscribe", -1, |session, _, args, out| {
         unsubscribe(Space::Channels, session, args, out)
     }),
     row("psubscribe", -2, |session, shared, args, out| {
         subscribe(Space::Patterns, session, shared, args, out)
-    }),
+    })
+    .subscribes(),
     row("punsubscribe", -1, |session, _, args, out| {
         unsubscribe(Space::Patterns, session, args, out)
     }),
     row("ssubscribe", -2, |session, shared, args, out| {
         subscribe(Space::ShardChannels, session, shared, args, out)
     })
+    .subscribes()
     .keys(Keys::ALL),
     row("sunsubscribe", -1, |session, _, args, out| {
         unsubscribe(Space::ShardChannels, session, args, out)

@@ -23,6 +23,7 @@ use super::segment::{
 };
 use super::shared::Shared;
 use super::users;
+use super::uses;
 use crate::raftstore::clock::monotonic_ns;
 use crate::transport::{ForwardError, ForwardReply};
 
@@ -35,7 +36,7 @@ pub fn run(shared: &Arc<Shared>, mut request: Request, reply: ForwardReply) {
     {
         return users::arrived(shared, *message, reply);
     }
-    if request.users.is_some() || request.primary.is_some() {
+    if request.users.is_some() || request.primary.is_some() || request.pause_change.is_some() {
         return propose(shared, request, monotonic_ns(), reply);
     }
     if request.asks_for_report {
@@ -46,6 +47,9 @@ pub fn run(shared: &Arc<Shared>, mut request: Request, reply: ForwardReply) {
     }
     if request.about_clients {
         return clients::arrived(shared, request, reply);
+    }
+    if request.about_uses {
+        return uses::arrived(shared, request, reply);
     }
     if request.about_scripts {
         let own = Arc::clone(shared);
@@ -97,7 +101,8 @@ fn run_data(shared: &Arc<Shared>, request: Request, reply: ForwardReply) {
             reply(Err(ForwardError::Full));
         }
         Err(reason) => reply(Err(ForwardError::Refused { reason })),
-        Ok(false) if script::is_one(&request) => {
+        // The Store of a client that keeps copies learns from the entry what the script has read.
+        Ok(false) if script::is_one(&request) && !request.keeps_copies => {
             let own = Arc::clone(shared);
             shared.background.spawn(async move {
                 match script::answer_forwarded(&own, &request).await {

@@ -40,6 +40,8 @@ pub struct AdminCall {
     pub is_local: bool,
     /// It uses TLS.
     pub is_tls: bool,
+    /// It is part of a transaction whose entry has published the messages.
+    pub is_published: bool,
 }
 
 impl AdminCall {
@@ -55,6 +57,7 @@ impl AdminCall {
             db: session.db,
             is_local: client.address.is_local,
             is_tls: client.address.is_tls,
+            is_published: session.subscriptions.is_within_exec && session.publishes_in_entry,
         }
     }
 

@@ -82,6 +82,8 @@ fn read(
     }
     let mut dataset = shared.machine.change();
     let mut reader = Reader::of(shared, request, OnDisk::REFUSED);
+    // Uses of keys in the excerpt do not reach the memory.
+    reader.notes_used = true;
     let lookups = shared.machine.lookups(patterns, reader.now_ms);
     let Some(excerpt) = dataset.excerpt(machine::database(request.db)?, &keys, lookups)? else {
         return Ok(Err(NoReply::NotLoaded));

@@ -22,6 +22,7 @@
 //! | [`closing`] | clients that are closed because they are idle, or take too much memory |
 //! | [`lazy_expiry`] | removal of expired keys that reads meet |
 //! | [`eviction`], [`cache_mark`] | removal of keys when memory is full; whose data may be removed |
+//! | [`uses`] | reads on other Stores, counted at the leader for eviction |
 //! | [`cold_expiry`] | removal of expired keys that are only on disk |
 //! | [`announce`] | tells the cluster a new address of this Store |
 //! | [`outcome`] | the only place where an error of the Raft core or of forwarding becomes a reply |
@@ -77,6 +78,7 @@ pub mod stats;
 pub mod transaction;
 pub mod upload;
 pub mod users;
+pub mod uses;
 pub mod watch;
 
 pub use handlers::{

@@ -1,7 +1,7 @@
 //! How the reads of a connection see the Region's memory.
 
 use resp::Writer;
-use storage::dataset::{Dataset, Fetched};
+use storage::dataset::{Dataset, Fetched, View};
 use storage::ids::DbIndex;
 use storage::lead::Lead;
 use storage::proto::command::Request;
@@ -39,6 +39,8 @@ pub struct Reader<'l> {
     pub on_disk: OnDisk<'l>,
     /// What is to be done when the lock is free: see [`leave`].
     pub traces: Traces,
+    /// The leader does not see the uses of keys in the memory that is read: see [`super::uses`].
+    pub notes_used: bool,
     lead: Lead,
     no_touch: bool,
 }
@@ -69,8 +71,21 @@ impl<'l> Reader<'l> {
                 is_monitored: shared.monitors.is_any(),
                 ..Traces::default()
             },
+            notes_used: shared.uses.are_wanted(),
             lead: shared.router.lead_at(now_ms),
             no_touch,
+        }
+    }
+
+    #[inline(always)]
+    fn view<'d>(&self, shared: &Shared, dataset: &'d Dataset) -> View<'d> {
+        let view = dataset
+            .view(self.db, self.now_ms)
+            .noting_missed(shared.machine.notices().misses_are_wanted())
+            .noting_used(self.notes_used);
+        match self.no_touch {
+            true => view.without_touching(),
+            false => view,
         }
     }
 
@@ -82,7 +97,7 @@ impl<'l> Reader<'l> {
         call: Call<'_>,
         out: &mut Writer<'_>,
     ) -> storage::Result<Ran> {
-        let view = dataset.view(self.db, self.now_ms);
+        let view = self.view(shared, dataset);
         let long_run = shared.machine.long_run();
         call.read_for_long(
             view,
@@ -104,12 +119,7 @@ impl<'l> Reader<'l> {
         call: Call<'_>,
         out: &mut Writer<'_>,
     ) -> storage::Result<Ran> {
-        let notes_missed = shared.machine.notices().misses_are_wanted();
-        let view = dataset.view(self.db, self.now_ms);
-        let mut view = view.noting_missed(notes_missed);
-        if self.no_touch {
-            view = view.without_touching();
-        }
+        let mut view = self.view(shared, dataset);
         if self.on_disk.refuse {
             view = view.without_loading();
         }
@@ -126,6 +136,9 @@ pub fn leave(shared: &Shared, traces: Traces) {
         shared.lazy_expiry.remove(&shared.router, traces.expired);
     }
     shared.machine.notices().keep(traces.missed);
+    if !traces.used.is_empty() {
+        shared.uses.note(traces.used);
+    }
     for called in traces.called {
         shared
             .machine

@@ -15,8 +15,8 @@ use super::reader::OnDisk;
 use super::segment::{Segment, Unanswered, counts_keys, is_of_one_key, run_reads};
 use super::shared::Shared;
 use super::{
-    eviction, freshness, gather, loading, long_reads, long_writes, mailbox, outcome, script,
-    segment,
+    eviction, freshness, gather, loading, long_reads, long_writes, mailbox, outcome, pause, pubsub,
+    script, segment,
 };
 use crate::machine::{self, Verdict, batch};
 use crate::raftstore::clock::monotonic_ns;
@@ -94,7 +94,11 @@ async fn run_each(shared: &Shared, segment: &Segment) -> Result<Bytes, Failure> 
             commands: 1,
             reads_only,
         };
-        match respond(shared, &single, Reads::Leader).await {
+        let reads = match reads_only && single.request.keeps_copies {
+            true => Reads::Here,
+            false => Reads::Leader,
+        };
+        match respond(shared, &single, reads).await {
             Ok(response) => replies.extend_from_slice(&response.replies),
             Err(failure) => {
                 let protocol = machine::protocol(segment.request.protocol);
@@ -144,10 +148,17 @@ async fn respond(
     if !segment.reads_only && segment::may_be_too_long(&segment.request) {
         Box::pin(segment::check_length(&segment.request)).await?;
     }
-    held(shared, segment.reads_only, async |leader| {
-        run_at(shared, segment, reads, leader).await
-    })
-    .await
+    loop {
+        let response = held(shared, segment.reads_only, async |leader| {
+            run_at(shared, segment, reads, leader).await
+        })
+        .await?;
+        let Some(met) = response.pause else {
+            return Ok(response);
+        };
+        // It has met a pause that this Store did not know of, and was not executed.
+        Box::pin(pause::outwait(shared, met)).await?;
+    }
 }
 
 /// Ready when this Store's memory reflects everything that was acknowledged anywhere before this call.
@@ -306,6 +317,7 @@ pub async fn propose(
         preparations = Box::pin(long_writes::prepare(shared, request)).await;
     }
     let mut request = request.clone();
+    request.heeds_pause.get_or_insert(true);
     if let Some(preparations) = &preparations {
         preparations.mark(&mut request, &mut header);
     }
@@ -364,6 +376,7 @@ async fn run_there(
     let claim = shared.machine.outstanding().claim(term).ok_or(AGAIN)?;
     let request = Request {
         origin: Some(Box::new(claim.origin())),
+        heeds_pause: segment.request.heeds_pause.or(Some(true)),
         made_for,
         ..segment.request.clone()
     };
@@ -373,6 +386,7 @@ async fn run_there(
             if let Some(times) = &mut response.times {
                 times.proposed_ns += sent_ns;
             }
+            pubsub::note_answer(shared, &response);
             return Ok(response);
         }
         Err(ForwardError::Unknown) => {}

@@ -199,7 +199,7 @@ pub fn reads_only(request: &Request) -> Result<bool, String> {
     if !request.expired.is_empty() || !request.evicted.is_empty() {
         return Err("keys are removed by the leader alone".to_owned());
     }
-    let mut reads_only = true;
+    let mut reads_only = !machine::transaction::publishes(request);
     for args in batch::iter(&request.commands) {
         let args = args.map_err(|error| error.to_string())?;
         let Some(call) = Call::find(&args) else {

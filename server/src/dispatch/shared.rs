@@ -25,6 +25,7 @@ use super::saves::Saves;
 use super::script;
 use super::stats::Stats;
 use super::users::UsersLease;
+use super::uses::Uses;
 use crate::config::Config;
 use crate::machine::Machine;
 use crate::monitor::Monitors;
@@ -80,6 +81,8 @@ pub struct Shared {
     pub late: clients::Late,
     /// Who has subscribed to what.
     pub pubsub: PubSub,
+    /// Reads that the leader has to count for eviction.
+    pub uses: Uses,
     /// Counters.
     pub stats: Stats,
     /// When this process started.
@@ -179,6 +182,7 @@ impl Shared {
             pause: Arc::default(),
             late: clients::Late::default(),
             pubsub: PubSub::default(),
+            uses: Uses::default(),
             started: Instant::now(),
             run_id: parts.run_id,
             active_expire: parts.active_expire,

@@ -3,13 +3,13 @@
 //! The session queues the commands between MULTI and EXEC. EXEC combines the data commands into one request. The request is executed as one
 //! step ([`crate::machine::transaction`]), or read under one lock if no command writes. [`super::watch`] explains WATCH.
 
-use bytes::BytesMut;
+use bytes::{Bytes, BytesMut};
 use prost::Message;
 use resp::Writer;
 use storage::dataset::Dataset;
 use storage::ids::LogIndex;
-use storage::level::{Level, TRANSACTIONS};
-use storage::proto::command::{Request, Selected, Transaction, WatchedKey};
+use storage::level::{Level, PUBLISHING_TRANSACTIONS, TRANSACTIONS};
+use storage::proto::command::{Published, Request, Selected, Transaction, WatchedKey};
 
 use super::eviction::is_out_of_memory;
 use super::outcome::{Failure, Refusal};
@@ -116,10 +116,19 @@ pub fn plan(
                     transaction.selected.push(Selected { from: commands, db });
                 }
             }
+            Runs::Admin(command) if command.conduct.publishes && session.publishes_in_entry => {
+                transaction.published.push(Published {
+                    before: commands,
+                    is_sharded: !command.spec.keys.is_none(),
+                    channel: Bytes::copy_from_slice(queued.args[1]),
+                    text: Bytes::copy_from_slice(queued.args[2]),
+                });
+            }
             _ => {}
         }
     }
-    if commands == 0 && !is_watching {
+    let publishes = !transaction.published.is_empty();
+    if commands == 0 && !is_watching && !publishes {
         return None;
     }
     if commands as usize == queue.len() && !is_watching {
@@ -131,6 +140,10 @@ pub fn plan(
     let mut segment = builder.finish(session);
     segment.request.transaction = Some(transaction);
     segment.request.needs_level = segment.request.needs_level.max(TRANSACTIONS.0);
+    if publishes {
+        segment.reads_only = false;
+        segment.request.needs_level = segment.request.needs_level.max(PUBLISHING_TRANSACTIONS.0);
+    }
     // One reply: it is refused, or its outcome unknown, as a whole.
     segment.commands = 1;
     Some(segment)

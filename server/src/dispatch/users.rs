@@ -5,7 +5,7 @@
 //!
 //! **A lease** covers the Stores that do not answer. A Store trusts its users for one second after it has asked the leader for them, and
 //! the change waits that long. A Store without the lease asks again before it runs a data command. It fetches the users themselves, so a
-//! Store that is far behind in the log still serves its clients.
+//! Store that is far behind in the log still serves its clients. The answer tells the pause, too ([`super::pause`]).
 //!
 //! **Without a leader**, commands that need none run with the last known users. An operator can always reach a node that is cut off.
 
@@ -17,13 +17,13 @@ use bytes::BytesMut;
 use storage::dataset::StoredUsers;
 use storage::ids::StoreId;
 use storage::level::USERS;
-use storage::proto::command::{Request, UsersAction, UsersMessage};
+use storage::proto::command::{RaftCmdResponse, Request, UsersAction, UsersMessage};
 use tokio::time::{Instant, sleep, sleep_until, timeout};
 
 use super::outcome::Failure;
 use super::segment::Segment;
 use super::shared::Shared;
-use super::{clients, others, routing, transaction};
+use super::{clients, others, pause, routing, transaction};
 use crate::acl::{Refusal, Users};
 use crate::commands::error::{CommandError, CommandResult};
 use crate::config::Settings;
@@ -114,7 +114,11 @@ async fn fetch(shared: &Shared, leader: Option<StoreId>) -> Result<(), Failure> 
                 },
             );
             // A leader of an older version sees a read without commands. It has no users.
-            let answer = others::open(transport.forward(leader, question).await?.replies);
+            let response = transport.forward(leader, question).await?;
+            if let Some(known) = &response.pause {
+                pause::learn(shared, known);
+            }
+            let answer = others::open(response.replies);
             if let Some(newer) = StoredUsers::decode(&answer.unwrap_or_default()) {
                 learn(shared, &newer);
             }
@@ -156,7 +160,11 @@ pub fn arrived(shared: &Arc<Shared>, message: UsersMessage, reply: ForwardReply)
     let own = Arc::clone(shared);
     shared.background.spawn(async move {
         let answer = answer(&own, message).await;
-        reply(answer.map(others::respond).map_err(Into::into));
+        let respond = |answer| RaftCmdResponse {
+            pause: Some(own.pause.known()),
+            ..others::respond(answer)
+        };
+        reply(answer.map(respond).map_err(Into::into));
     });
 }
 
@@ -193,19 +201,21 @@ pub async fn change<T>(
 ) -> CommandResult<T> {
     transaction::come_into_force(shared, USERS, "users").await?;
     let result = commit(shared, edit).await?;
+    let users = shared.machine.users().newest().encode();
+    announce(shared, &request(UsersAction::Announce, users)).await;
+    until_connections_follow(shared).await;
+    Ok(result)
+}
+
+/// Sends news that the leader has committed to all other Stores. When this returns, each has answered or has lost its lease.
+pub(super) async fn announce(shared: &Shared, news: &Request) {
     if let Some(transport) = shared.transport() {
         let leases_end = Instant::now() + LEASE_END;
-        let news = request(
-            UsersAction::Announce,
-            shared.machine.users().newest().encode(),
-        );
-        let answers = others::ask(transport, &transport.others(), &news, Some(LEASE_END)).await;
+        let answers = others::ask(transport, &transport.others(), news, Some(LEASE_END)).await;
         if answers.iter().any(|(_, answer)| answer.is_err()) {
             sleep_until(leases_end).await;
         }
     }
-    until_connections_follow(shared).await;
-    Ok(result)
 }
 
 /// Gives idle connections the time to close, so that CLIENT LIST and PUBSUB no longer count them when a change is acknowledged.

@@ -5,6 +5,7 @@ use std::sync::Arc;
 
 use resp::Writer;
 use storage::dataset::{Event, MISSED, Txn, UnreadKey, View};
+use storage::ids::DbIndex;
 use storage::lead::Lead;
 use storage::proto::command::{ExpiredKey, Lack};
 use storage::types::Limits;
@@ -74,6 +75,8 @@ pub struct Traces {
     pub expired: Vec<ExpiredKey>,
     /// Keys that they have not found, if that is to be told.
     pub missed: Vec<Event>,
+    /// Keys that they have used, if the leader is to be told.
+    pub used: Vec<(DbIndex, Box<[u8]>)>,
     /// What each script has called, to be counted.
     pub called: Vec<Called>,
     /// It is to be shown, too.
@@ -118,6 +121,11 @@ impl<'a> Call<'a> {
     #[inline]
     pub fn writes(&self) -> bool {
         self.command.handler.writes(self.args)
+    }
+
+    /// Whether a client may keep its reply (CLIENT TRACKING). PFCOUNT is such a read even where it writes its estimate.
+    fn is_tracked(&self) -> bool {
+        self.command.spec.flags.has(Flags::READONLY) || !self.writes()
     }
 
     /// Whether it runs commands of its own.
@@ -167,9 +175,6 @@ impl<'a> Call<'a> {
                     context.view.forget_lookups();
                     return Ok(Ran::TakesLong);
                 }
-                if traces.keeper.is_any() {
-                    traces.keeper.has_read(self.keys());
-                }
                 let (db, missed) = (context.view.db(), context.view.take_missed());
                 let missed = missed.into_iter();
                 traces.missed.extend(missed.map(|key| Event {
@@ -191,6 +196,13 @@ impl<'a> Call<'a> {
                 }
             }
         };
+        if traces.keeper.is_any() && ran == Ran::Answered && self.is_tracked() {
+            traces.keeper.has_read(self.keys());
+        }
+        if let Some(used) = context.view.take_used() {
+            let db = context.view.db();
+            traces.used.extend(used.into_iter().map(|key| (db, key)));
+        }
         traces.expired.append(&mut context.view.take_expired());
         Ok(ran)
     }
@@ -295,9 +307,17 @@ impl<'a> Call<'a> {
                     Ok(())
                 });
                 around.told.tell(txn);
+                // Behind its own change, which makes only older copies stale.
+                if around.told.keeper.is_any() && self.is_tracked() {
+                    around.told.keeper.has_read(self.keys());
+                }
+                if around.in_script {
+                    around.notices.gather_so_far(txn);
+                }
                 answered
             }
             DataHandler::Program(program) => answer(out, |out| {
+                around.notices.gather_so_far(txn);
                 script::apply(program, self.args, txn, around, out)
             }),
             DataHandler::Either { .. } | DataHandler::Container => {

@@ -19,6 +19,7 @@ mod loading;
 mod long_run;
 mod notices;
 mod outstanding;
+mod pause;
 mod pressure;
 mod primary;
 mod script;
@@ -43,6 +44,7 @@ use storage::level::{self, Level};
 use storage::proto::command::{
     ExpiredKey, Lack, RaftCmdRequest, RaftCmdResponse, Request, Upload, UsersMessage,
 };
+use storage::proto::store::Pause;
 
 use crate::acl::Directory;
 use crate::commands::effects::Effects;
@@ -57,8 +59,9 @@ pub use call::{Call, Circumstances, Ran, Traces};
 pub use called::{AllCalled, CommandFigures, error_code};
 pub use caller::Caller;
 pub use long_run::{LongRun, Running};
-pub use notices::{Notice, Notices};
+pub use notices::{Notice, Notices, TakenNotices};
 pub use outstanding::{Claim, Outstanding, Verdict};
+pub use pause::counts_as_write;
 pub use pressure::Pressure;
 pub use primary::Replicated;
 pub use script::{declares_no_writes, shuns_cluster};
@@ -83,6 +86,7 @@ pub struct Machine {
     called: Arc<AllCalled>,
     waits: Arc<Waits>,
     notices: Arc<Notices>,
+    pause_hook: Arc<pause::PauseHook>,
     tracking: Arc<Tracking>,
     users: Arc<Directory>,
     insight: Arc<Insight>,
@@ -98,6 +102,7 @@ impl Machine {
     pub fn new(dataset: Arc<RwLock<Dataset>>) -> Self {
         let has_primary = dataset.read().primary().is_some();
         let large_slots = Arc::clone(dataset.read().large_slots());
+        let applied = LogIndex(dataset.read().apply_state().applied_index);
         Self {
             dataset,
             has_primary: Arc::new(has_primary.into()),
@@ -110,7 +115,8 @@ impl Machine {
             long_run: Arc::default(),
             called: Arc::default(),
             waits: Arc::default(),
-            notices: Arc::default(),
+            notices: Arc::new(Notices::after(applied)),
+            pause_hook: Arc::default(),
             tracking: Arc::default(),
             users: Arc::default(),
             insight: Arc::default(),
@@ -216,7 +222,7 @@ impl Machine {
 
     /// Whether clients of this Store wait to hear of changes.
     pub fn has_listeners(&self) -> bool {
-        self.tracking.is_any() || self.notices.events_are_wanted()
+        self.tracking.is_any() || self.notices.are_awaited()
     }
 
     /// This client, which keeps copies of what is read for it.
@@ -280,6 +286,9 @@ impl Machine {
     /// For who holds the lock and has put a snapshot in the place of the Region's memory.
     pub fn note_replaced(&self, dataset: &Dataset) -> storage::Result<()> {
         self.tracking.replaced();
+        let applied = dataset.apply_state().applied_index;
+        self.notices.skip_to(LogIndex(applied));
+        self.note_pause(dataset);
         self.backlog.end();
         self.note_primary(dataset);
         self.users.apply(dataset.users())
@@ -359,6 +368,7 @@ impl Machine {
             replies: BytesMut::new(),
             still_waits: false,
             standby: Standby::default(),
+            pause: None,
             executed: 0,
             answers: Answers {
                 answer: answer.map(|answer| answer as &mut dyn FnMut(_)),
@@ -404,6 +414,8 @@ struct Execution<'d, 'a> {
     still_waits: bool,
     /// The blocked clients behind the present request.
     standby: Standby,
+    /// The present request has changed the pause, or has met it.
+    pause: Option<Pause>,
     /// Commands since answers left.
     executed: usize,
     answers: Answers<'a>,
@@ -447,7 +459,9 @@ impl Execution<'_, '_> {
         for (number, request) in requests.iter().enumerate() {
             let behind = &requests[number + 1..];
             let has_takers = behind.first().is_some_and(|next| next.waiting.is_some());
+            let meets_pause = self.meets_pause(request);
             if has_takers
+                || meets_pause
                 || request.transaction.is_some()
                 || request.waiting.is_some()
                 || request.users.is_some()
@@ -465,6 +479,7 @@ impl Execution<'_, '_> {
                 }
                 self.standby = Standby::of(behind, self.txn.level());
                 match request {
+                    _ if meets_pause => self.answer_with_pause(request.pause_change),
                     Request {
                         transaction: Some(transaction),
                         ..
@@ -559,6 +574,8 @@ impl Execution<'_, '_> {
                 replies,
                 db: request.db,
                 still_waits: std::mem::take(&mut self.still_waits),
+                notices_index: self.around.notices.newest().get(),
+                pause: self.pause.take(),
                 ..RaftCmdResponse::default()
             });
         } else {
@@ -653,8 +670,8 @@ pub fn ahead<'a>(args: &'a [&'a [u8]]) -> Option<Ahead<'a>> {
 
 /// Removes the keys that an entry names as expired or evicted.
 fn remove_keys(txn: &mut Txn<'_>, entry: &RaftCmdRequest) -> storage::Result<()> {
-    // REPLICAOF came first.
-    if txn.dataset().primary().is_some() {
+    // REPLICAOF or CLIENT PAUSE came first.
+    if txn.dataset().primary().is_some() || txn.dataset().is_paused() {
         return Ok(());
     }
     let met = entry.requests.iter().map(|request| &request.expired);

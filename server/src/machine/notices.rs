@@ -1,16 +1,19 @@
-//! Messages for subscribers from the entries executed here: key events, and messages that scripts publish.
+//! Messages for subscribers from the entries executed here: key events, and messages that scripts and transactions publish.
+//!
+//! Each notice tells its entry. A Store may execute an entry long after it was answered, and subscribers that came in between must not
+//! hear it.
 
-use std::pin::pin;
 use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
+use std::time::Instant;
 
 use parking_lot::Mutex;
-use storage::dataset::{Dataset, Event};
+use storage::dataset::{Dataset, Event, Txn};
 use storage::ids::LogIndex;
 use tokio::sync::Notify;
 
-use crate::pubsub::Space;
+use crate::pubsub::{Said, Space};
 
-/// Notices that wait at most; if there are more, nobody takes them, and the oldest are dropped.
+/// Notices that wait at most. Beyond it, a [`Notice::Gap`] replaces them.
 const MOST_WAITING: usize = 1 << 20;
 
 /// Something that subscribers are to hear.
@@ -18,7 +21,7 @@ const MOST_WAITING: usize = 1 << 20;
 pub enum Notice {
     /// What has happened to a key, for keyspace notifications.
     Event(Event),
-    /// A message that a script has published. Every Store executes the script, and tells its own subscribers.
+    /// A message that an entry has published. Every Store executes the entry, and tells its own subscribers.
     Message {
         /// Channels or shard channels.
         space: Space,
@@ -27,6 +30,16 @@ pub enum Notice {
         /// What is said there.
         text: Box<[u8]>,
     },
+    /// Notices up to here are lost, for this reason.
+    Gap(&'static str),
+}
+
+/// What [`Notices::take`] answers.
+pub struct TakenNotices {
+    /// In order.
+    pub notices: Vec<(Said, Notice)>,
+    /// Entries up to this one have no further notices.
+    pub executed: LogIndex,
 }
 
 /// Notices on their way to this Store's subscribers.
@@ -34,20 +47,29 @@ pub enum Notice {
 pub struct Notices {
     events_are_wanted: AtomicBool,
     misses_are_wanted: AtomicBool,
-    /// Entries up to this one were in the log before the Store started: whoever was connected then was told of them, or has lost his
-    /// connection.
-    told_up_to: AtomicU64,
-    /// Such an entry is executed.
-    is_told: AtomicBool,
-    waiting: Mutex<Vec<Notice>>,
+    /// Entries publish messages, and this Store has subscribers.
+    messages_are_heard: AtomicBool,
+    /// The entry that is executed, or was last.
+    begun: AtomicU64,
+    executed: AtomicU64,
+    /// The last entry that may have had notices.
+    newest: AtomicU64,
+    /// Up to this entry, each one wakes [`Self::take`].
+    awaited: AtomicU64,
+    waiting: Mutex<Vec<(Said, Notice)>>,
     arrived: Notify,
-    /// How often notices were added, and how many of these times they have reached their subscribers.
-    added: AtomicU64,
-    told: AtomicU64,
-    were_told: Notify,
 }
 
 impl Notices {
+    /// Of a Store whose memory has the entries up to `applied`.
+    pub(super) fn after(applied: LogIndex) -> Self {
+        Self {
+            begun: applied.get().into(),
+            executed: applied.get().into(),
+            ..Self::default()
+        }
+    }
+
     /// Whether events are to be kept from the next entry on, and those of keys that reads do not find.
     pub fn want_events(&self, wanted: bool, misses: bool) {
         self.events_are_wanted.store(wanted, Ordering::Relaxed);
@@ -65,79 +87,128 @@ impl Notices {
         self.events_are_wanted.load(Ordering::Relaxed)
     }
 
-    /// The Store starts, and executes entries once more that it had executed before: up to this one nobody is told of them.
-    pub fn begin_after(&self, index: LogIndex) {
-        self.told_up_to.store(index.get(), Ordering::Relaxed);
+    /// An entry has published a message: notes whether this Store has subscribers.
+    pub fn note_subscribers(&self, are_any: bool) {
+        self.messages_are_heard.store(are_any, Ordering::Relaxed);
+    }
+
+    /// Whether subscribers wait for what entries tell.
+    pub(super) fn are_awaited(&self) -> bool {
+        self.events_are_wanted() || self.messages_are_heard.load(Ordering::Relaxed)
+    }
+
+    /// The entry that is executed, or was last. This Store has answered nothing of later ones.
+    pub fn begun(&self) -> LogIndex {
+        LogIndex(self.begun.load(Ordering::Acquire))
+    }
+
+    /// The last entry that was executed to its end.
+    pub fn executed(&self) -> LogIndex {
+        LogIndex(self.executed.load(Ordering::SeqCst))
+    }
+
+    /// The last entry that may have had notices; 0 if none since the start.
+    #[inline]
+    pub fn newest(&self) -> LogIndex {
+        LogIndex(self.newest.load(Ordering::Acquire))
     }
 
     /// The entry at `index` is about to be executed.
     #[inline]
     pub fn prepare(&self, dataset: &mut Dataset, index: LogIndex) {
-        let is_told = index.get() <= self.told_up_to.load(Ordering::Relaxed);
-        self.is_told.store(is_told, Ordering::Relaxed);
-        let wanted = self.events_are_wanted() && !is_told;
+        self.begun.store(index.get(), Ordering::Release);
+        let wanted = self.events_are_wanted();
+        if wanted {
+            self.newest.store(index.get(), Ordering::Release);
+        }
         if dataset.records_events() != wanted {
             dataset.record_events(wanted);
+        }
+    }
+
+    /// Keeps the events of that entry so far. So they stand before the messages that it publishes next.
+    #[inline]
+    pub(super) fn gather_so_far(&self, txn: &mut Txn<'_>) {
+        if txn.dataset().records_events() {
+            self.add_events(Said::InEntry(self.begun()), txn.take_events());
         }
     }
 
     /// It was executed.
     #[inline]
     pub fn gather(&self, dataset: &mut Dataset) {
+        let index = self.begun();
         if dataset.records_events() {
-            self.keep(dataset.take_events());
+            self.add_events(Said::InEntry(index), dataset.take_events());
+        }
+        self.finish(index);
+    }
+
+    #[inline]
+    fn finish(&self, index: LogIndex) {
+        // Sequentially consistent: either this sees `awaited`, or the `take` that follows its change sees this entry.
+        let before = self.executed.swap(index.get(), Ordering::SeqCst);
+        if before < self.awaited.load(Ordering::SeqCst) {
+            self.arrived.notify_one();
         }
     }
 
-    /// Keeps events that have happened.
+    /// A snapshot has taken the place of the entries up to `applied`.
+    pub(super) fn skip_to(&self, applied: LogIndex) {
+        if applied > self.executed() {
+            self.begun.store(applied.get(), Ordering::Release);
+            let gap = Notice::Gap("a snapshot has replaced entries that this node lacked");
+            self.add(Said::InEntry(applied), [gap]);
+            self.finish(applied);
+        }
+    }
+
+    /// Keeps the events of reads beside the log.
+    #[inline]
     pub fn keep(&self, events: Vec<Event>) {
         if !events.is_empty() {
-            self.add(events.into_iter().map(Notice::Event));
+            self.add_events(Said::At(Instant::now()), events);
         }
     }
 
     /// Keeps messages of the entry that is executed.
     pub fn publish(&self, messages: Vec<Notice>) {
-        if !messages.is_empty() && !self.is_told.load(Ordering::Relaxed) {
-            self.add(messages.into_iter());
+        if !messages.is_empty() {
+            let index = self.begun();
+            self.newest.store(index.get(), Ordering::Release);
+            self.add(Said::InEntry(index), messages);
         }
     }
 
-    fn add(&self, notices: impl Iterator<Item = Notice>) {
+    fn add_events(&self, said: Said, events: Vec<Event>) {
+        if !events.is_empty() {
+            self.add(said, events.into_iter().map(Notice::Event));
+        }
+    }
+
+    fn add(&self, said: Said, notices: impl IntoIterator<Item = Notice>) {
         let mut waiting = self.waiting.lock();
-        waiting.extend(notices);
-        let excess = waiting.len().saturating_sub(MOST_WAITING);
-        waiting.drain(..excess);
-        self.added.fetch_add(1, Ordering::Relaxed);
+        if waiting.len() >= MOST_WAITING {
+            let gap = Notice::Gap("they came faster than this node could deliver them");
+            *waiting = vec![(Said::Now, gap)];
+        }
+        waiting.extend(notices.into_iter().map(|notice| (said, notice)));
         drop(waiting);
         self.arrived.notify_one();
     }
 
-    /// The notices since the last call, when there are any. Those of the last call have reached their subscribers.
-    pub async fn take(&self, taken: &mut u64) -> Vec<Notice> {
-        self.told.store(*taken, Ordering::Release);
-        self.were_told.notify_waiters();
-        loop {
-            {
-                let mut waiting = self.waiting.lock();
-                *taken = self.added.load(Ordering::Relaxed);
-                if !waiting.is_empty() {
-                    return std::mem::take(&mut *waiting);
-                }
-            }
-            self.arrived.notified().await;
-        }
+    /// Has [`Self::take`] tell when the entry at `index` is executed, even if there are no notices.
+    pub fn await_entry(&self, index: LogIndex) {
+        self.awaited.fetch_max(index.get(), Ordering::SeqCst);
+        self.arrived.notify_one();
     }
 
-    /// Waits until the notices that there are now have reached their subscribers: whoever publishes next stands behind them.
-    pub async fn are_told(&self) {
-        let added = self.added.load(Ordering::Acquire);
-        while self.told.load(Ordering::Acquire) < added {
-            let mut told = pin!(self.were_told.notified());
-            told.as_mut().enable();
-            if self.told.load(Ordering::Acquire) < added {
-                told.await;
-            }
-        }
+    /// The notices since the last call, when there are any or an awaited entry may be executed.
+    pub async fn take(&self) -> TakenNotices {
+        self.arrived.notified().await;
+        // First: an entry adds its notices before it counts as executed.
+        let executed = self.executed();
+        let notices = std::mem::take(&mut *self.waiting.lock());
+        TakenNotices { notices, executed }
     }
 }

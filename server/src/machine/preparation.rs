@@ -263,6 +263,9 @@ impl<'a> Call<'a> {
             out.protocol(),
             self.command.conduct.delivers,
         )?;
+        if reply.is_some() {
+            self.sources().for_each(|key| txn.count_use(key));
+        }
         Ok(reply.map(|reply| out.raw(&reply)).is_some())
     }
 

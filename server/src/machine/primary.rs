@@ -150,6 +150,7 @@ impl Execution<'_, '_> {
                 Replicated::Select(selected) => db = selected,
                 Replicated::Publish(space, channel, text) => {
                     let (channel, text) = (channel.into(), text.into());
+                    around.notices.gather_so_far(&mut self.txn);
                     around.notices.publish(vec![Notice::Message {
                         space,
                         channel,

@@ -4,9 +4,17 @@ use std::cell::Cell;
 
 use resp::Writer;
 use storage::ids::LogIndex;
-use storage::proto::command::{Request, Transaction};
+use storage::proto::command::{Published, Request, Transaction};
 
-use super::{Execution, batch, protocol};
+use super::{Execution, Notice, batch, protocol};
+use crate::pubsub::Space;
+
+/// Whether a request is a transaction with messages. Those reach subscribers only through the log.
+#[inline]
+pub fn publishes(request: &Request) -> bool {
+    let transaction = request.transaction.as_ref();
+    transaction.is_some_and(|transaction| !transaction.published.is_empty())
+}
 
 /// The commands of a transaction with their databases, in order.
 fn commands<'a>(
@@ -65,8 +73,12 @@ impl Execution<'_, '_> {
         let head = |execution: &mut Self, commands| {
             Writer::new(&mut execution.replies, protocol(request.protocol)).array(commands);
         };
-        let executed = Cell::new(0);
+        let (executed, left) = (Cell::new(0), Cell::new(&transaction.published[..]));
         run(request, transaction, self, head, |execution, db, args| {
+            let due = left.get().partition_point(|it| it.before <= executed.get());
+            let (due, later) = left.get().split_at(due);
+            execution.publish(due);
+            left.set(later);
             execution.command(request, db, args)?;
             execution.standby.note(args);
             executed.set(executed.get() + 1);
@@ -75,6 +87,24 @@ impl Execution<'_, '_> {
                 Err(_) => Ok(()),
             }
         })?;
+        self.publish(left.get());
         self.serve_blocked(request)
+    }
+
+    fn publish(&mut self, messages: &[Published]) {
+        if messages.is_empty() {
+            return;
+        }
+        let notice = |message: &Published| Notice::Message {
+            space: match message.is_sharded {
+                true => Space::ShardChannels,
+                false => Space::Channels,
+            },
+            channel: message.channel[..].into(),
+            text: message.text[..].into(),
+        };
+        let notices = self.around.notices;
+        notices.gather_so_far(&mut self.txn);
+        notices.publish(messages.iter().map(notice).collect());
     }
 }

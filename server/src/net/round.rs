@@ -122,6 +122,8 @@ impl<'c> Round<'c> {
         let mut _headroom = None;
         // The command that CLIENT CACHING was about.
         let mut chosen = None;
+        // The last command that subscribed.
+        let mut subscribed = None;
         // Whether the leader has confirmed the users for the present command, or why it has not.
         let (mut is_confirmed, mut no_leader) = (false, None);
         let (shared, from) = (self.shared, at);
@@ -162,6 +164,7 @@ impl<'c> Round<'c> {
                 chosen = Some(at);
             }
             if !matches!(self.session.multi, Multi::No) {
+                self.prepare_exec(&next).await;
                 let behind = self.in_multi(next, at).await;
                 if behind > at {
                     self.settle_reply(mark);
@@ -230,6 +233,9 @@ impl<'c> Round<'c> {
                             at += 1;
                             continue;
                         }
+                    }
+                    if command.conduct.subscribes {
+                        self.prepare_subscription(at, &mut subscribed).await;
                     }
                     self.run_session(entry, command, first, &args);
                     // It may have been AUTH.

@@ -2,12 +2,16 @@
 
 use std::collections::HashMap;
 use std::sync::Arc;
+use std::time::Instant;
 
 use parking_lot::RwLock;
+use storage::ids::LogIndex;
+use tokio::sync::Notify;
 
-use super::Space;
 use super::frame::Frame;
 use super::mailbox::Mailbox;
+use super::start::{Age, Said, Start};
+use super::{Message, Space};
 use crate::commands::glob;
 use crate::config::settings::Limit;
 
@@ -19,27 +23,43 @@ use crate::config::settings::Limit;
 pub struct Broker {
     /// By [`Space`].
     spaces: RwLock<[Names; 3]>,
+    /// A subscription was made whose start is not known.
+    has_open_start: Notify,
 }
 
 type Names = HashMap<Box<[u8]>, Receivers>;
 
 /// Subscribers of one name, ascending by client; never none.
 #[derive(Debug, Default)]
-struct Receivers(Vec<Arc<Mailbox>>);
+struct Receivers(Vec<Receiver>);
+
+#[derive(Debug)]
+struct Receiver {
+    mailbox: Arc<Mailbox>,
+    start: Start,
+    since: Instant,
+}
 
 impl Receivers {
     fn find(&self, client: u64) -> Result<usize, usize> {
         self.0
-            .binary_search_by_key(&client, |mailbox| mailbox.client)
+            .binary_search_by_key(&client, |receiver| receiver.mailbox.client)
     }
 
-    fn put(&self, frame: &Frame, limit: Limit, delivery: &mut Delivery) {
-        for mailbox in &self.0 {
-            if !mailbox.put(frame, limit) {
-                delivery.outgrown.push(mailbox.client);
+    fn put(&self, frame: &Frame, said: Said, limit: Limit, delivery: &mut Delivery) {
+        for receiver in &self.0 {
+            let mailbox = &receiver.mailbox;
+            match said.age(receiver.start, receiver.since) {
+                Age::Old => {}
+                Age::Unsure => delivery.unsure.push(mailbox.client),
+                Age::New => {
+                    delivery.receivers += 1;
+                    if !mailbox.put(frame, limit) {
+                        delivery.outgrown.push(mailbox.client);
+                    }
+                }
             }
         }
-        delivery.receivers += self.0.len() as u64;
     }
 }
 
@@ -50,40 +70,80 @@ pub struct Delivery {
     pub receivers: u64,
     /// Clients that must be disconnected: they take messages too slowly.
     pub outgrown: Vec<u64>,
+    /// Clients that must be disconnected: nobody knows whether they have subscribed before the message was published.
+    pub unsure: Vec<u64>,
+}
+
+/// Who would get a message.
+#[derive(Debug, Default, PartialEq, Eq)]
+pub struct Audience {
+    /// As [`Delivery::receivers`].
+    pub receivers: u64,
+    /// None of them hears entries up to this one.
+    pub hears_after: Option<LogIndex>,
 }
 
 impl Broker {
-    /// Puts a message into the mailboxes of all who have subscribed to its channel.
-    pub fn publish(&self, space: Space, channel: &[u8], text: &[u8], limit: Limit) -> Delivery {
+    /// Puts a message into the mailboxes of all who had subscribed to its channel when it was published.
+    pub fn publish(&self, message: &Message<'_>, limit: Limit) -> Delivery {
+        let (channel, text) = (message.channel, message.text);
         let mut delivery = Delivery::default();
-        let spaces = self.spaces.read();
-        if let Some(receivers) = spaces[space as usize].get(channel) {
-            let word = match space {
-                Space::ShardChannels => "smessage",
-                Space::Channels | Space::Patterns => "message",
+        self.each_of(message, |pattern, receivers| {
+            let frame = match (pattern, message.space) {
+                (Some(pattern), _) => Frame::of_pattern(pattern, channel, text),
+                (None, Space::ShardChannels) => Frame::of_channel("smessage", channel, text),
+                (None, _) => Frame::of_channel("message", channel, text),
             };
-            let frame = Frame::of_channel(word, channel, text);
-            receivers.put(&frame, limit, &mut delivery);
-        }
-        if space == Space::Channels {
-            for (pattern, receivers) in &spaces[Space::Patterns as usize] {
-                if glob::matches(pattern, channel) {
-                    let frame = Frame::of_pattern(pattern, channel, text);
-                    receivers.put(&frame, limit, &mut delivery);
-                }
-            }
-        }
+            receivers.put(&frame, message.said, limit, &mut delivery);
+        });
         delivery
     }
 
-    pub(super) fn add(&self, space: Space, name: &[u8], mailbox: &Arc<Mailbox>) {
+    /// Who would get a message.
+    pub fn audience(&self, message: &Message<'_>) -> Audience {
+        let mut audience = Audience::default();
+        self.each_of(message, |_, receivers| {
+            let hears = |it: &&Receiver| message.said.age(it.start, it.since) == Age::New;
+            for receiver in receivers.0.iter().filter(hears) {
+                let own = receiver.start.unsure_up_to;
+                audience.receivers += 1;
+                audience.hears_after = Some(audience.hears_after.map_or(own, |all| all.min(own)));
+            }
+        });
+        audience
+    }
+
+    /// Visits the subscribers of a message's channel, and those of each pattern that matches it.
+    fn each_of(&self, message: &Message<'_>, mut visit: impl FnMut(Option<&[u8]>, &Receivers)) {
+        let spaces = self.spaces.read();
+        if let Some(receivers) = spaces[message.space as usize].get(message.channel) {
+            visit(None, receivers);
+        }
+        if message.space == Space::Channels {
+            for (pattern, receivers) in &spaces[Space::Patterns as usize] {
+                if glob::matches(pattern, message.channel) {
+                    visit(Some(pattern), receivers);
+                }
+            }
+        }
+    }
+
+    pub(super) fn add(&self, space: Space, name: &[u8], mailbox: &Arc<Mailbox>, start: Start) {
         let names = &mut self.spaces.write()[space as usize];
         let receivers = match names.get_mut(name) {
             Some(receivers) => receivers,
             None => names.entry(name.into()).or_default(),
         };
         if let Err(at) = receivers.find(mailbox.client) {
-            receivers.0.insert(at, Arc::clone(mailbox));
+            let receiver = Receiver {
+                mailbox: Arc::clone(mailbox),
+                start,
+                since: Instant::now(),
+            };
+            receivers.0.insert(at, receiver);
+        }
+        if start.is_open() {
+            self.has_open_start.notify_one();
         }
     }
 
@@ -105,6 +165,27 @@ impl Broker {
                 names.remove(name);
             }
         }
+    }
+
+    /// Ready when a subscription was made since the last call that waits for [`Self::close_starts`].
+    pub async fn until_open_start(&self) {
+        self.has_open_start.notified().await;
+    }
+
+    /// No entry behind `newest` was answered at `asked`. So subscriptions from before then hear those entries.
+    pub fn close_starts(&self, asked: Instant, newest: LogIndex) {
+        let spaces = &mut *self.spaces.write();
+        let all = spaces.iter_mut().flat_map(HashMap::values_mut);
+        for receiver in all.flat_map(|receivers| &mut receivers.0) {
+            if receiver.start.is_open() && receiver.since <= asked {
+                receiver.start.unsure_up_to = newest.max(receiver.start.after);
+            }
+        }
+    }
+
+    /// Whether anybody has subscribed to anything.
+    pub fn is_any(&self) -> bool {
+        self.spaces.read().iter().any(|names| !names.is_empty())
     }
 
     /// How many names of a kind have subscribers.
@@ -129,12 +210,14 @@ impl Broker {
             .collect()
     }
 
-    /// All clients that have subscribed to anything.
-    pub fn clients(&self) -> Vec<u64> {
+    /// All clients that may have subscribed to anything before `said`.
+    pub fn clients(&self, said: Said) -> Vec<u64> {
         let spaces = self.spaces.read();
-        let receivers = spaces.iter().flat_map(HashMap::values);
-        let mut clients: Vec<u64> = receivers
-            .flat_map(|receivers| receivers.0.iter().map(|mailbox| mailbox.client))
+        let all = spaces.iter().flat_map(HashMap::values);
+        let mut clients: Vec<u64> = all
+            .flat_map(|receivers| &receivers.0)
+            .filter(|receiver| said.age(receiver.start, receiver.since) != Age::Old)
+            .map(|receiver| receiver.mailbox.client)
             .collect();
         clients.sort_unstable();
         clients.dedup();

@@ -4,6 +4,7 @@
 //! |---|---|
 //! | `frame` | a message as subscribers get it |
 //! | `mailbox` | the messages that wait for one connection |
+//! | `start` | whether a message is older than a subscription |
 //! | [`broker`] | the mailboxes by channel and pattern |
 //! | [`subscriptions`] | what one connection has subscribed to |
 //!
@@ -16,17 +17,33 @@
 //!
 //! The mailbox belongs to the client, and also carries the invalidations from [`crate::tracking`].
 //!
-//! Messages are in no log and on no disk. `dispatch::pubsub` takes them to the clients of other Stores.
+//! A message reaches only subscriptions that are older than it, however late it arrives. `dispatch::pubsub` takes messages to the clients
+//! of other Stores.
 
 pub mod broker;
 mod frame;
 mod mailbox;
+mod start;
 pub mod subscriptions;
 
 pub use broker::Broker;
 pub use frame::Frame;
 pub use mailbox::{Hears, Mailbox, is_over};
+pub use start::{Said, Start};
 pub use subscriptions::{Counts, Subscriptions};
+
+/// A message on its way.
+#[derive(Clone, Copy, Debug)]
+pub struct Message<'m> {
+    /// Channels or shard channels.
+    pub space: Space,
+    /// The name of the channel.
+    pub channel: &'m [u8],
+    /// What is said there.
+    pub text: &'m [u8],
+    /// When it was published.
+    pub said: Said,
+}
 
 /// What can be subscribed to. A channel and a shard channel of one name have nothing to do with each other.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]

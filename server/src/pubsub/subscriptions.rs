@@ -11,7 +11,7 @@ use bytes::{BufMut, Bytes, BytesMut};
 use resp::Protocol;
 
 use super::mailbox::Mailbox;
-use super::{Broker, Space};
+use super::{Broker, Space, Start};
 use crate::config::settings::Limit;
 
 /// How often a connection that cannot write looks whether too much has been waiting for too long.
@@ -25,6 +25,8 @@ pub struct Subscriptions {
     open: Option<Box<Open>>,
     /// The reply of EXEC is being written: messages may stand before or behind it, but not within.
     pub is_within_exec: bool,
+    /// Where in the log the next ones begin.
+    pub start: Start,
 }
 
 /// Of a connection that has subscribed to something.
@@ -52,6 +54,7 @@ impl Subscriptions {
             mailbox,
             open: None,
             is_within_exec: false,
+            start: Start::default(),
         }
     }
 
@@ -93,7 +96,7 @@ impl Subscriptions {
             })
         });
         if open.names[space as usize].insert(name.into()) {
-            open.broker.add(space, name, &self.mailbox);
+            open.broker.add(space, name, &self.mailbox, self.start);
         }
     }
 
@@ -191,7 +194,12 @@ impl Counts {
 
 #[cfg(test)]
 mod tests {
+    use std::time::Instant;
+
+    use storage::ids::LogIndex;
+
     use super::*;
+    use crate::pubsub::{Message, Said};
 
     const NO_LIMIT: Limit = Limit {
         hard_bytes: 0,
@@ -203,8 +211,13 @@ mod tests {
     fn a_message_reaches_channels_and_patterns_until_they_are_left() {
         let broker = Arc::new(Broker::default());
         let publish = |space, channel: &str, text: &str| {
-            let delivery = broker.publish(space, channel.as_bytes(), text.as_bytes(), NO_LIMIT);
-            delivery.receivers
+            let message = Message {
+                space,
+                channel: channel.as_bytes(),
+                text: text.as_bytes(),
+                said: Said::Now,
+            };
+            broker.publish(&message, NO_LIMIT).receivers
         };
         let of_client = |id| Subscriptions::new(Arc::new(Mailbox::new(id)));
         let (mut one, mut other) = (of_client(1), of_client(2));
@@ -213,7 +226,7 @@ mod tests {
         one.add(&broker, Space::Patterns, b"n*");
         other.add(&broker, Space::ShardChannels, b"news");
         assert_eq!(
-            (one.confirmed(Space::Channels), broker.clients()),
+            (one.confirmed(Space::Channels), broker.clients(Said::Now)),
             (2, vec![1, 2])
         );
         assert_eq!(publish(Space::Channels, "news", "a"), 2);
@@ -234,6 +247,41 @@ mod tests {
         out.clear();
         assert!(other.take(Protocol::Resp3, &mut out, 100).is_none());
         assert_eq!(out, ">3\r\n$8\r\nsmessage\r\n$4\r\nnews\r\n$1\r\nb\r\n");
-        assert_eq!(broker.clients(), [2]);
+        assert_eq!(broker.clients(Said::Now), [2]);
+    }
+
+    #[test]
+    fn only_what_is_newer_than_a_subscription_is_heard() {
+        let broker = Arc::new(Broker::default());
+        let publish = |said| {
+            let message = Message {
+                space: Space::Channels,
+                channel: b"c",
+                text: b"m",
+                said,
+            };
+            let delivery = broker.publish(&message, NO_LIMIT);
+            (delivery.receivers, delivery.unsure)
+        };
+        let in_entry = |index| publish(Said::InEntry(LogIndex(index)));
+        let subscribe = |id, start| {
+            let mut subscriptions = Subscriptions::new(Arc::new(Mailbox::new(id)));
+            subscriptions.start = start;
+            subscriptions.add(&broker, Space::Channels, b"c");
+            subscriptions
+        };
+        let before = Instant::now() - Duration::from_millis(1);
+        let _sure = subscribe(1, Start::after(LogIndex(5)));
+        let _unsure = subscribe(2, Start::somewhere_after(LogIndex(3)));
+        assert_eq!(publish(Said::At(before)), (0, vec![]));
+        assert_eq!(publish(Said::At(Instant::now())), (2, vec![]));
+        assert_eq!(in_entry(3), (0, vec![]));
+        assert_eq!(in_entry(5), (0, vec![2]));
+        broker.close_starts(before, LogIndex(7));
+        assert_eq!(in_entry(8), (1, vec![2]), "asked before it subscribed");
+        broker.close_starts(Instant::now(), LogIndex(7));
+        assert_eq!(in_entry(7), (1, vec![2]));
+        assert_eq!(in_entry(8), (2, vec![]));
+        assert_eq!(broker.clients(Said::InEntry(LogIndex(5))), [2]);
     }
 }

@@ -1,9 +1,9 @@
 //! Notifies followers of a commit at once if their clients listen for changes.
 //!
 //! A follower normally learns of a commit from the next append or heartbeat, because a separate message per commit would be half of all
-//! messages. Without further writes, the delay is up to one heartbeat interval. Invalidations and keyspace notifications would arrive that
-//! much later on one Store than on another. So a follower reports in its heartbeat responses that it has clients for them. The leader then
-//! sends a heartbeat as soon as it is idle. Under load the next append comes sooner.
+//! messages. Without further writes, the delay is up to one heartbeat interval. Invalidations, keyspace notifications and messages of scripts
+//! would arrive that much later on one Store than on another. So a follower reports in its heartbeat responses that it has clients for
+//! them. The leader then sends a heartbeat as soon as it is idle. Under load the next append comes sooner.
 
 use std::collections::BTreeSet;
 

@@ -106,7 +106,6 @@ impl Store {
         let mut peer = Peer::new(config.clone(), storage, lease.clone(), Now::read())?;
         peer.serve(&machine);
         peer.log_hold.clone_from(&options.log_hold);
-        machine.notices().begin_after(peer.storage().last_index());
         let inbox = Arc::new(Inbox::default());
         let apply = Arc::new(Queue::default());
         let (checkpoints, checkpoint_jobs) = unbounded();

@@ -114,6 +114,8 @@ pub struct Session {
     pub monitor: Option<Feed>,
     /// What it has subscribed to.
     pub subscriptions: Subscriptions,
+    /// The messages of the transaction that EXEC runs are part of its entry.
+    pub publishes_in_entry: bool,
     /// It is on the Sentinel port.
     pub is_sentinel: bool,
     /// Close after the replies so far are sent.
@@ -139,6 +141,7 @@ impl Session {
             multi: Multi::No,
             watch: None,
             monitor: None,
+            publishes_in_entry: false,
             is_sentinel: false,
             closing: false,
         }

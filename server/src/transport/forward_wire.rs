@@ -198,6 +198,8 @@ mod tests {
             store_id: 9,
             still_waits: true,
             times: Some(Default::default()),
+            notices_index: 11,
+            pause: Some(Default::default()),
         };
         let refused = |reason: &str| ForwardError::Refused {
             reason: reason.to_owned(),

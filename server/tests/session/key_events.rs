@@ -57,6 +57,24 @@ fn only_what_is_asked_for_is_published() {
     assert_eq!(heard(&mut subscriber), "pmessage * __keyevent@3__:set k");
 }
 
+#[test]
+fn events_and_messages_of_one_client_keep_their_order() {
+    let node = Node::start(&["--notify-keyspace-events", "E$"]);
+    let (mut client, mut subscriber) = (node.connect(), node.connect());
+    assert_eq!(subscriber.text("PSUBSCRIBE *"), "psubscribe * 1");
+    let script = "EVAL \"redis.call('set', ARGV[1], 1) redis.call('publish', 'c', ARGV[2])\" 0";
+    let lines = [
+        &format!("SET 1 v\r\n{script} 2 3\r\nSET 4 v\r\nPUBLISH c 5"),
+        "MULTI\r\nPUBLISH c 6\r\nSET 7 v\r\nPUBLISH c 8\r\nEXEC",
+        "MULTI\r\nSET 9 v\r\nPUBLISH c 10\r\nEXEC\r\n",
+    ];
+    client.send(lines.join("\r\n").as_bytes());
+    for number in 1..=10 {
+        let message = heard(&mut subscriber);
+        assert!(message.ends_with(&format!(" {number}")), "{message}");
+    }
+}
+
 /// `A` does not include them.
 #[test]
 fn new_and_missed_keys_are_told_of_on_request() {

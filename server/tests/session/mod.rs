@@ -17,5 +17,6 @@ mod pause;
 mod pubsub;
 mod scripts;
 mod strangers;
+mod tracked_reads;
 mod tracking;
 mod transactions;

@@ -311,3 +311,43 @@ fn messages_come_while_a_command_waits() {
     assert_eq!(client.text("RPUSH l job"), "1");
     assert_eq!(heard(&mut subscriber), "l job");
 }
+
+#[test]
+fn messages_of_a_transaction_keep_their_place_among_its_scripts() {
+    let node = Node::start(&[]);
+    let (mut subscriber, mut client) = (node.connect(), node.connect());
+    assert_eq!(subscriber.text("SUBSCRIBE c"), "subscribe c 1");
+    assert_eq!(subscriber.text("SSUBSCRIBE c"), "ssubscribe c 1");
+    let mut run = |commands: &[&str]| {
+        client.text("MULTI");
+        for command in commands {
+            assert_eq!(client.text(command), "QUEUED");
+        }
+        client.text("EXEC")
+    };
+    let script = "EVAL return(redis.call('publish','c',2)) 0";
+    assert_eq!(run(&["PUBLISH c 1", script, "SPUBLISH c 3"]), "1 0 1");
+    // The second time the script is known, and has nothing to write.
+    for _ in 0..2 {
+        assert_eq!(run(&["PUBLISH c 4", "EVAL return(7) 0"]), "1 7");
+    }
+    assert_eq!(run(&["PUBLISH c 5"]), "1");
+    client.text("WATCH k");
+    client.text("SET k 1");
+    for command in ["MULTI", "PUBLISH c never", script] {
+        client.text(command);
+    }
+    assert_eq!(client.text("EXEC"), "(nil)");
+    assert_eq!(client.text("PUBLISH c 6"), "1");
+    for (kind, text) in [
+        ("", 1),
+        ("", 2),
+        ("s", 3),
+        ("", 4),
+        ("", 4),
+        ("", 5),
+        ("", 6),
+    ] {
+        assert_eq!(heard(&mut subscriber), format!("{kind}message c {text}"));
+    }
+}

@@ -3,7 +3,7 @@
 use super::node::{Client, Node, field, show};
 
 /// What a client with RESP3 hears next. A PING behind it shows when there was nothing more.
-fn heard(client: &mut Client) -> Vec<String> {
+pub(super) fn heard(client: &mut Client) -> Vec<String> {
     client.send(b"PING\r\n");
     let mut heard = Vec::new();
     loop {
@@ -15,7 +15,7 @@ fn heard(client: &mut Client) -> Vec<String> {
     }
 }
 
-fn tracking(node: &Node, options: &str) -> Client {
+pub(super) fn tracking(node: &Node, options: &str) -> Client {
     let mut client = node.connect();
     client.text("HELLO 3");
     let command = format!("CLIENT TRACKING ON {options}");

@@ -328,6 +328,14 @@ impl Dataset {
         }
     }
 
+    /// Counts uses of a key that was read elsewhere, if it is in memory. They are no lookups. `seed` decides how its frequency rises.
+    pub fn count_uses(&self, db: DbIndex, key: &[u8], times: u16, now_ms: u64, mut seed: u64) {
+        let database = self.database(self.physical(db));
+        if let Some(entry) = database.find(self.hasher.position(key), key) {
+            (0..times).for_each(|_| entry.access().touch(now_ms, random::next(&mut seed)));
+        }
+    }
+
     /// Keys whose deletion frees about `bytes`, or some of them: the worst of a sample. None when no key may be deleted.
     /// `samples` is Redis's `maxmemory-samples`: the more, the closer to the exact order.
     pub fn victims(

@@ -33,7 +33,7 @@
 //! | collections, without the lock | `loading` (whole), `fetching` (a part for one reader), `snapshot` |
 //! | commands without the lock | `excerpt` (reads), `rehearsal` (writes), `patterns` (SORT), `prepared` (RESTORE), `offers`, `large_slots` |
 //! | limits of memory | `evict`, `headroom` |
-//! | commands | `view` (reads), `txn` (writes), `object`, `warm` (prefetching), `programs` (scripts), `users`, `primary` (REPLICAOF) |
+//! | commands | `view` (reads), `txn` (writes), `object`, `warm` (prefetching), `programs` (scripts), `users`, `pause`, `primary` (REPLICAOF) |
 //! | observers | `watch`, `pins`, `changed`, `touches`, `check` (digests), `stats` |
 
 mod access;
@@ -62,6 +62,7 @@ mod object;
 mod offers;
 mod part;
 mod patterns;
+mod pause;
 mod pins;
 mod position;
 mod prepared;
@@ -129,7 +130,7 @@ use crate::ids::{ALL_DB_COUNT, DbIndex, LogIndex, RegionId, Term};
 use crate::level::{self, Level};
 use crate::proto::command::ExpiredKey;
 use crate::proto::raft::ConfState;
-use crate::proto::store::{Primary, RaftApplyState, Region};
+use crate::proto::store::{Pause, Primary, RaftApplyState, Region};
 use crate::types::KeyHasher;
 use crate::{Error, Result, keys};
 
@@ -205,6 +206,7 @@ pub struct Dataset {
     programs: programs::Programs,
     users: StoredUsers,
     has_new_users: bool,
+    pause: Pause,
     primary: Option<Primary>,
     uploads: uploads::Uploads,
     prepared: Arc<offers::Offers<Offer>>,
@@ -294,6 +296,7 @@ impl Dataset {
             programs: programs::Programs::default(),
             users: StoredUsers::default(),
             has_new_users: false,
+            pause: Pause::default(),
             primary: None,
             uploads: uploads::Uploads::new(),
             prepared: Arc::default(),

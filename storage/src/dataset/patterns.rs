@@ -362,6 +362,9 @@ impl<'v> PatternReader<'v> {
                 }
                 let is_there = matches.read(&mut view, pattern, key, out)?;
                 self.view.add_missed(view.take_missed());
+                if let Some(used) = view.take_used() {
+                    self.view.add_used(used);
+                }
                 is_there
             }
         };

@@ -4,6 +4,7 @@ mod collections;
 mod fields;
 mod keyspace;
 mod parts;
+mod pause;
 mod primary;
 mod recent;
 mod strings;
@@ -329,6 +330,11 @@ impl<'a> Txn<'a> {
     /// Forgets a library; true if there was one.
     pub fn remove_library(&mut self, name: &[u8]) -> bool {
         self.dataset.programs.remove_library(name)
+    }
+
+    /// See [`Dataset::take_events`].
+    pub fn take_events(&mut self) -> Vec<Event> {
+        self.dataset.take_events()
     }
 
     /// Notes an event of a key in the database at work, if events are kept. Counts as a change.

@@ -49,6 +49,7 @@ pub struct View<'a> {
     /// Large collections that are only on disk are not read as a whole: see [`Self::without_loading`].
     loads: bool,
     notes_missed: bool,
+    notes_used: bool,
     fetched: &'a [Fetched],
     /// What was fetched counts though its keys have changed since.
     as_of_fetch: bool,
@@ -62,6 +63,8 @@ struct Met {
     bytes: usize,
     /// Keys that are not there.
     missed: Vec<Box<[u8]>>,
+    /// Keys that were used.
+    used: Vec<Box<[u8]>>,
     /// See [`View::take_unread`].
     unread: Option<Box<UnreadKey>>,
 }
@@ -90,6 +93,7 @@ impl<'a> View<'a> {
             focus: Cow::Borrowed(&[]),
             loads: true,
             notes_missed: false,
+            notes_used: false,
             fetched: &[],
             as_of_fetch: false,
         }
@@ -107,6 +111,24 @@ impl<'a> View<'a> {
             true => std::mem::take(&mut self.met.borrow_mut().missed),
             false => Vec::new(),
         }
+    }
+
+    /// The same view, which notes each use of a key: see [`Self::take_used`].
+    pub fn noting_used(mut self, notes: bool) -> Self {
+        self.notes_used = notes;
+        self
+    }
+
+    /// Keys that were used, once for each use. `None` if they are not noted.
+    #[inline]
+    pub fn take_used(&self) -> Option<Vec<Box<[u8]>>> {
+        self.notes_used
+            .then(|| std::mem::take(&mut self.met.borrow_mut().used))
+    }
+
+    #[cold]
+    fn note_used(&self, key: &[u8]) {
+        self.met.borrow_mut().used.push(key.into());
     }
 
     /// See [`super::Txn::focus`]: what this view will be asked for. With `seed` begin the numbers by which elements are drawn.
@@ -135,15 +157,17 @@ impl<'a> View<'a> {
         view.order = self.order;
         view.loads = self.loads;
         view.notes_missed = self.notes_missed;
+        view.notes_used = self.notes_used;
         view.fetched = self.fetched;
         view
     }
 
-    /// A view of the same database in another data set, which touches keys and notes missed ones as this one does.
+    /// A view of the same database in another data set, which touches keys and notes missed and used ones as this one does.
     pub(super) fn of_other<'o>(&self, other: &'o Dataset, now_ms: u64) -> View<'o> {
         let mut view = View::new(other, self.db, now_ms);
         view.touches = self.touches;
         view.notes_missed = self.notes_missed;
+        view.notes_used = self.notes_used;
         self.random.set(self.random.get().wrapping_add(1));
         view.random.set(self.random.get());
         view
@@ -152,6 +176,11 @@ impl<'a> View<'a> {
     /// Adds keys that another view has not found to [`Self::take_missed`].
     pub(super) fn add_missed(&self, keys: Vec<Box<[u8]>>) {
         self.met.borrow_mut().missed.extend(keys);
+    }
+
+    /// Adds keys that another view has used to [`Self::take_used`].
+    pub(super) fn add_used(&self, keys: Vec<Box<[u8]>>) {
+        self.met.borrow_mut().used.extend(keys);
     }
 
     /// Whether `key` may exist, and is not in memory.
@@ -346,6 +375,9 @@ impl<'a> View<'a> {
                     let mut state = self.random.get();
                     object.touch(random::next(&mut state));
                     self.random.set(state);
+                    if self.notes_used {
+                        self.note_used(key);
+                    }
                 }
             }
             None if self.met.borrow().unread.is_some() => {}

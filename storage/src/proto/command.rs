@@ -111,9 +111,18 @@ pub struct Request {
     /// also of what these commands read
     #[prost(bool, tag = "26")]
     pub keeps_copies: bool,
-    /// its only command is about the clients of the Store that gets it: never in the log
+    /// its first command is about the clients of the Store that gets it: never in the log
     #[prost(bool, tag = "27")]
     pub about_clients: bool,
+    /// it names keys that clients of the sender have read there: never in the log
+    #[prost(bool, tag = "55")]
+    pub about_uses: bool,
+    /// then it has no commands
+    #[prost(message, optional, tag = "56")]
+    pub pause_change: ::core::option::Option<PauseChange>,
+    /// it is not executed if it writes during a pause. Routing sets it where it is absent
+    #[prost(bool, optional, tag = "57")]
+    pub heeds_pause: ::core::option::Option<bool>,
     /// the user whose permissions its scripts have; empty: default
     #[prost(bytes = "bytes", tag = "28")]
     pub user: ::prost::bytes::Bytes,
@@ -163,6 +172,16 @@ pub struct UsersMessage {
     #[prost(bytes = "bytes", tag = "3")]
     pub table: ::prost::bytes::Bytes,
 }
+/// CLIENT PAUSE, or CLIENT UNPAUSE if it `ends` the pause.
+#[derive(Clone, Copy, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct PauseChange {
+    #[prost(bool, tag = "1")]
+    pub ends: bool,
+    #[prost(bool, tag = "2")]
+    pub all: bool,
+    #[prost(uint64, tag = "3")]
+    pub length_ms: u64,
+}
 /// How long the client has waited, and for how long it still does (0: for ever). If it has been in a queue it `goes_on`: it is not told what is
 /// wrong. Empty in the log.
 #[derive(Clone, Copy, PartialEq, Eq, Hash, ::prost::Message)]
@@ -192,6 +211,21 @@ pub struct Transaction {
     /// one and those behind it begin.
     #[prost(uint32, repeated, tag = "5")]
     pub next: ::prost::alloc::vec::Vec<u32>,
+    /// in order; they have no replies
+    #[prost(message, repeated, tag = "55")]
+    pub published: ::prost::alloc::vec::Vec<Published>,
+}
+/// A message that is published before the command at this position, or behind the last one.
+#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct Published {
+    #[prost(uint32, tag = "1")]
+    pub before: u32,
+    #[prost(bool, tag = "2")]
+    pub is_sharded: bool,
+    #[prost(bytes = "bytes", tag = "3")]
+    pub channel: ::prost::bytes::Bytes,
+    #[prost(bytes = "bytes", tag = "4")]
+    pub text: ::prost::bytes::Bytes,
 }
 /// As it was when a client began to watch it. It counts as changed from until_ms on, if that is not 0.
 #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
@@ -322,6 +356,12 @@ pub struct RaftCmdResponse {
     pub times: ::core::option::Option<super::insight::WriteTimes>,
     #[prost(bool, tag = "7")]
     pub at_once: bool,
+    /// the newest entry so far that may have had something for subscribers
+    #[prost(uint64, tag = "55")]
+    pub notices_index: u64,
+    /// answers a PauseChange, a Fetch of users, and a request that a pause has kept from being executed
+    #[prost(message, optional, tag = "56")]
+    pub pause: ::core::option::Option<super::store::Pause>,
 }
 /// The wall clock of a member is ahead of the leader's by so much, negative if it is behind; that may be wrong by `error_ms`.
 #[derive(Clone, Copy, PartialEq, Eq, Hash, ::prost::Message)]

@@ -160,6 +160,22 @@ pub struct StreamPosition {
     #[prost(uint32, tag = "3")]
     pub db: u32,
 }
+/// A system record: CLIENT PAUSE. Times are the Region's.
+#[derive(Clone, Copy, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct Pause {
+    /// counts the entries that began or ended a pause
+    #[prost(uint64, tag = "1")]
+    pub version: u64,
+    /// reads wait, too
+    #[prost(bool, tag = "2")]
+    pub all: bool,
+    /// of the last CLIENT PAUSE
+    #[prost(uint64, tag = "3")]
+    pub since_ms: u64,
+    /// 0 after CLIENT UNPAUSE
+    #[prost(uint64, tag = "4")]
+    pub until_ms: u64,
+}
 /// A system record: the Redis server that the Region copies (REPLICAOF).
 #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
 pub struct Primary {

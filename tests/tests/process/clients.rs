@@ -213,7 +213,16 @@ fn a_pause_of_which_no_leader_hears_is_an_error() {
     let (mut client, id) = connect(&cluster.nodes[0]);
     client.send(b"SET k 1\r\n").expect("sent");
     wait_until_it_waits(&mut judge, &id);
-    assert_eq!(judge.text(&["CLIENT", "UNPAUSE"]), "OK");
+    let refused = judge.text(&["CLIENT", "UNPAUSE"]);
+    assert!(
+        refused.starts_with("ERR The leader cannot be told"),
+        "{refused}"
+    );
+    // They go on, and find no leader.
+    until("it waits no more", || {
+        let line = judge.text(&["CLIENT", "LIST", "ID", &id]);
+        (!line.contains(" flags=b ")).then_some(())
+    });
 }
 
 #[test]

@@ -88,6 +88,101 @@ fn scripts_are_heard_on_all_nodes() {
     }
 }
 
+const SAYS: &str = "return redis.call('publish', 'c', ARGV[1])";
+
+/// Keeps a follower from executing entries: a function of a client that tracks reads there, until FUNCTION KILL.
+fn hold_up(follower: &Server) -> Client {
+    let mut client = follower.client();
+    let library = "#!lua name=l\nredis.register_function('f', function() while true do end end)";
+    assert_eq!(client.text(&["FUNCTION", "LOAD", library]), "l");
+    assert_eq!(client.text(&["CLIENT", "TRACKING", "ON"]), "OK");
+    client.send(b"FCALL f 0\r\n").expect("sent");
+    until("the function runs", || {
+        let stats = follower.client().call(&["FUNCTION", "STATS"]).ok()?;
+        (!stats.as_slice()?[1].is_null()).then_some(())
+    });
+    client
+}
+
+#[test]
+fn a_node_that_lags_tells_in_order_and_nothing_old() {
+    let cluster = Cluster::start(&["--busy-reply-threshold", "1000000"]);
+    let leader = cluster.leader(None);
+    let (lags, other) = (&cluster.nodes[(leader + 1) % 3], (leader + 2) % 3);
+    let mut early = subscriber(lags, "c");
+    let mut publisher = cluster.nodes[other].client();
+    let _reader = hold_up(lags);
+    publisher.text(&["EVAL", SAYS, "0", "1"]);
+    assert_eq!(publisher.text(&["PUBLISH", "c", "2"]), "1");
+    let mut late = subscriber(lags, "c");
+    publisher.text(&["EVAL", SAYS, "0", "3"]);
+    assert_eq!(publisher.text(&["PUBLISH", "c", "4"]), "2");
+    publisher.text(&["MULTI"]);
+    publisher.text(&["PUBLISH", "c", "5"]);
+    publisher.text(&["EVAL", SAYS, "0", "6"]);
+    let replies = publisher.call(&["EXEC"]).expect("a reply");
+    assert_eq!(words(&replies), ["2", "0"]);
+    assert_eq!(publisher.text(&["PUBLISH", "c", "7"]), "2");
+    assert_eq!(lags.client().text(&["FUNCTION", "KILL"]), "OK");
+    for (subscriber, first) in [(&mut early, 1), (&mut late, 3)] {
+        for number in first..=7 {
+            assert_eq!(heard(subscriber), number.to_string());
+        }
+    }
+}
+
+#[test]
+fn messages_of_scripts_keep_their_place_on_all_nodes() {
+    const COUNT: usize = 40;
+    let cluster = Cluster::start(&[]);
+    let nodes = &cluster.nodes;
+    let mut subscribers: Vec<Client> = nodes.iter().map(|node| subscriber(node, "c")).collect();
+    for node in nodes {
+        let mut publisher = node.client();
+        for number in (0..COUNT).step_by(2) {
+            publisher.text(&["EVAL", SAYS, "0", &number.to_string()]);
+            publisher.text(&["PUBLISH", "c", &(number + 1).to_string()]);
+        }
+        for subscriber in &mut subscribers {
+            for number in 0..COUNT {
+                assert_eq!(heard(subscriber), number.to_string());
+            }
+        }
+    }
+}
+
+/// Without a leader nobody knows which of the entries that follow are older than a subscription.
+#[test]
+fn a_restarted_node_tells_nothing_of_its_downtime() {
+    let mut cluster = Cluster::start(&["--notify-keyspace-events", "E$"]);
+    let leader = cluster.leader(None);
+    let (lost, other) = ((leader + 1) % 3, (leader + 2) % 3);
+    let mut publisher = cluster.nodes[leader].client();
+    publisher.text(&["EVAL", SAYS, "0", "before"]);
+    cluster.nodes[lost].kill();
+    publisher.text(&["EVAL", SAYS, "0", "old"]);
+    assert_eq!(publisher.text(&["SET", "old", "1"]), "OK");
+    cluster.nodes[leader].pause();
+    cluster.nodes[other].pause();
+    cluster.nodes[lost].start_again();
+    cluster.nodes[lost].wait_until_it_answers();
+    let node = &cluster.nodes[lost];
+    let mut unsure = ["c", "__keyevent@0__:set"].map(|channel| subscriber(node, channel));
+    let mut calm = subscriber(node, "calm");
+    cluster.nodes[leader].go_on();
+    cluster.nodes[other].go_on();
+    for subscriber in &mut unsure {
+        let end = subscriber.reply().expect_err("no old message").kind();
+        assert_ne!(end, ErrorKind::WouldBlock);
+    }
+    // Nothing was said to this one meanwhile, so it stays.
+    cluster.wait_until_all_have_everything();
+    let mut new = subscriber(node, "c");
+    let both = "redis.call('publish', 'calm', 'new') return redis.call('publish', 'c', 'new')";
+    assert_eq!(node.client().text(&["EVAL", both, "0"]), "0");
+    assert_eq!([heard(&mut calm), heard(&mut new)], ["new", "new"]);
+}
+
 /// What a message tells of has been written, wherever it is read.
 #[test]
 fn messages_come_in_order_and_behind_the_writes_before_them() {

@@ -51,7 +51,10 @@ impl Cache {
         // A transaction answers with one.
         let value = reply.as_slice().and_then(<[Frame]>::last).unwrap_or(&reply);
         let value = value.as_str().unwrap_or_default().to_owned();
-        self.copies.insert(key.to_owned(), value.clone());
+        // An election may take longer than a read is held.
+        if !reply.is_error() {
+            self.copies.insert(key.to_owned(), value.clone());
+        }
         value
     }
 }
@@ -88,6 +91,30 @@ fn copies_are_told_of_by_every_node() {
     }
 }
 
+/// PFCOUNT is a read that goes through the log where it writes its estimate.
+#[test]
+fn a_count_that_may_write_is_remembered_by_every_node() {
+    let cluster = Cluster::start(&[]);
+    let mut writer = cluster.nodes[0].client();
+    for (nth, node) in cluster.nodes.iter().enumerate() {
+        let mut cache = Cache::of(node);
+        for is_counted in [false, true] {
+            let key = format!("k{nth}{is_counted}");
+            writer.text(&["PFADD", &key, "a"]);
+            if is_counted {
+                writer.text(&["PFCOUNT", &key]);
+            }
+            assert_eq!(cache.ask(&["PFCOUNT", &key]).as_integer(), Some(1));
+            cache.copies.insert(key.clone(), "1".to_owned());
+            writer.text(&["PFADD", &key, "b"]);
+            until("the copy is dropped", || {
+                cache.ask(&["PING"]);
+                cache.copies.is_empty().then_some(())
+            });
+        }
+    }
+}
+
 /// Writers on all nodes, caches on all nodes, and the leader is killed meanwhile. In the end every copy is the last value.
 #[test]
 fn no_copy_is_stale_after_the_loss_of_a_leader() {
@@ -100,7 +127,8 @@ fn no_copy_is_stale_after_the_loss_of_a_leader() {
     let names: Vec<String> = (0..KEYS).map(|number| format!("k{number}")).collect();
     let began = Instant::now();
     let (mut round, mut is_killed) = (0, false);
-    while began.elapsed() < Duration::from_secs(4) {
+    // Three rounds write every key.
+    while began.elapsed() < Duration::from_secs(4) || round < 3 || !is_killed {
         round += 1;
         if !is_killed && began.elapsed() > Duration::from_secs(1) {
             cluster.nodes[leader].kill();
@@ -114,11 +142,10 @@ fn no_copy_is_stale_after_the_loss_of_a_leader() {
             cache.get(name, &["GET", name]);
         }
     }
-    assert!(is_killed);
     for name in &names {
-        let last = writer.text(&["GET", name]);
         for cache in &mut caches {
             until("the copy is the last value", || {
+                let last = writer.text(&["GET", name]);
                 (cache.get(name, &["GET", name]) == last).then_some(())
             });
         }

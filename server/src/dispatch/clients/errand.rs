@@ -5,15 +5,17 @@ use std::sync::Arc;
 use std::time::{Duration, SystemTime, UNIX_EPOCH};
 
 use bytes::{BufMut, BytesMut};
+use prost::Message;
 use storage::ids::StoreId;
 use storage::proto::command::Request;
+use storage::proto::store::Pause;
 
 use super::super::others;
-use super::super::pause::{self, Mode};
+use super::super::pause::{self, ANY_VERSION, Mode};
 use super::super::shared::Shared;
 use super::filter::Filter;
 use super::line;
-use super::pause::leads;
+use super::unlogged::leads;
 use crate::commands::args::Args;
 use crate::commands::error::{CommandError, CommandResult};
 use crate::commands::number::parse_i64;
@@ -22,6 +24,9 @@ use crate::transport::{ForwardError, ForwardReply};
 
 /// See [`Errand::HoldBack`].
 pub(super) const HOLD_BACK: &[u8] = b"hold-back";
+
+/// See [`Errand::Learn`].
+pub(super) const LEARN: &[u8] = b"learn";
 
 /// A command about clients.
 #[derive(Debug, PartialEq, Eq)]
@@ -44,6 +49,8 @@ pub enum Errand {
     /// `CLIENT hold-back timeout WRITE|ALL node-id [node-id ...]`, which Stores say to each other and clients cannot: a pause has not reached
     /// these Stores. The answer is 1 if the one that was asked leads.
     HoldBack(Mode, Duration, Vec<StoreId>),
+    /// `CLIENT learn`, which only Stores say, too. It only brings the pause that travels with every command.
+    Learn,
 }
 
 impl Errand {
@@ -58,6 +65,7 @@ impl Errand {
             b"pause" => pauses(&mut args)?,
             b"unpause" => Self::Unpause,
             HOLD_BACK => holds_back(&mut args)?,
+            LEARN => Self::Learn,
             _ => return Err(CommandError::wrong_subcommand("CLIENT", name)),
         };
         args.finish()?;
@@ -160,7 +168,8 @@ pub(super) fn unblock(shared: &Shared, id: u64, with_error: bool) -> bool {
 
 /// Another Store sends a command of its client. What this one does not understand is of a newer version.
 pub fn arrived(shared: &Arc<Shared>, request: Request, reply: ForwardReply) {
-    let errand = match batch::iter(&request.commands).next() {
+    let mut commands = batch::iter(&request.commands);
+    let errand = match commands.next() {
         Some(Ok(args)) => Errand::parse(&args),
         _ => Err(CommandError::SYNTAX),
     };
@@ -172,12 +181,22 @@ pub fn arrived(shared: &Arc<Shared>, request: Request, reply: ForwardReply) {
             }));
         }
     };
+    let mut version = ANY_VERSION;
+    if let Some(Ok(args)) = commands.next()
+        && let [known] = args[..]
+        && let Ok(known) = Pause::decode(known)
+    {
+        pause::learn(shared, &known);
+        version = known.version;
+    }
     // Pauses begin and end in the order in which they were asked for.
     match &errand {
-        Errand::Pause(mode, length) => pause::begin(shared, *mode, *length, &[]),
-        Errand::HoldBack(mode, length, untold) => pause::begin(shared, *mode, *length, untold),
+        Errand::Pause(mode, length) => pause::begin(shared, *mode, *length, &[], version),
+        Errand::HoldBack(mode, length, untold) => {
+            pause::begin(shared, *mode, *length, untold, version);
+        }
         Errand::Unpause => shared.pause.end(),
-        Errand::List(_) | Errand::Kill(_) | Errand::Unblock { .. } => {}
+        Errand::List(_) | Errand::Kill(_) | Errand::Unblock { .. } | Errand::Learn => {}
     }
     let own = Arc::clone(shared);
     // The thread that hears it must not wait.
@@ -197,7 +216,7 @@ async fn finish(shared: &Shared, errand: Errand) -> BytesMut {
         }
         Errand::Pause(..) => pause::settled(shared).await,
         Errand::HoldBack(..) => answer.put_u64_le(leads(shared).await.into()),
-        Errand::Unpause => {}
+        Errand::Unpause | Errand::Learn => {}
     }
     answer
 }

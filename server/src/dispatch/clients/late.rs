@@ -1,5 +1,5 @@
-//! Resends the current pause state to Stores that missed the start or the end of a pause. Otherwise a Store that was briefly unreachable
-//! would pause its clients for the full timeout, long after CLIENT UNPAUSE.
+//! Resends the current pause state to Stores that missed the start or the end of a pause that is not logged. Otherwise a Store that was
+//! briefly unreachable would pause its clients for the full timeout, long after CLIENT UNPAUSE.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;

@@ -1,7 +1,7 @@
 //! CLIENT LIST, KILL, UNBLOCK, PAUSE and UNPAUSE reach the clients of all Stores, through any Store.
 //!
-//! A Store runs the command on its own clients and sends it to the other Stores, which do the same. Nothing enters the Raft log. A client
-//! id identifies its Store ([`crate::session::ids`]), so a command with an id goes only to that Store.
+//! A Store runs the command on its own clients and sends it to the other Stores, which do the same. Only a pause enters the Raft log. A
+//! client id identifies its Store ([`crate::session::ids`]), so a command with an id goes only to that Store.
 //!
 //! A Store that does not answer in time is skipped, and this is logged. With `cluster-enabled`, each Store handles only its own clients, as
 //! in Redis Cluster, whose clients ask every node.
@@ -13,7 +13,8 @@
 //! | `filter` | which connections are meant |
 //! | `line` | the line of a connection |
 //! | `pause` | a pause that holds for all Stores, also for those that cannot be told |
-//! | `late` | telling them when they answer again |
+//! | `unlogged` | the same without the log, while a member runs an older version |
+//! | `late` | telling Stores of such a pause when they answer again |
 
 pub mod line;
 
@@ -21,13 +22,16 @@ mod errand;
 mod filter;
 mod late;
 mod pause;
+mod unlogged;
 
 use std::sync::Arc;
 use std::time::Duration;
 
 use bytes::{Buf, BytesMut};
+use prost::Message;
 use storage::ids::StoreId;
 use storage::proto::command::Request;
+use storage::proto::store::Pause;
 
 use super::others::{self, Answer, NoAnswer};
 use super::shared::Shared;
@@ -134,15 +138,23 @@ async fn send(
 ) -> Vec<(StoreId, Answer)> {
     match shared.transport() {
         Some(transport) if !stores.is_empty() => {
-            others::ask(transport, stores, &request(args), Some(patience)).await
+            others::ask(
+                transport,
+                stores,
+                &request(args, shared.pause.known()),
+                Some(patience),
+            )
+            .await
         }
         _ => Vec::new(),
     }
 }
 
-fn request(args: &[&[u8]]) -> Request {
+/// The command, and then the newest pause of the log that this Store knows. An older version reads only the command.
+fn request(args: &[&[u8]], known: Pause) -> Request {
     let mut commands = BytesMut::new();
     batch::push(&mut commands, args);
+    batch::push(&mut commands, &[&known.encode_to_vec()]);
     Request {
         commands: commands.freeze(),
         about_clients: true,
@@ -159,7 +171,10 @@ mod tests {
     fn an_older_version_refuses_what_it_does_not_know() {
         for words in [&["client", "list"][..], &["client", "hold-back", "1"]] {
             let args: Vec<&[u8]> = words.iter().map(|word| word.as_bytes()).collect();
-            assert!(reads_only(&request(&args)).is_err(), "{words:?}");
+            assert!(
+                reads_only(&request(&args, Pause::default())).is_err(),
+                "{words:?}"
+            );
         }
     }
 }

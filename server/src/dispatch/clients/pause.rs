@@ -1,104 +1,162 @@
 //! A pause that holds for all Stores: once CLIENT PAUSE is answered, no client changes anything.
 //!
-//! Each Store pauses its own clients. A Store misses the pause if it does not answer or runs an older version. But its clients' writes
-//! still go through the leader. So the other Stores learn which Stores missed the pause, and the leader holds back their requests. The same
-//! applies to a Store that was down and starts during the pause. A Store is notified as soon as it answers again (`late`).
+//! 1. All Stores are told. Their clients wait from then on, and writes that have begun come to their end.
+//! 2. The pause enters the log. From that entry on no replica executes a client's write (`machine::pause`).
+//! 3. All Stores are told of the entry. One that does not answer asks the leader before its next data command ([`super::super::users`]).
 //!
-//! If the leader itself misses the pause, its clients may continue, and the command's reply says so. A Store that missed the pause and
-//! later becomes leader also lets its clients write.
+//! | event | the pause |
+//! |---|---|
+//! | its client goes | holds |
+//! | a Store restarts, joins, or was frozen or cut off | holds there, and so does its end. A write that was under way there waits |
+//! | the leader changes | holds |
+//! | all Stores restart, or the only one | holds. Stores that start during a pause of all commands let CLIENT UNPAUSE through |
+//! | there is no leader | holds on the Stores that answer, until they restart; the reply is an error |
+//! | a backup is restored | ends |
+//!
+//! With `cluster-enabled` a pause is one Store's own, and ends with its process.
 
-use std::sync::Arc;
 use std::time::{Duration, Instant};
 
 use storage::ids::StoreId;
-use storage::proto::command::Request;
+use storage::level::PAUSES;
+use storage::proto::command::{PauseChange, RaftCmdResponse, Request};
 use tokio::sync::oneshot;
+use tokio::time::{sleep, timeout};
 
-use super::super::others::{Answer, NoAnswer};
-use super::super::pause::{self, Mode, SETTLE_LIMIT};
+use super::super::outcome::{self, Failure, Refusal};
+use super::super::pause::{self, ANY_VERSION, Mode, SETTLE_LIMIT};
 use super::super::shared::Shared;
-use super::errand::HOLD_BACK;
-use super::{ClientsCommand, PATIENCE, late, number, send};
+use super::super::users;
+use super::errand::LEARN;
+use super::{ClientsCommand, PATIENCE, request, unlogged};
 use crate::commands::error::{CommandError, CommandResult};
 use crate::raftstore;
 
-/// Lets the clients of all Stores wait. An error if those of the leader may not.
+/// How long a Store is waited for that can learn of the pause from the log.
+const BRIEF_PATIENCE: Duration = Duration::from_millis(500);
+
+/// How long the entry may take. A leader without a majority does not answer.
+const LOG_PATIENCE: Duration = Duration::from_secs(3);
+
+/// Between two tries of the entry.
+const RETRY_INTERVAL: Duration = Duration::from_millis(10);
+
+/// Why a change is not known to be in the log.
+enum NotLogged {
+    /// A member's version does not execute it.
+    Older,
+    /// With this error of a write.
+    Failed(String),
+}
+
+/// Lets the clients of all Stores wait. An error if some may not.
 pub async fn pause(asked: ClientsCommand<'_>, mode: Mode, length: Duration) -> CommandResult {
     let (shared, begun) = (asked.shared, Instant::now());
-    pause::begin(shared, mode, length, &[]);
+    pause::begin(shared, mode, length, &[], ANY_VERSION);
+    let patience = match shared.machine.level() >= PAUSES {
+        true => BRIEF_PATIENCE,
+        false => SETTLE_LIMIT + PATIENCE,
+    };
     let others = asked.others(|_| true);
-    let (answers, ()) = tokio::join!(
-        asked.ask(&others, SETTLE_LIMIT + PATIENCE),
-        pause::settled(shared)
-    );
-    let untold = answers.iter().filter(|(_, answer)| answer.is_err());
-    let untold: Vec<StoreId> = untold.map(|(store, _)| *store).collect();
-    tell_later(shared, &answers, shared.pause.present());
-    let left = length.saturating_sub(begun.elapsed());
-    if untold.is_empty() || left.is_zero() || hold_all_back(shared, mode, left, &untold).await {
+    let (answers, ()) = tokio::join!(asked.ask(&others, patience), pause::settled(shared));
+    if shared.cluster_enabled {
         return Ok(());
     }
-    Err(CommandError::reply(
-        "ERR The leader cannot be told of the pause: its clients may still write. Those of the nodes that answer wait",
-    ))
-}
-
-/// Ends the pause of all Stores.
-pub async fn unpause(asked: ClientsCommand<'_>) {
-    let ended = asked.shared.pause.present();
-    asked.shared.pause.end();
-    let others = asked.others(|_| true);
-    let answers = asked.ask(&others, PATIENCE).await;
-    tell_later(asked.shared, &answers, ended);
-}
-
-/// Has those told that did not answer, as long as a pause would have lasted.
-fn tell_later(shared: &Arc<Shared>, answers: &[(StoreId, Answer)], pause: Option<(Mode, Instant)>) {
-    let Some((_, until)) = pause else {
-        return;
+    let change = PauseChange {
+        ends: false,
+        all: mode == Mode::All,
+        length_ms: length.as_millis() as u64,
     };
-    for (store, answer) in answers {
-        if *answer == Err(NoAnswer::Silent) {
-            late::tell(shared, *store, until);
-        }
+    let Err(not_logged) = log(shared, change).await else {
+        users::announce(shared, &request(&[b"client", LEARN], shared.pause.known())).await;
+        return Ok(());
+    };
+    unlogged::tell_later(shared, &answers, shared.pause.present());
+    let left = length.saturating_sub(begun.elapsed());
+    let why = match not_logged {
+        NotLogged::Older if unlogged::cover(shared, &answers, mode, left).await => return Ok(()),
+        NotLogged::Older => "it does not answer".to_owned(),
+        NotLogged::Failed(why) => why,
+    };
+    Err(CommandError::reply(format!(
+        "ERR The leader cannot be told of the pause: its clients may still write. Those of the nodes that answer wait ({why})"
+    )))
+}
+
+/// Ends the pause of all Stores. An error if it may go on.
+pub async fn unpause(asked: ClientsCommand<'_>) -> CommandResult {
+    let (shared, ended) = (asked.shared, asked.shared.pause.present());
+    shared.pause.end();
+    if shared.cluster_enabled && shared.pause.present().is_none() {
+        return Ok(());
+    }
+    let change = PauseChange {
+        ends: true,
+        ..PauseChange::default()
+    };
+    let logged = log(shared, change).await;
+    let answers = asked.ask(&asked.others(|_| true), PATIENCE).await;
+    if logged.is_err() {
+        unlogged::tell_later(shared, &answers, ended);
+    }
+    match logged {
+        Ok(()) | Err(NotLogged::Older) => Ok(()),
+        Err(NotLogged::Failed(why)) => Err(CommandError::reply(format!(
+            "ERR The leader cannot be told that the pause ends: clients may still wait ({why})"
+        ))),
     }
 }
 
-/// Has whoever leads hold back the writes of these Stores. False if no leader says that it does.
-async fn hold_all_back(shared: &Shared, mode: Mode, length: Duration, untold: &[StoreId]) -> bool {
-    let is_told = |store: &StoreId| !untold.contains(store);
-    // If it is the leader that was lost, another one is found. Without one the answers will tell.
-    let mut leaders = shared.router.subscribe_leader();
-    let found = leaders.wait_for(|leader| leader.as_ref().is_some_and(is_told));
-    let _ = tokio::time::timeout(PATIENCE, found).await;
-    let others = shared.transport().map(|transport| transport.others());
-    let told: Vec<StoreId> = others
-        .unwrap_or_default()
-        .into_iter()
-        .filter(is_told)
-        .collect();
-    pause::begin(shared, mode, length, untold);
-    let mut words = vec![length.as_millis().to_string(), mode.name().to_owned()];
-    words.extend(untold.iter().map(StoreId::to_string));
-    let mut args: Vec<&[u8]> = vec![b"client", HOLD_BACK];
-    args.extend(words.iter().map(String::as_bytes));
-    let (answers, leads_here) = tokio::join!(
-        send(shared, &told, &args, SETTLE_LIMIT + PATIENCE),
-        leads(shared)
-    );
-    let mut answers = answers.into_iter();
-    leads_here || answers.any(|(_, answer)| number(answer) == 1)
+/// Sends a change through the log, and learns the result.
+async fn log(shared: &Shared, change: PauseChange) -> Result<(), NotLogged> {
+    let request = Request {
+        pause_change: Some(change),
+        needs_level: PAUSES.0,
+        ..Request::default()
+    };
+    // A change may be made twice. So it goes to a new leader at once, whatever the last one has done with it.
+    let tries = async {
+        let mut leaders = shared.router.subscribe_leader();
+        loop {
+            let leader = *leaders.borrow_and_update();
+            tokio::select! {
+                biased;
+                sent = send(shared, leader, request.clone()) => match sent {
+                    Ok(response) => return Ok(response),
+                    Err(Failure::TryAgain { .. } | Failure::Unknown) => sleep(RETRY_INTERVAL).await,
+                    Err(Failure::Refused(Refusal::Remote(_))) => return Err(NotLogged::Older),
+                    Err(failure) => return Err(NotLogged::Failed(outcome::text(&failure))),
+                },
+                Ok(()) = leaders.changed() => {}
+            }
+        }
+    };
+    let late = |_| NotLogged::Failed("no majority answers".to_owned());
+    let response = timeout(LOG_PATIENCE, tries).await.map_err(late)??;
+    // A leader of the first release has run it as a segment without commands.
+    pause::learn(shared, &response.pause.ok_or(NotLogged::Older)?);
+    Ok(())
 }
 
-/// Whether this Store leads. What was written before is executed then, and not only in the log.
-pub(super) async fn leads(shared: &Shared) -> bool {
-    // An entry that changes nothing. The leader executes it behind all others; nobody else can have it executed.
-    let (done, executed) = oneshot::channel();
-    let answer = Box::new(move |result: Result<_, raftstore::Error>| {
-        // It may have taken too long.
-        let _ = done.send(result.is_ok());
-    });
-    shared.router.propose(Request::default(), answer);
-    let executed = tokio::time::timeout(SETTLE_LIMIT, executed).await;
-    matches!(executed, Ok(Ok(true)))
+async fn send(
+    shared: &Shared,
+    leader: Option<StoreId>,
+    mut request: Request,
+) -> Result<RaftCmdResponse, Failure> {
+    // Bound to this term, a try that was given up cannot follow a later change.
+    let made_for = Some(Box::new(shared.router.made_for(false)));
+    match (leader, shared.transport()) {
+        (Some(leader), _) if leader == shared.store => {
+            let (done, answer) = oneshot::channel();
+            // The try may have been given up.
+            let callback = Box::new(move |result| drop(done.send(result)));
+            shared.router.propose_with(made_for, request, callback);
+            Ok(answer.await.unwrap_or(Err(raftstore::Error::Stopped))?)
+        }
+        (Some(leader), Some(transport)) => {
+            request.made_for = made_for;
+            Ok(transport.forward(leader, request).await?)
+        }
+        _ => Err(Failure::TryAgain { leader: None }),
+    }
 }

@@ -3,13 +3,14 @@
 
 use std::sync::atomic::{AtomicUsize, Ordering};
 use std::sync::{Arc, OnceLock};
+use std::time::Instant;
 
 use storage::proto::command::{RaftCmdResponse, Request};
 use tokio::sync::mpsc::{UnboundedReceiver, UnboundedSender, unbounded_channel};
 
 use super::super::others;
 use super::super::shared::Shared;
-use super::wire;
+use super::{starts, wire};
 use crate::transport::ForwardReply;
 
 /// With up to so many clients, messages are in all mailboxes within a moment.
@@ -20,16 +21,22 @@ const BRIEF_UP_TO_CLIENTS: usize = 256;
 pub(super) struct Arrivals {
     /// Those that are not done.
     waiting: AtomicUsize,
-    queue: OnceLock<UnboundedSender<(Request, ForwardReply)>>,
+    queue: OnceLock<UnboundedSender<Arrival>>,
 }
+
+/// A request with the time at which it came.
+type Arrival = (Request, Instant, ForwardReply);
 
 /// Answers a request, at once or later. Called on the thread of the links only.
 pub fn arrived(shared: &Arc<Shared>, request: Request, reply: ForwardReply) {
-    let arrivals = &shared.pubsub.arrivals;
+    if wire::asks_for_newest(&request) {
+        return starts::answer(shared, reply);
+    }
+    let (arrivals, now) = (&shared.pubsub.arrivals, Instant::now());
     // None may overtake another.
-    let is_idle = arrivals.waiting.load(Ordering::Acquire) == 0;
+    let is_idle = arrivals.waiting.load(Ordering::Acquire) == 0 && !shared.pubsub.order.holds();
     if is_idle && shared.clients.len() <= BRIEF_UP_TO_CLIENTS {
-        return reply(Ok(run(shared, &request)));
+        return reply(Ok(run(shared, &request, now)));
     }
     arrivals.waiting.fetch_add(1, Ordering::AcqRel);
     let queue = arrivals.queue.get_or_init(|| {
@@ -39,12 +46,12 @@ pub fn arrived(shared: &Arc<Shared>, request: Request, reply: ForwardReply) {
         queue
     });
     // It fails when the process ends. Then the other Store learns that nobody knows what became of its request.
-    let _ = queue.send((request, reply));
+    let _ = queue.send((request, now, reply));
 }
 
-async fn serve(shared: Arc<Shared>, mut requests: UnboundedReceiver<(Request, ForwardReply)>) {
-    while let Some((request, reply)) = requests.recv().await {
-        let response = run(&shared, &request);
+async fn serve(shared: Arc<Shared>, mut requests: UnboundedReceiver<Arrival>) {
+    while let Some((request, arrived, reply)) = requests.recv().await {
+        let response = run(&shared, &request, arrived);
         shared
             .pubsub
             .arrivals
@@ -55,6 +62,6 @@ async fn serve(shared: Arc<Shared>, mut requests: UnboundedReceiver<(Request, Fo
     }
 }
 
-fn run(shared: &Arc<Shared>, request: &Request) -> RaftCmdResponse {
-    others::respond(wire::run_here(shared, request))
+fn run(shared: &Arc<Shared>, request: &Request, arrived: Instant) -> RaftCmdResponse {
+    others::respond(wire::run_here(shared, request, arrived))
 }

@@ -23,6 +23,7 @@ use storage::ids::StoreId;
 use super::super::others::{self, NoAnswer};
 use super::super::shared::Shared;
 use super::wire;
+use crate::pubsub::Said;
 
 /// Between two attempts to tell a Store what it has missed.
 const RETRY_INTERVAL: Duration = Duration::from_millis(100);
@@ -104,12 +105,18 @@ async fn tell(shared: Arc<Shared>, store: StoreId) {
     }
 }
 
-/// Another Store says that this one's clients have missed messages.
-pub(super) fn have_missed(shared: &Shared) {
+/// Messages were not sent to any other Store: all will be told.
+pub fn others_have_missed(shared: &Arc<Shared>) {
+    let others = shared.transport().map(|transport| transport.others());
+    for store in others.unwrap_or_default() {
+        missed(shared, store);
+    }
+}
+
+/// Messages up to `said` are lost to this Store's subscribers.
+pub fn have_missed(shared: &Shared, said: Said, reason: &str) {
     let now = Instant::now();
-    let subscribers = shared.pubsub.broker.clients();
-    let reason = "another node could not send them all messages";
-    disconnect(shared, subscribers, now, reason);
+    disconnect(shared, shared.pubsub.broker.clients(said), now, reason);
 }
 
 /// The link from another Store stands.
@@ -142,7 +149,7 @@ pub fn parted(shared: &Arc<Shared>, store: StoreId) {
         let is_silent = shared.pubsub.contact.parted.lock().get(&store) == Some(&silent);
         if is_silent {
             // Who has come since then knows no better Store, and is told when that one is back.
-            let mut listeners = shared.pubsub.broker.clients();
+            let mut listeners = shared.pubsub.broker.clients(Said::Now);
             // Who keeps copies would not hear of changes either.
             listeners.extend(shared.machine.tracking().all());
             let reason = format!("node {store} cannot be heard");
@@ -152,11 +159,11 @@ pub fn parted(shared: &Arc<Shared>, store: StoreId) {
 }
 
 /// Closes the connections of those among `listeners` that connected before a moment.
-fn disconnect(shared: &Shared, listeners: Vec<u64>, before: Instant, reason: &str) {
+pub(super) fn disconnect(shared: &Shared, listeners: Vec<u64>, before: Instant, reason: &str) {
     let listeners = listeners.into_iter();
     let listeners: Vec<_> = listeners
         .filter_map(|id| shared.clients.get(id))
-        .filter(|client| client.connected < before)
+        .filter(|client| client.connected < before && !client.is_killed())
         .collect();
     if listeners.is_empty() {
         return;

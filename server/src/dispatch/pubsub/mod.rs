@@ -8,32 +8,53 @@
 //! | this one | messages and questions to all Stores |
 //! | `wire` | what they consist of; [`super::others`] sends them |
 //! | `arrivals` | where requests of other Stores run |
+//! | `starts` | where in the log a subscription begins |
+//! | `order` | messages that wait for those of earlier entries |
 //! | `contact` | what happens when a Store misses messages |
 //!
 //! # Order
 //!
 //! - Subscribers get one publisher's messages in order. A connection publishes its next message only after the previous one has arrived
-//!   everywhere, and a link keeps the order of messages that are sent together.
+//!   everywhere, and a link keeps the order of messages that are sent together. Messages of its scripts and transactions keep their
+//!   place among them (`order`).
+//! - Nobody hears a message or key event that was answered before it subscribed (`starts`).
 //! - A subscriber that gets a message sees the publisher's earlier writes. These writes are acknowledged when a majority has them, and the
 //!   message leaves after that. Reads are linearizable, so a read that starts after the message arrived finds the writes on any Store.
+//!
+//! # Failures
+//!
+//! A subscriber gets every message, or is disconnected.
+//!
+//! | event | subscribers |
+//! |---|---|
+//! | their Store is killed, stopped or restarted | lose their connections. New ones hear nothing of what the Store catches up with |
+//! | another Store is killed, stopped, restarted or joins; the leader changes | notice nothing |
+//! | a Store is frozen or cut off | are disconnected on both sides (`contact`) |
+//! | their Store lags | hear messages later, in order. They are disconnected if it needs a snapshot, or 64 MB of messages wait |
+//! | their Store is removed | are disconnected, because its links end |
 
 mod arrivals;
 mod contact;
+mod order;
+mod starts;
 mod wire;
 
 use std::sync::Arc;
+use std::time::Instant;
 
 use bytes::Bytes;
 use smallvec::SmallVec;
-use storage::ids::StoreId;
+use storage::ids::{LogIndex, StoreId};
 use storage::proto::command::Request;
 
 use super::others::{self, Answer, NoAnswer};
 use super::shared::Shared;
-use crate::pubsub::{Broker, Space};
+use crate::pubsub::{Broker, Message, Space};
 
 pub use arrivals::arrived;
-pub use contact::{gone, met, parted};
+pub use contact::{gone, have_missed, met, others_have_missed, parted};
+pub use order::{note_answer, told_up_to};
+pub use starts::{close_starts, start};
 
 /// After so many deliveries a publisher lets the subscribers on its thread write, before their mailboxes grow further.
 const DELIVERIES_AT_ONCE: u64 = 1 << 18;
@@ -45,34 +66,20 @@ pub struct PubSub {
     pub broker: Arc<Broker>,
     contact: contact::Contact,
     arrivals: arrivals::Arrivals,
-}
-
-/// A message on its way.
-#[derive(Clone, Copy, Debug)]
-pub struct Message<'m> {
-    /// Channels or shard channels.
-    pub space: Space,
-    /// The name of the channel.
-    pub channel: &'m [u8],
-    /// What is said there.
-    pub text: &'m [u8],
+    order: order::Order,
+    starts: starts::Starts,
 }
 
 /// For each message how many it has reached, or for each name how many have subscribed to it.
 pub type Numbers = SmallVec<[u64; 1]>;
 
-/// Publishes messages in their order, behind what this Store's entries have told; answers how many clients of all Stores each has reached.
+/// Publishes messages in their order, behind those of earlier entries; answers how many clients of all Stores each reaches.
 pub async fn publish(shared: &Arc<Shared>, messages: &[Message<'_>]) -> Numbers {
-    shared.machine.notices().are_told().await;
-    publish_now(shared, messages).await
-}
-
-/// The same, whatever entries have told.
-pub async fn publish_now(shared: &Arc<Shared>, messages: &[Message<'_>]) -> Numbers {
+    let behind = order::place(shared).await;
     let mut reached = Numbers::new();
     let mut since_pause = 0;
     for message in messages {
-        let receivers = deliver(shared, message);
+        let receivers = order::offer(shared, message, behind);
         reached.push(receivers);
         since_pause += receivers;
         if since_pause >= DELIVERIES_AT_ONCE {
@@ -80,11 +87,34 @@ pub async fn publish_now(shared: &Arc<Shared>, messages: &[Message<'_>]) -> Numb
             tokio::task::yield_now().await;
         }
     }
-    let answers = ask_others(shared, || wire::messages(messages)).await;
-    for store in add(&mut reached, answers) {
+    send(shared, messages, behind, &mut reached).await;
+    reached
+}
+
+/// Publishes messages to the clients of the other Stores alone.
+pub async fn publish_elsewhere(shared: &Arc<Shared>, messages: &[Message<'_>]) {
+    send(shared, messages, LogIndex(0), &mut Numbers::new()).await;
+}
+
+/// Sends messages to the other Stores, and adds how many clients they reach there.
+async fn send(
+    shared: &Arc<Shared>,
+    messages: &[Message<'_>],
+    behind: LogIndex,
+    reached: &mut Numbers,
+) {
+    let answers = ask_others(shared, || wire::messages(messages, behind)).await;
+    for store in add(reached, answers) {
         contact::missed(shared, store);
     }
-    reached
+}
+
+/// How many clients of all Stores a message would reach.
+pub async fn receivers(shared: &Arc<Shared>, message: &Message<'_>) -> u64 {
+    let mut receivers = Numbers::from([shared.pubsub.broker.audience(message).receivers]);
+    let answers = ask_others(shared, || wire::ask_for_receivers(message)).await;
+    add(&mut receivers, answers);
+    receivers[0]
 }
 
 /// How many clients of all Stores have subscribed to each of these names.
@@ -108,16 +138,14 @@ pub async fn names(shared: &Arc<Shared>, space: Space, pattern: Option<&[u8]>) -
     all
 }
 
-/// Publishes a message to the clients of this Store alone.
-pub fn publish_here(shared: &Shared, message: &Message<'_>) {
-    deliver(shared, message);
-}
-
-/// Puts a message into the mailboxes of this Store's subscribers. Those who take messages too slowly are disconnected.
-fn deliver(shared: &Shared, message: &Message<'_>) -> u64 {
+/// Puts a message into the mailboxes of this Store's subscribers; answers how many. Those who take messages too slowly are disconnected.
+pub fn deliver(shared: &Shared, message: &Message<'_>) -> u64 {
     let limit = shared.config.load().client_output_buffer_limit.pubsub;
-    let broker = &shared.pubsub.broker;
-    let delivery = broker.publish(message.space, message.channel, message.text, limit);
+    let delivery = shared.pubsub.broker.publish(message, limit);
+    if !delivery.unsure.is_empty() {
+        let reason = "they subscribed while this node reached no leader";
+        contact::disconnect(shared, delivery.unsure, Instant::now(), reason);
+    }
     for id in delivery.outgrown {
         if let Some(client) = shared.clients.get(id) {
             tracing::warn!(

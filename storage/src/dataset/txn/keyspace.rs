@@ -105,6 +105,14 @@ impl Txn<'_> {
         Ok(self.lookup(key)?.is_some())
     }
 
+    /// Counts a use of `key` by a command that has read it before this entry, unless lookups count as none.
+    pub fn count_use(&self, key: &[u8]) {
+        if self.touches {
+            self.dataset
+                .count_uses(self.db, key, 1, self.now_ms, self.seed);
+        }
+    }
+
     /// Makes `key` look as if it was last used `idle_ms` ago, or so often (RESTORE). Each replica's own, as every use is.
     pub fn pretend_use(
         &mut self,

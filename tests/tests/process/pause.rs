@@ -1,0 +1,160 @@
+//! CLIENT PAUSE holds for nodes that restart, join or stand still, and so does its end.
+
+use std::io::ErrorKind;
+use std::time::Duration;
+
+use tests::process::{Client, Cluster, Server, until};
+
+/// Longer than a test.
+const LONG_MS: &str = "1000000";
+
+/// A write that is not held is answered by then, as a rule.
+const WRITE_TIME: Duration = Duration::from_millis(500);
+
+fn pause(node: &Server, mode: &str) {
+    assert_eq!(
+        node.client().text(&["CLIENT", "PAUSE", LONG_MS, mode]),
+        "OK"
+    );
+}
+
+fn unpause(node: &Server) {
+    until("the pause ends", || {
+        (node.client().text(&["CLIENT", "UNPAUSE"]) == "OK").then_some(())
+    });
+}
+
+/// Three nodes that have told each other their versions.
+fn cluster(options: &[&str]) -> Cluster {
+    let cluster = Cluster::start(options);
+    unpause(&cluster.nodes[0]);
+    cluster
+}
+
+fn restart(node: &mut Server) {
+    node.kill();
+    node.start_again();
+    node.wait_until_it_answers();
+}
+
+/// A client whose command waits for the end of the pause.
+fn waiting(node: &Server, command: &str) -> Client {
+    let (mut client, mut judge) = (node.client(), node.client());
+    let id = client.text(&["CLIENT", "ID"]);
+    client
+        .send(format!("{command}\r\n").as_bytes())
+        .expect("sent");
+    until("it waits", || {
+        let line = judge.text(&["CLIENT", "LIST", "ID", &id]);
+        line.contains(" flags=b ").then_some(())
+    });
+    client
+}
+
+fn number(client: &mut Client) -> i64 {
+    let reply = client.reply().expect("a reply");
+    reply.as_integer().unwrap_or_else(|| panic!("{reply:?}"))
+}
+
+#[test]
+fn a_pause_holds_while_one_node_after_the_other_restarts() {
+    let mut cluster = cluster(&[]);
+    let leader = cluster.leader(None);
+    pause(&cluster.nodes[leader], "WRITE");
+    let mut writers = [1, 2, 0].map(|step| {
+        let node = &mut cluster.nodes[(leader + step) % 3];
+        restart(node);
+        waiting(node, "INCR n")
+    });
+    let now = cluster.leader(None);
+    assert_eq!(cluster.nodes[now].client().text(&["GET", "n"]), "(nil)");
+    unpause(&cluster.nodes[(now + 1) % 3]);
+    assert_eq!(writers.iter_mut().map(number).max(), Some(3));
+}
+
+#[test]
+fn a_pause_holds_when_all_nodes_restart_and_for_one_that_joins() {
+    let mut cluster = cluster(&[]);
+    pause(&cluster.nodes[0], "WRITE");
+    cluster.nodes.iter_mut().for_each(Server::kill);
+    cluster.nodes.iter_mut().for_each(Server::start_again);
+    cluster.leader(None);
+    cluster.nodes[0].wait_until_it_answers();
+    let dir = tempfile::tempdir().expect("a directory");
+    let joined = cluster.join(dir.path());
+    let mut writers = [&cluster.nodes[0], &joined].map(|node| waiting(node, "INCR n"));
+    let mut publisher = waiting(&joined, "PUBLISH c m");
+    assert_eq!(joined.client().text(&["GET", "n"]), "(nil)");
+    unpause(&joined);
+    assert_eq!(writers.iter_mut().map(number).max(), Some(2));
+    assert_eq!(number(&mut publisher), 0);
+}
+
+/// Its writes have arrived before it can know of the pause.
+#[test]
+fn a_leader_that_stood_still_takes_no_write_and_hears_of_the_end() {
+    let cluster = cluster(&[]);
+    let lost = cluster.leader(None);
+    let (node, other) = (&cluster.nodes[lost], &cluster.nodes[(lost + 1) % 3]);
+    let (mut plain, mut transaction) = (node.client(), node.client());
+    assert_eq!(plain.text(&["PING"]), "PONG");
+    assert_eq!(transaction.text(&["MULTI"]), "OK");
+    assert_eq!(transaction.text(&["INCR", "n"]), "QUEUED");
+    node.pause();
+    until("the others have a leader", || {
+        let reply = other.client().text(&["CLIENT", "PAUSE", LONG_MS, "WRITE"]);
+        (reply == "OK").then_some(())
+    });
+    plain.send(b"INCR n\r\n").expect("sent");
+    transaction.send(b"EXEC\r\n").expect("sent");
+    node.go_on();
+    let _later = waiting(node, "SET later 1");
+    let patience = plain.stream().read_timeout().expect("it stands");
+    let set = |client: &Client, time| client.stream().set_read_timeout(time).expect("it stands");
+    set(&plain, Some(WRITE_TIME));
+    let silence = plain.reply().expect_err("no reply");
+    assert_eq!(silence.kind(), ErrorKind::WouldBlock);
+    set(&plain, patience);
+    assert_eq!(node.client().text(&["GET", "n"]), "(nil)");
+    node.pause();
+    unpause(other);
+    node.go_on();
+    number(&mut plain);
+    let reply = transaction.reply().expect("a reply");
+    assert!(reply.as_slice().is_some(), "{reply:?}");
+    assert_eq!(other.client().text(&["GET", "n"]), "2");
+}
+
+#[test]
+fn a_node_that_was_down_at_the_end_of_a_pause_takes_writes() {
+    let mut cluster = cluster(&[]);
+    let leader = cluster.leader(None);
+    let lost = (leader + 1) % 3;
+    pause(&cluster.nodes[leader], "WRITE");
+    cluster.wait_until_all_have_everything();
+    cluster.nodes[lost].kill();
+    unpause(&cluster.nodes[leader]);
+    restart(&mut cluster.nodes[lost]);
+    until("it takes a write", || {
+        (cluster.nodes[lost].client().text(&["SET", "k", "1"]) == "OK").then_some(())
+    });
+}
+
+/// From the log after a kill, and from a checkpoint after an orderly stop.
+#[test]
+fn a_single_node_keeps_its_pause_and_lets_it_be_ended_after_a_restart() {
+    let dir = tempfile::tempdir().expect("a directory");
+    let mut node = Server::start(dir.path(), &[]);
+    assert_eq!(node.client().text(&["SET", "k", "7"]), "OK");
+    pause(&node, "ALL");
+    restart(&mut node);
+    drop(waiting(&node, "GET k"));
+    let _ = node.client().call(&["SHUTDOWN"]);
+    node.wait();
+    restart(&mut node);
+    let mut reader = waiting(&node, "STRLEN k");
+    unpause(&node);
+    assert_eq!(number(&mut reader), 1);
+    restart(&mut node);
+    assert_eq!(node.client().text(&["INCR", "k"]), "8");
+}

@@ -1,0 +1,89 @@
+//! Every read is a use of its key at the leader, which chooses the keys to evict.
+
+use tests::process::{Client, Cluster, Server, until};
+
+/// Each use adds one to the frequency of a key, and time takes nothing away.
+const COUNTING: [&str; 6] = [
+    "--maxmemory-policy",
+    "allkeys-lfu",
+    "--lfu-log-factor",
+    "0",
+    "--lfu-decay-time",
+    "0",
+];
+
+/// Ways to read the key `{}`.
+const READS: [&str; 5] = [
+    "STRLEN {}",
+    "MULTI\r\nGET {}\r\nEXEC",
+    "EVAL_RO \"return redis.call('get', KEYS[1])\" 1 {}",
+    "EVAL \"return redis.call('get', KEYS[1])\" 1 {}",
+    "SORT_RO list BY nosort GET {}*",
+];
+
+const TIMES: u64 = 3;
+
+fn frequency(leader: &mut Client, key: &str) -> u64 {
+    let told = leader.text(&["OBJECT", "FREQ", key]);
+    told.parse().expect("a number")
+}
+
+/// Sends lines, and takes a reply for each.
+fn say(client: &mut Client, lines: &str) {
+    let sent = client.send(format!("{lines}\r\n").as_bytes());
+    sent.expect("sent");
+    for line in lines.lines() {
+        let reply = client.reply().expect("a reply");
+        assert!(!reply.is_error(), "{line}: {reply:?}");
+    }
+}
+
+#[test]
+fn reads_on_a_follower_count_unless_they_do_not_touch() {
+    let cluster = Cluster::start(&COUNTING);
+    let at = cluster.leader(None);
+    let mut leader = cluster.nodes[at].client();
+    leader.text(&["RPUSH", "list", ""]);
+    let modes = ["CLIENT TRACKING ON", "READONLY", "CLIENT STALENESS 60000"];
+    for (nth_mode, mode) in modes.into_iter().enumerate() {
+        let mut client = cluster.nodes[(at + 1) % 3].client();
+        say(&mut client, mode);
+        for (nth, read) in READS.into_iter().enumerate() {
+            let [used, unused] = ["used", "unused"].map(|name| format!("{name}{nth_mode}{nth}"));
+            leader.text(&["MSET", &used, "v", &unused, "v"]);
+            let before = [&used, &unused].map(|key| frequency(&mut leader, key));
+            cluster.wait_until_all_have_everything();
+            for (no_touch, key) in [("ON", &unused), ("OFF", &used)] {
+                say(&mut client, &format!("CLIENT NO-TOUCH {no_touch}"));
+                (0..TIMES).for_each(|_| say(&mut client, &read.replace("{}", key)));
+            }
+            until(&format!("{mode}: {read}"), || {
+                (frequency(&mut leader, &used) >= before[0] + TIMES).then_some(())
+            });
+            assert_eq!(frequency(&mut leader, &unused), before[1], "{mode}: {read}");
+        }
+    }
+}
+
+/// Both run on a copy of their keys.
+#[test]
+fn long_reads_and_writes_count() {
+    let dir = tempfile::tempdir().expect("a directory");
+    let node = Server::start(dir.path(), &COUNTING);
+    let mut client = node.client();
+    let members: Vec<String> = (0..60_000).map(|n| format!("m{n}")).collect();
+    let mut add = vec!["SADD", "large"];
+    add.extend(members.iter().map(String::as_str));
+    client.text(&add);
+    for (key, lines) in [
+        ("read", "MULTI\r\nSMEMBERS large\r\nSCARD read\r\nEXEC"),
+        ("source", "SUNIONSTORE target large source"),
+    ] {
+        client.text(&["SADD", key, "a"]);
+        let before = frequency(&mut client, key);
+        say(&mut client, lines);
+        until(lines, || {
+            (frequency(&mut client, key) > before).then_some(())
+        });
+    }
+}
