@@ -198,6 +198,7 @@ mod tests {
             store_id: 9,
             still_waits: true,
             times: Some(Default::default()),
+            at_once: true,
             notices_index: 11,
             pause: Some(Default::default()),
         };
