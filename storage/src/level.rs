@@ -16,7 +16,7 @@
 //! | 4 | scripts and users know of SLOWLOG, LATENCY, HOTKEYS and their kin; XREAD `+` and HSCAN NOVALUES in scripts; `hll-sparse-max-bytes`; uploads; SORT of sets in scripts; SETBIT that changes nothing; REPLICAOF; no writes in a script after OBJECT IDLETIME and its kin |
 //! | 5 | entries go through large sets and hashes, and draw from sorted sets, alike on all replicas |
 //! | 6 | a request may tell when its deliveries of stream entries began |
-//! | 7 | blocked clients are served between the commands of a pipeline; an entry tells how much work its scripts may do, and commands count; the global `server` in scripts; transactions pin watched keys |
+//! | 7 | blocked clients are served between the commands of a pipeline; an entry tells how much work its scripts may do, and commands count; the second edition of Lua, with the global `server`; a transaction names its killed scripts; BITCOUNT and BITPOS in scripts check the range of a missing key; transactions pin watched keys |
 
 use std::fmt;
 
@@ -90,11 +90,15 @@ pub const EARLY_DELIVERIES: Level = Level(6);
 /// From here on a transaction that recent changes cannot decide pins its watched keys, and checkpoints hold the pins.
 pub const PINS: Level = Level(7);
 
-/// From here on an entry tells how much work its scripts may do, and the work of their commands counts.
+/// From here on an entry tells how much work its scripts may do, and the work of their commands counts. Scripts run in the second
+/// edition of Lua, and transactions may have [`crate::proto::command::Transaction::killed`].
 pub const SCRIPT_WORK: Level = Level(7);
 
 /// From here on the blocked clients behind a request are served between its commands.
 pub const TAKES_BETWEEN_COMMANDS: Level = Level(7);
+
+/// From here on BITCOUNT and BITPOS refuse a wrong range of a missing key in scripts too.
+pub const CHECKED_BIT_RANGES: Level = Level(7);
 
 impl fmt::Display for Level {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {

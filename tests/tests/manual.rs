@@ -221,6 +221,7 @@ fn is_live(name: &str) -> bool {
         "no",
         "1",
         "7",
+        "500",
         "64mb",
         "debug",
         "everysec",

@@ -279,7 +279,7 @@ pub(crate) unsafe extern "C-unwind" fn allocate(
             } else {
                 return null_mut();
             }
-            ffi::script_charge(new);
+            ffi::script_charge_block(new);
         }
         if !block.is_null() && old > 0 {
             if new > 0 {

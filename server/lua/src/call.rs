@@ -4,7 +4,7 @@ use crate::api::Stack;
 use crate::ffi::{self, script_get_steps, script_set_steps};
 use crate::random::Random;
 use crate::to_reply::Open;
-use crate::{Host, Stop};
+use crate::{Edition, Host, Stop};
 use bytes::BytesMut;
 use resp::Protocol;
 use std::ffi::{c_int, c_long};
@@ -15,6 +15,7 @@ const STEPS_BETWEEN_PAUSES: u64 = 1 << 20;
 /// One run of a script. It lives outside the protected call, so it may own what Lua's errors would leak.
 pub(crate) struct Call<'a> {
     pub(crate) host: &'a mut dyn Host,
+    pub(crate) edition: Edition,
     /// What `redis.call` answers in.
     pub(crate) protocol: Protocol,
     pub(crate) random: Random,
@@ -50,6 +51,7 @@ pub(crate) enum Ended {
 
 impl<'a> Call<'a> {
     pub(crate) fn new(
+        edition: Edition,
         host: &'a mut dyn Host,
         buffers: &'a mut Buffers,
         steps: u64,
@@ -64,6 +66,7 @@ impl<'a> Call<'a> {
         unsafe { script_set_steps(first as c_long) };
         Call {
             host,
+            edition,
             protocol: Protocol::Resp2,
             random: Random::new(seed as i32),
             buffers,

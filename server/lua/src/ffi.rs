@@ -27,6 +27,9 @@ pub(crate) struct Debug {
     pub(crate) call_info: c_int,
 }
 
+/// `LUA_MASKCOUNT`: a hook is called after a number of instructions.
+pub(crate) const HOOK_COUNTS: c_int = 1 << 3;
+
 unsafe extern "C-unwind" {
     pub(crate) fn lua_newstate(
         allocate: unsafe extern "C-unwind" fn(
@@ -42,6 +45,15 @@ unsafe extern "C-unwind" {
     pub(crate) fn script_get_steps() -> c_long;
     /// Takes steps for bytes that are written.
     pub(crate) fn script_charge(bytes: usize);
+    /// Takes steps for a block that is allocated.
+    pub(crate) fn script_charge_block(bytes: usize);
+    pub(crate) fn script_set_first_edition(is_first: c_int);
+    pub(crate) fn lua_sethook(
+        lua: *mut State,
+        hook: extern "C-unwind" fn(Stack, *mut c_void),
+        mask: c_int,
+        count: c_int,
+    ) -> c_int;
     /// Whether the collector ran since the last time.
     pub(crate) fn script_take_collects() -> c_int;
     /// Notes what every script changes, see `c/inside.h`.

@@ -18,6 +18,9 @@ use resp::Protocol;
 /// No command's reply is nested deeper. It bounds the recursion here.
 const MAX_DEPTH: usize = 100;
 
+/// Steps of an element of a reply: the host has found and written it, and Lua makes a value of it.
+const STEPS_PER_ELEMENT: usize = 20;
+
 /// The bytes of a reply that are not yet read.
 ///
 /// The host wrote them, so a reply that is none is the server's fault: it ends the script with an error, and nothing worse.
@@ -84,6 +87,9 @@ impl<'a> Reader<'a> {
         let lua = self.lua;
         if depth > MAX_DEPTH || !lua.has_room(8) {
             self.malformed();
+        }
+        if depth > 0 {
+            lua.take_steps_since_second(STEPS_PER_ELEMENT);
         }
         match self.take(1)[0] {
             b'$' => match self.bulk() {

@@ -1,4 +1,4 @@
-//! Lua 5.1 as the scripts of Redis 7.2 see it. Every script ends, and runs alike on every machine.
+//! Lua 5.1 as the scripts of Redis 7.4 see it. Every script ends, and runs alike on every machine.
 //!
 //! ```
 //! use lua::{Ending, Host, LogLevel, Lua, Run, Stop};
@@ -36,7 +36,7 @@
 //! - Each run starts from the state right after compilation. A script's changes are discarded afterwards, including settings of `cjson` and
 //!   local variables of a library.
 //! - A step limit ends a script, never a clock. [`Host::pause`] may also end it, but only before its first write.
-//! - Another version of this crate may count steps differently. Members that execute the same log must run the same version.
+//! - All of this holds within an [`Edition`], whatever the version of this crate. Members execute an entry in the same edition.
 //!
 //! # How it works
 //!
@@ -50,6 +50,7 @@ mod arena;
 mod base;
 mod buffer;
 mod call;
+mod edition;
 mod errors;
 mod ffi;
 mod from_reply;
@@ -66,6 +67,7 @@ mod to_reply;
 
 use bytes::BytesMut;
 
+pub use edition::Edition;
 pub use library::{Flags, Function, Library};
 pub use script::Script;
 pub use state::Lua;
@@ -79,7 +81,7 @@ pub struct Run<'a> {
     pub args: &'a [&'a [u8]],
     /// The seed of `math.random`.
     pub seed: u64,
-    /// The script ends when it has taken so many steps. A second has some hundred million.
+    /// The script ends when it has taken this many steps: see [`Edition::steps_per_second`].
     pub steps: u64,
 }
 
@@ -96,6 +98,11 @@ pub trait Host {
         protocol: resp::Protocol,
         reply: &mut BytesMut,
     ) -> Result<(), Stop>;
+
+    /// The steps that the last command took, besides those for its reply. It is asked once after each [`Host::call`].
+    fn steps_of_command(&mut self) -> u64 {
+        0
+    }
 
     /// Called about every million steps.
     ///

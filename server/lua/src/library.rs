@@ -1,6 +1,6 @@
 //! Libraries: what FUNCTION LOAD loads and FCALL runs.
 //!
-//! While a library is loading, it sees only the global `redis`, with `register_function` and logging. Its functions see all globals except
+//! While a library is loading, it sees only the global `redis`, also named `server`, with `register_function` and logging. Its functions see all globals except
 //! `KEYS` and `ARGV`, which they get as arguments.
 
 use crate::api::{GLOBALS, Kind, REGISTRY, Stack};
@@ -10,15 +10,16 @@ use crate::globals::{add_functions, make_strict, protect, settle};
 use crate::images::Images;
 use crate::script::without_shebang;
 use crate::state::{Lua, Mute, STEPS_TO_LOAD};
-use crate::{Ending, Host, LoadError, Outcome, Run, errors, redis};
+use crate::{Edition, Ending, Host, LoadError, Outcome, Run, errors, redis};
 use resp::Writer;
 use std::ffi::c_int;
 
 /// The slot of the registry that has the first function; the others follow.
 const FIRST_SLOT: c_int = 16;
 
-/// A loaded library, for any [`Lua`]. Its first call in a state that never had it loads it again.
+/// A loaded library, for any [`Lua`] of its edition. Its first call in a state that never had it loads it again.
 pub struct Library {
+    edition: Edition,
     images: Images,
     source: Box<[u8]>,
     functions: Vec<Function>,
@@ -94,6 +95,11 @@ impl Flags {
 }
 
 impl Library {
+    /// The edition of the states that run it.
+    pub fn edition(&self) -> Edition {
+        self.edition
+    }
+
     /// In the order in which they were registered.
     pub fn functions(&self) -> &[Function] {
         &self.functions
@@ -125,6 +131,7 @@ impl Lua {
     ) -> Result<Library, LoadError> {
         let (image, functions) = self.load_image(source, host)?;
         Ok(Library {
+            edition: self.edition,
             images: Images::new(&self.arena, image),
             source: source.into(),
             functions,
@@ -142,7 +149,7 @@ impl Lua {
         };
         self.clear();
         let mut buffers = std::mem::take(&mut self.buffers);
-        let mut call = Call::new(host, &mut buffers, STEPS_TO_LOAD, 0);
+        let mut call = Call::new(self.edition, host, &mut buffers, STEPS_TO_LOAD, 0);
         call.registered = Some(Vec::new());
         let is_loaded = self.protected(&mut call, load, &mut task);
         let functions = call.registered.take().unwrap_or_default();
@@ -163,6 +170,10 @@ impl Lua {
     }
 
     /// Calls a function of a library, and writes its reply. The case of its name doesn't matter.
+    ///
+    /// # Panics
+    ///
+    /// The library is of another edition.
     pub fn call(
         &mut self,
         library: &Library,
@@ -182,6 +193,7 @@ impl Lua {
                 steps: 0,
             };
         };
+        assert_eq!(library.edition, self.edition);
         self.restore(&library.images, |lua| {
             let loaded = lua.load_image(&library.source, &mut Mute);
             loaded
@@ -259,7 +271,7 @@ fn push_globals_for_loading(lua: Stack) {
     add_functions(lua, &[(c"register_function", register_function)]);
     redis::add_log_and_version(lua);
     make_strict(lua);
-    lua.set_field(-2, c"redis");
+    redis::set_names(lua, lua.top() - 1);
     make_strict(lua);
 }
 

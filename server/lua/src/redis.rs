@@ -3,13 +3,10 @@
 use crate::api::{Function, GLOBALS, Kind, Stack};
 use crate::call::{Ended, end_script};
 use crate::globals::add_functions;
-use crate::{LogLevel, Stop, errors, from_reply};
+use crate::{Edition, LogLevel, Stop, errors, from_reply};
 use resp::{DoubleBuffer, Protocol};
 use sha1::{Digest, Sha1};
 use std::ffi::{CStr, c_int};
-
-const VERSION: &[u8] = b"7.2.4";
-const VERSION_NUMBER: i32 = 0x0007_0204;
 
 const FUNCTIONS: [(&CStr, Function); 12] = [
     (c"acl_check_cmd", acl_check_cmd),
@@ -47,7 +44,16 @@ pub(crate) fn open(lua: Stack) {
     add_functions(lua, &FUNCTIONS);
     add_numbers(lua, &REPLICATION);
     add_log_and_version(lua);
-    lua.set_field(GLOBALS, c"redis");
+    set_names(lua, GLOBALS);
+}
+
+/// Pops a table, and makes it `redis` and Valkey's `server` among `globals`.
+pub(crate) fn set_names(lua: Stack, globals: c_int) {
+    if lua.edition() != Edition::First {
+        lua.push_copy(-1);
+        lua.set_field(globals, c"server");
+    }
+    lua.set_field(globals, c"redis");
 }
 
 fn add_numbers(lua: Stack, numbers: &[(&CStr, i32)]) {
@@ -61,8 +67,9 @@ fn add_numbers(lua: Stack, numbers: &[(&CStr, i32)]) {
 pub(crate) fn add_log_and_version(lua: Stack) {
     add_functions(lua, &[(c"log", log)]);
     add_numbers(lua, &LOG_LEVELS);
-    add_numbers(lua, &[(c"REDIS_VERSION_NUM", VERSION_NUMBER)]);
-    lua.push(VERSION);
+    let (version, number) = lua.edition().redis_version();
+    add_numbers(lua, &[(c"REDIS_VERSION_NUM", number)]);
+    lua.push(version.as_bytes());
     lua.set_field(-2, c"REDIS_VERSION");
 }
 
@@ -112,8 +119,11 @@ fn gather_arguments(lua: Stack) -> Result<(), Failed> {
     Ok(())
 }
 
-/// Steps of a command, besides those for its reply: what a short one takes of the server's time.
+/// The least steps of a command: what a short one takes of the server's time.
 const STEPS_PER_COMMAND: usize = 100;
+
+/// Steps of a line for the log.
+const STEPS_PER_LOG_LINE: usize = 500;
 
 /// Executes the command on the stack, and pushes its reply.
 fn execute(lua: Stack) -> Result<(), Failed> {
@@ -128,7 +138,9 @@ fn execute(lua: Stack) -> Result<(), Failed> {
         call.end(Ended::Stopped);
         end_script(lua);
     }
-    lua.take_steps(STEPS_PER_COMMAND + (buffers.reply.len() >> 6));
+    // The bound keeps the counter from overflowing. It is 40 seconds of work.
+    let steps = call.host.steps_of_command().min(u32::MAX.into()) as usize;
+    lua.take_steps(STEPS_PER_COMMAND + steps + (buffers.reply.len() >> 6));
     lua.set_top(0);
     from_reply::push(lua, &buffers.reply);
     match buffers.reply.first() {
@@ -256,6 +268,7 @@ extern "C-unwind" fn log(lua: Stack) -> c_int {
             line.add(text);
         }
     }
+    lua.take_steps_since_second(STEPS_PER_LOG_LINE + line.bytes_mut().len());
     lua.call().host.log(level, line.bytes_mut());
     0
 }

@@ -7,18 +7,24 @@ use crate::globals::{ERROR_HANDLER, SCRIPT, push_list, set_list, settle};
 use crate::images::Images;
 use crate::state::{Lua, Mute, STEPS_TO_LOAD};
 use crate::to_reply::Answer;
-use crate::{Ending, Host, LoadError, Outcome, Run, errors};
+use crate::{Edition, Ending, Host, LoadError, Outcome, Run, errors};
 use resp::Writer;
 use std::ffi::{CStr, c_int};
 
-/// A compiled script, for any [`Lua`]. Its first run in a state that never had it compiles it again.
+/// A compiled script, for any [`Lua`] of its edition. Its first run in a state that never had it compiles it again.
 pub struct Script {
+    edition: Edition,
     images: Images,
     source: Box<[u8]>,
     sha: Box<str>,
 }
 
 impl Script {
+    /// The edition of the states that run it.
+    pub fn edition(&self) -> Edition {
+        self.edition
+    }
+
     /// The memory that it takes, in bytes.
     pub fn size(&self) -> usize {
         size_of::<Self>() + self.images.size() + self.source.len() + self.sha.len()
@@ -36,6 +42,7 @@ impl Lua {
     pub fn compile(&mut self, source: &[u8], sha: &str) -> Result<Script, LoadError> {
         let image = self.compile_image(source)?;
         Ok(Script {
+            edition: self.edition,
             images: Images::new(&self.arena, image),
             source: source.into(),
             sha: sha.into(),
@@ -51,7 +58,7 @@ impl Lua {
         self.clear();
         let mut buffers = std::mem::take(&mut self.buffers);
         let mut host = Mute;
-        let mut call = Call::new(&mut host, &mut buffers, STEPS_TO_LOAD, 0);
+        let mut call = Call::new(self.edition, &mut host, &mut buffers, STEPS_TO_LOAD, 0);
         let is_compiled = self.protected(&mut call, compile, &mut task);
         self.buffers = buffers;
         if !is_compiled {
@@ -68,6 +75,10 @@ impl Lua {
     }
 
     /// Runs a script, and writes its reply.
+    ///
+    /// # Panics
+    ///
+    /// The script is of another edition.
     pub fn run(
         &mut self,
         script: &Script,
@@ -75,6 +86,7 @@ impl Lua {
         host: &mut dyn Host,
         reply: &mut Writer<'_>,
     ) -> Outcome {
+        assert_eq!(script.edition, self.edition);
         self.restore(&script.images, |lua| {
             let image = lua.compile_image(&script.source);
             image.expect("what one state compiled, the other compiles, too")
@@ -100,7 +112,7 @@ impl Lua {
             ending: Ending::Replied,
         };
         let mut buffers = std::mem::take(&mut self.buffers);
-        let mut call = Call::new(host, &mut buffers, run.steps, run.seed);
+        let mut call = Call::new(self.edition, host, &mut buffers, run.steps, run.seed);
         let is_done = self.protected(&mut call, execute, &mut task);
         let mut ending = task.ending;
         if let Some(ended) = call.ended {

@@ -5,7 +5,7 @@ use crate::arena::{self, Arena, Image};
 use crate::call::{Buffers, Call};
 use crate::ffi::{self, State};
 use crate::images::Images;
-use crate::{Host, LogLevel, Stop, globals, libraries};
+use crate::{Edition, Host, LogLevel, Stop, edition, globals, libraries};
 use bytes::BytesMut;
 use std::ffi::{c_int, c_void};
 use std::ops::Range;
@@ -21,6 +21,7 @@ pub(crate) const STEPS_TO_LOAD: u64 = 1 << 26;
 // a quarter of it.
 pub struct Lua {
     state: *mut State,
+    pub(crate) edition: Edition,
     pub(crate) arena: Arena,
     /// What the arena holds before anything is compiled.
     empty: Image,
@@ -48,18 +49,29 @@ impl Lua {
         self.arena.content().len()
     }
 
-    /// A new state.
+    /// A new state of the newest edition.
+    pub fn new() -> Self {
+        Self::of(Edition::Second)
+    }
+
+    /// A new state. It runs only what a state of the same edition has compiled.
     ///
     /// # Panics
     ///
     /// The system has no addresses for it.
-    pub fn new() -> Self {
+    pub fn of(edition: Edition) -> Self {
         let arena = Arena::new();
         // SAFETY: the arena lives as long as the state.
         let state = unsafe { ffi::lua_newstate(arena::allocate, arena.as_ptr()) };
         assert!(!state.is_null(), "a new arena has room for a state");
+        if edition != Edition::First {
+            let (hook, count) = (edition::count_instructions, edition::COUNTED_INSTRUCTIONS);
+            // SAFETY: the state is valid.
+            unsafe { ffi::lua_sethook(state, hook, ffi::HOOK_COUNTS, count) };
+        }
         let mut lua = Lua {
             state,
+            edition,
             empty: arena.image(),
             changing: arena.image(),
             is_all_changed: false,
@@ -69,7 +81,7 @@ impl Lua {
         };
         let mut buffers = Buffers::default();
         let mut host = Mute;
-        let mut call = Call::new(&mut host, &mut buffers, STEPS_TO_LOAD, 0);
+        let mut call = Call::new(edition, &mut host, &mut buffers, STEPS_TO_LOAD, 0);
         let mut settings: *const c_void = std::ptr::null();
         // What the first call leaves is garbage only when it is over.
         let is_open = lua.protected(&mut call, globals::open, &mut settings)
@@ -177,6 +189,8 @@ impl Lua {
         task: &mut T,
     ) -> bool {
         self.arena.set_context((&raw mut *call).cast());
+        // SAFETY: sets a number of this thread.
+        unsafe { ffi::script_set_first_edition((self.edition == Edition::First).into()) };
         // A host that panics leaves the state in the middle of something.
         let was_all_changed = std::mem::replace(&mut self.is_all_changed, true);
         // SAFETY: the state is valid, and the pointers are used only during the call.

@@ -2,6 +2,7 @@
 
 mod alike;
 mod cases;
+mod editions;
 mod ends;
 mod host;
 mod libraries;

@@ -8,7 +8,7 @@ use resp::{FrameDecoder, Protocol, Writer};
 use sha1::{Digest, Sha1};
 use std::fs;
 
-fn reply_to(lua: &mut Lua, script: &str) -> String {
+pub(crate) fn reply_to(lua: &mut Lua, script: &str) -> String {
     let sha = Sha1::digest(script)
         .iter()
         .map(|byte| format!("{byte:02x}"))

@@ -5,6 +5,7 @@ use storage::dataset::{Point, Taken};
 use storage::level::{Level, WAITS};
 use storage::types::Limits;
 
+use super::cost::Cost;
 use super::points::{Points, PointsFn};
 use super::spec::{Command, DataCommand, Flags, Group};
 use super::unchanged::Probe;
@@ -57,6 +58,8 @@ pub struct Conduct {
     pub time: Time,
     /// Of a write: what it goes through, if it can be rehearsed.
     pub work: Option<Work>,
+    /// What it costs a script, beyond the usual.
+    pub cost: Cost,
     /// Of a write that may change several keys: its steps, which are rehearsed one by one. The handler takes their results.
     pub steps: Option<StepsFn>,
     /// It notes when it delivers entries of a stream, so its rehearsal needs a time.
@@ -94,6 +97,7 @@ impl Conduct {
         publishes: false,
         time: Time::AsFlagged,
         work: None,
+        cost: Cost::Fixed(0),
         steps: None,
         delivers: false,
         payload: None,
@@ -195,6 +199,12 @@ impl<H: Copy> Command<H> {
     /// See [`Conduct::work`].
     pub const fn work(mut self, work: Work) -> Self {
         self.conduct.work = Some(work);
+        self
+    }
+
+    /// See [`Conduct::cost`].
+    pub const fn cost(mut self, cost: Cost) -> Self {
+        self.conduct.cost = cost;
         self
     }
 

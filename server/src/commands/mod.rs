@@ -7,6 +7,7 @@
 pub mod args;
 pub mod conduct;
 pub mod context;
+pub mod cost;
 pub mod docs;
 pub mod effects;
 pub mod error;

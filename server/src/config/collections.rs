@@ -1,4 +1,4 @@
-//! The directives of [`storage::types::Limits`]: when a collection is no longer kept in one piece of memory.
+//! The directives of [`storage::types::Limits`]: when a collection is no longer kept in one piece of memory, and when a script is ended.
 
 use super::directives::Directive;
 use super::kind::Kind;
@@ -116,6 +116,19 @@ pub const ROWS: &[Directive] = &[
             set: |s, value| s.limits.hll_sparse_max_bytes = value as usize,
         },
         "A HyperLogLog that would grow beyond this size becomes dense, and takes 12 KB.",
+    )
+    .run_time(),
+    Directive::new(
+        "script-max-work-ms",
+        "10000",
+        Kind::Int {
+            min: 50,
+            max: LONG_MAX,
+            get: |s| s.limits.script_max_work_ms,
+            set: |s, value| s.limits.script_max_work_ms = value,
+        },
+        "A script that writes is ended after about this many milliseconds of work, its commands included. What it has written stays. \
+         The work is counted, not timed, so that all nodes stop at the same step. In a cluster, the leader's value counts.",
     )
     .run_time(),
 ];

@@ -136,7 +136,7 @@ pub const SECTIONS: &[Section] = &[
         rows: memory::ROWS,
     },
     Section {
-        title: "Collections",
+        title: "Collections and scripts",
         rows: collections::ROWS,
     },
     Section {
@@ -318,7 +318,7 @@ const NETWORK: &[Directive] = &[
         "5000",
         int_of!(busy_reply_threshold_ms, 0, LONG_MAX),
         "When a script that only reads has been running for so many milliseconds, other clients get BUSY, and SCRIPT KILL or FUNCTION \
-         KILL ends it. One that writes ends by itself after a bounded number of steps.",
+         KILL ends it. One that writes ends by itself: see script-max-work-ms.",
     )
     .aliases(&["lua-time-limit"])
     .run_time(),

@@ -18,6 +18,7 @@ use super::report;
 use super::routing::read_here;
 use super::running_script;
 use super::script;
+use super::script_in_multi;
 use super::segment::{
     check_length, counts_keys, may_be_too_long, needs_memory, reads_only, run_quick_reads,
 };
@@ -111,6 +112,7 @@ fn run_data(shared: &Arc<Shared>, request: Request, reply: ForwardReply) {
             if loading::may_need(shared)
                 || may_be_too_long(&request)
                 || eviction::is_behind(shared)
+                || script_in_multi::applies_to(shared, &request)
                 || long_writes::may_wait(shared, &request) =>
         {
             let own = Arc::clone(shared);
@@ -169,6 +171,13 @@ async fn settle_and_propose(
         return reply(Err(ForwardError::Refused { reason }));
     }
     loading::settle(shared, &request).await;
+    if script_in_multi::applies_to(shared, &request) {
+        match script_in_multi::try_first(shared, &mut request).await {
+            Ok(None) => {}
+            Ok(Some(replies)) => return reply(Ok(respond(replies, request.db))),
+            Err(error) => return reply(Err(error.into())),
+        }
+    }
     eviction::settle(shared, &request).await;
     if let Some(preparations) = long_writes::prepare(shared, &request).await {
         let mut header = request.made_for.take();

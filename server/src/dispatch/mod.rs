@@ -71,6 +71,7 @@ pub mod routing;
 pub mod running_script;
 pub mod saves;
 pub mod script;
+mod script_in_multi;
 pub mod segment;
 pub mod shared;
 pub mod stats;

@@ -284,7 +284,7 @@ fn may_change(shared: &Shared, session: &Session, entry: &Entry, args: &[&[u8]])
             DataHandler::Program(_) if entry.spec.flags.has(Flags::READONLY) => false,
             DataHandler::Program(program) => {
                 let dataset = shared.machine.dataset().read();
-                !declares_no_writes(dataset.programs(), program, args[1])
+                !declares_no_writes(&dataset, program, args[1])
             }
             DataHandler::Either { .. } => true,
             _ => entry.spec.flags.has(Flags::WRITE),

@@ -7,7 +7,7 @@ use storage::lead::Lead;
 use storage::proto::command::Request;
 
 use super::shared::Shared;
-use crate::machine::{Call, Caller, Ran, Traces};
+use crate::machine::{Call, Caller, Patience, Ran, Traces};
 
 /// How reads deal with large collections that are only on disk.
 #[derive(Clone, Copy)]
@@ -80,15 +80,15 @@ impl<'l> Reader<'l> {
         shared: &Shared,
         dataset: &Dataset,
         call: Call<'_>,
+        patience: Patience<'_>,
         out: &mut Writer<'_>,
     ) -> storage::Result<Ran> {
         let view = dataset.view(self.db, self.now_ms);
-        let long_run = shared.machine.long_run();
         call.read_for_long(
             view,
             shared.random(),
             self.lead,
-            long_run,
+            patience,
             &mut self.traces,
             out,
         )

@@ -32,7 +32,7 @@ pub fn check(entry: &Entry, shared: &Shared, session: &Session, args: &[&[u8]]) 
     }
     one_database(entry, args)?;
     if let DataHandler::Program(program) = command.handler
-        && shuns_cluster(shared.machine.dataset().read().programs(), program, args[1])
+        && shuns_cluster(&shared.machine.dataset().read(), program, args[1])
     {
         let text = "ERR Can not run script on cluster, 'no-cluster' flag is set.";
         return Err(CommandError::reply(text));

@@ -16,7 +16,7 @@ use super::segment::{Segment, Unanswered, counts_keys, is_of_one_key, run_reads}
 use super::shared::Shared;
 use super::{
     eviction, freshness, gather, loading, long_reads, long_writes, mailbox, outcome, script,
-    segment,
+    script_in_multi, segment,
 };
 use crate::machine::{self, Verdict, batch};
 use crate::raftstore::clock::monotonic_ns;
@@ -300,12 +300,18 @@ pub async fn propose(
     request: &Request,
 ) -> Result<RaftCmdResponse, raftstore::Error> {
     loading::settle(shared, request).await;
+    let mut tried = request.clone();
+    if script_in_multi::applies_to(shared, request)
+        && let Some(replies) = Box::pin(script_in_multi::try_first(shared, &mut tried)).await?
+    {
+        return Ok(response_of(replies));
+    }
     eviction::settle(shared, request).await;
     let (mut header, mut preparations) = (None, None);
     if long_writes::may_wait(shared, request) {
         preparations = Box::pin(long_writes::prepare(shared, request)).await;
     }
-    let mut request = request.clone();
+    let mut request = tried;
     if let Some(preparations) = &preparations {
         preparations.mark(&mut request, &mut header);
     }

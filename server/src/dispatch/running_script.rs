@@ -109,7 +109,7 @@ fn stats(shared: &Shared, out: &mut Writer<'_>) {
         None => out.null(),
     }
     let dataset = shared.machine.dataset().read();
-    let kept = Kept::of(dataset.programs());
+    let kept = Kept::of(&dataset);
     out.bulk(b"engines");
     out.map(1);
     out.bulk(b"LUA");

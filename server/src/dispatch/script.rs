@@ -20,7 +20,7 @@ use super::segment::run_program;
 use super::shared::Shared;
 use crate::commands::script::NamedBy;
 use crate::commands::spec::DataHandler;
-use crate::machine::{self, Call, Ran, batch};
+use crate::machine::{self, Call, Patience, Ran, batch};
 use crate::raftstore;
 
 /// Whether a request is one script, and nothing else: it may turn out to read only.
@@ -106,6 +106,32 @@ pub async fn read_for_long(
     ran.unwrap_or(Err(raftstore::Error::Stopped))
 }
 
+/// A thread of its own may wait for the disk.
+pub(super) const LOADING: OnDisk<'static> = OnDisk {
+    refuse: false,
+    ..OnDisk::REFUSED
+};
+
+/// For a script that reads until it ends or is killed. It may take the lock, so it is called without it.
+pub(super) fn patience(shared: &Shared) -> Patience<'_> {
+    let work_ms = shared.config.load().limits.script_max_work_ms;
+    Patience {
+        long_run: shared.machine.long_run(),
+        steps_in_entry: machine::most_steps(shared.machine.level(), work_ms),
+        is_bounded: false,
+    }
+}
+
+/// The function that a command calls; `None` for a script.
+pub(super) fn function_name(call: Call<'_>) -> Option<String> {
+    match call.command.handler {
+        DataHandler::Program(program) if program.named_by == NamedBy::Function => {
+            Some(String::from_utf8_lossy(call.args[1]).into_owned())
+        }
+        _ => None,
+    }
+}
+
 fn run_apart(shared: &Shared, request: &Request) -> Result<Option<Bytes>, raftstore::Error> {
     let args = batch::iter(&request.commands).next();
     let Some(Ok(args)) = args else {
@@ -114,23 +140,13 @@ fn run_apart(shared: &Shared, request: &Request) -> Result<Option<Bytes>, raftst
     let Some(call) = Call::find(&args) else {
         return Ok(None);
     };
-    let long_run = shared.machine.long_run();
-    let function = match call.command.handler {
-        DataHandler::Program(program) if program.named_by == NamedBy::Function => {
-            Some(String::from_utf8_lossy(args[1]).into_owned())
-        }
-        _ => None,
-    };
-    let _run = long_run.read(function, &args);
+    let patience = patience(shared);
+    let _run = patience.long_run.read(function_name(call), &args);
     let dataset = shared.machine.dataset().read();
-    let on_disk = OnDisk {
-        refuse: false,
-        ..OnDisk::REFUSED
-    };
-    let mut reader = Reader::of(shared, request, on_disk);
+    let mut reader = Reader::of(shared, request, LOADING);
     let mut replies = BytesMut::new();
     let mut out = Writer::new(&mut replies, machine::protocol(request.protocol));
-    let ran = reader.run_for_long(shared, &dataset, call, &mut out);
+    let ran = reader.run_for_long(shared, &dataset, call, patience, &mut out);
     drop(dataset);
     reader::leave(shared, reader.traces);
     match ran {

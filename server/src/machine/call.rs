@@ -13,7 +13,7 @@ use super::called::{AllCalled, Called};
 use super::caller::Caller;
 use super::long_run::LongRun;
 use super::notices::Notices;
-use super::script;
+use super::script::{self, Patience};
 use super::table::{Lookup, data_commands};
 use super::told::Told;
 use crate::acl::Directory;
@@ -86,6 +86,8 @@ pub struct Traces {
     pub in_script: bool,
     /// A long read ends as [`Ran::TakesLong`].
     pub may_defer: bool,
+    /// A script was killed.
+    pub was_killed: bool,
 }
 
 /// What became of a command under the shared lock.
@@ -209,13 +211,13 @@ impl<'a> Call<'a> {
         probe.filter(|probe| self.args.len() >= probe.least_args)
     }
 
-    /// Runs a script under the shared lock for as long as it takes, unless it is killed.
+    /// Runs a script under the shared lock for longer than a moment, unless it is killed.
     pub fn read_for_long(
         &self,
         view: View<'_>,
         seed: u64,
         lead: Lead,
-        long_run: &LongRun,
+        patience: Patience<'_>,
         traces: &mut Traces,
         out: &mut Writer<'_>,
     ) -> storage::Result<Ran> {
@@ -228,7 +230,7 @@ impl<'a> Call<'a> {
             view,
             seed,
             lead,
-            Some(long_run),
+            Some(patience),
             traces,
             out,
         )

@@ -49,8 +49,8 @@ pub fn error_code(reply: &[u8]) -> String {
 #[derive(Debug, Default)]
 pub struct Called {
     commands: SmallVec<[(&'static str, Counted); 2]>,
-    /// Codes of the errors that were answered.
-    errors: Vec<String>,
+    /// The errors that were answered, by their codes.
+    errors: BTreeMap<String, u64>,
     /// The commands themselves, if monitors want to see them.
     shown: Option<Vec<Shown>>,
     /// For ACL LOG.
@@ -121,16 +121,15 @@ impl Called {
         if ending != is_of_command {
             return;
         }
-        let code = error_code(reply);
-        if let Some(at) = self.errors.iter().position(|noted| *noted == code) {
-            self.errors.swap_remove(at);
+        if let Some(count) = self.errors.get_mut(&error_code(reply)) {
+            *count -= 1;
         }
     }
 
     fn note_error(&mut self, reply: &[u8]) -> bool {
         let is_error = reply.starts_with(b"-");
         if is_error {
-            self.errors.push(error_code(reply));
+            *self.errors.entry(error_code(reply)).or_default() += 1;
         }
         is_error
     }
@@ -183,8 +182,8 @@ impl AllCalled {
             total.figures += counted.figures;
             total.nanos += counted.nanos;
         }
-        for code in called.errors {
-            *totals.errors.entry(code).or_default() += 1;
+        for (code, count) in called.errors.into_iter().filter(|(_, count)| *count > 0) {
+            *totals.errors.entry(code).or_default() += count;
         }
     }
 

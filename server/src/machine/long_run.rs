@@ -114,8 +114,8 @@ impl LongRun {
                 "NOTBUSY No scripts in execution right now.",
             )),
             Some(now) if now.writes => Err(CommandError::reply(
-                "UNKILLABLE Sorry the script already executed write commands against the dataset. It ends by itself after a bounded \
-                 number of steps.",
+                "UNKILLABLE Sorry the script already executed write commands against the dataset. It ends by itself after the \
+                 work that script-max-work-ms allows.",
             )),
             Some(now) if now.function.is_some() != function => Err(busy(now)),
             Some(_) => {
@@ -157,6 +157,20 @@ impl Running {
 
 /// See [`LongRun::read`].
 pub struct LongRead<'r>(&'r LongRun);
+
+impl LongRead<'_> {
+    /// The next script of a transaction begins. A kill was meant for the one before; BUSY stays.
+    pub fn goes_on_with(&self, function: Option<String>, command: &[&[u8]]) {
+        let mut now = self.0.now.lock();
+        if let Some(running) = &mut now.reads {
+            *running = Running {
+                since: running.since,
+                ..Running::new(function, command, false)
+            };
+        }
+        self.0.killed.store(false, Ordering::Relaxed);
+    }
+}
 
 impl Drop for LongRead<'_> {
     fn drop(&mut self) {

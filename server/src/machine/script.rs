@@ -4,20 +4,19 @@
 //! log entry. The first write aborts the run. Every replica then runs the script from the start when it executes the entry ([`apply`]): as
 //! one step, with the entry's time and seed.
 //!
-//! A script is stopped after [`MOST_STEPS`], at the same step on all replicas. Its writes stay, just as an error inside a transaction
-//! undoes nothing.
+//! In an entry a script is ended when it has done the work that the entry allows (`script-max-work-ms`), at the same step on all replicas.
+//! Its commands count too ([`crate::commands::cost`]). Its writes stay, just as an error inside a transaction undoes nothing.
 
-use std::sync::Arc;
 use std::time::Instant;
 
 use bytes::{Bytes, BytesMut};
 use lua::{Ending, Host, LogLevel, Run, Stop};
 use resp::{Protocol, Writer};
-use storage::dataset::{Program, Programs, Txn, View};
+use storage::dataset::{Program, Txn, View};
 use storage::ids::DbIndex;
 use storage::lead::Lead;
 use storage::level::{
-    CLIENTS, INSIGHT, Level, NO_LOCAL_FIGURES, PUBLISHING_SCRIPTS, REPLICATION, USERS,
+    CLIENTS, INSIGHT, Level, NO_LOCAL_FIGURES, PUBLISHING_SCRIPTS, REPLICATION, SCRIPT_WORK, USERS,
 };
 use storage::proto::command::Lack;
 use storage::random;
@@ -27,20 +26,25 @@ use super::called::Called;
 use super::caller::Caller;
 use super::long_run::LongRun;
 use super::notices::Notice;
+use super::runnable::{Runnable, named};
+use super::script_cost::Meter;
 use super::table::data_commands;
 use super::unix_time;
 use crate::commands::args::Args;
-use crate::commands::docs;
 use crate::commands::error::{CommandError, CommandResult};
 use crate::commands::key::db_index;
-use crate::commands::script::{self, Compiled, Given, NamedBy};
+use crate::commands::script::{self, Compiled, NamedBy};
 use crate::commands::spec::Flags;
+use crate::commands::{cost, docs};
 use crate::pubsub::Space;
 
-/// Steps that a script may take in an entry: half a second of work as a rule, a few seconds at worst. All members must agree on them.
-const MOST_STEPS: u64 = 100_000_000;
+/// Steps that a script may take in an entry before [`SCRIPT_WORK`].
+const FORMER_MOST_STEPS: u64 = 100_000_000;
 
-/// Steps that a read may take on a thread that serves others: milliseconds.
+/// A long read that EVALSHA does not know yet is run again in an entry if it took at most this part of what an entry allows.
+const RUN_AGAIN_UP_TO_ONE_IN: u64 = 10;
+
+/// Steps that a read may take on a thread that serves others: tens of milliseconds. No entry allows fewer.
 const QUICK_STEPS: u64 = 4 << 20;
 
 /// Commands that came after scripts, by the start of their names, and the level from which scripts know of them.
@@ -65,6 +69,36 @@ const NEWER_NAMES: &[(&str, Level)] = &[
     ("slaveof", REPLICATION),
     ("slowlog", INSIGHT),
 ];
+
+/// The steps that a script may take in an entry of this level, with this `script-max-work-ms`.
+pub fn most_steps(level: Level, work_ms: u64) -> u64 {
+    if level < SCRIPT_WORK {
+        return FORMER_MOST_STEPS;
+    }
+    work_ms.saturating_mul(script::edition(level).steps_per_second() / 1000)
+}
+
+/// How a read goes on for longer than a moment.
+#[derive(Clone, Copy)]
+pub struct Patience<'r> {
+    /// Where it can be killed.
+    pub long_run: &'r LongRun,
+    /// What an entry would allow it: see [`most_steps`].
+    pub steps_in_entry: u64,
+    /// It ends as [`Ran::TakesLong`] beyond those steps.
+    pub is_bounded: bool,
+}
+
+/// The reply of a script or function that was killed.
+pub(super) fn write_killed(program: script::Program, out: &mut Writer<'_>) {
+    let by = match program.named_by {
+        NamedBy::Function => "FUNCTION",
+        NamedBy::Source | NamedBy::Digest => "SCRIPT",
+    };
+    out.error(&format!(
+        "ERR Error running script: Script killed by user with {by} KILL."
+    ));
+}
 
 /// What a script may do, besides what any may.
 #[derive(Clone, Copy)]
@@ -139,24 +173,32 @@ struct Running {
     level: Level,
     /// What it has published, in an entry. A read publishes nothing: its messages could not be taken back if it had to run again.
     published: Option<Vec<Notice>>,
+    /// The cost of its last command.
+    steps_of_command: u64,
 }
 
 impl Running {
-    /// Answers what a script calls, and counts it. `run` runs a data command in a database; if that does not answer it, the script is given
-    /// up.
+    /// Answers what a script calls, and counts it. `run` runs a data command in a database, and tells its steps. If that does not
+    /// answer it, the script is given up.
     #[inline]
     fn answer(
         &mut self,
         args: &[&[u8]],
         protocol: Protocol,
         reply: &mut BytesMut,
-        run: impl FnOnce(DbIndex, Call<'_>, &mut Writer<'_>) -> storage::Result<Ran>,
+        run: impl FnOnce(DbIndex, Call<'_>, &mut Writer<'_>) -> storage::Result<(Ran, u64)>,
     ) -> storage::Result<Ran> {
         let started = Instant::now();
         let mut out = Writer::new(reply, protocol);
-        let name = match self.ask(args) {
+        let asked = self.ask(args);
+        if self.level >= SCRIPT_WORK && !matches!(asked, Ok(ScriptCall::Data(_))) {
+            let publishes = matches!(asked, Ok(ScriptCall::Own(Own::Publish(_))));
+            self.steps_of_command = cost::of_arguments(args, publishes);
+        }
+        let name = match asked {
             Ok(ScriptCall::Data(call)) => {
-                let ran = run(self.db, call, &mut out)?;
+                let (ran, steps) = run(self.db, call, &mut out)?;
+                self.steps_of_command = steps;
                 if ran != Ran::Answered {
                     return Ok(ran);
                 }
@@ -334,120 +376,14 @@ fn log(level: LogLevel, text: &[u8]) {
     }
 }
 
-/// What is to run.
-enum Runnable {
-    Script(Arc<Program>),
-    /// A library, and the function's place in it.
-    Function(Arc<Program>, usize),
-}
-
-impl Runnable {
-    /// A script that was compiled just now.
-    fn new(program: Arc<Program>, compiled: Compiled) -> Self {
-        program.made(|_| compiled);
-        Self::Script(program)
-    }
-
-    fn declared(&self) -> Option<lua::Flags> {
-        match self {
-            Self::Script(program) => script::of_program(program).declared,
-            Self::Function(program, at) => Some(script::library(program).functions()[*at].flags),
-        }
-    }
-
-    /// The function's name.
-    fn name(&self) -> Option<String> {
-        match self {
-            Self::Script(_) => None,
-            Self::Function(program, at) => {
-                Some(script::library(program).functions()[*at].name.clone())
-            }
-        }
-    }
-
-    fn run(&self, run: &Run<'_>, host: &mut dyn Host, out: &mut Writer<'_>) -> lua::Outcome {
-        script::with_lua(|lua| match self {
-            Self::Script(program) => lua.run(&script::of_program(program).script, run, host, out),
-            Self::Function(program, at) => {
-                let library = script::library(program);
-                lua.call(library, &library.functions()[*at].name, run, host, out)
-            }
-        })
-    }
-}
-
-/// The function of this name, whatever its case.
-fn function(programs: &Programs, name: &[u8]) -> Option<Runnable> {
-    programs.libraries().find_map(|(_, program)| {
-        let mut functions = script::library(program).functions().iter();
-        let at = functions.position(|function| function.name.as_bytes().eq_ignore_ascii_case(name));
-        Some(Runnable::Function(Arc::clone(program), at?))
-    })
-}
-
-/// What a command names, if the Region keeps it.
-fn known(
-    programs: &Programs,
-    program: script::Program,
-    name: &[u8],
-) -> CommandResult<Option<Runnable>> {
-    let digest = match program.named_by {
-        NamedBy::Function => {
-            let missing = || CommandError::reply("ERR Function not found");
-            return function(programs, name).ok_or_else(missing).map(Some);
-        }
-        NamedBy::Source => Some(script::digest(name)),
-        NamedBy::Digest => script::parse_digest(name),
-    };
-    let found = digest.and_then(|digest| programs.script(&digest).cloned());
-    if found.is_none() && program.named_by == NamedBy::Digest {
-        return Err(CommandError::NO_SCRIPT);
-    }
-    Ok(found.map(Runnable::Script))
-}
-
-/// The same, and what it is given. Redis looks at a function first, and at a script last.
-fn named<'a>(
-    programs: &Programs,
-    program: script::Program,
-    args: &'a [&'a [u8]],
-) -> CommandResult<(Option<Runnable>, Given<'a>)> {
-    if program.named_by == NamedBy::Function {
-        let found = known(programs, program, args[1])?;
-        return Ok((found, Given::of_function(args)?));
-    }
-    let given = Given::of(args)?;
-    Ok((known(programs, program, args[1])?, given))
-}
-
-/// Whether a script or function declares that it is not for Redis Cluster.
-pub fn shuns_cluster(programs: &Programs, program: script::Program, name: &[u8]) -> bool {
-    declared(programs, program, name).is_some_and(|flags| flags.no_cluster)
-}
-
-/// Whether a script or function declares that it writes nothing.
-pub fn declares_no_writes(programs: &Programs, program: script::Program, name: &[u8]) -> bool {
-    declared(programs, program, name).is_some_and(|flags| flags.no_writes)
-}
-
-/// What a script or function declares, if it does.
-fn declared(programs: &Programs, program: script::Program, name: &[u8]) -> Option<lua::Flags> {
-    match known(programs, program, name) {
-        Ok(Some(found)) => found.declared(),
-        // The command itself answers what is wrong.
-        Ok(None) => script::declared(name).ok().flatten(),
-        Err(_) => None,
-    }
-}
-
 /// A run that may only read.
 struct Reading<'v, 'm> {
     running: Running,
     view: View<'v>,
     seed: u64,
     traces: &'m mut Traces,
-    /// It may go on until it is killed.
-    long_run: Option<&'m LongRun>,
+    /// It may go on for longer than a moment.
+    patience: Option<Patience<'m>>,
     /// Why it was given up.
     stopped: Option<storage::Result<Ran>>,
 }
@@ -459,10 +395,22 @@ impl Host for Reading<'_, '_> {
         protocol: Protocol,
         reply: &mut BytesMut,
     ) -> Result<(), Stop> {
+        self.pause()?;
+        let is_quick = self.patience.is_none();
         let (view, seed, traces) = (&self.view, &mut self.seed, &mut *self.traces);
         let lead = self.running.lead;
         let outcome = self.running.answer(args, protocol, reply, |db, call, out| {
-            call.read(view.again(db), random::next(seed), lead, traces, out)
+            let mut steps = 0;
+            // A write ends this run, or turns out to change nothing.
+            if view.dataset().level() >= SCRIPT_WORK && !call.writes() {
+                let unseen = view.again(db).noting_missed(false);
+                steps = call.command.estimate(unseen, call.args)?.steps;
+            }
+            if is_quick && steps > QUICK_STEPS {
+                return Ok((Ran::TakesLong, steps));
+            }
+            let ran = call.read(view.again(db), random::next(seed), lead, traces, out)?;
+            Ok((ran, steps))
         });
         match outcome {
             Ok(Ran::Answered) => Ok(()),
@@ -474,10 +422,14 @@ impl Host for Reading<'_, '_> {
     }
 
     fn pause(&mut self) -> Result<(), Stop> {
-        match self.long_run {
-            Some(long_run) if long_run.is_killed() => Err(Stop),
+        match self.patience {
+            Some(patience) if patience.long_run.is_killed() => Err(Stop),
             _ => Ok(()),
         }
+    }
+
+    fn steps_of_command(&mut self) -> u64 {
+        self.running.steps_of_command
     }
 
     fn log(&mut self, level: LogLevel, text: &[u8]) {
@@ -500,18 +452,17 @@ pub(super) fn read(
     view: View<'_>,
     mut seed: u64,
     lead: Lead,
-    long_run: Option<&LongRun>,
+    patience: Option<Patience<'_>>,
     traces: &mut Traces,
     out: &mut Writer<'_>,
 ) -> storage::Result<Ran> {
     let prepare = || {
-        let programs = view.dataset().programs();
-        let (known, given) = named(programs, program, args)?;
+        let (known, given) = named(view.dataset(), program, args)?;
         let is_kept = known.is_some();
         let found = match known {
             Some(found) => found,
             None => {
-                let compiled = Compiled::new(args[1])?;
+                let compiled = Compiled::new(args[1], script::edition(view.dataset().level()))?;
                 Runnable::new(Program::new(Bytes::copy_from_slice(args[1])), compiled)
             }
         };
@@ -526,7 +477,11 @@ pub(super) fn read(
         keys: given.keys,
         args: given.args,
         seed: random::next(&mut seed),
-        steps: long_run.map_or(QUICK_STEPS, |_| u64::MAX),
+        steps: match patience {
+            None => QUICK_STEPS,
+            Some(patience) if patience.is_bounded => patience.steps_in_entry,
+            Some(_) => u64::MAX,
+        },
     };
     let mut host = Reading {
         running: Running {
@@ -541,11 +496,12 @@ pub(super) fn read(
             called: Called::new(traces.is_monitored),
             level: view.dataset().level(),
             published: None,
+            steps_of_command: 0,
         },
         view,
         seed,
         traces,
-        long_run,
+        patience,
         stopped: None,
     };
     let (start, missed) = (out.mark(), host.traces.missed.len());
@@ -555,7 +511,8 @@ pub(super) fn read(
     let mut called = host.running.called;
     let has_ended = matches!(outcome.ending, Ending::Replied | Ending::Failed { .. });
     // Now it is known to end: run once more in an entry, it is kept for EVALSHA through every Store.
-    let is_made_known = has_ended && !is_kept && long_run.is_none();
+    let is_short = |it: Patience<'_>| outcome.steps <= it.steps_in_entry / RUN_AGAIN_UP_TO_ONE_IN;
+    let is_made_known = has_ended && !is_kept && patience.is_none_or(is_short);
     if !has_ended || is_made_known {
         host.traces.missed.truncate(missed);
     }
@@ -571,14 +528,8 @@ pub(super) fn read(
         }
         (Ending::Stopped, Some(why)) => why,
         (Ending::Stopped, None) => {
-            let by = if found.name().is_some() {
-                "FUNCTION"
-            } else {
-                "SCRIPT"
-            };
-            out.error(&format!(
-                "ERR Error running script: Script killed by user with {by} KILL."
-            ));
+            write_killed(program, out);
+            traces.was_killed = true;
             Ok(Ran::Answered)
         }
         (Ending::UsedUp, _) => Ok(Ran::TakesLong),
@@ -595,6 +546,7 @@ struct Applying<'t, 'a> {
     has_paused: bool,
     /// The entry's seed when the script diverged. Later commands go on with it.
     common_seed: Option<u64>,
+    meter: Meter,
     /// The engine's error, which ends the process.
     failed: Option<storage::Error>,
 }
@@ -624,7 +576,7 @@ impl Host for Applying<'_, '_> {
                 self.common_seed.get_or_insert(*txn.seed_mut());
             }
             txn.select(db);
-            call.apply(txn, &around, out).map(|()| Ran::Answered)
+            Ok((Ran::Answered, self.meter.apply(call, txn, &around, out)?))
         });
         self.running.has_diverged = self.common_seed.is_some();
         outcome.map(|_| ()).map_err(|error| {
@@ -640,6 +592,10 @@ impl Host for Applying<'_, '_> {
             self.around.long_run.writes(function, self.args);
         }
         Ok(())
+    }
+
+    fn steps_of_command(&mut self) -> u64 {
+        self.running.steps_of_command
     }
 
     fn log(&mut self, level: LogLevel, text: &[u8]) {
@@ -659,11 +615,11 @@ pub(super) fn apply(
     around: &Circumstances<'_>,
     out: &mut Writer<'_>,
 ) -> CommandResult {
-    let (known, given) = named(txn.dataset().programs(), program, args)?;
+    let (known, given) = named(txn.dataset(), program, args)?;
     let found = match known {
         Some(found) => found,
         None => {
-            let compiled = Compiled::new(args[1])?;
+            let compiled = Compiled::new(args[1], script::edition(txn.level()))?;
             let kept = txn.keep_script(script::digest(args[1]), args[1], false);
             Runnable::new(kept, compiled)
         }
@@ -672,7 +628,7 @@ pub(super) fn apply(
         keys: given.keys,
         args: given.args,
         seed: txn.random(),
-        steps: MOST_STEPS,
+        steps: most_steps(txn.level(), txn.limits().script_max_work_ms),
     };
     let db = txn.db();
     let mut host = Applying {
@@ -690,6 +646,7 @@ pub(super) fn apply(
             called: Called::new(around.makes_replies && around.called.monitors().is_any()),
             level: txn.level(),
             published: Some(Vec::new()),
+            steps_of_command: 0,
         },
         txn,
         args,
@@ -697,6 +654,7 @@ pub(super) fn apply(
         around,
         has_paused: false,
         common_seed: None,
+        meter: Meter::default(),
         failed: None,
     };
     let start = out.mark();
@@ -720,9 +678,20 @@ pub(super) fn apply(
     txn.select(db);
     match (outcome.ending, failed) {
         (_, Some(error)) => Err(CommandError::Storage(error)),
-        (Ending::UsedUp | Ending::Stopped, None) => Err(CommandError::reply(format!(
-            "ERR the script was ended after {MOST_STEPS} steps. What it had written until then stays"
-        ))),
+        (Ending::UsedUp | Ending::Stopped, None) => Err(used_up(txn)),
         (Ending::Replied | Ending::Failed { .. }, None) => Ok(()),
     }
+}
+
+fn used_up(txn: &Txn<'_>) -> CommandError {
+    let limit = match txn.level() >= SCRIPT_WORK {
+        true => format!(
+            "the work that script-max-work-ms allows ({})",
+            txn.limits().script_max_work_ms
+        ),
+        false => format!("{FORMER_MOST_STEPS} steps"),
+    };
+    CommandError::reply(format!(
+        "ERR the script was ended after {limit}. What it had written until then stays"
+    ))
 }

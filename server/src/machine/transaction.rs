@@ -6,10 +6,11 @@ use resp::Writer;
 use storage::ids::LogIndex;
 use storage::proto::command::{Request, Transaction};
 
-use super::{Execution, batch, protocol};
+use super::{Call, Execution, batch, protocol, script};
+use crate::commands::spec::DataHandler;
 
 /// The commands of a transaction with their databases, in order.
-fn commands<'a>(
+pub fn commands<'a>(
     request: &'a Request,
     transaction: &'a Transaction,
 ) -> impl Iterator<Item = storage::Result<(u32, batch::Arguments<'a>)>> {
@@ -67,7 +68,18 @@ impl Execution<'_, '_> {
         };
         let executed = Cell::new(0);
         run(request, transaction, self, head, |execution, db, args| {
-            execution.command(request, db, args)?;
+            let is_killed = transaction.killed.contains(&executed.get());
+            match is_killed
+                .then(|| Call::find(args))
+                .flatten()
+                .map(|call| call.command.handler)
+            {
+                Some(DataHandler::Program(program)) => {
+                    let mut out = Writer::new(&mut execution.replies, protocol(request.protocol));
+                    script::write_killed(program, &mut out);
+                }
+                _ => execution.command(request, db, args)?,
+            }
             execution.standby.note(args);
             executed.set(executed.get() + 1);
             match transaction.next.binary_search(&executed.get()) {

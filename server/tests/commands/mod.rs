@@ -8,4 +8,5 @@ mod golden;
 mod payloads;
 mod random;
 mod redis;
+mod script_work;
 mod show;

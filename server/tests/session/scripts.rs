@@ -325,3 +325,118 @@ fn a_script_may_say_that_it_is_not_for_redis_cluster() {
         assert_eq!(eval(&mut client, shy, &[], &[]), expected);
     }
 }
+
+#[test]
+fn a_script_that_writes_ends_after_the_work_that_is_allowed() {
+    let node = Node::start(&[]);
+    let mut client = node.connect();
+    let fill = "for i = 1, 20000 do redis.call('rpush', 'jobs', i) end";
+    eval(&mut client, fill, &[], &[]);
+    assert_eq!(client.text("CONFIG SET script-max-work-ms 50"), "OK");
+    let endless =
+        "while true do redis.call('incr', 'turns') redis.call('lrem', 'jobs', 0, 'absent') end";
+    let ended = eval(&mut client, endless, &[], &[]);
+    assert!(ended.contains("script-max-work-ms allows (50)"), "{ended}");
+    let turns: u32 = client.text("GET turns").parse().expect("its writes stay");
+    assert!((100..500).contains(&turns), "{turns}");
+}
+
+/// Each at a hundredth of its work, under a hundredth of the default limit.
+#[test]
+fn honest_scripts_finish() {
+    let node = Node::start(&["--script-max-work-ms", "100"]);
+    let mut client = node.connect();
+    for script in [
+        "for i = 1, 10000 do redis.call('set', 'key:' .. i, i, 'ex', 1000) end",
+        "for i = 1, 10000 do redis.call('hincrby', 'counts', i % 500, 1) end",
+        "local text = '' for i = 1, 3000 do text = text .. '0123456789' end redis.call('set', 'text', text)",
+    ] {
+        let script = format!("{script} return 'done'");
+        assert_eq!(eval(&mut client, &script, &[], &[]), "done", "{script}");
+    }
+}
+
+/// A read that is too long for a connection's thread is still made known.
+#[test]
+fn evalsha_finds_a_script_with_slow_commands() {
+    let node = Node::start(&[]);
+    let mut client = node.connect();
+    assert_eq!(client.text("SETRANGE text 4200 x"), "4201");
+    let slow = "return redis.call('lcs', 'text', 'text', 'len')";
+    assert_eq!(eval(&mut client, slow, &[], &[]), "4201");
+    let digest = eval(&mut client, "return redis.sha1hex(ARGV[1])", &[], &[slow]);
+    assert_eq!(client.text(&format!("SCRIPT EXISTS {digest}")), "1");
+}
+
+#[test]
+fn scripts_tell_the_version_and_know_valkeys_name() {
+    let node = Node::start(&[]);
+    let mut client = node.connect();
+    let told = eval(&mut client, "return server.REDIS_VERSION", &[], &[]);
+    let info = client.text("INFO server");
+    assert!(
+        info.contains(&format!("redis_version:{told}\r")),
+        "{told}: {info}"
+    );
+    let library = "#!lua name=shop\nserver.register_function('add', function(keys) return server.call('incr', keys[1]) end)";
+    assert_eq!(call(&mut client, &["FUNCTION", "LOAD", library]), "shop");
+    assert_eq!(client.text("FCALL add 1 k"), "1");
+}
+
+fn exec(client: &mut Client, commands: &[&[&str]]) -> String {
+    assert_eq!(client.text("MULTI"), "OK");
+    for command in commands {
+        assert_eq!(call(client, command), "QUEUED");
+    }
+    client.text("EXEC")
+}
+
+/// As in Redis, the other commands are executed.
+#[test]
+fn an_endless_read_inside_multi_is_killed() {
+    let node = Node::start(&["--busy-reply-threshold", "20"]);
+    let mut other = node.connect();
+    let library = "#!lua name=l\nredis.register_function('spin', function() while true do end end)";
+    assert_eq!(call(&mut other, &["FUNCTION", "LOAD", library]), "l");
+    assert_eq!(other.text("SET k 1"), "OK");
+    let script: &[&str] = &["EVAL", "while true do redis.call('get', 'k') end", "0"];
+    let function: &[&str] = &["FCALL", "spin", "0"];
+    let (get, incr): (&[&str], &[&str]) = (&["GET", "k"], &["INCR", "k"]);
+    for (commands, by, before, behind) in [
+        ([get, script, get], "SCRIPT", 1, 1),
+        ([get, function, incr], "FUNCTION", 1, 2),
+        ([incr, script, incr], "SCRIPT", 3, 4),
+    ] {
+        let mut runner = node.connect();
+        let run = thread::spawn(move || exec(&mut runner, &commands));
+        until("the script is known to be busy", || {
+            let reply = other.text("GET k");
+            reply
+                .contains(&format!("only call {by} KILL"))
+                .then_some(())
+        });
+        assert_eq!(other.text(&format!("{by} KILL")), "OK");
+        assert_eq!(
+            run.join().expect("no panic"),
+            format!(
+                "{before} ERR Error running script: Script killed by user with {by} KILL. {behind}"
+            )
+        );
+    }
+}
+
+#[test]
+fn long_scripts_inside_multi_get_their_answers() {
+    let node = Node::start(&["--script-max-work-ms", "50"]);
+    let mut client = node.connect();
+    // It would never end without the write before it.
+    let waits = "while not redis.call('get', 'flag') do for i = 1, 1000 do end end return 'seen'";
+    let replies = exec(&mut client, &[&["SET", "flag", "1"], &["EVAL", waits, "0"]]);
+    assert_eq!(replies, "OK seen");
+    // Only an entry has a limit.
+    let long: &[&str] = &["EVAL", "for i = 1, 1e7 do end return 'read'", "0"];
+    assert_eq!(exec(&mut client, &[&["GET", "flag"], long]), "1 read");
+    assert_eq!(client.text("WATCH flag"), "OK");
+    assert_eq!(node.connect().text("DEL flag"), "1");
+    assert_eq!(exec(&mut client, &[long]), "(nil)");
+}

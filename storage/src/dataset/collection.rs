@@ -41,6 +41,11 @@ macro_rules! collected {
                 match self { $(Self::$name(object) => object.len(),)* }
             }
 
+            /// Number of elements, as the key's own record counts them.
+            pub(super) fn recorded_len(&self) -> usize {
+                match self { $(Self::$name(object) => Large::len(&**object),)* }
+            }
+
             /// Bytes allocated. O(1).
             pub(super) fn memory_bytes(&self) -> usize {
                 match self { $(Self::$name(object) => object.memory_bytes(),)* }

@@ -136,6 +136,15 @@ impl<'a> Object<'a> {
         }
     }
 
+    /// The elements of a large collection, as its record counts them: alike in memory and on disk. A string in pieces has one for every
+    /// 128 bytes. `None` of a flat value.
+    pub fn large_len(&self) -> Option<usize> {
+        match &self.source {
+            Source::Memory(entry) => entry.collected().map(|(_, object)| object.recorded_len()),
+            Source::Disk(_) => self.len_on_disk(),
+        }
+    }
+
     /// A large collection, if this is one and its elements are at hand.
     pub(super) fn collected(&self) -> Option<&Collected> {
         match &self.source {

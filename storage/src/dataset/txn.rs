@@ -400,6 +400,26 @@ impl<'a> Txn<'a> {
         Ok(self.peek_at(key)?.is_some())
     }
 
+    /// Brings a large collection into memory if it is only on disk. A view would read all of it anew at each lookup. Nothing changes that
+    /// a command can see.
+    pub fn preload(&mut self, key: &[u8]) -> Result<()> {
+        self.unfocus();
+        let (db, at) = (self.physical, self.position(key));
+        let database = self.dataset.database(db);
+        if database.is_complete(at.slot) || database.find(at, key).is_some() {
+            return Ok(());
+        }
+        match self.dataset.read_cold(db, &self.record_key(db, at, key))? {
+            Some(stored)
+                if !stored.encoding.is_flat()
+                    && !is_expired(stored.expire_at_ms, self.expiry_ms) =>
+            {
+                self.dataset.admit(db, at, key, &stored)
+            }
+            _ => Ok(()),
+        }
+    }
+
     fn peek_at(&mut self, key: &[u8]) -> Result<Option<Position>> {
         let at = self.position(key);
         Ok(self.bring(self.physical, at, key)?.then_some(at))

@@ -26,7 +26,7 @@ pub struct RequestHeader {
     #[prost(bool, tag = "11")]
     pub has_other_members: bool,
 }
-/// When flat collections become large: the leader's directives of these names. See types::Limits.
+/// When flat collections become large, and when scripts are ended: the leader's directives of these names. See types::Limits.
 #[derive(Clone, Copy, PartialEq, Eq, Hash, ::prost::Message)]
 pub struct Limits {
     #[prost(uint64, tag = "1")]
@@ -51,6 +51,8 @@ pub struct Limits {
     pub stream_node_max_entries: u64,
     #[prost(uint64, optional, tag = "11")]
     pub hll_sparse_max_bytes: ::core::option::Option<u64>,
+    #[prost(uint64, optional, tag = "40")]
+    pub script_max_work_ms: ::core::option::Option<u64>,
 }
 /// One connection's pipelined batch. Replies are encoded for `protocol`.
 #[derive(Clone, PartialEq, ::prost::Message)]
@@ -192,6 +194,9 @@ pub struct Transaction {
     /// one and those behind it begin.
     #[prost(uint32, repeated, tag = "5")]
     pub next: ::prost::alloc::vec::Vec<u32>,
+    /// The positions of scripts that were killed while the leader tried them. They are not run, and answer that they were killed.
+    #[prost(uint32, repeated, tag = "40")]
+    pub killed: ::prost::alloc::vec::Vec<u32>,
 }
 /// As it was when a client began to watch it. It counts as changed from until_ms on, if that is not 0.
 #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]

@@ -1,4 +1,4 @@
-//! When a flat collection becomes large.
+//! When a flat collection becomes large, and when a script is ended.
 
 use crate::proto::command as pb;
 
@@ -28,12 +28,14 @@ pub struct Limits {
     pub stream_node_max_entries: usize,
     /// `hll-sparse-max-bytes`: bytes of a sparse HyperLogLog.
     pub hll_sparse_max_bytes: usize,
+    /// `script-max-work-ms`, which Redis lacks: the work of a script in an entry.
+    pub script_max_work_ms: u64,
     /// Bytes of the longest string that is not in pieces. No directive: it follows from the [level](crate::level) in force.
     pub string_max_flat_bytes: usize,
 }
 
 impl Default for Limits {
-    /// Those of Redis 7.2.
+    /// Those of Redis 7.2. They never change: an entry that names no limits has these.
     fn default() -> Self {
         Self {
             hash_max_listpack_entries: 512,
@@ -47,6 +49,7 @@ impl Default for Limits {
             stream_node_max_bytes: 4096,
             stream_node_max_entries: 100,
             hll_sparse_max_bytes: 3000,
+            script_max_work_ms: 10_000,
             string_max_flat_bytes: 1 << 20,
         }
     }
@@ -68,6 +71,9 @@ impl From<pb::Limits> for Limits {
             hll_sparse_max_bytes: message
                 .hll_sparse_max_bytes
                 .map_or(Self::default().hll_sparse_max_bytes, |bytes| bytes as usize),
+            script_max_work_ms: message
+                .script_max_work_ms
+                .unwrap_or(Self::default().script_max_work_ms),
             string_max_flat_bytes: Self::default().string_max_flat_bytes,
         }
     }
@@ -87,6 +93,7 @@ impl From<Limits> for pb::Limits {
             stream_node_max_entries: limits.stream_node_max_entries as u64,
             list_max_listpack_size: limits.list_max_listpack_size,
             hll_sparse_max_bytes: Some(limits.hll_sparse_max_bytes as u64),
+            script_max_work_ms: Some(limits.script_max_work_ms),
         }
     }
 }
@@ -100,6 +107,7 @@ mod tests {
         let limits = Limits {
             list_max_listpack_size: -5,
             stream_node_max_bytes: 7,
+            script_max_work_ms: 70,
             ..Limits::default()
         };
         assert_eq!(Limits::from(pb::Limits::from(limits)), limits);

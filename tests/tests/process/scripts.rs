@@ -104,3 +104,48 @@ fn a_script_may_read_what_differs_between_nodes_but_not_write_after_it() {
         assert!(reply.contains("differ between nodes"), "{reply}");
     }
 }
+
+#[test]
+fn an_endless_read_inside_multi_is_killed_through_any_node() {
+    let cluster = Cluster::start(&["--busy-reply-threshold", "50"]);
+    let leader = cluster.leader(None);
+    let mut running = cluster.nodes[(leader + 1) % 3].client();
+    let mut other = cluster.nodes[(leader + 2) % 3].client();
+    assert_eq!(running.text(&["MULTI"]), "OK");
+    running.text(&["EVAL", "while true do end redis.call('set', 'k', 9)", "0"]);
+    running.text(&["INCR", "k"]);
+    let run = thread::spawn(move || format!("{:?}", running.call(&["EXEC"])));
+    until("the script is known to be busy", || {
+        other.text(&["GET", "k"]).starts_with("BUSY ").then_some(())
+    });
+    assert_eq!(other.text(&["SCRIPT", "KILL"]), "OK");
+    let replies = run.join().expect("no panic");
+    assert!(replies.contains("killed by user"), "{replies}");
+    assert_eq!(other.text(&["GET", "k"]), "1");
+    cluster.wait_until_all_have_everything();
+}
+
+/// The limit is in the entry: it does not matter what a node is set to when it executes that.
+#[test]
+fn the_leaders_limit_ends_a_script_on_every_node_and_after_a_restart() {
+    const ENDLESS: &str = "while true do redis.call('incr', 'turns') for i = 1, 1e4 do end end";
+    let mut cluster = Cluster::start(&["--election-hold-ms", "30000"]);
+    let leader = cluster.leader(None);
+    let mut client = cluster.nodes[leader].client();
+    assert_eq!(
+        client.text(&["CONFIG", "SET", "script-max-work-ms", "50"]),
+        "OK"
+    );
+    let ended = client.text(&["EVAL", ENDLESS, "0"]);
+    assert!(ended.contains("script-max-work-ms allows (50)"), "{ended}");
+    let turns = client.text(&["GET", "turns"]);
+    cluster.nodes[leader].kill();
+    cluster.nodes[leader].start_again();
+    cluster.nodes[leader].wait_until_it_answers();
+    cluster.wait_until_all_have_everything();
+    for node in &cluster.nodes {
+        let mut client = node.client();
+        assert_eq!(client.text(&["READONLY"]), "OK");
+        assert_eq!(client.text(&["GET", "turns"]), turns);
+    }
+}

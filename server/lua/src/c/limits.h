@@ -120,6 +120,10 @@ static inline TValue *setnum_outside_ltable_c(lua_State *L, Table *t, int key) {
 #define set_outside_(L, t, key) luaH_set(L, t, key)
 #define setnum_outside_(L, t, key) luaH_setnum(L, t, key)
 
+/* ---- Strings ---- */
+
+#include "hash.h"
+
 /* ---- Collections ---- */
 
 /* Set when the collector runs: then any object may have changed. */

@@ -9,6 +9,18 @@ long script_get_steps(void) { return script_steps; }
 /* Takes steps for bytes that are written. */
 void script_charge(unsigned long bytes) { script_steps -= (long)(bytes >> 6); }
 
+/* Whether the running state is of the first edition. */
+_Thread_local int script_is_first_edition;
+
+void script_set_first_edition(int is_first) { script_is_first_edition = is_first; }
+
+/* Takes steps for a block that is allocated, and freed later. */
+#define STEPS_PER_BLOCK 3
+void script_charge_block(unsigned long bytes) {
+  script_charge(bytes);
+  if (!script_is_first_edition) script_steps -= STEPS_PER_BLOCK;
+}
+
 /* Whether the collector ran. */
 _Thread_local int script_collects;
 

@@ -1,7 +1,7 @@
 //! Libraries that scripts find as globals.
 //!
 //! They are reimplemented, because the loops of the originals count no steps, and some originals can end the process. Results and errors
-//! match the originals in Redis 7.2.
+//! match the originals in Redis 7.4.
 
 mod bit;
 mod json;

@@ -25,7 +25,7 @@ pub fn facts(shared: &Shared) -> Facts {
         (
             dataset.stats(),
             dataset.is_checkpointing(),
-            Kept::of(dataset.programs()),
+            Kept::of(&dataset),
         )
     };
     let saves = shared.saves.facts();

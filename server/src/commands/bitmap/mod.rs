@@ -11,6 +11,7 @@ use storage::dataset::Object;
 use storage::types::StringRef;
 
 use super::args::Args;
+use super::cost::{self, Cost};
 use super::error::{CommandError, CommandResult};
 use super::number;
 use super::spec::{DataCommand, Group, Keys};
@@ -24,19 +25,24 @@ pub static COMMANDS: &[DataCommand] = &[
     DataCommand::read("getbit", 3, BITMAP, Keys::FIRST, single::getbit)
         .selecting(points::bit)
         .fast(),
-    DataCommand::read("bitcount", -2, BITMAP, Keys::FIRST, count::bitcount),
-    DataCommand::read("bitpos", -3, BITMAP, Keys::FIRST, count::bitpos),
+    DataCommand::read("bitcount", -2, BITMAP, Keys::FIRST, count::bitcount)
+        .cost(Cost::Of(cost::bitcount)),
+    DataCommand::read("bitpos", -3, BITMAP, Keys::FIRST, count::bitpos)
+        .cost(Cost::Of(cost::bitpos)),
     DataCommand::read("bitfield_ro", -2, BITMAP, Keys::FIRST, field::bitfield_ro)
         .selecting(points::fields)
         .fast(),
     DataCommand::write("setbit", 4, BITMAP, Keys::FIRST, single::setbit)
+        .cost(Cost::Grows)
         .selecting(points::bit)
         .deny_oom(),
     DataCommand::write("bitop", -4, BITMAP, Keys::FROM_SECOND, op::bitop)
+        .cost(Cost::Of(cost::bitop))
         .work(Work::All)
         .overwrites(0)
         .deny_oom(),
     DataCommand::write("bitfield", -2, BITMAP, Keys::FIRST, field::bitfield)
+        .cost(Cost::Grows)
         .selecting(points::fields)
         .deny_oom(),
 ];

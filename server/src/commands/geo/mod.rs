@@ -20,6 +20,7 @@ use storage::types::SortedSetRef;
 
 use super::args::Args;
 use super::conduct::Time;
+use super::cost::Cost;
 use super::error::{CommandError, CommandResult};
 use super::number::parse_f64;
 use super::points::{all_members, two_members};
@@ -49,8 +50,10 @@ pub static COMMANDS: &[DataCommand] = &[
     DataCommand::read("geodist", -4, GEO, Keys::FIRST, place::geodist).selecting(two_members),
     DataCommand::read("geohash", -2, GEO, Keys::FIRST, place::geohash).selecting(all_members),
     DataCommand::read("geosearch", -7, GEO, Keys::FIRST, search::geosearch)
+        .cost(Cost::Places(search::count_answered))
         .selecting(points::search),
     DataCommand::read("georadius_ro", -6, GEO, Keys::FIRST, search::georadius_ro)
+        .cost(Cost::Places(search::count_around))
         .selecting(points::radius_read),
     DataCommand::read(
         "georadiusbymember_ro",
@@ -59,17 +62,20 @@ pub static COMMANDS: &[DataCommand] = &[
         Keys::FIRST,
         search::georadiusbymember_ro,
     )
+    .cost(Cost::Places(search::count_around_member))
     .selecting(points::radius_by_member_read),
     DataCommand::write("geoadd", -5, GEO, Keys::FIRST, place::geoadd)
         .selecting(points::added)
         .time(Time::Quick)
         .deny_oom(),
     DataCommand::write("geosearchstore", -8, GEO, Keys::TWO, search::geosearchstore)
+        .cost(Cost::Places(search::count_searched))
         .work(Work::Some(search::count_searched))
         .selecting(points::stored_search)
         .overwrites(0)
         .deny_oom(),
     DataCommand::write("georadius", -6, GEO, AROUND_CENTRE, search::georadius)
+        .cost(Cost::Places(search::count_around))
         .work(Work::Some(search::count_around))
         .selecting(points::radius)
         .overwrites(1)
@@ -83,6 +89,7 @@ pub static COMMANDS: &[DataCommand] = &[
         AROUND_MEMBER,
         search::georadiusbymember,
     )
+    .cost(Cost::Places(search::count_around_member))
     .work(Work::Some(search::count_around_member))
     .selecting(points::radius_by_member)
     .overwrites(1)

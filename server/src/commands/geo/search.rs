@@ -168,6 +168,18 @@ fn answer_or_store<'a>(
     store(ctx, key, &members, event, out)
 }
 
+/// The members that GEOSEARCH looks at.
+pub(super) fn count_answered(
+    view: &View<'_>,
+    object: &Object<'_>,
+    args: &mut Args<'_>,
+) -> CommandResult<usize> {
+    let options = options_of(view, Some(object), args, &|args, within| {
+        Options::of_search(args, within, None)
+    })?;
+    Ok(count_candidates(object, &options))
+}
+
 /// The members that GEOSEARCHSTORE looks at.
 pub(super) fn count_searched(
     view: &View<'_>,

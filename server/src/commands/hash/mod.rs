@@ -11,6 +11,7 @@ use storage::dataset::Object;
 use storage::types::{HashRef, Item};
 
 use super::context::{ReadContext, WriteContext};
+use super::cost::{self, Cost};
 use super::error::{CommandError, CommandResult};
 use super::points;
 use super::spec::{DataCommand, Group, Keys};
@@ -38,7 +39,9 @@ pub static COMMANDS: &[DataCommand] = &[
     DataCommand::read("hstrlen", 3, HASH, Keys::FIRST, read::hstrlen)
         .selecting(points::one_member)
         .fast(),
-    DataCommand::read("hscan", -3, HASH, Keys::FIRST, read::hscan).selecting(points::walked),
+    DataCommand::read("hscan", -3, HASH, Keys::FIRST, read::hscan)
+        .cost(Cost::Of(cost::element_scan))
+        .selecting(points::walked),
     DataCommand::read("hrandfield", -2, HASH, Keys::FIRST, draw::hrandfield)
         .selecting(points::shown_at_random),
     DataCommand::read("httl", -5, HASH, Keys::FIRST, expire::httl)

@@ -23,6 +23,7 @@ use storage::types::Limits;
 
 use super::args::Args;
 use super::context::{ReadContext, WriteContext};
+use super::cost;
 use super::error::{CommandError, CommandResult};
 use super::spec::{DataCommand, Flags, Group, Keys};
 use super::string::string;
@@ -50,13 +51,17 @@ const MAX_RANK: usize = 64 - REGISTER_BITS as usize + 1;
 /// The family.
 pub static COMMANDS: &[DataCommand] = &[
     DataCommand::read("pfcount", -2, HYPERLOGLOG, Keys::ALL, pfcount_union)
+        .cost(cost::REGISTERS)
         .or_write(|args| args.len() == 2, pfcount)
         .probe(Probe::new(2, cached_count)),
     DataCommand::write("pfadd", -2, HYPERLOGLOG, Keys::FIRST, pfadd)
         .deny_oom()
         .fast(),
-    DataCommand::write("pfmerge", -2, HYPERLOGLOG, Keys::ALL, pfmerge).deny_oom(),
+    DataCommand::write("pfmerge", -2, HYPERLOGLOG, Keys::ALL, pfmerge)
+        .cost(cost::MERGED_REGISTERS)
+        .deny_oom(),
     DataCommand::write("pfdebug", 3, HYPERLOGLOG, Keys::SECOND, debug::pfdebug)
+        .cost(cost::REGISTERS)
         .deny_oom()
         .flags(Flags::ADMIN)
         .since(Level(1)),

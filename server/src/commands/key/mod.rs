@@ -18,6 +18,7 @@ use storage::level::REPLICATION;
 
 use super::args::Args;
 use super::conduct::Time;
+use super::cost::{self, Cost};
 use super::error::{CommandError, CommandResult};
 use super::points;
 use super::spec::{DataCommand, Flags, Group, Keys};
@@ -83,23 +84,27 @@ pub static COMMANDS: &[DataCommand] = &[
         .time(Time::Long)
         .fast(),
     DataCommand::write("copy", -3, KEY, Keys::TWO, rename::copy)
+        .cost(Cost::Of(cost::copy))
         .selecting(points::key_itself)
         .overwrites(1)
         .deny_oom(),
     DataCommand::write("move", 3, KEY, Keys::FIRST, rename::move_key)
+        .cost(Cost::Of(cost::copy))
         .selecting(points::key_itself)
         .time(Time::Long)
         .fast(),
-    DataCommand::read("keys", 2, KEY, Keys::NONE, walk::keys),
-    DataCommand::read("scan", -2, KEY, Keys::NONE, walk::scan),
-    DataCommand::read("randomkey", 1, KEY, Keys::NONE, walk::randomkey),
+    DataCommand::read("keys", 2, KEY, Keys::NONE, walk::keys).cost(Cost::Of(cost::keys)),
+    DataCommand::read("scan", -2, KEY, Keys::NONE, walk::scan).cost(Cost::Of(cost::key_scan)),
+    DataCommand::read("randomkey", 1, KEY, Keys::NONE, walk::randomkey).cost(cost::RANDOM_KEY),
     DataCommand::read("dbsize", 1, SERVER, Keys::NONE, walk::dbsize)
         .counts_keys()
         .fast(),
-    DataCommand::write("flushdb", -1, SERVER, Keys::NONE, database::flushdb),
-    DataCommand::write("flushall", -1, SERVER, Keys::NONE, database::flushall),
-    DataCommand::write("swapdb", 3, SERVER, Keys::NONE, database::swapdb).fast(),
-    DataCommand::read("dump", 2, KEY, Keys::FIRST, dump::dump),
+    DataCommand::write("flushdb", -1, SERVER, Keys::NONE, database::flushdb).cost(cost::FLUSH),
+    DataCommand::write("flushall", -1, SERVER, Keys::NONE, database::flushall).cost(cost::FLUSH),
+    DataCommand::write("swapdb", 3, SERVER, Keys::NONE, database::swapdb)
+        .cost(cost::SWAP)
+        .fast(),
+    DataCommand::read("dump", 2, KEY, Keys::FIRST, dump::dump).cost(Cost::Of(cost::dump)),
     DataCommand::write("restore", -4, KEY, Keys::FIRST, dump::restore)
         .selecting(points::key_itself)
         .payload(3)

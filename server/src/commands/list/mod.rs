@@ -15,6 +15,7 @@ use storage::types::{End, Item, ListRef};
 use super::args::{self, Args};
 use super::conduct::Time;
 use super::context::WriteContext;
+use super::cost::{self, Cost};
 use super::error::{CommandError, CommandResult};
 use super::points::key_itself;
 use super::spec::{DataCommand, Flags, Group, Keys};
@@ -31,7 +32,7 @@ pub static COMMANDS: &[DataCommand] = &[
         .fast(),
     DataCommand::read("lindex", 3, LIST, Keys::FIRST, position::lindex).selecting(points::index),
     DataCommand::read("lrange", 4, LIST, Keys::FIRST, position::lrange).selecting(points::range),
-    DataCommand::read("lpos", -3, LIST, Keys::FIRST, find::lpos),
+    DataCommand::read("lpos", -3, LIST, Keys::FIRST, find::lpos).cost(Cost::Of(cost::lpos)),
     DataCommand::write("lpush", -3, LIST, Keys::FIRST, ends::lpush)
         .brings(waiting::each_argument)
         .selecting(points::added_first)
@@ -86,8 +87,10 @@ pub static COMMANDS: &[DataCommand] = &[
         .since(WAITS),
     DataCommand::write("lset", 4, LIST, Keys::FIRST, position::lset).deny_oom(),
     DataCommand::write("ltrim", 4, LIST, Keys::FIRST, position::ltrim).selecting(points::kept),
-    DataCommand::write("linsert", 5, LIST, Keys::FIRST, find::linsert).deny_oom(),
-    DataCommand::write("lrem", 4, LIST, Keys::FIRST, find::lrem),
+    DataCommand::write("linsert", 5, LIST, Keys::FIRST, find::linsert)
+        .cost(Cost::Of(cost::linsert))
+        .deny_oom(),
+    DataCommand::write("lrem", 4, LIST, Keys::FIRST, find::lrem).cost(Cost::Of(cost::lrem)),
     DataCommand::write("lmove", 5, LIST, Keys::TWO, moves::lmove)
         .brings(waiting::one)
         .selecting(points::moved)

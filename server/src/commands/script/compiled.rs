@@ -3,10 +3,11 @@
 use std::cell::RefCell;
 use std::sync::atomic::{AtomicUsize, Ordering};
 
-use lua::{Flags, Lua, Script};
+use lua::{Edition, Flags, Lua, Script};
 use sha1::{Digest as _, Sha1};
 use storage::dataset::{Digest, Program};
 
+use super::editions;
 use crate::commands::error::{CommandError, CommandResult};
 
 /// A compiled script.
@@ -18,14 +19,13 @@ pub struct Compiled {
 }
 
 thread_local! {
-    /// Each thread that runs scripts has one.
-    static LUA: RefCell<Counted> = RefCell::default();
+    /// Each thread has a state for each edition in which it runs scripts.
+    static LUA: RefCell<[Option<Counted>; 2]> = RefCell::default();
 }
 
 static LUA_BYTES: AtomicUsize = AtomicUsize::new(0);
 
 /// A state, and its share of [`LUA_BYTES`].
-#[derive(Default)]
 struct Counted {
     lua: Lua,
     bytes: usize,
@@ -52,8 +52,12 @@ pub fn lua_bytes() -> u64 {
 }
 
 /// Lends this thread's state. A script calls no other one.
-pub fn with_lua<R>(work: impl FnOnce(&mut Lua) -> R) -> R {
-    LUA.with_borrow_mut(|own| {
+pub fn with_lua<R>(edition: Edition, work: impl FnOnce(&mut Lua) -> R) -> R {
+    LUA.with_borrow_mut(|states| {
+        let own = states[edition as usize].get_or_insert_with(|| Counted {
+            lua: Lua::of(edition),
+            bytes: 0,
+        });
         let result = work(&mut own.lua);
         own.count(own.lua.memory_bytes());
         result
@@ -67,27 +71,26 @@ pub fn digest(source: &[u8]) -> Digest {
 
 impl Compiled {
     /// Compiles a source.
-    pub fn new(source: &[u8]) -> CommandResult<Self> {
+    pub fn new(source: &[u8], edition: Edition) -> CommandResult<Self> {
         let declared = declared(source)?;
         let name: String = digest(source)
             .iter()
             .map(|byte| format!("{byte:02x}"))
             .collect();
-        let script = with_lua(|lua| lua.compile(source, &name))
+        let script = with_lua(edition, |lua| lua.compile(source, &name))
             .map_err(|error| CommandError::Reply(error.as_bytes().to_vec().into()))?;
         Ok(Self { script, declared })
     }
+
+    /// Leaves it with the program of its source.
+    pub fn keep_in(self, program: &Program) {
+        editions::keep(program, self.script.edition(), self);
+    }
 }
 
-/// A script that the Region keeps, compiled when it is needed first: it was compiled before it was kept.
-///
-/// # Panics
-/// When it does not compile any more.
-pub fn of_program(program: &Program) -> &Compiled {
-    program.made(|source| match Compiled::new(source) {
-        Ok(compiled) => compiled,
-        Err(error) => panic!("a script that was kept does not compile: {error}"),
-    })
+/// A script that the Region keeps, while this edition is in force.
+pub fn of_program(program: &Program, edition: Edition) -> &Compiled {
+    editions::compiled(program, edition, Compiled::new)
 }
 
 /// The flags of a script's first line: `#!lua flags=no-writes,allow-oom`.

@@ -2,12 +2,13 @@
 
 use std::collections::BTreeSet;
 
-use lua::{Host, Library, LogLevel, Stop};
+use lua::{Edition, Host, Library, LogLevel, Stop};
 use resp::Writer;
 use storage::dataset::{Program, Programs};
 use storage::rdb;
 
 use super::compiled::with_lua;
+use super::editions::{self, edition};
 use super::keep::{help_lines, is_flush_mode, unkeyed};
 use crate::commands::args::Args;
 use crate::commands::context::{ReadContext, WriteContext};
@@ -47,20 +48,14 @@ impl Host for Mute {
     fn log(&mut self, _: LogLevel, _: &[u8]) {}
 }
 
-fn compile(source: &[u8]) -> CommandResult<Library> {
-    with_lua(|lua| lua.load_library(source, &mut Mute))
+fn compile(source: &[u8], edition: Edition) -> CommandResult<Library> {
+    with_lua(edition, |lua| lua.load_library(source, &mut Mute))
         .map_err(|error| CommandError::Reply(error.as_bytes().to_vec().into()))
 }
 
-/// A library that the Region keeps, loaded when it is needed first: it was loaded before it was kept.
-///
-/// # Panics
-/// When it does not load any more.
-pub fn library(program: &Program) -> &Library {
-    program.made(|source| match compile(source) {
-        Ok(library) => library,
-        Err(error) => panic!("a library that was kept does not load: {error}"),
-    })
+/// A library that the Region keeps, while this edition is in force.
+pub fn library(program: &Program, edition: Edition) -> &Library {
+    editions::compiled(program, edition, compile)
 }
 
 /// A library that is to be kept.
@@ -74,10 +69,11 @@ impl<'a> Loaded<'a> {
     /// Loads a source beside `others`, which have no function of its names.
     fn new<'p>(
         source: &'a [u8],
+        edition: Edition,
         others: impl Iterator<Item = (&'p [u8], &'p Library)>,
     ) -> CommandResult<Self> {
         let name = name(source)?;
-        let library = compile(source)?;
+        let library = compile(source, edition)?;
         let known: BTreeSet<String> = others
             .flat_map(|(_, other)| other.functions())
             .map(|function| function.name.to_ascii_lowercase())
@@ -96,16 +92,15 @@ impl<'a> Loaded<'a> {
     }
 
     fn keep(self, ctx: &mut WriteContext<'_, '_>) {
-        ctx.txn
-            .set_library(self.name, self.source)
-            .made(|_| self.library);
+        let program = ctx.txn.set_library(self.name, self.source);
+        editions::keep(&program, self.library.edition(), self.library);
     }
 }
 
-fn all(programs: &Programs) -> impl Iterator<Item = (&[u8], &Library)> {
+fn all(programs: &Programs, edition: Edition) -> impl Iterator<Item = (&[u8], &Library)> {
     programs
         .libraries()
-        .map(|(name, program)| (name, library(program)))
+        .map(move |(name, program)| (name, library(program, edition)))
 }
 
 /// The name in the first line: `#!lua name=mylib`.
@@ -178,8 +173,9 @@ fn load(
             b"' already exists",
         ]));
     }
-    let others = all(programs).filter(|(known, _)| *known != name);
-    Loaded::new(source, others)?.keep(ctx);
+    let edition = edition(ctx.txn.level());
+    let others = all(programs, edition).filter(|(known, _)| *known != name);
+    Loaded::new(source, edition, others)?.keep(ctx);
     out.bulk(name);
     Ok(())
 }
@@ -240,6 +236,7 @@ fn list(ctx: &ReadContext<'_>, args: &mut Args<'_>, out: &mut Writer<'_>) -> Com
             return Err(CommandError::quoting([b"ERR Unknown argument ", word]));
         }
     }
+    let edition = edition(ctx.view.dataset().level());
     let mut found = 0;
     let start = out.mark();
     for (name, program) in ctx.view.dataset().programs().libraries() {
@@ -253,7 +250,7 @@ fn list(ctx: &ReadContext<'_>, args: &mut Args<'_>, out: &mut Writer<'_>) -> Com
         out.bulk(b"engine");
         out.bulk(b"LUA");
         out.bulk(b"functions");
-        let functions = library(program).functions();
+        let functions = library(program, edition).functions();
         out.array(functions.len());
         for function in functions {
             out.map(3);
@@ -305,6 +302,7 @@ fn restore(
     }
     let sources = rdb::restore_functions(payload, ctx.txn.level());
     let sources = sources.map_err(|error| CommandError::reply(error.to_string()))?;
+    let edition = edition(ctx.txn.level());
     let mut restored: Vec<Loaded<'_>> = Vec::new();
     for source in &sources {
         let new = name(source)?;
@@ -319,12 +317,12 @@ fn restore(
                 b" already exists",
             ]));
         }
-        let stay = all(programs).filter(|(known, _)| {
+        let stay = all(programs, edition).filter(|(known, _)| {
             let is_replaced = |source: &Vec<u8>| name(source).is_ok_and(|new| new == *known);
             !flushes && !sources.iter().any(is_replaced)
         });
         let others = restored.iter().map(|loaded| (loaded.name, &loaded.library));
-        let loaded = Loaded::new(source, stay.chain(others))?;
+        let loaded = Loaded::new(source, edition, stay.chain(others))?;
         restored.push(loaded);
     }
     if flushes {

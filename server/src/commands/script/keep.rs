@@ -4,7 +4,7 @@ use resp::Writer;
 use storage::level::SCRIPTS;
 
 use super::compiled::{Compiled, digest};
-use super::parse_digest;
+use super::{edition, parse_digest};
 use crate::commands::args::Args;
 use crate::commands::context::{ReadContext, WriteContext};
 use crate::commands::error::{CommandError, CommandResult};
@@ -34,10 +34,12 @@ fn load(
     let source = args.bytes()?;
     let digest = digest(source);
     let known = ctx.txn.dataset().programs().script(&digest).is_some();
-    let compiled = (!known).then(|| Compiled::new(source)).transpose()?;
+    let compiled = (!known)
+        .then(|| Compiled::new(source, edition(ctx.txn.level())))
+        .transpose()?;
     let program = ctx.txn.keep_script(digest, source, true);
     if let Some(compiled) = compiled {
-        program.made(|_| compiled);
+        compiled.keep_in(&program);
     }
     let text: String = digest.iter().map(|byte| format!("{byte:02x}")).collect();
     out.bulk(text.as_bytes());

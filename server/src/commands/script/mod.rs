@@ -4,17 +4,19 @@
 //! the Region keeps.
 
 mod compiled;
+mod editions;
 mod function;
 mod keep;
 
-use storage::dataset::{Digest, Programs};
+use storage::dataset::{Dataset, Digest};
+use storage::level::SCRIPTS;
 
 use super::error::{CommandError, CommandResult};
 use super::number::parse_i64;
 use super::spec::{Command, DataCommand, DataHandler, Flags, Group, Keys};
-use storage::level::SCRIPTS;
 
 pub use compiled::{Compiled, declared, digest, lua_bytes, of_program, with_lua};
+pub use editions::edition;
 pub use function::library;
 pub use keep::help_lines;
 
@@ -87,7 +89,8 @@ pub struct Kept {
 
 impl Kept {
     /// Counts them.
-    pub fn of(programs: &Programs) -> Self {
+    pub fn of(dataset: &Dataset) -> Self {
+        let (programs, edition) = (dataset.programs(), edition(dataset.level()));
         let (scripts, bytes) = programs.scripts();
         let mut kept = Self {
             scripts: scripts as u64,
@@ -96,7 +99,7 @@ impl Kept {
         };
         for (_, program) in programs.libraries() {
             kept.libraries += 1;
-            kept.functions += library(program).functions().len() as u64;
+            kept.functions += library(program, edition).functions().len() as u64;
             kept.bytes += program.source.len() as u64;
         }
         kept

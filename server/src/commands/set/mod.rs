@@ -10,6 +10,7 @@ use storage::types::{Item, SetRef};
 
 use super::args;
 use super::conduct::Time;
+use super::cost::{self, Cost};
 use super::error::{CommandError, CommandResult};
 use super::points;
 use super::spec::{DataCommand, Flags, Group, Keys};
@@ -30,10 +31,13 @@ pub static COMMANDS: &[DataCommand] = &[
         .selecting(points::all_members)
         .fast(),
     DataCommand::read("smembers", 2, SET, Keys::FIRST, member::smembers),
-    DataCommand::read("sscan", -3, SET, Keys::FIRST, member::sscan).selecting(points::walked),
+    DataCommand::read("sscan", -3, SET, Keys::FIRST, member::sscan)
+        .cost(Cost::Of(cost::element_scan))
+        .selecting(points::walked),
     DataCommand::read("srandmember", -2, SET, Keys::FIRST, draw::srandmember)
         .selecting(points::shown_at_random),
-    DataCommand::read("sinter", -2, SET, Keys::ALL, algebra::sinter),
+    DataCommand::read("sinter", -2, SET, Keys::ALL, algebra::sinter)
+        .cost(Cost::Combines(Work::Smallest)),
     DataCommand::read(
         "sintercard",
         -3,
@@ -41,9 +45,12 @@ pub static COMMANDS: &[DataCommand] = &[
         Keys::counted_at(1),
         algebra::sintercard,
     )
+    .cost(Cost::Combines(Work::Smallest))
     .flags(Flags::MOVABLEKEYS),
-    DataCommand::read("sunion", -2, SET, Keys::ALL, algebra::sunion),
-    DataCommand::read("sdiff", -2, SET, Keys::ALL, algebra::sdiff),
+    DataCommand::read("sunion", -2, SET, Keys::ALL, algebra::sunion)
+        .cost(Cost::Combines(Work::All)),
+    DataCommand::read("sdiff", -2, SET, Keys::ALL, algebra::sdiff)
+        .cost(Cost::Combines(Work::First)),
     DataCommand::write("sadd", -3, SET, Keys::FIRST, member::sadd)
         .selecting(points::all_members)
         .probe(unchanged::ALL_MEMBERS)
@@ -64,14 +71,17 @@ pub static COMMANDS: &[DataCommand] = &[
         .probe(unchanged::NOTHING_TO_TAKE)
         .fast(),
     DataCommand::write("sinterstore", -3, SET, Keys::ALL, algebra::sinterstore)
+        .cost(Cost::Combines(Work::Smallest))
         .work(Work::Smallest)
         .overwrites(0)
         .deny_oom(),
     DataCommand::write("sunionstore", -3, SET, Keys::ALL, algebra::sunionstore)
+        .cost(Cost::Combines(Work::All))
         .work(Work::All)
         .overwrites(0)
         .deny_oom(),
     DataCommand::write("sdiffstore", -3, SET, Keys::ALL, algebra::sdiffstore)
+        .cost(Cost::Combines(Work::First))
         .work(Work::First)
         .overwrites(0)
         .deny_oom(),

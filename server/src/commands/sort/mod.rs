@@ -13,6 +13,7 @@ use storage::types::{End, Kind};
 
 use super::args::Args;
 use super::context::{ReadContext, WriteContext};
+use super::cost::Cost;
 use super::error::{CommandError, CommandResult};
 use super::spec::{DataCommand, Flags, Group, Keys, Words};
 use super::work::{self, Work};
@@ -57,6 +58,7 @@ pub fn key_patterns(args: &[&[u8]]) -> Vec<KeyPattern> {
 /// The family.
 pub static COMMANDS: &[DataCommand] = &[
     DataCommand::write("sort", -2, KEY, Keys::FIRST.and_behind(&STORE), sort)
+        .cost(Cost::Sorts(count_stored))
         .work(Work::Some(count_stored))
         .follows_elements()
         .overwrites(1)
@@ -64,6 +66,7 @@ pub static COMMANDS: &[DataCommand] = &[
         .flags(Flags::MOVABLEKEYS)
         .deny_oom(),
     DataCommand::read("sort_ro", -2, KEY, Keys::FIRST, sort_ro)
+        .cost(Cost::Sorts(count_stored))
         .follows_elements()
         .flags(Flags::MOVABLEKEYS),
 ];

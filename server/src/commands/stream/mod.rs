@@ -17,6 +17,7 @@ use storage::types::stream::{Entry, Group as ConsumerGroup, StreamId, StreamRef}
 
 use super::conduct::Time;
 use super::context::WriteContext;
+use super::cost::{self, Cost};
 use super::error::{CommandError, CommandResult};
 use super::points::key_itself;
 use super::spec::{DataCommand, Flags, Group, Keys};
@@ -30,14 +31,19 @@ pub static COMMANDS: &[DataCommand] = &[
     DataCommand::read("xlen", 2, STREAM, Keys::FIRST, range::xlen)
         .selecting(key_itself)
         .fast(),
-    DataCommand::read("xrange", -4, STREAM, Keys::FIRST, range::xrange).selecting(points::entries),
+    DataCommand::read("xrange", -4, STREAM, Keys::FIRST, range::xrange)
+        .cost(cost::STREAM_SEARCH)
+        .selecting(points::entries),
     DataCommand::read("xrevrange", -4, STREAM, Keys::FIRST, range::xrevrange)
+        .cost(cost::STREAM_SEARCH)
         .selecting(points::entries_backwards),
     DataCommand::read("xread", -4, STREAM, Keys::streams_from(1), read::xread)
+        .cost(cost::STREAM_SEARCH)
         .selecting(points::read_after)
         .waits(read::FOR_ENTRIES)
         .flags(Flags::MOVABLEKEYS),
-    DataCommand::read("xpending", -3, STREAM, Keys::FIRST, claim::xpending),
+    DataCommand::read("xpending", -3, STREAM, Keys::FIRST, claim::xpending)
+        .cost(Cost::Of(cost::xpending)),
     DataCommand::container("xinfo", STREAM, XINFO),
     DataCommand::write("xadd", -5, STREAM, Keys::FIRST, add::xadd)
         .brings(super::waiting::one)
@@ -46,9 +52,11 @@ pub static COMMANDS: &[DataCommand] = &[
         .deny_oom()
         .fast(),
     DataCommand::write("xtrim", -4, STREAM, Keys::FIRST, add::xtrim)
+        .cost(cost::STREAM_SEARCH)
         .selecting(points::trimmed)
         .probe(add::NOTHING_TO_TRIM),
     DataCommand::write("xdel", -3, STREAM, Keys::FIRST, add::xdel)
+        .cost(cost::STREAM_SEARCHES)
         .selecting(points::deleted)
         .fast(),
     DataCommand::write("xsetid", -3, STREAM, Keys::FIRST, add::xsetid)
@@ -62,6 +70,7 @@ pub static COMMANDS: &[DataCommand] = &[
         Keys::streams_from(1),
         read::xreadgroup,
     )
+    .cost(cost::STREAM_SEARCH)
     .waits(read::FOR_NEWS)
     .work(Work::Some(read::count_delivered))
     .in_steps(read::each_stream)
@@ -69,8 +78,11 @@ pub static COMMANDS: &[DataCommand] = &[
     .time(Time::LongIf(read::may_deliver_many))
     .flags(Flags::MOVABLEKEYS),
     DataCommand::write("xack", -4, STREAM, Keys::FIRST, claim::xack).fast(),
-    DataCommand::write("xclaim", -6, STREAM, Keys::FIRST, claim::xclaim).fast(),
+    DataCommand::write("xclaim", -6, STREAM, Keys::FIRST, claim::xclaim)
+        .cost(cost::STREAM_SEARCHES)
+        .fast(),
     DataCommand::write("xautoclaim", -6, STREAM, Keys::FIRST, claim::xautoclaim)
+        .cost(Cost::Of(cost::xautoclaim))
         .work(Work::Some(claim::count_claimed))
         .delivers()
         .time(Time::LongIf(claim::has_count))
@@ -79,8 +91,10 @@ pub static COMMANDS: &[DataCommand] = &[
 ];
 
 static XINFO: &[DataCommand] = &[
-    DataCommand::read("xinfo|stream", -3, STREAM, Keys::SECOND, info::stream),
-    DataCommand::read("xinfo|groups", 3, STREAM, Keys::SECOND, info::groups),
+    DataCommand::read("xinfo|stream", -3, STREAM, Keys::SECOND, info::stream)
+        .cost(cost::STREAM_SEARCH),
+    DataCommand::read("xinfo|groups", 3, STREAM, Keys::SECOND, info::groups)
+        .cost(cost::STREAM_SEARCH),
     DataCommand::read("xinfo|consumers", 4, STREAM, Keys::SECOND, info::consumers),
     DataCommand::free("xinfo|help", 2, STREAM, info::help).flags(HELP),
 ];

@@ -15,6 +15,7 @@ use storage::dataset::Object;
 use storage::types::StringRef;
 
 use super::conduct::Time;
+use super::cost::{self, Cost};
 use super::error::{CommandError, CommandResult};
 use super::points::key_itself;
 use super::spec::{DataCommand, Group, Keys};
@@ -34,7 +35,7 @@ pub static COMMANDS: &[DataCommand] = &[
     DataCommand::read("mget", -2, STRING, Keys::ALL, get::mget).fast(),
     DataCommand::read("getrange", 4, STRING, Keys::FIRST, range::getrange).selecting(points::range),
     DataCommand::read("substr", 4, STRING, Keys::FIRST, range::getrange).selecting(points::range),
-    DataCommand::read("lcs", -3, STRING, Keys::TWO, lcs::lcs),
+    DataCommand::read("lcs", -3, STRING, Keys::TWO, lcs::lcs).cost(Cost::Of(cost::lcs)),
     DataCommand::write("set", -3, STRING, Keys::FIRST, set::set)
         .whole_value(2)
         .selecting(points::replaced)
@@ -74,6 +75,7 @@ pub static COMMANDS: &[DataCommand] = &[
         .deny_oom()
         .fast(),
     DataCommand::write("setrange", 4, STRING, Keys::FIRST, range::setrange)
+        .cost(Cost::Grows)
         .selecting(points::overwritten)
         .deny_oom(),
     DataCommand::write("incr", 2, STRING, Keys::FIRST, count::incr)

@@ -21,6 +21,7 @@ use storage::types::{Item, SortedSetRef};
 use super::args;
 use super::conduct::Time;
 use super::context::WriteContext;
+use super::cost::{self, Cost};
 use super::error::{CommandError, CommandResult};
 use super::points::{
     all_members, key_itself, member_behind_number, one_member, shown_at_random, walked,
@@ -57,7 +58,9 @@ pub static COMMANDS: &[DataCommand] = &[
     DataCommand::read("zlexcount", 4, ZSET, Keys::FIRST, member::zlexcount)
         .selecting(points::counted_members)
         .fast(),
-    DataCommand::read("zscan", -3, ZSET, Keys::FIRST, member::zscan).selecting(walked),
+    DataCommand::read("zscan", -3, ZSET, Keys::FIRST, member::zscan)
+        .cost(Cost::Of(cost::element_scan))
+        .selecting(walked),
     DataCommand::read("zrandmember", -2, ZSET, Keys::FIRST, draw::zrandmember)
         .selecting(shown_at_random),
     DataCommand::read("zrange", -4, ZSET, Keys::FIRST, range::zrange).selecting(points::range),
@@ -83,11 +86,18 @@ pub static COMMANDS: &[DataCommand] = &[
         range::zrevrangebylex,
     )
     .selecting(points::by_member_backwards),
-    DataCommand::read("zunion", -3, ZSET, COUNTED, algebra::zunion).flags(Flags::MOVABLEKEYS),
-    DataCommand::read("zinter", -3, ZSET, COUNTED, algebra::zinter).flags(Flags::MOVABLEKEYS),
-    DataCommand::read("zintercard", -3, ZSET, COUNTED, algebra::zintercard)
+    DataCommand::read("zunion", -3, ZSET, COUNTED, algebra::zunion)
+        .cost(Cost::Combines(Work::All))
         .flags(Flags::MOVABLEKEYS),
-    DataCommand::read("zdiff", -3, ZSET, COUNTED, algebra::zdiff).flags(Flags::MOVABLEKEYS),
+    DataCommand::read("zinter", -3, ZSET, COUNTED, algebra::zinter)
+        .cost(Cost::Combines(Work::Smallest))
+        .flags(Flags::MOVABLEKEYS),
+    DataCommand::read("zintercard", -3, ZSET, COUNTED, algebra::zintercard)
+        .cost(Cost::Combines(Work::Smallest))
+        .flags(Flags::MOVABLEKEYS),
+    DataCommand::read("zdiff", -3, ZSET, COUNTED, algebra::zdiff)
+        .cost(Cost::Combines(Work::First))
+        .flags(Flags::MOVABLEKEYS),
     DataCommand::write("zadd", -4, ZSET, Keys::FIRST, add::zadd)
         .brings(add::count_members)
         .selecting(points::added)
@@ -172,16 +182,19 @@ pub static COMMANDS: &[DataCommand] = &[
         .overwrites(0)
         .deny_oom(),
     DataCommand::write("zunionstore", -4, ZSET, STORED, algebra::zunionstore)
+        .cost(Cost::Combines(Work::All))
         .work(Work::All)
         .overwrites(0)
         .deny_oom()
         .flags(Flags::MOVABLEKEYS),
     DataCommand::write("zinterstore", -4, ZSET, STORED, algebra::zinterstore)
+        .cost(Cost::Combines(Work::Smallest))
         .work(Work::Smallest)
         .overwrites(0)
         .deny_oom()
         .flags(Flags::MOVABLEKEYS),
     DataCommand::write("zdiffstore", -4, ZSET, STORED, algebra::zdiffstore)
+        .cost(Cost::Combines(Work::First))
         .work(Work::First)
         .overwrites(0)
         .deny_oom()

@@ -1,0 +1,59 @@
+//! Editions: all that a script could notice of a new version of this crate.
+
+use crate::api::Stack;
+use std::ffi::c_void;
+
+/// How scripts run. Within an edition the globals, the order of `pairs` and the count of steps never change, so that an old log is
+/// executed as it was.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum Edition {
+    /// Tells the version 7.2.4, and hashes 32 bytes of a string at most.
+    First,
+    /// Tells the version 7.4.0, has Valkey's global `server`, and hashes all of a string. Instructions, allocations, formats and the
+    /// values of replies take steps too.
+    Second,
+}
+
+impl Edition {
+    /// `redis.REDIS_VERSION` and `redis.REDIS_VERSION_NUM`.
+    pub const fn redis_version(self) -> (&'static str, i32) {
+        match self {
+            Self::First => ("7.2.4", 0x0007_0204),
+            Self::Second => ("7.4.0", 0x0007_0400),
+        }
+    }
+
+    /// The steps that count as one second. In the second edition they take from a fifth of a second to three, on a small server.
+    pub const fn steps_per_second(self) -> u64 {
+        match self {
+            Self::First => 200_000_000,
+            Self::Second => 100_000_000,
+        }
+    }
+}
+
+/// Lua calls [`count_instructions`] after this many instructions. Otherwise the long body of a loop would be one step.
+pub(crate) const COUNTED_INSTRUCTIONS: i32 = 256;
+
+/// Instructions of one step.
+const INSTRUCTIONS_PER_STEP: usize = 4;
+
+/// Lua's hook.
+pub(crate) extern "C-unwind" fn count_instructions(lua: Stack, _: *mut c_void) {
+    lua.take_steps(COUNTED_INSTRUCTIONS as usize / INSTRUCTIONS_PER_STEP);
+}
+
+impl Stack {
+    /// The edition of the running state.
+    pub(crate) fn edition(self) -> Edition {
+        self.call().edition
+    }
+
+    /// Takes steps for work that the first edition does not count.
+    #[inline]
+    pub(crate) fn take_steps_since_second(self, steps: usize) {
+        if self.edition() != Edition::First {
+            self.take_steps(steps);
+        }
+    }
+}

@@ -1,0 +1,169 @@
+//! Tries the scripts of a transaction before it enters the log, so that one that reads for ever can be killed.
+//!
+//! The leader runs each script for a moment, as a read. If all end or begin to write, the transaction is proposed. Otherwise it is tried
+//! again on a thread of its own, like a single long script ([`super::script`]):
+//!
+//! | the transaction | its long script |
+//! |---|---|
+//! | writes nothing | runs until it ends or is killed. That run answers EXEC |
+//! | writes behind the script | the same, but the entry runs it again unless it was killed |
+//! | writes before the script | may be waiting for that write, so it is tried only up to `script-max-work-ms` |
+//!
+//! The entry names the scripts that were killed. Every replica answers them with an error and executes the other commands, as Redis
+//! does. Nothing is proposed before the trial is over: if the leader goes meanwhile, nothing of the transaction has happened.
+
+use std::sync::Arc;
+
+use bytes::{Bytes, BytesMut};
+use resp::Writer;
+use storage::dataset::Dataset;
+use storage::ids::LogIndex;
+use storage::level::SCRIPT_WORK;
+use storage::proto::command::{Request, Transaction};
+
+use super::reader::{self, OnDisk, Reader};
+use super::shared::Shared;
+use super::{routing, script};
+use crate::machine::{self, Call, LongRead, Patience, Ran, transaction};
+use crate::raftstore;
+
+/// Whether a request is a transaction with scripts, and all members could leave out a killed one.
+#[inline]
+pub(super) fn applies_to(shared: &Shared, request: &Request) -> bool {
+    request.transaction.is_some()
+        && script::runs_some(request)
+        && shared.machine.level() >= SCRIPT_WORK
+}
+
+/// Tries such a request. Returns its replies if that has answered it; otherwise it is ready for the log.
+pub(super) async fn try_first(
+    shared: &Shared,
+    request: &mut Request,
+) -> Result<Option<Bytes>, raftstore::Error> {
+    if !has_long_script(shared, request).unwrap_or_else(|error| shared.fatal(&error)) {
+        return Ok(None);
+    }
+    routing::barrier(shared).await?;
+    let (own, tried): (Arc<Shared>, _) = (shared.to_arc(), request.clone());
+    let ran = tokio::task::spawn_blocking(move || {
+        run_apart(&own, &tried).unwrap_or_else(|error| own.fatal(&error))
+    });
+    // An error means that the runtime is about to stop.
+    match ran.await.map_err(|_| raftstore::Error::Stopped)? {
+        Tried::Answered(replies) => Ok(Some(replies)),
+        Tried::MustWrite { killed } => {
+            request.transaction.get_or_insert_default().killed = killed;
+            Ok(None)
+        }
+    }
+}
+
+fn has_long_script(shared: &Shared, request: &Request) -> storage::Result<bool> {
+    let Some(asked) = &request.transaction else {
+        return Ok(false);
+    };
+    let mut reader = Reader::new(shared, machine::database(0)?, true, OnDisk::REFUSED);
+    reader.traces.caller = Reader::of(shared, request, OnDisk::REFUSED).traces.caller;
+    let mut reply = BytesMut::new();
+    for command in transaction::commands(request, asked) {
+        let (db, args) = command?;
+        let Some(call) = Call::find(&args).filter(Call::runs_script) else {
+            continue;
+        };
+        reader.db = machine::database(db)?;
+        reply.clear();
+        let mut out = Writer::new(&mut reply, machine::protocol(request.protocol));
+        let dataset = shared.machine.dataset().read();
+        if reader.run(shared, &dataset, call, &mut out)? == Ran::TakesLong {
+            return Ok(true);
+        }
+    }
+    Ok(false)
+}
+
+enum Tried {
+    Answered(Bytes),
+    MustWrite { killed: Vec<u32> },
+}
+
+/// A transaction that runs as a read.
+struct Trial<'t> {
+    shared: &'t Shared,
+    dataset: &'t Dataset,
+    run: &'t LongRead<'t>,
+    patience: Patience<'t>,
+    reader: Reader<'t>,
+    replies: BytesMut,
+    protocol: resp::Protocol,
+    /// A command so far has something to write: the replies are void, and later commands see data without that write.
+    must_write: bool,
+    /// Of the next command.
+    position: u32,
+    killed: Vec<u32>,
+}
+
+impl Trial<'_> {
+    fn command(&mut self, db: u32, args: &[&[u8]]) -> storage::Result<()> {
+        let call = Call::find(args)
+            .ok_or_else(|| storage::Error::corrupt("transaction", "an unknown command"))?;
+        let (shared, dataset) = (self.shared, self.dataset);
+        self.reader.db = machine::database(db)?;
+        let mut out = Writer::new(&mut self.replies, self.protocol);
+        if call.runs_script() {
+            self.run.goes_on_with(script::function_name(call), args);
+            let patience = Patience {
+                is_bounded: self.must_write,
+                ..self.patience
+            };
+            let reader = &mut self.reader;
+            let ran = reader.run_for_long(shared, dataset, call, patience, &mut out)?;
+            self.must_write |= ran != Ran::Answered;
+            if std::mem::take(&mut reader.traces.was_killed) {
+                self.killed.push(self.position);
+            }
+        } else if !self.must_write {
+            self.must_write =
+                call.writes() || self.reader.run(shared, dataset, call, &mut out)? != Ran::Answered;
+        }
+        self.position += 1;
+        Ok(())
+    }
+}
+
+fn run_apart(shared: &Shared, request: &Request) -> storage::Result<Tried> {
+    let asked: &Transaction = request.transaction.as_ref().expect("checked by the caller");
+    let patience = script::patience(shared);
+    let run = patience.long_run.read(None, &[b"EXEC"]);
+    let dataset = shared.machine.dataset().read();
+    let mut trial = Trial {
+        shared,
+        dataset: &dataset,
+        run: &run,
+        patience,
+        reader: Reader::of(shared, request, script::LOADING),
+        replies: BytesMut::new(),
+        protocol: machine::protocol(request.protocol),
+        must_write: false,
+        position: 0,
+        killed: Vec::new(),
+    };
+    let since = LogIndex(asked.unchanged_up_to);
+    if dataset.may_have_changed(&asked.watched, since, trial.reader.now_ms) {
+        Writer::new(&mut trial.replies, trial.protocol).null_array();
+        return Ok(Tried::Answered(trial.replies.freeze()));
+    }
+    let head = |trial: &mut Trial<'_>, commands| {
+        Writer::new(&mut trial.replies, trial.protocol).array(commands);
+    };
+    transaction::run(request, asked, &mut trial, head, Trial::command)?;
+    // Only the Store of the client remembers what it keeps copies of, and learns that from the entry.
+    if trial.must_write || request.keeps_copies {
+        return Ok(Tried::MustWrite {
+            killed: trial.killed,
+        });
+    }
+    let (traces, replies) = (trial.reader.traces, trial.replies);
+    drop(dataset);
+    reader::leave(shared, traces);
+    Ok(Tried::Answered(replies.freeze()))
+}

@@ -1,0 +1,63 @@
+//! Counts the work of a script's commands, in an entry: see [`crate::commands::cost`].
+
+use std::collections::BTreeSet;
+
+use resp::Writer;
+use storage::dataset::Txn;
+use storage::level::SCRIPT_WORK;
+
+use super::call::{Call, Circumstances};
+
+/// Keys of which [`Meter`] remembers that they were read from the disk. Beyond, it begins anew.
+const MOST_REMEMBERED: usize = 1024;
+
+/// Executes the commands of one script.
+#[derive(Default)]
+pub(super) struct Meter {
+    /// Keys that were only on disk when a read needed all of them. No cost depends on this.
+    read_from_disk: BTreeSet<Vec<u8>>,
+}
+
+impl Meter {
+    /// Executes a command, and returns its steps.
+    pub(super) fn apply(
+        &mut self,
+        call: Call<'_>,
+        txn: &mut Txn<'_>,
+        around: &Circumstances<'_>,
+        out: &mut Writer<'_>,
+    ) -> storage::Result<u64> {
+        if txn.level() < SCRIPT_WORK {
+            return call.apply(txn, around, out).map(|()| 0);
+        }
+        if !txn.is_complete() {
+            self.preload(call, txn)?;
+        }
+        let Call { command, args, .. } = call;
+        let estimate = command.estimate(txn.view_of(txn.db()), args)?;
+        let start = out.mark();
+        call.apply(txn, around, out)?;
+        command.steps_taken(estimate, &txn.view_of(txn.db()), args, out.since(start))
+    }
+
+    /// Costs are those of data in memory, so a loop must not read the same collection from the disk again and again. A read loads it at
+    /// its second turn: a script that reads many collections once keeps none of them.
+    fn preload(&mut self, call: Call<'_>, txn: &mut Txn<'_>) -> storage::Result<()> {
+        let Call { command, args, .. } = call;
+        if !command.may_need_all() || command.points(args, txn.limits()).is_some() {
+            return Ok(());
+        }
+        for key in command.sources(args).filter_map(|at| args.get(at)) {
+            if !txn.view().is_cold(key) {
+                continue;
+            }
+            if self.read_from_disk.len() == MOST_REMEMBERED {
+                self.read_from_disk.clear();
+            }
+            if call.writes() || !self.read_from_disk.insert(key.to_vec()) {
+                txn.preload(key)?;
+            }
+        }
+        Ok(())
+    }
+}

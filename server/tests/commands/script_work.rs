@@ -1,0 +1,293 @@
+//! What scripts pay for their commands: the same on every replica, and more for more work. Older entries are executed as they were.
+
+use std::sync::Arc;
+
+use bytes::BytesMut;
+use parking_lot::RwLock;
+use prost::Message;
+use resp::{Frame, FrameDecoder};
+use server::machine::{Machine, batch};
+use storage::dataset::{Dataset, DatasetOptions};
+use storage::engine::memory::MemoryEngine;
+use storage::ids::{FIRST_REGION, LogIndex, Term};
+use storage::level::{EARLY_DELIVERIES, Level, SCRIPT_WORK};
+use storage::proto::command::{RaftCmdRequest, Request, RequestHeader};
+use storage::types::Limits;
+
+struct Replica {
+    machine: Machine,
+    engine: Arc<MemoryEngine>,
+    level: Level,
+    limits: Limits,
+}
+
+impl Replica {
+    fn at(level: Level) -> Self {
+        let engine = MemoryEngine::new();
+        let dataset = Dataset::open(FIRST_REGION, engine.clone(), DatasetOptions::default());
+        let replica = Self {
+            machine: Machine::new(Arc::new(RwLock::new(dataset.expect("a data set")))),
+            engine,
+            level,
+            limits: Limits::default(),
+        };
+        // Strings are kept in pieces only from the entry after the one that raises the level.
+        replica.apply(&["DBSIZE"]);
+        replica
+    }
+
+    /// Executes an entry with one command.
+    fn apply(&self, words: &[&str]) -> String {
+        let args: Vec<&[u8]> = words.iter().map(|word| word.as_bytes()).collect();
+        let mut commands = BytesMut::new();
+        batch::push(&mut commands, &args);
+        let entry = RaftCmdRequest {
+            header: Some(RequestHeader {
+                limits: Some(self.limits.into()),
+                ..RequestHeader::default()
+            }),
+            raise_level: self.level.0,
+            requests: vec![Request {
+                commands: commands.freeze(),
+                ..Request::default()
+            }],
+            ..RaftCmdRequest::default()
+        };
+        let mut dataset = self.machine.change();
+        let index = LogIndex(dataset.apply_state().applied_index).next();
+        let data = entry.encode_to_vec().into();
+        let applied = self
+            .machine
+            .apply(&mut dataset, index, Term(1), &data, true);
+        let mut decoder = FrameDecoder::new();
+        decoder.push(&applied.expect("it is executed")[0].replies);
+        match decoder.next_frame().expect("RESP").expect("a reply") {
+            Frame::Integer(number) => number.to_string(),
+            Frame::Null => "nil".to_owned(),
+            other => other.as_str().expect("a text").to_owned(),
+        }
+    }
+
+    fn eval(&self, script: &str) -> String {
+        self.apply(&["EVAL", script, "0"])
+    }
+
+    /// The steps that a script takes for a command.
+    fn steps(&self, command: &str) -> u64 {
+        const TIMED: &str = "local before = os.clock() redis.call(unpack(ARGV)) return (os.clock() - before) * 1e8 + 0.5";
+        let words: Vec<&str> = ["EVAL", TIMED, "0"]
+            .into_iter()
+            .chain(command.split(' '))
+            .collect();
+        let reply = self.apply(&words);
+        reply
+            .parse()
+            .unwrap_or_else(|_| panic!("{command}: {reply}"))
+    }
+
+    fn drop_all_from_memory(&self) {
+        let checkpoint = self.machine.change().freeze();
+        let done = checkpoint.map(|it| it.run(&*self.engine).expect("it is written"));
+        let mut dataset = self.machine.change();
+        if let Some(done) = done {
+            dataset.checkpoint_done(done);
+        }
+        dataset.drop_all_clean();
+    }
+}
+
+const FILL: &str = "
+    local c = redis.call
+    for i = 1, 3000 do
+        local name = ('m'):rep(i % 50) .. i
+        c('rpush', 'list', i .. '.00000000')
+        c('sadd', 'set', name) c('sadd', 'other', name .. (i % 2 == 0 and '' or 'x'))
+        c('hset', 'hash', name, i) c('zadd', 'sorted', i, name) c('xadd', 'stream', i .. '-1', 'a', i)
+        c('geoadd', 'places', 13 + i / 3000, 52 + i % 100 / 100, 'p' .. i)
+        c('set', 'key' .. i, i)
+    end
+    for i = 1, 100 do c('hset', 'flat', i, i) end
+    c('xgroup', 'create', 'stream', 'g', 0) c('xreadgroup', 'group', 'g', 'c', 'streams', 'stream', '>')
+    c('setrange', 'bits', 2e6, 'x') c('set', 'text', ('ab'):rep(200)) c('pfadd', 'counted', 1)";
+
+/// Commands that do much and answer little.
+const SLOW: &[&str] = &[
+    "lrem list 0 absent",
+    "lrem list -1 7.00000000",
+    "lpos list 2999.00000000",
+    "lpos list 5.00000000 rank 2",
+    "linsert list before absent x",
+    "sintercard 2 set other",
+    "sunionstore result set other",
+    "sdiffstore result set other",
+    "zintercard 2 sorted set",
+    "zunionstore result 2 sorted sorted",
+    "zrangestore result sorted 0 -1",
+    "sort list limit 0 1",
+    "sort_ro set by key* limit 0 1",
+    "sort list store result",
+    "geosearch places fromlonlat 13.5 52.5 byradius 90 km count 1 withcoord",
+    "geosearch places frommember p1500 bybox 20 20 km count 1",
+    "geosearch places frommember p1500 byradius 30 km count 100 any",
+    "georadius places 13.5 52.5 30 km store result",
+    "georadiusbymember_ro places p9 30 km count 1",
+    "keys none*",
+    "scan 0 count 3000 match none",
+    "hscan hash 0 count 3000 match none",
+    "sscan set 0 count 3000 match none",
+    "zscan sorted 0 count 3000 match none",
+    "copy hash result replace",
+    "copy stream result replace",
+    "copy bits result replace",
+    "dump set",
+    "bitcount bits",
+    "bitpos bits 1 1000",
+    "bitop xor result bits bits",
+    "setbit bits 24000000 1",
+    "setrange new 1000000 x",
+    "lcs text text len",
+    "pfcount counted counted",
+    "pfmerge counted",
+    "xpending stream g idle 100000 - + 1",
+    "xautoclaim stream g c 100000 0",
+    "flushdb",
+];
+
+/// Commands that take a moment, however large the value is.
+const QUICK: &[&str] = &[
+    "lrem list 1 1.00000000",
+    "lpos list 3000.00000000 rank -1",
+    "lpos list absent maxlen 10",
+    "rpush list x",
+    "hget hash m1",
+    "hset flat 1 2",
+    "sismember set m1",
+    "zadd sorted 5 m1",
+    "geosearch places fromlonlat 1 1 byradius 1 km",
+    "hscan hash 0 count 2",
+    "bitcount bits 0 100",
+    "setbit bits 7 1",
+    "rename hash renamed",
+    "rename renamed hash",
+];
+
+/// More than any of [`QUICK`] takes, and fewer than any of [`SLOW`].
+const STEPS_BETWEEN: u64 = 2000;
+
+#[test]
+fn commands_cost_their_work_whatever_is_in_memory() {
+    let [warm, cold] = [SCRIPT_WORK; 2].map(Replica::at);
+    assert_eq!([warm.eval(FILL), cold.eval(FILL)], ["nil"; 2]);
+    for command in QUICK.iter().chain(SLOW) {
+        cold.drop_all_from_memory();
+        let (reads, steps) = (cold.engine.reads(), warm.steps(command));
+        assert_eq!(cold.steps(command), steps, "{command}");
+        assert!(
+            cold.engine.reads() > reads || *command == "flushdb",
+            "{command}"
+        );
+        assert_eq!(
+            steps > STEPS_BETWEEN,
+            SLOW.contains(command),
+            "{command}: {steps}"
+        );
+    }
+}
+
+#[test]
+fn wrong_arguments_cost_a_script_only_its_error() {
+    let replica = Replica::at(SCRIPT_WORK);
+    replica.eval(FILL);
+    let odd = ["-9223372036854775808", "9223372036854775807", "0", "text"];
+    for command in SLOW.iter().filter(|it| **it != "flushdb") {
+        let words: Vec<&str> = command.split(' ').collect();
+        for at in 1..words.len() {
+            let changed = odd.map(|word| [&words[..at], &[word], &words[at + 1..]].concat());
+            for words in changed.iter().map(Vec::as_slice).chain([&words[..at]]) {
+                let script = ["EVAL", "redis.pcall(unpack(ARGV)) return 1", "0"];
+                assert_eq!(replica.apply(&[&script, words].concat()), "1", "{words:?}");
+            }
+        }
+    }
+}
+
+#[test]
+fn an_endless_script_ends_at_the_same_command_on_every_replica() {
+    const ENDLESS: &str =
+        "while true do redis.call('incr', 'turns') redis.call('sintercard', 2, 'set', 'other') end";
+    let turns = |work_ms, is_cold| {
+        let mut replica = Replica::at(SCRIPT_WORK);
+        replica.eval(FILL);
+        replica.limits.script_max_work_ms = work_ms;
+        if is_cold {
+            replica.drop_all_from_memory();
+        }
+        let reads = replica.engine.reads();
+        let reply = replica.eval(ENDLESS);
+        assert!(
+            reply.contains(&format!("script-max-work-ms allows ({work_ms})")),
+            "{reply}"
+        );
+        let turns: u64 = replica.apply(&["GET", "turns"]).parse().expect("it stays");
+        (turns, replica.engine.reads() - reads)
+    };
+    let ((warm, _), (cold, reads)) = (turns(10, false), turns(10, true));
+    assert_eq!(warm, cold);
+    let (more, more_reads) = turns(30, true);
+    assert!((10..50).contains(&warm) && more > 2 * warm, "{warm} {more}");
+    assert_eq!(more_reads, reads, "later turns read nothing from the disk");
+}
+
+/// The replies are those of the release whose newest level is 6.
+#[test]
+fn entries_of_older_levels_are_executed_as_they_were() {
+    let mut replica = Replica::at(EARLY_DELIVERIES);
+    replica.limits.script_max_work_ms = 0;
+    for (script, expected) in [
+        ("return redis.REDIS_VERSION", "7.2.4"),
+        ("return rawget(_G, 'server')", "nil"),
+        ("return redis.call('bitcount', 'none', 'a', 'b')", "0"),
+        (
+            "redis.call('rpush', 'l', 1, 2, 3) redis.call('lrem', 'l', 0, 4) redis.call('keys', '*') return os.clock() * 2e8 + 0.5",
+            "339",
+        ),
+        (
+            "while true do end",
+            "ERR the script was ended after 100000000 steps. What it had written until then stays",
+        ),
+    ] {
+        assert_eq!(replica.eval(script), expected, "{script}");
+    }
+}
+
+#[test]
+fn what_was_loaded_changes_its_edition_with_the_level() {
+    const VERSION: &str = "return redis.REDIS_VERSION";
+    let library = |name: &str, check: &str| {
+        format!(
+            "#!lua name={name}\n{check} redis.register_function('{name}', function() {VERSION} end)"
+        )
+    };
+    let mut replica = Replica::at(EARLY_DELIVERIES);
+    let picky = library(
+        "picky",
+        "if redis.REDIS_VERSION ~= '7.2.4' then unknown() end",
+    );
+    let of_valkey = library("valkey", "server.log(server.LOG_DEBUG, 'loaded')");
+    assert_eq!(replica.apply(&["FUNCTION", "LOAD", &picky]), "picky");
+    assert_eq!(
+        replica.apply(&["FUNCTION", "LOAD", &library("plain", "")]),
+        "plain"
+    );
+    let refused = replica.apply(&["FUNCTION", "LOAD", &of_valkey]);
+    assert!(refused.contains("global variable 'server'"), "{refused}");
+    let digest = replica.apply(&["SCRIPT", "LOAD", VERSION]);
+    let versions = |replica: &Replica| {
+        [["EVALSHA", &digest], ["FCALL", "plain"], ["FCALL", "picky"]]
+            .map(|[command, name]| replica.apply(&[command, name, "0"]))
+    };
+    assert_eq!(versions(&replica), ["7.2.4"; 3]);
+    replica.level = SCRIPT_WORK;
+    assert_eq!(versions(&replica), ["7.4.0", "7.4.0", "7.2.4"]);
+    assert_eq!(replica.apply(&["FUNCTION", "LOAD", &of_valkey]), "valkey");
+}
