@@ -1,8 +1,8 @@
 //! The versions that this server reports.
 
 /// The version of Redis whose commands, replies and errors TinyKV follows. INFO and HELLO report it, and clients and
-/// frameworks decide by it.
-pub const REDIS_VERSION: &str = "7.2.4";
+/// frameworks decide by it. Scripts are told the version of their [edition](lua::Edition::redis_version).
+pub const REDIS_VERSION: &str = "7.4.0";
 
 /// The version of TinyKV.
 pub const TINYKV_VERSION: &str = env!("CARGO_PKG_VERSION");

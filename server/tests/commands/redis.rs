@@ -222,6 +222,10 @@ fn same(args: &[&[u8]], ours: &str, theirs: &str) -> bool {
         // ZRANK and ZREVRANK have an option since Redis 7.2.
         return name.ends_with(b"RANK") && args.len() > 3;
     }
+    if name.eq_ignore_ascii_case(b"BITCOUNT") || name.eq_ignore_ascii_case(b"BITPOS") {
+        // The range of a missing key is checked since Redis 7.4.
+        return ours.starts_with("(ERR ") && matches!(theirs, "0" | "-1");
+    }
     if name.eq_ignore_ascii_case(b"OBJECT") {
         return ours == "\"listpack\"" && matches!(theirs, "\"hashtable\"" | "\"quicklist\"");
     }

@@ -102,6 +102,10 @@ pub(crate) fn same(command: &Command, ours: &Frame, theirs: &Frame) -> bool {
         "XGROUP" if command.len() == 5 && command[1].eq_ignore_ascii_case(b"CREATECONSUMER") => {
             return ours.as_integer() == Some(0) && theirs.as_integer() == Some(1);
         }
+        // The range of a missing key is checked since Redis 7.4.
+        "BITCOUNT" | "BITPOS" if ours.is_error() && matches!(theirs.as_integer(), Some(0 | -1)) => {
+            return true;
+        }
         // WITHSCORE came with Redis 7.2.
         "ZRANK" | "ZREVRANK" if command.len() == 4 => return true,
         _ => {}

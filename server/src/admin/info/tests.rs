@@ -152,7 +152,7 @@ fn the_default_sections() {
     }
     assert!(!sections.contains_key("Commandstats"));
     let field = |section: &str, name: &str| sections[section][name].clone();
-    assert!(field("Server", "redis_version").starts_with("7.2."));
+    assert!(field("Server", "redis_version").starts_with("7.4."));
     assert_eq!(field("Server", "redis_mode"), "standalone");
     assert_eq!(field("Server", "uptime_in_days"), "1");
     assert_eq!(field("Server", "lru_clock"), "5");

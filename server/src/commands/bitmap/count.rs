@@ -4,6 +4,7 @@ use std::ops::Range;
 
 use resp::Writer;
 use storage::dataset::Object;
+use storage::level::CHECKED_BIT_RANGES;
 use storage::types::StringRef;
 
 use super::super::args::Args;
@@ -53,7 +54,7 @@ pub(super) fn bitcount(
 ) -> CommandResult {
     let object = ctx.view.lookup(args.bytes()?)?;
     let string = bits(object.as_ref())?;
-    if object.is_none() {
+    if object.is_none() && !ctx.may_answer_as(CHECKED_BIT_RANGES) {
         // Whatever the range says.
         out.integer(0);
         return Ok(());
@@ -131,9 +132,10 @@ pub(super) fn bitpos(
     };
     let object = ctx.view.lookup(key)?;
     let string = bits(object.as_ref())?;
-    if object.is_none() {
-        // Nothing but zeros, whatever the range says.
-        out.integer(if wanted { -1 } else { 0 });
+    // A missing key has nothing but zeros, whatever the range says.
+    let of_missing = if wanted { -1 } else { 0 };
+    if object.is_none() && !ctx.may_answer_as(CHECKED_BIT_RANGES) {
+        out.integer(of_missing);
         return Ok(());
     }
     if args.remaining() > 3 {
@@ -149,6 +151,10 @@ pub(super) fn bitpos(
         // Redis looks at the unit first.
         span.in_bits = unit(args)?;
         span.end = parse_i64(end).ok_or(CommandError::NOT_INTEGER)?;
+    }
+    if object.is_none() {
+        out.integer(of_missing);
+        return Ok(());
     }
     let range = span.of(string.len());
     if ctx.defers(work(object.as_ref(), &range)) {
