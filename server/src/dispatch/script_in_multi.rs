@@ -149,8 +149,8 @@ fn run_apart(shared: &Shared, request: &Request) -> storage::Result<Tried> {
     };
     let since = LogIndex(asked.unchanged_up_to);
     if dataset.may_have_changed(&asked.watched, since, trial.reader.now_ms) {
-        Writer::new(&mut trial.replies, trial.protocol).null_array();
-        return Ok(Tried::Answered(trial.replies.freeze()));
+        // The entry runs no script, and may have to pin the keys for the next try.
+        return Ok(Tried::MustWrite { killed: Vec::new() });
     }
     let head = |trial: &mut Trial<'_>, commands| {
         Writer::new(&mut trial.replies, trial.protocol).array(commands);
