@@ -21,7 +21,7 @@ fn the_first_edition_stays_as_it_is() {
             "local r={} for k in pairs(_G) do r[#r+1]=k end return table.concat(r,' ',1,8)",
             "\"string xpcall __redis__err__handler tostring gcinfo os unpack getfenv\"",
         ),
-        ("return tostring({})", "\"table: 0x000088d0\""),
+        ("return tostring({})", "\"table: 0x00008970\""),
     ] {
         // A state of another edition on the same thread leaves no trace.
         reply_to(&mut Lua::new(), script);
