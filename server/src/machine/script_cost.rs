@@ -7,6 +7,7 @@ use storage::dataset::Txn;
 use storage::level::SCRIPT_WORK;
 
 use super::call::{Call, Circumstances};
+use crate::commands::cost::Cost;
 
 /// Keys of which [`Meter`] remembers that they were read from the disk. Beyond, it begins anew.
 const MOST_REMEMBERED: usize = 1024;
@@ -44,7 +45,9 @@ impl Meter {
     /// its second turn: a script that reads many collections once keeps none of them.
     fn preload(&mut self, call: Call<'_>, txn: &mut Txn<'_>) -> storage::Result<()> {
         let Call { command, args, .. } = call;
-        if !command.may_need_all() || command.points(args, txn.limits()).is_some() {
+        // A wide search for places falls back on the whole set.
+        let searches = matches!(command.conduct.cost, Cost::Places(_));
+        if !searches && (!command.may_need_all() || command.points(args, txn.limits()).is_some()) {
             return Ok(());
         }
         for key in command.sources(args).filter_map(|at| args.get(at)) {
@@ -54,7 +57,7 @@ impl Meter {
             if self.read_from_disk.len() == MOST_REMEMBERED {
                 self.read_from_disk.clear();
             }
-            if call.writes() || !self.read_from_disk.insert(key.to_vec()) {
+            if (call.writes() && !searches) || !self.read_from_disk.insert(key.to_vec()) {
                 txn.preload(key)?;
             }
         }

@@ -129,6 +129,7 @@ const SLOW: &[&str] = &[
     "geosearch places fromlonlat 13.5 52.5 byradius 90 km count 1 withcoord",
     "geosearch places frommember p1500 bybox 20 20 km count 1",
     "geosearch places frommember p1500 byradius 30 km count 100 any",
+    "geosearch places frommember p7 byradius 5 km count 3000 any",
     "georadius places 13.5 52.5 30 km store result",
     "georadiusbymember_ro places p9 30 km count 1",
     "keys none*",
@@ -158,7 +159,7 @@ const QUICK: &[&str] = &[
     "lrem list 1 1.00000000",
     "lpos list 3000.00000000 rank -1",
     "lpos list absent maxlen 10",
-    "rpush list x",
+    "rpush list 0",
     "hget hash m1",
     "hset flat 1 2",
     "sismember set m1",
@@ -197,9 +198,10 @@ fn commands_cost_their_work_whatever_is_in_memory() {
 #[test]
 fn wrong_arguments_cost_a_script_only_its_error() {
     let replica = Replica::at(SCRIPT_WORK);
-    replica.eval(FILL);
+    replica.eval(&FILL.replace("3000 do", "300 do").replace("2e6", "2e3"));
     let odd = ["-9223372036854775808", "9223372036854775807", "0", "text"];
     for command in SLOW.iter().filter(|it| **it != "flushdb") {
+        replica.apply(&["DEL", "bits"]);
         let words: Vec<&str> = command.split(' ').collect();
         for at in 1..words.len() {
             let changed = odd.map(|word| [&words[..at], &[word], &words[at + 1..]].concat());

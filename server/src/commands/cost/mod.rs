@@ -14,6 +14,7 @@
 //!
 //! Removing elements costs nothing more: a script can only remove what was there, or what it has paid for.
 
+mod candidates;
 mod size;
 mod visits;
 
@@ -130,11 +131,10 @@ impl DataCommand {
                 Ok(0)
             }
             (Cost::Places(count), Some(at)) => {
-                // Of a large set that is only on disk, the same cells are read as by the command.
                 if !view.is_complete()
                     && let Some(points) = self.points(args, &Limits::default())
                 {
-                    view.focus(points, 0);
+                    view.focus(points.into_iter().map(candidates::of), 0);
                 }
                 visits::places(&view, args[at], count, Args::behind(args, at))
             }
