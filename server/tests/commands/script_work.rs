@@ -145,7 +145,7 @@ const SLOW: &[&str] = &[
     "bitpos bits 1 1000",
     "bitop xor result bits bits",
     "setbit bits 24000000 1",
-    "setrange new 1000000 x",
+    "setrange key1 1000000 x",
     "lcs text text len",
     "pfcount counted counted",
     "pfmerge counted",
