@@ -384,7 +384,7 @@ fn may_change(shared: &Shared, session: &Session, entry: &Entry, args: &[&[u8]])
     match entry.runs {
         Runs::Data(command) => counts_as_write(command, |program| {
             let dataset = shared.machine.dataset().read();
-            declares_no_writes(dataset.programs(), program, args[1])
+            declares_no_writes(&dataset, program, args[1])
         }),
         Runs::Transaction(command) if command.handler == Verb::Exec => match &session.multi {
             Multi::Queueing(queue) => queue.iter().any(|queued| {

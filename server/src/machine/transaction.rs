@@ -6,7 +6,8 @@ use resp::Writer;
 use storage::ids::LogIndex;
 use storage::proto::command::{Published, Request, Transaction};
 
-use super::{Execution, Notice, batch, protocol};
+use super::{Call, Execution, Notice, batch, protocol, script};
+use crate::commands::spec::DataHandler;
 use crate::pubsub::Space;
 
 /// Whether a request is a transaction with messages. Those reach subscribers only through the log.
@@ -17,7 +18,7 @@ pub fn publishes(request: &Request) -> bool {
 }
 
 /// The commands of a transaction with their databases, in order.
-fn commands<'a>(
+pub fn commands<'a>(
     request: &'a Request,
     transaction: &'a Transaction,
 ) -> impl Iterator<Item = storage::Result<(u32, batch::Arguments<'a>)>> {
@@ -79,7 +80,18 @@ impl Execution<'_, '_> {
             let (due, later) = left.get().split_at(due);
             execution.publish(due);
             left.set(later);
-            execution.command(request, db, args)?;
+            let is_killed = transaction.killed.contains(&executed.get());
+            match is_killed
+                .then(|| Call::find(args))
+                .flatten()
+                .map(|call| call.command.handler)
+            {
+                Some(DataHandler::Program(program)) => {
+                    let mut out = Writer::new(&mut execution.replies, protocol(request.protocol));
+                    script::write_killed(program, &mut out);
+                }
+                _ => execution.command(request, db, args)?,
+            }
             execution.standby.note(args);
             executed.set(executed.get() + 1);
             match transaction.next.binary_search(&executed.get()) {

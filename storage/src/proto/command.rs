@@ -26,7 +26,7 @@ pub struct RequestHeader {
     #[prost(bool, tag = "11")]
     pub has_other_members: bool,
 }
-/// When flat collections become large: the leader's directives of these names. See types::Limits.
+/// When flat collections become large, and when scripts are ended: the leader's directives of these names. See types::Limits.
 #[derive(Clone, Copy, PartialEq, Eq, Hash, ::prost::Message)]
 pub struct Limits {
     #[prost(uint64, tag = "1")]
@@ -51,6 +51,8 @@ pub struct Limits {
     pub stream_node_max_entries: u64,
     #[prost(uint64, optional, tag = "11")]
     pub hll_sparse_max_bytes: ::core::option::Option<u64>,
+    #[prost(uint64, optional, tag = "12")]
+    pub script_max_work_ms: ::core::option::Option<u64>,
 }
 /// One connection's pipelined batch. Replies are encoded for `protocol`.
 #[derive(Clone, PartialEq, ::prost::Message)]
@@ -115,13 +117,13 @@ pub struct Request {
     #[prost(bool, tag = "27")]
     pub about_clients: bool,
     /// it names keys that clients of the sender have read there: never in the log
-    #[prost(bool, tag = "55")]
+    #[prost(bool, tag = "34")]
     pub about_uses: bool,
     /// then it has no commands
-    #[prost(message, optional, tag = "56")]
+    #[prost(message, optional, tag = "35")]
     pub pause_change: ::core::option::Option<PauseChange>,
     /// it is not executed if it writes during a pause. Routing sets it where it is absent
-    #[prost(bool, optional, tag = "57")]
+    #[prost(bool, optional, tag = "36")]
     pub heeds_pause: ::core::option::Option<bool>,
     /// the user whose permissions its scripts have; empty: default
     #[prost(bytes = "bytes", tag = "28")]
@@ -212,8 +214,11 @@ pub struct Transaction {
     #[prost(uint32, repeated, tag = "5")]
     pub next: ::prost::alloc::vec::Vec<u32>,
     /// in order; they have no replies
-    #[prost(message, repeated, tag = "55")]
+    #[prost(message, repeated, tag = "6")]
     pub published: ::prost::alloc::vec::Vec<Published>,
+    /// The positions of scripts that were killed while the leader tried them. They are not run, and answer that they were killed.
+    #[prost(uint32, repeated, tag = "7")]
+    pub killed: ::prost::alloc::vec::Vec<u32>,
 }
 /// A message that is published before the command at this position, or behind the last one.
 #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
@@ -357,10 +362,10 @@ pub struct RaftCmdResponse {
     #[prost(bool, tag = "7")]
     pub at_once: bool,
     /// the newest entry so far that may have had something for subscribers
-    #[prost(uint64, tag = "55")]
+    #[prost(uint64, tag = "8")]
     pub notices_index: u64,
     /// answers a PauseChange, a Fetch of users, and a request that a pause has kept from being executed
-    #[prost(message, optional, tag = "56")]
+    #[prost(message, optional, tag = "9")]
     pub pause: ::core::option::Option<super::store::Pause>,
 }
 /// The wall clock of a member is ahead of the leader's by so much, negative if it is behind; that may be wrong by `error_ms`.
@@ -486,10 +491,10 @@ pub struct RaftMessage {
     #[prost(message, optional, tag = "29")]
     pub log_end: ::core::option::Option<LogEnd>,
     /// in a leader's heartbeats and when it hands over: the Stores to which clients may be sent, ascending
-    #[prost(uint64, repeated, tag = "45")]
+    #[prost(uint64, repeated, tag = "31")]
     pub roster: ::prost::alloc::vec::Vec<u64>,
     /// the sender takes no new clients
-    #[prost(bool, tag = "46")]
+    #[prost(bool, tag = "32")]
     pub is_stopping: bool,
 }
 /// What REPLICAOF and its link put into the log: see server::machine::primary.
