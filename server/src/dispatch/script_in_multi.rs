@@ -156,8 +156,8 @@ fn run_apart(shared: &Shared, request: &Request) -> storage::Result<Tried> {
         Writer::new(&mut trial.replies, trial.protocol).array(commands);
     };
     transaction::run(request, asked, &mut trial, head, Trial::command)?;
-    // Only the Store of the client remembers what it keeps copies of, and learns that from the entry.
-    if trial.must_write || request.keeps_copies {
+    // Only the Store of the client remembers what it keeps copies of, and learns that from the entry. Messages need one too.
+    if trial.must_write || request.keeps_copies || transaction::publishes(request) {
         return Ok(Tried::MustWrite {
             killed: trial.killed,
         });

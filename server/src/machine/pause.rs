@@ -10,7 +10,7 @@ use storage::dataset::Dataset;
 use storage::proto::command::{PauseChange, Request};
 use storage::proto::store::Pause;
 
-use super::script::declares_no_writes;
+use super::runnable::declares_no_writes;
 use super::{Call, Execution, Machine, batch, transaction};
 use crate::commands::script::Program;
 use crate::commands::spec::{DataCommand, DataHandler, Flags};
@@ -38,7 +38,7 @@ pub fn counts_as_write(
 fn writes(dataset: &Dataset, request: &Request) -> bool {
     transaction::publishes(request)
         || batch::iter(&request.commands).flatten().any(|args| {
-            let declares = |program| declares_no_writes(dataset.programs(), program, args[1]);
+            let declares = |program| declares_no_writes(dataset, program, args[1]);
             Call::find(&args).is_some_and(|call| counts_as_write(call.command, declares))
         })
 }
