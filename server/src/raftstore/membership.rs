@@ -340,7 +340,7 @@ impl Peer {
             .into_iter()
             .filter(|id| !removed.contains(id))
             .collect();
-        let answers = |id: &&u64| self.answers(**id);
+        let answers = |id: &&u64| self.is_active(**id);
         let (answering, majority) = (left.iter().filter(answers).count(), left.len() / 2 + 1);
         if answering < majority {
             return Err(format!(

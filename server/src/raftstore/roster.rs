@@ -1,5 +1,5 @@
 //! The roster: the members to which clients may be sent. The leader keeps it and sends it with every heartbeat, so all Stores tell clients
-//! the same ([`crate::dispatch::members`]).
+//! the same (`dispatch::members`).
 //!
 //! | a member | on the roster |
 //! |---|---|
@@ -11,7 +11,7 @@
 //!
 //! A process starts with an empty roster. A leader of an older version sends none, which empties it too.
 //!
-//! Nothing here matters for safety, and Raft's decisions do not depend on it.
+//! Nothing here matters for safety. The leader also goes by it when it chooses a successor, and when it refuses a removal.
 
 use std::collections::BTreeSet;
 
