@@ -31,7 +31,7 @@
 //! | another Store is killed, stopped, restarted or joins; the leader changes | notice nothing |
 //! | a Store is frozen or cut off | are disconnected on both sides (`contact`) |
 //! | their Store lags | hear messages later, in order. They are disconnected if it needs a snapshot, or 64 MB of messages wait |
-//! | their Store is removed | are disconnected, because its links end |
+//! | a Store is removed | are disconnected on both sides: its clients may publish before it knows. New ones there are, too |
 
 mod arrivals;
 mod contact;

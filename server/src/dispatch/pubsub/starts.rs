@@ -16,8 +16,8 @@ use tokio::time::{sleep, timeout};
 use super::super::outcome::Failure;
 use super::super::shared::Shared;
 use super::super::{others, routing};
-use super::wire;
-use crate::pubsub::Start;
+use super::{contact, wire};
+use crate::pubsub::{Said, Start};
 use crate::raftstore;
 use crate::transport::{ForwardError, ForwardReply};
 
@@ -59,6 +59,10 @@ pub async fn close_starts(shared: Arc<Shared>) {
             let asked = Instant::now();
             if let Ok(newest) = ask(&shared, shared.router.leader()).await {
                 broker.close_starts(asked, newest);
+                break;
+            }
+            if shared.was_removed() {
+                contact::have_missed(&shared, Said::Now, "this node was removed from the cluster");
                 break;
             }
             sleep(RETRY_INTERVAL).await;
