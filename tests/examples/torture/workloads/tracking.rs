@@ -140,18 +140,10 @@ pub(super) fn start(stage: &Arc<Stage>) -> Result<Box<dyn Workload>, String> {
 impl Workload for Tracking {
     fn get_on(&mut self, _: Phase) -> Result<(), String> {
         let (stage, mark) = (&self.stage, Moment::now());
-        stage.wait(|| {
-            let copies = self.copies.lock();
-            let holders = copies.holders.iter();
-            let mut serving = holders.filter(|one| stage.health(one.place) == Health::Serves);
-            serving.try_for_each(|one| {
-                let is_told = one.copies.values().any(|read| read.sent > mark);
-                ensure(is_told && one.copies.len() > KEYS * 9 / 10, || {
-                    let (node, count) = (one.place + 1, one.copies.len());
-                    format!("a client at node {node} has {count} copies, and renews none")
-                })
-            })
-        })?;
+        // Step by step: a client that is slow to read all keys does not hang.
+        for least in (0..KEYS).step_by(READS_AT_ONCE) {
+            stage.wait(|| self.copies.lock().are_renewed(stage, least, mark))?;
+        }
         let (is_awake, mark) = (|place| stage.health(place) != Health::Frozen, Moment::now());
         stage.wait(|| self.copies.lock().stale(is_awake, mark).map_or(Ok(()), Err))
     }
@@ -247,6 +239,19 @@ fn next_reply(line: &mut Line<'_>, shared: &Mutex<Copies>, me: usize) -> io::Res
 }
 
 impl Copies {
+    /// Each client of a node that serves has more than `least` copies, and has read one of them since `mark`.
+    fn are_renewed(&self, stage: &Stage, least: usize, mark: Moment) -> Result<(), String> {
+        let holders = self.holders.iter();
+        let mut serving = holders.filter(|one| stage.health(one.place) == Health::Serves);
+        serving.try_for_each(|one| {
+            let (node, count) = (one.place + 1, one.copies.len());
+            let is_renewed = one.copies.values().any(|read| read.sent > mark);
+            ensure(is_renewed && count > least, || {
+                format!("a client at node {node} has {count} copies, and reads no more")
+            })
+        })
+    }
+
     fn invalidate(&mut self, me: usize, push: &Frame) {
         self.invalidations += 1;
         let copies = &mut self.holders[me].copies;
