@@ -257,7 +257,13 @@ impl WaitingConnection<'_> {
                 () = until(|| revoked(shared, self.session, first).is_some()) => {}
             }
         };
-        blocking::run(shared, &segment, patience, released).await
+        let found = blocking::run(shared, &segment, patience, released).await?;
+        if found.is_none() || !segment.reads_only || !segment.request.keeps_copies {
+            return Ok(found);
+        }
+        // The leader's queue has answered, and this Store remembers only what it has read itself.
+        let response = routing::run(shared, &segment, self.session.reads()).await?;
+        Ok(Some(response))
     }
 
     fn one(&self, command: &DataCommand, args: &[&[u8]]) -> Segment {

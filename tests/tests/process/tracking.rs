@@ -115,6 +115,26 @@ fn a_count_that_may_write_is_remembered_by_every_node() {
     }
 }
 
+#[test]
+fn a_read_that_has_waited_is_remembered_by_every_node() {
+    let cluster = Cluster::start(&[]);
+    let mut writer = cluster.nodes[0].client();
+    for (nth, node) in cluster.nodes.iter().enumerate() {
+        let (mut cache, key) = (Cache::of(node), format!("k{nth}"));
+        let read = format!("XREAD BLOCK 0 STREAMS {key} 0\r\n");
+        cache.client.send(read.as_bytes()).expect("sent");
+        until("it has found nothing", || {
+            (node.client().info("stats", "tracking_total_keys") == "1").then_some(())
+        });
+        writer.text(&["XADD", &key, "*", "f", "v"]);
+        while let Frame::Push(_) = cache.client.reply().expect("a reply") {}
+        // The first entry is told of before the next reply.
+        cache.ask(&["GET", "other"]);
+        cache.ask(&["PING"]);
+        assert_eq!(node.client().info("stats", "tracking_total_keys"), "2");
+    }
+}
+
 /// Writers on all nodes, caches on all nodes, and the leader is killed meanwhile. In the end every copy is the last value.
 #[test]
 fn no_copy_is_stale_after_the_loss_of_a_leader() {

@@ -18,6 +18,7 @@ use storage::proto::command::{RaftCmdResponse, Waiting};
 use tokio::time::Instant;
 
 use super::outcome::Failure;
+use super::pubsub;
 use super::routing::held;
 use super::segment::Segment;
 use super::shared::Shared;
@@ -76,7 +77,7 @@ pub async fn run(
             }
         });
         match ended.await? {
-            Some(response) => return Ok(response),
+            Some(response) => return Ok(response.inspect(|it| pubsub::note_answer(shared, it))),
             None => goes_on.set(true),
         }
     }

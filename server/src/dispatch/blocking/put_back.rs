@@ -35,6 +35,8 @@ pub async fn put_back(shared: &Shared, taker: &Request, response: &RaftCmdRespon
             db: taker.db,
             protocol: 2,
             commands: commands.freeze(),
+            // The element exists nowhere else, and this Store may stop before the pause ends.
+            heeds_pause: Some(false),
             ..Request::default()
         },
         commands: 1,
