@@ -85,7 +85,10 @@ pub(super) enum Found {
 
 /// Runs a request that only reads, if there is something for it.
 pub(super) fn read(dataset: &Dataset, now_ms: u64, request: &Request) -> storage::Result<Found> {
-    let view = || dataset.view(db_of(request), now_ms);
+    let view = || match request.no_touch {
+        true => dataset.view(db_of(request), now_ms).without_touching(),
+        false => dataset.view(db_of(request), now_ms),
+    };
     if ready_at(view(), request)? != Ready::Something {
         return Ok(Found::Nothing);
     }
