@@ -2,6 +2,7 @@
 //! reported first, then a wrong number of arguments, then a missing password, then a missing permission.
 
 use super::eviction::is_out_of_memory;
+use super::outcome::{Failure, Refusal};
 use super::pause;
 use super::redirect;
 use super::registry::{Entry, Found, Registry, Runs};
@@ -28,6 +29,7 @@ pub fn pass<'r>(
     memory(entry, shared)?;
     disk(entry, shared)?;
     writable(entry, shared)?;
+    heard(entry, shared)?;
     subscribed(entry, session)?;
     loading(entry, shared)?;
     busy(entry, shared)?;
@@ -99,6 +101,17 @@ fn memory(entry: &Entry, shared: &Shared) -> CommandResult {
 fn writable(entry: &Entry, shared: &Shared) -> CommandResult {
     if entry.spec.flags.has(Flags::WRITE) && shared.machine.has_primary() {
         Err(CommandError::READ_ONLY)
+    } else {
+        Ok(())
+    }
+}
+
+/// A Store that was removed reaches no subscriber of the cluster.
+#[inline]
+fn heard(entry: &Entry, shared: &Shared) -> CommandResult {
+    let publishes = matches!(entry.runs, Runs::Admin(command) if command.conduct.publishes);
+    if publishes && shared.transport().is_some_and(|it| it.is_expelled()) {
+        Err(Failure::Refused(Refusal::NoMember).into())
     } else {
         Ok(())
     }

@@ -93,6 +93,8 @@ fn a_node_is_removed_and_told_so_and_another_takes_its_place() {
     let mut removed = third.client();
     let told = error(&mut removed, &["SET", "k", "v"]);
     assert!(told.contains("no member"), "{told}");
+    let told = error(&mut removed, &["PUBLISH", "c", "m"]);
+    assert!(told.contains("no member"), "{told}");
     load.wait_for(200);
     assert_eq!(first.client().info("raft", "raft_term"), term);
     let fourth = join(dir.path(), "fourth", &first);
