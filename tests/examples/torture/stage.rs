@@ -177,7 +177,9 @@ impl Stage {
 
     /// The event, if no connection to another node may break by it.
     pub(crate) fn harmless_blow(&self) -> Option<Blow> {
-        let is_harmless = |blow: &Blow| !blow.event.freezes() && !self.setting.terms.busy;
+        // Clients of a removed node may publish before it knows, so subscribers of the others may have missed something.
+        let parts_nodes = |event: Event| event.freezes() || event == Event::Removal;
+        let is_harmless = |blow: &Blow| !parts_nodes(blow.event) && !self.setting.terms.busy;
         self.blow().filter(is_harmless)
     }
 
