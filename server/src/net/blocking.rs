@@ -8,6 +8,7 @@
 //! | the client hangs up, is killed, or loses its user | is put back |
 
 use std::cell::Cell;
+use std::future::poll_fn;
 use std::io;
 use std::net::Shutdown;
 use std::pin::pin;
@@ -22,10 +23,11 @@ use storage::proto::insight::WriteTimes;
 use tokio::io::AsyncWriteExt;
 use tokio::time::sleep;
 
-use super::connection::Socket;
-use super::hang_up::{hang_up, has_hung_up, was_reset};
+use super::connection::ClientStream;
+use super::hang_up::{has_hung_up, was_reset};
 use super::permissions::{revoked, until};
 use super::pipeline::RequestArgs;
+use super::read_ahead::{CLOSE_AFTER, InputEnd};
 use super::round::{Passed, Round, note_bytes};
 use crate::commands::spec::DataCommand;
 use crate::dispatch::outcome::Failure;
@@ -131,7 +133,7 @@ struct WaitingConnection<'w> {
 impl WaitingConnection<'_> {
     /// Waits for the outcome, and looks after the connection meanwhile. If that ends, the client leaves the queue, and the outcome is
     /// still waited for: something may be on its way.
-    async fn wait_beside(&self, stream: &mut dyn Socket, first: &Passed<'_, '_>) -> Outcome {
+    async fn wait_beside(&self, stream: &mut dyn ClientStream, first: &Passed<'_, '_>) -> Outcome {
         let (client, users) = (&self.session.client, self.shared.machine.users());
         let mut outcome = pin!(self.wait(first));
         let ending = loop {
@@ -141,7 +143,7 @@ impl WaitingConnection<'_> {
                 gently = client.until_done() => {
                     break if gently { Ending::Gently } else { Ending::Abruptly };
                 }
-                () = hang_up(stream.socket()) => break Ending::Gently,
+                ending = self.read_to_end(stream) => break ending,
                 () = until(|| self.session.is_to_close(users)) => break Ending::Abruptly,
                 () = self.session.subscriptions.arrived() => tokio::select! {
                     biased;
@@ -160,10 +162,25 @@ impl WaitingConnection<'_> {
         outcome.await
     }
 
+    /// Keeps what the client sends behind its command, until it hangs up or has sent too much.
+    async fn read_to_end(&self, stream: &mut dyn ClientStream) -> Ending {
+        if let InputEnd::HungUp = poll_fn(|context| stream.poll_end(context)).await {
+            return Ending::Gently;
+        }
+        // A client whose commands find something is only slowed.
+        sleep(CLOSE_AFTER).await;
+        let client = &self.session.client;
+        let (id, address) = (client.id, &client.address.remote);
+        tracing::warn!(
+            "client {id} at {address} is closed: it is blocked, and has sent more than client-query-buffer-limit behind that command"
+        );
+        Ending::Abruptly
+    }
+
     /// Finds out whether the client can still get what was taken for it, and puts that back if not.
     async fn settle(
         &self,
-        stream: &mut dyn Socket,
+        stream: &mut dyn ClientStream,
         first: &Passed<'_, '_>,
         outcome: Outcome,
     ) -> Settled {
@@ -194,7 +211,7 @@ impl WaitingConnection<'_> {
     }
 
     /// Sends a reply to a client that has closed its end. False if it refuses the reply.
-    async fn is_accepted(&self, stream: &mut dyn Socket, reply: &[u8]) -> bool {
+    async fn is_accepted(&self, stream: &mut dyn ClientStream, reply: &[u8]) -> bool {
         let sent = tokio::select! {
             biased;
             sent = self.send(stream, reply) => sent.is_ok(),
@@ -207,7 +224,7 @@ impl WaitingConnection<'_> {
         !was_reset(stream.socket())
     }
 
-    async fn send(&self, stream: &mut dyn Socket, bytes: &[u8]) -> io::Result<()> {
+    async fn send(&self, stream: &mut dyn ClientStream, bytes: &[u8]) -> io::Result<()> {
         stream.write_all(bytes).await?;
         stream.flush().await?;
         note_bytes(self.shared, 0, bytes.len());
@@ -215,7 +232,7 @@ impl WaitingConnection<'_> {
     }
 
     /// Sends messages that have come meanwhile.
-    async fn deliver(&self, stream: &mut dyn Socket) -> io::Result<()> {
+    async fn deliver(&self, stream: &mut dyn ClientStream) -> io::Result<()> {
         if self.session.subscriptions.has_lost_messages() {
             return Err(io::ErrorKind::ConnectionAborted.into());
         }

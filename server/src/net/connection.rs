@@ -3,6 +3,7 @@
 use std::io;
 use std::os::fd::{AsFd, BorrowedFd};
 use std::sync::Arc;
+use std::task::{Context, Poll};
 use std::time::Duration;
 
 use bytes::BytesMut;
@@ -14,7 +15,7 @@ use tokio_rustls::TlsStream;
 
 use super::permissions::until_outdated;
 use super::pipeline::Pipeline;
-use super::read_ahead::ReadAhead;
+use super::read_ahead::{InputEnd, ReadAhead};
 use super::registered::Registered;
 use super::replica;
 use super::round::{Round, note_bytes};
@@ -66,6 +67,18 @@ impl Socket for TlsStream<TcpStream> {
 impl<S: Socket> Socket for ReadAhead<S> {
     fn socket(&self) -> BorrowedFd<'_> {
         self.inner().socket()
+    }
+}
+
+/// The stream of a connection, as its commands see it.
+pub(super) trait ClientStream: Socket {
+    /// See [`ReadAhead::poll_end`].
+    fn poll_end(&mut self, context: &mut Context<'_>) -> Poll<InputEnd>;
+}
+
+impl<S: Socket> ClientStream for ReadAhead<S> {
+    fn poll_end(&mut self, context: &mut Context<'_>) -> Poll<InputEnd> {
+        ReadAhead::poll_end(self, context)
     }
 }
 

@@ -2,7 +2,8 @@
 //!
 //! Many client libraries send a whole pipeline before they read a reply. If the server stopped reading while its replies wait, each side
 //! would wait for the other for ever. So a write that the socket does not take reads what arrives into a *backlog*, and later reads take
-//! from there first. Every writer of a connection gets this from the stream: replies, messages, MONITOR's lines, TLS's flushes.
+//! from there first. Every writer of a connection gets this from the stream: replies, messages, MONITOR's lines, TLS's flushes. A blocking
+//! command reads in the same way while it waits.
 //!
 //! The backlog is not parsed or executed before its turn, so replies do not pile up. It counts as the client's query buffer, in CLIENT LIST
 //! and for `maxmemory-clients`. Beyond `client-query-buffer-limit` nothing more is read. A client that takes its replies is then only
@@ -32,8 +33,8 @@ const CHUNK_BYTES: usize = 64 << 10;
 /// How long a write waits before reading begins. A client that reads while it sends takes replies sooner, and so needs no backlog.
 const READ_AFTER: Duration = Duration::from_millis(10);
 
-/// How long a write waits with a backlog beyond the limit. Then the client is closed.
-const CLOSE_AFTER: Duration = Duration::from_secs(1);
+/// How long a write, or a blocking command, waits with a backlog beyond the limit. Then the client is closed.
+pub(super) const CLOSE_AFTER: Duration = Duration::from_secs(1);
 
 /// The limit of the backlog before a client has authenticated.
 const UNAUTHENTICATED_BYTES: u64 = 1 << 20;
@@ -45,6 +46,14 @@ enum Stall {
     Reading,
     /// See [`CLOSE_AFTER`].
     Full(Pin<Box<Sleep>>),
+}
+
+/// Why a blocked client is not read from any more.
+pub(super) enum InputEnd {
+    /// It has closed its end, or the connection has broken.
+    HungUp,
+    /// The backlog is beyond its limit.
+    Full,
 }
 
 /// See the module's page. One task must do all its reads and writes.
@@ -90,6 +99,17 @@ impl<S> ReadAhead<S> {
 }
 
 impl<S: AsyncRead + Unpin> ReadAhead<S> {
+    /// Reads into the backlog while the client is blocked in a command, until nothing more can be read. The client's close would not
+    /// arrive behind input that nobody reads.
+    pub(super) fn poll_end(&mut self, context: &mut Context<'_>) -> Poll<InputEnd> {
+        if self.end.is_some() {
+            return Poll::Ready(InputEnd::HungUp);
+        }
+        // The command has passed the gates.
+        self.is_authenticated = true;
+        self.poll_fill(context).map(|()| InputEnd::Full)
+    }
+
     /// Passes on the result of a write or a flush, and reads while there is none.
     #[inline]
     fn read_while_pending<T>(

@@ -11,7 +11,7 @@ use storage::dataset::{UnreadKey, WARM_KEYS};
 use storage::proto::command::RaftCmdResponse;
 use tokio::time::sleep;
 
-use super::connection::Socket;
+use super::connection::ClientStream;
 use super::hang_up::hang_up;
 use super::pipeline::{Pipeline, RequestArgs};
 use super::replies;
@@ -52,7 +52,7 @@ pub(super) struct Round<'c> {
     pub(super) pipeline: &'c Pipeline,
     pub(super) out: &'c mut BytesMut,
     pub(super) tally: &'c mut Tally,
-    pub(super) stream: &'c mut dyn Socket,
+    pub(super) stream: &'c mut dyn ClientStream,
 }
 
 /// A data command of a pipeline that has passed the gates.

@@ -384,3 +384,41 @@ fn an_element_that_its_waiter_has_passed_over_goes_to_the_next() {
     let served = waiting.map(|waiting| waiting.join().expect("no panic"));
     assert_eq!(served, ["z 2", "a 1"]);
 }
+
+#[test]
+fn a_hang_up_is_noticed_behind_more_input_than_the_socket_holds() {
+    let node = node();
+    let (mut client, mut gone) = (node.connect(), node.connect());
+    let value = "v".repeat(1 << 20);
+    let mut commands = BytesMut::from("BLPOP l 0\r\n");
+    for _ in 0..16 {
+        encode_command(&["SET", "k", &value], &mut commands);
+    }
+    let sends = thread::spawn(move || {
+        gone.send(&commands);
+        gone
+    });
+    until("all is sent", || sends.is_finished().then_some(()));
+    until("it waits", || (blocked(&mut client) == 1).then_some(()));
+    drop(sends.join());
+    until("it is gone", || (blocked(&mut client) == 0).then_some(()));
+    assert_eq!(
+        pipeline(&mut client, "RPUSH l a; LLEN l; EXISTS k"),
+        "1; 1; 0"
+    );
+}
+
+#[test]
+fn a_blocked_client_that_sends_too_much_is_closed() {
+    let node = node();
+    let (mut client, mut greedy) = (node.connect(), node.connect());
+    assert_eq!(
+        client.text("CONFIG SET client-query-buffer-limit 1mb"),
+        "OK"
+    );
+    greedy.send(b"BLPOP l 0\r\n");
+    until("it waits", || (blocked(&mut client) == 1).then_some(()));
+    greedy.send("PING\r\n".repeat(200_000).as_bytes());
+    assert_eq!(greedy.next(), None);
+    until("it is gone", || (blocked(&mut client) == 0).then_some(()));
+}
