@@ -60,6 +60,9 @@ impl<'c> Round<'c> {
         let client = Arc::clone(&self.session.client);
         client.note_command(id);
         self.show_requests(at..at + 1);
+        if first.command.handler.writes(&first.args) {
+            self.has_written.set(true);
+        }
         let answered = {
             let _waits = client.blocked.begin(first.timeout_ms() != Some(0));
             let waits = WaitingConnection {

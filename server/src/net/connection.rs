@@ -236,6 +236,7 @@ impl<S: Socket> Connection<S> {
                 out: &mut self.out,
                 tally: &mut self.tally,
                 stream: &mut self.stream,
+                has_written: false.into(),
             };
             client.note_busy(true);
             at = tokio::select! {

@@ -11,6 +11,7 @@ impl Round<'_> {
     /// Notes that these requests of the pipeline begin to write. False if a pause has begun since they passed the gates, and one of them
     /// waits: then they have to pass again.
     pub(super) fn begin_write(&self, mut requests: Range<usize>) -> bool {
+        self.has_written.set(true);
         pause::begin_write(self.shared, &self.session.client, || {
             requests.any(|at| {
                 let next = gate(self.shared, self.session, self.pipeline.args(at));

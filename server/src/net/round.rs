@@ -1,5 +1,6 @@
 //! One round of a connection: the requests of a pipeline, run in order.
 
+use std::cell::Cell;
 use std::sync::Arc;
 use std::sync::atomic::Ordering;
 use std::time::Duration;
@@ -53,6 +54,8 @@ pub(super) struct Round<'c> {
     pub(super) out: &'c mut BytesMut,
     pub(super) tally: &'c mut Tally,
     pub(super) stream: &'c mut dyn ClientStream,
+    /// One of its commands may have changed data.
+    pub(super) has_written: Cell<bool>,
 }
 
 /// A data command of a pipeline that has passed the gates.
@@ -264,7 +267,20 @@ impl<'c> Round<'c> {
             at += 1;
         }
         self.settle_choice(&mut chosen, at);
+        if self.session.tracks.mode.is_some() && self.has_written.get() {
+            Box::pin(self.take_own_invalidations()).await;
+        }
         at
+    }
+
+    /// Sends the invalidations for a client's own writes together with their replies, as Redis does. Otherwise its next read could come
+    /// from its cache, and be older than its write.
+    async fn take_own_invalidations(&mut self) {
+        if !self.shared.router.lease().is_valid() {
+            // Without a leader they come when this Store has executed the writes.
+            let _ = routing::barrier(self.shared).await;
+        }
+        self.take_messages();
     }
 
     /// Whether a write goes to the log without the question whether it would change anything. The answer may take a read of the disk,

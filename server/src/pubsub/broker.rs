@@ -2,6 +2,7 @@
 
 use std::collections::HashMap;
 use std::sync::Arc;
+use std::sync::atomic::{AtomicU64, Ordering};
 use std::time::Instant;
 
 use parking_lot::RwLock;
@@ -25,6 +26,8 @@ pub struct Broker {
     spaces: RwLock<[Names; 3]>,
     /// A subscription was made whose start is not known.
     has_open_start: Notify,
+    /// See [`Self::note_message_behind`].
+    passed: AtomicU64,
 }
 
 type Names = HashMap<Box<[u8]>, Receivers>;
@@ -99,6 +102,15 @@ impl Broker {
         delivery
     }
 
+    /// A message is about to be offered that follows this entry. Later subscribers miss the message, so they must not hear the entry either:
+    /// that would leave a hole among the messages of one client.
+    #[inline]
+    pub fn note_message_behind(&self, entry: LogIndex) {
+        if entry.get() > self.passed.load(Ordering::Acquire) {
+            self.passed.fetch_max(entry.get(), Ordering::AcqRel);
+        }
+    }
+
     /// Who would get a message.
     pub fn audience(&self, message: &Message<'_>) -> Audience {
         let mut audience = Audience::default();
@@ -130,6 +142,8 @@ impl Broker {
 
     pub(super) fn add(&self, space: Space, name: &[u8], mailbox: &Arc<Mailbox>, start: Start) {
         let names = &mut self.spaces.write()[space as usize];
+        // Under the lock: a message that is not noted yet finds this subscriber.
+        let start = start.not_before(LogIndex(self.passed.load(Ordering::Acquire)));
         let receivers = match names.get_mut(name) {
             Some(receivers) => receivers,
             None => names.entry(name.into()).or_default(),
@@ -222,5 +236,29 @@ impl Broker {
         clients.sort_unstable();
         clients.dedup();
         clients
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_subscriber_hears_no_entry_before_a_message_that_it_has_missed() {
+        let broker = Broker::default();
+        let start = Start::after(LogIndex(5));
+        // While the leader's answer is on its way, a client runs a script and then sends PUBLISH.
+        broker.note_message_behind(LogIndex(6));
+        broker.add(Space::Channels, b"c", &Arc::new(Mailbox::new(1)), start);
+        let hearers = [6, 7].map(|index| {
+            let message = Message {
+                space: Space::Channels,
+                channel: b"c",
+                text: b"of a script",
+                said: Said::InEntry(LogIndex(index)),
+            };
+            broker.audience(&message).receivers
+        });
+        assert_eq!(hearers, [0, 1]);
     }
 }

@@ -44,6 +44,14 @@ impl Start {
         }
     }
 
+    /// The same, with all entries up to `index` older than the subscription.
+    pub(super) fn not_before(self, index: LogIndex) -> Self {
+        Self {
+            after: self.after.max(index),
+            unsure_up_to: self.unsure_up_to.max(index),
+        }
+    }
+
     /// Whether it still needs a leader's word.
     pub(super) fn is_open(self) -> bool {
         self.unsure_up_to == UNKNOWN

@@ -16,7 +16,7 @@
 //!   the same shared lock.
 //! - Some reads go through the log: after writes of the same pipeline, or in a transaction. They are recorded when their entry is executed
 //!   here. So entries identify the client ([`storage::proto::command::Request::client`]).
-//! - An invalidation is sent while its entry is executed. If the writer is connected here, that is before it gets its reply.
+//! - An invalidation is sent while its entry is executed. A client that tracks gets the replies to its own writes only then.
 //!
 //! Any key may have changed when a snapshot replaces the data or databases are swapped. So all copies of all clients are invalidated then.
 //! A Store that is cut off disconnects its tracking clients (`dispatch::pubsub`).

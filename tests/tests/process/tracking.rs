@@ -171,3 +171,20 @@ fn no_copy_is_stale_after_the_loss_of_a_leader() {
         }
     }
 }
+
+#[test]
+fn a_client_is_told_of_its_own_write_together_with_the_reply() {
+    let cluster = Cluster::start(&[]);
+    for node in &cluster.nodes {
+        let mut cache = Cache::of(node);
+        for _ in 0..20 {
+            cache.ask(&["GET", "k"]);
+            let client = &mut cache.client;
+            assert_eq!(client.text(&["SET", "k", "v"]), "OK");
+            client.stream().set_nonblocking(true).expect("it is open");
+            let told = client.reply().expect("an invalidation is there already");
+            assert!(matches!(told, Frame::Push(_)), "{told:?}");
+            client.stream().set_nonblocking(false).expect("it is open");
+        }
+    }
+}

@@ -113,6 +113,7 @@ pub(super) async fn place(shared: &Shared) -> LogIndex {
 /// Delivers a message behind the notices of the entry at `behind`, now or later. Answers how many clients it reaches.
 pub(super) fn offer(shared: &Shared, message: &Message<'_>, behind: LogIndex) -> u64 {
     let order = &shared.pubsub.order;
+    shared.pubsub.broker.note_message_behind(behind);
     if behind <= order.told() && !order.holds() {
         return deliver(shared, message);
     }
