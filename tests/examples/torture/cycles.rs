@@ -33,10 +33,10 @@ const DIGEST_EVERY: u64 = 10;
 
 #[derive(clap::Args)]
 pub(crate) struct Options {
-    /// Faults strike in so many cycles, at least.
+    /// The least number of cycles in which faults strike.
     #[arg(long, default_value_t = 20)]
     cycles: u64,
-    /// It goes on until clients were acknowledged so many operations.
+    /// It goes on until this many operations are acknowledged.
     #[arg(long, default_value_t = 0)]
     operations: u64,
     /// It ends after this time.
