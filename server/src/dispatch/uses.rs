@@ -1,7 +1,7 @@
 //! Tells the leader which keys were read elsewhere. The leader chooses the keys to evict, and must not take those for unused.
 //!
 //! A read counts as a use in the memory that it runs on. That is another Store's with CLIENT TRACKING, READONLY and CLIENT STALENESS, and an
-//! excerpt for a long read. Such reads note their keys here. They are sent on every [`INTERVAL`], each key once with its number of uses.
+//! excerpt for a long read. Such reads note their keys here. They are sent ten times a second, each key once with its number of uses.
 //! A follower notes them only if its own `maxmemory-policy` or the leader's evicts keys.
 //!
 //! Uses are statistics, and are not sent twice. Those of one interval are lost when this Store or the leader goes. A new leader knows

@@ -111,7 +111,14 @@ pub(crate) fn same_of_script(command: &Command, ours: &Frame, theirs: &Frame) ->
     }
     let (Some(ours), Some(theirs)) = (ours.as_slice(), theirs.as_slice()) else {
         // The last command has ended one of them, or both.
-        return Some(same(commands.last()?, ours, theirs));
+        let last = |reply: &Frame| {
+            reply
+                .as_slice()
+                .and_then(<[Frame]>::last)
+                .unwrap_or(reply)
+                .clone()
+        };
+        return Some(same(commands.last()?, &last(ours), &last(theirs)));
     };
     let all_same = commands
         .iter()
