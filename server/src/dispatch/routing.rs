@@ -18,7 +18,7 @@ use super::{
     eviction, freshness, gather, loading, long_reads, long_writes, mailbox, outcome, pause, pubsub,
     script, script_in_multi, segment,
 };
-use crate::machine::{self, Verdict, batch};
+use crate::machine::{self, Claim, Verdict, batch};
 use crate::raftstore::clock::monotonic_ns;
 use crate::raftstore::{self, Proposal};
 use crate::session::Reads;
@@ -26,6 +26,9 @@ use crate::transport::ForwardError;
 
 /// Between two tries when the leader is known and still refuses: it has not finished its election, or hands over.
 const RETRY_INTERVAL: Duration = Duration::from_millis(5);
+
+/// Between two looks at how far this Store has executed the log.
+const APPLY_LOOK_INTERVAL: Duration = Duration::from_millis(100);
 
 /// How often stale reads are tried whose memory has become too old while they ran.
 const STALE_TRIES: usize = 3;
@@ -406,6 +409,21 @@ async fn run_there(
         }
         Err(error) => return Err(error.into()),
     }
-    let verdict = tokio::time::timeout(hold, claim.verdict()).await;
-    outcome::of_verdict(verdict.unwrap_or(Verdict::Unknown))
+    outcome::of_verdict(verdict(shared, claim, hold).await)
+}
+
+/// What the log says of a write within `hold`, or when this Store has executed what is committed by then. The write may be a script that
+/// takes longer than a leader's answer is waited for, or stand behind one.
+async fn verdict(shared: &Shared, mut claim: Claim, hold: Duration) -> Verdict {
+    let (mut patience, mut committed) = (hold, None);
+    loop {
+        if let Ok(verdict) = tokio::time::timeout(patience, claim.next_verdict()).await {
+            return verdict;
+        }
+        let status = shared.router.status();
+        if status.applied_index >= *committed.get_or_insert(status.commit_index) {
+            return claim.try_verdict().unwrap_or(Verdict::Unknown);
+        }
+        patience = APPLY_LOOK_INTERVAL;
+    }
 }

@@ -154,12 +154,6 @@ impl Claim {
         // Told already, or the sender is in the table until it tells something.
         (&mut self.told).await.unwrap_or(Verdict::Unknown)
     }
-
-    /// What became of the request, when that is certain.
-    pub async fn verdict(mut self) -> Verdict {
-        // The sender is in the table until it tells something.
-        (&mut self.told).await.unwrap_or(Verdict::Unknown)
-    }
 }
 
 impl Drop for Claim {
