@@ -34,8 +34,12 @@ const HOT_KEYS: u64 = 30;
 const LAPS: u64 = 12;
 const LAP_KEYS: u64 = CAPACITY / 16;
 
-/// Between two laps: time for the leader to learn of reads at other nodes.
-const LAP_PAUSE: Duration = Duration::from_millis(250);
+/// Between two laps. The time of a key's last use is kept in seconds, as in Redis. So unread keys must stay for more than three seconds, or
+/// they look no older than the hot ones.
+const LAP_PAUSE: Duration = Duration::from_millis(600);
+
+/// For the same reason the keys of before rest for this long, until the hot ones are written.
+const AGEING: Duration = Duration::from_secs(2);
 
 #[derive(Clone, Default)]
 struct Usage {
@@ -115,6 +119,7 @@ impl Cache {
     fn read_hot_keys(&self) -> Result<(), String> {
         let stage = &self.stage;
         let names = |place| (0..HOT_KEYS).map(move |n| format!("hot:{place}:{n}"));
+        sleep(AGEING);
         for place in stage.serving() {
             fill(stage, &format!("hot:{place}"), HOT_KEYS)?;
         }
