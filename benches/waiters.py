@@ -76,7 +76,7 @@ def jobs_per_second(port: int, count: int, at_once: int, seconds: float) -> floa
 def main() -> None:
     """Prints the table."""
     parser = arguments(__doc__, seconds=2.0)
-    parser.add_argument("--workers", type=int, nargs="+", default=[20, 2_000, 18_000])
+    parser.add_argument("--workers", type=int, nargs="+", default=[20, 2_000, 16_000])
     given = parser.parse_args()
     _, most_files = resource.getrlimit(resource.RLIMIT_NOFILE)
     resource.setrlimit(resource.RLIMIT_NOFILE, (most_files, most_files))

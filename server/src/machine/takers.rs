@@ -122,9 +122,12 @@ impl Execution<'_, '_> {
         self.around.told.by(taker.client).announce();
         if is_served {
             self.standby.takers[at].1 = Some(reply);
-            // BLMOVE brings something to the next one.
             for args in batch::iter(&taker.commands) {
-                self.standby.note(&args?);
+                let args = args?;
+                // BLMOVE brings something to the next one. Trying all keys of a pop would cost the square of their number.
+                if Call::find(&args).is_some_and(|call| call.command.conduct.brings.is_some()) {
+                    self.standby.note(&args);
+                }
             }
         }
         Ok(is_served)
