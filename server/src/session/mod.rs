@@ -160,9 +160,11 @@ impl Session {
     }
 
     /// Where its reads run. Who keeps copies reads on this Store, which tells him when they are stale.
+    /// That holds with BCAST too: this Store may tell of a change before the leader has executed it, and the leader's answer would be older.
     pub fn reads(&self) -> Reads {
+        let hears_of_prefixes = self.tracks.mode == Some(crate::tracking::Mode::Prefixes);
         match self.reads {
-            Reads::Leader if self.tracks.keeps_copies() => Reads::Here,
+            Reads::Leader if self.tracks.keeps_copies() || hears_of_prefixes => Reads::Here,
             reads => reads,
         }
     }
