@@ -11,6 +11,8 @@ const SOURCES: &[&str] = &[
     "build.rs",
     "Cargo.toml",
     "src",
+    "commands/src",
+    "lua/src",
     "../Cargo.lock",
     "../resp/src",
     "../storage/proto",

@@ -1,14 +1,13 @@
 //! The TinyKV server: clients' connections, commands, the Raft loop, the links between Stores.
 //!
 //! Dependencies point one way: `server` (the wiring) → `net` → `connection`, `admin` → `dispatch` → `session`, `machine`,
-//! `raftstore`, `transport`, `tracking`, `pubsub` → `acl`, `insight` → `commands` → the crate `storage`.
+//! `raftstore`, `transport`, `tracking`, `pubsub` → `acl`, `insight` → the crates `commands` and `storage`.
 
 pub mod acl;
 pub mod admin;
 pub mod allocator;
 pub mod backup;
 pub mod bootstrap;
-pub mod commands;
 pub mod config;
 pub mod connection;
 pub mod dispatch;

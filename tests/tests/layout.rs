@@ -41,19 +41,6 @@ const MARKS: &[(&str, &str)] = &[
 /// A folder of the server, and what it may not use: dependencies point from the wiring to the data, never back.
 const ARROWS: &[(&str, &[&str])] = &[
     (
-        "server/src/commands",
-        &[
-            "net",
-            "session",
-            "dispatch",
-            "admin",
-            "machine",
-            "raftstore",
-            "transport",
-            "config",
-        ],
-    ),
-    (
         "server/src/machine",
         &[
             "net",
@@ -280,17 +267,15 @@ fn dependencies_point_one_way() {
             // Tests may look wherever they like.
             let code = text.split("#[cfg(test)]").next().unwrap_or_default();
             for module in *forbidden {
-                let used = [
-                    format!("crate::{module}::"),
-                    format!("crate::{module};"),
-                    format!("crate::{module}"),
-                ]
-                .iter()
-                .any(|path| {
-                    code.match_indices(path.as_str()).any(|(at, _)| {
-                        !code[at + path.len()..]
-                            .starts_with(|next: char| next.is_alphanumeric() || next == '_')
-                    })
+                let path = match *module {
+                    // A crate of its own.
+                    "commands" => " commands::".to_owned(),
+                    _ => format!("crate::{module}"),
+                };
+                let used = code.match_indices(&path).any(|(at, _)| {
+                    let is_longer_name = code[at + path.len()..]
+                        .starts_with(|next: char| next.is_alphanumeric() || next == '_');
+                    path.ends_with(':') || !is_longer_name
                 });
                 assert!(!used, "{name} uses {module}, which is above it");
             }
@@ -299,11 +284,15 @@ fn dependencies_point_one_way() {
 }
 
 #[test]
-fn resp_storage_and_lua_do_not_know_the_rest() {
+fn the_lower_crates_do_not_know_the_rest() {
     let root = root();
     for (member, strangers) in [
         ("resp", &["storage", "server"][..]),
         ("storage", &["resp", "server", "tokio"][..]),
+        (
+            "server/commands",
+            &["server", "tokio", "raft", "libc", "rustix"][..],
+        ),
         ("server/lua", &["storage", "server", "tokio"][..]),
     ] {
         let manifest =

@@ -2,7 +2,7 @@
 
 use super::profile::Profile;
 use super::user::User;
-use crate::commands::error::CommandError;
+use commands::error::CommandError;
 
 /// What is wrong with one rule.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, thiserror::Error)]

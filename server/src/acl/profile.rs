@@ -2,8 +2,8 @@
 
 use std::ops::Range;
 
-use crate::commands::docs::{self, CATEGORIES, KeySpec};
-use crate::commands::spec::{Group, Spec};
+use commands::docs::{self, CATEGORIES, KeySpec};
+use commands::spec::{Group, Spec};
 
 /// Rules may name these commands with any subcommand, whether it exists here or not, so that ACL files of Redis load. Stored rules must
 /// stay readable: no name ever leaves this list.

@@ -4,8 +4,8 @@ use storage::level::{INSIGHT, Level, USERS};
 
 use super::error::{Denial, Mistake};
 use super::profile::{self, Channels, KeyAccess, Profile};
-use crate::commands::spec::Flags;
-use crate::commands::{glob, sort};
+use commands::spec::Flags;
+use commands::{glob, sort};
 
 const EVERYTHING: &[u8] = b"*";
 

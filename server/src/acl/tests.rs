@@ -2,7 +2,7 @@ use storage::random;
 
 use super::selector::words;
 use super::{ChannelsDefault, DEFAULT_USER, Denial, PasswordHash, Profile, RuleError, Users};
-use crate::commands::FAMILIES;
+use commands::FAMILIES;
 
 fn set(users: &mut Users, name: &[u8], rules: &str) -> Result<(), RuleError> {
     let rules: Vec<_> = words(rules.as_bytes()).collect();

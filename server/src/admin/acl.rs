@@ -8,13 +8,13 @@ use resp::Writer;
 use super::ANY_TIME;
 use super::answer::{self, encode, subcommand_now};
 use crate::acl::{DEFAULT_USER, Selector, Users};
-use crate::commands::args::Args;
-use crate::commands::docs;
-use crate::commands::error::{CommandError, CommandResult};
-use crate::commands::spec::{Flags, Group};
 use crate::config;
 use crate::dispatch::registry::Found;
 use crate::dispatch::{AdminCall, AdminCommand, AdminHandler, Shared, users};
+use commands::args::Args;
+use commands::docs;
+use commands::error::{CommandError, CommandResult};
+use commands::spec::{Flags, Group};
 
 const ANYBODY: Flags = ANY_TIME.with(Flags::NOSCRIPT);
 const OPERATORS: Flags = ANYBODY.with(Flags::ADMIN);

@@ -3,9 +3,9 @@
 use bytes::BytesMut;
 use resp::Writer;
 
-use crate::commands::args::Args;
-use crate::commands::error::CommandResult;
 use crate::dispatch::{AdminCall, AdminFuture};
+use commands::args::Args;
+use commands::error::CommandResult;
 
 /// Answers a command at once.
 pub fn now(
@@ -67,4 +67,4 @@ impl<'w> Fields<'_, 'w> {
     }
 }
 
-pub use crate::commands::script::help_lines as help;
+pub use commands::script::help_lines as help;

@@ -4,10 +4,10 @@
 use bytes::BytesMut;
 
 use super::answer::encode;
-use crate::commands::error::{CommandError, CommandResult};
-use crate::commands::spec::{Flags, Group};
 use crate::dispatch::clients::{self, ClientsCommand, Errand};
 use crate::dispatch::{AdminCall, AdminCommand};
+use commands::error::{CommandError, CommandResult};
+use commands::spec::{Flags, Group};
 
 /// Rows of the container CLIENT, whose other subcommands run on their connection.
 pub static SUBCOMMANDS: &[AdminCommand] = &[

@@ -4,11 +4,11 @@ use resp::Writer;
 
 use super::ANY_TIME;
 use super::answer::{self, subcommand_now};
-use crate::commands::args::Args;
-use crate::commands::error::{CommandError, CommandResult};
-use crate::commands::glob;
-use crate::commands::spec::{Flags, Group};
 use crate::dispatch::{AdminCall, AdminCommand};
+use commands::args::Args;
+use commands::error::{CommandError, CommandResult};
+use commands::glob;
+use commands::spec::{Flags, Group};
 
 const OPERATORS: Flags = ANY_TIME.with(Flags::ADMIN).with(Flags::NOSCRIPT);
 

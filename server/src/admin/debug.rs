@@ -8,15 +8,15 @@ use storage::lead::Lead;
 
 use super::answer::{self, encode};
 use super::{populate, settle};
-use crate::commands::args::Args;
-use crate::commands::context::ReadContext;
-use crate::commands::error::{CommandError, CommandResult};
-use crate::commands::key::DEBUG as OF_DATA;
-use crate::commands::number::parse_i64;
-use crate::commands::spec::{DataCommand, DataHandler, Flags, Group};
 use crate::config::kind::memory_bytes;
 use crate::config::settings::DebugAccess;
 use crate::dispatch::{AdminCall, AdminCommand, AdminFuture};
+use commands::args::Args;
+use commands::context::ReadContext;
+use commands::error::{CommandError, CommandResult};
+use commands::key::DEBUG as OF_DATA;
+use commands::number::parse_i64;
+use commands::spec::{DataCommand, DataHandler, Flags, Group};
 
 /// Longest DEBUG SLEEP, so that no number of seconds overflows.
 const MAX_SLEEP_SECONDS: f64 = 86_400.0;

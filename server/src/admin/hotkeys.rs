@@ -11,14 +11,14 @@ use storage::proto::insight::{HotSpots, Load};
 
 use super::ANY_TIME;
 use super::answer::{self, Fields, subcommand_now};
-use crate::commands::args::Args;
-use crate::commands::error::{CommandError, CommandResult};
-use crate::commands::spec::{Flags, Group};
 use crate::dispatch::report::Reports;
 use crate::dispatch::{AdminCall, AdminCommand};
 use crate::insight::Measure;
 use crate::insight::recording::{Options, Recorded};
 use crate::raftstore::clock::wall_ms;
+use commands::args::Args;
+use commands::error::{CommandError, CommandResult};
+use commands::spec::{Flags, Group};
 
 const OPERATORS: Flags = Flags::ADMIN.with(Flags::NOSCRIPT);
 

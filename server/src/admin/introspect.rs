@@ -5,13 +5,13 @@ use resp::Writer;
 
 use super::ANY_TIME;
 use super::answer::{self, now, subcommand_now};
-use crate::commands::args::Args;
-use crate::commands::docs;
-use crate::commands::error::{CommandError, CommandResult};
-use crate::commands::glob;
-use crate::commands::spec::{Flags, Group, Spec};
 use crate::dispatch::registry::{Entry, Found, Registry};
 use crate::dispatch::{AdminCall, AdminCommand, AdminFuture, AdminHandler};
+use commands::args::Args;
+use commands::docs;
+use commands::error::{CommandError, CommandResult};
+use commands::glob;
+use commands::spec::{Flags, Group, Spec};
 
 /// The family.
 pub static COMMANDS: &[AdminCommand] = &[AdminCommand::new("command", -1, Group::Server, |call| {

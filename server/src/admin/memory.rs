@@ -5,10 +5,10 @@ use resp::Writer;
 use super::answer::{self, subcommand_now};
 use super::info::{gather, text::human};
 use crate::allocator;
-use crate::commands::args::Args;
-use crate::commands::error::CommandResult;
-use crate::commands::spec::Group;
 use crate::dispatch::{AdminCall, AdminCommand, findings};
+use commands::args::Args;
+use commands::error::CommandResult;
+use commands::spec::Group;
 
 /// The rows.
 pub static SUBCOMMANDS: &[AdminCommand] = &[

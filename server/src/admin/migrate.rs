@@ -15,15 +15,15 @@ use storage::level::TRANSACTIONS;
 use storage::proto::command::{Request, Transaction};
 
 use super::answer::encode;
-use crate::commands::args::Args;
-use crate::commands::error::{CommandError, CommandResult};
-use crate::commands::spec::{Flags, Group, Keys};
 use crate::dispatch::segment::Segment;
 use crate::dispatch::{AdminCall, AdminCommand, AdminFuture, routing, transaction, watch};
 use crate::machine::batch;
 use crate::outbound::Outbound;
 use crate::session::Reads;
 use crate::tls::Tls;
+use commands::args::Args;
+use commands::error::{CommandError, CommandResult};
+use commands::spec::{Flags, Group, Keys};
 
 /// How often keys are sent that keep changing.
 const MAX_TRIES: usize = 16;

@@ -54,10 +54,10 @@ use std::sync::Arc;
 
 use storage::dataset::Dataset;
 
-use crate::commands::spec::Flags;
 use crate::config::{Settings, collections, insight, tls};
 use crate::dispatch::{AdminCommand, Shared, closing};
 use crate::raftstore::{SharedLimits, SharedPriority};
+use commands::spec::Flags;
 
 /// Of commands that are answered while data is loaded, and on a node that is behind.
 const ANY_TIME: Flags = Flags::LOADING.with(Flags::STALE);
@@ -197,24 +197,4 @@ pub fn limit_memory(dataset: &mut Dataset, settings: &Settings) {
 /// How uses of keys are counted.
 pub fn count_uses(settings: &Settings) {
     storage::dataset::set_counting(settings.lfu_log_factor, settings.lfu_decay_minutes);
-}
-
-#[cfg(test)]
-mod tests {
-    use super::FAMILIES;
-    use crate::commands::docs;
-
-    #[test]
-    fn rows_tell_what_redis_tells() {
-        let rows = FAMILIES.iter().copied().flatten();
-        let redis_s = |row: &&super::AdminCommand| !row.spec.name.starts_with("raft.");
-        for row in rows
-            .filter(redis_s)
-            .flat_map(|row| std::iter::once(row).chain(row.subcommands))
-            .filter(|row| row.spec.name != "slowlog|stages")
-        {
-            assert!(docs::of(row.spec.name).is_some(), "{}", row.spec.name);
-            docs::assert_as_in_redis(&row.spec);
-        }
-    }
 }

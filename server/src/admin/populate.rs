@@ -4,11 +4,11 @@ use bytes::BytesMut;
 use storage::proto::command::Request;
 use tokio::sync::oneshot;
 
-use crate::commands::error::{CommandError, CommandResult};
-use crate::commands::number::parse_i64;
 use crate::dispatch::AdminCall;
 use crate::dispatch::outcome::{self, Failure};
 use crate::machine::batch;
+use commands::error::{CommandError, CommandResult};
+use commands::number::parse_i64;
 
 /// Commands of one batch take about so many bytes.
 const BATCH_BYTES: usize = 256 << 10;

@@ -5,12 +5,12 @@ use resp::Writer;
 
 use super::ANY_TIME;
 use super::answer::{self, encode, subcommand_now};
-use crate::commands::args::Args;
-use crate::commands::error::{CommandError, CommandResult};
-use crate::commands::spec::{Flags, Group, Keys};
 use crate::dispatch::pubsub;
 use crate::dispatch::{AdminCall, AdminCommand, AdminFuture, AdminHandler};
 use crate::pubsub::{Message, Said, Space};
+use commands::args::Args;
+use commands::error::{CommandError, CommandResult};
+use commands::spec::{Flags, Group, Keys};
 
 const OF_PUBSUB: Flags = ANY_TIME.with(Flags::PUBSUB);
 

@@ -8,13 +8,13 @@ use storage::proto::store::{LinkState, Primary};
 use tokio::time::{sleep, timeout};
 
 use super::answer::encode;
-use crate::commands::error::{CommandError, CommandResult};
-use crate::commands::number::parse_i64;
-use crate::commands::spec::{Flags, Group};
 use crate::dispatch::report::Reports;
 use crate::dispatch::segment::Segment;
 use crate::dispatch::{AdminCall, AdminCommand, AdminFuture, Shared, routing, transaction};
 use crate::session::Reads;
+use commands::error::{CommandError, CommandResult};
+use commands::number::parse_i64;
+use commands::spec::{Flags, Group};
 
 /// How long the reply waits for Stores that are behind.
 const SPREAD_LIMIT: Duration = Duration::from_millis(500);

@@ -10,14 +10,14 @@ use tokio::time::{Instant, timeout_at};
 use super::answer::{encode, now};
 use super::replicaof::primary;
 use super::replicas::Replicas;
-use crate::commands::args::Args;
-use crate::commands::error::{CommandError, CommandResult};
-use crate::commands::number::parse_i64;
-use crate::commands::spec::{Flags, Group};
 use crate::dispatch::members::Topology;
 use crate::dispatch::{AdminCall, AdminCommand, AdminFuture, Shared, routing};
 use crate::machine::backlog::Mark;
 use crate::raftstore::Role;
+use commands::args::Args;
+use commands::error::{CommandError, CommandResult};
+use commands::number::parse_i64;
+use commands::spec::{Flags, Group};
 
 /// How often WAIT looks at the voters' progress, which is published once a tick.
 const LOOK_INTERVAL: Duration = Duration::from_millis(5);

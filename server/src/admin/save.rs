@@ -20,14 +20,14 @@ use tokio::sync::oneshot;
 
 use super::answer::{encode, now};
 use super::settle;
-use crate::commands::args::Args;
-use crate::commands::error::{CommandError, CommandResult};
-use crate::commands::spec::{Flags, Group};
 use crate::dispatch::saves::Saving;
 use crate::dispatch::{AdminCall, AdminCommand, AdminFuture, Shared};
 use crate::dump_file;
 use crate::privacy;
 use crate::version::REDIS_VERSION;
+use commands::args::Args;
+use commands::error::{CommandError, CommandResult};
+use commands::spec::{Flags, Group};
 
 /// What is written to the file at once.
 const BUFFER_BYTES: usize = 256 << 10;

@@ -2,9 +2,9 @@
 
 use resp::Protocol;
 
-use crate::commands::error::CommandError;
-use crate::commands::spec::{Flags, Group};
 use crate::dispatch::{AdminCall, AdminCommand, AdminFuture, running_script};
+use commands::error::CommandError;
+use commands::spec::{Flags, Group};
 
 /// Rows of containers whose other subcommands are data commands.
 pub static SUBCOMMANDS: &[AdminCommand] = &[

@@ -6,13 +6,13 @@ use resp::Writer;
 
 use super::ANY_TIME;
 use super::answer::{self, now, subcommand_now};
-use crate::commands::args::Args;
-use crate::commands::error::{CommandError, CommandResult};
-use crate::commands::hyperloglog::self_test;
-use crate::commands::spec::{Flags, Group};
 use crate::dispatch::shared::Stop;
 use crate::dispatch::{AdminCall, AdminCommand, AdminFuture};
 use crate::version::{REDIS_VERSION, TINYKV_VERSION};
+use commands::args::Args;
+use commands::error::{CommandError, CommandResult};
+use commands::hyperloglog::self_test;
+use commands::spec::{Flags, Group};
 
 /// The family.
 pub static COMMANDS: &[AdminCommand] = &[

@@ -2,9 +2,9 @@
 
 use tokio::sync::oneshot;
 
-use crate::commands::error::{CommandError, CommandResult};
 use crate::dispatch::Shared;
 use crate::raftstore::Error;
+use commands::error::{CommandError, CommandResult};
 
 /// Waits until this Store's memory has everything that was acknowledged.
 pub(super) async fn barrier(shared: &Shared) -> CommandResult {

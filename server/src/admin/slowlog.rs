@@ -5,12 +5,12 @@ use resp::Writer;
 
 use super::ANY_TIME;
 use super::answer::{self, encode, subcommand_now};
-use crate::commands::args::Args;
-use crate::commands::error::{CommandError, CommandResult};
-use crate::commands::spec::{Flags, Group};
 use crate::dispatch::report::Reports;
 use crate::dispatch::{AdminCall, AdminCommand};
 use crate::insight::STAGES;
+use commands::args::Args;
+use commands::error::{CommandError, CommandResult};
+use commands::spec::{Flags, Group};
 
 const OPERATORS: Flags = ANY_TIME.with(Flags::ADMIN);
 

@@ -15,15 +15,15 @@ use tokio::sync::oneshot;
 use super::answer::now;
 use super::replicaof::primary;
 use super::save::{WholeSave, prepare, spawn};
-use crate::commands::args::Args;
-use crate::commands::error::{CommandError, CommandResult};
-use crate::commands::number::parse_i64;
-use crate::commands::spec::{Flags, Group};
 use crate::dispatch::{AdminCall, AdminCommand, Shared};
 use crate::identity::random_hex;
 use crate::machine::backlog::{BacklogReader, Replica};
 use crate::replicaof::own_capability;
 use crate::session::Client;
+use commands::args::Args;
+use commands::error::{CommandError, CommandResult};
+use commands::number::parse_i64;
+use commands::spec::{Flags, Group};
 
 /// The family.
 pub static COMMANDS: &[AdminCommand] = &[

@@ -5,14 +5,14 @@ use storage::ids::DbIndex;
 
 use super::client;
 use crate::acl::{DEFAULT_USER, Refusal};
-use crate::commands::args::Args;
-use crate::commands::error::{CommandError, CommandResult};
-use crate::commands::key::db_index;
-use crate::commands::number::parse_i64;
-use crate::commands::spec::{Flags, Group};
 use crate::dispatch::{SessionCommand, Shared, users};
 use crate::session::Session;
 use crate::version;
+use commands::args::Args;
+use commands::error::{CommandError, CommandResult};
+use commands::key::db_index;
+use commands::number::parse_i64;
+use commands::spec::{Flags, Group};
 
 const ANY_TIME: Flags = Flags::LOADING.with(Flags::STALE).with(Flags::FAST);
 const BEFORE_AUTH: Flags = ANY_TIME

@@ -12,12 +12,12 @@ use std::time::Duration;
 use resp::Writer;
 use storage::level::CLIENTS;
 
-use crate::commands::args::Args;
-use crate::commands::error::{CommandError, CommandResult};
-use crate::commands::spec::{Flags, Group};
 use crate::dispatch::clients::line;
 use crate::dispatch::{SessionCommand, SessionHandler, Shared};
 use crate::session::{Reads, ReplyMode, Session};
+use commands::args::Args;
+use commands::error::{CommandError, CommandResult};
+use commands::spec::{Flags, Group};
 
 const ANY_TIME: Flags = Flags::LOADING.with(Flags::STALE);
 const OWN: Flags = ANY_TIME.with(Flags::NOSCRIPT);

@@ -4,11 +4,11 @@ use std::sync::atomic::Ordering;
 
 use resp::Writer;
 
-use crate::commands::args::Args;
-use crate::commands::error::{CommandError, CommandResult};
-use crate::commands::spec::{Flags, Group};
 use crate::dispatch::{SessionCommand, SessionHandler, Shared};
 use crate::session::{Reads, Session};
+use commands::args::Args;
+use commands::error::{CommandError, CommandResult};
+use commands::spec::{Flags, Group};
 
 /// The family.
 pub static COMMANDS: &[SessionCommand] = &[

@@ -24,18 +24,3 @@ pub static FAMILIES: [&[SessionCommand]; 5] = [
     monitor::COMMANDS,
     pubsub::COMMANDS,
 ];
-
-#[cfg(test)]
-mod tests {
-    use super::FAMILIES;
-    use crate::commands::docs;
-
-    #[test]
-    fn rows_tell_what_redis_tells() {
-        let rows = FAMILIES.iter().copied().flatten();
-        for row in rows.flat_map(|row| std::iter::once(row).chain(row.subcommands)) {
-            assert!(docs::of(row.spec.name).is_some(), "{}", row.spec.name);
-            docs::assert_as_in_redis(&row.spec);
-        }
-    }
-}

@@ -5,12 +5,12 @@ use std::sync::atomic::Ordering;
 
 use resp::Writer;
 
-use crate::commands::args::Args;
-use crate::commands::error::CommandResult;
-use crate::commands::spec::{Flags, Group};
 use crate::dispatch::{SessionCommand, Shared};
 use crate::monitor::Watcher;
 use crate::session::Session;
+use commands::args::Args;
+use commands::error::CommandResult;
+use commands::spec::{Flags, Group};
 
 /// The family.
 pub static COMMANDS: &[SessionCommand] =

@@ -4,12 +4,12 @@ use bytes::BytesMut;
 use resp::{Protocol, Writer};
 use storage::dataset::slot_of;
 
-use crate::commands::args::Args;
-use crate::commands::error::{CommandError, CommandResult};
-use crate::commands::spec::{Flags, Group, Keys};
 use crate::dispatch::{SessionCommand, SessionHandler, Shared};
 use crate::pubsub::Space;
 use crate::session::Session;
+use commands::args::Args;
+use commands::error::{CommandError, CommandResult};
+use commands::spec::{Flags, Group, Keys};
 
 /// The family.
 pub static COMMANDS: &[SessionCommand] = &[

@@ -8,9 +8,9 @@ use super::redirect;
 use super::registry::{Entry, Found, Registry, Runs};
 use super::running_script;
 use super::shared::Shared;
-use crate::commands::error::{CommandError, CommandResult};
-use crate::commands::spec::{DataHandler, Flags};
 use crate::session::Session;
+use commands::error::{CommandError, CommandResult};
+use commands::spec::{DataHandler, Flags};
 
 /// Longest part of a client's own words that an error repeats.
 const MAX_QUOTED: usize = 128;

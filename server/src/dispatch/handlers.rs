@@ -10,10 +10,10 @@ use resp::{Protocol, Writer};
 use storage::ids::DbIndex;
 
 use super::shared::Shared;
-use crate::commands::args::Args;
-use crate::commands::error::CommandResult;
-use crate::commands::spec::Command;
 use crate::session::Session;
+use commands::args::Args;
+use commands::error::CommandResult;
+use commands::spec::Command;
 
 /// Runs on the connection: its state, and nothing that waits.
 pub type SessionHandler =

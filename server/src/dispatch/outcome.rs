@@ -9,10 +9,10 @@ use resp::Writer;
 use storage::ids::StoreId;
 use storage::proto::command::RaftCmdResponse;
 
-use crate::commands::error::CommandError;
 use crate::machine::{Verdict, batch};
 use crate::raftstore;
 use crate::transport::ForwardError;
+use commands::error::CommandError;
 
 /// Why a segment was not answered by the place that it was sent to.
 #[derive(Clone, Debug, PartialEq, Eq)]

@@ -24,10 +24,10 @@ use super::registry::{Entry, Runs};
 use super::segment::reads_only;
 use super::shared::{Shared, Stop};
 use super::transaction::Verb;
-use crate::commands::spec::{DataHandler, Flags};
 use crate::machine::{counts_as_write, declares_no_writes};
 use crate::session::{Client, Multi, Session};
 use crate::transport::{ForwardError, ForwardReply};
+use commands::spec::{DataHandler, Flags};
 
 /// Longest single sleep; a pause may be longer.
 const LONGEST_SLEEP: Duration = Duration::from_secs(24 * 3600);

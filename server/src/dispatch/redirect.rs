@@ -9,10 +9,10 @@ use storage::ids::{Slot, StoreId};
 use super::members;
 use super::registry::{Entry, Runs};
 use super::shared::Shared;
-use crate::commands::error::{CommandError, CommandResult};
-use crate::commands::spec::{DataCommand, DataHandler};
 use crate::machine::shuns_cluster;
 use crate::session::Session;
+use commands::error::{CommandError, CommandResult};
+use commands::spec::{DataCommand, DataHandler};
 
 /// Refuses a command that this Store does not run for this client, with the place that does.
 pub fn check(entry: &Entry, shared: &Shared, session: &Session, args: &[&[u8]]) -> CommandResult {

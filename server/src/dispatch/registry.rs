@@ -1,8 +1,8 @@
 //! Every command by name: data, session and admin commands in one look-up, whatever their case, without allocation.
 
 use crate::acl::Profile;
-use crate::commands::FAMILIES;
-use crate::commands::spec::{Command, DataCommand, Spec};
+use commands::FAMILIES;
+use commands::spec::{Command, DataCommand, Spec};
 
 use super::handlers::{AdminCommand, SessionCommand};
 use super::transaction::{self, TransactionCommand};

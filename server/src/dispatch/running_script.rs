@@ -10,9 +10,9 @@ use resp::Writer;
 use storage::proto::command::Request;
 
 use super::shared::Shared;
-use crate::commands::error::CommandResult;
-use crate::commands::script::Kept;
 use crate::machine::{self, batch};
+use commands::error::CommandResult;
+use commands::script::Kept;
 
 /// For so long a leader is asked, before this Store answers for itself.
 const PATIENCE: Duration = Duration::from_secs(1);

@@ -18,10 +18,10 @@ use super::reader::{self, OnDisk, Reader};
 use super::routing;
 use super::segment::run_program;
 use super::shared::Shared;
-use crate::commands::script::NamedBy;
-use crate::commands::spec::DataHandler;
 use crate::machine::{self, Call, Patience, Ran, batch};
 use crate::raftstore;
+use commands::script::NamedBy;
+use commands::spec::DataHandler;
 
 /// Whether a request is one script, and nothing else: it may turn out to read only.
 pub fn is_one(request: &Request) -> bool {

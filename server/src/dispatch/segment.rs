@@ -16,10 +16,10 @@ use super::reader::{self, OnDisk, Reader};
 use super::shared::Shared;
 use super::transaction;
 use crate::acl::DEFAULT_USER;
-use crate::commands::spec::{DataCommand, DataHandler, Flags};
 use crate::machine::{self, Call, Ran, batch};
 use crate::raftstore;
 use crate::session::Session;
+use commands::spec::{DataCommand, DataHandler, Flags};
 
 /// Bytes of commands beyond which a segment is closed: the next command starts another. One entry, and one exclusive lock,
 /// should not take longer than this many bytes need.

@@ -18,12 +18,12 @@ use super::registry::Runs;
 use super::routing;
 use super::segment::{Builder, Replies, Segment, Unanswered, needs_memory};
 use super::shared::Shared;
-use crate::commands::args::Args;
-use crate::commands::error::CommandError;
-use crate::commands::key::db_index;
-use crate::commands::spec::{Command, Flags, Group, Keys};
 use crate::machine::{self, Call, transaction};
 use crate::session::{Queue, Reads, Session};
+use commands::args::Args;
+use commands::error::CommandError;
+use commands::key::db_index;
+use commands::spec::{Command, Flags, Group, Keys};
 
 /// A command that begins, ends or guards a transaction. Whoever runs connections executes it.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]

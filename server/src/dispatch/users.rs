@@ -25,11 +25,11 @@ use super::segment::Segment;
 use super::shared::Shared;
 use super::{clients, others, pause, routing, transaction};
 use crate::acl::{Refusal, Users};
-use crate::commands::error::{CommandError, CommandResult};
 use crate::config::{Secret, Settings};
 use crate::raftstore::clock::monotonic_ns;
 use crate::session::{Client, Reads, Session};
 use crate::transport::ForwardReply;
+use commands::error::{CommandError, CommandResult};
 
 /// How long a Store trusts the leader's answer. All members must agree on it.
 const LEASE_NS: u64 = 1_000_000_000;

@@ -9,8 +9,8 @@ use resp::{Limits, Request, RequestParser};
 use storage::ids::DB_COUNT;
 
 use super::BATCH_BYTES;
-use crate::commands::stream::drop_propagated_limit;
 use crate::machine::{Call, batch};
+use commands::stream::drop_propagated_limit;
 
 /// The way around a command that cannot be executed.
 pub(super) const AS_KEYS: &str =

@@ -8,7 +8,7 @@ use parking_lot::Mutex;
 use storage::proto::insight::SlowCommand;
 
 use super::Threshold;
-use crate::commands::secrets;
+use commands::secrets;
 
 /// Redis's limits of an entry.
 const MAX_ARGS: usize = 32;

@@ -1,4 +1,4 @@
-//! This Store's replication stream for replicas of Redis: the [effects](crate::commands::effects) of the entries that it executes.
+//! This Store's replication stream for replicas of Redis: the [effects](commands::effects) of the entries that it executes.
 //!
 //! The stream begins with the first replica, and costs nothing before. All replicas read the same bytes, which are kept for the slowest
 //! one and for a partial sync. The stream ends when the data is replaced as a whole; replicas then need a new copy.

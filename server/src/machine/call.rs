@@ -15,16 +15,16 @@ use super::caller::Caller;
 use super::long_run::LongRun;
 use super::notices::Notices;
 use super::script::{self, Patience};
-use super::table::{Lookup, data_commands};
 use super::told::Told;
 use crate::acl::Directory;
-use crate::commands::args::Args;
-use crate::commands::context::{ReadContext, WriteContext};
-use crate::commands::effects::{Effects, Write};
-use crate::commands::error::{CommandError, CommandResult};
-use crate::commands::spec::{DataCommand, DataHandler, Flags};
-use crate::commands::unchanged::{Probe, Unchanged};
 use crate::tracking::Keeper;
+use commands::args::Args;
+use commands::context::{ReadContext, WriteContext};
+use commands::effects::{Effects, Write};
+use commands::error::{CommandError, CommandResult};
+use commands::spec::{DataCommand, DataHandler, Flags};
+use commands::table::{Lookup, data_commands};
+use commands::unchanged::{Probe, Unchanged};
 
 /// A data command with its arguments.
 #[derive(Clone, Copy)]

@@ -3,7 +3,7 @@
 use std::sync::Arc;
 
 use crate::acl::{Context, Directory, Refusal, User};
-use crate::commands::error::CommandError;
+use commands::error::CommandError;
 
 /// Checks the commands of a script. The default allows all.
 #[derive(Clone, Debug, Default)]

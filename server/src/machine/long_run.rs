@@ -8,7 +8,7 @@ use std::time::{Duration, Instant};
 
 use parking_lot::{Condvar, Mutex};
 
-use crate::commands::error::{CommandError, CommandResult};
+use commands::error::{CommandError, CommandResult};
 
 /// Those that run for long now, if any do.
 #[derive(Default)]

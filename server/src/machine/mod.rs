@@ -25,7 +25,6 @@ mod primary;
 mod runnable;
 mod script;
 mod script_cost;
-mod table;
 mod takers;
 mod told;
 
@@ -49,11 +48,12 @@ use storage::proto::command::{
 use storage::proto::store::Pause;
 
 use crate::acl::Directory;
-use crate::commands::effects::Effects;
-use crate::commands::error::CommandResult;
 use crate::insight::Insight;
 use crate::tracking::{Keeper, Tracking};
 use backlog::Backlog;
+use commands::effects::Effects;
+use commands::error::CommandResult;
+use commands::table::data_commands;
 use takers::Standby;
 use told::Told;
 
@@ -68,7 +68,6 @@ pub use pressure::Pressure;
 pub use primary::Replicated;
 pub use runnable::{declares_no_writes, shuns_cluster};
 pub use script::{Patience, most_steps};
-pub use table::{Lookup, Table, data_commands};
 pub use waits::Waits;
 
 /// Commands from which on it is worth it to touch their keys together first.

@@ -12,8 +12,8 @@ use storage::proto::store::Pause;
 
 use super::runnable::declares_no_writes;
 use super::{Call, Execution, Machine, batch, transaction};
-use crate::commands::script::Program;
-use crate::commands::spec::{DataCommand, DataHandler, Flags};
+use commands::script::Program;
+use commands::spec::{DataCommand, DataHandler, Flags};
 
 /// Told of each change under the Region's lock: it must not block.
 pub(super) type PauseHook = OnceLock<Box<dyn Fn(&Pause) + Send + Sync>>;

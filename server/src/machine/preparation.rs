@@ -16,10 +16,10 @@ use storage::types::Limits;
 
 use super::call::Call;
 use super::{Machine, batch, began_ms, database, protocol};
-use crate::commands::context::{ReadContext, WriteContext};
-use crate::commands::error::CommandError;
-use crate::commands::spec::DataHandler;
-use crate::commands::work;
+use commands::context::{ReadContext, WriteContext};
+use commands::error::CommandError;
+use commands::spec::DataHandler;
+use commands::work;
 
 /// Smaller payloads are decoded under the lock, in some milliseconds.
 const PREPARED_FROM_BYTES: usize = 128 << 10;
@@ -242,7 +242,7 @@ impl<'a> Call<'a> {
         has_run && context.is_deferred()
     }
 
-    /// The arguments of those [steps](crate::commands::conduct::Conduct::steps) of a write that take long and can be rehearsed.
+    /// The arguments of those [steps](commands::conduct::Conduct::steps) of a write that take long and can be rehearsed.
     fn long_steps(&self, view: &View<'_>) -> Vec<Vec<&'a [u8]>> {
         let is_long = |args: &[&[u8]]| self.command.is_long_write(view, args);
         let mut steps = self

@@ -12,9 +12,9 @@ use storage::proto::command::{PrimaryAction, PrimaryStep, Request};
 use storage::proto::store::{LinkState, Primary};
 
 use super::{Call, Circumstances, Execution, Notice, batch, database};
-use crate::commands::args::Args;
-use crate::commands::key::db_index;
 use crate::pubsub::Space;
+use commands::args::Args;
+use commands::key::db_index;
 
 /// A command of the primary that enters the log.
 pub enum Replicated<'a> {

@@ -6,8 +6,8 @@ use lua::{Edition, Host, Run};
 use resp::Writer;
 use storage::dataset::{Dataset, Program};
 
-use crate::commands::error::{CommandError, CommandResult};
-use crate::commands::script::{self, Compiled, Given, NamedBy};
+use commands::error::{CommandError, CommandResult};
+use commands::script::{self, Compiled, Given, NamedBy};
 
 /// What is to run.
 pub(super) struct Runnable {

@@ -5,7 +5,7 @@
 //! one step, with the entry's time and seed.
 //!
 //! In an entry a script is ended when it has done the work that the entry allows (`script-max-work-ms`), at the same step on all replicas.
-//! Its commands count too ([`crate::commands::cost`]). Its writes stay, just as an error inside a transaction undoes nothing.
+//! Its commands count too ([`commands::cost`]). Its writes stay, just as an error inside a transaction undoes nothing.
 
 use std::time::Instant;
 
@@ -28,15 +28,15 @@ use super::long_run::LongRun;
 use super::notices::Notice;
 use super::runnable::{Runnable, named};
 use super::script_cost::Meter;
-use super::table::data_commands;
 use super::unix_time;
-use crate::commands::args::Args;
-use crate::commands::error::{CommandError, CommandResult};
-use crate::commands::key::db_index;
-use crate::commands::script::{self, Compiled, NamedBy};
-use crate::commands::spec::Flags;
-use crate::commands::{cost, docs};
 use crate::pubsub::Space;
+use commands::args::Args;
+use commands::error::{CommandError, CommandResult};
+use commands::key::db_index;
+use commands::script::{self, Compiled, NamedBy};
+use commands::spec::Flags;
+use commands::table::data_commands;
+use commands::{cost, docs};
 
 /// Steps that a script may take in an entry before [`SCRIPT_WORK`].
 const FORMER_MOST_STEPS: u64 = 100_000_000;

@@ -1,4 +1,4 @@
-//! Counts the work of a script's commands, in an entry: see [`crate::commands::cost`].
+//! Counts the work of a script's commands, in an entry: see [`commands::cost`].
 
 use std::collections::BTreeSet;
 
@@ -7,7 +7,7 @@ use storage::dataset::Txn;
 use storage::level::SCRIPT_WORK;
 
 use super::call::{Call, Circumstances};
-use crate::commands::cost::Cost;
+use commands::cost::Cost;
 
 /// Keys of which [`Meter`] remembers that they were read from the disk. Beyond, it begins anew.
 const MOST_REMEMBERED: usize = 1024;

@@ -15,8 +15,8 @@ use storage::proto::command::Request;
 
 use super::waits::{self, Wish};
 use super::{Call, Execution, batch, database};
-use crate::commands::context::ReadContext;
-use crate::commands::waiting::{Ready, Want};
+use commands::context::ReadContext;
+use commands::waiting::{Ready, Want};
 
 /// The takers that wait for one key, by database and want: their positions in [`Standby::takers`], in order.
 type Lines = BTreeMap<(u32, Want), VecDeque<usize>>;

@@ -7,8 +7,8 @@ use storage::ids::LogIndex;
 use storage::proto::command::{Published, Request, Transaction};
 
 use super::{Call, Execution, Notice, batch, protocol, script};
-use crate::commands::spec::DataHandler;
 use crate::pubsub::Space;
+use commands::spec::DataHandler;
 
 /// Whether a request is a transaction with messages. Those reach subscribers only through the log.
 #[inline]

@@ -11,7 +11,7 @@ use smallvec::SmallVec;
 use storage::lead::Lead;
 
 use super::batch;
-use crate::commands::number::parse_i64;
+use commands::number::parse_i64;
 
 /// Where a command tells Unix time.
 #[derive(Clone, Copy)]

@@ -4,7 +4,7 @@ use std::io::Write as _;
 use std::time::{SystemTime, UNIX_EPOCH};
 
 use super::Origin;
-use crate::commands::secrets;
+use commands::secrets;
 
 pub(super) fn of(origin: Origin<'_>, db: u8, name: &str, args: &[&[u8]]) -> Vec<u8> {
     let now = SystemTime::now()

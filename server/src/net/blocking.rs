@@ -29,13 +29,13 @@ use super::permissions::{revoked, until};
 use super::pipeline::RequestArgs;
 use super::read_ahead::{CLOSE_AFTER, InputEnd};
 use super::round::{Passed, Round, note_bytes};
-use crate::commands::spec::DataCommand;
 use crate::dispatch::outcome::Failure;
 use crate::dispatch::segment::{Builder, Segment};
 use crate::dispatch::{Shared, blocking, outcome, routing, users};
 use crate::machine::Call;
 use crate::machine::waits::is_nothing;
 use crate::session::{ReplyMode, Session};
+use commands::spec::DataCommand;
 
 /// The part of its time after which a client is told that nothing has come. Client libraries give up after the time itself: redis-py after
 /// 5 s, which is what Django Channels asks for.

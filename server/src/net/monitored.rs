@@ -3,9 +3,9 @@
 use std::ops::Range;
 
 use super::round::Round;
-use crate::commands::spec::Flags;
 use crate::dispatch::registry::{Entry, Found};
 use crate::monitor::Origin;
+use commands::spec::Flags;
 
 impl Round<'_> {
     /// Shows a command that was executed. Those for operators are not shown, as in Redis: they may have secrets in them.

@@ -5,10 +5,10 @@ use std::task::Poll;
 
 use super::round::{Next, Passed, Round};
 use crate::acl::{Context, Denial, Refusal};
-use crate::commands::error::{CommandError, CommandResult};
 use crate::dispatch::registry::{Entry, Found, Runs};
 use crate::dispatch::{Shared, users};
 use crate::session::{Multi, Queue, Reads, Session};
+use commands::error::{CommandError, CommandResult};
 
 /// Ready when the users have changed. To be polled beside `Client::until_done`, which has the task woken.
 pub(super) async fn until_outdated(shared: &Shared, session: &Session) {

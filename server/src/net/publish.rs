@@ -7,13 +7,13 @@ use storage::level::PUBLISHING_TRANSACTIONS;
 
 use super::pipeline::RequestArgs;
 use super::round::{Next, Round, gate};
-use crate::commands::spec::DataHandler;
 use crate::dispatch::pubsub;
 use crate::dispatch::registry::{Entry, Runs};
 use crate::dispatch::transaction::Verb;
 use crate::insight::BatchKind;
 use crate::pubsub::{Message, Said, Space};
 use crate::session::{Multi, Queue, ReplyMode};
+use commands::spec::DataHandler;
 
 /// Bytes of messages from which on no more are sent together.
 const ROW_BYTES: usize = 256 << 10;

@@ -13,10 +13,10 @@ use tokio::time::timeout;
 use super::connection::Socket;
 use super::round::note_bytes;
 use crate::admin::sync;
-use crate::commands::number::parse_i64;
 use crate::dispatch::Shared;
 use crate::machine::backlog::BacklogReader;
 use crate::session::Client;
+use commands::number::parse_i64;
 
 /// Between two signs of life while the copy is written.
 const KEEPALIVE: Duration = Duration::from_secs(1);

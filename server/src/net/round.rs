@@ -17,9 +17,6 @@ use super::hang_up::hang_up;
 use super::pipeline::{Pipeline, RequestArgs};
 use super::replies;
 use super::tally::Tally;
-use crate::commands::args::Args;
-use crate::commands::error::{CommandError, CommandResult};
-use crate::commands::spec::{DataCommand, Group};
 use crate::dispatch::eviction::is_out_of_memory;
 use crate::dispatch::outcome::Failure;
 use crate::dispatch::pause::Mode;
@@ -33,6 +30,9 @@ use crate::dispatch::{
 use crate::insight::BatchKind;
 use crate::machine::{self, Call, Caller, Ran, Traces};
 use crate::session::{Multi, Reads, ReplyMode, Session};
+use commands::args::Args;
+use commands::error::{CommandError, CommandResult};
+use commands::spec::{DataCommand, Group};
 
 /// Replies beyond this are sent before the round goes on, so that a slow reader is waited for instead of filling memory.
 pub(super) const FLUSH_BYTES: usize = 256 << 10;

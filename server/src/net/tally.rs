@@ -7,11 +7,11 @@ use storage::proto::insight::{SlowCommand, WriteTimes};
 
 use super::pipeline::RequestArgs;
 use super::round::Round;
-use crate::commands::spec::Flags;
 use crate::dispatch::registry::{Entry, Runs};
 use crate::insight::hot::Usage;
 use crate::insight::{Batch, BatchKind, Event, Executed, Sample, Stages, slow_log};
 use crate::raftstore::clock::monotonic_ns;
+use commands::spec::Flags;
 
 /// Commands of one batch that enter the slow log, unless it wants all commands.
 const MAX_SUSPECTS: usize = 4;

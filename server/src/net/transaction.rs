@@ -9,8 +9,6 @@ use storage::level::TRANSACTIONS;
 
 use super::replies;
 use super::round::{Next, Passed, Round, gate};
-use crate::commands::error::{CommandError, CommandResult};
-use crate::commands::spec::Flags;
 use crate::dispatch::eviction::is_out_of_memory;
 use crate::dispatch::outcome::Failure;
 use crate::dispatch::registry::{Entry, Runs};
@@ -19,6 +17,8 @@ use crate::dispatch::transaction::{self, Verb};
 use crate::dispatch::{Shared, outcome, routing, users, watch};
 use crate::insight::{Batch, BatchKind};
 use crate::session::{Multi, Queue, ReplyMode};
+use commands::error::{CommandError, CommandResult};
+use commands::spec::Flags;
 
 /// What became of the data commands of a transaction.
 enum Sent {

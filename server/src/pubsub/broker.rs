@@ -13,8 +13,8 @@ use super::frame::Frame;
 use super::mailbox::Mailbox;
 use super::start::{Age, Said, Start};
 use super::{Message, Space};
-use crate::commands::glob;
 use crate::config::settings::Limit;
+use commands::glob;
 
 /// All subscriptions of this Store's clients.
 ///

@@ -13,12 +13,12 @@ use storage::rdb::file::{FilePart, FileReader};
 use tokio::sync::mpsc;
 
 use super::steps::Steps;
-use crate::commands::number::parse_i64;
 use crate::dispatch::Shared;
 use crate::import::feed::Feed;
 use crate::import::{BATCHES_AHEAD, Batch, batches_under_way};
 use crate::machine::batch;
 use crate::outbound::Outbound;
+use commands::number::parse_i64;
 
 const PROGRESS_INTERVAL: Duration = Duration::from_secs(5);
 

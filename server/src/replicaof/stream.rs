@@ -12,9 +12,9 @@ use storage::proto::command::PrimaryAction;
 use storage::proto::store::{Primary, StreamPosition};
 
 use super::steps::Steps;
-use crate::commands::stream::drop_propagated_limit;
 use crate::machine::{Replicated, batch};
 use crate::outbound::Outbound;
+use commands::stream::drop_propagated_limit;
 
 /// Of the stream, for one step. Readers wait while it is executed.
 const STEP_BYTES: usize = 512 << 10;

@@ -4,11 +4,11 @@ use std::path::Path;
 use std::sync::Arc;
 
 use bytes::{Bytes, BytesMut};
+use commands::context::ReadContext;
+use commands::spec::DataCommand;
 use parking_lot::RwLock;
 use prost::Message;
 use resp::{Frame, FrameDecoder, Writer};
-use server::commands::context::ReadContext;
-use server::commands::spec::DataCommand;
 use server::machine::{Call, Machine, Ran, Traces, batch, protocol};
 use storage::dataset::{Dataset, DatasetOptions, Event};
 use storage::engine::Engine;

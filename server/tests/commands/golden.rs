@@ -1,5 +1,5 @@
 //! Golden scripts: commands in, replies out, with controlled time. They lie beside the commands, in
-//! `src/commands/scripts`; `UPDATE_GOLDENFILES=1` writes them anew.
+//! `server/commands/src/scripts`; `UPDATE_GOLDENFILES=1` writes them anew.
 //!
 //! A line that begins with `>` is a command as one would type it into redis-cli; the others direct the test:
 //!
@@ -92,7 +92,7 @@ pub(crate) fn words(line: &str) -> Result<Vec<Vec<u8>>, Box<dyn Error>> {
 
 /// The scripts; those that look at what only memory knows (uses of keys, bytes) are named `memory_…`.
 pub(crate) fn scripts() -> Vec<PathBuf> {
-    let dir = Path::new(env!("CARGO_MANIFEST_DIR")).join("src/commands/scripts");
+    let dir = Path::new(env!("CARGO_MANIFEST_DIR")).join("commands/src/scripts");
     let mut paths: Vec<_> = dir
         .read_dir()
         .unwrap()

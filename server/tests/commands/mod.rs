@@ -4,6 +4,7 @@
 
 mod cluster;
 mod entries;
+mod facts;
 mod golden;
 mod payloads;
 mod random;

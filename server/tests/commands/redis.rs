@@ -9,7 +9,7 @@ use proptest::prelude::*;
 use proptest::test_runner::{Config, TestError, TestRunner};
 use resp::{Frame, FrameDecoder, encode_command};
 
-use server::commands::glob;
+use commands::glob;
 
 use super::cluster::{Cluster, Mode};
 use super::golden::{name, scripts, words};

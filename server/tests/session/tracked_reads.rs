@@ -3,8 +3,8 @@
 use std::collections::BTreeSet;
 
 use bytes::BytesMut;
+use commands::spec::{Flags, Group};
 use resp::encode_command;
-use server::commands::spec::{Flags, Group};
 use server::config::Settings;
 
 use super::node::{Node, show};

@@ -4,57 +4,17 @@ use std::collections::BTreeSet;
 use std::net::TcpListener;
 use std::path::{Path, PathBuf};
 use std::process::{Child, Command, ExitStatus, Stdio};
+use std::sync::Once;
 use std::sync::atomic::{AtomicU16, Ordering};
-use std::sync::{Once, OnceLock};
 
 use parking_lot::Mutex;
 use rustix::process::{Pid, Signal, kill_process};
 
+use super::program::program;
 use super::{Client, until};
 
 /// What a node adds to its client port for the other nodes.
 const BUS_OFFSET: u16 = 10_000;
-
-/// The program: what `TINYKV_BIN` names, or else built by Cargo if it is not there or not new, in the profile of this test.
-fn program() -> &'static Path {
-    static PROGRAM: OnceLock<PathBuf> = OnceLock::new();
-    PROGRAM.get_or_init(|| {
-        if let Some(named) = std::env::var_os("TINYKV_BIN") {
-            return PathBuf::from(named);
-        }
-        let test = std::env::current_exe().expect("a path");
-        let profile = test.ancestors().nth(2).expect("target/profile/deps/test");
-        let target = profile.parent().expect("a target folder");
-        let mut cargo = Command::new(env!("CARGO"));
-        cargo
-            .args([
-                "build",
-                "--quiet",
-                "--package",
-                "tinykv-server",
-                "--bin",
-                "tinykv-server",
-            ])
-            .arg("--target-dir")
-            .arg(target)
-            .current_dir(env!("CARGO_MANIFEST_DIR"));
-        if profile.ends_with("release") {
-            cargo.arg("--release");
-        }
-        assert!(
-            cargo.status().expect("cargo runs").success(),
-            "the server builds"
-        );
-        // Under a name of its own: another build must not exchange the program while tests start it again.
-        let mut name = test.file_name().expect("a file").to_owned();
-        name.push("-server");
-        let own = test.with_file_name(name);
-        // Left by an earlier run, or not there.
-        let _ = std::fs::remove_file(&own);
-        std::fs::hard_link(profile.join("tinykv-server"), &own).expect("a link beside the test");
-        own
-    })
-}
 
 /// The processes that run.
 static RUNNING: Mutex<BTreeSet<u32>> = Mutex::new(BTreeSet::new());

@@ -1,6 +1,6 @@
 //! Random swarms from seeds.
 //!
-//! More seeds: `cargo run --release -p tests --example swarm -- 1000 10000` (first seed, number of seeds).
+//! More seeds: `cargo run --release -p tests --example trials -- swarm 1000 10000` (first seed, number of seeds).
 
 use tests::sim::{Sabotage, swarm};
 

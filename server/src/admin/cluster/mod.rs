@@ -11,14 +11,14 @@ use storage::dataset::slot_of;
 use storage::ids::{DbIndex, FIRST_REGION, SLOT_COUNT, Slot};
 
 use super::answer::{self, encode, subcommand_now};
-use crate::commands::args::Args;
-use crate::commands::error::{CommandError, CommandResult};
-use crate::commands::spec::{Flags, Group};
 use crate::connection::dialect::CLUSTER_DISABLED;
 use crate::dispatch::members::{self, Topology};
 use crate::dispatch::outcome::{self, Failure};
 use crate::dispatch::routing::barrier;
 use crate::dispatch::{AdminCall, AdminCommand, AdminFuture, AdminHandler};
+use commands::args::Args;
+use commands::error::{CommandError, CommandResult};
+use commands::spec::{Flags, Group};
 
 /// Most keys that one GETKEYSINSLOT names.
 const MAX_KEYS: i64 = 1 << 20;

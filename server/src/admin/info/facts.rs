@@ -6,7 +6,6 @@ use storage::ids::StoreId;
 use storage::proto::store::Primary;
 
 use crate::admin::replicas::Replicas;
-use crate::commands::script::Kept;
 use crate::config::Settings;
 use crate::dispatch::backups::BackupFacts;
 use crate::dispatch::imports::ImportsFacts;
@@ -18,6 +17,7 @@ use crate::machine::backlog::BacklogFacts;
 use crate::raftstore::Status;
 use crate::tracking::Figures;
 use crate::transport::{LinkStatus, SnapshotProgress};
+use commands::script::Kept;
 
 /// Everything that the sections need.
 #[derive(Debug)]

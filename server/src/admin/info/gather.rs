@@ -8,13 +8,13 @@ use storage::dataset::DatasetStats;
 use super::facts::{Clients, CommandCounters, Counters, Database, Facts, Persistence};
 use crate::admin::replicaof::primary;
 use crate::admin::replicas::Replicas;
-use crate::commands::script::{Kept, lua_bytes};
 use crate::dispatch::Shared;
 use crate::dispatch::backups::BackupFacts;
 use crate::dispatch::members::Topology;
 use crate::insight::process;
 use crate::pubsub::Space;
 use crate::raftstore::Status;
+use commands::script::{Kept, lua_bytes};
 
 /// The facts of this moment.
 pub fn facts(shared: &Shared) -> Facts {

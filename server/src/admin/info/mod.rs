@@ -10,10 +10,10 @@ pub mod text;
 use resp::Writer;
 
 use super::replication::with_current_offset;
-use crate::commands::args::Args;
-use crate::commands::error::CommandResult;
-use crate::commands::spec::{Flags, Group};
 use crate::dispatch::{AdminCall, AdminCommand, Shared};
+use commands::args::Args;
+use commands::error::CommandResult;
+use commands::spec::{Flags, Group};
 use facts::Facts;
 use sections::{SECTIONS, Section};
 use text::Text;

@@ -6,12 +6,12 @@ use std::sync::Arc;
 use tokio::sync::oneshot;
 
 use crate::admin::answer::encode;
-use crate::commands::args::Args;
-use crate::commands::error::{CommandError, CommandResult};
 use crate::config::Settings;
 use crate::dispatch::{AdminCall, AdminFuture};
 use crate::import::unfinished::Trigger;
 use crate::import::{self, Order};
+use commands::args::Args;
+use commands::error::{CommandError, CommandResult};
 
 /// RAFT.IMPORT file [REPLACE] [SKIP-UNREADABLE]: answers when every key of the file is there. Goes on when the client that asked is gone.
 pub(super) fn import(call: AdminCall) -> AdminFuture {

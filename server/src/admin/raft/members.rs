@@ -9,8 +9,6 @@ use storage::proto::store::StoreAddress;
 
 use super::super::answer::encode;
 use super::{Form, hand_over, node_id, outlook, recover, successor, tell};
-use crate::commands::args::Args;
-use crate::commands::error::{CommandError, CommandResult};
 use crate::config::Settings;
 use crate::config::peers::{self, BUS_PORT_OFFSET, PeerAddress};
 use crate::dispatch::outcome::{Failure, Refusal, text};
@@ -19,6 +17,8 @@ use crate::join;
 use crate::next_start::NextStart;
 use crate::raftstore::Members;
 use crate::transport::joining;
+use commands::args::Args;
+use commands::error::{CommandError, CommandResult};
 
 /// How often is looked whether a change of members has come through.
 const LOOK_INTERVAL: Duration = Duration::from_millis(5);

@@ -18,11 +18,11 @@ use tokio::time::timeout;
 
 use super::answer::{encode, now};
 use super::{info, settle};
-use crate::commands::args::Args;
-use crate::commands::error::{CommandError, CommandResult};
-use crate::commands::spec::{Flags, Group};
 use crate::dispatch::{AdminCall, AdminCommand, AdminFuture, Shared};
 use crate::raftstore::Status;
+use commands::args::Args;
+use commands::error::{CommandError, CommandResult};
+use commands::spec::{Flags, Group};
 
 /// How long RAFT.TRANSFER_LEADER waits for the new leader: longer than Raft itself goes on trying.
 const TRANSFER_LIMIT: Duration = Duration::from_secs(5);

@@ -2,10 +2,10 @@
 
 use storage::ids::StoreId;
 
-use crate::commands::args::Args;
-use crate::commands::error::{CommandError, CommandResult};
 use crate::dispatch::Shared;
 use crate::raftstore::{Role, Status};
+use commands::args::Args;
+use commands::error::{CommandError, CommandResult};
 
 /// Takes the word at the end.
 pub(super) fn is_asked(args: &mut Args<'_>) -> bool {

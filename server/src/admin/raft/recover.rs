@@ -4,12 +4,12 @@ use storage::ids::StoreId;
 
 use super::super::answer::encode;
 use super::{Form, tell};
-use crate::commands::args::Args;
-use crate::commands::error::{CommandError, CommandResult};
 use crate::dispatch::shared::Stop;
 use crate::dispatch::{AdminCall, AdminFuture, Shared};
 use crate::next_start::{self, NextStart};
 use crate::raftstore::Status;
+use commands::args::Args;
+use commands::error::{CommandError, CommandResult};
 
 /// What must be written to go on.
 const WORD: &[u8] = b"LOSE-WRITES";

@@ -4,12 +4,12 @@ use std::sync::Arc;
 
 use resp::Writer;
 
-use crate::commands::args::Args;
-use crate::commands::error::{CommandError, CommandResult};
 use crate::dispatch::Shared;
 use crate::session::ids::may_be_of;
 use crate::session::{Session, Tracks};
 use crate::tracking::{Mode, Redirect, Wishes};
+use commands::args::Args;
+use commands::error::{CommandError, CommandResult};
 
 /// Memory of a prefix, besides its own bytes.
 const PREFIX_BYTES: usize = 64;

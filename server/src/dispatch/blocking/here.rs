@@ -11,12 +11,12 @@ use tokio::sync::oneshot;
 use tokio::time::{Instant, sleep_until, timeout};
 
 use super::{AGAIN, Outcome, Wait};
-use crate::commands::waiting::Ready;
 use crate::dispatch::outcome::Failure;
 use crate::dispatch::{Shared, forwarded, gather, long_writes, routing};
 use crate::machine::waits::{self, Take, Waited};
 use crate::raftstore::Proposal;
 use crate::transport::ForwardError;
+use commands::waiting::Ready;
 
 /// Waits in the queue of this Store, which should lead.
 pub(super) async fn wait(

@@ -16,11 +16,11 @@ use super::super::shared::Shared;
 use super::filter::Filter;
 use super::line;
 use super::unlogged::leads;
-use crate::commands::args::Args;
-use crate::commands::error::{CommandError, CommandResult};
-use crate::commands::number::parse_i64;
 use crate::machine::batch;
 use crate::transport::{ForwardError, ForwardReply};
+use commands::args::Args;
+use commands::error::{CommandError, CommandResult};
+use commands::number::parse_i64;
 
 /// See [`Errand::HoldBack`].
 pub(super) const HOLD_BACK: &[u8] = b"hold-back";

@@ -5,10 +5,10 @@ use std::sync::Arc;
 
 use storage::ids::StoreId;
 
-use crate::commands::args::Args;
-use crate::commands::error::{CommandError, CommandResult};
-use crate::commands::number::parse_i64;
 use crate::session::{Client, ClientRegistry, ids};
+use commands::args::Args;
+use commands::error::{CommandError, CommandResult};
+use commands::number::parse_i64;
 
 /// Those for which everything that is given holds.
 #[derive(Debug, Default, PartialEq, Eq)]

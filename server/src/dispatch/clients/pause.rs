@@ -29,8 +29,8 @@ use super::super::shared::Shared;
 use super::super::users;
 use super::errand::LEARN;
 use super::{ClientsCommand, PATIENCE, request, unlogged};
-use crate::commands::error::{CommandError, CommandResult};
 use crate::raftstore;
+use commands::error::{CommandError, CommandResult};
 
 /// How long a Store is waited for that can learn of the pause from the log.
 const BRIEF_PATIENCE: Duration = Duration::from_millis(500);

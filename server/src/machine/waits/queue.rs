@@ -19,8 +19,8 @@ use tokio::sync::oneshot;
 
 use super::wish::{self, Found, Wish};
 use super::{Take, Turn, Waited};
-use crate::commands::waiting::{Supply, Want};
 use crate::machine::Verdict;
+use commands::waiting::{Supply, Want};
 
 /// Gives a request its answer.
 pub type Answer = Box<dyn FnOnce() + Send>;

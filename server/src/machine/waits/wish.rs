@@ -8,9 +8,9 @@ use storage::ids::DbIndex;
 use storage::lead::Lead;
 use storage::proto::command::Request;
 
-use crate::commands::context::ReadContext;
-use crate::commands::waiting::{Ready, Want};
 use crate::machine::{Call, Ran, Traces, batch, protocol};
+use commands::context::ReadContext;
+use commands::waiting::{Ready, Want};
 
 /// What a request waits for, and where.
 pub(in crate::machine) struct Wish {

@@ -10,12 +10,12 @@ use super::failover;
 use super::instances::{self, Fields};
 use super::subscriptions::{By, Subscriptions};
 use crate::admin::{answer, clients};
-use crate::commands::args::Args;
-use crate::commands::error::{CommandError, CommandResult};
 use crate::dispatch::members::{self, Topology};
 use crate::dispatch::registry::Runs;
 use crate::dispatch::{AdminCall, browser, gates};
 use crate::version::{REDIS_VERSION, TINYKV_VERSION};
+use commands::args::Args;
+use commands::error::{CommandError, CommandResult};
 
 /// Commands of the connection itself: the same as on the port of data.
 const OF_THE_CONNECTION: [&str; 6] = ["auth", "client", "hello", "ping", "quit", "reset"];

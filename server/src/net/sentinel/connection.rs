@@ -11,12 +11,12 @@ use tokio::sync::broadcast::error::RecvError;
 
 use super::subscriptions::Subscriptions;
 use super::{Change, Sentinel, commands};
-use crate::commands::error::CommandError;
 use crate::dispatch::users;
 use crate::net::pipeline::Pipeline;
 use crate::net::read_ahead::ReadAhead;
 use crate::net::registered::Registered;
 use crate::session::{ReplyMode, Session};
+use ::commands::error::CommandError;
 
 /// Serves a connection until either side closes it.
 pub(super) async fn serve(

@@ -4,9 +4,9 @@ use storage::ids::StoreId;
 
 use super::connection::Connection;
 use crate::admin::raft::hand_over;
-use crate::commands::error::{CommandError, CommandResult};
 use crate::dispatch::members::Topology;
 use crate::dispatch::{Shared, gates};
+use commands::error::{CommandError, CommandResult};
 
 /// Answers when another node leads. Redis Sentinel answers at once, and may fail later.
 pub(super) async fn run(connection: &mut Connection, members: &Topology) -> CommandResult {

@@ -4,7 +4,7 @@ use std::collections::BTreeSet;
 
 use resp::{Protocol, Writer};
 
-use crate::commands::glob;
+use commands::glob;
 
 /// Most of both together; a client has no use for more.
 const MAX_SUBSCRIPTIONS: usize = 1024;

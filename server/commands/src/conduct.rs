@@ -1,0 +1,398 @@
+//! Special rules for running a command, kept in its row beside the handler. Code that runs commands reads the row and never compares
+//! command names.
+
+use storage::dataset::{Point, Taken};
+use storage::level::{Level, WAITS};
+use storage::types::Limits;
+
+use super::cost::Cost;
+use super::points::{Points, PointsFn};
+use super::spec::{Command, DataCommand, Flags, Group};
+use super::unchanged::Probe;
+use super::waiting::{CountFn, Waits};
+use super::work::{StepsFn, Work};
+
+/// Whether a command may take much longer than its arguments are long: seconds, on large collections. Such a one runs where it keeps
+/// only those waiting who need the data. A thread that also answers heartbeats must not execute it, or its Store would lose
+/// its leadership over it.
+#[derive(Clone, Copy, Debug)]
+pub enum Time {
+    /// Not if it is [`Flags::FAST`].
+    AsFlagged,
+    /// Never.
+    Quick,
+    /// It may.
+    Long,
+    /// It may with such arguments, the name first.
+    LongIf(fn(&[&[u8]]) -> bool),
+}
+
+/// See the module.
+#[derive(Clone, Copy, Debug)]
+pub struct Conduct {
+    /// Of a write: tells whether it would change anything.
+    pub probe: Option<Probe>,
+    /// Tells which part of the collections at its keys it looks at; none: all.
+    pub selection: Option<PointsFn>,
+    /// It never looks into what is at its keys.
+    pub asks_for_keys: bool,
+    /// Which of its keys it overwrites, whatever is there; the first is 0.
+    pub overwrites: Option<usize>,
+    /// Which element it takes when no argument follows the key.
+    pub takes: Option<Taken>,
+    /// It looks at keys, too, that elements name.
+    pub follows_elements: bool,
+    /// It counts keys: those that have expired must be gone before.
+    pub counts_keys: bool,
+    /// It selects a database.
+    pub selects: bool,
+    /// It runs at once where others wait for EXEC.
+    pub never_waits: bool,
+    /// Subscribers may send it, even with RESP2.
+    pub while_subscribed: bool,
+    /// It answers in the form of messages, which CLIENT REPLY does not hold back.
+    pub answers_with_pushes: bool,
+    /// It subscribes to messages.
+    pub subscribes: bool,
+    /// It publishes a message: to a shard channel, if that stands where a key would.
+    pub publishes: bool,
+    /// Whether it may take long.
+    pub time: Time,
+    /// Of a write: what it goes through, if it can be rehearsed.
+    pub work: Option<Work>,
+    /// What it costs a script, beyond the usual.
+    pub cost: Cost,
+    /// Of a write that may change several keys: its steps, which are rehearsed one by one. The handler takes their results.
+    pub steps: Option<StepsFn>,
+    /// It notes when it delivers entries of a stream, so its rehearsal needs a time.
+    pub delivers: bool,
+    /// The position of an argument that is a payload of DUMP.
+    pub payload: Option<usize>,
+    /// The position of an argument that becomes the string at its only key, and that it does not look at.
+    pub whole_value: Option<usize>,
+    /// How it waits when it finds nothing.
+    pub waits: Option<Waits>,
+    /// How many elements it adds to its last key, by its arguments: it serves that many blocked clients.
+    pub brings: Option<CountFn>,
+    /// It changes a group of a stream so that blocked consumers may get an answer.
+    pub ends_waits: bool,
+    /// The client asks it to wait, so its time is no latency.
+    pub waits_on_purpose: bool,
+    /// Its reply differs between replicas.
+    pub is_local: bool,
+}
+
+impl Conduct {
+    /// Of most commands.
+    pub const PLAIN: Self = Self {
+        probe: None,
+        selection: None,
+        asks_for_keys: false,
+        overwrites: None,
+        takes: None,
+        follows_elements: false,
+        counts_keys: false,
+        selects: false,
+        never_waits: false,
+        while_subscribed: false,
+        answers_with_pushes: false,
+        subscribes: false,
+        publishes: false,
+        time: Time::AsFlagged,
+        work: None,
+        cost: Cost::Fixed(0),
+        steps: None,
+        delivers: false,
+        payload: None,
+        whole_value: None,
+        waits: None,
+        brings: None,
+        ends_waits: false,
+        waits_on_purpose: false,
+        is_local: false,
+    };
+}
+
+/// Columns of rows.
+impl<H: Copy> Command<H> {
+    /// See [`Conduct::probe`].
+    pub const fn probe(mut self, probe: Probe) -> Self {
+        self.conduct.probe = Some(probe);
+        self
+    }
+
+    /// See [`Conduct::is_local`].
+    pub const fn local(mut self) -> Self {
+        self.conduct.is_local = true;
+        self
+    }
+
+    /// See [`Conduct::selection`].
+    pub const fn selecting(mut self, selection: PointsFn) -> Self {
+        self.conduct.selection = Some(selection);
+        self
+    }
+
+    /// See [`Conduct::asks_for_keys`].
+    pub const fn asks_for_keys(mut self) -> Self {
+        self.conduct.asks_for_keys = true;
+        self
+    }
+
+    /// See [`Conduct::overwrites`].
+    pub const fn overwrites(mut self, key: usize) -> Self {
+        self.conduct.overwrites = Some(key);
+        self
+    }
+
+    /// See [`Conduct::takes`].
+    pub const fn takes(mut self, taken: Taken) -> Self {
+        self.conduct.takes = Some(taken);
+        self
+    }
+
+    /// See [`Conduct::follows_elements`].
+    pub const fn follows_elements(mut self) -> Self {
+        self.conduct.follows_elements = true;
+        self
+    }
+
+    /// See [`Conduct::counts_keys`].
+    pub const fn counts_keys(mut self) -> Self {
+        self.conduct.counts_keys = true;
+        self
+    }
+
+    /// See [`Conduct::selects`].
+    pub const fn selects(mut self) -> Self {
+        self.conduct.selects = true;
+        self
+    }
+
+    /// See [`Conduct::never_waits`].
+    pub const fn never_waits(mut self) -> Self {
+        self.conduct.never_waits = true;
+        self
+    }
+
+    /// See [`Conduct::while_subscribed`].
+    pub const fn while_subscribed(mut self) -> Self {
+        self.conduct.while_subscribed = true;
+        self
+    }
+
+    /// See [`Conduct::answers_with_pushes`].
+    pub const fn answers_with_pushes(mut self) -> Self {
+        self.conduct.answers_with_pushes = true;
+        self
+    }
+
+    /// See [`Conduct::subscribes`].
+    pub const fn subscribes(mut self) -> Self {
+        self.conduct.subscribes = true;
+        self
+    }
+
+    /// See [`Conduct::publishes`].
+    pub const fn publishes(mut self) -> Self {
+        self.conduct.publishes = true;
+        self
+    }
+
+    /// See [`Conduct::time`].
+    pub const fn time(mut self, time: Time) -> Self {
+        self.conduct.time = time;
+        self
+    }
+
+    /// See [`Conduct::work`].
+    pub const fn work(mut self, work: Work) -> Self {
+        self.conduct.work = Some(work);
+        self
+    }
+
+    /// See [`Conduct::cost`].
+    pub const fn cost(mut self, cost: Cost) -> Self {
+        self.conduct.cost = cost;
+        self
+    }
+
+    /// See [`Conduct::steps`].
+    pub const fn in_steps(mut self, steps: StepsFn) -> Self {
+        self.conduct.steps = Some(steps);
+        self
+    }
+
+    /// See [`Conduct::delivers`].
+    pub const fn delivers(mut self) -> Self {
+        self.conduct.delivers = true;
+        self
+    }
+
+    /// See [`Conduct::brings`].
+    pub const fn brings(mut self, count: CountFn) -> Self {
+        self.conduct.brings = Some(count);
+        self
+    }
+
+    /// See [`Conduct::ends_waits`].
+    pub const fn ends_waits(mut self) -> Self {
+        self.conduct.ends_waits = true;
+        self
+    }
+
+    /// See [`Conduct::waits_on_purpose`].
+    pub const fn waits_on_purpose(mut self) -> Self {
+        self.conduct.waits_on_purpose = true;
+        self
+    }
+
+    /// See [`Conduct::whole_value`].
+    pub const fn whole_value(mut self, position: usize) -> Self {
+        self.conduct.whole_value = Some(position);
+        self
+    }
+
+    /// See [`Conduct::payload`].
+    pub const fn payload(mut self, position: usize) -> Self {
+        self.conduct.payload = Some(position);
+        self
+    }
+}
+
+/// What follows for arguments, the name first.
+impl DataCommand {
+    /// The part of collections that it looks at, key by key; none: all at its keys.
+    pub fn points<'a>(&self, args: &[&'a [u8]], limits: &Limits) -> Option<Points<'a>> {
+        self.conduct
+            .selection
+            .and_then(|selection| selection(args, limits))
+    }
+
+    /// Whether it may need all of a collection: its family works on collections, or on keys of any type;
+    /// or it combines bitmaps.
+    pub fn may_need_all(&self) -> bool {
+        !self.conduct.asks_for_keys
+            && (matches!(
+                self.spec.group,
+                Group::List
+                    | Group::Hash
+                    | Group::Set
+                    | Group::SortedSet
+                    | Group::Stream
+                    | Group::Geo
+                    | Group::Generic
+            ) || (self.spec.group == Group::Bitmap && self.conduct.selection.is_none()))
+    }
+
+    /// Whether a point is never too much to be read from the disk under the lock. Of a hash it may be: when many of its fields have
+    /// expired, it takes all of it.
+    pub fn is_small(&self, point: &Point<'_>) -> bool {
+        let may_be_hash = matches!(self.spec.group, Group::Hash | Group::Generic);
+        point.selection.is_small() && !may_be_hash
+    }
+
+    /// The place among the arguments of a key that it overwrites, whatever is there.
+    pub fn overwritten(&self, args: &[&[u8]]) -> Option<usize> {
+        let nth = self.conduct.overwrites?;
+        self.spec.keys.positions(args).nth(nth)
+    }
+
+    /// Whether it looks at one key only.
+    pub fn has_one_key(&self, args: &[&[u8]]) -> bool {
+        let mut keys = self.spec.keys.positions(args);
+        let is_one = keys.next().is_some() && keys.next().is_none();
+        is_one && !self.conduct.follows_elements
+    }
+
+    /// Whether a write may give an answer to clients that are blocked on its keys. One that only takes elements does not.
+    pub fn may_end_waits(&self) -> bool {
+        self.conduct.ends_waits
+            || self.spec.flags.has(Flags::DENYOOM)
+            || matches!(self.spec.group, Group::Generic | Group::Scripting)
+    }
+
+    /// The level that must be in force.
+    #[inline]
+    pub fn needs_level(&self, args: &[&[u8]]) -> Level {
+        if self.conduct.waits.is_some() && self.timeout_ms(args).is_some() {
+            return self.spec.level.max(WAITS);
+        }
+        self.spec.level
+    }
+
+    /// See [`Time`].
+    pub fn takes_long(&self, args: &[&[u8]]) -> bool {
+        match self.conduct.time {
+            Time::AsFlagged => !self.spec.flags.has(Flags::FAST),
+            Time::Quick => false,
+            Time::Long => true,
+            Time::LongIf(takes_long) => takes_long(args),
+        }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use crate::table::{Lookup, data_commands};
+
+    #[test]
+    fn what_depends_on_the_size_of_a_collection_takes_long() {
+        let is = |command: &str| {
+            let args: Vec<&[u8]> = command.split(' ').map(str::as_bytes).collect();
+            match data_commands().find(&args) {
+                Lookup::Found { command, .. } => command.takes_long(&args),
+                _ => panic!("{command} is no data command"),
+            }
+        };
+        let quick = [
+            "set k v",
+            "mset a 1 b 2",
+            "del a b",
+            "incr k",
+            "lpush k a",
+            "lpop k",
+            "lpop k 100",
+            "zmpop 2 a b min count 10",
+            "spop k",
+            "hset k f v",
+            "zadd k 1 m",
+            "xadd k * f v",
+            "xadd k nomkstream * f v",
+            "xautoclaim k g c 0 0",
+            "xreadgroup group g c count 100 streams k >",
+            "get k",
+            "expire k 10",
+        ];
+        for command in quick {
+            assert!(!is(command), "{command}");
+        }
+        let long = [
+            "sunionstore a b c",
+            "sort k store a",
+            "lpop k 1000000",
+            "spop k 1000000",
+            "lmpop 1 k left count 101",
+            "zpopmin k 1000000",
+            "xadd k maxlen 0 * f v",
+            "xautoclaim k g c 0 0 count 1000000",
+            "xreadgroup group g c streams k >",
+            "xadd k nomkstream MINID 5 * f v",
+            "rename a b",
+            "renamenx a b",
+            "copy a b",
+            "move a 1",
+            "lrem k 0 a",
+            "ltrim k 0 1",
+            "zremrangebyrank k 0 -1",
+            "bitop and a b c",
+            "setbit k 4294967295 1",
+            "hgetall k",
+            "keys *",
+            "lrange k 0 -1",
+        ];
+        for command in long {
+            assert!(is(command), "{command}");
+        }
+    }
+}

@@ -1,0 +1,270 @@
+//! The costs of commands that go through many elements. Where a command may stop early, most of these count the longest way.
+
+use storage::dataset::{Object, View};
+use storage::types::{End, Item, Kind};
+
+use super::size::{element_bytes, len, len_at, string_bytes};
+use super::{BYTES_READ, BYTES_WRITTEN};
+use crate::args::Args;
+use crate::error::CommandResult;
+use crate::number::parse_i64;
+use crate::scan;
+use crate::work::{CountFn, Work};
+
+// Steps for one element.
+const SCANNED: u64 = 10;
+const DUMPED: u64 = 10;
+const SET_MEMBER: u64 = 15;
+const KEY_WALKED: u64 = 25;
+const SORTED: u64 = 25;
+const SCORED_MEMBER: u64 = 35;
+const KEY_LOOKED_UP: u64 = 35;
+const COPIED: u64 = 40;
+const PLACE: u64 = 45;
+const STORED: u64 = 100;
+const PENDING_ENTRY_CLAIMED: u64 = 130;
+
+/// Steps for finding the cells around a shape.
+const CELLS: u64 = 200;
+
+/// Cells of the table of LCS for one step, and the most cells that it fills.
+const LCS_CELLS: u64 = 4;
+const MOST_LCS_CELLS: u64 = 128 << 20;
+
+/// Bytes of a source of BITOP for one step.
+const BYTES_COMBINED: u64 = 16;
+
+/// A shorter list counts as searched to its end. In a longer one it pays to find out where the search stops.
+const SHORT_LIST: u64 = 256;
+
+/// Pending entries that XAUTOCLAIM looks at for each that it may claim, and the number that it may claim without COUNT.
+const LOOKS_PER_CLAIM: u64 = 10;
+const DEFAULT_CLAIMS: u64 = 100;
+
+/// The number behind the last `word` among options.
+fn option(options: &[&[u8]], word: &str) -> Option<i64> {
+    let mut pairs = options.windows(2).rev();
+    parse_i64(pairs.find(|pair| pair[0].eq_ignore_ascii_case(word.as_bytes()))?[1])
+}
+
+/// The steps for `count` elements of an object, or for all if it has fewer.
+fn elements(object: &Object<'_>, count: u64, each: u64, bytes_per_step: u64) -> u64 {
+    len(object).min(count) * (each + element_bytes(object) / bytes_per_step)
+}
+
+/// A value that was just built.
+pub(super) fn storing(view: &View<'_>, key: &[u8]) -> storage::Result<u64> {
+    Ok(view.peek(key)?.map_or(0, |object| {
+        let each = match object.kind() {
+            Kind::String => 0,
+            // Many elements share a record.
+            Kind::List => STORED / 5,
+            _ => STORED,
+        };
+        elements(&object, u64::MAX, each, BYTES_WRITTEN)
+    }))
+}
+
+/// SINTER, ZUNIONSTORE and their kin.
+pub(super) fn combination<'k>(
+    view: &View<'_>,
+    work: Work,
+    keys: impl Iterator<Item = &'k [u8]>,
+) -> CommandResult<u64> {
+    let steps = |object: Object<'_>| {
+        let each = match object.kind() {
+            Kind::ZSet => SCORED_MEMBER,
+            _ => SET_MEMBER,
+        };
+        elements(&object, u64::MAX, each, BYTES_WRITTEN)
+    };
+    let sources = keys.map(|key| Ok(view.peek(key)?.map_or(0, steps)));
+    let sources = sources.collect::<storage::Result<Vec<u64>>>()?;
+    // Each member of one source is looked for in all others.
+    let others = sources.len().saturating_sub(1).max(1) as u64;
+    let mut sources = sources.into_iter();
+    Ok(match work {
+        Work::All => sources.fold(0, u64::saturating_add),
+        Work::Smallest => sources.min().unwrap_or(0).saturating_mul(others),
+        Work::First | Work::Some(_) => sources.next().unwrap_or(0).saturating_mul(others),
+    })
+}
+
+/// GEOSEARCH and its kin. `args` stand behind the key.
+pub(super) fn places(
+    view: &View<'_>,
+    key: &[u8],
+    count: CountFn,
+    mut args: Args<'_>,
+) -> CommandResult<u64> {
+    match view.peek(key)? {
+        Some(object) => Ok(CELLS + PLACE * count(view, &object, &mut args)? as u64),
+        None => Ok(0),
+    }
+}
+
+/// SORT, which looks up this many keys for each element. `args` stand behind the key.
+pub(super) fn sorting(
+    view: &View<'_>,
+    key: &[u8],
+    count: CountFn,
+    mut args: Args<'_>,
+    lookups: usize,
+) -> CommandResult<u64> {
+    let Some(object) = view.peek(key)? else {
+        return Ok(0);
+    };
+    let count = match object.kind() {
+        // A script gets a set sorted in any case.
+        Kind::Set => u64::MAX,
+        _ => count(view, &object, &mut args)? as u64,
+    };
+    let each = SORTED + lookups as u64 * KEY_LOOKED_UP;
+    Ok(elements(&object, count, each, BYTES_WRITTEN))
+}
+
+/// Compares up to `most` elements of a list with one, until it was found `times`. 0 times never stop the search.
+fn list_search(
+    view: &View<'_>,
+    (key, wanted): (&[u8], &[u8]),
+    from: End,
+    times: u64,
+    most: u64,
+) -> CommandResult<u64> {
+    let object = view.peek(key)?;
+    let Some(list) = object.as_ref().and_then(Object::list) else {
+        return Ok(0);
+    };
+    let mut compared = most.min(list.len() as u64);
+    if compared > SHORT_LIST && (1..compared).contains(&times) {
+        let items: Box<dyn Iterator<Item = Item<'_>>> = match from {
+            End::Head => Box::new(list.iter()),
+            End::Tail => Box::new(list.iter_back_from(list.len() - 1)),
+        };
+        let mut found = (1..=compared).zip(items).filter(|it| it.1.is(wanted));
+        // It is gone through twice: here, and by the command.
+        compared = 2 * found.nth(times as usize - 1).map_or(compared, |it| it.0);
+    }
+    Ok(compared * (1 + wanted.len() as u64 / BYTES_READ))
+}
+
+fn end_by_sign(number: i64) -> End {
+    if number < 0 { End::Tail } else { End::Head }
+}
+
+/// LREM key count element
+pub(crate) fn lrem(view: &View<'_>, args: &[&[u8]]) -> CommandResult<u64> {
+    let count = Args::behind(args, 1).int()?;
+    let (from, times) = (end_by_sign(count), count.unsigned_abs());
+    list_search(view, (args[1], args[3]), from, times, u64::MAX)
+}
+
+/// LINSERT key BEFORE | AFTER pivot element
+pub(crate) fn linsert(view: &View<'_>, args: &[&[u8]]) -> CommandResult<u64> {
+    list_search(view, (args[1], args[3]), End::Head, 1, u64::MAX)
+}
+
+/// LPOS key element [RANK rank] [COUNT num-matches] [MAXLEN len]
+pub(crate) fn lpos(view: &View<'_>, args: &[&[u8]]) -> CommandResult<u64> {
+    let rank = option(&args[3..], "RANK").unwrap_or(1);
+    let times = match option(&args[3..], "COUNT").unwrap_or(1).unsigned_abs() {
+        0 => 0,
+        count => rank.unsigned_abs().saturating_add(count - 1),
+    };
+    let most = option(&args[3..], "MAXLEN").filter(|most| *most > 0);
+    let most = most.map_or(u64::MAX, i64::unsigned_abs);
+    list_search(view, (args[1], args[2]), end_by_sign(rank), times, most)
+}
+
+/// KEYS pattern
+pub(crate) fn keys(view: &View<'_>, _: &[&[u8]]) -> CommandResult<u64> {
+    Ok(view.len() * KEY_WALKED)
+}
+
+/// SCAN cursor [option ...]
+pub(crate) fn key_scan(view: &View<'_>, args: &[&[u8]]) -> CommandResult<u64> {
+    let count = scan::Options::of_keys(&mut Args::behind(args, 1))?.count;
+    Ok(view.len().min(count as u64) * KEY_WALKED)
+}
+
+/// HSCAN, SSCAN or ZSCAN key cursor [option ...]
+pub(crate) fn element_scan(view: &View<'_>, args: &[&[u8]]) -> CommandResult<u64> {
+    let count = scan::Options::of_fields(&mut Args::behind(args, 2))?.count;
+    Ok(len_at(view, args[1])?.min(count as u64) * SCANNED)
+}
+
+/// COPY or MOVE key …
+pub(crate) fn copy(view: &View<'_>, args: &[&[u8]]) -> CommandResult<u64> {
+    Ok(view.head(args[1])?.map_or(0, |object| match object.kind() {
+        // Its elements are stretches of bytes, which are copied as they are.
+        Kind::String => len(&object),
+        _ => len(&object) * COPIED,
+    }))
+}
+
+/// DUMP key
+pub(crate) fn dump(view: &View<'_>, args: &[&[u8]]) -> CommandResult<u64> {
+    Ok(len_at(view, args[1])? * DUMPED)
+}
+
+/// LCS key1 key2 …
+pub(crate) fn lcs(view: &View<'_>, args: &[&[u8]]) -> CommandResult<u64> {
+    let cells = (string_bytes(view, args[1])? + 1) * (string_bytes(view, args[2])? + 1);
+    Ok(cells.min(MOST_LCS_CELLS) / LCS_CELLS)
+}
+
+/// Goes through a range of a string: [start [end [BYTE | BIT]]]
+fn bit_range(view: &View<'_>, key: &[u8], range: &[&[u8]]) -> CommandResult<u64> {
+    let in_bits = range
+        .get(2)
+        .is_some_and(|it| it.eq_ignore_ascii_case(b"BIT"));
+    let per_byte = if in_bits { 8 } else { 1 };
+    let len = (string_bytes(view, key)? * per_byte) as i64;
+    let place = |nth: usize, default: i64| {
+        let given = range.get(nth).and_then(|arg| parse_i64(arg));
+        let at = given.map_or(default, |at| if at < 0 { at + len } else { at });
+        at.clamp(0, len).unsigned_abs()
+    };
+    Ok(place(1, len).saturating_sub(place(0, 0)) / per_byte / BYTES_READ)
+}
+
+/// BITCOUNT key [range]
+pub(crate) fn bitcount(view: &View<'_>, args: &[&[u8]]) -> CommandResult<u64> {
+    bit_range(view, args[1], &args[2..])
+}
+
+/// BITPOS key bit [range]
+pub(crate) fn bitpos(view: &View<'_>, args: &[&[u8]]) -> CommandResult<u64> {
+    bit_range(view, args[1], &args[3..])
+}
+
+/// BITOP operation destination key [key ...]: each source is filled up to the longest.
+pub(crate) fn bitop(view: &View<'_>, args: &[&[u8]]) -> CommandResult<u64> {
+    let mut longest = 0;
+    for key in &args[3..] {
+        longest = longest.max(string_bytes(view, key)?);
+    }
+    Ok(longest * args[3..].len() as u64 / BYTES_COMBINED)
+}
+
+/// The number of pending entries of a group: name key group …
+fn pending(view: &View<'_>, args: &[&[u8]]) -> storage::Result<u64> {
+    let object = view.peek(args[1])?;
+    let group = object.as_ref().and_then(|it| it.stream()?.group(args[2]));
+    Ok(group.map_or(0, |group| group.pending.len() as u64))
+}
+
+/// XPENDING key group [IDLE min-idle-time] …: entries that are not idle are passed over.
+pub(crate) fn xpending(view: &View<'_>, args: &[&[u8]]) -> CommandResult<u64> {
+    match args.get(3) {
+        Some(word) if word.eq_ignore_ascii_case(b"IDLE") => Ok(pending(view, args)?),
+        _ => Ok(0),
+    }
+}
+
+/// XAUTOCLAIM key group consumer min-idle-time start [COUNT count] …
+pub(crate) fn xautoclaim(view: &View<'_>, args: &[&[u8]]) -> CommandResult<u64> {
+    let count = option(&args[6..], "COUNT").map_or(DEFAULT_CLAIMS, i64::unsigned_abs);
+    let looks = pending(view, args)?.min(count.saturating_mul(LOOKS_PER_CLAIM));
+    Ok(looks * PENDING_ENTRY_CLAIMED)
+}

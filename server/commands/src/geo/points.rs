@@ -1,0 +1,224 @@
+//! The members that a geo search needs, derived from its arguments. If a large sorted set is only on disk, the search reads only the
+//! members in the cells that cover the shape.
+
+use std::any::Any;
+use std::cell::RefCell;
+use std::sync::Arc;
+
+use smallvec::smallvec;
+use storage::dataset::{ElementNames, Point, RankSelection, Search, Searched, Selection};
+use storage::types::Limits;
+
+use super::super::args::Args;
+use super::super::error::CommandResult;
+use super::super::points::{Points, members_behind_flags};
+use super::super::zset::add::Rules;
+use super::cell;
+use super::options::{Command, Options, Within};
+use super::shape::{Form, Shape};
+
+/// A shape around a point, or around a member.
+#[derive(Clone, Debug, PartialEq)]
+struct Near {
+    centre: Option<cell::Point>,
+    form: Form,
+    unit_m: f64,
+}
+
+impl Near {
+    fn shape(&self, around: Option<f64>) -> Option<Shape> {
+        Some(Shape {
+            centre: self.centre.or_else(|| around.map(cell::Point::of_score))?,
+            form: self.form,
+            unit_m: self.unit_m,
+        })
+    }
+}
+
+impl Search for Near {
+    fn spans(&self, around: Option<f64>) -> Vec<(f64, f64)> {
+        let cells = self.shape(around).map(|shape| shape.cells());
+        let cells = cells.into_iter().flatten();
+        cells.map(|cell| cell.scores()).collect()
+    }
+
+    fn finds(&self, around: Option<f64>, score: f64) -> bool {
+        let point = cell::Point::of_score(score);
+        let shape = self.shape(around);
+        shape.is_some_and(|shape| shape.distance_within_m(point).is_some())
+    }
+
+    fn is_same(&self, other: &dyn Search) -> bool {
+        (other as &dyn Any).downcast_ref() == Some(self)
+    }
+}
+
+/// GEOADD
+pub(super) fn added<'a>(args: &[&'a [u8]], _: &Limits) -> Option<Points<'a>> {
+    let mut rules = Rules::default();
+    members_behind_flags(args, |args| rules.take_basic(args), 2)
+}
+
+/// GEOSEARCH
+pub(super) fn search<'a>(args: &[&'a [u8]], _: &Limits) -> Option<Points<'a>> {
+    found(args, 1, |args, within| {
+        Options::of_search(args, within, None)
+    })
+}
+
+/// GEOSEARCHSTORE: the source, which stands behind the destination.
+pub(super) fn stored_search<'a>(args: &[&'a [u8]], _: &Limits) -> Option<Points<'a>> {
+    found(args, 2, |args, within| {
+        let destination = args.all().get(1).copied();
+        Options::of_search(args, within, destination)
+    })
+}
+
+/// GEORADIUS
+pub(super) fn radius<'a>(args: &[&'a [u8]], _: &Limits) -> Option<Points<'a>> {
+    found(args, 1, |args, within| {
+        Options::of_radius(args, within, Command::Radius)
+    })
+}
+
+/// GEORADIUS_RO
+pub(super) fn radius_read<'a>(args: &[&'a [u8]], _: &Limits) -> Option<Points<'a>> {
+    found(args, 1, |args, within| {
+        Options::of_radius(args, within, Command::RadiusRead)
+    })
+}
+
+/// GEORADIUSBYMEMBER
+pub(super) fn radius_by_member<'a>(args: &[&'a [u8]], _: &Limits) -> Option<Points<'a>> {
+    found(args, 1, |args, within| {
+        Options::of_radius_by_member(args, within, Command::Radius)
+    })
+}
+
+/// GEORADIUSBYMEMBER_RO
+pub(super) fn radius_by_member_read<'a>(args: &[&'a [u8]], _: &Limits) -> Option<Points<'a>> {
+    found(args, 1, |args, within| {
+        Options::of_radius_by_member(args, within, Command::RadiusRead)
+    })
+}
+
+/// What a search looks at in the sorted set whose key is the argument `at`; `parse` reads the arguments behind it.
+fn found<'a>(
+    args: &[&'a [u8]],
+    at: usize,
+    parse: impl for<'r> FnOnce(&mut Args<'r>, Within<'_>) -> CommandResult<Options<'r>>,
+) -> Option<Points<'a>> {
+    let &key = args.get(at)?;
+    let mut rest = Args::new(args);
+    for _ in 0..at {
+        rest.bytes().ok()?;
+    }
+    // Wherever they are, members are looked at one by one.
+    let members = RefCell::new(Vec::new());
+    let within = Within {
+        exists: true,
+        place: &|member| {
+            members.borrow_mut().push(Box::from(member));
+            Some(cell::Point::of_score(0.0))
+        },
+    };
+    let options = parse(&mut rest, within);
+    let near = options.ok().and_then(|options| {
+        let shape = options.shape()?;
+        let near = Near {
+            centre: members.borrow().is_empty().then_some(shape.centre),
+            form: shape.form,
+            unit_m: shape.unit_m,
+        };
+        Some((near, options.enough()))
+    });
+    let members = members.into_inner();
+    let selection = match near {
+        Some((near, enough)) => Selection::Ranks(RankSelection::Search(Searched {
+            members,
+            by: Arc::new(near),
+            enough,
+        })),
+        // What is wrong is answered when the members before it were looked at.
+        None => Selection::Elements(named_in(args, &members)),
+    };
+    Some(smallvec![Point { key, selection }])
+}
+
+/// These members, as they stand in the arguments.
+fn named_in<'a>(args: &[&'a [u8]], members: &[Box<[u8]>]) -> ElementNames<'a> {
+    let is_named = |arg: &&&[u8]| members.iter().any(|member| **member == ***arg);
+    args.iter().filter(is_named).copied().collect()
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::table::data_commands;
+
+    fn selection(command: &str) -> Option<(Vec<u8>, Selection<ElementNames<'_>>)> {
+        let args: Vec<&[u8]> = command.split(' ').map(str::as_bytes).collect();
+        let row = data_commands().by_name(args[0]).expect("a data command");
+        let points = row.points(&args, &Limits::default())?;
+        assert_eq!(points.len(), 1);
+        Some((points[0].key.to_vec(), points[0].selection.clone()))
+    }
+
+    fn searched(command: &str) -> Searched {
+        match selection(command) {
+            Some((key, Selection::Ranks(RankSelection::Search(searched)))) if key == b"k" => {
+                searched
+            }
+            other => panic!("{command}: {other:?}"),
+        }
+    }
+
+    #[test]
+    fn a_search_looks_into_cells_around_a_point_or_a_member() {
+        let point = searched("geosearch k fromlonlat 13.4 38.1 byradius 10 km asc count 5");
+        assert_eq!((point.members.len(), point.enough), (0, None));
+        assert!((1..=9).contains(&point.by.spans(None).len()));
+        let there = cell::Point {
+            longitude: 13.4,
+            latitude: 38.1,
+        };
+        assert!(point.by.finds(None, there.score()));
+        assert!(!point.by.finds(None, 0.0));
+
+        let member = searched("geosearchstore d k frommember m bybox 3 4 mi count 5 any");
+        assert_eq!(member.members, [Box::from(&b"m"[..])]);
+        assert_eq!(member.enough, Some(5));
+        assert!(member.by.spans(None).is_empty());
+        let spans = member.by.spans(Some(there.score()));
+        let holds = |&(min, max): &(f64, f64)| (min..max).contains(&there.score());
+        assert!(spans.iter().any(holds));
+
+        for (same, other) in [
+            ("georadius k 1 2 3 m", "georadius_ro k 1 2 3 m withdist"),
+            (
+                "georadiusbymember k m 3 km store d",
+                "geosearch k byradius 3 km frommember m",
+            ),
+        ] {
+            assert_eq!(searched(same), searched(other));
+        }
+        let other = searched("georadius k 1 2 4 m");
+        assert_ne!(searched("georadius k 1 2 3 m"), other);
+    }
+
+    #[test]
+    fn wrong_arguments_are_refused_after_the_members_before_them() {
+        let named =
+            |members: &[&'static [u8]]| Selection::Elements(members.iter().copied().collect());
+        for (command, members) in [
+            (
+                "geosearch k frommember m byradius x km",
+                &[b"m" as &[u8]][..],
+            ),
+            ("geosearch k fromlonlat 1 2 byradius x km", &[]),
+            ("georadiusbymember k m x km", &[b"m"]),
+        ] {
+            assert_eq!(selection(command).unwrap().1, named(members), "{command}");
+        }
+    }
+}

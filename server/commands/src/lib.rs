@@ -1,0 +1,57 @@
+//! Data commands: one file or folder per family, each starting with its table. [`context`] defines what a handler may touch, [`error`] its
+//! error replies, and [`spec`] its metadata.
+//!
+//! A handler parses all its arguments, makes one call into the types, and writes the reply, in this order: an error must
+//! not leave a change behind.
+
+pub mod args;
+pub mod conduct;
+pub mod context;
+pub mod cost;
+pub mod docs;
+pub mod effects;
+pub mod error;
+pub mod glob;
+pub mod long_double;
+pub mod number;
+pub mod points;
+pub mod sample;
+pub mod scan;
+pub mod secrets;
+pub mod spec;
+pub mod table;
+mod take;
+pub mod unchanged;
+pub mod waiting;
+pub mod work;
+
+pub mod bitmap;
+pub mod geo;
+pub mod hash;
+pub mod hyperloglog;
+pub mod key;
+pub mod list;
+pub mod script;
+pub mod set;
+pub mod sort;
+pub mod stream;
+pub mod string;
+pub mod zset;
+
+use spec::DataCommand;
+
+/// The tables of all families.
+pub static FAMILIES: &[&[DataCommand]] = &[
+    string::COMMANDS,
+    bitmap::COMMANDS,
+    hyperloglog::COMMANDS,
+    hash::COMMANDS,
+    list::COMMANDS,
+    set::COMMANDS,
+    zset::COMMANDS,
+    stream::COMMANDS,
+    geo::COMMANDS,
+    key::COMMANDS,
+    sort::COMMANDS,
+    script::COMMANDS,
+];

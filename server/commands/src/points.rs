@@ -1,0 +1,331 @@
+//! The part of a collection that a command needs, derived from its arguments. The arguments start with the command's name. If a large
+//! collection is only on disk, only that part is read: see [`storage::dataset::Txn::focus`].
+//!
+//! A row names one of these functions ([`super::conduct::Conduct::selection`]). Families with ordered elements define more such functions.
+//! The command itself validates the arguments.
+
+use smallvec::{SmallVec, smallvec};
+use storage::dataset::{ElementNames, Point, Selection};
+use storage::types::{Drawn, Limits};
+
+use super::args::Args;
+use super::error::CommandResult;
+use super::number::parse_i64;
+use super::scan;
+
+/// What a command looks at, key by key.
+pub type Points<'a> = SmallVec<[Point<'a>; 1]>;
+
+/// Tells what a command looks at; none: all that is at its keys.
+pub type PointsFn = for<'a> fn(&[&'a [u8]], &Limits) -> Option<Points<'a>>;
+
+/// The first key, and something of it that the arguments behind it tell.
+pub(super) fn at_key<'a>(
+    args: &[&'a [u8]],
+    selection: impl FnOnce(&[&'a [u8]]) -> Option<Selection<ElementNames<'a>>>,
+) -> Option<Points<'a>> {
+    let (&key, rest) = args.get(1..)?.split_first()?;
+    Some(smallvec![Point {
+        key,
+        selection: selection(rest)?
+    }])
+}
+
+fn members<'a>(
+    args: &[&'a [u8]],
+    choose: impl FnOnce(&[&'a [u8]]) -> ElementNames<'a>,
+) -> Option<Points<'a>> {
+    at_key(args, |rest| Some(Selection::Elements(choose(rest))))
+}
+
+/// What a collection is, or how large, and nothing of what is in it.
+pub(super) fn key_itself<'a>(args: &[&'a [u8]], _: &Limits) -> Option<Points<'a>> {
+    members(args, |_| ElementNames::new())
+}
+
+/// The same of every argument.
+pub(super) fn keys_themselves<'a>(args: &[&'a [u8]], _: &Limits) -> Option<Points<'a>> {
+    let keys = args.iter().skip(1);
+    Some(keys.map(|key| Point::new(key, [])).collect())
+}
+
+/// The same of the key behind the name of a subcommand.
+pub(super) fn key_of_subcommand<'a>(args: &[&'a [u8]], _: &Limits) -> Option<Points<'a>> {
+    Some(smallvec![Point::new(args.get(2)?, [])])
+}
+
+/// key member …
+pub(super) fn one_member<'a>(args: &[&'a [u8]], _: &Limits) -> Option<Points<'a>> {
+    members(args, |rest| rest.iter().take(1).copied().collect())
+}
+
+/// key member member …
+pub(super) fn two_members<'a>(args: &[&'a [u8]], _: &Limits) -> Option<Points<'a>> {
+    members(args, |rest| rest.iter().take(2).copied().collect())
+}
+
+/// key member [member ...]
+pub(super) fn all_members<'a>(args: &[&'a [u8]], _: &Limits) -> Option<Points<'a>> {
+    members(args, |rest| rest.into())
+}
+
+/// key member value [member value ...]
+pub(super) fn members_with_values<'a>(args: &[&'a [u8]], _: &Limits) -> Option<Points<'a>> {
+    members(args, |rest| rest.iter().step_by(2).copied().collect())
+}
+
+/// key number member
+pub(super) fn member_behind_number<'a>(args: &[&'a [u8]], _: &Limits) -> Option<Points<'a>> {
+    members(args, |rest| rest.iter().skip(1).take(1).copied().collect())
+}
+
+/// key [flag ...] (before … member) …: `take_flag` takes one flag, if there is any.
+pub(super) fn members_behind_flags<'a>(
+    args: &[&'a [u8]],
+    mut take_flag: impl FnMut(&mut Args<'_>) -> bool,
+    before: usize,
+) -> Option<Points<'a>> {
+    members(args, |rest| {
+        // The key takes the place of a name.
+        let mut flags = Args::new(&args[1..]);
+        while take_flag(&mut flags) {}
+        let behind = rest.len() - flags.remaining();
+        let members = rest[behind..].iter().skip(before).step_by(before + 1);
+        members.copied().collect()
+    })
+}
+
+/// source destination member
+pub(super) fn member_of_two<'a>(args: &[&'a [u8]], _: &Limits) -> Option<Points<'a>> {
+    let [_, from, to, members @ ..] = args else {
+        return None;
+    };
+    let of = |key| Point::new(key, members.iter().take(1).copied());
+    Some(smallvec![of(*from), of(*to)])
+}
+
+/// key … FIELDS numfields field [field ...]
+pub(super) fn fields<'a>(args: &[&'a [u8]], _: &Limits) -> Option<Points<'a>> {
+    at_key(args, |rest| {
+        Some(Selection::Elements(behind_fields(rest)?.collect()))
+    })
+}
+
+/// key … FIELDS numfields field value [field value ...]
+pub(super) fn fields_with_values<'a>(args: &[&'a [u8]], _: &Limits) -> Option<Points<'a>> {
+    at_key(args, |rest| {
+        Some(Selection::Elements(
+            behind_fields(rest)?.step_by(2).collect(),
+        ))
+    })
+}
+
+/// What stands behind the word FIELDS and their number.
+fn behind_fields<'a>(rest: &[&'a [u8]]) -> Option<impl Iterator<Item = &'a [u8]>> {
+    let at = rest
+        .iter()
+        .position(|arg| arg.eq_ignore_ascii_case(b"FIELDS"))?;
+    Some(rest.get(at + 2..)?.iter().copied())
+}
+
+/// key [count], drawn at random and taken. A wrong count is refused whatever the set has.
+pub(super) fn taken_at_random<'a>(args: &[&'a [u8]], _: &Limits) -> Option<Points<'a>> {
+    at_key(args, |rest| {
+        let count = match rest.first() {
+            None => Some(1),
+            Some(count) => parse_i64(count).and_then(|count| usize::try_from(count).ok()),
+        };
+        let wrong = || Selection::Elements(ElementNames::new());
+        Some(count.map_or_else(wrong, |taken| Selection::Draw(Drawn::Taken(taken))))
+    })
+}
+
+/// key [count …], drawn at random and shown: elements with repetition if their number is negative.
+pub(super) fn shown_at_random<'a>(args: &[&'a [u8]], _: &Limits) -> Option<Points<'a>> {
+    let magnitude = |count: i64| usize::try_from(count.unsigned_abs()).unwrap_or(usize::MAX);
+    at_key(args, |rest| {
+        let count = rest.first().map_or(Some(1), |count| parse_i64(count));
+        Some(match count {
+            None | Some(0) => Selection::Elements(ElementNames::new()),
+            Some(count) if count < 0 => Selection::Draw(Drawn::Repeated(magnitude(count))),
+            Some(count) => Selection::Draw(Drawn::Different(magnitude(count))),
+        })
+    })
+}
+
+/// A walk over elements: key cursor [option ...]
+pub(super) fn walked<'a>(args: &[&'a [u8]], _: &Limits) -> Option<Points<'a>> {
+    let &key = args.get(1)?;
+    let mut rest = Args::new(args);
+    rest.bytes().ok()?;
+    let selection = match walk(&mut rest) {
+        Ok((cursor, count)) => Selection::Walk { cursor, count },
+        // Wrong arguments are refused whatever the collection has.
+        Err(_) => Selection::Elements(ElementNames::new()),
+    };
+    Some(smallvec![Point { key, selection }])
+}
+
+/// The cursor, and the number of elements that are asked for.
+fn walk(args: &mut Args<'_>) -> CommandResult<(u64, usize)> {
+    let cursor = scan::cursor(args.bytes()?)?;
+    Ok((cursor, scan::Options::of_fields(args)?.count))
+}
+
+#[cfg(test)]
+mod tests {
+    use storage::types::End;
+
+    use super::*;
+    use crate::table::data_commands;
+
+    fn points<'a>(args: &[&'a [u8]]) -> Option<Points<'a>> {
+        let row = data_commands().by_name(args[0]).expect("a data command");
+        row.points(args, &Limits::default())
+    }
+
+    fn split(command: &str) -> Vec<&[u8]> {
+        command.split(' ').map(str::as_bytes).collect()
+    }
+
+    #[test]
+    fn names_every_element_that_a_command_looks_at() {
+        let is = |command: &str, wanted: &[&str]| {
+            let members = wanted.iter().map(|member| member.as_bytes());
+            let args = split(command);
+            assert_eq!(
+                points(&args).unwrap()[..],
+                [Point::new(b"k", members)],
+                "{command}"
+            );
+        };
+        is("hlen k", &[]);
+        is("hget k a", &["a"]);
+        is("hmget k a b", &["a", "b"]);
+        is("hset k a 1 b 2", &["a", "b"]);
+        is("hincrby k a 1", &["a"]);
+        is("zadd k NX CH 1 a 2 b", &["a", "b"]);
+        is("zadd k 1 nx", &["nx"]);
+        is("zincrby k 1 a", &["a"]);
+        is("srem k a b", &["a", "b"]);
+        is("geoadd k NX CH 1 2 a 3 4 b", &["a", "b"]);
+        is("geopos k a b", &["a", "b"]);
+        is("geodist k a b km", &["a", "b"]);
+        is("hpttl k FIELDS 2 a b", &["a", "b"]);
+        is("hexpire k 10 NX fields 1 a", &["a"]);
+        is("hgetdel k FIELDS 1 a", &["a"]);
+        is("hgetex k EX 10 FIELDS 2 a b", &["a", "b"]);
+        is("hsetex k FNX PX 10 FIELDS 2 a 1 b 2", &["a", "b"]);
+        is("exists k", &[]);
+        is("lindex k none", &[]);
+        assert_eq!(points(&[b"hgetall", b"k"]), None);
+        assert_eq!(points(&[b"get"]), None);
+    }
+
+    /// The only point of a command looks at this.
+    fn is(command: &'static str, wanted: Option<Selection<ElementNames<'static>>>) {
+        let args = split(command);
+        let selection = points(&args).map(|points| points[0].selection.clone());
+        assert_eq!(selection, wanted, "{command}");
+    }
+
+    #[test]
+    fn a_walk_looks_at_what_it_asks_for() {
+        let walk = |cursor, count| Some(Selection::Walk { cursor, count });
+        let refused = || Some(Selection::Elements(ElementNames::new()));
+        is("hscan k 0", walk(0, 10));
+        is("sscan k 77 match count count 20", walk(77, 20));
+        is("zscan k 5 COUNT 3 COUNT 7", walk(5, 7));
+        is("zscan k 0 count 1000000", walk(0, 1_000_000));
+        is("hscan k 0 count -1", refused());
+        is("hscan k 0 count", refused());
+        is("hscan k none", refused());
+        is("hscan k", refused());
+    }
+
+    #[test]
+    fn what_is_drawn_is_counted() {
+        let draw = |taken| Some(Selection::Draw(Drawn::Taken(taken)));
+        is("spop k", draw(1));
+        is("spop k 7", draw(7));
+        is("spop k -1", Some(Selection::Elements(ElementNames::new())));
+        let different = |count| Some(Selection::Draw(Drawn::Different(count)));
+        is("srandmember k", different(1));
+        is("hrandfield k", different(1));
+        is("zrandmember k 3", different(3));
+        is("hrandfield k 3 withvalues", different(3));
+        is(
+            "srandmember k -3",
+            Some(Selection::Draw(Drawn::Repeated(3))),
+        );
+        is(
+            "srandmember k 0",
+            Some(Selection::Elements(ElementNames::new())),
+        );
+        is(
+            "srandmember k x",
+            Some(Selection::Elements(ElementNames::new())),
+        );
+    }
+
+    #[test]
+    fn a_member_that_moves_is_looked_for_at_both_keys() {
+        let args = split("smove a b m");
+        let members = || [b"m".as_slice()];
+        let wanted = [Point::new(b"a", members()), Point::new(b"b", members())];
+        assert_eq!(points(&args).unwrap()[..], wanted);
+    }
+
+    #[test]
+    fn tells_how_far_a_command_looks_into_a_list() {
+        fn is<'a>(command: &'a str, wanted: &[(&'a str, Selection<ElementNames<'a>>)]) {
+            let args = split(command);
+            let found = points(&args).unwrap();
+            assert_eq!(found.len(), wanted.len(), "{command}");
+            for (point, (key, selection)) in found.iter().zip(wanted) {
+                assert_eq!(
+                    (point.key, &point.selection),
+                    (key.as_bytes(), selection),
+                    "{command}"
+                );
+            }
+        }
+        let take = |head, tail| Selection::Take { head, tail };
+        is("lpop k", &[("k", take(1, 0))]);
+        is("rpop k 12", &[("k", take(0, 12))]);
+        is("rpop k x", &[("k", take(0, 0))]);
+        is(
+            "lmpop 2 a b RIGHT COUNT 3",
+            &[("a", take(0, 3)), ("b", take(0, 3))],
+        );
+        let add = |end| Selection::Add(end);
+        is("rpush k a b", &[("k", add(End::Tail))]);
+        is("lpushx k a", &[("k", add(End::Head))]);
+        is("xadd k 5-1 a b", &[("k", add(End::Tail))]);
+        is("xadd k * maxlen 1", &[("k", add(End::Tail))]);
+        is("xadd k nomkstream * a b", &[("k", add(End::Tail))]);
+        is("rpoplpush a b", &[("a", take(1, 1)), ("b", add(End::Head))]);
+        is(
+            "lmove a a LEFT RIGHT",
+            &[("a", take(1, 1)), ("a", add(End::Tail))],
+        );
+        is(
+            "blmove a b LEFT right 0",
+            &[("a", take(1, 1)), ("b", add(End::Tail))],
+        );
+        is(
+            "lrange k -3 -1",
+            &[(
+                "k",
+                Selection::Range {
+                    start: -3,
+                    stop: -1,
+                },
+            )],
+        );
+        is(
+            "ltrim k 0 9",
+            &[("k", Selection::KeepRange { start: 0, stop: 9 })],
+        );
+    }
+}

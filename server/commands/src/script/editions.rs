@@ -1,0 +1,52 @@
+//! Which edition of Lua runs a script, and what is compiled for it.
+//!
+//! The edition follows from the level in force, so all replicas change over at the same entry.
+
+use std::sync::OnceLock;
+
+use lua::Edition;
+use storage::dataset::Program;
+use storage::level::{Level, SCRIPT_WORK};
+
+use crate::error::CommandResult;
+
+/// The edition in which sources are compiled at this level.
+pub const fn edition(level: Level) -> Edition {
+    if level.0 >= SCRIPT_WORK.0 {
+        Edition::Second
+    } else {
+        Edition::First
+    }
+}
+
+/// What was made of a source, by the edition in force.
+struct ByEdition<T>([OnceLock<T>; 2]);
+
+fn slot<T: Send + Sync + 'static>(program: &Program, edition: Edition) -> &OnceLock<T> {
+    let made = program.made(|_| ByEdition([OnceLock::new(), OnceLock::new()]));
+    &made.0[edition as usize]
+}
+
+/// Keeps what was just compiled of a program's source.
+pub(super) fn keep<T: Send + Sync + 'static>(program: &Program, edition: Edition, compiled: T) {
+    slot(program, edition).get_or_init(|| compiled);
+}
+
+/// A program that the Region keeps, compiled when it is first needed.
+///
+/// A library that was loaded in the first edition may fail in a later one, for example if it checks the version. It then stays in the
+/// first, on every replica.
+///
+/// # Panics
+/// When it compiles in neither: it was compiled before it was kept.
+pub(super) fn compiled<T: Send + Sync + 'static>(
+    program: &Program,
+    edition: Edition,
+    compile: impl Fn(&[u8], Edition) -> CommandResult<T>,
+) -> &T {
+    slot(program, edition).get_or_init(|| {
+        compile(&program.source, edition)
+            .or_else(|_| compile(&program.source, Edition::First))
+            .unwrap_or_else(|error| panic!("a source that was kept does not compile: {error}"))
+    })
+}

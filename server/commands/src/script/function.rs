@@ -1,0 +1,365 @@
+//! FUNCTION LOAD, DELETE, FLUSH, LIST, DUMP, RESTORE and HELP.
+
+use std::collections::BTreeSet;
+
+use lua::{Edition, Host, Library, LogLevel, Stop};
+use resp::Writer;
+use storage::dataset::{Program, Programs};
+use storage::rdb;
+
+use super::compiled::with_lua;
+use super::editions::{self, edition};
+use super::keep::{help_lines, is_flush_mode, unkeyed};
+use crate::args::Args;
+use crate::context::{ReadContext, WriteContext};
+use crate::error::{CommandError, CommandResult};
+use crate::glob;
+use crate::spec::{DataCommand, Flags, Group};
+
+const WRITES: Flags = Flags::WRITE.with(Flags::NOSCRIPT);
+
+/// The subcommands.
+pub(super) static FUNCTION: &[DataCommand] = &[
+    unkeyed("function|delete", 3, delete).flags(WRITES),
+    DataCommand::free("function|dump", 2, Group::Scripting, dump).flags(Flags::NOSCRIPT),
+    unkeyed("function|flush", -2, flush).flags(WRITES),
+    DataCommand::free("function|help", 2, Group::Scripting, help)
+        .flags(Flags::LOADING.with(Flags::STALE)),
+    DataCommand::free("function|list", -2, Group::Scripting, list).flags(Flags::NOSCRIPT),
+    unkeyed("function|load", -3, load).flags(WRITES).deny_oom(),
+    unkeyed("function|restore", -3, restore)
+        .flags(WRITES)
+        .deny_oom(),
+];
+
+/// What a library logs while it is loaded is of no interest: all replicas load it, and again after a start.
+struct Mute;
+
+impl Host for Mute {
+    fn call(
+        &mut self,
+        _: &[&[u8]],
+        _: resp::Protocol,
+        _: &mut bytes::BytesMut,
+    ) -> Result<(), Stop> {
+        Err(Stop)
+    }
+
+    fn log(&mut self, _: LogLevel, _: &[u8]) {}
+}
+
+fn compile(source: &[u8], edition: Edition) -> CommandResult<Library> {
+    with_lua(edition, |lua| lua.load_library(source, &mut Mute))
+        .map_err(|error| CommandError::Reply(error.as_bytes().to_vec().into()))
+}
+
+/// A library that the Region keeps, while this edition is in force.
+pub fn library(program: &Program, edition: Edition) -> &Library {
+    editions::compiled(program, edition, compile)
+}
+
+/// A library that is to be kept.
+struct Loaded<'a> {
+    name: &'a [u8],
+    source: &'a [u8],
+    library: Library,
+}
+
+impl<'a> Loaded<'a> {
+    /// Loads a source beside `others`, which have no function of its names.
+    fn new<'p>(
+        source: &'a [u8],
+        edition: Edition,
+        others: impl Iterator<Item = (&'p [u8], &'p Library)>,
+    ) -> CommandResult<Self> {
+        let name = name(source)?;
+        let library = compile(source, edition)?;
+        let known: BTreeSet<String> = others
+            .flat_map(|(_, other)| other.functions())
+            .map(|function| function.name.to_ascii_lowercase())
+            .collect();
+        let is_taken =
+            |function: &&lua::Function| known.contains(&function.name.to_ascii_lowercase());
+        if let Some(taken) = library.functions().iter().find(is_taken) {
+            let text = format!("ERR Function {} already exists", taken.name);
+            return Err(CommandError::reply(text));
+        }
+        Ok(Self {
+            name,
+            source,
+            library,
+        })
+    }
+
+    fn keep(self, ctx: &mut WriteContext<'_, '_>) {
+        let program = ctx.txn.set_library(self.name, self.source);
+        editions::keep(&program, self.library.edition(), self.library);
+    }
+}
+
+fn all(programs: &Programs, edition: Edition) -> impl Iterator<Item = (&[u8], &Library)> {
+    programs
+        .libraries()
+        .map(move |(name, program)| (name, library(program, edition)))
+}
+
+/// The name in the first line: `#!lua name=mylib`.
+fn name(source: &[u8]) -> CommandResult<&[u8]> {
+    let refused = |what: &[u8], word: &[u8]| CommandError::quoting([b"ERR ", what, word]);
+    if !source.starts_with(b"#!") {
+        return Err(refused(b"Missing library metadata", b""));
+    }
+    let end = source.iter().position(|byte| *byte == b'\n');
+    let line = &source[2..end.ok_or_else(|| refused(b"Invalid library metadata", b""))?];
+    let mut words = line.split(u8::is_ascii_whitespace);
+    let engine = words.next().unwrap_or_default();
+    let mut name = None;
+    for word in words.filter(|word| !word.is_empty()) {
+        match word.split_at_checked(5) {
+            Some((key, value)) if key.eq_ignore_ascii_case(b"name=") => {
+                let quoted = value
+                    .strip_prefix(b"\"")
+                    .and_then(|value| value.strip_suffix(b"\""));
+                if name.replace(quoted.unwrap_or(value)).is_some() {
+                    let text = b"Invalid metadata value, name argument was given multiple times";
+                    return Err(refused(text, b""));
+                }
+            }
+            _ => return Err(refused(b"Invalid metadata value given: ", word)),
+        }
+    }
+    let name = name.ok_or_else(|| refused(b"Library name was not given", b""))?;
+    let is_letter = |byte: &u8| byte.is_ascii_alphanumeric() || *byte == b'_';
+    if name.is_empty() || !name.iter().all(is_letter) {
+        return Err(refused(
+            b"Library names can only contain letters, numbers, or underscores(_) and must be at least one character long",
+            b"",
+        ));
+    }
+    if !engine.eq_ignore_ascii_case(b"lua") {
+        return Err(CommandError::quoting([
+            b"ERR Engine '",
+            engine,
+            b"' not found",
+        ]));
+    }
+    Ok(name)
+}
+
+/// FUNCTION LOAD [REPLACE] function-code
+fn load(
+    ctx: &mut WriteContext<'_, '_>,
+    args: &mut Args<'_>,
+    out: &mut Writer<'_>,
+) -> CommandResult {
+    let mut replaces = false;
+    while args.remaining() > 1 {
+        if !args.flag("REPLACE") {
+            let option = args.bytes()?;
+            return Err(CommandError::quoting([
+                b"ERR Unknown option given: ",
+                option,
+            ]));
+        }
+        replaces = true;
+    }
+    let source = args.bytes()?;
+    let name = name(source)?;
+    let programs = ctx.txn.dataset().programs();
+    if !replaces && programs.libraries().any(|(known, _)| known == name) {
+        return Err(CommandError::quoting([
+            b"ERR Library '",
+            name,
+            b"' already exists",
+        ]));
+    }
+    let edition = edition(ctx.txn.level());
+    let others = all(programs, edition).filter(|(known, _)| *known != name);
+    Loaded::new(source, edition, others)?.keep(ctx);
+    out.bulk(name);
+    Ok(())
+}
+
+/// FUNCTION DELETE library-name
+fn delete(
+    ctx: &mut WriteContext<'_, '_>,
+    args: &mut Args<'_>,
+    out: &mut Writer<'_>,
+) -> CommandResult {
+    if !ctx.txn.remove_library(args.bytes()?) {
+        return Err(CommandError::reply("ERR Library not found"));
+    }
+    out.ok();
+    Ok(())
+}
+
+/// FUNCTION FLUSH [ASYNC | SYNC]
+fn flush(
+    ctx: &mut WriteContext<'_, '_>,
+    args: &mut Args<'_>,
+    out: &mut Writer<'_>,
+) -> CommandResult {
+    if args.remaining() > 1 {
+        return Err(CommandError::wrong_subcommand("FUNCTION", args.all()[1]));
+    }
+    if !is_flush_mode(args) {
+        let text = "ERR FUNCTION FLUSH only supports SYNC|ASYNC option";
+        return Err(CommandError::reply(text));
+    }
+    remove_all(ctx);
+    out.ok();
+    Ok(())
+}
+
+fn remove_all(ctx: &mut WriteContext<'_, '_>) {
+    let programs = ctx.txn.dataset().programs();
+    let names: Vec<Vec<u8>> = programs
+        .libraries()
+        .map(|(name, _)| name.to_vec())
+        .collect();
+    for name in names {
+        ctx.txn.remove_library(&name);
+    }
+}
+
+/// FUNCTION LIST [LIBRARYNAME pattern] [WITHCODE]
+fn list(ctx: &ReadContext<'_>, args: &mut Args<'_>, out: &mut Writer<'_>) -> CommandResult {
+    let (mut with_code, mut pattern) = (false, None);
+    while !args.is_empty() {
+        if !with_code && args.flag("WITHCODE") {
+            with_code = true;
+        } else if pattern.is_none() && args.flag("LIBRARYNAME") {
+            let missing = "ERR library name argument was not given";
+            pattern = Some(args.bytes().map_err(|_| CommandError::reply(missing))?);
+        } else {
+            let word = args.bytes()?;
+            return Err(CommandError::quoting([b"ERR Unknown argument ", word]));
+        }
+    }
+    let edition = edition(ctx.view.dataset().level());
+    let mut found = 0;
+    let start = out.mark();
+    for (name, program) in ctx.view.dataset().programs().libraries() {
+        if pattern.is_some_and(|pattern| !glob::matches_in_any_case(pattern, name)) {
+            continue;
+        }
+        found += 1;
+        out.map(3 + usize::from(with_code));
+        out.bulk(b"library_name");
+        out.bulk(name);
+        out.bulk(b"engine");
+        out.bulk(b"LUA");
+        out.bulk(b"functions");
+        let functions = library(program, edition).functions();
+        out.array(functions.len());
+        for function in functions {
+            out.map(3);
+            out.bulk(b"name");
+            out.bulk(function.name.as_bytes());
+            out.bulk(b"description");
+            match &function.description {
+                Some(text) => out.bulk(text),
+                None => out.null(),
+            }
+            out.bulk(b"flags");
+            let flags = function.flags.names();
+            out.set(flags.len());
+            flags.iter().for_each(|flag| out.simple(flag));
+        }
+        if with_code {
+            out.bulk(b"library_code");
+            out.bulk(&program.source);
+        }
+    }
+    out.array_since(start, found);
+    Ok(())
+}
+
+/// FUNCTION DUMP
+fn dump(ctx: &ReadContext<'_>, _: &mut Args<'_>, out: &mut Writer<'_>) -> CommandResult {
+    let libraries = ctx.view.dataset().programs().libraries();
+    let sources = libraries.map(|(_, program)| &program.source[..]);
+    out.bulk(&rdb::dump_functions(sources));
+    Ok(())
+}
+
+/// FUNCTION RESTORE serialized-value [FLUSH | APPEND | REPLACE]
+fn restore(
+    ctx: &mut WriteContext<'_, '_>,
+    args: &mut Args<'_>,
+    out: &mut Writer<'_>,
+) -> CommandResult {
+    if args.remaining() > 2 {
+        return Err(CommandError::wrong_subcommand("FUNCTION", args.all()[1]));
+    }
+    let payload = args.bytes()?;
+    let flushes = args.flag("FLUSH");
+    let replaces = !flushes && args.flag("REPLACE");
+    if !flushes && !replaces && !args.is_empty() && !args.flag("APPEND") {
+        let text =
+            "ERR Wrong restore policy given, value should be either FLUSH, APPEND or REPLACE.";
+        return Err(CommandError::reply(text));
+    }
+    let sources = rdb::restore_functions(payload, ctx.txn.level());
+    let sources = sources.map_err(|error| CommandError::reply(error.to_string()))?;
+    let edition = edition(ctx.txn.level());
+    let mut restored: Vec<Loaded<'_>> = Vec::new();
+    for source in &sources {
+        let new = name(source)?;
+        let programs = ctx.txn.dataset().programs();
+        let is_known = |known: &[u8]| known == new;
+        let in_payload = restored.iter().any(|loaded| is_known(loaded.name));
+        let is_kept = !flushes && programs.libraries().any(|(known, _)| is_known(known));
+        if in_payload || (is_kept && !replaces) {
+            return Err(CommandError::quoting([
+                b"ERR Library ",
+                new,
+                b" already exists",
+            ]));
+        }
+        let stay = all(programs, edition).filter(|(known, _)| {
+            let is_replaced = |source: &Vec<u8>| name(source).is_ok_and(|new| new == *known);
+            !flushes && !sources.iter().any(is_replaced)
+        });
+        let others = restored.iter().map(|loaded| (loaded.name, &loaded.library));
+        let loaded = Loaded::new(source, edition, stay.chain(others))?;
+        restored.push(loaded);
+    }
+    if flushes {
+        remove_all(ctx);
+    }
+    restored.into_iter().for_each(|loaded| loaded.keep(ctx));
+    out.ok();
+    Ok(())
+}
+
+/// FUNCTION HELP
+fn help(_: &ReadContext<'_>, _: &mut Args<'_>, out: &mut Writer<'_>) -> CommandResult {
+    help_lines(
+        "FUNCTION",
+        &[
+            ("DELETE <LIBRARY NAME>", "Delete a library."),
+            ("DUMP", "Tell all libraries as one payload for RESTORE."),
+            ("FLUSH [ASYNC|SYNC]", "Delete all libraries."),
+            (
+                "KILL",
+                "End the function that runs, if it has written nothing.",
+            ),
+            (
+                "LIST [LIBRARYNAME <PATTERN>] [WITHCODE]",
+                "Tell the libraries and their functions.",
+            ),
+            ("LOAD [REPLACE] <FUNCTION CODE>", "Keep a library."),
+            (
+                "RESTORE <PAYLOAD> [FLUSH|APPEND|REPLACE]",
+                "Keep the libraries of a payload: instead of all, beside the others, or in place of those of their names.",
+            ),
+            (
+                "STATS",
+                "Tell the function that runs, and how many there are.",
+            ),
+        ],
+        out,
+    );
+    Ok(())
+}

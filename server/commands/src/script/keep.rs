@@ -1,0 +1,129 @@
+//! SCRIPT LOAD, EXISTS, FLUSH, DEBUG and HELP.
+
+use resp::Writer;
+use storage::level::SCRIPTS;
+
+use super::compiled::{Compiled, digest};
+use super::{edition, parse_digest};
+use crate::args::Args;
+use crate::context::{ReadContext, WriteContext};
+use crate::error::{CommandError, CommandResult};
+use crate::spec::{DataCommand, DataHandler, Flags, Group, WriteFn};
+
+/// The subcommands.
+pub(super) static SCRIPT: &[DataCommand] = &[
+    DataCommand::free("script|debug", 3, Group::Scripting, debug).flags(Flags::NOSCRIPT),
+    DataCommand::free("script|exists", -3, Group::Scripting, exists).flags(Flags::NOSCRIPT),
+    unkeyed("script|flush", -2, flush).flags(Flags::NOSCRIPT),
+    DataCommand::free("script|help", 2, Group::Scripting, help)
+        .flags(Flags::LOADING.with(Flags::STALE)),
+    unkeyed("script|load", 3, load).flags(Flags::NOSCRIPT.with(Flags::STALE)),
+];
+
+/// A command that changes what the Region keeps, but no key.
+pub(super) const fn unkeyed(name: &'static str, arity: i32, handler: WriteFn) -> DataCommand {
+    DataCommand::new(name, arity, Group::Scripting, DataHandler::Write(handler)).since(SCRIPTS)
+}
+
+/// SCRIPT LOAD script
+fn load(
+    ctx: &mut WriteContext<'_, '_>,
+    args: &mut Args<'_>,
+    out: &mut Writer<'_>,
+) -> CommandResult {
+    let source = args.bytes()?;
+    let digest = digest(source);
+    let known = ctx.txn.dataset().programs().script(&digest).is_some();
+    let compiled = (!known)
+        .then(|| Compiled::new(source, edition(ctx.txn.level())))
+        .transpose()?;
+    let program = ctx.txn.keep_script(digest, source, true);
+    if let Some(compiled) = compiled {
+        compiled.keep_in(&program);
+    }
+    let text: String = digest.iter().map(|byte| format!("{byte:02x}")).collect();
+    out.bulk(text.as_bytes());
+    Ok(())
+}
+
+/// SCRIPT EXISTS sha1 [sha1 ...]
+fn exists(ctx: &ReadContext<'_>, args: &mut Args<'_>, out: &mut Writer<'_>) -> CommandResult {
+    let programs = ctx.view.dataset().programs();
+    let digests = args.rest();
+    out.array(digests.len());
+    for text in digests {
+        let found = parse_digest(text).and_then(|digest| programs.script(&digest));
+        out.integer(found.is_some().into());
+    }
+    Ok(())
+}
+
+/// SCRIPT FLUSH [ASYNC | SYNC]: there is nothing that takes long.
+fn flush(
+    ctx: &mut WriteContext<'_, '_>,
+    args: &mut Args<'_>,
+    out: &mut Writer<'_>,
+) -> CommandResult {
+    if !is_flush_mode(args) {
+        let text = "ERR SCRIPT FLUSH only support SYNC|ASYNC option";
+        return Err(CommandError::reply(text));
+    }
+    ctx.txn.forget_scripts();
+    out.ok();
+    Ok(())
+}
+
+/// Whether the rest of the arguments is ASYNC, SYNC or nothing.
+pub(super) fn is_flush_mode(args: &mut Args<'_>) -> bool {
+    (args.is_empty() || args.flag("ASYNC") || args.flag("SYNC")) && args.is_empty()
+}
+
+/// SCRIPT DEBUG YES | SYNC | NO: there is no debugger.
+fn debug(_: &ReadContext<'_>, args: &mut Args<'_>, out: &mut Writer<'_>) -> CommandResult {
+    if args.flag("NO") {
+        out.ok();
+        return Ok(());
+    }
+    if args.flag("YES") || args.flag("SYNC") {
+        let text = "ERR scripts can't be debugged here: use redis-server for that";
+        return Err(CommandError::reply(text));
+    }
+    Err(CommandError::reply("ERR Use SCRIPT DEBUG YES/SYNC/NO"))
+}
+
+/// SCRIPT HELP
+fn help(_: &ReadContext<'_>, _: &mut Args<'_>, out: &mut Writer<'_>) -> CommandResult {
+    help_lines(
+        "SCRIPT",
+        &[
+            ("DEBUG NO", "There is no debugger."),
+            (
+                "EXISTS <sha1> [<sha1> ...]",
+                "Tell which scripts are known.",
+            ),
+            ("FLUSH [ASYNC|SYNC]", "Forget all scripts, on all nodes."),
+            (
+                "KILL",
+                "End the script that runs, if it has written nothing.",
+            ),
+            (
+                "LOAD <script>",
+                "Keep a script without running it, on all nodes.",
+            ),
+        ],
+        out,
+    );
+    Ok(())
+}
+
+/// The reply of HELP: the usage of `container`, then one line for each subcommand and one for what it does.
+pub fn help_lines(container: &str, lines: &[(&str, &str)], out: &mut Writer<'_>) {
+    out.array(1 + 2 * lines.len() + 2);
+    out.simple(&format!(
+        "{container} <subcommand> [<arg> [value] [opt] ...]. Subcommands are:"
+    ));
+    for (usage, text) in lines.iter().chain(&[("HELP", "Print this help.")]) {
+        out.simple(usage);
+        out.simple(&format!("    {text}"));
+    }
+}

@@ -1,0 +1,49 @@
+//! The server program that tests start.
+//!
+//! Cargo builds only a package's own programs for its tests. So this package has `server/src/main.rs` as a program too, which costs a
+//! link and no second compilation.
+
+use std::path::{Path, PathBuf};
+use std::process::Command;
+use std::sync::LazyLock;
+
+/// The variable that names another program to test.
+const OVERRIDE: &str = "TINYKV_BIN";
+
+/// As in this package's manifest.
+const NAME: &str = "tinykv-under-test";
+
+/// `target/PROFILE`, two levels above a test or an example.
+fn profile_folder() -> PathBuf {
+    let running = std::env::current_exe().expect("a path");
+    let folder = running.ancestors().nth(2).expect("a profile's folder");
+    folder.to_owned()
+}
+
+/// The program that `TINYKV_BIN` names, or else the one of this package.
+pub(super) fn program() -> &'static Path {
+    static PROGRAM: LazyLock<PathBuf> = LazyLock::new(|| {
+        std::env::var_os(OVERRIDE).map_or_else(|| profile_folder().join(NAME), PathBuf::from)
+    });
+    &PROGRAM
+}
+
+/// Builds the server, unless `TINYKV_BIN` names one. Examples call it; for tests, Cargo has built it.
+pub fn build_program() {
+    if std::env::var_os(OVERRIDE).is_some() {
+        return;
+    }
+    let folder = profile_folder();
+    let profile = match folder.file_name().expect("a profile") {
+        name if name == "debug" => "dev".as_ref(),
+        name => name,
+    };
+    let built = Command::new(env!("CARGO"))
+        .args(["build", "--package", "tests", "--bin", NAME, "--profile"])
+        .arg(profile)
+        .arg("--target-dir")
+        .arg(folder.parent().expect("a target folder"))
+        .current_dir(env!("CARGO_MANIFEST_DIR"))
+        .status();
+    assert!(built.expect("cargo runs").success(), "the server builds");
+}
