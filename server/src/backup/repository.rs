@@ -15,8 +15,9 @@ use bytes::Bytes;
 use object_store::aws::{AmazonS3Builder, AmazonS3ConfigKey};
 use object_store::local::LocalFileSystem;
 use object_store::path::Path;
-use object_store::{ClientOptions, ObjectStore, RetryConfig};
+use object_store::{ClientConfigKey, ClientOptions, ObjectStore, ObjectStoreExt as _, RetryConfig};
 use tokio::runtime::{self, Runtime};
+use tokio_rustls::rustls::crypto::ring;
 use xxhash_rust::xxh3::xxh3_64;
 
 use crate::{identity, privacy};
@@ -283,7 +284,11 @@ fn s3(bucket: &str, variables: &BTreeMap<String, String>) -> anyhow::Result<Amaz
                 .all(|byte| byte.is_ascii_graphic() && !b"\"<>\\^`{|}".contains(&byte))
     };
     ensure!(is_word(bucket), "{bucket:?} is no name of a bucket");
+    // The library's client takes the ciphers of the process. An error says that they are set already.
+    let _ = ring::default_provider().install_default();
     let mut builder = AmazonS3Builder::new()
+        // Every store knows DELETE, but some lack the request that deletes many objects.
+        .with_disable_bulk_delete(true)
         .with_client_options(
             ClientOptions::new()
                 .with_timeout(REQUEST_LIMIT)
@@ -299,11 +304,21 @@ fn s3(bucket: &str, variables: &BTreeMap<String, String>) -> anyhow::Result<Amaz
         };
         let fits = match key {
             AmazonS3ConfigKey::SecretAccessKey => true,
-            AmazonS3ConfigKey::Endpoint => is_word(value) && is_endpoint(value),
+            AmazonS3ConfigKey::Endpoint | AmazonS3ConfigKey::S3Endpoint => {
+                is_word(value) && is_endpoint(value)
+            }
             _ => is_word(value),
         };
         ensure!(fits, "{name} is malformed");
         builder = builder.with_config(key, value);
+    }
+    let endpoint = builder
+        .get_config_value(&AmazonS3ConfigKey::S3Endpoint)
+        .or_else(|| builder.get_config_value(&AmazonS3ConfigKey::Endpoint));
+    if endpoint.is_some_and(|url| url.starts_with("http://")) {
+        // Otherwise the client fails on a machine without root certificates, though it needs none.
+        let key = AmazonS3ConfigKey::Client(ClientConfigKey::NoSystemCertificates);
+        builder = builder.with_config(key, "true");
     }
     Ok(builder.with_bucket_name(bucket))
 }

@@ -12,7 +12,6 @@
 
 use std::collections::BTreeMap;
 
-use metrics::gauge;
 use raft::prelude::MessageType;
 use storage::ids::PeerId;
 use storage::proto::command::ClockReading;
@@ -218,10 +217,6 @@ impl Clocks {
         }
         self.next_look_ms = monotonic_ms + LOOK_MS;
         self.seen = self.apart(now).collect();
-        for clock in &self.seen {
-            let ahead = gauge!("tinykv_clock_ahead_seconds", "store" => clock.peer.to_string());
-            ahead.set(clock.ahead_ms as f64 / 1_000.0);
-        }
         let looks_apart = &mut self.looks_apart;
         let is_news = |clock: &ClockApart| {
             let looks = looks_apart.entry(clock.peer).or_default();

@@ -1,12 +1,5 @@
 //! Counters, by the `metrics` crate: a recorder must be installed before the transport starts, else they count nowhere.
-//!
-//! | name | labels | counts |
-//! |---|---|---|
-//! | `tinykv_transport_sent_bytes`, `tinykv_transport_received_bytes` | purpose | bytes on open links |
-//! | `tinykv_transport_messages_sent`, `tinykv_transport_messages_dropped` | store | raft messages |
-//! | `tinykv_transport_forwarded` | store | requests forwarded |
-//! | `tinykv_transport_connects` | store, purpose | links opened; from the second on, reconnections |
-//! | `tinykv_transport_refused` | | connections turned away |
+//! `admin::metrics` lists their names, with help texts.
 
 use metrics::{Counter, counter};
 use storage::ids::StoreId;

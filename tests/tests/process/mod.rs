@@ -28,6 +28,7 @@ mod rdb;
 mod reclaim;
 mod recover;
 mod restarted;
+mod s3;
 mod scripts;
 mod secrets;
 mod sentinel;

@@ -6,7 +6,7 @@ use std::net::SocketAddr;
 use std::sync::Arc;
 
 use base64::prelude::{BASE64_STANDARD, Engine as _};
-use httparse::Header;
+use hyper::header::{AUTHORIZATION, HeaderMap};
 
 use crate::acl::{Context, DEFAULT_USER, PasswordHash, Refusal};
 use crate::dispatch::{Shared, users};
@@ -22,7 +22,7 @@ const NOT_PERMITTED: &str = "This user needs the rules +info +slowlog|stages +ho
 /// Checks HTTP's basic authentication. The error says what to do. Refusals enter ACL LOG.
 pub(super) async fn check(
     shared: &Arc<Shared>,
-    headers: &[Header<'_>],
+    headers: &HeaderMap,
     from: SocketAddr,
 ) -> Result<(), &'static str> {
     let credentials = credentials(headers).ok_or(LOG_IN)?;
@@ -65,11 +65,8 @@ pub(super) async fn check(
 }
 
 /// `name:password`
-fn credentials(headers: &[Header<'_>]) -> Option<Vec<u8>> {
-    let header = headers
-        .iter()
-        .find(|header| header.name.eq_ignore_ascii_case("authorization"))?;
-    let (scheme, encoded) = std::str::from_utf8(header.value).ok()?.split_once(' ')?;
+fn credentials(headers: &HeaderMap) -> Option<Vec<u8>> {
+    let (scheme, encoded) = headers.get(AUTHORIZATION)?.to_str().ok()?.split_once(' ')?;
     BASE64_STANDARD
         .decode(encoded.trim())
         .ok()

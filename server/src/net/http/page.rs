@@ -4,7 +4,7 @@ use serde_json::{Value, json};
 use storage::ids::StoreId;
 use storage::proto::insight::{Load, Report, Second, SlowCommand};
 
-use super::Response;
+use super::{Response, document};
 use crate::config::peers::host_port;
 use crate::dispatch::others::NoAnswer;
 use crate::dispatch::report::Reports;
@@ -39,8 +39,8 @@ impl File {
 
     pub(super) async fn respond(self, shared: &Shared) -> Response {
         match self {
-            Self::Fixed { content_type, text } => Response::ok(content_type, text),
-            Self::Figures => Response::ok(
+            Self::Fixed { content_type, text } => document(content_type, text.to_owned()),
+            Self::Figures => document(
                 "application/json",
                 figures(shared, &Reports::collect(shared).await).to_string(),
             ),
