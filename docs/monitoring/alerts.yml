@@ -2,6 +2,7 @@
 groups:
   - name: tinykv
     rules:
+      # It finds TinyKV's targets by their metrics of the last day, so it ends after a node has been down for a day.
       - alert: TinyKVNodeDown
         expr: (up and on (job, instance) last_over_time(tinykv_uptime_seconds[1d])) == 0
         for: 1m
@@ -43,7 +44,7 @@ groups:
         labels: {severity: warning}
         annotations:
           summary: "Writes to {{ $labels.job }} wait long in the stage {{ $labels.stage }}."
-          description: LATENCY DOCTOR tells what to look at.
+          description: Run LATENCY DOCTOR for advice.
       - alert: TinyKVDiskFillsUp
         expr: predict_linear(tinykv_disk_headroom_bytes[1h], 4 * 3600) <= 0
         for: 15m
