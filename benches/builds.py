@@ -1,107 +1,85 @@
 #!/usr/bin/env python3
-"""CPU per command of two builds of tinykv-server and of redis-server, in many short turns.
+"""CPU time per command of two builds of tinykv-server, in many short turns.
 
-All servers run for the whole of a row, and take the load one after the other. The ratio is taken in each round, so drift cancels out.
+All servers run during the whole of a row and take the load one after the other. The ratio is taken within each round, so that a drift of
+the machine cancels out.
 """
 
-import argparse
-import subprocess
 from contextlib import ExitStack
+from dataclasses import replace
 from pathlib import Path
 from statistics import median, quantiles
 
-from comparison.servers import ROOT, Launcher, Server
+from comparison.contenders import Contender, find_program, identify
+from comparison.data import NUMBER
+from comparison.redis_benchmark import Benchmark
+from comparison.servers import Server
+from comparison.session import Session, arguments, positive, start
+from comparison.tables import print_head, print_row, ratios_by_round
+from comparison.turns import rotations
 
-# A test of redis-benchmark or a command, the depth of its pipeline, and the requests of one turn.
-ROWS = [
-    ("get", 1, 40_000),
-    ("get", 16, 400_000),
-    ("set", 1, 30_000),
-    ("set", 16, 200_000),
-    ("zremrangebyscore large -2 -1", 16, 100_000),
-]
+KEYS = 100_000
 
-FILL_LARGE = "zadd large __rand_int__ member:__rand_int__"
-
-RESTRICTED = (
-    "on",
-    ">pw",
-    "~key:*",
-    "~large",
-    "+@read",
-    "+@write",
-    "-@dangerous",
-    "+config|get",
+# The name, what is sent, the pipeline depth, and the requests of one turn.
+ROWS = (
+    ("GET", "-t get", 1, 40_000),
+    ("GET", "-t get", 16, 400_000),
+    ("SET", "-t set", 1, 30_000),
+    ("SET", "-t set", 16, 200_000),
+    ("ZREMRANGEBYSCORE of nothing", "zremrangebyscore large -2 -1", 16, 100_000),
 )
 
+FILL_REQUESTS = 300_000
 
-def cpu_ns(server: Server) -> int:
-    threads = Path(f"/proc/{server.pid}/task").glob("*/schedstat")
-    return sum(int(thread.read_text().split()[0]) for thread in threads)
+RULES = ("on", ">pw", "~key:*", "~large", "+@read", "+@write", "-@dangerous", "+config|get")
+LOGIN = ("--user", "app", "-a", "pw")
 
 
-def turn(
-    server: Server, login: list[str], test: str, depth: int, requests: int
-) -> float:
-    """Nanoseconds of CPU for each command."""
-    before = cpu_ns(server)
-    load = (
-        f"redis-benchmark -p {server.port} -P {depth} -n {requests} -r 100000 -d 64 -q"
-    )
-    command = test.split() if " " in test else ["-t", test]
-    subprocess.run(load.split() + login + command, check=True, capture_output=True)
-    return (cpu_ns(server) - before) / requests
+def prepared(session: Session, stack: ExitStack, contender: Contender, turn: Benchmark, divisor: int) -> Server:
+    """A server at rest with the data of a row."""
+    group = stack.enter_context(session.launcher.single(contender))
+    fills = [("-t", "set")] + ([("zadd", "large", NUMBER, f"member:{NUMBER}")] if "large" in turn.sends else [])
+    for sends in fills:
+        Benchmark(sends, 16, max(FILL_REQUESTS // divisor, 1), KEYS).run(group.leader)
+    group.settle()
+    return group.leader
+
+
+def costs_ns(turns: dict[Server, Benchmark], rounds: int) -> list[list[float]]:
+    """The CPU time per command of each server in each round. The first two servers change places every round."""
+    before, after, *rivals = turns
+    costs: dict[Server, list[float]] = {server: [] for server in turns}
+    for builds in rotations([before, after], rounds):
+        for server in [*builds, *rivals]:
+            costs[server].append(turns[server].run(server).cpu_us * 1000)
+    return list(costs.values())
 
 
 def main() -> None:
-    parser = argparse.ArgumentParser(description=__doc__)
-    parser.add_argument("before", type=Path)
-    parser.add_argument("after", type=Path)
-    parser.add_argument("--rounds", type=int, default=20)
-    parser.add_argument(
-        "--restricted",
-        action="store_true",
-        help="clients of the second build log in as a user with rules",
-    )
+    """Prints the table."""
+    parser = arguments(__doc__, rounds=20, binary=False)
+    parser.add_argument("before", type=Path, help="a tinykv-server")
+    parser.add_argument("binary", metavar="after", type=Path, help="another one")
+    parser.add_argument("--restricted", action="store_true", help="clients of the second build log in as a user with ACL rules")
+    parser.add_argument("--shorter", type=positive, default=1, metavar="N", help="divides all numbers of requests by N")
     given = parser.parse_args()
-    logins = [[], ["--user", "app", "-a", "pw"] if given.restricted else [], []]
-    print(
-        "| | before, ns | after | Redis | after / before | quartiles |\n|---|---:|---:|---:|---:|---:|"
-    )
-    for row in ROWS:
-        with ExitStack() as stack:
-            servers = []
-            for kind, binary in (
-                ("tinykv", given.before),
-                ("tinykv", given.after),
-                ("redis", given.after),
-            ):
-                launcher = stack.enter_context(
-                    Launcher(
-                        "redis-server", binary.resolve(), ROOT / "target" / "compare"
-                    )
-                )
-                group = stack.enter_context(launcher.single(kind))
-                turn(group.leader, [], "set", 16, 300_000)
-                if "large" in row[0]:
-                    turn(group.leader, [], FILL_LARGE, 16, 300_000)
-                group.settle(1.5)
-                servers.append(group.leader)
-            if given.restricted:
-                with servers[1].connect() as client:
-                    client.call("ACL", "SETUSER", "app", *RESTRICTED)
-            costs: list[list[float]] = [[], [], []]
-            for number in range(given.rounds):
-                for at in (number % 2, 1 - number % 2, 2):
-                    costs[at].append(turn(servers[at], logins[at], *row))
-        low, middle, high = quantiles(
-            after / before for before, after in zip(costs[0], costs[1])
-        )
-        medians = " | ".join(f"{median(each):.0f}" for each in costs)
-        print(
-            f"| {row[0].upper()} -P {row[1]} | {medians} | {middle:.3f} | {low:.2f} to {high:.2f} |",
-            flush=True,
-        )
+    before = identify(find_program(given.before.absolute()))
+    print(f"- before: {before.version_line}")
+    with start(given) as session:
+        print_head("CPU per command, ns", "before", "after", *(rival.name for rival in session.rivals), "after / before", "quartiles")
+        for name, sends, depth, requests in ROWS:
+            turn = Benchmark(sends.split(), depth, max(requests // given.shorter, 1), KEYS)
+            with ExitStack() as stack:
+                servers = [prepared(session, stack, each, turn, given.shorter) for each in (before, session.tinykv, *session.rivals)]
+                turns = dict.fromkeys(servers, turn)
+                if given.restricted:
+                    with servers[1].connect() as client:
+                        client.call("ACL", "SETUSER", "app", *RULES)
+                    turns[servers[1]] = replace(turn, sends=[*LOGIN, *turn.sends])
+                costs = costs_ns(turns, given.rounds)
+            ratios = ratios_by_round(costs[1], costs[0])
+            low, middle, high = quantiles(ratios) if len(ratios) > 1 else ratios * 3
+            print_row(f"{name} -P {depth}", *(f"{median(each):.0f}" for each in costs), f"{middle:.3f}", f"{low:.2f} to {high:.2f}")
 
 
 if __name__ == "__main__":

@@ -1,185 +1,172 @@
 #!/usr/bin/env python3
-"""TinyKV as a cache, beside redis-server with the same maxmemory.
+"""The hit rate of each eviction policy, with the same maxmemory for all servers.
 
-Hits: for each policy, clients read keys of which few are asked for often and most seldom (zipfian), and store what they miss. Both
-servers get the same requests. The table shows how many of the later half found their key.
+A client reads keys with a zipfian distribution, and stores the keys that it misses. All servers get each pipeline in turn, so their keys
+age alike. The later half of the requests counts.
 
-Endurance: the same load for some minutes on TinyKV alone, and what it takes meanwhile in memory and on disk.
+The servers run with `appendfsync everysec`. With --minutes, TinyKV alone then takes the same load, and a table shows its memory and disk over time.
 """
-
-from __future__ import annotations
 
 import argparse
 import itertools
 import random
-import sys
 import time
 from collections.abc import Iterator
-from pathlib import Path
-from typing import NamedTuple
+from contextlib import AbstractContextManager, ExitStack
+from dataclasses import dataclass
 
-sys.path.insert(0, str(Path(__file__).resolve().parent))
+from comparison.contenders import Contender
+from comparison.data import SHUFFLE, key_name
+from comparison.servers import Group, Server, disk_bytes
+from comparison.session import Session, arguments, positive, start
+from comparison.tables import print_comparison, print_head, print_row, print_title, say
+from comparison.turns import figures
+from comparison.wire import Client, encode
 
-from comparison.servers import ROOT, Launcher, Server, build
-from comparison.wire import Client, encode, key_name
-from reclaim import disk_bytes
-
-POLICIES = (
-    "allkeys-lru",
-    "allkeys-lfu",
-    "allkeys-random",
-    "volatile-lru",
-    "volatile-lfu",
-    "volatile-random",
-    "volatile-ttl",
-)
-
-# The hit rate may be lower than Redis's by so much, as a share of it.
-TARGET_SHARE = 0.02
+POLICIES = ("allkeys-lru", "allkeys-lfu", "allkeys-random", "volatile-lru", "volatile-lfu", "volatile-random", "volatile-ttl")
 
 # Requests of one pipeline.
-PIPELINE = 100
+DEPTH = 100
 
-# How long keys live with a policy that needs that: none expires before the end.
-TTL_SECONDS = (3600, 7200)
+# The times to live under a volatile policy. No key expires before the end.
+TTL_SECONDS = range(3600, 7200)
 
-# Between two lines of the endurance table.
-LINE_SECONDS = 30
+# The time between two rows of the endurance table.
+ROW_SECONDS = 30
 
 
-class Figures(NamedTuple):
-    """What one server made of the load."""
+@dataclass(frozen=True)
+class State:
+    """The state of a cache."""
 
-    hit_rate: float
     keys: int
     evicted: int
     used_bytes: int
 
 
+@dataclass(frozen=True)
+class Outcome:
+    """The result of one policy on one server."""
+
+    hit_rate: float
+    end: State
+
+
+@dataclass(frozen=True)
+class Reads:
+    """One pipeline of GETs."""
+
+    numbers: list[int]
+    commands: list[bytes]
+
+
 class Load:
-    """Requests for keys, the nth of which is asked for in proportion to 1 / n ** skew. The same seed gives the same requests."""
+    """Reads key number n in proportion to 1 / n ** skew. The same seed gives the same requests."""
 
-    def __init__(self, options: argparse.Namespace) -> None:
-        self.random = random.Random(options.seed)
-        self.keys = range(options.keys)
-        self.weights = list(itertools.accumulate(1 / (nth + 1) ** options.skew for nth in self.keys))
-        self.value = self.random.randbytes(options.value_bytes)
+    def __init__(self, given: argparse.Namespace, policy: str) -> None:
+        self._random = random.Random(given.seed)
+        self._keys = range(given.keys)
+        self._weights = list(itertools.accumulate(1 / (number + 1) ** given.skew for number in self._keys))
+        self._value = self._random.randbytes(given.value_bytes)
+        self._expires = policy.startswith("volatile")
 
-    def pipelines(self) -> Iterator[list[int]]:
-        """Numbers of keys, without end."""
+    def pipelines(self) -> Iterator[Reads]:
+        """The requests, without end."""
         while True:
-            yield self.random.choices(self.keys, cum_weights=self.weights, k=PIPELINE)
+            numbers = self._random.choices(self._keys, cum_weights=self._weights, k=DEPTH)
+            yield Reads(numbers, [encode(b"GET", key_name(number)) for number in numbers])
 
-    def store(self, number: int, expires: bool) -> bytes:
-        """The command that stores what was missed. How long a key lives follows from its number."""
-        command = [b"SET", key_name(number), self.value]
-        if expires:
-            first, last = TTL_SECONDS
-            command += [b"EX", b"%d" % (first + number * 7919 % (last - first))]
-        return encode(*command)
+    def send(self, client: Client, reads: Reads) -> int:
+        """Reads the keys and stores the missing ones. Returns the number of hits."""
+        missed = [number for number, reply in zip(reads.numbers, client.pipeline(reads.commands), strict=True) if reply is None]
+        client.pipeline([self._store(number) for number in set(missed)])
+        return DEPTH - len(missed)
 
-
-def ask(client: Client, load: Load, numbers: list[int], expires: bool) -> int:
-    """Reads keys and stores those that are missed; how many were found."""
-    replies = client.pipeline([encode(b"GET", key_name(number)) for number in numbers])
-    missed = {number for number, reply in zip(numbers, replies) if reply is None}
-    client.pipeline([load.store(number, expires) for number in missed])
-    return sum(reply is not None for reply in replies)
+    def _store(self, number: int) -> bytes:
+        expiry = (b"EX", TTL_SECONDS[number * SHUFFLE % len(TTL_SECONDS)]) if self._expires else ()
+        return encode(b"SET", key_name(number), self._value, *expiry)
 
 
-def start(launcher: Launcher, kind: str, policy: str, options: argparse.Namespace) -> Server:
-    extra = ["--maxmemory", options.maxmemory, "--maxmemory-policy", policy]
-    directory = launcher.directory(f"{kind}-{policy}")
-    return launcher.start(kind, directory, options.fsync, options.port, extra)
+def cache(session: Session, contender: Contender, policy: str, given: argparse.Namespace) -> AbstractContextManager[Group]:
+    """A server that evicts by `policy`."""
+    port = given.port and given.port + session.contenders.index(contender)
+    options = ("--maxmemory", given.maxmemory, "--maxmemory-policy", policy, "--appendfsync", given.fsync)
+    return session.launcher.single(contender, *options, port=port)
 
 
-def measure(launcher: Launcher, kind: str, policy: str, options: argparse.Namespace) -> Figures:
-    server = start(launcher, kind, policy, options)
-    try:
-        load, found, counted = Load(options), 0, 0
-        with server.connect() as client:
-            for nth, numbers in enumerate(itertools.islice(load.pipelines(), options.requests // PIPELINE)):
-                hits = ask(client, load, numbers, policy.startswith("volatile"))
-                if nth * PIPELINE >= options.requests // 2:
-                    found, counted = found + hits, counted + len(numbers)
-            memory, stats = client.info("memory"), client.info("stats")
-            keys = client.call("DBSIZE")
-        return Figures(found / counted, keys, int(stats["evicted_keys"]), int(memory["used_memory"]))
-    finally:
-        server.stop()
+def state(server: Server) -> State:
+    """The state of a server now."""
+    return State(server.key_count(), int(server.info("stats")["evicted_keys"]), int(server.info("memory")["used_memory"]))
 
 
-def compare_hits(launcher: Launcher, options: argparse.Namespace) -> None:
-    print(f"{options.requests:,} requests for {options.keys:,} keys of {options.value_bytes} bytes, maxmemory {options.maxmemory}")
-    print(f"{'':<16} {'Redis':>8} {'TinyKV':>8} {'ratio':>6} {'':>7} {'keys, Redis':>12} {'TinyKV':>8} {'evicted':>9} {'used, MB':>9}")
-    for policy in options.policies:
-        redis = measure(launcher, "redis", policy, options)
-        tinykv = measure(launcher, "tinykv", policy, options)
-        ratio = tinykv.hit_rate / redis.hit_rate
-        verdict = "ok" if ratio >= 1 - TARGET_SHARE else "missed"
-        print(
-            f"{policy:<16} {redis.hit_rate:>8.2%} {tinykv.hit_rate:>8.2%} {ratio:>6.3f} {verdict:>7} {redis.keys:>12,}"
-            f" {tinykv.keys:>8,} {tinykv.evicted:>9,} {tinykv.used_bytes / (1 << 20):>9.1f}",
-            flush=True,
-        )
+def measure(session: Session, policy: str, given: argparse.Namespace) -> dict[str, list[Outcome]]:
+    """The outcome of each contender under one policy."""
+    say(policy)
+    load, half = Load(given, policy), max(given.requests // DEPTH // 2, 1)
+    with ExitStack() as stack:
+        servers = [stack.enter_context(cache(session, contender, policy, given)).leader for contender in session.contenders]
+        clients = {server: stack.enter_context(server.connect()) for server in servers}
+        hits = dict.fromkeys(servers, 0)
+        for number, reads in enumerate(itertools.islice(load.pipelines(), 2 * half)):
+            for server, client in clients.items():
+                found = load.send(client, reads)
+                hits[server] += found if number >= half else 0
+        return {server.contender.name: [Outcome(hits[server] / (half * DEPTH), state(server))] for server in servers}
 
 
-def endure(launcher: Launcher, options: argparse.Namespace) -> None:
-    policy = options.policies[0]
-    print(f"\n{policy}, maxmemory {options.maxmemory}, {options.minutes} minutes; MB")
-    print(f"{'minutes':>7} {'used':>7} {'RSS':>7} {'kv':>7} {'log':>7} {'keys':>9} {'evicted':>11} {'requests':>11}")
-    server = start(launcher, "tinykv", policy, options)
-    try:
-        load, asked, began = Load(options), 0, time.monotonic()
-        due = began + LINE_SECONDS
-        with server.connect() as client:
-            for numbers in load.pipelines():
-                ask(client, load, numbers, policy.startswith("volatile"))
-                asked += len(numbers)
-                if time.monotonic() >= due:
-                    due += LINE_SECONDS
-                    show(server, client, time.monotonic() - began, asked)
-                if time.monotonic() >= began + 60 * options.minutes:
-                    return
-    finally:
-        server.stop()
+def compare_hits(session: Session, given: argparse.Namespace) -> None:
+    """Prints the tables of all policies."""
+    results = {policy: measure(session, policy, given) for policy in given.policies}
+    load = f"{given.requests:,} requests for {given.keys:,} keys with values of {given.value_bytes} bytes"
+    print_title("Hit rates", f"{load}, `maxmemory {given.maxmemory}`.")
+    print_comparison("hits, %", figures(results, lambda each: 100 * each.hit_rate), ".2f", ratio_form=".3f")
+    print_comparison("keys at the end", figures(results, lambda each: each.end.keys))
+    print_comparison("evicted keys", figures(results, lambda each: each.end.evicted))
+    print_comparison("used_memory, MB", figures(results, lambda each: each.end.used_bytes / 2**20), ".1f")
 
 
-def show(server: Server, client: Client, seconds: float, asked: int) -> None:
-    memory, stats = client.info("memory"), client.info("stats")
-    data = server.directory / "data"
-    sizes = (int(memory["used_memory"]), server.resident_bytes()[0], disk_bytes(data / "kv"), disk_bytes(data / "raft"))
-    megabytes = " ".join(f"{size / (1 << 20):>7.1f}" for size in sizes)
-    keys = client.call("DBSIZE")
-    print(f"{seconds / 60:>7.1f} {megabytes} {keys:>9,} {int(stats['evicted_keys']):>11,} {asked:>11,}", flush=True)
-
-
-def arguments() -> argparse.Namespace:
-    parser = argparse.ArgumentParser(description=__doc__, formatter_class=argparse.RawDescriptionHelpFormatter)
-    parser.add_argument("--policies", type=lambda names: names.split(","), default=POLICIES, help="some only, with commas between")
-    parser.add_argument("--maxmemory", default="24mb")
-    parser.add_argument("--keys", type=int, default=120_000, help="that are asked for")
-    parser.add_argument("--value-bytes", type=int, default=500)
-    parser.add_argument("--requests", type=int, default=500_000, help="for each policy and server")
-    parser.add_argument("--skew", type=float, default=0.99, help="the exponent of the zipfian distribution")
-    parser.add_argument("--seed", type=int, default=1)
-    parser.add_argument("--minutes", type=float, default=0, help="of endurance under the first policy, after the table of hits")
-    parser.add_argument("--only-endurance", action="store_true")
-    parser.add_argument("--fsync", default="everysec", choices=["always", "everysec", "no"])
-    parser.add_argument("--port", type=int, help="where the servers listen, one after the other; a free one")
-    parser.add_argument("--binary", type=Path, help="a tinykv-server to measure instead of building one")
-    parser.add_argument("--dir", type=Path, default=ROOT / "target" / "benches", help="where the data lies meanwhile")
-    return parser.parse_args()
+def endure(session: Session, given: argparse.Namespace) -> None:
+    """Prints TinyKV's memory and disk during a long load under the first policy."""
+    policy = given.policies[0]
+    print_title("Endurance", f"`{policy}`, `maxmemory {given.maxmemory}`.")
+    print_head("minutes", "used_memory, MB", "resident, MB", "data on disk, MB", "log, MB", "keys", "evicted", "requests")
+    load = Load(given, policy)
+    with cache(session, session.tinykv, policy, given) as group, group.leader.connect() as client:
+        server, started, total_seconds = group.leader, time.monotonic(), 60 * given.minutes
+        due_seconds = min(ROW_SECONDS, total_seconds)
+        for number, reads in enumerate(load.pipelines(), 1):
+            load.send(client, reads)
+            if (seconds := time.monotonic() - started) < due_seconds:
+                continue
+            now = state(server)
+            sizes = (now.used_bytes, server.resident_bytes(), disk_bytes(server.data / "kv"), disk_bytes(server.data / "raft"))
+            counts = (now.keys, now.evicted, number * DEPTH)
+            print_row(f"{seconds / 60:.1f}", *(f"{size / 2**20:.1f}" for size in sizes), *(f"{count:,}" for count in counts))
+            if seconds >= total_seconds:
+                return
+            due_seconds = min(due_seconds + ROW_SECONDS, total_seconds)
 
 
 def main() -> None:
-    options = arguments()
-    binary = options.binary or build()
-    with Launcher("redis-server", binary, options.dir) as launcher:
-        if not options.only_endurance:
-            compare_hits(launcher, options)
-        if options.minutes > 0:
-            endure(launcher, options)
+    """Prints the tables."""
+    parser = arguments(__doc__)
+    parser.add_argument("--policies", type=lambda names: names.split(","), default=POLICIES, help="only these, separated by commas")
+    parser.add_argument("--maxmemory", default="24mb", help="of every server (%(default)s)")
+    parser.add_argument("--keys", type=positive, default=120_000, help="keys that are read (%(default)s)")
+    parser.add_argument("--value-bytes", type=positive, default=500, help="the size of a value (%(default)s)")
+    parser.add_argument("--requests", type=positive, default=500_000, help="for each policy and server (%(default)s)")
+    parser.add_argument("--skew", type=float, default=0.99, help="the exponent of the zipfian distribution (%(default)s)")
+    parser.add_argument("--seed", type=int, default=1, help="of the requests (%(default)s)")
+    parser.add_argument("--minutes", type=float, default=0, help="of endurance under the first policy")
+    parser.add_argument("--only-endurance", action="store_true", help="skips the hit rates")
+    parser.add_argument("--fsync", default="everysec", choices=["always", "everysec", "no"], help="appendfsync (%(default)s)")
+    parser.add_argument("--port", type=int, help="of the first server; the others take the next ones (free ports)")
+    given = parser.parse_args()
+    with start(given) as session:
+        if not given.only_endurance:
+            compare_hits(session, given)
+        if given.minutes > 0:
+            endure(session, given)
 
 
 if __name__ == "__main__":

@@ -1,94 +1,112 @@
 #!/usr/bin/env python3
-"""Imports: the time and the memory that an RDB file takes, beside redis-server, which loads the same file."""
+"""The time and the memory that loading an RDB file takes.
 
-from __future__ import annotations
+Redis and Valkey cannot read each other's newest format. So each server of --against saves the same data and loads its own file. TinyKV
+imports the file of the first one. It writes the keys to its disk; the others run without an append-only file.
+"""
 
 import argparse
-import os
-import shutil
-import sys
 import time
-from collections.abc import Callable
+from collections.abc import Iterator
+from dataclasses import dataclass
 from pathlib import Path
-from statistics import median
 
-sys.path.insert(0, str(Path(__file__).resolve().parent))
+from comparison.contenders import Contender
+from comparison.data import Load, chunks, in_bulk, random_text
+from comparison.launcher import NO_LOG
+from comparison.session import Session, arguments, positive, start
+from comparison.tables import print_comparison, print_head, print_row, print_title, say
+from comparison.turns import Results, by_turns, figures
+from comparison.wire import Word, encode
 
-from comparison.servers import ROOT, Group, Launcher, build, until
-
-NO_LOG = ("--appendonly", "no")
-LIMIT = ("--maxmemory", "64mb")
-ELEMENTS = 1_500_000
-
-
-def text(length: int) -> str:
-    """Text that RDB's compression does not shrink."""
-    return os.urandom(length // 2).hex()
+SMALL_ELEMENTS = 10
 
 
-def small_collections(nth: int) -> tuple[object, ...]:
-    """Adds to hashes, sets, sorted sets and lists of ten elements."""
-    key = f"key:{nth // 10}"
-    heads = (("HSET", key, nth), ("SADD", key), ("ZADD", key, nth), ("RPUSH", key))
-    return (*heads[nth // 10 % len(heads)], text(32))
+def small_collections(count: int) -> Iterator[bytes]:
+    """Hashes, sets, sorted sets and lists of ten elements each."""
+    commands = ("HSET", "SADD", "ZADD", "RPUSH")
+    for key, numbers in enumerate(chunks(count, SMALL_ELEMENTS)):
+        command = commands[key % len(commands)]
+        words: list[Word] = []
+        for number in numbers:
+            words += [number, random_text(32)] if command in ("HSET", "ZADD") else [random_text(32)]
+        yield encode(command, f"key:{key}", *words)
 
 
-# The command that adds an element.
-FILES: dict[str, Callable[[int], tuple[object, ...]]] = {
-    "strings": lambda nth: ("SET", f"key:{nth}", text(100)),
+DATA: dict[str, Load] = {
+    "strings": in_bulk(["MSET"], lambda number: (f"key:{number}", random_text(100))),
     "small collections": small_collections,
-    "one hash": lambda nth: ("HSET", "key", f"field:{nth}", text(100)),
+    "one hash": in_bulk(["HSET", "key"], lambda number: (f"field:{number}", random_text(100))),
 }
 
 
-def save(launcher: Launcher, name: str) -> tuple[Path, int]:
-    """Has redis-server write a file; its path and its number of keys."""
-    server = launcher.start("redis", launcher.directory("file"), extra=NO_LOG)
-    with Group([server]), server.connect() as client:
-        client.send_all(map(FILES[name], range(ELEMENTS)))
+@dataclass(frozen=True)
+class Dump:
+    """An RDB file, alone in its directory."""
+
+    path: Path
+    keys: int
+
+
+@dataclass(frozen=True)
+class Loading:
+    """What loading a file took."""
+
+    seconds: float
+    peak_mb: float
+
+
+def save(session: Session, rival: Contender, commands: list[bytes]) -> Dump:
+    """Has a server run the commands and save the result."""
+    directory = session.launcher.directory()
+    with session.launcher.single(rival, *NO_LOG, "--dir", str(directory)) as group, group.leader.connect() as client:
+        client.send_all(commands)
         client.call("SAVE")
-        return server.directory / "data" / "dump.rdb", client.call("DBSIZE")
+        return Dump(directory / "dump.rdb", client.integer("DBSIZE"))
 
 
-def load(
-    launcher: Launcher, kind: str, options: tuple[str, ...], keys: int
-) -> tuple[float, float]:
-    """Seconds until a new server has all keys, and the most megabytes that were resident."""
-    server = launcher.start(kind, launcher.directory(kind), extra=options)
-    with Group([server]), server.connect() as client:
-        if until("the end of loading", lambda: client.call("DBSIZE")) != keys:
-            raise AssertionError("keys are missing")
-        figures = time.monotonic() - server.started, server.resident_bytes()[1] / 2**20
-    shutil.rmtree(server.directory)
-    return figures
+def load(session: Session, contender: Contender, dump: Dump, *more_options: str) -> Loading:
+    """Starts a server on a file, and waits until it serves all keys."""
+    options = ("--import", str(dump.path)) if contender.is_tinykv else (*NO_LOG, "--dir", str(dump.path.parent))
+    with session.launcher.single(contender, *options, *more_options) as group:
+        loading = Loading(time.monotonic() - group.leader.started, group.leader.peak_bytes() / 2**20)
+        if (keys := group.leader.key_count()) != dump.keys:
+            raise RuntimeError(f"{contender.name} loaded {keys} of {dump.keys} keys")
+        return loading
+
+
+def measure(session: Session, name: str, given: argparse.Namespace) -> tuple[Results[Loading], Loading | None]:
+    """The samples of one kind of data, and one of TinyKV with `--maxmemory`."""
+    say(f"saving {name}")
+    commands = list(DATA[name](given.elements))
+    dumps = {rival: save(session, rival, commands) for rival in session.rivals}
+    first = dumps[session.rivals[0]]
+    rows = {f"{name}, {first.path.stat().st_size >> 20} MB": dumps | {session.tinykv: first}}
+    results = by_turns(session.contenders, rows, given.rounds, lambda contender, files: {"": load(session, contender, files[contender])})
+    limited = load(session, session.tinykv, first, "--maxmemory", given.maxmemory) if given.maxmemory != "0" else None
+    for dump in dumps.values():
+        dump.path.unlink()
+    return results, limited
 
 
 def main() -> None:
-    """Prints the table."""
-    parser = argparse.ArgumentParser(description=__doc__)
-    parser.add_argument("--rounds", type=int, default=3)
-    parser.add_argument("--binary", type=Path, help="instead of building one")
-    parser.add_argument("--dir", type=Path, default=ROOT / "target" / "compare")
+    """Prints the tables."""
+    parser = arguments(__doc__, rounds=3)
+    parser.add_argument("--elements", type=positive, default=1_500_000, help="of each file (%(default)s)")
+    parser.add_argument(
+        "--maxmemory", default="64mb", help="TinyKV imports each file once more with this limit; 0 skips that (%(default)s)"
+    )
     given = parser.parse_args()
-    binary = given.binary.resolve() if given.binary else build()
-    print("| file | Redis | TinyKV | with `maxmemory 64mb` |\n|---|---:|---:|---:|")
-    with Launcher("redis-server", binary, given.dir.resolve()) as launcher:
-        for name in FILES:
-            file, keys = save(launcher, name)
-            ways = (
-                ("redis", (*NO_LOG, "--dir", str(file.parent))),
-                ("tinykv", ("--import", str(file))),
-                ("tinykv", ("--import", str(file), *LIMIT)),
-            )
-            rounds = [
-                [load(launcher, kind, options, keys) for kind, options in ways]
-                for _ in range(given.rounds)
-            ]
-            line = f"| {name}, {file.stat().st_size >> 20} MB |"
-            for samples in zip(*rounds):
-                seconds, megabytes = zip(*samples)
-                line += f" {median(seconds):.2f} s, {max(megabytes):.0f} MB |"
-            print(line, flush=True)
+    with start(given) as session:
+        measured = {name: measure(session, name, given) for name in DATA}
+    results = {row: samples for by_row, _ in measured.values() for row, samples in by_row.items()}
+    print_title("Imports", f"Files of {given.elements:,} elements. Rounds: {given.rounds}.")
+    print_comparison("seconds until all keys are served", figures(results, lambda loading: loading.seconds), ".2f")
+    print_comparison("peak of resident memory, MB", figures(results, lambda loading: loading.peak_mb))
+    if limited := {name: loading for name, (_, loading) in measured.items() if loading}:
+        print_head(f"{session.tinykv.name}, `maxmemory {given.maxmemory}`", "seconds", "peak, MB")
+        for name, loading in limited.items():
+            print_row(name, f"{loading.seconds:.2f}", f"{loading.peak_mb:.0f}")
 
 
 if __name__ == "__main__":

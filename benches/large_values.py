@@ -1,33 +1,31 @@
 #!/usr/bin/env python3
-"""Commands on a collection of a million elements, and on a large string: how long each takes, and how long another client waits meanwhile."""
+"""Commands on a large collection or string: the time of each, and the longest wait of another client meanwhile.
 
-from __future__ import annotations
+The other client writes every millisecond, until the background work of the command is over.
+"""
 
 import argparse
+import multiprocessing
 import os
-import sys
 import time
-from collections.abc import Iterator
-from concurrent.futures import ProcessPoolExecutor
-from contextlib import contextmanager
-from itertools import chain, count
-from multiprocessing import Manager
-from pathlib import Path
-from threading import Event
+from collections.abc import Callable, Iterator
+from dataclasses import dataclass
+from functools import lru_cache
+from itertools import count
+from multiprocessing.connection import Connection
 
-sys.path.insert(0, str(Path(__file__).resolve().parent))
+from comparison.contenders import Contender
+from comparison.data import in_bulk
+from comparison.servers import Group, wait_for_rest
+from comparison.session import Session, arguments, positive, start
+from comparison.tables import print_comparison, print_title
+from comparison.turns import Results, by_turns, figures
+from comparison.wire import Client, Word, encode
 
-from comparison.servers import ROOT, Group, Launcher, build
-from comparison.wire import Client
+# The command that adds elements to each type.
+ADD = {"hash": "HSET", "set": "SADD", "sorted set": "ZADD", "list": "RPUSH", "stream": "XADD"}
 
-ADD = {
-    "hash": "HSET",
-    "set": "SADD",
-    "sorted set": "ZADD",
-    "list": "RPUSH",
-    "stream": "XADD",
-}
-# Commands that go through many elements of `a`, in order.
+# Commands that go through many elements of the key `a`, in the order in which they run.
 LONG = {
     "hash": ["HGETALL a", "DUMP a"],
     "set": [
@@ -38,11 +36,7 @@ LONG = {
         "SUNIONSTORE b a",
         "SPOP a {half}",
     ],
-    "sorted set": [
-        "ZRANGE a 0 -1 WITHSCORES",
-        "ZUNIONSTORE b 1 a",
-        "ZREMRANGEBYRANK a 0 {half}",
-    ],
+    "sorted set": ["ZRANGE a 0 -1 WITHSCORES", "ZUNIONSTORE b 1 a", "ZREMRANGEBYRANK a 0 {half}"],
     "list": ["LRANGE a 0 -1", "LREM a 0 absent", "LTRIM a 0 {half}"],
     "stream": [
         "XREADGROUP GROUP g first STREAMS a >",
@@ -52,180 +46,172 @@ LONG = {
         "XGROUP DESTROY a g",
     ],
 }
-ELEMENTS_PER_COMMAND = 1000
-# Longer than the pause after which a checkpoint begins.
-QUIET_SECONDS = 1.5
-# The other client is writing by then.
-START_SECONDS = 0.3
+
+# The other client's writes take less than this share of a core. A server above it has background work.
+BACKGROUND_SHARE = 0.4
+BACKGROUND_QUIET_SECONDS = 0.3
 
 
-def additions(kind: str, elements: int) -> Iterator[list[object]]:
-    """The commands that make the collection at the key `a`."""
-    if kind == "stream":
-        yield from (["XADD", "a", *element(kind, nth)] for nth in range(elements))
-        yield ["XGROUP", "CREATE", "a", "g", 0]
-        yield ["XGROUP", "CREATE", "empty", "g", 0, "MKSTREAM"]
-        return
-    for start in range(0, elements, ELEMENTS_PER_COMMAND):
-        command: list[object] = [ADD[kind], "a"]
-        for nth in range(start, start + ELEMENTS_PER_COMMAND):
-            command += element(kind, nth)
-        yield command
+@dataclass(frozen=True)
+class Timing:
+    """What one command cost."""
+
+    own_ms: float
+    other_ms: float
 
 
-def weights(elements: int) -> Iterator[list[object]]:
-    """The commands that give each member of a set a key with a number."""
-    for command in additions("set", elements):
-        pairs = ((f"weight:{member}", nth) for nth, member in enumerate(command[2:]))
-        yield ["MSET", *chain.from_iterable(pairs)]
-
-
-def element(kind: str, nth: int) -> list[object]:
+def element(kind: str, number: int) -> list[Word]:
     """The arguments that add one element."""
-    name = f"element:{nth}"
+    name = f"element:{number}"
     if kind == "stream":
         return ["*", "field", name]
-    return [name] if kind in ("list", "set") else [nth, name]
+    return [name] if kind in ("list", "set") else [number, name]
 
 
-def longest_wait(port: int, stop: Event, kind: str | None) -> float:
-    """Writes every millisecond, to `a` if its kind is given; the longest time that one write took."""
-    longest = 0.0
+# Encoding takes longer than loading, so the contenders share the commands.
+@lru_cache(maxsize=1)
+def additions(kind: str, elements: int, with_weights: bool = False) -> list[bytes]:
+    """The commands that make the collection at the key `a`. The weights are a key with a number for each member, for SORT BY."""
+    if kind == "stream":
+        groups = [encode("XGROUP", "CREATE", "a", "g", 0), encode("XGROUP", "CREATE", "empty", "g", 0, "MKSTREAM")]
+        return [encode("XADD", "a", *element(kind, number)) for number in range(elements)] + groups
+    commands = list(in_bulk([ADD[kind], "a"], lambda number: element(kind, number))(elements))
+    if with_weights:
+        commands += in_bulk(["MSET"], lambda number: (f"weight:element:{number}", number % 1000))(elements)
+    return commands
+
+
+def other_client(port: int, parent: Connection, kind: str | None) -> None:
+    """Writes every millisecond: to the collection `a` if `kind` is given, else to another key.
+
+    It reports to `parent` after its first write. When `parent` answers, it sends the longest time of the later writes.
+    """
+
+    def times(client: Client) -> Iterator[float]:
+        # An element of an earlier run would change nothing.
+        for number in count(time.time_ns()):
+            started = time.perf_counter()
+            client.call(*([ADD[kind], "a", *element(kind, number)] if kind else ["INCR", "other"]))
+            yield time.perf_counter() - started
+
     with Client(port) as client:
-        # No element of an earlier run: that would be no write.
-        for nth in count(time.time_ns()):
-            if stop.wait(0.001):
-                break
-            write = [ADD[kind], "a", *element(kind, nth)] if kind else ["INCR", "other"]
-            started = time.perf_counter()
-            client.call(*write)
-            longest = max(longest, time.perf_counter() - started)
-    return longest
+        writes, longest = times(client), 0.0
+        parent.send(next(writes))
+        while not parent.poll(0.001):
+            longest = max(longest, next(writes))
+        parent.send(longest)
 
 
-def cell(
-    group: Group, client: Client, *command: object, beside: str | None = None
-) -> str:
-    """The time of a command, and the longest wait of another client until its background work is over."""
-    # A thread would wait while this process copies a large argument.
-    with Manager() as manager, ProcessPoolExecutor(1) as pool:
-        stop = manager.Event()
-        waited = pool.submit(longest_wait, group.leader.port, stop, beside)
-        try:
-            time.sleep(START_SECONDS)
-            started = time.perf_counter()
-            client.discard(*command)
-            seconds = time.perf_counter() - started
-            time.sleep(2 * QUIET_SECONDS)
-        finally:
-            stop.set()
-    group.settle(QUIET_SECONDS)
-    return f"{seconds * 1000:.0f} / {waited.result() * 1000:.0f}"
-
-
-@contextmanager
-def alone(launcher: Launcher, server: str) -> Iterator[Group]:
-    """One server, whose directory is removed afterwards."""
-    group = launcher.single(server)
+def timed(group: Group, client: Client, *command: Word, same_key_kind: str | None = None) -> Timing:
+    """Runs a command beside the other client, and waits for rest."""
+    # A thread would have to wait while this process copies a large argument.
+    pipe, childs_end = multiprocessing.Pipe()
+    other = multiprocessing.Process(target=other_client, args=(group.leader.port, childs_end, same_key_kind))
+    other.start()
+    childs_end.close()
     try:
-        yield group
+        pipe.recv()
+        started = time.perf_counter()
+        client.discard(*command)
+        seconds = time.perf_counter() - started
+        wait_for_rest(group.servers, BACKGROUND_QUIET_SECONDS, BACKGROUND_SHARE)
+        pipe.send("stop")
+        timing = Timing(seconds * 1000, pipe.recv() * 1000)
     finally:
-        launcher.discard(group)
+        other.kill()
+        other.join()
+    group.settle()
+    return timing
 
 
-def row(group: Group, kind: str, elements: int) -> list[str]:
-    """The cells of one type."""
-    with Client(group.leader.port) as client:
-        client.call("SELECT", 1)
-        client.send_all(additions(kind, elements))
-        cells = [cell(group, client, "MOVE", "a", 2)]
-        client.call("SELECT", 2)
-        cells.append(cell(group, client, "MOVE", "a", 3))
-        client.call("SELECT", 3)
-        cells.append(cell(group, client, "RENAME", "a", "b"))
-        cells.append(cell(group, client, "COPY", "b", "c"))
-        payload = client.call("DUMP", "c")
-        return [*cells, cell(group, client, "RESTORE", "d", 0, payload)]
+def print_timings(results: Results[Timing]) -> None:
+    """Prints a table for each figure of a `Timing`."""
+    print_comparison("the command, ms", figures(results, lambda timing: timing.own_ms), ",.1f")
+    print_comparison("longest wait of another client, ms", figures(results, lambda timing: timing.other_ms), ",.1f")
 
 
-def string_row(group: Group, megabytes: int) -> list[str]:
-    """SET of a large string, the most memory that the leader took for it, and commands on the string."""
-    with Client(group.leader.port) as client:
-        stored = cell(group, client, "SET", "a", os.urandom(megabytes << 20))
-        peak = f"{group.leader.resident_bytes()[1] >> 20}"
-        read = cell(group, client, "GET", "a")
-        return [stored, peak, read, cell(group, client, "BITOP", "NOT", "b", "a")]
+def whole_keys(session: Session, contenders: list[Contender], given: argparse.Namespace) -> None:
+    """Commands that take a collection as a whole."""
+
+    def measure(contender: Contender, kind: str) -> dict[str, Timing]:
+        with session.launcher.single(contender) as group, group.leader.connect() as client:
+            client.call("SELECT", 1)
+            client.send_all(additions(kind, given.elements))
+            timings = {": MOVE, just written": timed(group, client, "MOVE", "a", 2)}
+            client.call("SELECT", 2)
+            timings[": MOVE"] = timed(group, client, "MOVE", "a", 3)
+            client.call("SELECT", 3)
+            timings[": RENAME"] = timed(group, client, "RENAME", "a", "b")
+            timings[": COPY"] = timed(group, client, "COPY", "b", "c")
+            timings[": RESTORE"] = timed(group, client, "RESTORE", "d", 0, client.string("DUMP", "c"))
+            return timings
+
+    results = by_turns(contenders, {kind: kind for kind in given.kinds}, given.rounds, measure)
+    print_title("Whole keys", f"Collections of {given.elements:,} elements.")
+    print_timings(results)
 
 
-def long_cells(
-    launcher: Launcher, server: str, kind: str, elements: int, same_key: bool
-) -> list[str]:
-    """The cells of the long commands of one type, beside writes to another key or to the same."""
-    with alone(launcher, server) as group, Client(group.leader.port) as client:
-        client.send_all(additions(kind, elements))
-        if kind == "set":
-            client.send_all(weights(elements))
-        group.settle(QUIET_SECONDS)
-        commands = [line.format(half=elements // 2).split() for line in LONG[kind]]
-        beside = kind if same_key else None
-        return [cell(group, client, *command, beside=beside) for command in commands]
+def long_commands(session: Session, contenders: list[Contender], given: argparse.Namespace) -> None:
+    """Commands that go through many elements."""
+
+    def measure(contender: Contender, kind: str, same_key: bool = False) -> dict[str, Timing]:
+        with session.launcher.single(contender) as group, group.leader.connect() as client:
+            client.send_all(additions(kind, given.elements, with_weights=kind == "set"))
+            group.settle()
+            lines = [line.format(half=given.elements // 2) for line in LONG[kind]]
+            return {f": {line}": timed(group, client, *line.split(), same_key_kind=kind if same_key else None) for line in lines}
+
+    kinds = {kind: kind for kind in given.kinds}
+    results = by_turns(contenders, kinds, given.rounds, measure)
+    print_title("Long commands", f"Collections of {given.elements:,} elements. The other client writes to another key.")
+    print_timings(results)
+    # Redis and Valkey run one command at a time, so the key of the other client makes no difference to them.
+    if session.tinykv in contenders:
+        results = by_turns([session.tinykv], kinds, given.rounds, lambda contender, kind: measure(contender, kind, same_key=True))
+        print_title("Long commands, same key", "The other client writes to the same key.")
+        print_timings(results)
 
 
-def print_long(launcher: Launcher, given: argparse.Namespace) -> None:
-    """The table of commands that go through many elements."""
-    columns = [(server, same) for server in given.servers for same in (False, True)]
-    names = [f"{server}, {'same' if same else 'other'} key" for server, same in columns]
-    print(f"| ms: own / other | {' | '.join(names)} |")
-    print("|---|" + "---:|" * len(columns))
-    for kind in given.kinds:
-        cells = [
-            long_cells(launcher, server, kind, given.elements, same)
-            for server, same in columns
-        ]
-        for line, *row_cells in zip(LONG[kind], *cells):
-            print(f"| {line} | {' | '.join(row_cells)} |", flush=True)
+def large_string(session: Session, contenders: list[Contender], given: argparse.Namespace) -> None:
+    """Commands on one large string."""
+    value = os.urandom(given.megabytes << 20)
+    peaks_mb: dict[str, list[float]] = {contender.name: [] for contender in contenders}
+
+    def measure(contender: Contender, _: None) -> dict[str, Timing]:
+        with session.launcher.single(contender) as group, group.leader.connect() as client:
+            timings = {": SET": timed(group, client, "SET", "a", value)}
+            peaks_mb[contender.name].append(group.leader.peak_bytes() / 2**20)
+            timings[": GET"] = timed(group, client, "GET", "a")
+            timings[": BITOP NOT"] = timed(group, client, "BITOP", "NOT", "b", "a")
+            return timings
+
+    results = by_turns(contenders, {"string": None}, given.rounds, measure)
+    print_title("A large string", f"{given.megabytes} MB.")
+    print_timings(results)
+    print_comparison("peak of resident memory, MB", {"string: SET": peaks_mb})
 
 
-def print_keys(launcher: Launcher, given: argparse.Namespace) -> None:
-    """The table of commands that take a collection as a whole."""
-    columns = ["MOVE, just written", "MOVE", "RENAME", "COPY", "RESTORE"]
-    print(f"| ms: own / other | {' | '.join(columns)} |")
-    print("|---|" + "---:|" * len(columns))
-    for kind in given.kinds:
-        for server in given.servers:
-            with alone(launcher, server) as group:
-                cells = row(group, kind, given.elements)
-            print(f"| {kind}, {server} | {' | '.join(cells)} |", flush=True)
-
-
-def print_string(launcher: Launcher, given: argparse.Namespace) -> None:
-    """The table of a large string."""
-    print("| ms: own / other | SET | peak, MB | GET | BITOP NOT |")
-    print("|---|---:|---:|---:|---:|")
-    for server in given.servers:
-        with alone(launcher, server) as group:
-            print(f"| {server} | {' | '.join(string_row(group, given.megabytes))} |")
-
-
-TABLES = {"keys": print_keys, "long": print_long, "string": print_string}
+TABLES: dict[str, Callable[[Session, list[Contender], argparse.Namespace], None]] = {
+    "keys": whole_keys,
+    "long": long_commands,
+    "string": large_string,
+}
 
 
 def main() -> None:
     """Prints the tables."""
-    parser = argparse.ArgumentParser(description=__doc__)
-    parser.add_argument("--elements", type=int, default=1_000_000)
-    parser.add_argument("--megabytes", type=int, default=256, help="of the string")
-    parser.add_argument("--kinds", nargs="*", default=list(ADD), help="of collections")
-    parser.add_argument("--tables", nargs="*", default=list(TABLES), choices=TABLES)
-    parser.add_argument("--servers", nargs="*", default=["redis", "tinykv"])
-    parser.add_argument("--binary", type=Path, help="instead of building one")
-    parser.add_argument("--dir", type=Path, default=ROOT / "target" / "compare")
+    parser = arguments(__doc__, rounds=1)
+    parser.add_argument("--elements", type=positive, default=1_000_000, help="of each collection (%(default)s)")
+    parser.add_argument("--megabytes", type=positive, default=256, help="of the string (%(default)s)")
+    parser.add_argument("--kinds", nargs="*", default=list(ADD), choices=ADD, help="only these types of collections")
+    parser.add_argument("--tables", nargs="*", default=list(TABLES), choices=TABLES, help="only these tables")
+    servers = ["redis", "tinykv"]
+    parser.add_argument("--servers", nargs="+", default=servers, choices=servers, help="only these; redis is all servers of --against")
     given = parser.parse_args()
-    binary = given.binary.resolve() if given.binary else build()
-    with Launcher("redis-server", binary, given.dir.resolve()) as launcher:
+    with start(given) as session:
+        contenders = [each for each in session.contenders if ("tinykv" if each is session.tinykv else "redis") in given.servers]
         for table in given.tables:
-            TABLES[table](launcher, given)
-            print()
+            TABLES[table](session, contenders, given)
 
 
 if __name__ == "__main__":

@@ -1,98 +1,82 @@
 #!/usr/bin/env python3
-"""PUBLISH to many subscribers, beside redis-server: messages per second that have reached all of them.
+"""Messages per second that reach all subscribers of a channel.
 
-One connection publishes, one message at a time and in pipelines of 16. It sends the next ones when it has its replies, and never gets
-further ahead of the subscribers than the messages of AHEAD. Both servers run by turns.
+One connection publishes texts of 64 bytes, one at a time and then in pipelines of 16. It waits for its replies, and stays at most 64
+messages ahead of the subscribers.
 """
-
-from __future__ import annotations
 
 import selectors
 import socket
-import sys
 import time
-from pathlib import Path
+from functools import partial
 
-sys.path.insert(0, str(Path(__file__).resolve().parent))
-
-from comparison.turns import arguments, compare
-from comparison.wire import Client, encode
+from comparison.connections import idle_connections
+from comparison.servers import Server
+from comparison.session import arguments, positive, start
+from comparison.turns import DEPTHS, compare_rates
+from comparison.wire import encode, open_socket
 
 TEXT = "x" * 64
-MESSAGE = b"*3\r\n$7\r\nmessage\r\n$1\r\nc\r\n$64\r\n%s\r\n" % TEXT.encode()
-CONFIRMED = b"*3\r\n$9\r\nsubscribe\r\n$1\r\nc\r\n:1\r\n"
+MESSAGE = encode("message", "c", TEXT)
+SUBSCRIBED = b"*3\r\n$9\r\nsubscribe\r\n$1\r\nc\r\n:1\r\n"
 
-# Messages that may be on their way to subscribers.
+# The most messages on their way to the subscribers.
 AHEAD = 64
 
-# Connections that are opened before their confirmations are read: the servers' queues of new ones are not long.
-OPENED_AT_ONCE = 100
+
+def confirm(subscribers: list[socket.socket]) -> None:
+    """Reads the replies to SUBSCRIBE."""
+    for subscriber in subscribers:
+        if (reply := subscriber.recv(len(SUBSCRIBED), socket.MSG_WAITALL)) != SUBSCRIBED:
+            raise RuntimeError(f"SUBSCRIBE returned {reply!r}")
 
 
-def subscribe(port: int, count: int) -> list[socket.socket]:
-    """So many connections that listen to the channel."""
-    subscribers: list[socket.socket] = []
-    while len(subscribers) < count:
-        some = min(OPENED_AT_ONCE, count - len(subscribers))
-        new = [socket.create_connection(("127.0.0.1", port)) for _ in range(some)]
-        for subscriber in new:
-            subscriber.sendall(encode("SUBSCRIBE", "c"))
-        for subscriber in new:
-            confirmed = subscriber.recv(len(CONFIRMED), socket.MSG_WAITALL)
-            assert confirmed == CONFIRMED, confirmed
-            subscriber.setblocking(False)
-        subscribers += new
-    return subscribers
-
-
-def messages_per_second(port: int, count: int, at_once: int, seconds: float) -> float:
-    """How many messages reach all subscribers in a second."""
-    subscribers = subscribe(port, count)
-    publisher = socket.create_connection(("127.0.0.1", port))
-    publisher.setsockopt(socket.IPPROTO_TCP, socket.TCP_NODELAY, 1)
-    request = encode("PUBLISH", "c", TEXT) * at_once
-    reply_bytes = len(b":%d\r\n" % count) * at_once
+def publish(publisher: socket.socket, selector: selectors.BaseSelector, subscribers: int, depth: int, seconds: float) -> float:
+    """Publishes for some seconds, waits for the last message, and returns the messages per second. `selector` has all connections."""
+    pipeline = encode("PUBLISH", "c", TEXT) * depth
+    reply_bytes, delivery_bytes = len(b":%d\r\n" % subscribers), len(MESSAGE) * subscribers
     buffer = bytearray(1 << 16)
-    with selectors.DefaultSelector() as selector:
-        for subscriber in subscribers:
-            selector.register(subscriber, selectors.EVENT_READ)
-        selector.register(publisher, selectors.EVENT_READ)
-        sent = replied = received = 0
-        started = time.perf_counter()
-        expected = float("inf")
-        while received < expected:
-            behind = sent - received // (len(MESSAGE) * count)
-            if expected == float("inf") and replied == reply_bytes * (sent // at_once):
-                if time.perf_counter() - started >= seconds:
-                    expected = sent * len(MESSAGE) * count
-                elif behind + at_once <= AHEAD:
-                    publisher.sendall(request)
-                    sent += at_once
-            for key, _ in selector.select(1):
-                length = key.fileobj.recv_into(buffer)
-                assert length, "the server has closed a connection"
-                if key.fileobj is publisher:
-                    replied += length
-                else:
-                    received += length
-        rate = sent / (time.perf_counter() - started)
-    for connection in [*subscribers, publisher]:
-        connection.close()
-    return rate
+    sent = replied_bytes = delivered_bytes = 0
+    started = time.perf_counter()
+    while True:
+        under_way = sent - delivered_bytes // delivery_bytes
+        if replied_bytes == sent * reply_bytes:
+            elapsed = time.perf_counter() - started
+            if elapsed >= seconds and under_way == 0:
+                return sent / elapsed
+            if elapsed < seconds and under_way + depth <= AHEAD:
+                publisher.sendall(pipeline)
+                sent += depth
+        for key, _ in selector.select(1):
+            length = key.data.recv_into(buffer)
+            if not length:
+                raise ConnectionError("the server closed a connection")
+            if key.data is publisher:
+                replied_bytes += length
+            else:
+                delivered_bytes += length
+
+
+def messages_per_second(server: Server, count: int, seconds: float) -> list[float]:
+    """The rate with `count` subscribers, for each pipeline depth."""
+    with (
+        idle_connections(server, count, encode("SUBSCRIBE", "c"), confirm) as subscribers,
+        open_socket(server.port) as publisher,
+        selectors.DefaultSelector() as selector,
+    ):
+        for connection in [*subscribers, publisher]:
+            selector.register(connection, selectors.EVENT_READ, connection)
+        return [publish(publisher, selector, count, depth, seconds) for depth in DEPTHS]
 
 
 def main() -> None:
     """Prints the table."""
-    parser = arguments(__doc__, seconds=2.0)
-    parser.add_argument("--subscribers", type=int, nargs="+", default=[1, 100, 10_000])
+    parser = arguments(__doc__, rounds=3, seconds=1.0)
+    parser.add_argument("--subscribers", type=positive, nargs="+", default=[1, 100, 10_000], help="a row for each number (%(default)s)")
     given = parser.parse_args()
-    most = max(given.subscribers) + 100
-
-    def prepare(client: Client) -> None:
-        client.call("CONFIG", "SET", "maxclients", str(most))
-
-    rows = {f"{count:,} subscribers": count for count in given.subscribers}
-    compare(given, rows, prepare, messages_per_second)
+    rows = {f"subscribers: {count:,}": count for count in given.subscribers}
+    with start(given) as session:
+        compare_rates(session, "messages per second", rows, given.rounds, partial(messages_per_second, seconds=given.seconds))
 
 
 if __name__ == "__main__":

@@ -1,91 +1,65 @@
 #!/usr/bin/env python3
-"""Jobs per second that reach workers in BRPOP, beside redis-server, with few and with many workers that are idle.
+"""Jobs per second that reach blocked workers, with few workers and with many.
 
-Each worker waits for 30 queues. One connection pushes, one job at a time and in pipelines of 16. It sends the next ones when the
-workers have got theirs and wait again. Both servers run by turns.
+Each worker waits in BRPOP for 30 queues. One connection pushes jobs of 64 bytes, one at a time and then in pipelines of 16. It pushes
+the next jobs when the workers have received the last ones.
 """
 
-from __future__ import annotations
-
-import resource
 import selectors
 import socket
-import sys
 import time
-from pathlib import Path
+from functools import partial
 
-sys.path.insert(0, str(Path(__file__).resolve().parent))
-
-from comparison.servers import until
-from comparison.turns import arguments, compare
+from comparison.connections import idle_connections
+from comparison.servers import Server, until
+from comparison.session import arguments, positive, start
+from comparison.turns import DEPTHS, compare_rates
 from comparison.wire import Client, encode
 
 QUEUES = [f"queue:{number:02}" for number in range(30)]
 WAIT = encode("BRPOP", *QUEUES, 0)
 JOB = "x" * 64
+PUSHES = [encode("LPUSH", queue, JOB) for queue in QUEUES]
 REPLY_BYTES = len(encode(QUEUES[0], JOB))
 
-# Connections that are opened before the server is asked for them: its queue of new ones is not long.
-OPENED_AT_ONCE = 100
+
+def push(producer: Client, selector: selectors.BaseSelector, depth: int, seconds: float) -> float:
+    """Pushes jobs for some seconds, and returns the jobs per second. `selector` has the workers."""
+    pushed = taken = 0
+    started = time.perf_counter()
+    while time.perf_counter() - started < seconds:
+        producer.pipeline([PUSHES[(pushed + nth) % len(PUSHES)] for nth in range(depth)])
+        pushed += depth
+        while taken < pushed:
+            for key, _ in selector.select():
+                if not (reply := key.data.recv(REPLY_BYTES, socket.MSG_WAITALL)).startswith(b"*2\r\n"):
+                    raise RuntimeError(f"BRPOP returned {reply!r}")
+                key.data.sendall(WAIT)
+                taken += 1
+    return taken / (time.perf_counter() - started)
 
 
-def until_blocked(client: Client, count: int) -> None:
-    """Waits until the server has this many blocked clients."""
-    until(
-        f"{count} clients are blocked",
-        lambda: client.info("clients")["blocked_clients"] == str(count),
-    )
+def jobs_per_second(server: Server, count: int, seconds: float) -> list[float]:
+    """The rate with `count` workers, for each pipeline depth."""
+    with server.connect() as producer, selectors.DefaultSelector() as selector:
 
+        def confirm(workers: list[socket.socket]) -> None:
+            for worker in workers:
+                selector.register(worker, selectors.EVENT_READ, worker)
+            until("the workers are blocked", lambda: int(producer.info("clients")["blocked_clients"]) == len(selector.get_map()))
 
-def hire(client: Client, port: int, count: int) -> list[socket.socket]:
-    """Connections that wait for jobs."""
-    workers: list[socket.socket] = []
-    while len(workers) < count:
-        for _ in range(min(OPENED_AT_ONCE, count - len(workers))):
-            workers.append(socket.create_connection(("127.0.0.1", port)))
-            workers[-1].sendall(WAIT)
-        until_blocked(client, len(workers))
-    return workers
-
-
-def jobs_per_second(port: int, count: int, at_once: int, seconds: float) -> float:
-    """How many jobs are handed over in a second."""
-    with Client(port) as producer, selectors.DefaultSelector() as selector:
-        workers = hire(producer, port, count)
-        for worker in workers:
-            selector.register(worker, selectors.EVENT_READ, worker)
-        pushed = taken = 0
-        started = time.perf_counter()
-        while time.perf_counter() - started < seconds:
-            queues = (QUEUES[(pushed + nth) % len(QUEUES)] for nth in range(at_once))
-            producer.pipeline([encode("LPUSH", queue, JOB) for queue in queues])
-            pushed += at_once
-            while taken < pushed:
-                for key, _ in selector.select():
-                    reply = key.data.recv(REPLY_BYTES, socket.MSG_WAITALL)
-                    assert reply.startswith(b"*2\r\n"), reply
-                    key.data.sendall(WAIT)
-                    taken += 1
-        rate = taken / (time.perf_counter() - started)
-        for worker in workers:
-            worker.close()
-        until_blocked(producer, 0)
-    return rate
+        with idle_connections(server, count, WAIT, confirm):
+            return [push(producer, selector, depth, seconds) for depth in DEPTHS]
 
 
 def main() -> None:
     """Prints the table."""
-    parser = arguments(__doc__, seconds=2.0)
-    parser.add_argument("--workers", type=int, nargs="+", default=[20, 2_000, 16_000])
+    parser = arguments(__doc__, rounds=3, seconds=1.0)
+    parser.add_argument("--workers", type=positive, nargs="+", default=[20, 2_000, 16_000], help="a row for each number (%(default)s)")
     given = parser.parse_args()
-    _, most_files = resource.getrlimit(resource.RLIMIT_NOFILE)
-    resource.setrlimit(resource.RLIMIT_NOFILE, (most_files, most_files))
-
-    def prepare(client: Client) -> None:
-        client.call("CONFIG", "SET", "maxclients", str(max(given.workers) + 100))
-
-    rows = {f"{count:,} workers": count for count in given.workers}
-    compare(given, rows, prepare, jobs_per_second)
+    rows = {f"workers: {count:,}": count for count in given.workers}
+    with start(given) as session:
+        compare_rates(session, "jobs per second", rows, given.rounds, partial(jobs_per_second, seconds=given.seconds))
 
 
 if __name__ == "__main__":

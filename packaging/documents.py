@@ -15,6 +15,8 @@ FLAGS = {"help": "Print the usage", "version": "Print the version", "default-con
 
 @dataclass
 class Directive:
+    """One directive of the default configuration, with the comment above it."""
+
     section: str
     name: str
     default: str
@@ -27,10 +29,12 @@ class Directive:
 
     @property
     def is_switch(self) -> bool:
+        """Whether its only values are yes and no."""
         return self.default == "yes" or (self.default == "no" and self.name != "supervised")
 
 
 def parse(configuration: str) -> Iterator[Directive]:
+    """The directives in the output of `--default-config`."""
     section = ""
     for paragraph in re.split(r"\n\n+", configuration.strip()):
         *comment, last = paragraph.splitlines()
@@ -42,10 +46,12 @@ def parse(configuration: str) -> Iterator[Directive]:
 
 
 def roff(text: str) -> str:
+    """Escapes text for a man page."""
     return "\\&" + text.replace("\\", "\\e").replace("-", "\\-").replace("'", "\\(aq")
 
 
 def man_page(directives: list[Directive], version: str, date: str) -> str:
+    """Fills in tinykv-server.1.in."""
     lines = []
     for section, members in groupby(directives, lambda directive: directive.section):
         lines.append(f".SS {roff(section)}")
@@ -56,6 +62,7 @@ def man_page(directives: list[Directive], version: str, date: str) -> str:
 
 
 def bash(directives: list[Directive]) -> str:
+    """The completions for bash."""
     options = " ".join(f"--{name}" for name in [*FLAGS, *(directive.name for directive in directives)])
     switches = "|".join(f"--{directive.name}" for directive in directives if directive.is_switch)
     return f"""_tinykv_server() {{
@@ -69,6 +76,7 @@ complete -o default -F _tinykv_server tinykv-server
 
 
 def zsh(directives: list[Directive]) -> str:
+    """The completions for zsh."""
     specs = [f"(- *)--{name}[{text}]" for name, text in FLAGS.items()]
     for directive in directives:
         values = "(yes no)" if directive.is_switch else "_files"
@@ -77,6 +85,7 @@ def zsh(directives: list[Directive]) -> str:
 
 
 def fish(directives: list[Directive]) -> str:
+    """The completions for fish."""
     specs = [f"-l {name} -d '{text}'" for name, text in FLAGS.items()]
     for directive in directives:
         values = "-xa 'yes no'" if directive.is_switch else "-r"
@@ -85,6 +94,7 @@ def fish(directives: list[Directive]) -> str:
 
 
 def main() -> None:
+    """Writes the four files."""
     version, date, folder = sys.argv[1:]
     directives = list(parse(sys.stdin.read()))
     files = {

@@ -12,10 +12,12 @@ NAMES = ("LICENSE", "LICENCE", "COPYING", "COPYRIGHT", "NOTICE")
 
 
 def cargo(*arguments: str) -> str:
+    """The output of a cargo command."""
     return subprocess.check_output(["cargo", *arguments, "--locked"], text=True)
 
 
 def main() -> None:
+    """Prints each crate with its licence, and then each licence text once."""
     target = sys.argv[1]
     # Build dependencies count: one of them holds the sources of Lua.
     tree = cargo("tree", "--package=tinykv-server", "--edges=normal,build", "--prefix=none", f"--target={target}")

@@ -1,1 +1,7 @@
-"""The parts of compare.py: the comparison of tinykv-server with redis-server."""
+"""The code that the scripts in benches/ share, and the parts of compare.py.
+
+A script starts a `session`, which knows the `contenders` and has a `launcher` for `servers`. It takes its samples by `turns` and
+prints `tables`. It loads `data` over the `wire`, and sends its load with `redis_benchmark` or `connections`.
+
+compare.py measures the `cases` in three modules: `speed`, `memory` and `cluster`.
+"""

@@ -1,4 +1,4 @@
-"""A proxy that makes a connection longer: whatever goes in at one end comes out at the other so much later."""
+"""A proxy that delays the bytes of a connection in both directions."""
 
 import collections
 import socket
@@ -7,25 +7,25 @@ import time
 
 CHUNK_BYTES = 256 << 10
 
-# Chunks under way in one direction; beyond it, the sender feels it.
+# The most chunks under way in one direction. Beyond that, the sender has to wait.
 CHUNKS = 1024
 
 
 class Delay:
     """Accepts at `port` and connects to `target`, both of this machine, until it is closed."""
 
-    def __init__(self, port, target, seconds):
+    def __init__(self, port: int, target: int, seconds: float) -> None:
         self.target, self.seconds = target, seconds
         self.listener = socket.create_server(("127.0.0.1", port))
         threading.Thread(target=self._accept, daemon=True).start()
 
-    def close(self):
-        """Accepts no more; connections end with the processes that they connect."""
-        # Closing alone does not wake who accepts.
+    def close(self) -> None:
+        """Stops accepting. Open connections end with their processes."""
+        # Closing alone does not wake the accepting thread.
         self.listener.shutdown(socket.SHUT_RDWR)
         self.listener.close()
 
-    def _accept(self):
+    def _accept(self) -> None:
         while True:
             try:
                 dialer, _ = self.listener.accept()
@@ -43,15 +43,16 @@ class Delay:
 
 
 class _Direction:
-    """One direction of a connection: a thread that takes in, and one that gives out when it is time."""
+    """One direction of a connection: one thread receives, and another one sends each chunk when it is due."""
 
-    def __init__(self, source, sink, seconds):
+    def __init__(self, source: socket.socket, sink: socket.socket, seconds: float) -> None:
         self.source, self.sink, self.seconds = source, sink, seconds
-        self.chunks, self.changed = collections.deque(), threading.Condition()
-        for work in (self._take, self._give):
+        self.chunks: collections.deque[tuple[float, bytes]] = collections.deque()
+        self.changed = threading.Condition()
+        for work in (self._receive, self._send):
             threading.Thread(target=work, daemon=True).start()
 
-    def _take(self):
+    def _receive(self) -> None:
         chunk = None
         while chunk != b"":
             try:
@@ -63,7 +64,7 @@ class _Direction:
                 self.chunks.append((time.monotonic() + self.seconds, chunk))
                 self.changed.notify_all()
 
-    def _give(self):
+    def _send(self) -> None:
         while True:
             with self.changed:
                 self.changed.wait_for(lambda: self.chunks)

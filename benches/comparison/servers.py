@@ -1,333 +1,204 @@
-"""Starts and stops servers, each in a directory and on a port of its own, and reads what they cost from /proc.
+"""Running servers, and what they take of CPU, memory and disk.
 
-Every server is a child of this process and is stopped by its process id.
+Every server is a child of this process, and is stopped by its process id.
 """
 
-import itertools
-import json
 import os
-import random
-import shutil
 import signal
-import socket
 import subprocess
-import tempfile
 import time
+from collections.abc import Callable, Iterable, Sequence
+from contextlib import suppress
+from dataclasses import dataclass, field
 from pathlib import Path
+from typing import TypeVar
 
+from .contenders import Contender
 from .delay import Delay
 from .wire import Client, ReplyError
 
-ROOT = Path(__file__).resolve().parents[2]
+Answer = TypeVar("Answer")
 
-# A file system in memory.
-MEMORY = Path("/dev/shm")
-
-# How long a server may take to answer, replicas to follow, or a Region to have a leader.
+# How long a server may take to answer, replicas to follow, or a cluster to elect a leader.
 PATIENCE_SECONDS = 120
 
-# Longest wait for a server to come to rest after a row; what it does later counts for the next row.
+# A server is at rest when it takes less than this share of a core for QUIET_SECONDS. Redis looks for background work every 0.1 s.
+REST_SHARE = 0.1
+QUIET_SECONDS = 0.15
+
+# The longest wait for rest.
 SETTLE_SECONDS = 15
 
-# A server is at rest when it used less than this share of a core.
-REST_SHARE = 0.05
-
-# What lets nodes of one cluster talk to each other.
-SECRET = ("--cluster-secret", "of-a-benchmark")
+# TinyKV starts a checkpoint when writes have paused for a second.
+CHECKPOINT_PAUSE_SECONDS = 1.1
 
 TICKS_PER_SECOND = os.sysconf("SC_CLK_TCK")
 
-# Below the range that systems take ports of outgoing connections from, with the port of the peers, 10000 higher.
-PORTS = range(11_000, 22_000)
-PEER_PORT_OFFSET = 10_000
 
-
-def build():
-    """Builds tinykv-server for release; its path."""
-    command = ["cargo", "build", "--release", "-p", "tinykv-server", "--message-format=json-render-diagnostics"]
-    built = subprocess.run(command, cwd=ROOT, stdout=subprocess.PIPE, check=True, text=True)
-    messages = [json.loads(line) for line in built.stdout.splitlines() if line.startswith("{")]
-    programs = [message["executable"] for message in messages if message.get("executable")]
-    return Path(programs[-1])
-
-
-def free_port():
-    """A port that nobody listens at, nor at the one that other nodes would use with it."""
-    for _ in range(1000):
-        port = random.choice(PORTS)
+def until(what: str, ask: Callable[[], Answer | None], pause_seconds: float = 0.002, patience_seconds: float = PATIENCE_SECONDS) -> Answer:
+    """Calls `ask` until its answer is true, and returns that. Errors of a server that is not ready count as false."""
+    deadline = time.monotonic() + patience_seconds
+    failure: Exception | None = None
+    while time.monotonic() < deadline:
         try:
-            for number in (port, port + PEER_PORT_OFFSET):
-                with socket.socket() as probe:
-                    probe.bind(("127.0.0.1", number))
-            return port
-        except OSError:
-            continue
-    raise RuntimeError("no free port")
-
-
-def until(what, ask, pause_seconds=0.01):
-    """Asks until the answer is not None; servers that do not answer yet are asked again."""
-    deadline = time.monotonic() + PATIENCE_SECONDS
-    while True:
-        try:
-            answer = ask()
-        except (OSError, ReplyError):
-            answer = None
-        if answer is not None:
-            return answer
-        if time.monotonic() > deadline:
-            raise TimeoutError(f"waited {PATIENCE_SECONDS} s: {what}")
+            if answer := ask():
+                return answer
+        except (OSError, ReplyError) as error:
+            failure = error
         time.sleep(pause_seconds)
+    raise TimeoutError(f"waited {patience_seconds} s until {what}") from failure
 
 
-def _run_when_idle():
-    os.sched_setscheduler(0, os.SCHED_IDLE, os.sched_param(0))
+def disk_bytes(directory: Path) -> int:
+    """The space that the files below `directory` take."""
+    total = 0
+    for folder, _, names in os.walk(directory):
+        for name in names:
+            # A compaction may have deleted the file.
+            with suppress(FileNotFoundError):
+                total += Path(folder, name).stat().st_blocks * 512
+    return total
+
+
+def _process_cpu_seconds(pid: int) -> float:
+    """Reads the CPU clock of a process, which counts nanoseconds. The clock's id is that of Linux's clock_getcpuclockid(3)."""
+    return time.clock_gettime(~pid << 3 | 2)
 
 
 class Server:
-    """One process. An idle one gets what all others leave of the processor. `directory` outlives it."""
+    """One process. It keeps its data and its output in `directory`."""
 
-    def __init__(self, command, directory, port, idle=False):
-        self.directory, self.port = directory, port
-        self.output = open(directory / "output.log", "ab")
-        self.started = time.monotonic()
-        self.process = subprocess.Popen(
-            command,
-            stdin=subprocess.DEVNULL,
-            stdout=self.output,
-            stderr=self.output,
-            preexec_fn=_run_when_idle if idle else None,
-        )
-        self.pid = self.process.pid
+    def __init__(self, contender: Contender, directory: Path, port: int, options: Sequence[str], low_priority: bool = False) -> None:
+        self.contender, self.directory, self.port = contender, directory, port
+        self.data = directory / "data"
+        self.data.mkdir(exist_ok=True)
+        self._command = [str(contender.program), "--port", str(port), "--bind", "127.0.0.1", "--dir", str(self.data), *options]
+        if low_priority:
+            self._command = ["chrt", "--idle", "0", *self._command]
+        self.start()
 
-    def connect(self):
-        """A connection to a server that answers."""
-        return until(f"a server answers on port {self.port}", self._try_connect)
+    def start(self) -> None:
+        """Starts the process, at first and again after `stop`. Does not wait for it."""
+        with (self.directory / "output.log").open("ab") as output:
+            self.started = time.monotonic()
+            self.process = subprocess.Popen(self._command, stdin=subprocess.DEVNULL, stdout=output, stderr=output)
 
-    def _try_connect(self):
-        self.check()
-        client = Client(self.port)
-        try:
-            client.call("PING")
-            return client
-        except BaseException:
-            client.__exit__()
-            raise
-
-    def first_get(self, key):
-        """Seconds from the start of the process to its answer to GET, and that answer."""
-
-        def ask():
-            self.check()
-            with Client(self.port) as client:
-                value = client.call("GET", key)
-                return time.monotonic() - self.started, value
-
-        return until("the first GET is answered", ask, pause_seconds=0.001)
-
-    def check(self):
-        """Raises with the server's last words if it has ended."""
-        if self.process.poll() is not None:
-            words = (self.directory / "output.log").read_text(errors="replace")[-2000:]
-            raise RuntimeError(f"{self.process.args[0]} ended with {self.process.returncode}:\n{words}")
-
-    def stop(self, how=signal.SIGKILL):
-        """Sends a signal and waits for the end."""
-        if self.process.poll() is None:
-            self.process.send_signal(how)
+    def stop(self, how: signal.Signals = signal.SIGKILL) -> None:
+        """Sends a signal and waits for the end of the process."""
+        self.process.send_signal(how)
         try:
             self.process.wait(PATIENCE_SECONDS)
         finally:
-            if self.process.poll() is None:
-                self.process.kill()
-                self.process.wait()
-            self.output.close()
+            self.process.kill()
+            self.process.wait()
 
-    def cpu_seconds(self):
-        """Of the process, of its children that ended (Redis rewrites its file in one), and of those that run."""
-        children = Path(f"/proc/{self.pid}/task/{self.pid}/children")
-        running = children.read_text().split() if children.exists() else []
-        ticks = _cpu_ticks(self.pid, 4)
-        for child in running:
-            try:
-                ticks += _cpu_ticks(child, 2)
-            except (FileNotFoundError, ProcessLookupError):
-                # It ended meanwhile.
-                pass
-        return ticks / TICKS_PER_SECOND
+    def check(self) -> None:
+        """Raises an error with the server's last output if the process has ended."""
+        if self.process.poll() is not None:
+            output = (self.directory / "output.log").read_text(errors="replace")[-2000:]
+            raise RuntimeError(f"{self.contender.name} ended with {self.process.returncode}:\n{output}")
 
-    def resident_bytes(self):
-        """Resident memory now, and the most that it was."""
-        fields = dict(line.split(":", 1) for line in Path(f"/proc/{self.pid}/status").read_text().splitlines())
-        return tuple(int(fields[name].split()[0]) * 1024 for name in ("VmRSS", "VmHWM"))
+    def connect(self) -> Client:
+        """A new connection. Fails with `OSError` while the server does not listen."""
+        self.check()
+        return Client(self.port)
+
+    def wait_until_ready(self) -> None:
+        """Waits until the server has loaded its data and answers commands."""
+        until(f"{self.contender.name} answers on port {self.port}", lambda: self.key_count() >= 0)
+
+    def info(self, section: str) -> dict[str, str]:
+        """The fields of one section of INFO."""
+        with self.connect() as client:
+            return client.info(section)
+
+    def key_count(self) -> int:
+        """The reply to DBSIZE."""
+        with self.connect() as client:
+            return client.integer("DBSIZE")
+
+    def load(self, commands: Iterable[bytes]) -> None:
+        """Sends encoded commands."""
+        with self.connect() as client:
+            client.send_all(commands)
+
+    def cpu_seconds(self) -> float:
+        """User and system time of the process and its children. Redis rewrites its append-only file in a child."""
+        pid = self.process.pid
+        # cutime and cstime, the 16th and 17th field, count the children that have ended.
+        ended_ticks = Path(f"/proc/{pid}/stat").read_text().rpartition(")")[2].split()[13:15]
+        seconds = _process_cpu_seconds(pid) + sum(map(int, ended_ticks)) / TICKS_PER_SECOND
+        # A child may end meanwhile, and some kernels do not list children.
+        with suppress(OSError):
+            for child in Path(f"/proc/{pid}/task/{pid}/children").read_text().split():
+                seconds += _process_cpu_seconds(int(child))
+        return seconds
+
+    def resident_bytes(self) -> int:
+        """Resident memory now."""
+        return self._status_bytes("VmRSS")
+
+    def peak_bytes(self) -> int:
+        """The most resident memory since the start."""
+        return self._status_bytes("VmHWM")
+
+    def _status_bytes(self, name: str) -> int:
+        fields = dict(line.split(":", 1) for line in Path(f"/proc/{self.process.pid}/status").read_text().splitlines())
+        return int(fields[name].split()[0]) * 1024
 
 
-def _cpu_ticks(pid, fields):
-    """utime and stime, and with 4 fields cutime and cstime: the 14th to 17th of /proc/PID/stat."""
-    stat = Path(f"/proc/{pid}/stat").read_text()
-    return sum(map(int, stat.rpartition(")")[2].split()[11 : 11 + fields]))
+def wait_for_rest(
+    servers: Sequence[Server], quiet_seconds: float = QUIET_SECONDS, share: float = REST_SHARE, most_seconds: float = SETTLE_SECONDS
+) -> None:
+    """Waits until each server takes less than `share` of a core for `quiet_seconds`, but no longer than `most_seconds`."""
+    deadline = time.monotonic() + most_seconds
+    while time.monotonic() < deadline:
+        before = [server.cpu_seconds() for server in servers]
+        time.sleep(quiet_seconds)
+        # The time seems to go back when a child ends between two looks at it.
+        if all(abs(server.cpu_seconds() - earlier) <= share * quiet_seconds for server, earlier in zip(servers, before, strict=True)):
+            return
 
 
+@dataclass
 class Group:
-    """The servers of one contender; clients talk to `leader`. Kills them all at its end."""
+    """One server, a primary with its replicas, or a cluster. Clients talk to the leader."""
 
-    def __init__(self, servers=()):
-        self.servers = list(servers)
-        self.proxies = []
-        self.leader = self.servers[0] if self.servers else None
+    # A smoke run does not wait for background work.
+    waits_for_rest: bool
+    # The leader comes first.
+    servers: list[Server] = field(default_factory=list)
+    proxies: list[Delay] = field(default_factory=list)
+    # The leader's count of changes when the group was last at rest.
+    _changes_at_rest: str = "0"
 
-    def __enter__(self):
-        return self
+    @property
+    def leader(self) -> Server:
+        """The only server, the primary, or the node that led when `find_leader` last looked."""
+        return self.servers[0]
 
-    def __exit__(self, *_):
-        for server in self.servers:
-            server.stop()
-        while self.proxies:
-            self.proxies.pop().close()
-
-    def follow_leader(self):
-        """Makes `leader` the server that leads now; true when it is another one than before. Redis's never changes."""
-        return False
-
-    def cpu_seconds(self):
-        """Of all servers together."""
-        return sum(server.cpu_seconds() for server in self.servers)
-
-    def settle(self, quiet_seconds, most_seconds=SETTLE_SECONDS):
-        """Waits until the servers did next to nothing for `quiet_seconds`: compactions and rewrites are over."""
-        deadline = time.monotonic() + most_seconds
-        rest = max(REST_SHARE * quiet_seconds * len(self.servers), 1.5 / TICKS_PER_SECOND)
-        before = self.cpu_seconds()
-        while time.monotonic() < deadline:
-            time.sleep(quiet_seconds)
-            now = self.cpu_seconds()
-            if now - before <= rest:
-                return
-            before = now
-
-
-class Cluster(Group):
-    """Nodes that elect their leader."""
-
-    def follow_leader(self):
+    def find_leader(self) -> bool:
+        """Makes `leader` the node that leads now. Returns whether it changed, which only happens in a cluster of TinyKV."""
         before = self.leader
-        self.leader = until("a node leads", self._leading, pause_seconds=0.05)
+        if before.contender.is_tinykv:
+            leader = until("a node leads", self._leading, pause_seconds=0.02)
+            self.servers.sort(key=lambda server: server is not leader)
         return self.leader is not before
 
-    def _leading(self):
-        for server in self.servers:
-            server.check()
-            with Client(server.port) as client:
-                if client.info("raft").get("raft_role") == "leader":
-                    return server
-        return None
+    def _leading(self) -> Server | None:
+        return next((server for server in self.servers if server.info("raft").get("raft_role") == "leader"), None)
 
+    def cpu_seconds(self) -> float:
+        """CPU time of all servers together."""
+        return sum(server.cpu_seconds() for server in self.servers)
 
-class Launcher:
-    """Makes directories and starts servers in them."""
-
-    def __init__(self, redis, tinykv, base):
-        self.redis, self.tinykv = str(redis), str(tinykv)
-        base.mkdir(parents=True, exist_ok=True)
-        self.base = Path(tempfile.mkdtemp(prefix="run-", dir=base))
-        self.numbers = itertools.count(1)
-        self.in_memory = []
-
-    def __enter__(self):
-        return self
-
-    def __exit__(self, *_):
-        for directory in [self.base, *self.in_memory]:
-            shutil.rmtree(directory, ignore_errors=True)
-
-    def directory(self, name):
-        """A new one."""
-        directory = self.base / f"{next(self.numbers)}-{name}"
-        directory.mkdir()
-        return directory
-
-    def memory_directory(self, name):
-        """A new one in memory."""
-        directory = Path(tempfile.mkdtemp(prefix=f"tinykv-{name}-", dir=MEMORY))
-        self.in_memory.append(directory)
-        return directory
-
-    def discard(self, group):
-        """Ends the servers and removes their directories, so that the disk holds one contender's data at a time."""
-        group.__exit__()
-        for server in group.servers:
-            shutil.rmtree(server.directory, ignore_errors=True)
-
-    def start(self, kind, directory, fsync="always", port=None, extra=(), idle=False):
-        """One server of the kind "redis" or "tinykv"."""
-        port = port or free_port()
-        data = directory / "data"
-        data.mkdir(exist_ok=True)
-        command = [self.redis if kind == "redis" else self.tinykv]
-        command += ["--port", str(port), "--bind", "127.0.0.1", "--dir", str(data), "--appendfsync", fsync]
-        command += ["--save", "", "--appendonly", "yes", "--loglevel", "warning", *extra]
-        return Server(command, directory, port, idle)
-
-    def single(self, kind, fsync="always"):
-        """A group of one that answers."""
-        group = Group([self.start(kind, self.directory(kind), fsync)])
-        try:
-            group.leader.connect().__exit__()
-        except BaseException:
-            group.__exit__()
-            raise
-        return group
-
-    def redis_replicas(self, count):
-        """A redis-server primary with `count` - 1 replicas that follow it."""
-        primary = self.start("redis", self.directory("primary"), extra=["--repl-diskless-sync-delay", "0"])
-        group = Group([primary])
-        try:
-            for _ in range(count - 1):
-                extra = ["--replicaof", f"127.0.0.1 {primary.port}"]
-                group.servers.append(self.start("redis", self.directory("replica"), extra=extra))
-            for replica in group.servers[1:]:
-                until("a replica follows", lambda replica=replica: _follows(replica), pause_seconds=0.05)
-        except BaseException:
-            group.__exit__()
-            raise
-        return group
-
-    def tinykv_cluster(self, count, delay_seconds=0):
-        """Nodes that hold one Region. Whatever goes from one to another arrives so much later."""
-        ports = []
-        while len(ports) < 2 * count:
-            ports = list({*ports, free_port()})
-        behind = count if delay_seconds else 0
-        doors = [port + PEER_PORT_OFFSET for port in ports[behind:]]
-        nodes = list(enumerate(zip(ports[:count], doors), 1))
-        peers = ",".join(f"{node}@127.0.0.1:{port}@{door}" for node, (port, door) in nodes)
-        group = Cluster()
-        try:
-            for node, (port, door) in nodes:
-                extra = ["--node-id", str(node), "--cluster-peers", peers, *SECRET]
-                if delay_seconds:
-                    group.proxies.append(Delay(door, port + PEER_PORT_OFFSET, delay_seconds))
-                    extra += ["--cluster-announce-bus-port", str(door)]
-                group.servers.append(self.start("tinykv", self.directory(f"node{node}"), port=port, extra=extra))
-            group.follow_leader()
-        except BaseException:
-            group.__exit__()
-            raise
-        return group
-
-
-    def tinykv_joins(self, group, shares_disk):
-        """One more node, which begins to copy, as if the cores of this machine were not its own; its data in memory, or on the disk
-        of all others."""
-        extra = ["--join", f"127.0.0.1:{group.leader.port}", *SECRET]
-        directory = self.directory("joins") if shares_disk else self.memory_directory("joins")
-        joined = self.start("tinykv", directory, extra=extra, idle=True)
-        group.servers.append(joined)
-        return joined
-
-
-def _follows(replica):
-    replica.check()
-    with Client(replica.port) as client:
-        return True if client.info("replication").get("master_link_status") == "up" else None
+    def settle(self, quiet_seconds: float = QUIET_SECONDS, most_seconds: float = SETTLE_SECONDS) -> None:
+        """Waits for the end of the checkpoints, compactions and rewrites that earlier writes cause."""
+        if not self.waits_for_rest:
+            return
+        if self.leader.contender.is_tinykv:
+            changes = self.leader.info("persistence")["rdb_changes_since_last_save"]
+            if changes != self._changes_at_rest:
+                time.sleep(CHECKPOINT_PAUSE_SECONDS)
+            self._changes_at_rest = changes
+        wait_for_rest(self.servers, quiet_seconds, most_seconds=most_seconds)

@@ -1,67 +1,60 @@
-"""Measures requests that redis-benchmark cannot send: both servers by turns, with 1 and with 16 requests sent at once."""
+"""Takes samples of the contenders by turns, so that a change in the machine's speed hits them all alike."""
 
-from __future__ import annotations
-
-import argparse
-import sys
-from collections.abc import Callable, Mapping
-from pathlib import Path
-from statistics import median
+from collections.abc import Callable, Iterator, Mapping, Sequence
 from typing import TypeVar
 
-from .servers import ROOT, Launcher, build
-from .wire import Client
-
-AT_ONCE = (1, 16)
+from .contenders import Contender
+from .servers import Server
+from .session import Session
+from .tables import Figures, print_comparison, say
 
 Row = TypeVar("Row")
+Sample = TypeVar("Sample")
+Item = TypeVar("Item")
+
+# Samples by the name of the row, then by the name of the contender. There is one for each round.
+Results = dict[str, dict[str, list[Sample]]]
+
+# Requests that a connection sends at once: redis-benchmark's -P.
+DEPTHS = (1, 16)
 
 
-def arguments(description: str | None, seconds: float) -> argparse.ArgumentParser:
-    """The options that `compare` looks at."""
-    parser = argparse.ArgumentParser(description=(description or "").splitlines()[0])
-    parser.add_argument("--rounds", type=int, default=5)
-    parser.add_argument("--seconds", type=float, default=seconds, help="for each row")
-    parser.add_argument(
-        "--binary", type=Path, help="a tinykv-server instead of building one"
-    )
-    parser.add_argument(
-        "--dir", type=Path, default=ROOT / "target" / "compare", help="for the data"
-    )
-    return parser
+def rotations(items: Sequence[Item], rounds: int) -> Iterator[list[Item]]:
+    """The order of each round. Another item comes first each time."""
+    for number in range(rounds):
+        first = number % len(items)
+        yield [*items[first:], *items[:first]]
 
 
-def compare(
-    given: argparse.Namespace,
-    rows: Mapping[str, Row],
-    prepare: Callable[[Client], None],
-    per_second: Callable[[int, Row, int, float], float],
-) -> None:
-    """Prints the table of the medians: what `per_second` finds at a port, for a row, so many requests at once, and so many seconds."""
-    binary = given.binary.resolve() if given.binary else build()
-    rates: dict[tuple[str, int, str], list[float]] = {}
-    with Launcher("redis-server", binary, given.dir.resolve()) as launcher:
-        for number in range(given.rounds):
-            print(f"round {number + 1} of {given.rounds}", file=sys.stderr)
-            for kind in ("redis", "tinykv"):
-                group = launcher.single(kind)
-                port = group.leader.port
-                with Client(port) as client:
-                    prepare(client)
-                for name, row in rows.items():
-                    for at_once in AT_ONCE:
-                        rate = per_second(port, row, at_once, given.seconds)
-                        rates.setdefault((name, at_once, kind), []).append(rate)
-                launcher.discard(group)
-    print(
-        "| | -P 1: Redis, per second | TinyKV | ratio | -P 16: Redis, per second | TinyKV | ratio |"
-    )
-    print("|---|---:|---:|---:|---:|---:|---:|")
-    for name in rows:
-        line = f"| {name} |"
-        for at_once in AT_ONCE:
-            redis, tinykv = (
-                median(rates[name, at_once, kind]) for kind in ("redis", "tinykv")
-            )
-            line += f" {redis:,.0f} | {tinykv:,.0f} | {tinykv / redis:.2f} |"
-        print(line)
+def by_turns(
+    contenders: Sequence[Contender], rows: Mapping[str, Row], rounds: int, measure: Callable[[Contender, Row], Mapping[str, Sample]]
+) -> Results[Sample]:
+    """In each round, calls `measure` for each row and contender.
+
+    `measure` returns its samples by name: one call can fill several rows of the results, which then share a server. The names are
+    appended to the name of the row, so a single sample has the name "".
+    """
+    results: Results[Sample] = {}
+    for number, order in enumerate(rotations(contenders, rounds), 1):
+        for name, row in rows.items():
+            for contender in order:
+                say(f"round {number} of {rounds}: {name}, {contender.name}")
+                for suffix, sample in measure(contender, row).items():
+                    samples = results.setdefault(name + suffix, {each.name: [] for each in contenders})
+                    samples[contender.name].append(sample)
+    return results
+
+
+def figures(results: Results[Sample], figure: Callable[[Sample], float]) -> dict[str, Figures]:
+    """Picks one figure from every sample."""
+    return {row: {name: list(map(figure, samples)) for name, samples in by_name.items()} for row, by_name in results.items()}
+
+
+def compare_rates(session: Session, what: str, rows: Mapping[str, Row], rounds: int, rates: Callable[[Server, Row], list[float]]) -> None:
+    """Prints a table for a load that redis-benchmark cannot send. `rates` gets a new server, and returns a rate for each of DEPTHS."""
+
+    def measure(contender: Contender, row: Row) -> dict[str, float]:
+        with session.launcher.single(contender) as group:
+            return {f", -P {depth}": rate for depth, rate in zip(DEPTHS, rates(group.leader, row), strict=True)}
+
+    print_comparison(what, by_turns(session.contenders, rows, rounds, measure))

@@ -1,0 +1,130 @@
+"""Starts servers on empty directories and free ports, and removes them afterwards."""
+
+import random
+import shutil
+import socket
+import tempfile
+from collections.abc import Iterator, Sequence
+from contextlib import contextmanager
+from dataclasses import dataclass
+from functools import partial
+from pathlib import Path
+
+from .contenders import Contender
+from .delay import Delay
+from .servers import PATIENCE_SECONDS, Group, Server, until
+
+NODES = 3
+
+# The same for every contender. A later option overrides an earlier one.
+DIRECTIVES = ("--save", "", "--appendonly", "yes", "--appendfsync", "always", "--loglevel", "warning")
+NO_LOG = ("--appendonly", "no")
+SECRET = ("--cluster-secret", "of-a-benchmark")
+# Otherwise a primary waits five seconds for more replicas.
+SYNC_AT_ONCE = ("--repl-diskless-sync-delay", "0")
+
+# These ports, and the peer ports above them, lie below the range that Linux uses for outgoing connections.
+PORTS = range(11_000, 22_000)
+PEER_PORT_OFFSET = 10_000
+
+MEMORY_FILESYSTEM = Path("/dev/shm")
+
+
+def free_ports(count: int) -> list[int]:
+    """Different ports that are free, and whose peer ports are free."""
+    ports: list[int] = []
+    for port in random.sample(PORTS, 1000):
+        if _is_free(port) and _is_free(port + PEER_PORT_OFFSET) and all(abs(port - other) != PEER_PORT_OFFSET for other in ports):
+            ports.append(port)
+        if len(ports) == count:
+            return ports
+    raise RuntimeError("no free port")
+
+
+def _is_free(port: int) -> bool:
+    with socket.socket() as probe:
+        try:
+            probe.bind(("127.0.0.1", port))
+        except OSError:
+            return False
+    return True
+
+
+@dataclass(frozen=True)
+class Launcher:
+    """Each context manager yields servers that are ready. At its end it kills them and removes their data."""
+
+    base: Path
+    waits_for_rest: bool
+
+    def directory(self, in_memory: bool = False) -> Path:
+        """A new, empty directory."""
+        return Path(tempfile.mkdtemp(prefix="tinykv-bench-", dir=MEMORY_FILESYSTEM if in_memory else self.base))
+
+    @contextmanager
+    def single(self, contender: Contender, *options: str, port: int | None = None) -> Iterator[Group]:
+        """One server."""
+        with self._group() as group:
+            self._add(group, contender, options, port).wait_until_ready()
+            yield group
+
+    @contextmanager
+    def replicas(self, contender: Contender) -> Iterator[Group]:
+        """A primary of Redis or Valkey with two replicas."""
+        with self.single(contender, *SYNC_AT_ONCE) as group:
+            for _ in range(NODES - 1):
+                self._add(group, contender, ["--replicaof", f"127.0.0.1 {group.leader.port}"])
+            for replica in group.servers[1:]:
+                until("a replica follows", partial(follows, replica), pause_seconds=0.02)
+            # A primary streams writes only after the replica's first acknowledgement.
+            with group.leader.connect() as client:
+                client.call("SET", "streamed", "")
+                client.call("DEL", "streamed")
+                if client.call("WAIT", NODES - 1, PATIENCE_SECONDS * 500) != NODES - 1:
+                    raise RuntimeError(f"the replicas of {contender.name} get no writes")
+            yield group
+
+    @contextmanager
+    def cluster(self, tinykv: Contender, delay_seconds: float = 0) -> Iterator[Group]:
+        """Three nodes of TinyKV. With a delay, they reach each other through proxies."""
+        ports = free_ports(2 * NODES)
+        client_ports = ports[:NODES]
+        announced_ports = [port + PEER_PORT_OFFSET for port in (ports[NODES:] if delay_seconds else client_ports)]
+        nodes = list(enumerate(zip(client_ports, announced_ports, strict=True), 1))
+        peers = ",".join(f"{node}@127.0.0.1:{port}@{announced}" for node, (port, announced) in nodes)
+        with self._group() as group:
+            for node, (port, announced) in nodes:
+                options = ["--node-id", str(node), "--cluster-peers", peers, *SECRET]
+                if delay_seconds:
+                    group.proxies.append(Delay(announced, port + PEER_PORT_OFFSET, delay_seconds))
+                    options += ["--cluster-announce-bus-port", str(announced)]
+                self._add(group, tinykv, options, port)
+            group.find_leader()
+            yield group
+
+    def join(self, cluster: Group, in_memory: bool) -> Server:
+        """Adds a node and does not wait for it. It gets only the CPU time that the others leave, as if it had its own machine."""
+        options = [*DIRECTIVES, "--join", f"127.0.0.1:{cluster.leader.port}", *SECRET]
+        cluster.servers.append(Server(cluster.leader.contender, self.directory(in_memory), free_ports(1)[0], options, low_priority=True))
+        return cluster.servers[-1]
+
+    def _add(self, group: Group, contender: Contender, options: Sequence[str], port: int | None = None) -> Server:
+        group.servers.append(Server(contender, self.directory(), port or free_ports(1)[0], [*DIRECTIVES, *options]))
+        return group.servers[-1]
+
+    @contextmanager
+    def _group(self) -> Iterator[Group]:
+        group = Group(self.waits_for_rest)
+        try:
+            yield group
+        finally:
+            for server in group.servers:
+                server.stop()
+                shutil.rmtree(server.directory, ignore_errors=True)
+            for proxy in group.proxies:
+                proxy.close()
+
+
+def follows(replica: Server) -> bool:
+    """Whether a replica has copied its primary's data and is connected to it."""
+    return replica.info("replication").get("master_link_status") == "up"

@@ -1,0 +1,41 @@
+"""How much compare.py measures."""
+
+from dataclasses import dataclass
+
+
+@dataclass(frozen=True)
+class Plan:
+    """The sizes of a run. compare.py has an option for most fields."""
+
+    rounds: int = 5
+    rows: tuple[str, ...] = ("*",)
+    literal: bool = False
+    requests: int = 100_000
+    keys: int = 100_000
+    large_elements: int = 1_000_000
+    many_keys: int = 10_000_000
+    joining_bytes: int = 2_000_000_000
+    # Requests of each short run while a node joins, and the number of such runs before.
+    joining_requests: int = 10_000
+    joining_rounds: int = 10
+    memory_keys: tuple[int, ...] = (100_000, 1_000_000)
+    collections: int = 1_000_000
+    start_keys: int = 1_000_000
+    # How long a server must be idle before its memory is read. TinyKV gives memory back after two pauses of a second.
+    idle_seconds: float = 2.5
+
+
+SMOKE = Plan(
+    rounds=1,
+    requests=500,
+    keys=1000,
+    large_elements=1000,
+    many_keys=3000,
+    joining_bytes=1_000_000,
+    joining_requests=200,
+    joining_rounds=1,
+    memory_keys=(2000,),
+    collections=2000,
+    start_keys=2000,
+    idle_seconds=0,
+)
