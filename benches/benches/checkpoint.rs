@@ -1,5 +1,5 @@
 //! From the write set to the disk: freezing, sorting, ingestion; and the same records written as batches, the other way that
-//! docs/design.md compares it with.
+//! docs/design/disk.md compares it with.
 //!
 //! Only `freeze` is time of the apply worker; the others run beside it.
 

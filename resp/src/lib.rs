@@ -32,8 +32,8 @@
 //!
 //! # The client's side
 //!
-//! [`encode_command`] and [`FrameDecoder`] are for tests and for links between servers: the decoder understands every kind of both
-//! versions and yields owned [`Frame`]s. Scalars are decoded by the `redis-protocol` crate.
+//! [`encode_command`] and [`FrameDecoder`] serve the server where it is a client itself, as in MIGRATE, and the tests. The decoder
+//! understands every kind of both versions and yields owned [`Frame`]s. Scalars are decoded by the `redis-protocol` crate.
 //!
 //! The request path is our own because it hands out spans instead of building frames; `benches/benches/resp.rs` compares the two.
 //!

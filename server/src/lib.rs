@@ -1,7 +1,6 @@
 //! The TinyKV server: clients' connections, commands, the Raft loop, the links between Stores.
 //!
-//! Dependencies point one way: `server` (the wiring) → `net` → `connection`, `admin` → `dispatch` → `session`, `machine`,
-//! `raftstore`, `transport`, `tracking`, `pubsub` → `acl`, `insight` → the crates `commands` and `storage`.
+//! ARCHITECTURE.md lists the modules, and which way their dependencies point.
 
 pub mod acl;
 pub mod admin;

@@ -18,7 +18,7 @@ use server::open_files;
 use server::server::End;
 use server::version::{COMMIT, TINYKV_VERSION};
 
-/// Chosen by measurement; see docs/design.md.
+/// Chosen by measurement; see docs/design/memory.md.
 #[global_allocator]
 static ALLOCATOR: Mimalloc = Mimalloc;
 

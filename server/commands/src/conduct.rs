@@ -1,4 +1,4 @@
-//! Special rules for running a command, kept in its row beside the handler. Code that runs commands reads the row and never compares
+//! Special rules for running a command, kept in its row beside the handler. Code that runs commands reads the row instead of comparing
 //! command names.
 
 use storage::dataset::{Point, Taken};

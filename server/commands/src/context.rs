@@ -84,7 +84,7 @@ impl<'a> ReadContext<'a> {
     }
 }
 
-/// A write: one command of one log entry. Runs on the apply worker under the exclusive lock.
+/// A write: one command of one log entry. Runs under the exclusive lock, on the thread that executes the entry.
 pub struct WriteContext<'t, 'a> {
     /// The entry's transaction, at the command's database.
     pub txn: &'t mut Txn<'a>,

@@ -1,4 +1,4 @@
-//! The one way to run a data command: on a view under the shared lock, or in the transaction of a log entry.
+//! Runs a data command: on a view under the shared lock, or in the transaction of a log entry.
 
 use std::cell::RefCell;
 use std::sync::Arc;

@@ -28,7 +28,7 @@ use super::timeline::Timeline;
 use crate::allocator;
 use crate::machine::Machine;
 
-/// Told the outcome of a proposal, exactly once, on the store thread or the apply worker: it must not block.
+/// Told the outcome of a proposal, exactly once, on the store thread or the thread that executes the entry: it must not block.
 pub type Callback = Box<dyn FnOnce(Result<RaftCmdResponse>) + Send>;
 
 /// Told that a read may run, exactly once, on the store thread: it must not block.

@@ -1,13 +1,13 @@
 //! The leader's lease: for how long it may answer reads without a message.
 //!
-//! A voter that has heard from the leader at time *r* neither campaigns nor votes for another before *r* plus the
-//! election time-out (check-quorum and pre-vote, Raft thesis section 6.4.1 and 9.6). The leader stamps what it sends with
+//! A voter that has heard from the leader at time *r* neither campaigns nor votes for another before *r* plus
+//! `election-timeout-min-ms` (check-quorum and pre-vote, Raft thesis section 6.4.1 and 9.6). The leader stamps what it sends with
 //! its own monotonic clock (`probe_ns`), voters echo the newest stamp, and the lease counts from the stamp that a quorum
 //! has echoed: from when the message was *sent*, which is before it was received. No clock is compared with another
 //! Store's; only their rates matter, and [`LEASE_MARGIN_PERCENT`] covers their drift.
 //!
 //! Two events break the lease. One is a leadership transfer in the same term: the target is told to campaign at once, and the voters obey.
-//! The other is a voter that restarts and forgets its leader. A restarted voter therefore refuses to vote for one election timeout (see
+//! The other is a voter that restarts and forgets its leader. A restarted voter therefore refuses to vote for that long (see
 //! `Peer::may_vote`).
 
 use std::collections::BTreeMap;

@@ -75,7 +75,7 @@ struct SeenLeadership {
 /// A Region's replica on this Store.
 ///
 /// Invariants, asserted where they could break:
-/// - `applied <= commit <= last_index` (and the rest of DESIGN.md section 4, in `PeerStorage`);
+/// - `applied <= commit <= last_index` (`PeerStorage` lists the invariants of the log);
 /// - every index in `pending` was appended by this Peer in the term noted with it, and those of one term are in order. When it leads
 ///   again, those of the former term may have greater indexes than newer ones;
 /// - the lease is published only while this Peer leads, has applied the first entry of its term, and has not started a

@@ -1,6 +1,6 @@
 //! The documentation for COMMAND DOCS and COMMAND INFO that a command's row lacks: one table per group, sorted by name.
 //!
-//! It is kept apart because only people and client libraries need it, and it would bury the rows. A command without documentation is still
+//! It is kept apart because it would bury the rows. ACL takes its key specs from here too. A command without documentation is still
 //! listed, with the facts from its row.
 //!
 //! Names, types, tokens, key specifications, tips and categories are those of Redis 7.2, on which clients rely.
