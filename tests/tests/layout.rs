@@ -257,6 +257,25 @@ fn nothing_is_left_half_done() {
     }
 }
 
+/// A log macro evaluates its arguments only if its level is on. A call that can fail does work, so it must stand outside.
+#[test]
+fn no_work_depends_on_the_log_level() {
+    for (name, text) in all() {
+        for level in ["trace", "debug", "info", "warn", "error"] {
+            for rest in text.split(&format!("tracing::{level}!(")).skip(1) {
+                let mut depth = 1;
+                let arguments = rest.split(|next| {
+                    depth += i32::from(next == '(') - i32::from(next == ')');
+                    depth == 0
+                });
+                let arguments = arguments.take(1).collect::<String>();
+                let works = arguments.contains(")?") || arguments.contains(".await");
+                assert!(!works, "{name} does work in a log line: {arguments}");
+            }
+        }
+    }
+}
+
 #[test]
 fn dependencies_point_one_way() {
     for (folder, forbidden) in ARROWS {

@@ -108,7 +108,8 @@ fn read(file: impl BufRead, mut feed: Feed) -> anyhow::Result<Extras> {
         }
         feed.reach(reader.position());
     }
-    tracing::info!("REPLICAOF: {} keys received", feed.end()?.keys);
+    let received = feed.end()?;
+    tracing::info!("REPLICAOF: {} keys received", received.keys);
     Ok(extras)
 }
 

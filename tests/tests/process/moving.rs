@@ -63,6 +63,20 @@ fn a_cluster_copies_a_server_through_the_loss_of_its_leader() {
 }
 
 #[test]
+fn a_copy_is_whole_at_every_log_level() {
+    let dir = tempfile::tempdir().expect("a directory");
+    let source = Server::start(&dir.path().join("source"), &[]);
+    say(&mut source.client(), "MSET a 1 b 2 c 3");
+    for level in ["debug", "notice", "warning", "nothing"] {
+        let copy = Server::start(&dir.path().join(level), &["--loglevel", level]);
+        let replica = &mut copy.client();
+        say(replica, &format!("REPLICAOF 127.0.0.1 {}", source.port()));
+        becomes(replica, "INFO replication", "master_link_status:up");
+        assert_eq!(say(replica, "DBSIZE"), "3", "{level}");
+    }
+}
+
+#[test]
 fn migrate_loses_no_write_that_comes_meanwhile() {
     let dir = tempfile::tempdir().expect("a directory");
     let [source, target] =
