@@ -2,9 +2,9 @@
 """The hit rate of each eviction policy, with the same maxmemory for all servers.
 
 A client reads keys with a zipfian distribution, and stores the keys that it misses. All servers get each pipeline in turn, so their keys
-age alike. The later half of the requests counts.
+age alike. The later half of the requests counts. The servers run with `appendfsync everysec`.
 
-The servers run with `appendfsync everysec`. With --minutes, TinyKV alone then takes the same load, and a table shows its memory and disk over time.
+With --minutes, TinyKV alone then takes the same load, and a table shows its memory and disk over time.
 """
 
 import argparse
