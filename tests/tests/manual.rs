@@ -1,10 +1,12 @@
 //! The manual against itself and the program: links, commands, directives. Its recipes are run by `tests/suites/manual.sh`.
+//!
+//! `UPDATE_GOLDENFILES=1 cargo test -p tests manual::generated` writes `tinykv.conf` and the reference in `docs/configuration.md` anew.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::fs;
 use std::path::Path;
 
-use server::config::{Config, directives, redis_only};
+use server::config::{Config, directives, document, redis_only};
 use server::dispatch::registry::{Found, Registry};
 use server::{admin, connection};
 
@@ -20,6 +22,7 @@ const OPERATORS_PAGES: &[&str] = &[
     "docs/migration.md",
     "docs/operating.md",
     "docs/security.md",
+    "docs/sizing.md",
 ];
 
 /// Words there that look like directives.
@@ -45,14 +48,17 @@ fn read(path: &Path) -> String {
     fs::read_to_string(path).unwrap_or_else(|error| panic!("{}: {error}", path.display()))
 }
 
-/// Every page with its text, by its path from the top.
+/// Every page with its text, by its path from the top: those of the top folder, and all below `docs` and `benches`.
 fn pages() -> BTreeMap<String, String> {
     let mut pages = BTreeMap::new();
-    for folder in ["", "docs", "benches"] {
-        for entry in fs::read_dir(root().join(folder)).expect("a folder") {
+    let mut folders = vec![root()];
+    while let Some(folder) = folders.pop() {
+        for entry in fs::read_dir(folder).expect("a folder") {
             let path = entry.expect("an entry").path();
-            if path.extension().is_some_and(|kind| kind == "md") {
-                let name = path.strip_prefix(root()).expect("below the top");
+            let name = path.strip_prefix(root()).expect("below the top");
+            if path.is_dir() && (name.starts_with("docs") || name.starts_with("benches")) {
+                folders.push(path);
+            } else if path.extension().is_some_and(|kind| kind == "md") {
                 pages.insert(name.display().to_string(), read(&path));
             }
         }
@@ -114,6 +120,7 @@ fn anchors(page: &str) -> BTreeSet<String> {
 #[test]
 fn links_lead_somewhere() {
     let mut count = 0;
+    let mut broken = Vec::new();
     for (name, text) in pages() {
         let prose = prose(&text);
         let links = prose
@@ -127,15 +134,31 @@ fn links_lead_somewhere() {
                 "" => here,
                 file => here.parent().expect("a folder").join(file),
             };
-            assert!(target.exists(), "{name}: {link} does not exist");
-            assert!(
-                anchor.is_empty() || anchors(&read(&target)).contains(anchor),
-                "{name}: {link}: no heading has this name"
-            );
+            if !target.exists() {
+                broken.push(format!("{name}: {link} does not exist"));
+            } else if !anchor.is_empty() && !anchors(&read(&target)).contains(anchor) {
+                broken.push(format!("{name}: {link}: no heading has this name"));
+            }
             count += 1;
         }
     }
     assert!(count > 50, "only {count} links were seen");
+    assert!(broken.is_empty(), "{broken:#?}");
+}
+
+/// The phrase hides which number is meant. "This many", or the number's name, is clear.
+#[test]
+fn nothing_says_so_many() {
+    let mut texts = pages();
+    texts.insert("tinykv.conf".to_owned(), read(&root().join("tinykv.conf")));
+    texts.retain(|_, text| {
+        // By words, because a line may break between the two.
+        let text = text.to_lowercase();
+        let words = text.split(|letter: char| !letter.is_alphanumeric());
+        let words: Vec<_> = words.filter(|word| !word.is_empty()).collect();
+        words.windows(2).any(|pair| pair == ["so", "many"])
+    });
+    assert!(texts.is_empty(), "\"so many\" is in {:?}", texts.keys());
 }
 
 fn registry() -> Registry {
@@ -250,42 +273,63 @@ fn is_live(name: &str) -> bool {
     })
 }
 
-#[test]
-fn the_table_of_directives_is_complete() {
-    let page = &pages()["docs/configuration.md"];
-    let rows = tables(page, "| directive | default | live | |");
-    let cell = |text: &str| match text {
-        "empty" => "\"\"".to_owned(),
-        text => text.trim_matches('`').to_owned(),
-    };
-    let mut told: BTreeMap<_, _> = rows
-        .iter()
-        .map(|row| (cell(row[0]), (cell(row[1]), row[2] == "yes")))
-        .collect();
-    assert_eq!(told.len(), rows.len(), "a directive stands there twice");
-    for row in directives::all() {
-        let known = (row.default.to_owned(), is_live(row.name));
-        assert_eq!(told.remove(row.name), Some(known), "{}", row.name);
+/// Fails if the file differs from `expected`. With `UPDATE_GOLDENFILES=1`, writes the file instead.
+fn assert_generated(name: &str, expected: &str) {
+    let path = root().join(name);
+    let found = read(&path);
+    if found == expected {
+        return;
     }
-    assert!(told.is_empty(), "these do not exist: {told:?}");
+    if std::env::var("UPDATE_GOLDENFILES").is_ok_and(|value| value == "1") {
+        return fs::write(&path, expected).expect("written");
+    }
+    let pairs = found.lines().zip(expected.lines());
+    let line = 1 + pairs.take_while(|(old, new)| old == new).count();
+    panic!(
+        "{name} differs from the table of directives at line {line}. Edit the table, and run: \
+         UPDATE_GOLDENFILES=1 cargo test -p tests manual::generated"
+    );
 }
 
-/// The last line of each comment in `tinykv.conf` says who can change the directive.
 #[test]
-fn tinykv_conf_tells_what_config_set_changes() {
-    let text = read(&root().join("tinykv.conf"));
-    let lines: Vec<_> = text.lines().collect();
-    let mut count = 0;
-    for pair in lines.windows(2).filter(|pair| pair[0].ends_with("it]")) {
-        let name = pair[1].split(' ').next().expect("a word");
-        assert_eq!(
-            pair[0].contains("CONFIG SET changes it"),
-            is_live(name),
-            "{name}"
-        );
-        count += 1;
+fn generated_tinykv_conf_matches_the_table() {
+    assert_generated("tinykv.conf", &document::default_config());
+}
+
+#[test]
+fn generated_page_of_directives_matches_the_table() {
+    const PAGE: &str = "docs/configuration.md";
+    const MARK: &str = "The rest of this page is generated";
+    let page = read(&root().join(PAGE));
+    let (by_hand, rest) = page.split_once(MARK).expect("a generated part");
+    let sentence = rest.lines().next().unwrap_or_default();
+    let reference = document::reference();
+    assert_generated(PAGE, &format!("{by_hand}{MARK}{sentence}\n\n{reference}"));
+}
+
+/// Both texts describe every directive. They give its default, and say truly whether CONFIG SET can change it.
+#[test]
+fn the_documents_tell_defaults_and_what_config_set_changes() {
+    const LIVE: &str = "CONFIG SET can change it";
+    let (config, reference) = (document::default_config(), document::reference());
+    for row in directives::all() {
+        let (name, is_live) = (row.name, is_live(row.name));
+
+        let line = format!("\n{name} {}\n", row.default);
+        let (above, _) = config.split_once(&line).expect(name);
+        let notes = above.lines().next_back().expect(name);
+        assert_eq!(notes.contains(LIVE), is_live, "{name}: {notes}");
+
+        let heading = format!("\n#### `{name}`\n\n");
+        let (_, below) = reference.split_once(&heading).expect(name);
+        let facts = below.lines().next().expect(name);
+        assert_eq!(facts.contains(LIVE), is_live, "{name}: {facts}");
+        let default = match row.default {
+            "\"\"" => "> Default: empty ".to_owned(),
+            default => format!("> Default: `{default}` "),
+        };
+        assert!(facts.starts_with(&default), "{name}: {facts}");
     }
-    assert_eq!(count, directives::all().count());
 }
 
 #[test]

@@ -3,8 +3,8 @@
 //! A directive belongs here only if the server can ignore it and still give every guarantee that the value asks for.
 
 use super::directives::Directive;
+use super::fields::{INT_MAX, bool_of, choice_of, int_of};
 use super::kind::{Choice, Kind};
-use super::settings::Settings;
 
 /// The values.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -48,47 +48,27 @@ impl Choice for Sanitize {
     ];
 }
 
-macro_rules! count_of {
-    ($field:ident, $min:expr, $max:expr) => {
-        Kind::Int {
-            min: $min,
-            max: $max,
-            get: |s: &Settings| s.accepted.$field,
-            set: |s: &mut Settings, value| s.accepted.$field = value,
-        }
-    };
-}
-
 /// The rows.
 pub const ROWS: &[Directive] = &[
     Directive::new(
         "list-compress-depth",
         "0",
-        count_of!(list_compress_depth, 0, i32::MAX as u64),
-        "Nothing is compressed; what is rarely used of a large data set leaves memory as a whole.",
+        int_of!(accepted.list_compress_depth, 0, INT_MAX),
+        "Has no effect, because lists are not compressed in memory. To save memory, a store keeps rarely used values on disk only.",
     )
     .run_time(),
     Directive::new(
         "aof-use-rdb-preamble",
         "yes",
-        Kind::Bool {
-            get: |s: &Settings| s.accepted.aof_use_rdb_preamble,
-            set: |s: &mut Settings, value| s.accepted.aof_use_rdb_preamble = value,
-        },
-        "There is no append-only file of Redis's form.",
+        bool_of!(accepted.aof_use_rdb_preamble),
+        "Has no effect, because TinyKV writes no append-only file in Redis's format.",
     )
     .run_time(),
     Directive::new(
         "sanitize-dump-payload",
         "no",
-        Kind::Text {
-            get: |s: &Settings| s.accepted.sanitize_dump_payload.name().to_owned(),
-            set: |s: &mut Settings, value| {
-                s.accepted.sanitize_dump_payload = Sanitize::parse(value)?;
-                Ok(())
-            },
-        },
-        "Whatever it says, all of a payload is checked before it is taken.",
+        choice_of!(accepted.sanitize_dump_payload, Sanitize),
+        "Has no effect, because every payload is fully checked before it is loaded.",
     )
     .run_time(),
     Directive::new(
@@ -98,9 +78,9 @@ pub const ROWS: &[Directive] = &[
             value: "yes",
             others: &["no"],
             passed_over: true,
-            reason: "a node that does not lead writes nothing by itself, and forwards what it is sent to the one that does",
+            reason: "a follower never writes on its own; it forwards writes to the leader",
         },
-        "A node that does not lead writes nothing by itself, and forwards what it is sent to the one that does.",
+        "A follower never writes on its own. It forwards writes to the leader. `no` is ignored at start, and refused by `CONFIG SET`.",
     )
     .aliases(&["slave-read-only"])
     .confirmed(),

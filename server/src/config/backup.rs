@@ -1,6 +1,7 @@
 //! The directives of [`crate::backup`].
 
 use super::directives::Directive;
+use super::fields::text_of;
 use super::kind::Kind;
 
 /// The values.
@@ -32,23 +33,24 @@ pub const ROWS: &[Directive] = &[
     Directive::new(
         "backup-url",
         "\"\"",
-        Kind::Text { get: |s| s.backup.url.clone(), set: |s, value| { s.backup.url = value.to_owned(); Ok(()) } },
-        "Where backups go: s3://bucket/folder, or a directory that all nodes share. The same on every node. Empty: none are made.",
+        text_of!(backup.url, "a URL or a path"),
+        "Where backups are stored. Give `s3://bucket/folder`, or a directory that all nodes share. Use the same value on every node. \
+         Empty means no backups. See docs/backups.md.",
     )
     .own(),
     Directive::new(
         "backup-credentials-file",
         "\"\"",
-        Kind::Text { get: |s| s.backup.credentials_file.clone(), set: |s, value| { s.backup.credentials_file = value.to_owned(); Ok(()) } },
-        "A file with lines like AWS_ACCESS_KEY_ID=..., for AWS_SECRET_ACCESS_KEY, AWS_REGION and AWS_ENDPOINT_URL too. They win over \
-         the environment.",
+        text_of!(backup.credentials_file, "a path"),
+        "A file with the credentials for S3. Its `NAME=value` lines can set `AWS_ACCESS_KEY_ID`, `AWS_SECRET_ACCESS_KEY`, `AWS_REGION` \
+         and `AWS_ENDPOINT_URL`. They override the environment variables of the same names. Empty means the environment only.",
     )
     .own(),
     Directive::new(
         "backup-interval",
         "86400",
         Kind::Int { min: 1, max: 365 * 86_400, get: |s| s.backup.interval_seconds, set: |s, value| s.backup.interval_seconds = value },
-        "Seconds between two backups. A restore executes the log since the last one.",
+        "The seconds between two backups. A restore replays the Raft log since the last backup, so a longer interval makes it slower.",
     )
     .run_time()
     .own(),
@@ -56,7 +58,7 @@ pub const ROWS: &[Directive] = &[
         "backup-hour",
         "3",
         Kind::Int { min: 0, max: 23, get: |s| s.backup.hour, set: |s, value| s.backup.hour = value },
-        "The hour, in UTC, from which those intervals are counted.",
+        "The hour in UTC from which `backup-interval` is counted. With the default interval, the daily backup starts at this hour.",
     )
     .run_time()
     .own(),
@@ -64,7 +66,8 @@ pub const ROWS: &[Directive] = &[
         "backup-log-interval",
         "10",
         Kind::Int { min: 1, max: 3600, get: |s| s.backup.log_interval_seconds, set: |s, value| s.backup.log_interval_seconds = value },
-        "The log is saved at least this often, in seconds. The writes since are lost if all machines are.",
+        "The most seconds between two uploads of the Raft log to `backup-url`. If all machines are lost, the writes since the last \
+         upload are lost too.",
     )
     .run_time()
     .own(),
@@ -72,22 +75,24 @@ pub const ROWS: &[Directive] = &[
         "backup-keep-days",
         "7",
         Kind::Int { min: 0, max: 36_500, get: |s| s.backup.keep_days, set: |s, value| s.backup.keep_days = value },
-        "Every moment of this many days can be restored; older objects are deleted. 0: only from the newest backup on.",
+        "The number of past days in which any moment can be restored. Older backups and logs are deleted. `0` keeps only the newest \
+         backup and the log after it.",
     )
     .run_time()
     .own(),
     Directive::new(
         "restore",
         "\"\"",
-        Kind::Text { get: |s| s.backup.restore.clone(), set: |s, value| { s.backup.restore = value.to_owned(); Ok(()) } },
-        "The backup-url of a lost cluster. A node with an empty dir starts with that data. Give it to every node of cluster-peers.",
+        text_of!(backup.restore, "a URL or a path"),
+        "The `backup-url` to restore from. It applies only while the data directory is empty. Give it to every node in `cluster-peers`.",
     )
     .own(),
     Directive::new(
         "restore-time",
         "\"\"",
-        Kind::Text { get: |s| s.backup.restore_time.clone(), set: |s, value| { s.backup.restore_time = value.to_owned(); Ok(()) } },
-        "The moment to restore, such as 2026-03-01T14:30:00Z, or in seconds of Unix time. Empty: the last one that was saved.",
+        text_of!(backup.restore_time, "a time"),
+        "The moment to restore. Give a time with its zone, such as `2026-03-01T14:30:00Z`, or Unix time in seconds. Empty means the \
+         latest saved moment.",
     )
     .own(),
 ];

@@ -9,9 +9,9 @@ const LEAST_PART_BYTES: u64 = 128 << 10;
 /// What all clients may take together.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum ClientsLimit {
-    /// So many bytes; 0: no limit.
+    /// A number of bytes. 0 means no limit.
     Bytes(u64),
-    /// So many hundredths of `maxmemory`.
+    /// A percentage of `maxmemory`.
     Percent(u64),
 }
 

@@ -1,11 +1,9 @@
 //! The directives of [`storage::types::Limits`]: when a collection is no longer kept in one piece of memory, and when a script is ended.
 
 use super::directives::Directive;
+use super::fields::LONG_MAX;
 use super::kind::Kind;
 use super::settings::Settings;
-
-/// As Redis has it.
-const LONG_MAX: u64 = i64::MAX as u64;
 
 macro_rules! count_of {
     ($field:ident) => {
@@ -24,8 +22,8 @@ pub const ROWS: &[Directive] = &[
         "hash-max-listpack-entries",
         "512",
         count_of!(hash_max_listpack_entries),
-        "A hash of at most so many fields is kept in one piece. In a cluster, the leader's value of this and of the following \
-         counts for all nodes.",
+        "The most fields of a hash in the compact listpack encoding. In a cluster, all nodes use the leader's values for the directives \
+         of this section.",
     )
     .aliases(&["hash-max-ziplist-entries"])
     .run_time(),
@@ -33,7 +31,7 @@ pub const ROWS: &[Directive] = &[
         "hash-max-listpack-value",
         "64",
         count_of!(hash_max_listpack_value),
-        "And if none of its fields and values is longer than so many bytes.",
+        "The longest field or value of a hash in the listpack encoding, in bytes.",
     )
     .aliases(&["hash-max-ziplist-value"])
     .run_time(),
@@ -46,7 +44,7 @@ pub const ROWS: &[Directive] = &[
             get: |s: &Settings| s.limits.list_max_listpack_size,
             set: |s: &mut Settings, value| s.limits.list_max_listpack_size = value,
         },
-        "A list of at most so many elements is kept in one piece; -1 to -5: of at most 4, 8, 16, 32, 64 KB.",
+        "The largest list in the listpack encoding. A positive value counts elements. `-1` to `-5` mean 4, 8, 16, 32 and 64 KB.",
     )
     .aliases(&["list-max-ziplist-size"])
     .run_time(),
@@ -54,28 +52,28 @@ pub const ROWS: &[Directive] = &[
         "set-max-intset-entries",
         "512",
         count_of!(set_max_intset_entries),
-        "A set of at most so many members, all of them integers, is kept as sorted numbers.",
+        "The most members of a set in the intset encoding. This encoding is a sorted array, for sets that hold only integers.",
     )
     .run_time(),
     Directive::new(
         "set-max-listpack-entries",
         "128",
         count_of!(set_max_listpack_entries),
-        "A set of at most so many members is kept in one piece.",
+        "The most members of a set in the listpack encoding.",
     )
     .run_time(),
     Directive::new(
         "set-max-listpack-value",
         "64",
         count_of!(set_max_listpack_value),
-        "And if none of its members is longer than so many bytes.",
+        "The longest member of a set in the listpack encoding, in bytes.",
     )
     .run_time(),
     Directive::new(
         "zset-max-listpack-entries",
         "128",
         count_of!(zset_max_listpack_entries),
-        "A sorted set of at most so many members is kept in one piece.",
+        "The most members of a sorted set in the listpack encoding.",
     )
     .aliases(&["zset-max-ziplist-entries"])
     .run_time(),
@@ -83,7 +81,7 @@ pub const ROWS: &[Directive] = &[
         "zset-max-listpack-value",
         "64",
         count_of!(zset_max_listpack_value),
-        "And if none of its members is longer than so many bytes.",
+        "The longest member of a sorted set in the listpack encoding, in bytes.",
     )
     .aliases(&["zset-max-ziplist-value"])
     .run_time(),
@@ -96,14 +94,14 @@ pub const ROWS: &[Directive] = &[
             get: |s: &Settings| s.limits.stream_node_max_bytes as u64,
             set: |s: &mut Settings, value| s.limits.stream_node_max_bytes = value as usize,
         },
-        "Entries of a stream are kept together in pieces of at most so many bytes; 0: any number.",
+        "The largest size of a stream node. A stream stores consecutive entries together in such nodes. `0` means no limit.",
     )
     .run_time(),
     Directive::new(
         "stream-node-max-entries",
         "100",
         count_of!(stream_node_max_entries),
-        "And of at most so many entries; 0: any number.",
+        "The most entries in a stream node. `0` means no limit.",
     )
     .run_time(),
     Directive::new(
@@ -115,7 +113,7 @@ pub const ROWS: &[Directive] = &[
             get: |s| s.limits.hll_sparse_max_bytes as u64,
             set: |s, value| s.limits.hll_sparse_max_bytes = value as usize,
         },
-        "A HyperLogLog that would grow beyond this size becomes dense, and takes 12 KB.",
+        "The largest HyperLogLog in the sparse encoding. A larger one becomes dense, and takes 12 KB.",
     )
     .run_time(),
     Directive::new(
@@ -127,9 +125,11 @@ pub const ROWS: &[Directive] = &[
             get: |s| s.limits.script_max_work_ms,
             set: |s, value| s.limits.script_max_work_ms = value,
         },
-        "A script that writes is ended after about this many milliseconds of work, its commands included. What it has written stays. \
-         The work is counted, not timed, so that all nodes stop at the same step. In a cluster, the leader's value counts.",
+        "The most work that a script that writes can do, in approximate milliseconds. The work includes the commands that the script \
+         calls. At the limit the script is stopped, and its writes so far remain. Work is counted, not timed, so all nodes stop at the \
+         same step. In a cluster, the leader's value applies. See docs/compatibility.md#scripts.",
     )
+    .own()
     .run_time(),
 ];
 

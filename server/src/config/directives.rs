@@ -1,8 +1,12 @@
-//! The table of directives. `tinykv.conf` is made from it: a row's `doc` is what an operator reads.
+//! The table of directives. `tinykv.conf` and the reference in `docs/configuration.md` are made from it. After a change, write
+//! both anew: `UPDATE_GOLDENFILES=1 cargo test -p tests manual::generated`.
 
-use super::kind::{Choice, Kind};
-use super::settings::{AppendFsync, DebugAccess, LogLevel, Secret, Supervised};
-use super::{accepted, collections, forms, inert, insight, key_events, memory, peers, tls};
+use super::fields::{
+    GB, INT_MAX, LONG_MAX, MB, bool_of, choice_of, int_of, memory_of, secret_of, text_of,
+};
+use super::kind::Kind;
+use super::settings::{AppendFsync, DebugAccess, LogLevel, Supervised};
+use super::{accepted, cluster, collections, forms, inert, insight, key_events, memory, tls};
 
 /// One row.
 #[derive(Debug)]
@@ -15,7 +19,8 @@ pub struct Directive {
     pub kind: Kind,
     /// As a line of the file has it, after the name.
     pub default: &'static str,
-    /// What it does, in sentences.
+    /// What it does, for operators. The first sentence stands alone in shell completions. Names and values are in backticks, further lines
+    /// are list items that begin with `- `, and a word such as `docs/sizing.md` becomes a link.
     pub doc: &'static str,
     access: Access,
     /// Whether Redis has a directive of this name and meaning.
@@ -145,7 +150,7 @@ pub const SECTIONS: &[Section] = &[
     },
     Section {
         title: "Cluster",
-        rows: CLUSTER,
+        rows: cluster::ROWS,
     },
     Section {
         title: "Backups",
@@ -156,7 +161,7 @@ pub const SECTIONS: &[Section] = &[
         rows: super::replication::ROWS,
     },
     Section {
-        title: "Accepted and reported for tools written for Redis; nothing depends on them",
+        title: "Accepted without effect",
         rows: accepted::ROWS,
     },
 ];
@@ -176,149 +181,82 @@ pub fn with_inert() -> impl Iterator<Item = &'static Directive> {
     all().chain(inert::ROWS)
 }
 
-/// What Redis accepts for an `int`.
-const INT_MAX: u64 = i32::MAX as u64;
-/// What Redis accepts for a `long long`.
-const LONG_MAX: u64 = i64::MAX as u64;
-const MB: u64 = 1 << 20;
-const GB: u64 = 1 << 30;
-
-macro_rules! bool_of {
-    ($field:ident) => {
-        Kind::Bool {
-            get: |s| s.$field,
-            set: |s, value| s.$field = value,
-        }
-    };
-}
-
-macro_rules! int_of {
-    ($field:ident, $min:expr, $max:expr) => {
-        Kind::Int {
-            min: $min,
-            max: $max,
-            get: |s| s.$field as u64,
-            set: |s, value| s.$field = value as _,
-        }
-    };
-}
-
-macro_rules! memory_of {
-    ($field:ident, $min:expr, $max:expr) => {
-        Kind::Memory {
-            min: $min,
-            max: $max,
-            get: |s| s.$field,
-            set: |s, value| s.$field = value,
-        }
-    };
-}
-
-macro_rules! text_of {
-    ($field:ident) => {
-        Kind::Text {
-            get: |s| s.$field.clone(),
-            set: |s, value| {
-                s.$field = value.to_owned();
-                Ok(())
-            },
-        }
-    };
-}
-
-macro_rules! choice_of {
-    ($field:ident, $type:ty) => {
-        Kind::Text {
-            get: |s| s.$field.name().to_owned(),
-            set: |s, value| {
-                s.$field = <$type>::parse(value)?;
-                Ok(())
-            },
-        }
-    };
-}
-
-macro_rules! secret_of {
-    ($field:ident) => {
-        Kind::Text {
-            get: |s| s.$field.expose().to_owned(),
-            set: |s, value| {
-                s.$field = Secret::new(value);
-                Ok(())
-            },
-        }
-    };
-}
-
 const NETWORK: &[Directive] = &[
     Directive::new(
         "bind",
         "* -::*",
-        Kind::Words { get: |s| s.bind.join(" "), set: forms::set_bind, repeats: false },
-        "Addresses to listen on. * is every IPv4 address, ::* every IPv6 address; with - before it, an address that this \
-         machine does not have is skipped.",
+        Kind::Words { form: "addresses", get: |s| s.bind.join(" "), set: forms::set_bind, repeats: false },
+        "The addresses to listen on. `*` means every IPv4 address, and `::*` every IPv6 address. An address with a leading `-` is \
+         optional: the server skips it if the machine lacks it.",
     ),
     Directive::new(
         "protected-mode",
         "yes",
         bool_of!(protected_mode),
-        "While it is yes and no password is set, only clients of this machine are served.",
+        "Refuses clients of other machines while the user `default` has no password.",
     )
     .run_time(),
     Directive::new(
         "port",
         "6379",
         int_of!(port, 0, 65535),
-        "The TCP port for clients; 0 listens on none. Other nodes connect to the port 10000 higher.",
+        "The TCP port for clients. `0` turns it off.",
     ),
     Directive::new(
         "tcp-backlog",
         "511",
         int_of!(tcp_backlog, 1, INT_MAX),
-        "How many connections may wait to be accepted; the kernel's somaxconn bounds it.",
+        "The most connections that can wait to be accepted. The kernel's `somaxconn` limits it too.",
     ),
-    Directive::new("unixsocket", "\"\"", text_of!(unixsocket), "Path of a Unix socket for clients; empty: none."),
+    Directive::new(
+        "unixsocket",
+        "\"\"",
+        text_of!(unixsocket, "a path"),
+        "The path of a Unix socket for clients. Empty means no socket.",
+    ),
     Directive::new(
         "unixsocketperm",
         "0",
         Kind::Octal { get: |s| s.unixsocketperm, set: |s, value| s.unixsocketperm = value },
-        "Permissions of the Unix socket, octal; 0 leaves them as the umask makes them.",
+        "The permissions of the Unix socket, such as `770`. With `0`, the umask decides.",
     ),
     Directive::new(
         "timeout",
         "0",
         int_of!(timeout_seconds, 0, INT_MAX),
-        "Closes a connection that sent nothing for so many seconds; 0: never.",
+        "Closes a client after this many idle seconds. `0` means never. Blocked clients, subscribers, monitors and replicas stay \
+         connected.",
     )
     .run_time(),
     Directive::new(
         "tcp-keepalive",
         "300",
         int_of!(tcp_keepalive_seconds, 0, INT_MAX),
-        "A client that is silent for so many seconds is asked whether it is there. Three questions without an answer, each after a third \
-         of that time, close it; 0: none is asked. New connections use a new value.",
+        "The seconds of silence before TCP probes a client. The connection closes after three unanswered probes, each a third of this \
+         time apart. `0` turns probes off. A new value applies to new connections only.",
     )
     .run_time(),
     Directive::new(
         "maxclients",
         "10000",
         int_of!(maxclients, 1, u32::MAX as u64),
-        "How many clients may be connected; more are refused with an error.",
+        "The most clients that can be connected at once. Further clients get an error. The server lowers the value at start if the \
+         limit on open files is too low for it.",
     )
     .run_time(),
     Directive::new(
         "requirepass",
         "\"\"",
-        secret_of!(requirepass),
-        "The password of the user \"default\"; clients send it with AUTH or HELLO. Empty: none is asked for.",
+        secret_of!(requirepass, "a password"),
+        "The password of the user `default`. Clients send it with `AUTH` or `HELLO`. Empty means no password.",
     )
     .run_time(),
     Directive::new(
         "busy-reply-threshold",
         "5000",
         int_of!(busy_reply_threshold_ms, 0, LONG_MAX),
-        "When a script that only reads has been running for so many milliseconds, other clients get BUSY, and SCRIPT KILL or FUNCTION \
-         KILL ends it. One that writes ends by itself: see script-max-work-ms.",
+        "The milliseconds that a read-only script can run before other clients get `BUSY`. `SCRIPT KILL` or `FUNCTION KILL` ends such a \
+         script. For scripts that write, see `script-max-work-ms`.",
     )
     .aliases(&["lua-time-limit"])
     .run_time(),
@@ -326,47 +264,65 @@ const NETWORK: &[Directive] = &[
         "proto-max-bulk-len",
         "512mb",
         memory_of!(proto_max_bulk_len_bytes, MB, LONG_MAX),
-        "The longest single argument or string.",
+        "The longest argument of a command. Strings that grow by `APPEND` or `SETRANGE` have a fixed limit of `512mb`.",
     )
     .run_time(),
     Directive::new(
         "client-query-buffer-limit",
         "1gb",
         memory_of!(client_query_buffer_limit_bytes, MB, LONG_MAX),
-        "The most that is held of one client's requests: of an incomplete request, or of a pipeline that waits because the client \
-         reads no replies. Beyond it the client is closed.",
+        "The most input that the server buffers for one client. A client that exceeds it is closed. The limit applies to an incomplete \
+         request, to the commands of a transaction, and to a pipeline that waits because the client reads no replies.",
     )
     .run_time(),
     Directive::new(
         "client-output-buffer-limit",
         "normal 0 0 0 replica 256mb 64mb 60 pubsub 32mb 8mb 60",
-        Kind::Words { get: forms::get_output_limits, set: forms::set_output_limits, repeats: true },
-        "For each class of clients a hard limit, a soft limit and seconds: a client is closed when replies beyond the hard \
-         limit wait for it, or replies beyond the soft limit for so long; 0 is no limit. Class replica has no clients. \
-         Whatever the limits, a client's next command waits while more than 256 KB wait for it.",
+        Kind::Words {
+            form: "one or more of `CLASS HARD SOFT SECONDS`",
+            get: forms::get_output_limits,
+            set: forms::set_output_limits,
+            repeats: true,
+        },
+        "Closes clients that read their replies too slowly. Each class of clients has a hard limit, a soft limit and a number of \
+         seconds. A client is closed when its unsent replies exceed the hard limit, or stay above the soft limit for that number of \
+         seconds. A limit of `0` means no limit.\n\
+         - `normal`: ordinary clients and monitors. The server also pauses a client's pipeline while more than 256 KB of replies are \
+         unsent.\n\
+         - `replica`: Redis servers that replicate from this node. A lag within `repl-backlog-size` never closes them.\n\
+         - `pubsub`: subscribers.",
     )
     .run_time(),
     Directive::new(
         "notify-keyspace-events",
         "\"\"",
-        Kind::Text { get: key_events::get, set: key_events::set },
-        "Publishes what happens to keys to the clients of this node. K: to __keyspace@<db>__:<key>; E: to __keyevent@<db>__:<event>; and the \
-         classes: g generic, $ strings, l lists, s sets, h hashes, z sorted sets, x expired, e evicted, t streams, A all. Empty: none.",
+        Kind::Text { form: "letters", get: key_events::get, set: key_events::set },
+        "The keyspace events that this node publishes to its clients. Give `K`, `E` or both, and at least one class, such as `KEA`. \
+         Empty means no events. See docs/compatibility.md#pubsub.\n\
+         - `K` publishes to `__keyspace@<db>__:<key>`, and `E` to `__keyevent@<db>__:<event>`.\n\
+         - Classes of commands: `g` generic, `$` strings, `l` lists, `s` sets, `h` hashes, `z` sorted sets, `t` streams. Class `d` \
+         (modules) is accepted and has no events.\n\
+         - Other classes: `x` expired keys, `e` evicted keys, `n` new keys, `m` key misses.\n\
+         - The letter `A` means all classes except `n` and `m`.",
     )
     .run_time(),
     Directive::new(
         "io-threads",
         "0",
         int_of!(io_threads, 0, 128),
-        "Threads that serve connections and run reads; 0: half as many as cores.",
+        "The number of threads that serve connections and run reads. `0` means half the number of cores, and at least one.",
     ),
     Directive::new(
         "metrics-port",
         "0",
         int_of!(metrics_port, 0, 65535),
-        "A port for HTTP on the addresses of bind; 0: none. / is the status page, behind the password of a user. /metrics is for Prometheus, \
-         and needs no password. Load balancers get 200 for yes and 503 for no from /healthz (the process runs), /readyz (it can answer \
-         clients, because a majority of the nodes is there) and /leader (it leads).",
+        "The HTTP port for metrics, health checks and the status page. It opens on every `bind` address. `0` turns it off. Health \
+         checks answer 200 for yes and 503 for no. See docs/monitoring.md.\n\
+         - `/` is the status page. It needs the password of a user; the other paths need no password.\n\
+         - `/metrics` is for Prometheus.\n\
+         - `/healthz` checks that the process runs.\n\
+         - `/readyz` checks that the node can serve clients, which needs a majority of the nodes.\n\
+         - `/leader` checks that the node is the leader.",
     )
     .own(),
 ];
@@ -382,38 +338,43 @@ const PROCESS: &[Directive] = &[
             reason: "TinyKV stays in the foreground; let a service manager such as systemd start it, or a shell: \
                      nohup tinykv-server &",
         },
-        "TinyKV stays in the foreground; a service manager puts it in the background.",
+        "TinyKV always runs in the foreground. Use a service manager to run it in the background. `yes` is ignored in a file, and \
+         refused on the command line.",
     ),
     Directive::new(
         "supervised",
         "no",
         choice_of!(supervised, Supervised),
-        "Who is told when the server accepts connections and when it stops. systemd: the service manager, for units with \
-         Type=notify; it hears of the progress of an import too, and all the time that the server is alive if the unit has WatchdogSec. auto: the same where systemd has started the server for such a unit. no, upstart: nobody.",
+        "Reports the state of the server to a service manager.\n\
+         - `systemd`: for units with `Type=notify`. The server reports the progress of an import, when it is ready and when it stops. \
+         It also answers the watchdog if the unit sets `WatchdogSec`.\n\
+         - `auto`: like `systemd` if such a unit started the server, otherwise like `no`.\n\
+         - `no`, `upstart`: no reports.",
     ),
     Directive::new(
         "pidfile",
         "\"\"",
-        text_of!(pidfile),
-        "A file that holds the process id while the server runs; empty: none.",
+        text_of!(pidfile, "a path"),
+        "A file that holds the process id while the server runs. Empty means no file.",
     ),
     Directive::new(
         "loglevel",
         "notice",
         choice_of!(loglevel, LogLevel),
-        "What is logged: debug, verbose, notice, warning or nothing.",
+        "How much the server logs. From most to least: `debug`, `verbose`, `notice`, `warning`, `nothing`.",
     )
     .run_time(),
     Directive::new(
         "logfile",
         "\"\"",
-        text_of!(logfile),
-        "The file that the log is appended to; empty: standard output. SIGHUP opens it anew, after it was renamed.",
+        text_of!(logfile, "a path"),
+        "The file that the server appends its messages to. Empty means standard output. SIGHUP reopens the file, for log rotation.",
     ),
     Directive::new(
         "dir",
         "data",
         Kind::Text {
+            form: "a path",
             get: |s| {
                 std::path::absolute(&s.dir)
                     .unwrap_or_else(|_| s.dir.clone())
@@ -422,7 +383,7 @@ const PROCESS: &[Directive] = &[
             },
             set: forms::set_dir,
         },
-        "The directory that holds all data; it is made when it does not exist. It belongs to one node for good.",
+        "The data directory. The server creates it if it is missing. A directory belongs to one node for its whole life.",
     ),
     Directive::new(
         "databases",
@@ -433,20 +394,20 @@ const PROCESS: &[Directive] = &[
             passed_over: false,
             reason: "TinyKV has 16 databases, 0 to 15; remove this line, and use key prefixes if you need more",
         },
-        "The number of databases that SELECT can choose from; it is fixed.",
+        "The number of databases that `SELECT` can choose from.",
     ),
     Directive::new(
         "disable-thp",
         "yes",
         bool_of!(disable_thp),
-        "yes: the process gets no transparent huge pages, which take more memory and make nothing faster. no: it gets them where \
-         the system gives them to all, that is with always in /sys/kernel/mm/transparent_hugepage/enabled.",
+        "Turns off transparent huge pages for the process. They take more memory and make the server no faster. With `no`, the process \
+         gets them if `/sys/kernel/mm/transparent_hugepage/enabled` says `always`.",
     ),
     Directive::new(
         "enable-debug-command",
         "no",
         choice_of!(enable_debug_command, DebugAccess),
-        "Who may use DEBUG: no (nobody), local (connections from this machine) or yes.",
+        "Who can use `DEBUG`. `no` means nobody, `local` means clients on this machine, and `yes` means all clients.",
     ),
 ];
 
@@ -461,282 +422,93 @@ const DURABILITY: &[Directive] = &[
             reason: "every write goes to the log, which replication and restarts depend on; for less durability and more \
                      speed set appendfsync",
         },
-        "Every write goes to the log; it cannot be turned off.",
+        "Every write always goes to the Raft log. `no` is ignored at start, and refused by `CONFIG SET`.",
     )
     .confirmed(),
     Directive::new(
         "appendfsync",
         "always",
         choice_of!(appendfsync, AppendFsync),
-        "always: a write is acknowledged when a majority of the nodes has it on disk; no crash or power cut loses it. \
-         everysec: the disk is a second behind. A power cut takes the writes of that second from a single node; from a cluster \
-         only if it hits a majority, at once or before the first of them has caught up. no: the operating system decides how \
-         far the disk is behind. In the last two, the end of a process still loses nothing. A running \
-         server keeps its mode: CONFIG SET accepts only the present one.",
+        "When the Raft log is synced to disk. A crash of the process loses nothing in any mode. See docs/durability.md.\n\
+         - `always`: before a write is acknowledged, on a majority of the nodes. A power cut loses nothing.\n\
+         - `everysec`: once a second. In a power cut, a single node can lose the writes of the last second. A cluster can lose them \
+         only if a majority loses power, either at once or before the first of these nodes has caught up.\n\
+         - `no`: when the operating system decides. The risk is that of `everysec`, for a longer time.",
     )
     .confirmed(),
     Directive::new(
         "save",
         "\"\"",
-        Kind::Words { get: forms::get_save, set: forms::set_save, repeats: true },
-        "Accepted and reported for tools written for Redis; nothing depends on it, because every write is in the log before \
-         it is acknowledged.",
+        Kind::Words { form: "pairs of `SECONDS CHANGES`", get: forms::get_save, set: forms::set_save, repeats: true },
+        "Has no effect, because every write is in the Raft log before it is acknowledged. The server keeps the value for tools that \
+         read it.",
     )
     .run_time(),
     Directive::new(
         "dbfilename",
         "dump.rdb",
-        Kind::Text { get: |s| s.dbfilename.clone(), set: forms::set_dbfilename },
-        "The file in dir that SAVE and BGSAVE write, in Redis's RDB format. A file of this name that this server did not write is \
-         never replaced.",
+        Kind::Text { form: "a file name", get: |s| s.dbfilename.clone(), set: forms::set_dbfilename },
+        "The name of the RDB file that `SAVE` and `BGSAVE` write in the data directory. The server replaces an existing file only if it \
+         wrote that file itself.",
     ),
     Directive::new(
         "import",
         "\"\"",
-        text_of!(import),
-        "An RDB file of Redis or Valkey, an append-only file or its directory, to be loaded at the start, through the log, before clients are \
-         served. It is loaded once; a node that has other keys already refuses to start with it.",
+        text_of!(import, "a path"),
+        "Data of Redis or Valkey to load at start, before clients are served. Give an RDB file, an append-only file, or a directory of \
+         append-only files. The data goes through the Raft log, and is loaded only once. A node that already has other keys refuses to \
+         start, unless `import-replace` is set. See docs/migration.md.",
     )
     .own(),
     Directive::new(
         "import-replace",
         "no",
         bool_of!(import_replace),
-        "yes: import also where there are keys already; those of the file replace them.",
+        "Allows an import into a node that already has keys. Imported keys replace keys of the same name.",
     )
     .own(),
     Directive::new(
         "import-skip-unreadable",
         "no",
         bool_of!(import_skip_unreadable),
-        "yes: leave out keys that cannot be read, such as those of modules. They are counted and named in the log. no: an import that meets one \
-         fails, and says how many there are.",
+        "Skips keys that an import cannot read, such as keys of modules. The server logs their number and names. With `no`, the import \
+         fails and reports the number of such keys.",
     )
     .own(),
     Directive::new(
         "checkpoint-size",
         "64mb",
         memory_of!(checkpoint_size_bytes, MB, 64 * GB),
-        "Changed records go from memory to the LSM when they, or the log since the last time, take so much; with maxmemory, at most a sixteenth of it. More: fewer, larger writes, more memory, and a longer start after a crash.",
+        "The amount of changed data that starts a checkpoint. A checkpoint writes changed records from memory to the LSM tree on disk. \
+         It also starts when the Raft log has grown by this amount. A larger value means fewer and larger disk writes, more memory, and \
+         a slower start after a crash. With `maxmemory`, the server uses at most a sixteenth of that limit.",
     )
     .own(),
     Directive::new(
         "checkpoint-interval-ms",
         "60000",
         int_of!(checkpoint_interval_ms, 100, INT_MAX),
-        "Changed records go to the LSM after this time even when they are few. A second after the last write they do, too, if they take a sixteenth of checkpoint-size.",
+        "The longest time that changed records wait for a checkpoint. An idle node starts one sooner: a second after the last write, if \
+         the changes reach a sixteenth of `checkpoint-size`.",
     )
     .own(),
     Directive::new(
         "raft-log-retention",
         "256mb",
         memory_of!(raft_log_retention_bytes, MB, LONG_MAX),
-        "How much of the log is kept for followers that are behind; one that is further behind gets a snapshot. For one that gets \
-         a snapshot, or has just got one, up to eight times as much is kept.",
+        "The amount of Raft log that is kept for followers that lag. A follower that lags further gets a snapshot. Up to eight times \
+         this amount is kept while a follower receives a snapshot or catches up after one.",
     )
     .own(),
     Directive::new(
         "snapshot-max-bytes-per-second",
         "16mb",
         memory_of!(snapshot_max_bytes_per_second, 0, LONG_MAX),
-        "How fast a node sends snapshots to others, all together; 0: as fast as it can. More lets a node that joins catch up sooner, \
-         and takes more of the network and the disk from everybody else.",
+        "The total rate at which this node sends snapshots. `0` means no limit. A higher rate lets a new node catch up sooner, but \
+         leaves less network and disk bandwidth for clients.",
     )
     .own()
     .run_time(),
-];
-
-const CLUSTER: &[Directive] = &[
-    Directive::new(
-        "node-id",
-        "0",
-        int_of!(node_id, 0, LONG_MAX),
-        "Which entry of cluster-peers this node is. The cluster may have given it another id since, when it came back after its \
-         disk was lost. 0: not given; a single node is node 1.",
-    )
-    .own(),
-    Directive::new(
-        "cluster-peers",
-        "\"\"",
-        Kind::Words {
-            get: |s| s.cluster_peers.iter().map(ToString::to_string).collect::<Vec<_>>().join(","),
-            set: |s, words| {
-                s.cluster_peers = peers::parse(words)?;
-                Ok(())
-            },
-            repeats: false,
-        },
-        "All nodes, the same list on each: 1@10.0.0.1:6379,2@10.0.0.2:6379,3@10.0.0.3:6379. The addresses are those of \
-         clients; nodes reach each other at the port 10000 higher, or at the one after a second @: 1@10.0.0.1:6379@7000. \
-         Empty: a single node.",
-    )
-    .own(),
-    Directive::new(
-        "cluster-port",
-        "0",
-        int_of!(cluster_port, 0, 65535),
-        "The port that this node listens at for other nodes; 0: as cluster-peers says, or port + 10000.",
-    ),
-    Directive::new(
-        "cluster-secret",
-        "\"\"",
-        secret_of!(cluster_secret),
-        "With this nodes prove to each other that they belong together. The same long random text on every node, for \
-         instance from: openssl rand -hex 32. Needed as soon as there is more than one node.",
-    )
-    .hidden()
-    .own(),
-    Directive::new(
-        "cluster-secret-file",
-        "\"\"",
-        text_of!(cluster_secret_file),
-        "A file with the secret, instead of cluster-secret. SIGHUP has it read again. It may have several lines: the first is the \
-         secret, and those of the other lines are accepted too. To change the secret of a running cluster, write the new one \
-         before the old one on every node and send each SIGHUP; then remove the old one everywhere, and send SIGHUP again.",
-    )
-    .own(),
-    Directive::new(
-        "cluster-announce-ip",
-        "\"\"",
-        text_of!(cluster_announce_ip),
-        "The address at which other nodes and their clients reach this node, when bind does not tell. Not needed with \
-         cluster-peers.",
-    ),
-    Directive::new(
-        "cluster-announce-port",
-        "0",
-        int_of!(cluster_announce_port, 0, 65535),
-        "The port at which clients reach this node, where that is not port: behind a proxy or in a container. 0: port.",
-    ),
-    Directive::new(
-        "cluster-announce-tls-port",
-        "0",
-        int_of!(cluster_announce_tls_port, 0, 65535),
-        "The same for tls-port.",
-    ),
-    Directive::new(
-        "cluster-announce-bus-port",
-        "0",
-        int_of!(cluster_announce_bus_port, 0, 65535),
-        "The port at which other nodes reach this node, where that is not cluster-port. 0: cluster-port.",
-    ),
-    Directive::new(
-        "join",
-        "\"\"",
-        Kind::Words {
-            get: |s| s.join.join(" "),
-            set: |s, words| {
-                let words = words.iter().filter(|word| !word.is_empty());
-                s.join = words.cloned().collect();
-                Ok(())
-            },
-            repeats: false,
-        },
-        "With an empty dir: joins the cluster that the node at host:port belongs to, as a new node. It copies the data and \
-         then votes. Needs the cluster's cluster-secret, and requirepass if the cluster has one; with tls-port and tls-cluster, host:port is the \
-         other node's TLS port. Later starts go on from dir. Beside it, cluster-peers only says where nodes are.",
-    )
-    .own(),
-    Directive::new(
-        "join-user",
-        "default",
-        text_of!(join_user),
-        "The user as which this node asks to join. It needs the permission for RAFT.NODE.",
-    )
-    .own(),
-    Directive::new(
-        "join-password",
-        "\"\"",
-        secret_of!(join_password),
-        "The password of join-user. Empty: requirepass.",
-    )
-    .own(),
-    Directive::new(
-        "cluster-enabled",
-        "no",
-        bool_of!(cluster_enabled),
-        "yes: clients are served as Redis Cluster serves them. All slots are on the leader, the other nodes are its replicas and \
-         send clients there with MOVED, the keys of a command must be of one slot, and there is only database 0. no: any node \
-         serves any client. The same on every node.",
-    ),
-    Directive::new(
-        "sentinel-port",
-        "0",
-        int_of!(sentinel_port, 0, 65535),
-        "A port that speaks as Redis Sentinel does, for clients that ask Sentinels where the master is; 0: none. As far from port \
-         on every node. With it, and with cluster-enabled, the nodes that do not lead call themselves replicas in ROLE and INFO.",
-    )
-    .own(),
-    Directive::new(
-        "sentinel-master-name",
-        "mymaster",
-        text_of!(sentinel_master_name),
-        "The name under which clients ask for the master at sentinel-port.",
-    )
-    .own(),
-    Directive::new(
-        "sentinel-password",
-        "\"\"",
-        secret_of!(sentinel_password),
-        "The password of sentinel-port, which opens no other port. Empty: clients log in there as they do at port.",
-    )
-    .own(),
-    Directive::new(
-        "sentinel-nopass",
-        "no",
-        bool_of!(sentinel_nopass),
-        "yes: sentinel-port asks for no password, even if port does. Whoever reaches it can list the nodes and change the leader.",
-    )
-    .own(),
-    Directive::new(
-        "leader-priority",
-        "50",
-        int_of!(leader_priority, 0, 1000),
-        "A leader hands over to a node of a higher priority that has caught up, so that the cluster is led from where the \
-         operator wants it whenever that is possible.",
-    )
-    .run_time()
-    .own(),
-    Directive::new(
-        "election-timeout-ms",
-        "500",
-        int_of!(election_timeout_ms, 50, 600_000),
-        "A follower that heard no leader for this long, or up to twice as long, asks to be elected. It waits longer, up to \
-         eight times, where the leader is heard irregularly or the round trip is long. The same on every node.",
-    )
-    .own(),
-    Directive::new(
-        "election-timeout-min-ms",
-        "250",
-        int_of!(election_timeout_min_ms, 30, 600_000),
-        "Nobody is elected sooner than this after the last word of a leader; it is so soon when the leader's process is gone, \
-         so that its host refuses connections. A leader that reaches no majority for this long steps down. The same on every \
-         node.",
-    )
-    .own(),
-    Directive::new(
-        "heartbeat-interval-ms",
-        "50",
-        int_of!(heartbeat_interval_ms, 5, 60_000),
-        "How often the leader tells that it is there, at least. Where the round trip leaves little of election-timeout-min-ms it \
-         does so more often. The same on every node.",
-    )
-    .own(),
-    Directive::new(
-        "heartbeat-interval-min-ms",
-        "10",
-        int_of!(heartbeat_interval_min_ms, 5, 60_000),
-        "How often the leader tells that it is there, at most, however long the round trip is. The same on every node.",
-    )
-    .own(),
-    Directive::new(
-        "election-hold-ms",
-        "2000",
-        int_of!(election_hold_ms, 0, 600_000),
-        "How long a request waits for a leader before it is answered with an error.",
-    )
-    .run_time()
-    .own(),
 ];
 
 #[cfg(test)]

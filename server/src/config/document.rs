@@ -1,12 +1,18 @@
-//! The text of `tinykv.conf` and of `--help`, made from the table.
+//! The texts that are made from the table: `tinykv.conf`, `--help`, and the reference in `docs/configuration.md`.
+//!
+//! `packaging/documents.py` makes the man page and the shell completions from `tinykv.conf`, so it depends on the layout of that file.
 
 use std::fmt::Write as _;
 
 use super::directives::{self, Directive, SECTIONS};
-use super::kind::Kind;
+use super::fields::INT_MAX;
+use super::kind::{Kind, format_memory};
 
-/// Where comment lines break.
-const WIDTH: usize = 100;
+/// The longest line of `tinykv.conf`.
+const CONFIG_WIDTH: usize = 100;
+
+/// The longest line of the manual's pages.
+const PAGE_WIDTH: usize = 140;
 
 const HEADING: &str = "\
 # TinyKV's configuration: every directive, with its default.
@@ -14,11 +20,13 @@ const HEADING: &str = "\
 #     tinykv-server /path/to/tinykv.conf
 #     tinykv-server /path/to/tinykv.conf --port 7001 --loglevel verbose
 #
-# Directives on the command line win over the file, and later lines over earlier ones. The syntax is that of redis.conf:
-# a name and its values, in quotes when they contain blanks; \"include /path/to/other.conf\" reads another file here.
-# Sizes: 1k is 1000 bytes, 1kb is 1024 bytes, and so on with m, mb, g, gb. Case does not matter.
+# The syntax is that of redis.conf: a name and its values on one line. Put a value in quotes if it
+# contains spaces. \"include /path/to/other.conf\" reads another file at that point.
+# A later line overrides an earlier one, and the command line overrides the file.
+# Sizes: 1k is 1000 bytes and 1kb is 1024 bytes; likewise m, mb, g and gb.
+# Names and units are case-insensitive.
 #
-# Made from the server's table of directives: tinykv-server --default-config prints it.
+# tinykv-server --default-config prints this file.
 ";
 
 /// The text of `tinykv.conf`.
@@ -28,63 +36,140 @@ pub fn default_config() -> String {
         let _ = write!(text, "\n\n# ---- {} ----\n", section.title);
         for row in section.rows {
             text.push('\n');
-            comment(&mut text, row.doc);
-            comment(&mut text, notes(row));
+            for line in row.doc.replace('`', "").lines() {
+                let line = line.strip_prefix("- ").unwrap_or(line);
+                wrap(&mut text, line, ["# ", "# "], CONFIG_WIDTH);
+            }
+            let _ = writeln!(text, "# [{}]", notes(row).join("; "));
             let _ = writeln!(text, "{} {}", row.name, row.default);
         }
     }
     text
 }
 
-fn notes(row: &Directive) -> &'static str {
-    if matches!(row.kind, Kind::Fixed { .. }) {
-        return "[nothing changes it]";
+/// All directives in Markdown, with a heading for each section and each directive.
+pub fn reference() -> String {
+    let mut text = String::new();
+    for section in SECTIONS {
+        let anchor = section.title.to_lowercase().replace(' ', "-");
+        let _ = writeln!(text, "- [{}](#{anchor})", section.title);
     }
-    match (row.is_mutable(), row.of_redis) {
-        (true, true) => "[CONFIG SET changes it]",
-        (false, true) => "[a restart changes it]",
-        (true, false) => "[TinyKV's own; CONFIG SET changes it]",
-        (false, false) => "[TinyKV's own; a restart changes it]",
+    for section in SECTIONS {
+        let _ = write!(text, "\n### {}\n", section.title);
+        section.rows.iter().for_each(|row| entry(&mut text, row));
+    }
+    text
+}
+
+/// Appends one directive of the reference.
+fn entry(text: &mut String, row: &Directive) {
+    let default = match row.default {
+        "\"\"" => "empty".to_owned(),
+        default => format!("`{default}`"),
+    };
+    let mut facts = vec![format!("Default: {default}")];
+    facts.extend(values(&row.kind).map(|values| format!("values: {values}")));
+    facts.extend(notes(row).into_iter().map(str::to_owned));
+    facts.extend(row.aliases.iter().map(|name| format!("alias: `{name}`")));
+    let _ = write!(text, "\n#### `{}`\n\n> {}\n\n", row.name, facts.join(" · "));
+
+    let mut lines = row.doc.lines().map(with_links);
+    let paragraph = lines.next().unwrap_or_default();
+    wrap(text, &paragraph, ["", ""], PAGE_WIDTH);
+    for (position, item) in lines.enumerate() {
+        if position == 0 {
+            text.push('\n');
+        }
+        wrap(text, &item, ["", "  "], PAGE_WIDTH);
     }
 }
 
-fn comment(text: &mut String, sentences: &str) {
-    text.push('#');
-    let mut width = 1;
-    for word in sentences.split(' ') {
-        if width + 1 + word.len() > WIDTH {
-            text.push_str("\n#");
-            width = 1;
+/// Says how the directive can be changed, and whether Redis lacks it.
+fn notes(row: &Directive) -> Vec<&'static str> {
+    let change = match row.kind {
+        Kind::Fixed { .. } => "fixed",
+        _ if row.is_mutable() => "CONFIG SET can change it",
+        _ => "a change needs a restart",
+    };
+    let origin = (!row.of_redis).then_some("TinyKV only");
+    std::iter::once(change).chain(origin).collect()
+}
+
+/// The valid values, or `None` if there is no choice.
+fn values(kind: &Kind) -> Option<String> {
+    // An upper bound that only the integer type sets would be noise.
+    Some(match kind {
+        Kind::Bool { .. } => "`yes`, `no`".to_owned(),
+        Kind::Int { min, max, .. } if *max >= INT_MAX => format!("{min} or more"),
+        Kind::Int { min, max, .. } => format!("{min} to {max}"),
+        Kind::Signed { .. } => "an integer".to_owned(),
+        Kind::Memory { min, max, .. } => match (*min, *max >= i64::MAX as u64) {
+            (0, true) => "a size".to_owned(),
+            (min, true) => format!("`{}` or more", format_memory(min)),
+            (min, false) => format!("`{}` to `{}`", format_memory(min), format_memory(*max)),
+        },
+        Kind::Octal { .. } => "0 to 777, octal".to_owned(),
+        Kind::Choice { names, .. } => format!("`{}`", names().join("`, `")),
+        Kind::Text { form, .. } | Kind::Words { form, .. } => (*form).to_owned(),
+        Kind::Inert(_) | Kind::Fixed { .. } => return None,
+    })
+}
+
+/// Turns words such as `docs/security.md#users` into links from one page in `docs` to another.
+fn with_links(line: &str) -> String {
+    let link = |word: &str| {
+        let path = word.strip_prefix("docs/")?;
+        let target = path.trim_end_matches(['.', ',']);
+        let (page, _) = target.split_once(".md")?;
+        Some(format!("[{page}]({target}){}", &path[target.len()..]))
+    };
+    let words = line
+        .split(' ')
+        .map(|word| link(word).unwrap_or_else(|| word.to_owned()));
+    words.collect::<Vec<_>>().join(" ")
+}
+
+/// Appends `sentences` in lines of at most `width` bytes. The first line begins with `first`, the others with `later`.
+fn wrap(text: &mut String, sentences: &str, [first, later]: [&str; 2], width: usize) {
+    let mut words = sentences.split(' ');
+    let mut line = format!("{first}{}", words.next().unwrap_or_default());
+    for word in words {
+        if line.len() + 1 + word.len() > width {
+            let _ = writeln!(text, "{line}");
+            line = format!("{later}{word}");
+        } else {
+            line.push(' ');
+            line.push_str(word);
         }
-        text.push(' ');
-        text.push_str(word);
-        width += 1 + word.len();
     }
-    text.push('\n');
+    let _ = writeln!(text, "{line}");
 }
 
 /// The text of `--help`.
 pub fn usage() -> String {
     let mut text = "\
-TinyKV, a Redis server whose acknowledged writes are never lost.
+TinyKV, a Redis server that keeps every acknowledged write.
 
 Usage: tinykv-server [/path/to/tinykv.conf] [--name value...]... [-]
        tinykv-server -                  read directives from standard input
-       tinykv-server --default-config   print a configuration file with every directive explained
+       tinykv-server --default-config   print a configuration file that explains every directive
        tinykv-server --backup list | check | export FILE  [/path/to/tinykv.conf] [--name value...]...
+                                        list or verify backups, or export one as an RDB file
        tinykv-server -v | -V | --version
        tinykv-server -h | --help
 
-A single node needs no configuration; its data is in ./data. Three nodes on one machine:
+A single node needs no configuration. It keeps its data in ./data. To run three nodes on one machine:
 
   for i in 1 2 3; do tinykv-server --node-id $i --port 700$i --dir data/$i --cluster-secret change-me \\
     --cluster-peers 1@127.0.0.1:7001,2@127.0.0.1:7002,3@127.0.0.1:7003 & done
 
-Directives and their defaults (--name=value is understood, too):
+Directives and their defaults (--name=value works too):
 "
     .to_owned();
+    let names = directives::all().map(|row| row.name.len());
+    let width = names.max().unwrap_or_default();
     for row in directives::all() {
-        let _ = writeln!(text, "  --{:28} {}", row.name, row.default);
+        let _ = writeln!(text, "  --{:width$} {}", row.name, row.default);
     }
     text
 }

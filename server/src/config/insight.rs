@@ -3,6 +3,7 @@
 use std::time::Duration;
 
 use super::directives::Directive;
+use super::fields::bool_of;
 use super::kind::Kind;
 use super::settings::Settings;
 use crate::insight::Insight;
@@ -44,36 +45,37 @@ pub const ROWS: &[Directive] = &[
         "slowlog-log-slower-than",
         "10000",
         Kind::Signed { min: i64::MIN, max: i64::MAX, get: |s| s.insight.slow_from_us, set: |s, value| s.insight.slow_from_us = value },
-        "A command enters the slow log from this many microseconds on; 0: every command; -1: none. The time of a write includes fsync \
-         and replication.",
+        "Commands that take at least this many microseconds enter the slow log. `0` logs every command, and `-1` turns the slow log \
+         off. The time of a write includes fsync and replication.",
     )
     .run_time(),
     Directive::new(
         "slowlog-max-len",
         "128",
         Kind::Int { min: 0, max: i64::MAX as u64, get: |s| s.insight.slow_log_max_len, set: |s, value| s.insight.slow_log_max_len = value },
-        "Entries that the slow log keeps.",
+        "The number of entries that the slow log keeps.",
     )
     .run_time(),
     Directive::new(
         "latency-monitor-threshold",
         "0",
         Kind::Int { min: 0, max: i64::MAX as u64, get: |s| s.insight.latency_threshold_ms, set: |s, value| s.insight.latency_threshold_ms = value },
-        "LATENCY keeps commands, fsyncs, checkpoints, compactions, elections and loads from this many milliseconds on; 0: none.",
+        "`LATENCY` records events that take at least this many milliseconds. `0` turns it off. The events are commands, fsyncs, \
+         checkpoints, compactions, elections, and loads of large collections.",
     )
     .run_time(),
     Directive::new(
         "latency-tracking",
         "yes",
-        Kind::Bool { get: |s| s.insight.latency_tracking, set: |s, value| s.insight.latency_tracking = value },
-        "Keeps a histogram for each command, for LATENCY HISTOGRAM and INFO latencystats.",
+        bool_of!(insight.latency_tracking),
+        "Keeps a latency histogram for each command. `LATENCY HISTOGRAM` and `INFO latencystats` show the histograms.",
     )
     .run_time(),
     Directive::new(
         "latency-tracking-info-percentiles",
         "50 99 99.9",
-        Kind::Words { get: get_percentiles, set: set_percentiles, repeats: false },
-        "The percentiles that INFO latencystats shows.",
+        Kind::Words { form: "numbers from 0 to 100", get: get_percentiles, set: set_percentiles, repeats: false },
+        "The percentiles that `INFO latencystats` shows.",
     )
     .run_time(),
 ];

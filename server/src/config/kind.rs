@@ -9,6 +9,11 @@ pub trait Choice: Copy + PartialEq + 'static {
     /// All names and values.
     const NAMES: &'static [(&'static str, Self)];
 
+    /// All names.
+    fn names() -> Vec<&'static str> {
+        Self::NAMES.iter().map(|(name, _)| *name).collect()
+    }
+
     /// The name of a value.
     fn name(self) -> &'static str {
         Self::NAMES
@@ -23,11 +28,7 @@ pub trait Choice: Copy + PartialEq + 'static {
             .iter()
             .find(|(name, _)| name.eq_ignore_ascii_case(text));
         found.map(|(_, value)| *value).ok_or_else(|| {
-            let names = Self::NAMES
-                .iter()
-                .map(|(name, _)| *name)
-                .collect::<Vec<_>>()
-                .join(", ");
+            let names = Self::names().join(", ");
             format!("argument(s) must be one of the following: {names}")
         })
     }
@@ -83,8 +84,19 @@ pub enum Kind {
         /// Writes the field.
         set: fn(&mut Settings, u32),
     },
-    /// Any text, or one that `set` checks: an enumeration, a path.
+    /// One of the names of a [`Choice`].
+    Choice {
+        /// Lists the names.
+        names: fn() -> Vec<&'static str>,
+        /// Reads the field.
+        get: fn(&Settings) -> &'static str,
+        /// Writes the field.
+        set: fn(&mut Settings, &str) -> Result<(), String>,
+    },
+    /// One word, which `set` may check.
     Text {
+        /// The valid values, for the manual: "a path".
+        form: &'static str,
         /// Reads the field.
         get: fn(&Settings) -> String,
         /// Writes the field.
@@ -92,6 +104,8 @@ pub enum Kind {
     },
     /// Several words with a form of their own; CONFIG SET gives them as one argument.
     Words {
+        /// The valid values, for the manual.
+        form: &'static str,
         /// Reads the field as the words of one line.
         get: fn(&Settings) -> String,
         /// Writes the field.
@@ -129,7 +143,7 @@ impl Kind {
             Self::Signed { min, max, set, .. } => set(settings, parse_signed(value, *min, *max)?),
             Self::Memory { min, max, set, .. } => set(settings, parse_memory(value, *min, *max)?),
             Self::Octal { set, .. } => set(settings, parse_octal(value)?),
-            Self::Text { set, .. } => set(settings, value)?,
+            Self::Choice { set, .. } | Self::Text { set, .. } => set(settings, value)?,
             Self::Words { set, .. } => set(settings, words)?,
             Self::Inert(inert) => inert.set(settings, value)?,
             Self::Fixed {
@@ -163,6 +177,7 @@ impl Kind {
             Self::Signed { get, .. } => get(settings).to_string(),
             Self::Int { get, .. } | Self::Memory { get, .. } => get(settings).to_string(),
             Self::Octal { get, .. } => format!("{:o}", get(settings)),
+            Self::Choice { get, .. } => get(settings).to_owned(),
             Self::Text { get, .. } => get(settings),
             Self::Words { get, .. } => get(settings),
             Self::Inert(inert) => inert.get(settings).to_owned(),

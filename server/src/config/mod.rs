@@ -1,7 +1,7 @@
 //! The configuration: one table of directives, and the values in force.
 //!
 //! [`directives`] is the table. A row serves reading `tinykv.conf` and the command line, CONFIG GET, SET and REWRITE, and
-//! the text of `tinykv.conf` itself. [`Settings`] holds the parsed values, one typed field per row that has a value.
+//! the documentation. [`Settings`] holds the parsed values, one typed field per row that has a value.
 //!
 //! The values in force are one immutable [`Settings`] behind an atomic pointer. [`Config::load`] takes no lock and sees a consistent set of
 //! values. CONFIG SET builds a changed copy and validates it as a whole. It asks the components that must act on the change to accept it
@@ -9,7 +9,8 @@
 //!
 //! | module | what it holds |
 //! |---|---|
-//! | [`directives`], [`memory`], [`collections`], [`insight`], [`replication`], [`backup`], [`tls`] | the rows |
+//! | [`directives`], [`memory`], [`collections`], [`insight`], [`replication`], [`backup`], [`tls`], `cluster` | the rows |
+//! | `fields` | macros that tie a row to its field of [`Settings`] |
 //! | [`accepted`], [`inert`] | rows on which nothing depends |
 //! | [`key_events`] | `notify-keyspace-events` |
 //! | `forms` | values with a form of their own: `save`, `client-output-buffer-limit` |
@@ -21,15 +22,17 @@
 //! | `settle` | from lines to values, with all that is wrong and all that is not heeded |
 //! | `text`, `include`, `users` | files as people save them, wildcards in `include`, lines of Redis's access lists |
 //! | [`rewrite`] | CONFIG REWRITE |
-//! | [`document`] | the text of `tinykv.conf` and of `--help` |
+//! | [`document`] | `tinykv.conf`, `--help` and the reference in `docs/configuration.md` |
 //! | [`redis_only`] | Redis's directives that may stay in a file although they mean nothing here |
 
 pub mod accepted;
 pub mod backup;
 pub mod clients_limit;
+mod cluster;
 pub mod collections;
 pub mod directives;
 pub mod document;
+mod fields;
 mod forms;
 mod include;
 pub mod inert;

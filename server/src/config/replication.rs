@@ -1,6 +1,7 @@
 //! The directives of REPLICAOF, and of replicas of Redis.
 
 use super::directives::Directive;
+use super::fields::{secret_of, text_of};
 use super::kind::Kind;
 use super::settings::Secret;
 
@@ -24,16 +25,17 @@ pub const ROWS: &[Directive] = &[
     Directive::new(
         "masteruser",
         "\"\"",
-        Kind::Text { get: |s| s.replication.user.clone(), set: |s, value| { s.replication.user = value.to_owned(); Ok(()) } },
-        "The user with which REPLICAOF logs in at a Redis server. Empty: default.",
+        text_of!(replication.user, "a user name"),
+        "The user with which `REPLICAOF` logs in to a Redis server. Empty means the user `default`. Set it on every node, because the \
+         current leader makes the connection.",
     )
     .aliases(&["primaryuser"])
     .run_time(),
     Directive::new(
         "masterauth",
         "\"\"",
-        Kind::Text { get: |s| s.replication.password.expose().to_owned(), set: |s, value| { s.replication.password = Secret::new(value); Ok(()) } },
-        "Its password. Set both on every node: the leader connects.",
+        secret_of!(replication.password, "a password"),
+        "The password of `masteruser`. Set it on every node.",
     )
     .aliases(&["primaryauth"])
     .run_time(),
@@ -41,14 +43,14 @@ pub const ROWS: &[Directive] = &[
         "repl-timeout",
         "60",
         Kind::Int { min: 1, max: i32::MAX as u64, get: |s| s.replication.timeout_seconds, set: |s, value| s.replication.timeout_seconds = value },
-        "Seconds of silence after which the link to a primary or a replica of Redis counts as broken.",
+        "The seconds of silence after which a link to a Redis primary or replica is closed.",
     )
     .run_time(),
     Directive::new(
         "repl-ping-replica-period",
         "10",
         Kind::Int { min: 1, max: i32::MAX as u64, get: |s| s.replication.ping_period_seconds, set: |s, value| s.replication.ping_period_seconds = value },
-        "Seconds between two PINGs to replicas of Redis.",
+        "The seconds between two pings to Redis replicas.",
     )
     .aliases(&["repl-ping-slave-period"])
     .run_time(),
@@ -56,14 +58,14 @@ pub const ROWS: &[Directive] = &[
         "repl-backlog-size",
         "1mb",
         Kind::Memory { min: 0, max: i64::MAX as u64, get: |s| s.replication.backlog_bytes, set: |s, value| s.replication.backlog_bytes = value },
-        "The newest writes that are kept for a replica of Redis whose link breaks. One that has missed more gets a new copy.",
+        "The amount of recent writes that is kept for a Redis replica that reconnects. A replica that has missed more gets a full copy.",
     )
     .run_time(),
     Directive::new(
         "repl-backlog-ttl",
         "3600",
         Kind::Int { min: 0, max: i64::MAX as u64, get: |s| s.replication.backlog_ttl_seconds, set: |s, value| s.replication.backlog_ttl_seconds = value },
-        "Seconds for which they are kept after the last replica has gone; 0: for ever.",
+        "The seconds for which the backlog is kept after the last Redis replica has disconnected. `0` means forever.",
     )
     .run_time(),
 ];

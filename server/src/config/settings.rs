@@ -60,7 +60,7 @@ pub struct Settings {
     pub client_query_buffer_limit_bytes: u64,
     pub client_output_buffer_limit: OutputLimits,
     pub key_events: KeyEvents,
-    /// 0: one per core.
+    /// 0: half the number of cores.
     pub io_threads: u32,
     /// 0: none.
     pub metrics_port: u16,
@@ -257,7 +257,7 @@ pub struct Limit {
 pub struct OutputLimits {
     /// Ordinary clients.
     pub normal: Limit,
-    /// Redis replicas; TinyKV has none, the class exists for redis.conf.
+    /// Redis servers that replicate from this Store.
     pub replica: Limit,
     /// Clients that subscribed.
     pub pubsub: Limit,

@@ -40,15 +40,6 @@ fn file(text: &str) -> (tempfile::TempDir, String) {
 }
 
 #[test]
-fn tinykv_conf_is_what_the_table_says() {
-    let shipped = include_str!("../../../tinykv.conf");
-    assert!(
-        shipped == document::default_config(),
-        "tinykv.conf and the table disagree: cargo run -- --default-config > tinykv.conf"
-    );
-}
-
-#[test]
 fn lines_of_tinykv_conf_are_wrapped() {
     let text = document::default_config();
     let (_, directives) = text.split_once("# ---- ").expect("sections");

@@ -1,8 +1,8 @@
 //! The TLS directives, for clients and for the links between nodes. [`crate::tls`] loads the files.
 
 use super::directives::Directive;
-use super::kind::{Choice, Kind};
-use super::settings::Settings;
+use super::fields::{bool_of, choice_of, int_of, text_of};
+use super::kind::Choice;
 
 /// The values.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
@@ -94,157 +94,128 @@ impl Choice for AuthClients {
     ];
 }
 
-macro_rules! text_of {
-    ($field:ident) => {
-        Kind::Text {
-            get: |s: &Settings| s.tls.$field.clone(),
-            set: |s: &mut Settings, value| {
-                value.clone_into(&mut s.tls.$field);
-                Ok(())
-            },
-        }
-    };
-}
-
-macro_rules! bool_of {
-    ($field:ident) => {
-        Kind::Bool {
-            get: |s: &Settings| s.tls.$field,
-            set: |s: &mut Settings, value| s.tls.$field = value,
-        }
-    };
-}
-
-macro_rules! int_of {
-    ($field:ident, $min:expr, $max:expr) => {
-        Kind::Int {
-            min: $min,
-            max: $max,
-            get: |s: &Settings| s.tls.$field as u64,
-            set: |s: &mut Settings, value| s.tls.$field = value as _,
-        }
-    };
-}
-
 /// The rows.
 pub const ROWS: &[Directive] = &[
     Directive::new(
         "tls-port",
         "0",
-        int_of!(port, 0, 65535),
-        "The TCP port for clients that use TLS; 0: none. With port 0 clients without TLS are not served.",
+        int_of!(tls.port, 0, 65535),
+        "The TCP port for clients that use TLS. `0` turns it off. To serve only TLS, also set `port 0`.",
     ),
     Directive::new(
         "tls-cert-file",
         "\"\"",
-        text_of!(cert_file),
-        "The certificate that this node shows, in PEM, with those of intermediate authorities after it. All files of this \
-         section are read again when they change; new connections use them.",
+        text_of!(tls.cert_file, "a path"),
+        "The certificate of this node, in PEM format. Intermediate certificates follow it in the same file. The server reloads all \
+         certificate and key files when they change, and uses them for new connections.",
     )
     .run_time(),
     Directive::new(
         "tls-key-file",
         "\"\"",
-        text_of!(key_file),
-        "Its private key, in PEM and not encrypted: protect the file by its permissions.",
+        text_of!(tls.key_file, "a path"),
+        "The private key for `tls-cert-file`, in PEM format. It must be unencrypted, so protect the file with permissions.",
     )
     .run_time(),
     Directive::new(
         "tls-client-cert-file",
         "\"\"",
-        text_of!(client_cert_file),
-        "The certificate that this node shows when it connects to another node; empty: that of tls-cert-file.",
+        text_of!(tls.client_cert_file, "a path"),
+        "The certificate that this node presents when it connects to another server. Empty means `tls-cert-file`.",
     )
     .run_time(),
-    Directive::new("tls-client-key-file", "\"\"", text_of!(client_key_file), "Its private key.").run_time(),
+    Directive::new(
+        "tls-client-key-file",
+        "\"\"",
+        text_of!(tls.client_key_file, "a path"),
+        "The private key for `tls-client-cert-file`.",
+    )
+    .run_time(),
     Directive::new(
         "tls-ca-cert-file",
         "\"\"",
-        text_of!(ca_cert_file),
-        "Certificates of the authorities, in PEM, that those of clients and of other nodes must come from.",
+        text_of!(tls.ca_cert_file, "a path"),
+        "The trusted certificate authorities, in PEM format. The certificates of clients and of other nodes must come from one of them.",
     )
     .run_time(),
     Directive::new(
         "tls-ca-cert-dir",
         "\"\"",
-        text_of!(ca_cert_dir),
-        "A directory with such certificates: every file in it that ends in .pem, .crt or .cer, and every one named as OpenSSL's \
-         rehash does.",
+        text_of!(tls.ca_cert_dir, "a path"),
+        "A directory of trusted certificate authorities. The server reads the files that end in `.pem`, `.crt` or `.cer`, and the links \
+         that `openssl rehash` creates.",
     )
     .run_time(),
     Directive::new(
         "tls-auth-clients",
         "yes",
-        Kind::Text {
-            get: |s: &Settings| s.tls.auth_clients.name().to_owned(),
-            set: |s: &mut Settings, value| {
-                s.tls.auth_clients = AuthClients::parse(value)?;
-                Ok(())
-            },
-        },
-        "Whether clients at tls-port must show a certificate: yes, no, or optional, where one that is shown must be good.",
+        choice_of!(tls.auth_clients, AuthClients),
+        "Whether clients of `tls-port` must present a certificate. With `optional`, a client can connect without a certificate, but an \
+         invalid one is refused.",
     )
     .run_time(),
     Directive::new(
         "tls-cluster",
         "no",
-        bool_of!(cluster),
-        "Whether the links between nodes use TLS, where both sides show a certificate of the authority. A node with no and with \
-         certificates accepts TLS from others and uses it where it is asked to, so that nodes can be changed to yes one by one.",
+        bool_of!(tls.cluster),
+        "Requires TLS on the links between nodes. Both sides present a certificate from a trusted authority. A node that has \
+         certificates uses TLS with peers that require it, even if its own value is `no`. So you can switch the nodes to `yes` one by \
+         one.",
     ),
     Directive::new(
         "tls-replication",
         "no",
-        bool_of!(replication),
-        "yes: REPLICAOF connects with TLS, and so do nodes, as with tls-cluster.",
+        bool_of!(tls.replication),
+        "Makes `REPLICAOF` connect with TLS. It also implies `tls-cluster yes`.",
     ),
     Directive::new(
         "tls-protocols",
         "\"\"",
-        text_of!(protocols),
-        "Versions of TLS: TLSv1.2, TLSv1.3, or both in quotes; empty: both.",
+        text_of!(tls.protocols, "names of versions"),
+        "The allowed versions of TLS. Give `TLSv1.2`, `TLSv1.3`, or both in one pair of quotes. Empty means both.",
     )
     .run_time(),
     Directive::new(
         "tls-ciphers",
         "\"\"",
-        text_of!(ciphers),
-        "Cipher suites for TLS 1.2 by OpenSSL's names, with colons between them; empty: all that are safe.",
+        text_of!(tls.ciphers, "names of cipher suites"),
+        "The allowed cipher suites for TLS 1.2. Use OpenSSL's names, separated by colons. Empty means all supported suites: ECDHE with \
+         AES-GCM or ChaCha20.",
     )
     .run_time(),
     Directive::new(
         "tls-ciphersuites",
         "\"\"",
-        text_of!(ciphersuites),
-        "Cipher suites for TLS 1.3, with colons between them; empty: all.",
+        text_of!(tls.ciphersuites, "names of cipher suites"),
+        "The allowed cipher suites for TLS 1.3. Separate the names with colons. Empty means all supported suites.",
     )
     .run_time(),
     Directive::new(
         "tls-prefer-server-ciphers",
         "no",
-        bool_of!(prefer_server_ciphers),
-        "Whether this node's order of cipher suites counts, and not the client's.",
+        bool_of!(tls.prefer_server_ciphers),
+        "Chooses the cipher suite by the server's order instead of the client's.",
     )
     .run_time(),
     Directive::new(
         "tls-session-caching",
         "yes",
-        bool_of!(session_caching),
-        "Whether clients may resume a session, which spares them most of the handshake.",
+        bool_of!(tls.session_caching),
+        "Lets clients resume a TLS session. This saves most of the handshake.",
     )
     .run_time(),
     Directive::new(
         "tls-session-cache-size",
         "20480",
-        int_of!(session_cache_size, 1, 1 << 24),
-        "How many sessions are kept for that.",
+        int_of!(tls.session_cache_size, 1, 1 << 24),
+        "The number of TLS sessions that the server keeps for resumption.",
     )
     .run_time(),
     Directive::new(
         "tls-session-cache-timeout",
         "300",
-        int_of!(session_cache_timeout_seconds, 1, i32::MAX as u64),
-        "For so many seconds.",
+        int_of!(tls.session_cache_timeout_seconds, 1, i32::MAX as u64),
+        "The seconds for which a TLS session can be resumed.",
     )
     .run_time(),
 ];

@@ -1,56 +1,40 @@
 //! The directives about users, and the `user` lines or the `aclfile` that give a cluster its first users.
 
 use super::directives::Directive;
-use super::kind::Kind;
+use super::fields::{bool_of, choice_of, text_of};
+use super::kind::{Choice, Kind};
 use super::settings::Settings;
 use super::source::Assignment;
 use crate::acl::{ChannelsDefault, PasswordHash, Users};
+
+impl Choice for ChannelsDefault {
+    const NAMES: &'static [(&'static str, Self)] =
+        &[("allchannels", Self::All), ("resetchannels", Self::None)];
+}
 
 /// The rows.
 pub(super) const ROWS: &[Directive] = &[
     Directive::new(
         "aclfile",
         "\"\"",
-        Kind::Text {
-            get: |s| s.aclfile.clone(),
-            set: |s, value| {
-                s.aclfile = value.to_owned();
-                Ok(())
-            },
-        },
-        "A file of lines \"user NAME RULE ...\", for ACL LOAD and ACL SAVE. A cluster that never had users takes them from there, or from \
-         such lines in this file. From then on users are replicated, and a start changes nothing about them.",
+        text_of!(aclfile, "a path"),
+        "The file of users that `ACL LOAD` reads and `ACL SAVE` writes. Each line has the form `user NAME RULE ...`. A cluster that \
+         never had users takes its first users from this file, or from `user` lines in the configuration. After that, users are \
+         replicated, and a restart does not change them. See docs/security.md#users.",
     ),
     Directive::new(
         "acl-replace",
         "no",
-        Kind::Bool { get: |s| s.acl_replace, set: |s, value| s.acl_replace = value },
-        "yes: this start replaces the cluster's users by the configured ones, or by an unrestricted \"default\". For one start, after \
-         the operators' passwords were lost.",
+        bool_of!(acl_replace),
+        "Replaces all users of the cluster with the configured users at start. If no users are configured, only an unrestricted \
+         `default` remains. Use it for one start, when the administrators' passwords are lost.",
     )
     .own(),
     Directive::new(
         "acl-pubsub-default",
         "resetchannels",
-        Kind::Text {
-            get: |s| match s.acl_pubsub_default {
-                ChannelsDefault::All => "allchannels".to_owned(),
-                ChannelsDefault::None => "resetchannels".to_owned(),
-            },
-            set: |s, value| {
-                s.acl_pubsub_default =
-                    match value.to_ascii_lowercase().as_str() {
-                        "allchannels" => ChannelsDefault::All,
-                        "resetchannels" => ChannelsDefault::None,
-                        _ => return Err(
-                            "argument(s) must be one of the following: allchannels, resetchannels"
-                                .to_owned(),
-                        ),
-                    };
-                Ok(())
-            },
-        },
-        "The channels that a new user may use. resetchannels: none. allchannels: all.",
+        choice_of!(acl_pubsub_default, ChannelsDefault),
+        "The channels that a new user can use. `resetchannels` allows no channel, and `allchannels` allows all.",
     )
     .run_time(),
     Directive::new(
@@ -62,7 +46,7 @@ pub(super) const ROWS: &[Directive] = &[
             get: |s| s.acllog_max_len as u64,
             set: |s, value| s.acllog_max_len = value as usize,
         },
-        "How many refused commands and logins ACL LOG keeps.",
+        "The number of refused commands and logins that `ACL LOG` keeps.",
     )
     .run_time(),
 ];
