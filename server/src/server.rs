@@ -479,7 +479,8 @@ async fn serve(
         never = rejoin::when_removed(shared, identity.is_vacant) => match never {},
         never = tls::keep_current(&shared.tls, &shared.config) => match never {},
         signal = stop_signal() => {
-            tracing::info!("{} received", signal?);
+            let signal = signal?;
+            tracing::info!("{signal} received");
             if shared.imports.progress().is_some() {
                 tracing::warn!("the import is not complete");
             }
