@@ -3,7 +3,7 @@
 use std::fs;
 use std::path::{Component, Path, PathBuf};
 
-use glob::{MatchOptions, Pattern};
+use glob::Pattern;
 
 /// The files of a path, in alphabetical order. Where it has wildcards, there may be none.
 pub(super) fn files(path: &str) -> Vec<PathBuf> {
@@ -45,12 +45,8 @@ fn pattern(name: &str) -> Pattern {
 
 /// The entries of a folder that match. A folder that cannot be read has none.
 ///
-/// `glob::glob` is no substitute: it passes over names that are not UTF-8, and cannot find hidden files by `.*` alone.
+/// `glob::glob` is no substitute: it passes over names that are not UTF-8, and finds either all hidden files or none.
 fn within(folder: &Path, pattern: &Pattern) -> Vec<PathBuf> {
-    let as_in_a_shell = MatchOptions {
-        require_literal_leading_dot: true,
-        ..MatchOptions::new()
-    };
     let here = if folder.as_os_str().is_empty() {
         Path::new(".")
     } else {
@@ -59,7 +55,11 @@ fn within(folder: &Path, pattern: &Pattern) -> Vec<PathBuf> {
     let names = fs::read_dir(here).into_iter().flatten().flatten();
     let names = names.map(|entry| entry.file_name());
     names
-        .filter(|name| pattern.matches_with(&name.to_string_lossy(), as_in_a_shell))
+        .filter(|name| {
+            let name = name.to_string_lossy();
+            // As in a shell, a hidden file matches only a pattern that begins with a dot.
+            (!name.starts_with('.') || pattern.as_str().starts_with('.')) && pattern.matches(&name)
+        })
         .map(|name| folder.join(name))
         .collect()
 }
@@ -96,6 +96,7 @@ mod tests {
         assert_eq!(names("*/[!1]*.*"), ["a/9.conf", "a/x.txt", "b/2.conf"]);
         assert_eq!(names("b/?.conf").len(), 2);
         assert_eq!(names("b/[^1].conf"), ["b/2.conf"]);
+        assert_eq!(names("b/*.*"), ["b/1.conf", "b/2.conf"]);
         assert_eq!(names("b/.*"), ["b/.3.conf"]);
         assert_eq!(names("**/9***"), ["a/9.conf"]);
         assert_eq!(names("é[*"), ["é[z"]);
