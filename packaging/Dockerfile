@@ -6,10 +6,10 @@ ARG BASE=debian:bookworm-slim
 FROM ${RUST} AS compiler
 WORKDIR /source
 COPY . .
-RUN CARGO_PROFILE_RELEASE_DEBUG=false CARGO_PROFILE_RELEASE_STRIP=true cargo build --release --locked --package tinykv-server
+RUN CARGO_PROFILE_DIST_DEBUG=false CARGO_PROFILE_DIST_STRIP=true cargo build --profile dist --locked --package tinykv-server
 
 FROM scratch AS server
-COPY --from=compiler /source/target/release/tinykv-server /
+COPY --from=compiler /source/target/dist/tinykv-server /
 
 FROM ${BASE}
 # Debian drops a version when it has a fix, so none is pinned. User 999 owns the volumes of Redis's image, too.

@@ -1,15 +1,23 @@
 #!/usr/bin/env bash
-# Client libraries as they come, each knowing one node's address, under load: a transfer of leadership, a rolling restart of all nodes,
-# and the addition and removal of a node bring no error reply; kill -9 of the leader breaks one connection at most, and they
-# go on; nothing that was acknowledged is lost. redis-benchmark ends at the first error reply: it runs through what is gentle.
+# Unmodified client libraries under load, each with the address of one node.
+# - A transfer of leadership, a rolling restart, and adding or removing a node cause no error reply.
+# - kill -9 of the leader breaks at most one connection of each client, and the client goes on.
+# - No acknowledged write is lost.
+# redis-benchmark exits at its first error reply, so it runs through everything but the kills.
 . "$(dirname "$0")/lib.sh"
 
 need redis-benchmark redis-tools
 need_redis_py
 need_node_clients
-cargo build --locked --quiet --manifest-path "$ROOT/tests/suites/clients/redis-rs/Cargo.toml" --target-dir "$CACHE/redis-rs"
+ROUNDS=3
+if short_form "redis-rs, and with one transfer and one kill instead of three"; then
+    ROUNDS=1
+else
+    cargo build --locked --quiet --manifest-path "$ROOT/tests/suites/clients/redis-rs/Cargo.toml" --target-dir "$CACHE/redis-rs"
+fi
+begin_tests
 
-# Nobody is to be told that there is no leader, however busy the machine is.
+# On a busy machine an election can be slow. Commands wait for it instead of failing.
 SHARED=(--cluster-secret suites --election-hold-ms 10000)
 DIRECTORY=$WORK/clients
 mkdir "$DIRECTORY"
@@ -23,7 +31,7 @@ start_clients() {
         port=${PORTS[id - 1]}
         client "python-$id" "$PYTHON" "$ROOT/tests/suites/clients/acceptance.py" "$port"
         client "node-$id" node "$ROOT/tests/suites/clients/acceptance.js" "$port"
-        client "rust-$id" "$CACHE/redis-rs/debug/redis-rs" "$port"
+        is_short || client "rust-$id" "$CACHE/redis-rs/debug/redis-rs" "$port"
     done
 }
 
@@ -37,7 +45,7 @@ client() {
     CLIENT_PIDS[$name]=$!
 }
 
-# shown NAME FIELD: of what a client shows, the number of rounds (1), of broken connections (2), or how often it has connected again (3).
+# shown NAME FIELD: a counter of a client: rounds (1), broken connections (2) or reconnections (3).
 shown() {
     [ -e "$DIRECTORY/$1" ] && cut -d ' ' -f "$2" "$DIRECTORY/$1" || echo 0
 }
@@ -59,7 +67,7 @@ progress() {
     done
 }
 
-# find_leader: sets LEADER and FOLLOWER (ports), and LEADER_AT (its place).
+# find_leader: sets LEADER and FOLLOWER (ports), and LEADER_AT (its index in PORTS).
 find_leader() {
     local at
     for _ in $(seq 600); do
@@ -77,7 +85,7 @@ find_leader() {
     fail "the three nodes have no leader"
 }
 
-# restart AT: a node of the three starts again after its end.
+# restart AT: waits for the end of the node with this index, and starts it again.
 restart() {
     wait "${NODE_PIDS[$1]}" 2>/dev/null || true
     launch "${PORTS[$1]}" "node-$1" "${SHARED[@]}" --node-id $(($1 + 1)) --cluster-peers "$PEERS"
@@ -85,26 +93,22 @@ restart() {
     await "${PORTS[$1]}" "node-$1"
 }
 
-# benchmark PORT: redis-benchmark in the background for as long as it gets no error; sets BENCHMARK.
+# benchmark PORT: starts redis-benchmark, which runs until it gets an error; sets BENCHMARK.
 benchmark() {
     redis-benchmark -p "$1" -l -q -c 20 -r 1000 -t set,get,incr >"$WORK/benchmark" 2>&1 &
     BENCHMARK=$!
     PIDS+=("$BENCHMARK")
 }
 
-# benchmark_ends WHAT: it must have got none.
+# benchmark_ends WHAT: stops redis-benchmark, which must still be running.
 benchmark_ends() {
     kill -0 "$BENCHMARK" 2>/dev/null || { tr '\r' '\n' <"$WORK/benchmark" | tail -3 >&2; fail "$1: redis-benchmark has ended"; }
     kill "$BENCHMARK"
     wait "$BENCHMARK" 2>/dev/null || true
 }
 
-PORTS=() NODE_PIDS=() PEERS=""
-for id in 1 2 3; do
-    free_port
-    PORTS+=("$PORT")
-    PEERS="$PEERS${PEERS:+,}$id@127.0.0.1:$PORT"
-done
+choose_cluster_ports
+NODE_PIDS=()
 for at in 0 1 2; do
     launch "${PORTS[at]}" "node-$at" "${SHARED[@]}" --node-id $((at + 1)) --cluster-peers "$PEERS"
     NODE_PIDS+=("$PID")
@@ -118,7 +122,7 @@ progress "the start"
 
 find_leader
 benchmark "$FOLLOWER"
-for _ in 1 2 3; do
+for _ in $(seq "$ROUNDS"); do
     find_leader
     [ "$(redis-cli -p "$LEADER" raft.transfer_leader)" = OK ] || fail "RAFT.TRANSFER_LEADER"
     progress "a transfer"
@@ -150,9 +154,9 @@ done
 for name in "${CLIENTS[@]}"; do
     [ "$(shown "$name" 3)" -le 1 ] || fail "$name has connected $(shown "$name" 3) times again, and its node was restarted once"
 done
-echo "a rolling restart: no error reply, one broken connection for those whose node it is"
+echo "a rolling restart: no error reply, one broken connection for each client of the restarted node"
 
-for round in 1 2 3; do
+for _ in $(seq "$ROUNDS"); do
     before=()
     for name in "${CLIENTS[@]}"; do
         before+=("$(shown "$name" 2)")
@@ -170,7 +174,7 @@ for round in 1 2 3; do
         nth=$((nth + 1))
     done
 done
-echo "kill -9 of the leader, three times: one broken connection for those that were connected to it, nothing for others"
+echo "kill -9 of the leader: one broken connection for each of its clients, none for the others"
 
 touch "$DIRECTORY/stop"
 for name in "${CLIENTS[@]}"; do

@@ -3,8 +3,10 @@
 # through a restart of the server; their transactions, scripts, locks and Pub/Sub through all nodes at once.
 . "$(dirname "$0")/lib.sh"
 
+need redis-cli redis-tools
 need_redis_py
 need_node_clients
+begin_tests
 
 # run_clients PORT: each program ends with status 0 when all went well.
 run_clients() {
@@ -14,34 +16,35 @@ run_clients() {
     done
 }
 
-# run_transactions PORT...: programs that are connected to all of these.
+# run_transactions PORT...: each program connects to all ports.
 run_transactions() {
     timeout 120 "$PYTHON" "$ROOT/tests/suites/clients/transactions.py" "$@" || fail "transactions in redis-py"
     timeout 120 node "$ROOT/tests/suites/clients/transactions.js" "$@" || fail "transactions in ioredis"
 }
 
-# run_pubsub PORT...: programs that are connected to all of these.
+# run_pubsub PORT...: each program connects to all ports.
 run_pubsub() {
     timeout 120 "$PYTHON" "$ROOT/tests/suites/clients/pubsub.py" "$@" || fail "Pub/Sub in redis-py"
     timeout 120 node "$ROOT/tests/suites/clients/pubsub.js" "$@" || fail "Pub/Sub in ioredis and node-redis"
 }
 
-start_server
-run_clients "$PORT"
-run_transactions "$PORT"
-run_pubsub "$PORT"
-echo "one node: redis-py, ioredis and node-redis work"
+if ! short_form "the same programs on a single node"; then
+    start_server
+    run_clients "$PORT"
+    run_transactions "$PORT"
+    run_pubsub "$PORT"
+    echo "one node: redis-py, ioredis and node-redis work"
+fi
 start_cluster
 run_clients "$FOLLOWER"
 run_transactions "${PORTS[@]}"
 run_pubsub "${PORTS[@]}"
 echo "a follower of three: redis-py, ioredis and node-redis work"
 
-# A restart: the libraries connect again by themselves.
-start_server
-for library in "$PYTHON $ROOT/tests/suites/clients/reconnect.py" "node $ROOT/tests/suites/clients/reconnect.js"; do
-    # shellcheck disable=SC2086
-    timeout 60 $library "$PORT" "$WORK/ready" "$WORK/restarted" &
+# survives_restart INTERPRETER FILE: the library connects again by itself.
+survives_restart() {
+    local client
+    timeout 60 "$1" "$ROOT/tests/suites/clients/$2" "$PORT" "$WORK/ready" "$WORK/restarted" &
     client=$!
     for _ in $(seq 300); do
         [ -e "$WORK/ready" ] && break
@@ -53,7 +56,11 @@ for library in "$PYTHON $ROOT/tests/suites/clients/reconnect.py" "node $ROOT/tes
     launch "$PORT" "node-$PORT"
     await "$PORT" "node-$PORT"
     touch "$WORK/restarted"
-    wait "$client" || fail "a client that connects again: $library"
+    wait "$client" || fail "a client that connects again: $2"
     rm "$WORK/ready" "$WORK/restarted"
-done
+}
+
+start_server
+survives_restart "$PYTHON" reconnect.py
+survives_restart node reconnect.js
 echo "a restart: redis-py and ioredis connect again"

@@ -1,9 +1,10 @@
 #!/usr/bin/env bash
-# A file system that is really full: the node refuses writes, lets deletions pass, serves reads, starts, and recovers when there is
-# room, which deletions make. Needs the right to mount.
+# On a full file system a node refuses writes, accepts deletions, serves reads, and can start. It recovers when there is room again,
+# also when deletions make that room. Needs the right to mount.
 . "$(dirname "$0")/lib.sh"
 
 need redis-cli redis-tools
+begin_tests
 
 DISK=$WORK/disk
 mkdir "$DISK"
@@ -22,12 +23,13 @@ leave() {
     fail "$disk cannot be filled: $(<"$WORK/fallocate")"
 }
 
-# says PATTERN COMMAND...: waits until the node answers so.
+# says PATTERN COMMAND...: waits until the node's answer matches.
 says() {
     local pattern=$1 answer
     shift
     for _ in $(seq 300); do
         answer=$(timeout 5 redis-cli -p "$PORT" "$@" 2>&1) || true
+        # shellcheck disable=SC2053 # The right side is meant as a pattern.
         [[ $answer == $pattern ]] && return
         kill -0 "$PID" 2>/dev/null || { tail -5 "$WORK/full.log" >&2; fail "the node has stopped"; }
         sleep 0.1
@@ -61,7 +63,7 @@ rm "$DISK/ballast"
 says OK set more value
 echo "with room the node goes on"
 
-# Such a directory has no space of its own: a disk that was full before the node could keep any.
+# Without the file `reserve`, it is as if the disk had been full before the node could reserve space.
 kill -9 "$PID"
 wait "$PID" 2>/dev/null || true
 rm "$DISK/data/reserve"
@@ -79,7 +81,7 @@ says value get more
 says OK set more again
 echo "a node that starts on a full disk waits, and goes on"
 
-# load FIRST LAST: writes values of 5 KB that do not compress, as fast as it can. What the disk has no room for is refused, with an answer.
+# load FIRST LAST: writes values of 5 KB that do not compress, as fast as it can. Each write gets a reply, if only a refusal.
 VALUE=$(head -c 3700 /dev/urandom | base64 -w0)
 load() {
     awk -v value="$VALUE" -v first="$1" -v last="$2" \
@@ -88,21 +90,23 @@ load() {
     grep -q "replies: $(($2 - $1))$" "$WORK/load" || { tail -3 "$WORK/load" >&2; fail "writes on a disk that fills get no answer"; }
 }
 
-for _ in 1 2; do
+if ! short_form "a disk that a fast load fills"; then
+    for _ in 1 2; do
+        load 0 110000
+        says "MISCONF*" set more value
+        says OK flushall
+        says OK set kept value
+        load 0 1000
+    done
+    echo "a disk that a fast load fills can be cleared, again and again"
+
     load 0 110000
     says "MISCONF*" set more value
-    says OK flushall
-    says OK set kept value
-    load 0 1000
-done
-echo "a disk that a fast load fills can be cleared, again and again"
-
-load 0 110000
-says "MISCONF*" set more value
-awk 'BEGIN { for (i = 0; i < 110000; i++) if (i % 4) printf "DEL page:%d\r\n", i }' |
-    timeout 120 redis-cli -p "$PORT" --pipe --pipe-timeout 30 >/dev/null
-says OK set more value
-echo "deleted keys make room, too"
+    awk 'BEGIN { for (i = 0; i < 110000; i++) if (i % 4) printf "DEL page:%d\r\n", i }' |
+        timeout 120 redis-cli -p "$PORT" --pipe --pipe-timeout 30 >/dev/null
+    says OK set more value
+    echo "deleted keys make room, too"
+fi
 
 kill -9 "$PID"
 wait "$PID" 2>/dev/null || true
@@ -112,25 +116,21 @@ wait "$PID" 2>/dev/null || true
 # cluster_says PATTERN ID COMMAND...
 cluster_says() {
     local pattern=$1
-    PORT=${LIST[$2]}
+    PORT=${PORT_OF[$2]}
     PID=${NODES[$2]}
     says "$pattern" "${@:3}"
 }
 
-LIST=("")
+choose_cluster_ports
 NODES=("")
-PEERS=""
 for id in 1 2 3; do
     mkdir "$WORK/disk-$id"
     mount -t tmpfs -o size=400m tmpfs "$WORK/disk-$id" || fail "a file system cannot be mounted"
-    free_port
-    LIST+=("$PORT")
-    PEERS="$PEERS${PEERS:+,}$id@127.0.0.1:$PORT"
 done
 trap 'kill -9 "${NODES[@]:1}" 2>/dev/null || true; wait "${NODES[@]:1}" 2>/dev/null || true
     umount "$DISK" "$WORK"/disk-* || true; clean_up' EXIT
 for id in 1 2 3; do
-    "$TINYKV_BIN" --bind 127.0.0.1 --port "${LIST[$id]}" --dir "$WORK/disk-$id/data" --node-id "$id" --cluster-secret suites \
+    "$TINYKV_BIN" --bind 127.0.0.1 --port "${PORT_OF[$id]}" --dir "$WORK/disk-$id/data" --node-id "$id" --cluster-secret suites \
         --cluster-peers "$PEERS" --checkpoint-interval-ms 500 >>"$WORK/full.log" 2>&1 &
     NODES+=("$!")
 done

@@ -1,12 +1,13 @@
 #!/usr/bin/env bash
-# Writes that the system has in memory and the disk never got, as after a failed fsync: the next start notices, and writes them once more.
-# The disk is a file, in which blocks are cleared behind the file system's back. Needs the right to mount.
+# After a failed fsync, the page cache can hold writes that never reached the disk. The next start notices, and writes them again.
+# The disk is a file here, and blocks are cleared in it behind the file system's back. Needs the right to mount.
 . "$(dirname "$0")/lib.sh"
 
 need redis-cli redis-tools
 need python3 python3
 need cc gcc
 need mkfs.ext4 e2fsprogs
+begin_tests
 
 cc -shared -fPIC -O2 -o "$WORK/disk.so" "$ROOT/tests/suites/faults/disk.c"
 mkdir "$WORK/disk" "$WORK/faults"
@@ -16,7 +17,8 @@ mount -o loop "$WORK/image" "$WORK/disk" || fail "a file system cannot be mounte
 trap 'kill -9 "$PID" 2>/dev/null || true; wait "$PID" 2>/dev/null || true; umount "$WORK/disk" || true; clean_up' EXIT
 
 start() {
-    LD_PRELOAD=$WORK/disk.so DISK_FAULTS=$WORK/faults "$TINYKV_BIN" --bind 127.0.0.1 --port "$PORT" --dir "$WORK/disk/data" >>"$WORK/log" 2>&1 &
+    LD_PRELOAD=$WORK/disk.so DISK_FAULTS=$WORK/faults \
+        "$TINYKV_BIN" --bind 127.0.0.1 --port "$PORT" --dir "$WORK/disk/data" >>"$WORK/log" 2>&1 &
     PID=$!
     PIDS+=("$PID")
 }
@@ -54,7 +56,7 @@ start
 await "$PORT" log
 grep -q "had never reached the disk" "$WORK/log" || fail "nobody notices that the disk lacks a write"
 stop
-# Nothing of it is in memory any more.
+# Mounting again empties the page cache.
 umount "$WORK/disk"
 mount -o loop "$WORK/image" "$WORK/disk"
 start

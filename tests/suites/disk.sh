@@ -4,6 +4,7 @@
 
 need redis-cli redis-tools
 need cc gcc
+begin_tests
 
 cc -shared -fPIC -O2 -o "$WORK/disk.so" "$ROOT/tests/suites/faults/disk.c"
 
@@ -11,18 +12,18 @@ cc -shared -fPIC -O2 -o "$WORK/disk.so" "$ROOT/tests/suites/faults/disk.c"
 start_node() {
     mkdir -p "$WORK/faults-$1"
     LD_PRELOAD=$WORK/disk.so DISK_FAULTS=$WORK/faults-$1 \
-        launch "${LIST[$1]}" "node-$1" --node-id "$1" --cluster-secret suites --cluster-peers "$PEERS" "${@:2}"
+        launch "${PORT_OF[$1]}" "node-$1" --node-id "$1" --cluster-secret suites --cluster-peers "$PEERS" "${@:2}"
     NODE_PIDS[$1]=$PID
 }
 
-# load ID: increments through a node until $WORK/enough is there, or all is over; what was acknowledged goes to $WORK/acknowledged, one line each.
+# load ID: increments through a node until $WORK/enough exists. Each acknowledged value is a line in $WORK/acknowledged.
 load() {
     while [ -d "$WORK" ] && [ ! -e "$WORK/enough" ]; do
-        redis-cli -p "${LIST[$1]}" incr count 2>/dev/null | sed -n '/^[0-9][0-9]*$/p' >>"$WORK/acknowledged" || true
+        redis-cli -p "${PORT_OF[$1]}" incr count 2>/dev/null | sed -n '/^[0-9][0-9]*$/p' >>"$WORK/acknowledged" || true
     done
 }
 
-# more COUNT: waits until so many more were acknowledged.
+# more COUNT: waits until COUNT more increments are acknowledged.
 more() {
     local from
     from=$(wc -l <"$WORK/acknowledged")
@@ -33,23 +34,23 @@ more() {
     fail "writes do not go on: $(wc -l <"$WORK/acknowledged") acknowledged"
 }
 
-# moved_from ID: the node that leads when that one does not any more. A leader hands over only to a node that has everything; and one
-# whose disk has just stalled may give it back, because it takes its disk for slow.
+# moved_from ID: makes this node hand over, and prints the new leader. That can take several tries: the successor must have caught up,
+# and a node whose disk has just stalled may hand the lead back.
 moved_from() {
     local reply=none
     for _ in $(seq 100); do
         leader_now "$1" && return
-        reply=$(redis-cli -p "${LIST[$1]}" raft.transfer_leader)
+        reply=$(redis-cli -p "${PORT_OF[$1]}" raft.transfer_leader)
         [ "$reply" = OK ] || echo "node $1 does not hand over yet: $reply" >&2
         sleep 0.1
     done
     fail "node $1 does not hand over: $reply"
 }
 
-# value ID: the counter, once that node has everything.
+# value ID: the counter, once that node answers.
 value() {
     for _ in $(seq 300); do
-        [ "$(redis-cli -p "${LIST[$1]}" ping 2>/dev/null)" = PONG ] && redis-cli -p "${LIST[$1]}" get count && return
+        [ "$(redis-cli -p "${PORT_OF[$1]}" ping 2>/dev/null)" = PONG ] && redis-cli -p "${PORT_OF[$1]}" get count && return
         sleep 0.1
     done
     fail "node $1 does not answer"
@@ -59,19 +60,13 @@ value() {
 run() {
     local id slow failing last
     rm -rf "$WORK"/node-* "$WORK"/faults-* "$WORK/enough"
-    LIST=()
-    PEERS=""
-    for id in 1 2 3; do
-        free_port
-        LIST[id]=$PORT
-        PEERS="$PEERS${PEERS:+,}$id@127.0.0.1:$PORT"
-    done
+    choose_cluster_ports
     : >"$WORK/acknowledged"
     for id in 1 2 3; do
         start_node "$id" --appendfsync "$1"
     done
     for id in 1 2 3; do
-        await "${LIST[id]}" "node-$id"
+        await "${PORT_OF[id]}" "node-$id"
     done
 
     slow=$(leader)
@@ -109,11 +104,11 @@ run() {
     more 50
     rm "$WORK/faults-$failing/fail"
     start_node "$failing" --appendfsync "$1"
-    await "${LIST[$failing]}" "node-$failing"
+    await "${PORT_OF[$failing]}" "node-$failing"
     touch "$WORK/enough"
     wait "$LOAD"
     for id in 1 2 3; do
-        # Others may have been executed too: those whose connection broke before the answer.
+        # The counter may be higher: a connection can break before the reply.
         [ "$(value "$id")" -ge "$(tail -1 "$WORK/acknowledged")" ] || fail "node $id lacks what was acknowledged"
     done
     [ -z "$(sort "$WORK/acknowledged" | uniq -d)" ] || fail "the same value was acknowledged twice"
@@ -125,4 +120,4 @@ run() {
 }
 
 run always
-run everysec
+short_form "appendfsync everysec" || run everysec

@@ -7,21 +7,26 @@
 
 PROGRAMS=$ROOT/tests/suites/frameworks
 NAMES=(bullmq celery rq sidekiq dramatiq channels socketio)
+if short_form "Celery, Sidekiq, Dramatiq, Django Channels and socket.io"; then
+    NAMES=(bullmq rq)
+fi
 [ $# -eq 0 ] || NAMES=("$@")
 
-need node nodejs
-need npm npm
-need sidekiq ruby-sidekiq
-need_redis_py
-"$CACHE/python/bin/pip" install -q --disable-pip-version-check dramatiq channels_redis rq 'celery[redis]' ||
-    fail "the frameworks for Python cannot be installed"
-mkdir -p "$CACHE/frameworks"
-(cd "$CACHE/frameworks" && npm install --silent --no-audit --no-fund --no-save bullmq ioredis socket.io socket.io-client @socket.io/redis-adapter \
-    >"$WORK/npm" 2>&1) ||
-    { tail -5 "$WORK/npm" >&2; fail "BullMQ and socket.io cannot be installed"; }
-export NODE_PATH=$CACHE/frameworks/node_modules
+need redis-cli redis-tools
+for name in "${NAMES[@]}"; do
+    case $name in
+        bullmq) need_npm frameworks bullmq ioredis ;;
+        socketio) need_npm frameworks socket.io socket.io-client @socket.io/redis-adapter ioredis ;;
+        celery) need_redis_py 'celery[redis]' ;;
+        dramatiq | rq) need_redis_py "$name" ;;
+        channels) need_redis_py channels_redis ;;
+        sidekiq) need sidekiq ruby-sidekiq ;;
+        *) fail "there is no $name" ;;
+    esac
+done
+begin_tests
 
-# run_program NAME PORT...: does its work, and says what works.
+# run_program NAME PORT...: its last line tells which features work.
 run_program() {
     local name=$1
     shift
@@ -30,7 +35,6 @@ run_program() {
         celery | dramatiq | rq) "$PYTHON" "$PROGRAMS/${name}_jobs.py" "$@" ;;
         channels) "$PYTHON" "$PROGRAMS/channels_layer.py" "$@" ;;
         sidekiq) run_sidekiq "$@" ;;
-        *) fail "there is no $name" ;;
     esac
 }
 
@@ -55,9 +59,10 @@ for name in "${NAMES[@]}"; do
     for at in 0 1 2; do
         if [ "${PORTS[at]}" = "$LEADER" ]; then victim=${PIDS[at]}; else survivors+=("${PORTS[at]}"); fi
     done
+    : >"$WORK/$name.out"
     run_program "$name" "${survivors[@]}" >"$WORK/$name.out" 2>&1 &
     program=$!
-    # Programs without a middle are quick: they go on for a while.
+    # The leader is killed when the program prints "half", or after three seconds.
     for _ in $(seq 30); do
         holds '^half' <"$WORK/$name.out" && break
         sleep 0.1

@@ -3,10 +3,11 @@
 
 usage: larger-than-memory.py PORT PID DATA_MB MAXMEMORY_MB SECONDS
 
-It fails when the resident memory of the server was above 1.25 times `maxmemory` (plus ALLOWED_MB for the program itself:
-code, stacks, the files of the engines) at any of the moments looked at, when a probe waited longer than MAX_STALL_MS at
-any time, or when a reply is wrong. Latencies are as a client sees them, who shares the machine: what is aimed at is printed beside
-them, and only what no busy machine explains is a failure.
+It fails if:
+- the server's resident memory is ever seen above 1.25 times `maxmemory` plus ALLOWED_MB,
+- a probe waits longer than MAX_STALL_MS, or the p99 of GET is above MAX_P99_MS,
+- a reply is wrong.
+The client shares the machine with the server, so the limits for latency are well above the aims, which are only printed.
 """
 
 import bisect
@@ -15,18 +16,19 @@ import random
 import socket
 import sys
 import time
+from functools import partial
 
 RSS_TIMES_MAXMEMORY = 1.25
 # The program itself: its code, and what an empty server takes.
 ALLOWED_MB = 8
 AIMED_STALL_MS, MAX_STALL_MS = 200, 600
 AIMED_P99_MS, MAX_P99_MS = 10, 50
-# Whole collections are read where they are no larger than this. The bound holds meanwhile where that is an eighth of `maxmemory` at
-# most: it and the reply that holds all of it are in memory for a moment.
+# Collections up to MAX_WHOLE_MB are also read whole. The collection and the reply are then both in memory, so the bound is checked
+# only if the collection is at most `maxmemory` / WHOLE_PARTS.
 MAX_WHOLE_MB, WHOLE_PARTS = 32, 8
 VALUE_BYTES = 700
 BATCH_BYTES = 1 << 18
-# Elements of the large collections' share.
+# The length of an element of a collection.
 ELEMENT_BYTES = 100
 
 
@@ -113,7 +115,9 @@ def commands_of(data_mb):
     strings = total // 2 // VALUE_BYTES
     small = total // 4 // (4 * 10 * ELEMENT_BYTES)
     large = total // 4 // (5 * ELEMENT_BYTES)
-    element = lambda number: value(number, ELEMENT_BYTES)
+
+    def element(number):
+        return value(number, ELEMENT_BYTES)
 
     def small_ones():
         for number in range(small):
@@ -275,17 +279,17 @@ def main():
         return result
 
     names = ["strings", "small collections", "large collections"]
-    for name, commands in zip(names, kinds):
-        phase(f"loading {name}", lambda: load(client, commands()))
+    for name, commands in zip(names, kinds, strict=True):
+        phase(f"loading {name}", partial(load, client, commands()))
     failures += phase("collections, point by point", lambda: check_collections(client, small, large))
     if (whole := large * ELEMENT_BYTES) <= MAX_WHOLE_MB << 20:
         bounded = whole * WHOLE_PARTS <= maxmemory_mb << 20
         failures += phase("collections as a whole", lambda: check_wholes(client, large), bounded)
     latencies = phase("GET, zipfian", lambda: read(client, strings, seconds))
-    at = lambda part: latencies[min(len(latencies) - 1, int(len(latencies) * part))]
-    print(f"{len(latencies)} GETs: p50 {at(0.5):.3f} ms, p99 {at(0.99):.3f} ms (aimed at: {AIMED_P99_MS}), at most {latencies[-1]:.1f} ms")
-    if at(0.99) > MAX_P99_MS:
-        failures.append(f"the p99 of GET is {at(0.99):.1f} ms")
+    p50, p99 = (latencies[int(len(latencies) * part)] for part in (0.5, 0.99))
+    print(f"{len(latencies)} GETs: p50 {p50:.3f} ms, p99 {p99:.3f} ms (aimed at: {AIMED_P99_MS}), at most {latencies[-1]:.1f} ms")
+    if p99 > MAX_P99_MS:
+        failures.append(f"the p99 of GET is {p99:.1f} ms")
     for failure in failures:
         print(f"FAILED: {failure}", file=sys.stderr)
     return 1 if failures else 0

@@ -1,6 +1,11 @@
-# What the suites share: Debian packages, servers, and their end. Source it; it makes the shell strict.
+# shellcheck shell=bash
+# Shared by all suites: installing, starting servers, cleaning up. Sourcing it makes the shell strict.
+# A suite first installs what it needs, then calls begin_tests.
 #
-#   TINYKV_BIN   the server to test; unless given, the release build of this tree, which is made when it is missing.
+#   SUITES=short     runs the short form of the suite, as the gate does; default: the full form
+#   INSTALL_ONLY=1   ends the suite at begin_tests
+#   TINYKV_BIN       the server to test; default: a release build of this tree
+#   TINYKV_TRIALS    the program `trials`; default: a release build of this tree
 
 set -euo pipefail
 
@@ -9,7 +14,7 @@ CACHE=$ROOT/target/suites
 mkdir -p "$CACHE"
 WORK=$(mktemp -d)
 PIDS=()
-# With the ports of nodes below 32768, from where the system takes ports for connections.
+# A node also listens 10000 higher. Both ports stay below 32768, where the ports of outgoing connections begin.
 NEXT_PORT=$((20000 + $$ % 2000))
 
 clean_up() {
@@ -28,41 +33,107 @@ fail() {
     exit 1
 }
 
-# holds PATTERN: whether a line of the input is like it. Unlike grep -q it reads to the end: who writes must not be cut off.
+# holds PATTERN: whether a line of the input matches. Unlike grep -q it reads all input, so the writer gets no SIGPIPE.
 holds() {
     local text
     text=$(cat)
     grep -q -e "$1" <<<"$text"
 }
 
-# install_package NAME: suites may run side by side, and Debian's tools refuse to.
+# quietly COMMAND...: shows its output only if it fails.
+quietly() {
+    local output
+    output=$("$@" 2>&1) || { tail -40 <<<"$output" >&2; fail "$*"; }
+}
+
+# ---- Short and full form ----
+
+is_short() {
+    [ "${SUITES:-full}" = short ]
+}
+
+# short_form OMITTED: as is_short, and tells what only the full form tests. Each suite calls it at most once.
+short_form() {
+    is_short && echo "short form, without $1"
+}
+
+[[ ${SUITES:-full} =~ ^(short|full)$ ]] || fail "SUITES=$SUITES: give short or full"
+
+# ---- Installing ----
+
+# locked COMMAND...: suites may run side by side, but only one installs at a time.
+locked() {
+    (flock 9 && "$@") 9>"$CACHE/install.lock"
+}
+
+# apt_install PACKAGE
+apt_install() {
+    local install=(env DEBIAN_FRONTEND=noninteractive apt-get install -y -q --no-install-recommends "$1")
+    "${install[@]}" || { apt-get update -q && "${install[@]}"; }
+}
+
+# install_package PACKAGE: from Debian.
 install_package() {
-    flock "$CACHE/apt.lock" bash -c 'apt-get install -y -q "$0" || { apt-get update -q && apt-get install -y -q "$0"; }' "$1"
+    echo "installing $1"
+    quietly locked apt_install "$1"
 }
 
-# need COMMAND PACKAGE: installs a Debian package when the command is missing.
+# need COMMAND PACKAGE: installs a Debian package if the command is missing.
 need() {
-    command -v "$1" >/dev/null && return
-    echo "installing $2"
-    install_package "$2" >"$WORK/apt.log" 2>&1 ||
-        { tail -5 "$WORK/apt.log" >&2; fail "$1 is needed, and the package $2 cannot be installed"; }
-    command -v "$1" >/dev/null || fail "the package $2 brought no $1"
+    command -v "$1" >/dev/null || install_package "$2"
+    command -v "$1" >/dev/null || fail "the package $2 has no $1"
 }
 
-# need_redis_py: installs it; sets PYTHON to an interpreter that has it.
-need_redis_py() {
+# once FOLDER COMMAND...: runs the command unless it has already succeeded for this folder. Delete the folder to get newer versions.
+once() {
+    local folder=$1
+    shift
+    grep -qsxF -e "$*" "$folder/installed" && return
+    mkdir -p "$folder" && "$@" && echo "$*" >>"$folder/installed"
+}
+
+# need_pypi NAME PACKAGE...: installs them in the virtual environment $CACHE/NAME; sets PYTHON to its interpreter.
+need_pypi() {
+    local venv=$CACHE/$1
+    shift
     need python3 python3
-    if [ ! -x "$CACHE/python/bin/python" ]; then
-        python3 -m venv "$CACHE/python" 2>"$WORK/venv" || { need pip3 python3-venv && python3 -m venv "$CACHE/python"; }
-    fi
-    "$CACHE/python/bin/pip" install -q --disable-pip-version-check redis || fail "redis-py cannot be installed"
-    PYTHON=$CACHE/python/bin/python
+    python3 -c 'import ensurepip' 2>/dev/null || install_package python3-venv
+    PYTHON=$venv/bin/python
+    quietly locked once "$venv" python3 -m venv "$venv"
+    quietly locked once "$venv" "$PYTHON" -m pip install --disable-pip-version-check "$@"
 }
 
-# need_redis_source: Debian's source package of redis; sets REDIS_SOURCE to the archive. Debian's own lists stay as they are.
-need_redis_source() {
+# need_pypi_list NAME FILE: the same for the packages in a requirements.txt.
+need_pypi_list() {
+    local packages
+    mapfile -t packages < <(grep '^[^#]' "$2")
+    need_pypi "$1" "${packages[@]}"
+}
+
+# need_npm NAME PACKAGE...: installs them in $CACHE/NAME, and makes node look there.
+need_npm() {
+    local folder=$CACHE/$1
+    shift
+    need node nodejs
+    need npm npm
+    quietly locked once "$folder" npm install --prefix "$folder" --no-audit --no-fund "$@"
+    export NODE_PATH=$folder/node_modules
+}
+
+# need_redis_py [PACKAGE...]: installs redis-py and the packages; sets PYTHON.
+# shellcheck disable=SC2120 # The arguments are optional.
+need_redis_py() {
+    need_pypi python redis "$@"
+}
+
+need_node_clients() {
+    need_npm node ioredis redis redlock
+}
+
+# download_redis_source: uses package lists of its own, so the system's lists stay as they are.
+download_redis_source() {
     local apt=$CACHE/apt
-    REDIS_SOURCE=$(ls "$apt"/source/redis_*.orig.tar.gz 2>/dev/null) && return
+    rm -rf "$apt/source"
     mkdir -p "$apt/parts" "$apt/lists/partial" "$apt/archives/partial" "$apt/source"
     local list
     for list in /etc/apt/sources.list /etc/apt/sources.list.d/*; do
@@ -71,27 +142,44 @@ need_redis_source() {
     done
     local options=(-q -o Dir::Etc::sourcelist=/dev/null -o "Dir::Etc::sourceparts=$apt/parts"
         -o "Dir::State::lists=$apt/lists" -o "Dir::Cache=$apt")
-    (cd "$apt/source" && apt-get "${options[@]}" update && apt-get "${options[@]}" source --download-only redis) \
-        >"$WORK/source.log" 2>&1 || { tail -5 "$WORK/source.log" >&2; fail "the source package of redis cannot be fetched"; }
-    REDIS_SOURCE=$(ls "$apt"/source/redis_*.orig.tar.gz)
+    (cd "$apt/source" && apt-get "${options[@]}" update && apt-get "${options[@]}" source --download-only redis)
 }
 
-# need_node_clients: installs ioredis, node-redis and redlock, and makes node find them.
-need_node_clients() {
-    need node nodejs
-    need npm npm
-    mkdir -p "$CACHE/node"
-    (cd "$CACHE/node" && npm install --silent --no-audit --no-fund --no-save ioredis redis redlock >"$WORK/npm" 2>&1) ||
-        { tail -5 "$WORK/npm" >&2; fail "ioredis, node-redis and redlock cannot be installed"; }
-    export NODE_PATH=$CACHE/node/node_modules
+need_redis_source() {
+    quietly locked once "$CACHE/apt" download_redis_source
 }
 
-if [ -z "${TINYKV_BIN:-}" ]; then
-    (cd "$ROOT" && cargo build --release --locked --quiet --package tinykv-server)
-    TINYKV_BIN=$ROOT/target/release/tinykv-server
-fi
+# unpack_redis_source FOLDER [TAR OPTION...]: Debian's source package of redis.
+unpack_redis_source() {
+    mkdir "$1"
+    tar -xf "$CACHE"/apt/source/redis_*.orig.tar.gz -C "$@"
+}
 
-# free_port: sets PORT to a port that is free, and so is the one that a node adds to it.
+# ---- Our programs ----
+
+# begin_tests: ends the installing, and builds the server unless TINYKV_BIN names one.
+begin_tests() {
+    [ -z "${INSTALL_ONLY:-}" ] || exit 0
+    if [ -z "${TINYKV_BIN:-}" ]; then
+        (cd "$ROOT" && cargo build --release --locked --quiet -p tinykv-server)
+        TINYKV_BIN=$ROOT/target/release/tinykv-server
+    fi
+    TINYKV_BIN=$(realpath "$TINYKV_BIN")
+    export TINYKV_BIN
+}
+
+# trials ARGUMENT...: runs tests/examples/trials. The first call builds it and sets TINYKV_TRIALS, unless that is set.
+trials() {
+    if [ -z "${TINYKV_TRIALS:-}" ]; then
+        (cd "$ROOT" && cargo build --release --locked --quiet -p tests --example trials) || fail "trials does not compile"
+        TINYKV_TRIALS=$ROOT/target/release/examples/trials
+    fi
+    "$TINYKV_TRIALS" "$@"
+}
+
+# ---- Servers ----
+
+# free_port: sets PORT to a free port. The port 10000 higher, for links between nodes, is free too.
 free_port() {
     while :; do
         NEXT_PORT=$((NEXT_PORT + 1))
@@ -111,7 +199,7 @@ launch() {
     PIDS+=("$PID")
 }
 
-# await PORT NAME: waits until it answers with its data.
+# await PORT NAME: waits until the server has loaded its data and answers.
 await() {
     for _ in $(seq 600); do
         [ "$(redis-cli -p "$1" ping 2>/dev/null)" = PONG ] && return
@@ -122,29 +210,36 @@ await() {
 }
 
 # start_server OPTIONS...: a single node; sets PORT and PID.
+# shellcheck disable=SC2120 # The options are optional.
 start_server() {
-    need redis-cli redis-tools
     free_port
     launch "$PORT" "node-$PORT" "$@"
     await "$PORT" "node-$PORT"
 }
 
-# start_cluster OPTIONS...: three nodes; sets PORTS, LEADER and FOLLOWER (ports).
-start_cluster() {
-    need redis-cli redis-tools
-    local id peers="" list=()
+# choose_cluster_ports: for the nodes 1 to 3. Sets PORT_OF (by id), PORTS (from index 0) and PEERS (for --cluster-peers).
+choose_cluster_ports() {
+    local id
+    PORT_OF=() PEERS=""
     for id in 1 2 3; do
         free_port
-        list+=("$PORT")
-        peers="$peers${peers:+,}$id@127.0.0.1:$PORT"
+        PORT_OF[id]=$PORT
+        PEERS+=${PEERS:+,}$id@127.0.0.1:$PORT
+    done
+    PORTS=("${PORT_OF[@]}")
+}
+
+# start_cluster: three nodes; sets LEADER and FOLLOWER (ports), and the variables of choose_cluster_ports.
+# shellcheck disable=SC2034 # The suites read FOLLOWER.
+start_cluster() {
+    local id port
+    choose_cluster_ports
+    for id in 1 2 3; do
+        launch "${PORT_OF[id]}" "cluster-$id" --node-id "$id" --cluster-secret suites --cluster-peers "$PEERS"
     done
     for id in 1 2 3; do
-        launch "${list[id - 1]}" "cluster-$id" --node-id "$id" --cluster-secret suites --cluster-peers "$peers" "$@"
+        await "${PORT_OF[id]}" "cluster-$id"
     done
-    for id in 1 2 3; do
-        await "${list[id - 1]}" "cluster-$id"
-    done
-    PORTS=("${list[@]}")
     LEADER=""
     for _ in $(seq 600); do
         for port in "${PORTS[@]}"; do
@@ -160,12 +255,12 @@ start_cluster() {
     fail "the three nodes elect no leader"
 }
 
-# leader_now [NOT]: prints the id of the node that leads, if one does that is another one than NOT.
+# leader_now [OLD]: prints the id of the leader. Fails if there is none, or if it is the node OLD.
 leader_now() {
     local id
     for id in 1 2 3; do
         [ "$id" = "${1:-}" ] && continue
-        if timeout 1 redis-cli -p "${LIST[$id]}" info raft 2>/dev/null | holds "^raft_role:leader"; then
+        if timeout 1 redis-cli -p "${PORT_OF[$id]}" info raft 2>/dev/null | holds "^raft_role:leader"; then
             echo "$id"
             return
         fi
@@ -173,20 +268,20 @@ leader_now() {
     return 1
 }
 
-# leader [NOT]: the same, once there is one.
+# leader [OLD]: waits until leader_now succeeds.
 leader() {
     for _ in $(seq 300); do
         leader_now "${1:-}" && return
         sleep 0.1
     done
-    fail "no leader but ${1:-none}"
+    fail "no node leads${1:+ instead of node $1}"
 }
 
-# replicas_agree: waits until the nodes of LIST have the same data.
+# replicas_agree: waits until the three nodes have the same data.
 replicas_agree() {
     local digests
     for _ in $(seq 300); do
-        digests=$(for id in 1 2 3; do redis-cli -p "${LIST[$id]}" raft.digest | tr '\n' ' '; echo; done | sort -u | wc -l)
+        digests=$(for id in 1 2 3; do redis-cli -p "${PORT_OF[$id]}" raft.digest | tr '\n' ' '; echo; done | sort -u | wc -l)
         [ "$digests" = 1 ] && return
         sleep 0.1
     done

@@ -6,15 +6,17 @@
 # Prints counts for both servers. Each test runs once. One that fails on tinykv-server makes the script fail, unless it also fails on
 # redis-server or libraries/NAME.left-out excuses it. Tests that race against the clock run at the end, one at a time, and only on
 # tinykv-server. They need a machine that does nothing else.
-# shellcheck source=/dev/null
 . "$(dirname "$0")/lib.sh"
 
 NAMES=(fakeredis redis-py redis-rs)
+if short_form "fakeredis, redis-rs, and redis-py's tests of RESP2, asyncio, Pub/Sub, connections and timing"; then
+    NAMES=(redis-py)
+fi
 [ $# -eq 0 ] || NAMES=("$@")
 HERE=$ROOT/tests/suites/libraries
 STORE=$CACHE/libraries
 LOGS=$STORE/logs
-# For one step of an installation, and for one library on one server.
+# For one library on one server.
 TIMEOUT_S=900
 
 need python3 python3
@@ -23,22 +25,16 @@ need ip iproute2
 need mount mount
 need unshare util-linux
 mkdir -p "$STORE"
-export PYTHONDONTWRITEBYTECODE=1 PIP_DISABLE_PIP_VERSION_CHECK=1
-
-# quietly COMMAND...: shows its messages only if it fails.
-quietly() {
-    timeout "$TIMEOUT_S" "$@" 2>"$WORK/errors" || { tail -40 "$WORK/errors" >&2; fail "$*"; }
-}
+export PYTHONDONTWRITEBYTECODE=1
 
 # prepare_python PACKAGE: installs pytest, and unpacks the version that requirements.txt names. Sets SOURCE and PYTHON.
 prepare_python() {
-    local venv=$STORE/python version
-    PYTHON=$venv/bin/python
-    [ -x "$venv/bin/pip" ] || python3 -m venv "$venv" || { install_package python3-venv && python3 -m venv "$venv"; }
-    quietly "$venv/bin/pip" install -q --no-compile -r "$HERE/requirements.txt"
+    local version
+    need_pypi_list libraries/python "$HERE/requirements.txt"
     version=$(sed -n "s/^$1==//p" "$HERE/requirements.txt")
     SOURCE=$STORE/$1-$version
-    [ -e "$SOURCE.tar.gz" ] || quietly "$venv/bin/pip" download -q --no-deps --no-binary "$1" --dest "$STORE" "$1==$version"
+    [ -e "$SOURCE.tar.gz" ] ||
+        quietly "$PYTHON" -m pip download --no-deps --no-binary "$1" --dest "$STORE" "$1==$version"
     tar -xf "$SOURCE.tar.gz" -C "$STORE"
 }
 
@@ -50,24 +46,24 @@ prepare_redis_rs() {
     local options=(--locked --manifest-path "$SOURCE/Cargo.toml")
     rm -rf "$SOURCE/tests"
     cp -a "$HERE/redis-rs" "$STORE"
-    crate=$(quietly cargo metadata --format-version 1 "${options[@]}" |
+    crate=$(cargo metadata --quiet --format-version 1 "${options[@]}" |
         python3 -c 'import json, sys; print(*(p["manifest_path"] for p in json.load(sys.stdin)["packages"] if p["name"] == "redis"))')
     mkdir "$SOURCE/tests"
     # The other files need no server, or else modules, TLS, Redis Cluster, Sentinel, Redis 8 or a cloud account.
     for file in support test_{acl,async,basic,cache,geospatial,script,streams}.rs; do
         cp -a "$(dirname "$crate")/tests/$file" "$SOURCE/tests"
     done
-    quietly cargo test --no-run --message-format json-render-diagnostics --target-dir "$SOURCE/target" "${options[@]}" >"$SOURCE/built.jsonl"
+    cargo test --quiet --no-run --message-format json-render-diagnostics --target-dir "$SOURCE/target" "${options[@]}" \
+        >"$SOURCE/built.jsonl"
 }
 
 # start_tests NAME SERVER PHASE: in a network with only loopback, so the tests reach no server but their own. All their processes end
 # with the first one in the namespace. The data is in memory: an fsync on a busy disk can outlast the timeouts of the libraries.
 start_tests() {
-    local out=$LOGS/$1/$2 binary
-    binary=$(realpath "$TINYKV_BIN")
+    local out=$LOGS/$1/$2 binary=$TINYKV_BIN
     [ "$2" = tinykv-server ] || binary=$(command -v "$2")
     mkdir -p "$out"
-    # shellcheck disable=SC2016
+    # shellcheck disable=SC2016 # The inner shell expands its variables.
     TMPDIR=$WORK timeout --kill-after 1 "$TIMEOUT_S" unshare --map-root-user --net --pid --fork --kill-child --mount-proc \
         sh -c 'ip link set lo up && mount -t tmpfs data "$TMPDIR" && exec "$@"' sh \
         "${PYTHONS[$1]}" "$HERE/run.py" "$1" "${SOURCES[$1]}" "$binary" "$out" "$3" </dev/null &
@@ -92,21 +88,29 @@ for name in "${NAMES[@]}"; do
     PYTHONS[$name]=$PYTHON SOURCES[$name]=$SOURCE
     rm -rf "${LOGS:?}/$name"
 done
+begin_tests
 echo "prepared ($SECONDS s so far)"
+
+phase=together judge_options=()
+if is_short; then
+    phase=sample judge_options=(--sample)
+fi
 
 for step in start_tests await_tests; do
     for name in "${NAMES[@]}"; do
-        "$step" "$name" tinykv-server together
-        "$step" "$name" redis-server together
+        "$step" "$name" tinykv-server "$phase"
+        "$step" "$name" redis-server "$phase"
     done
 done
 echo "the tests that run side by side have ended ($SECONDS s so far)"
 
 failed=()
 for name in "${NAMES[@]}"; do
-    start_tests "$name" tinykv-server alone
-    await_tests "$name" tinykv-server
+    if ! is_short; then
+        start_tests "$name" tinykv-server alone
+        await_tests "$name" tinykv-server
+    fi
     echo "$name ($SECONDS s so far)"
-    python3 "$HERE/judge.py" "$name" "$LOGS/$name" || failed+=("$name")
+    python3 "$HERE/judge.py" "$name" "$LOGS/$name" "${judge_options[@]}" || failed+=("$name")
 done
 [ "${#failed[@]}" -eq 0 ] || fail "${failed[*]}; logs are in $LOGS"

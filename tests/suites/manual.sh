@@ -11,12 +11,12 @@ need ss iproute2
 need unshare util-linux
 need useradd passwd
 need pgrep procps
+begin_tests
 
-TINYKV_BIN=$(realpath "$TINYKV_BIN")
-export TINYKV_BIN
 mkdir "$WORK/recipes"
 cd "$ROOT"
-[ $# -gt 0 ] || set -- README.md docs/*.md
+shopt -s globstar
+[ $# -gt 0 ] || set -- README.md docs/**/*.md
 python3 tests/suites/manual/sections.py "$WORK/recipes" "$@"
 
 # follow FOLDER PAGE: does what the section says. Its processes end with its shell, which is the first in their namespace.

@@ -1,16 +1,21 @@
 #!/usr/bin/env bash
 # Three nodes under the load of three programs, as Prometheus, redis_exporter, redis-cli and a browser see them.
 # Pictures of the status page are left in target/suites.
-# shellcheck source=tests/suites/lib.sh
 . "$(dirname "$0")/lib.sh"
 
 need redis-cli redis-tools
 need cc gcc
 need promtool prometheus
 need prometheus-redis-exporter prometheus-redis-exporter
-need chromium chromium
 need_redis_py
-"$PYTHON" -m pip install -q --disable-pip-version-check playwright || fail "playwright cannot be installed"
+browser=()
+if ! short_form "the status page in Chromium"; then
+    need chromium chromium
+    need_redis_py playwright
+    browser=(--pictures "$CACHE")
+fi
+begin_tests
+
 cc -shared -fPIC -O2 -o "$WORK/disk.so" "$ROOT/tests/suites/faults/disk.c"
 
 ports=()
@@ -47,7 +52,7 @@ prometheus-redis-exporter -redis.addr "127.0.0.1:${ports[0]}" -export-client-lis
 PIDS+=($!)
 
 timeout 600 "$PYTHON" -B "$ROOT/tests/suites/monitoring/main.py" "${nodes[@]}" --prometheus "${ports[6]}" --exporter "${ports[7]}" \
-    --work "$WORK" --pictures "$CACHE"
+    --work "$WORK" "${browser[@]}"
 if grep -i 'level=error' "$WORK/exporter.log"; then
     fail "redis_exporter has missed something"
 fi

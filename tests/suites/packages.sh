@@ -1,20 +1,12 @@
 #!/usr/bin/env bash
 # Everything in packaging/: the package and the archive on a fresh Debian under systemd, the image, compose and Kubernetes. Needs root.
 #
-#   packages.sh [PART...]   of lint, system, containers; default: all
-# shellcheck source=tests/suites/lib.sh
+#   packages.sh [PART...]   of contents, lint, system, containers; default: all
 . "$(dirname "$0")/lib.sh"
 
-TINYKV_BIN=$(realpath "$TINYKV_BIN")
 cd "$ROOT"
 HERE=tests/suites/packages
 TOOLS=$CACHE/packages-python/bin
-
-# quietly COMMAND...: shows its output only if it fails.
-quietly() {
-    local output
-    output=$("$@" 2>&1) || { tail -40 <<<"$output" >&2; fail "$*"; }
-}
 
 # isolated COMMAND...: its processes, mounts and network end with it.
 isolated() {
@@ -37,18 +29,20 @@ together() {
     [ -z "$failed" ] || fail "see above:$failed"
 }
 
+# install_tools PART
 install_tools() {
-    echo 'APT::Install-Recommends "false";' >"$WORK/apt.conf"
-    local tool
-    for tool in python3 shellcheck lintian mmdebstrap buildah zsh fish objdump:binutils ip:iproute2 bwrap:bubblewrap \
-        systemd-nspawn:systemd-container; do
-        APT_CONFIG=$WORK/apt.conf need "${tool%:*}" "${tool#*:}"
+    local tool tools=()
+    case $1 in
+        contents) tools=(man:man-db) ;;
+        lint) tools=(lintian zsh fish) ;;
+        system) tools=(mmdebstrap systemd-nspawn:systemd-container) ;;
+        containers) tools=(mmdebstrap buildah ip:iproute2 bwrap:bubblewrap) ;;
+        *) fail "$1: the parts are contents, lint, system and containers" ;;
+    esac
+    for tool in python3 objdump:binutils "${tools[@]}"; do
+        need "${tool%:*}" "${tool#*:}"
     done
-    if [ ! -x "$TOOLS/pip" ]; then
-        python3 -c 'import ensurepip' 2>/dev/null || quietly install_package python3-venv
-        python3 -m venv "${TOOLS%/bin}"
-    fi
-    quietly "$TOOLS/pip" install -r "$HERE/requirements.txt"
+    [[ $1 != lint && $1 != containers ]] || need_pypi_list packages-python "$HERE/requirements.txt"
 }
 
 # Two revisions of the package, and the unpacked archive.
@@ -60,32 +54,39 @@ make_packages() {
 }
 
 make_debian() {
-    [ -e /usr/share/keyrings/debian-archive-keyring.gpg ] || quietly install_package debian-archive-keyring
+    [ -e /usr/share/keyrings/debian-archive-keyring.gpg ] || install_package debian-archive-keyring
     quietly unshare --mount mmdebstrap --variant=apt --include=passwd --dpkgopt=force-unsafe-io "$RELEASE" "$WORK/debian"
 }
 
-# lists_all WHAT: the input must name every directive.
+# lists_all WHAT: the input must name every directive that --help lists.
 lists_all() {
     local missing
     missing=$(grep -vxFf <(tr -cs 'a-z0-9-' '\n' | sed 's/^--//') "$WORK/directives") || return 0
     fail "$1 lacks: $missing"
 }
 
-lint() {
-    local share=$WORK/archive/share
-    shellcheck -x packaging/build packaging/container/* packaging/debian/p* "$HERE.sh" "$HERE"/*.sh
-    quietly "$TOOLS/ruff" check --no-cache packaging "$HERE"
-    quietly "$TOOLS/check-jsonschema" --builtin-schema vendor.compose-spec packaging/compose.yaml
-    quietly "$TOOLS/kubernetes-validate" --strict packaging/kubernetes.yaml
-    quietly lintian --allow-root --fail-on error,warning --suppress-tags-from-file "$HERE/lintian.left-out" "$WORK"/packages/*-2_*.deb
+# The checks that need no large tools.
+contents() {
+    local share=$WORK/archive/share tree
     (cd "$WORK/packages" && sha256sum --quiet --check SHA256SUMS)
+    dpkg-deb --extract "$WORK"/packages/*-2_*.deb "$WORK/package"
+    for tree in "$WORK/package/usr" "$WORK/archive"; do
+        [ "$("$tree/bin/tinykv-server" --version)" = "$("$TINYKV_BIN" --version)" ] || fail "$tree has another server"
+        diff <(cd docs && find . -name '*.md' | sort) <(cd "$tree/share/doc/tinykv/docs" && find . -type f | sort) ||
+            fail "$tree has other pages than docs"
+    done
     { packaging/build --binary /bin/true 2>&1 || true; } | holds "give a tinykv-server" || fail "another program is packed"
-
-    "$TINYKV_BIN" --help | sed -n 's/^  --\([^ ]*\).*/\1/p' >"$WORK/directives"
-    holds '^port$' <"$WORK/directives" || fail "--help lists no directives"
     man -l "$share/man/man1/tinykv-server.1.gz" | lists_all "the man page"
     bash -c '. "$0"; _tinykv_server tinykv-server -- tinykv-server; echo "${COMPREPLY[@]}"' \
         "$share/bash-completion/completions/tinykv-server" | lists_all "bash's completion"
+    echo "the package and the archive hold the server and the manual; the man page and bash's completion name every directive"
+}
+
+lint() {
+    local share=$WORK/archive/share
+    quietly "$TOOLS/check-jsonschema" --builtin-schema vendor.compose-spec packaging/compose.yaml
+    quietly "$TOOLS/kubernetes-validate" --strict packaging/kubernetes.yaml
+    quietly lintian --allow-root --fail-on error,warning --suppress-tags-from-file "$HERE/lintian.left-out" "$WORK"/packages/*-2_*.deb
     HOME=$WORK fish --no-config -c "source $share/fish/vendor_completions.d/tinykv-server.fish; complete -C 'tinykv-server --'" |
         lists_all "fish's completion"
     timeout 60 zsh -f "$HERE/complete.zsh" "$share/zsh/site-functions" | lists_all "zsh's completion"
@@ -111,16 +112,27 @@ containers() {
         isolated "$TOOLS/python" -B -m pytest -q -x --tb=short -p no:cacheprovider --basetemp "$WORK/containers" "$HERE"
 }
 
-[ $# -gt 0 ] || set -- lint system containers
-for part; do
-    [[ $part =~ ^(lint|system|containers)$ ]] || fail "$part: the parts are lint, system and containers"
-done
+PARTS=(contents lint system containers)
+if short_form "lintian, zsh, fish, the manifests, the installation under systemd, and the image"; then
+    PARTS=(contents)
+fi
+[ $# -eq 0 ] || PARTS=("$@")
 [ "$UID" = 0 ] || fail "run this suite as root"
+for part in "${PARTS[@]}"; do
+    install_tools "$part"
+done
+begin_tests
+
+"$TINYKV_BIN" --help | sed -n 's/^  --\([^ ]*\).*/\1/p' >"$WORK/directives"
+holds '^port$' <"$WORK/directives" || fail "--help lists no directives"
 # The fresh Debian must have the glibc that the server was linked with.
 RELEASE=bookworm
 dpkg --compare-versions "$(getconf GNU_LIBC_VERSION | cut -d' ' -f2)" le 2.36 || RELEASE=trixie
 
-together install_tools
-together make_packages make_debian
-together "$@"
+if [[ ${PARTS[*]} =~ system|containers ]]; then
+    together make_packages make_debian
+else
+    together make_packages
+fi
+together "${PARTS[@]}"
 echo "not run: the compilation by packaging/build and by the Dockerfile, Docker itself, Kubernetes itself"

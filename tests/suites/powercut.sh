@@ -1,28 +1,29 @@
 #!/usr/bin/env bash
-# Power cuts on real files, at thousands of moments: tests/examples/powercut.
+# Power cuts on real files, at thousands of moments: `trials powercut`.
 #
 #   tests/suites/powercut.sh [POINTS [SEED]]
 #
-# Fifteen hundred unless told otherwise, and a fifth as many of a cluster; long runs: tests/suites/powercut.sh 20000 "$RANDOM".
+# POINTS moments (1,500) of one node, and a fifth of that of three nodes. A long run: tests/suites/powercut.sh 20000 "$RANDOM"
 . "$(dirname "$0")/lib.sh"
 
 need cc gcc
 need redis-cli redis-tools
+begin_tests
 
-POINTS=${1:-1500}
-SEED=${2:-1}
-export TINYKV_BIN
-(cd "$ROOT" && cargo build --release --locked --quiet --package tests --example powercut)
+POINTS=${1:-1500} SEED=${2:-1} COMMANDS=4000 UNSYNCED_POINTS=300
+if short_form "most cuts: 60 moments instead of 1,500, in a quarter of the commands"; then
+    POINTS=${1:-60} COMMANDS=1000 UNSYNCED_POINTS=30
+fi
 
 cut_power() {
-    TMPDIR=$WORK "$ROOT/target/release/examples/powercut" --seed "$SEED" "$@"
+    TMPDIR=$WORK trials powercut --seed "$SEED" --commands "$COMMANDS" "$@"
 }
 
 cut_power --points "$POINTS" || fail "see above"
 # Values so long that the node which was away needs a snapshot.
 cut_power --points $((POINTS / 5)) --nodes 3 --generations 2 --value-bytes 60000 || fail "see above"
-if cut_power --points 300 --generations 1 --ignore-syncs >"$WORK/ignored"; then
+if cut_power --points "$UNSYNCED_POINTS" --generations 1 --ignore-syncs >"$WORK/ignored"; then
     fail "a disk that forgets what was synced is not noticed"
 fi
-grep -q "^FAILED, cut" "$WORK/ignored" || { cat "$WORK/ignored"; fail "another failure than that"; }
+grep -q "^FAILED, cut" "$WORK/ignored" || { cat "$WORK/ignored"; fail "the run without syncs failed for another reason"; }
 echo "a disk that forgets what was synced is noticed"

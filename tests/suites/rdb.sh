@@ -1,15 +1,14 @@
 #!/usr/bin/env bash
-# RDB files that old versions of Redis wrote, from the tests in Debian's source package of redis: what --import makes of them is what
-# redis-server loads.
+# --import loads the RDB files of old Redis versions as redis-server does. They come from the tests in Debian's source package of redis.
 . "$(dirname "$0")/lib.sh"
 
 need redis-server redis-server
 need redis-cli redis-tools
 need_redis_source
+begin_tests
 
 ASSETS=$WORK/assets
-mkdir "$ASSETS"
-tar -xf "$REDIS_SOURCE" -C "$ASSETS" --strip-components=3 --wildcards '*/tests/assets/*.rdb'
+unpack_redis_source "$ASSETS" --strip-components=3 --wildcards '*/tests/assets/*.rdb'
 
 # content PORT: all keys and values, in an order that does not depend on the server.
 content() {
@@ -28,7 +27,7 @@ content() {
     done
 }
 
-# imports FILE: what both servers have of it must be the same.
+# imports FILE: both servers must load the same data from it.
 imports() {
     local name=$1 theirs
     mkdir "$WORK/redis-$name"
@@ -45,7 +44,7 @@ imports() {
     echo "$name.rdb: $(grep -c '^==' "$WORK/ours" || true) keys, as in redis-server"
 }
 
-# refuses FILE: one that is broken is refused with a word about the key, and nothing is served.
+# refuses FILE: the server must exit, and name the broken key.
 refuses() {
     free_port
     launch "$PORT" "broken-$1" --import "$ASSETS/$1.rdb"

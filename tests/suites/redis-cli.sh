@@ -8,8 +8,13 @@ need script bsdutils
 need python3 python3
 need redis-check-rdb redis-tools
 need redis-server redis-server
+begin_tests
 
 PORTS=()
+BENCHMARK_OPTIONS=("" "-r 1000 -P 16" "-r 1000 -3" "-3 -P 16")
+if short_form "two of the three nodes, and three of the four runs of redis-benchmark"; then
+    BENCHMARK_OPTIONS=("-r 1000 -P 16")
+fi
 
 # expect WHAT WANTED GOT
 expect() {
@@ -79,10 +84,10 @@ BENCHMARKS=20
 
 # use_benchmark: redis-benchmark's whole default run with and without pipelining, in both protocols, on $PORT.
 use_benchmark() {
-    local options lines
-    for options in "" "-r 1000 -P 16" "-r 1000 -3" "-3 -P 16"; do
-        # shellcheck disable=SC2086
-        redis-benchmark -p "$PORT" -n 2000 -d 64 -q $options >"$WORK/benchmark" 2>&1 ||
+    local options words lines
+    for options in "${BENCHMARK_OPTIONS[@]}"; do
+        read -ra words <<<"$options"
+        redis-benchmark -p "$PORT" -n 2000 -d 64 -q "${words[@]}" >"$WORK/benchmark" 2>&1 ||
             fail "redis-benchmark $options: $(tail -3 "$WORK/benchmark")"
         ! grep -qi "error\|warning" "$WORK/benchmark" ||
             fail "redis-benchmark $options: $(grep -i "error\|warning" "$WORK/benchmark" | head -3)"
@@ -99,6 +104,7 @@ use_redis_conf
 echo "Debian's redis.conf starts a server"
 start_cluster
 for PORT in "${PORTS[@]}"; do
+    is_short && [ "$PORT" != "$FOLLOWER" ] && continue
     use_cli
     use_benchmark
     echo "node on port $PORT (leader: $LEADER): redis-cli and redis-benchmark work"

@@ -1,4 +1,4 @@
-# Support for those of Redis's own tests that start their own servers; redis-tcl.sh has them read it after their own support files.
+# Support for the units that start their own servers; redis-tcl.sh has them read it after their own support files.
 
 # The memory that the maxmemory of a cache limits: the data, without buffers of clients and without what waits for the disk.
 proc limited_memory {} {

@@ -7,25 +7,31 @@
 # there; any other one that fails makes the script fail.
 . "$(dirname "$0")/lib.sh"
 
-UNITS=(unit/type/string unit/type/incr unit/type/hash unit/type/set unit/type/list unit/type/list-2 unit/type/list-3 unit/sort unit/type/zset unit/type/stream unit/type/stream-cgroups unit/bitops unit/bitfield unit/hyperloglog unit/dump unit/other unit/geo unit/expire unit/keyspace unit/scan unit/protocol unit/info unit/introspection unit/introspection-2 unit/pause unit/querybuf unit/limits unit/client-eviction unit/printver unit/multi unit/scripting unit/functions unit/pubsub unit/pubsubshard unit/tracking unit/replybufsize)
+UNITS=(unit/type/{string,incr,hash,set,list,list-2,list-3} unit/sort unit/type/{zset,stream,stream-cgroups})
+UNITS+=(unit/{bitops,bitfield,hyperloglog,dump,other,geo,expire,keyspace,scan,protocol,info,introspection,introspection-2,pause})
+UNITS+=(unit/{querybuf,limits,client-eviction,printver,multi,scripting,functions,pubsub,pubsubshard,tracking,replybufsize})
 UNITS+=(unit/slowlog unit/latency-monitor unit/lazyfree integration/redis-cli)
 # These start servers themselves, each with a configuration of its own.
 WITH_OWN_SERVERS=(unit/acl unit/acl-v2 unit/auth unit/maxmemory unit/obuf-limits unit/wait)
 UNITS+=("${WITH_OWN_SERVERS[@]}")
+if short_form "33 of the 46 units, among them all slow ones"; then
+    UNITS=(unit/type/{incr,stream-cgroups} unit/{keyspace,protocol,info,introspection,multi,functions,pubsub,pubsubshard,tracking})
+    UNITS+=(unit/{acl,acl-v2})
+fi
 [ $# -eq 0 ] || UNITS=("$@")
 LEFT_OUT=$ROOT/tests/suites/redis-tcl.left-out
 
-# unpack_source: the tests, into $CACHE/redis, with what they need to judge this server.
-unpack_source() {
+# prepare_tests: unpacks the tests into $CACHE/redis, and adapts them to this server.
+prepare_tests() {
     local tests=$CACHE/redis/tests
     rm -rf "$CACHE/redis"
-    mkdir "$CACHE/redis"
-    tar -xf "$REDIS_SOURCE" -C "$CACHE/redis" --strip-components=1
+    unpack_redis_source "$CACHE/redis" --strip-components=1
     # These units are not for external servers because others could use them too; here nobody does.
     sed -i 's/^start_server {tags {"info" "external:skip"}} {$/start_server {tags {"info"}} {/' "$tests/unit/info.tcl"
     sed -i '1s/^tags {"external:skip"} {$/tags {} {/' "$tests/unit/client-eviction.tcl"
     # Settings that a unit wants its server to start with do not reach an external one.
-    sed -i 's/^start_server {tags {"limits network external:skip"} overrides {maxclients 10}} {$/start_server {tags {"limits"}} {\n    r config set maxclients 10/' "$tests/unit/limits.tcl"
+    sed -i 's/^start_server {tags {"limits network external:skip"} overrides {maxclients 10}} {$/start_server {tags {"limits"}} {\n    r config set maxclients 10/' \
+        "$tests/unit/limits.tcl"
     # Only the first part: the other one has a replica.
     sed -i '1s/ external:skip//' "$tests/unit/pubsubshard.tcl"
     # One of 75 such strings ends with a backslash, which Tcl takes for the beginning of an escape in the list around it.
@@ -44,11 +50,12 @@ unpack_source() {
     # Messages of three bytes take half a minute to fill the sockets.
     sed -i 's/r publish foo bar/r publish foo [string repeat x 1000]/' "$tests/unit/obuf-limits.tcl"
     # On a busy machine a client may be closed late, a replica may answer late, and the test itself may stand still for a second.
-    sed -i -e 's/^\( *\)4 no }/\16 no }/' -e 's/soft_limit_time-1000/soft_limit_time-3000/' -e 's/soft_limit_time+[0-9]*/soft_limit_time+20000/' \
+    sed -i -e 's/^\( *\)4 no }/\16 no }/' -e 's/soft_limit_time-1000/soft_limit_time-3000/' \
+        -e 's/soft_limit_time+[0-9]*/soft_limit_time+20000/' \
         -e 's/assert_no_match \("[^"]*"\) .clients/assert_soon {![string match \1 [r client list]]}/' "$tests/unit/obuf-limits.tcl"
     sed -i -e 's/wait 1 [0-9]*\] == 1/wait 1 20000] == 1/' -e 's/wait_for_condition 50 /wait_for_condition 200 /' "$tests/unit/wait.tcl"
-    # Behind all support files, before the units.
-    echo 'source $::env(TINYKV_TCL)' >>"$tests/support/test.tcl"
+    # Our support file is read after those of Redis, and before the units.
+    echo "source \$::env(TINYKV_TCL)" >>"$tests/support/test.tcl"
     export TINYKV_TCL=$ROOT/tests/suites/redis-7.2.tcl
 }
 
@@ -59,22 +66,23 @@ need tclsh tcl
 need redis-cli redis-tools
 need redis-benchmark redis-tools
 need_redis_source
-unpack_source
+begin_tests
+
+prepare_tests
 # The tests expect these programs where a build would leave them.
 for program in redis-cli redis-benchmark; do
     ln -sf "$(command -v $program)" "$CACHE/redis/src/$program"
 done
 
 ln -sf "$ROOT/tests/suites/redis-server-stand-in" "$CACHE/redis/src/redis-server"
-export TINYKV_BIN
 
-# So many units at a time: they wait more than they work.
+# Units that run side by side. They wait more than they work.
 AT_ONCE=2
 
 # test_unit UNIT PORT OUT: runs it against the server at PORT, and writes its lines of the table to OUT. Fails if a test does.
 test_unit() {
     local unit=$1 port=$2 out=$3 log=$CACHE/${1//\//-}.log failed=0 passed left
-    # What is tagged so looks at the stream of commands that Redis's replicas get, or needs slots on several masters.
+    # Tests with these tags compare Redis's replication stream command by command, or need slots on several masters.
     local tags="-needs:repl -cluster" server=(--host 127.0.0.1 --port "$port") support=$TINYKV_TCL source=$CACHE/redis
     if [[ " ${WITH_OWN_SERVERS[*]} " == *" $unit "* ]]; then
         # The usual support file connects before each test: it would be refused, or be taken for the test's client.
@@ -84,8 +92,8 @@ test_unit() {
         cp -a "$CACHE/redis" "$source"
     fi
     sed -n "s#^$unit: \(.*\) -- not begun: .*#\1#p" "$LEFT_OUT" >"$out.skipped"
-    (cd "$source" && TINYKV_TCL=$support timeout 1800 tclsh tests/test_helper.tcl "${server[@]}" --baseport $((port + 200)) --single "$unit" \
-        --durable --tags "$tags" --skipfile "$out.skipped" --clients 1 --no-latency) \
+    (cd "$source" && TINYKV_TCL=$support timeout 1800 tclsh tests/test_helper.tcl "${server[@]}" --baseport $((port + 200)) \
+        --single "$unit" --durable --tags "$tags" --skipfile "$out.skipped" --clients 1 --no-latency) \
         >"$log" 2>&1 || true
     # Names, without colours; a name may hold anything but is followed by the time it took or by its file.
     sed -e 's/\x1b\[[0-9;]*m//g' -n -e 's/^\[ok\]: \(.*\) ([0-9]* ms)$/\1/p' "$log" | sort >"$out.passed"

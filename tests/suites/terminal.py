@@ -1,6 +1,6 @@
 """redis-cli at a terminal: what a person types, and what the terminal then shows.
 
-    terminal.py PORT
+terminal.py PORT
 """
 
 import os

@@ -8,6 +8,12 @@ need redis-cli redis-tools
 need redis-benchmark redis-tools
 need_redis_py
 need_node_clients
+begin_tests
+
+REQUESTS=20000
+if short_form "most requests of redis-benchmark"; then
+    REQUESTS=2000
+fi
 
 # certificate NAME USAGE: NAME.crt and NAME.key, signed by ca.crt, for 127.0.0.1.
 certificate() {
@@ -36,23 +42,18 @@ if redis-cli -p "$TLS_PORT" --tls --cacert "$CERTS/ca.crt" ping 2>/dev/null | ho
     fail "a client without a certificate is served"
 fi
 for pipeline in 1 16; do
-    redis-benchmark -p "$TLS_PORT" "${CLIENT[@]}" -q -n 20000 -d 64 -P "$pipeline" -t set,get >"$WORK/benchmark" 2>&1 ||
+    redis-benchmark -p "$TLS_PORT" "${CLIENT[@]}" -q -n "$REQUESTS" -d 64 -P "$pipeline" -t set,get >"$WORK/benchmark" 2>&1 ||
         fail "redis-benchmark --tls"
     echo "with TLS, -P $pipeline: $(tr '\r' '\n' <"$WORK/benchmark" | grep 'requests per second' | tr '\n' ' ')"
 done
 echo "redis-cli and redis-benchmark use TLS"
 
 # Three nodes, with TLS only.
-peers="" PORTS=()
-for id in 1 2 3; do
-    free_port
-    PORTS+=("$PORT")
-    peers="$peers${peers:+,}$id@127.0.0.1:$PORT"
-done
+choose_cluster_ports
 for id in 1 2 3; do
     launch "$PORT" "tls-$id" --port 0 --tls-port "${PORTS[id - 1]}" "${SERVER[@]}" --tls-cluster yes \
         --tls-client-cert-file "$CERTS/client.crt" --tls-client-key-file "$CERTS/client.key" \
-        --cluster-enabled yes --node-id "$id" --cluster-secret suites --cluster-peers "$peers"
+        --cluster-enabled yes --node-id "$id" --cluster-secret suites --cluster-peers "$PEERS"
 done
 for id in 1 2 3; do
     for _ in $(seq 300); do

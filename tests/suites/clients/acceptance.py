@@ -1,7 +1,7 @@
 """redis-py, as it comes, through everything that happens to a cluster: acceptance.py PORT NAME DIRECTORY.
 
-It knows one node's address, and goes on until DIRECTORY/stop exists. DIRECTORY/NAME shows how far it is: the number of rounds, of
-connections that broke, and how often it has connected again. An error reply ends it. In the end everything that was acknowledged must be there.
+It knows one node's address, and runs until DIRECTORY/stop exists. DIRECTORY/NAME holds three counters: rounds, broken connections and
+reconnections. An error reply ends it. At the end, every acknowledged write must be there.
 """
 
 import os

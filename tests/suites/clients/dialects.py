@@ -24,9 +24,7 @@ broken = 0
 if kind == "cluster":
     # Until the others notice the loss they still name the lost node, as Redis Cluster does: by itself the library gives up
     # after three tries without a pause, so it is told to pause.
-    client = RedisCluster(
-        startup_nodes=[ClusterNode("127.0.0.1", port) for port in ports], retry=Retry(ConstantBackoff(0.1), 50)
-    )
+    client = RedisCluster(startup_nodes=[ClusterNode("127.0.0.1", port) for port in ports], retry=Retry(ConstantBackoff(0.1), 50))
     assert client.cluster_slots()
     readers = RedisCluster(startup_nodes=[ClusterNode("127.0.0.1", ports[0])], read_from_replicas=True)
     client.set("near", "by")

@@ -1,6 +1,6 @@
 """redis-py to a cluster that speaks TLS only.
 
-    tls.py PORT CERTIFICATES
+tls.py PORT CERTIFICATES
 """
 
 import sys

@@ -1,4 +1,4 @@
-/* A wall clock that obeys: preloaded into a server, it shows so many milliseconds more, or less, as the file CLOCK_OFFSET_FILE says, and
+/* A wall clock that obeys: preloaded into a server, it is off by the milliseconds in the file CLOCK_OFFSET_FILE, and
  * runs at the permille of the true pace that stands behind that number. The monotonic clocks are the true ones.
  */
 #define _GNU_SOURCE

@@ -16,9 +16,7 @@ def main(ports: list[int]) -> None:
         broker=f"redis://127.0.0.1:{ports[0]}/0",
         backend=f"redis://127.0.0.1:{ports[-1]}/1",
     )
-    app.conf.update(
-        broker_connection_retry_on_startup=True, worker_hijack_root_logger=False
-    )
+    app.conf.update(broker_connection_retry_on_startup=True, worker_hijack_root_logger=False)
 
     @app.task(bind=True, max_retries=5)
     def double(self, number: int) -> int:
@@ -30,9 +28,7 @@ def main(ports: list[int]) -> None:
     def total(numbers: list[int]) -> int:
         return sum(numbers)
 
-    with start_worker(
-        app, perform_ping_check=False, pool="threads", concurrency=4, loglevel="ERROR"
-    ):
+    with start_worker(app, perform_ping_check=False, pool="threads", concurrency=4, loglevel="ERROR"):
         results = group(double.s(number) for number in range(JOBS)).apply_async()
         print("half", flush=True)
         assert results.get(timeout=60) == [number * 2 for number in range(JOBS)]

@@ -51,10 +51,7 @@ def main(ports: list[int]) -> None:
     )
     worker = dramatiq.Worker(broker, worker_timeout=100, worker_threads=4)
     worker.start()
-    messages = [
-        double.send_with_options(args=(number,), delay=200 if number % 7 == 0 else None)
-        for number in range(JOBS)
-    ]
+    messages = [double.send_with_options(args=(number,), delay=200 if number % 7 == 0 else None) for number in range(JOBS)]
     deadline = time.monotonic() + 60
     while len(doubler.done) < JOBS:
         assert time.monotonic() < deadline, f"{len(doubler.done)} jobs were done"

@@ -26,17 +26,12 @@ def fail_once(port: int, name: str) -> str:
 def work(port: int) -> None:
     """A worker's process."""
     connection = Redis(port=port)
-    SimpleWorker([Queue(connection=connection)], connection=connection).work(
-        with_scheduler=False, logging_level="CRITICAL"
-    )
+    SimpleWorker([Queue(connection=connection)], connection=connection).work(with_scheduler=False, logging_level="CRITICAL")
 
 
 def main(ports: list[int]) -> None:
     """Each worker uses another node."""
-    workers = [
-        multiprocessing.Process(target=work, args=(port,), daemon=True)
-        for port in ports[:2]
-    ]
+    workers = [multiprocessing.Process(target=work, args=(port,), daemon=True) for port in ports[:2]]
     for worker in workers:
         worker.start()
     queue = Queue(connection=Redis(port=ports[-1]))
@@ -45,18 +40,14 @@ def main(ports: list[int]) -> None:
         jobs.append(queue.enqueue("rq_jobs.double", number))
         if number == JOBS // 2:
             print("half", flush=True)
-    jobs.append(
-        queue.enqueue("rq_jobs.fail_once", ports[-1], "rq:tries", retry=Retry(max=2))
-    )
+    jobs.append(queue.enqueue("rq_jobs.fail_once", ports[-1], "rq:tries", retry=Retry(max=2)))
     jobs.append(queue.enqueue("rq_jobs.double", 21, depends_on=jobs[-1]))
     deadline = time.monotonic() + 60
     for job in jobs:
         while not job.is_finished:
             assert time.monotonic() < deadline, f"{job} is {job.get_status()}"
             time.sleep(0.01)
-    assert [job.return_value() for job in jobs[:JOBS]] == [
-        number * 2 for number in range(JOBS)
-    ]
+    assert [job.return_value() for job in jobs[:JOBS]] == [number * 2 for number in range(JOBS)]
     assert [job.return_value() for job in jobs[JOBS:]] == ["done", 42]
     for worker in workers:
         worker.terminate()

@@ -1,4 +1,4 @@
-"""Compares a library's results on both servers: judge.py LIBRARY LOGS."""
+"""Compares a library's results on both servers: judge.py LIBRARY LOGS [--sample]."""
 
 import sys
 from collections import Counter
@@ -11,6 +11,7 @@ from results import LeftOut, Outcome, Result, saved, without_parameters
 
 # A little under the usual counts. With fewer, the setup is broken.
 MIN_PASSED = {"redis-py": 2400, "fakeredis": 1800, "redis-rs": 430}
+MIN_PASSED_IN_SAMPLE = 520
 # The end of a failed test's output is printed; results.jsonl has all of it.
 DETAIL_CHARS = 800
 
@@ -33,7 +34,7 @@ def having(outcome: Outcome, results: Results) -> set[str]:
     return {name for name, result in results.items() if result.outcome == outcome}
 
 
-def problems(library: str, ours: Results, theirs: Results) -> Iterator[str]:
+def problems(library: str, ours: Results, theirs: Results, is_sample: bool) -> Iterator[str]:
     left_out = LeftOut(library)
     for name in sorted(having("failed", ours) - having("failed", theirs)):
         if not left_out.excuses(ours[name].test):
@@ -42,12 +43,14 @@ def problems(library: str, ours: Results, theirs: Results) -> Iterator[str]:
     compared = {name for name in ours if not left_out.isolates(ours[name].test)}
     for name in sorted(compared ^ theirs.keys()):
         yield f"a result on one server only: {name}"
-    known = {without_parameters(result.test) for result in ours.values()}
-    for test in sorted(left_out.reasons.keys() - known):
-        yield f"left out, but there is no such test: {test}"
+    if not is_sample:
+        known = {without_parameters(result.test) for result in ours.values()}
+        for test in sorted(left_out.reasons.keys() - known):
+            yield f"left out, but there is no such test: {test}"
     passed = min(len(having("passed", results)) for results in (ours, theirs))
-    if passed < MIN_PASSED[library]:
-        yield f"only {passed} tests pass; at least {MIN_PASSED[library]} must"
+    least = MIN_PASSED_IN_SAMPLE if is_sample else MIN_PASSED[library]
+    if passed < least:
+        yield f"only {passed} tests pass; at least {least} must"
 
 
 def remarks(library: str, ours: Results, theirs: Results) -> Iterator[str]:
@@ -63,12 +66,12 @@ def remarks(library: str, ours: Results, theirs: Results) -> Iterator[str]:
 
 
 def main() -> int:
-    library, logs = sys.argv[1:]
+    library, logs, *options = sys.argv[1:]
     ours = summarize(Path(logs, "tinykv-server"))
     theirs = summarize(Path(logs, "redis-server"))
     for remark in remarks(library, ours, theirs):
         print(f"  {remark}")
-    found = list(problems(library, ours, theirs))
+    found = list(problems(library, ours, theirs, "--sample" in options))
     for problem in found:
         print(f"  FAILED: {problem}")
     return 1 if found else 0

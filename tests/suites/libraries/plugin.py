@@ -7,6 +7,7 @@ import os
 from pathlib import Path
 
 import pytest
+
 from results import LeftOut, Outcome, Result
 
 JOB = json.loads(os.environ["JOB"])

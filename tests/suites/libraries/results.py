@@ -46,9 +46,7 @@ class LeftOut:
 
     def __init__(self, library: str) -> None:
         lines = (HERE / f"{library}.left-out").read_text().splitlines()
-        self.reasons = dict(
-            line.split(" -- ", 1) for line in lines if line and line[0] != "#"
-        )
+        self.reasons = dict(line.split(" -- ", 1) for line in lines if line and line[0] != "#")
 
     def reason(self, test: str) -> str:
         return self.reasons.get(without_parameters(test), "")

@@ -1,8 +1,9 @@
 """Runs a library's tests on one server, each of them once.
 
-    run.py LIBRARY SOURCE SERVER OUT together|alone
+    run.py LIBRARY SOURCE SERVER OUT together|alone|sample
 
-With `alone` it runs the tests that race against the clock, otherwise all others.
+With `alone` it runs the tests that race against the clock, and with `together` all others.
+`sample` is `together` with only a part of redis-py's tests.
 Results and logs go to the folder OUT. libraries.sh provides the network namespace.
 """
 
@@ -46,6 +47,7 @@ REDIS_PY_SUBJECTS = [
 ]
 # By protocol. The tests for asyncio mostly repeat the others, so they run once.
 REDIS_PY_FOLDERS = {"2": ["tests"], "3": ["tests", "tests/test_asyncio"]}
+REDIS_PY_SAMPLE = ["commands", "encoding", "function", "lock", "monitor", "pipeline", "scripting"]
 REDIS_PY_MARKS = "not (onlycluster or redismod or ssl or cp_integration)"
 # The other folders test fakeredis alone, modules or other servers, or are random.
 FAKEREDIS_FILES = [
@@ -61,6 +63,7 @@ class Job:
     source: Path
     out: Path
     alone: bool
+    sample: bool
 
 
 def answers(port: int) -> bool:
@@ -98,9 +101,7 @@ def new_server(job: Job, port: int) -> Iterator[None]:
         server.wait()
 
 
-def run_pytest(
-    job: Job, protocol: str, port: int, options: list[str], files: list[str]
-) -> None:
+def run_pytest(job: Job, protocol: str, port: int, options: list[str], files: list[str]) -> None:
     settings = {
         "library": job.library,
         "protocol": protocol,
@@ -120,9 +121,7 @@ def run_pytest(
     env["PYTHONPYCACHEPREFIX"] = str(job.source.parent / "bytecode")
     path = job.out / "pytest.log"
     with new_server(job, port), path.open("a") as log:
-        status = subprocess.call(
-            command, cwd=job.source, env=env, stdout=log, stderr=log
-        )
+        status = subprocess.call(command, cwd=job.source, env=env, stdout=log, stderr=log)
     # 1 means that all tests ran, and some failed.
     if status not in (0, 1):
         sys.exit(f"{path.read_text()[-3000:]}\npytest ended with status {status}")
@@ -130,8 +129,10 @@ def run_pytest(
 
 def run_redis_py(job: Job) -> None:
     url = "redis://localhost:6379/0"
-    for protocol, folders in REDIS_PY_FOLDERS.items():
-        files = [f"{at}/test_{name}.py" for at in folders for name in REDIS_PY_SUBJECTS]
+    subjects = REDIS_PY_SAMPLE if job.sample else REDIS_PY_SUBJECTS
+    folders_by_protocol = {"3": ["tests"]} if job.sample else REDIS_PY_FOLDERS
+    for protocol, folders in folders_by_protocol.items():
+        files = [f"{at}/test_{name}.py" for at in folders for name in subjects]
         options = ["-m", REDIS_PY_MARKS, f"--protocol={protocol}"]
         options += [f"--redis-url={url}", f"--redis-mod-url={url}"]
         run_pytest(job, protocol, 6379, options, files)
@@ -191,10 +192,7 @@ def run_redis_rs(job: Job) -> None:
         return rust_once(*case)
 
     cases = [
-        (program, test, protocol)
-        for program, test in rust_tests(job.source)
-        for protocol in "23"
-        if left_out.isolates(test) == job.alone
+        (program, test, protocol) for program, test in rust_tests(job.source) for protocol in "23" if left_out.isolates(test) == job.alone
     ]
     with ThreadPoolExecutor(1 if job.alone else AT_ONCE) as pool:
         for result in pool.map(attempt, cases):
@@ -215,7 +213,7 @@ def main() -> None:
         "fakeredis": run_fakeredis,
         "redis-rs": run_redis_rs,
     }
-    runners[library](Job(library, Path(source), Path(out), phase == "alone"))
+    runners[library](Job(library, Path(source), Path(out), alone=phase == "alone", sample=phase == "sample"))
 
 
 if __name__ == "__main__":

@@ -5,19 +5,9 @@ from collections.abc import Iterator
 from contextlib import contextmanager
 from pathlib import Path
 
-from nodes import Node, get
 from playwright.sync_api import Page, expect, sync_playwright
 
-# A key that would become an element if the page took it for HTML.
-MARKUP_KEY = "report:<img/src=x>"
-
-
-def check_login(node: Node) -> None:
-    for path in ("/", "/page.json"):
-        for login in ("", "default:", ":x", "watcher:wrong", "nobody:pw", "shop:pw"):
-            assert get(node.http_port, path, login)[0] == 401, login
-        assert get(node.http_port, path, "watcher:pw")[0] == 200
-    assert "status-page" in str(node.call("ACL LOG"))
+from nodes import MARKUP_KEY, Node
 
 
 @contextmanager
@@ -30,15 +20,11 @@ def opened(node: Node) -> Iterator[Page]:
             executable_path=shutil.which("chromium"),
             args=["--host-resolver-rules=MAP * ~NOTFOUND, EXCLUDE 127.0.0.1"],
         )
-        page = browser.new_page(
-            http_credentials={"username": "watcher", "password": "pw"}
-        )
+        page = browser.new_page(http_credentials={"username": "watcher", "password": "pw"})
         page.on("pageerror", lambda error: wrong.append(str(error)))
         page.on(
             "request",
-            lambda request: (
-                None if request.url.startswith(origin) else wrong.append(request.url)
-            ),
+            lambda request: None if request.url.startswith(origin) else wrong.append(request.url),
         )
         page.goto(origin)
         yield page
@@ -59,14 +45,14 @@ def check_page(page: Page, pictures: Path) -> None:
     backgrounds = set()
     for scheme in ("light", "dark"):
         page.emulate_media(color_scheme=scheme)
-        backgrounds.add(
-            page.evaluate("getComputedStyle(document.body).backgroundColor")
-        )
+        backgrounds.add(page.evaluate("getComputedStyle(document.body).backgroundColor"))
         for width in (1280, 360):
             page.set_viewport_size({"width": width, "height": 800})
             assert page.evaluate("document.documentElement.scrollWidth") <= width
-            page.screenshot(
-                path=pictures / f"page-{scheme}-{width}.png", full_page=True
-            )
+            page.screenshot(path=pictures / f"page-{scheme}-{width}.png", full_page=True)
     assert len(backgrounds) == 2
     print("the page names programs and keys: light and dark, wide and narrow")
+
+
+def await_text(page: Page, element: str, text: str) -> None:
+    expect(page.locator(element)).to_contain_text(text)

@@ -5,19 +5,18 @@ import os
 import signal
 import subprocess
 from concurrent.futures import ThreadPoolExecutor
+from contextlib import nullcontext
 from pathlib import Path
 from threading import Event
 
-import browser
 import scrapers
-from nodes import Node, until
-from playwright.sync_api import expect
+from nodes import MARKUP_KEY, Node, get, until
 
 # What each program sends again and again.
 PROGRAMS = {
     "shop": [("INCR", "cart:7")] * 40 + [("GET", "cart:8")] * 10,
     "mail": [("GET", "inbox"), ("EVAL", """return {err='A"B\\\\ odd code'}""", "0")],
-    "reports": [("SET", browser.MARKUP_KEY, "x" * 20_000)],
+    "reports": [("SET", MARKUP_KEY, "x" * 20_000)],
 }
 
 
@@ -31,14 +30,21 @@ def work(node: Node, user: str, stop: Event) -> None:
         client.get(f"settings:{user}")
 
 
+def check_login(node: Node) -> None:
+    for path in ("/", "/page.json"):
+        for login in ("", "default:", ":x", "watcher:wrong", "nobody:pw", "shop:pw"):
+            assert get(node.http_port, path, login)[0] == 401, login
+        assert get(node.http_port, path, "watcher:pw")[0] == 200
+    assert "status-page" in str(node.call("ACL LOG"))
+
+
 def check_stage(stage: str, slow: list[Node], through: Node, work_dir: Path) -> None:
     """While some disks take 150 ms longer, the slow log blames this stage."""
 
     def is_blamed() -> bool:
         through.call(f"SET {stage} 1")
         return any(
-            entry["command"] == ["SET", stage, "1"]
-            and entry.get(f"{stage}-us", 0) > max(100_000, entry["duration-us"] / 2)
+            entry["command"] == ["SET", stage, "1"] and entry.get(f"{stage}-us", 0) > max(100_000, entry["duration-us"] / 2)
             for entry in slow[-1].call("SLOWLOG STAGES")
         )
 
@@ -54,45 +60,38 @@ def check_stage(stage: str, slow: list[Node], through: Node, work_dir: Path) -> 
 def main() -> None:
     parser = argparse.ArgumentParser()
     parser.add_argument("--node", type=int, nargs=4, action="append")
-    for name, kind in (
-        ("prometheus", int),
-        ("exporter", int),
-        ("work", Path),
-        ("pictures", Path),
-    ):
+    for name, kind in (("prometheus", int), ("exporter", int), ("work", Path)):
         parser.add_argument(f"--{name}", type=kind, required=True)
+    parser.add_argument("--pictures", type=Path, help="checks the status page in Chromium too, and saves pictures in this folder")
     given = parser.parse_args()
+    if given.pictures:
+        # It needs playwright, which the short form does not install.
+        import browser
     first, second, third = nodes = [Node(*numbers) for numbers in given.node]
     for user in PROGRAMS:
         first.call(f"ACL SETUSER {user} on >pw ~* +@all -@dangerous")
     first.call("ACL SETUSER watcher on >pw +info +slowlog|stages +hotkeys|get")
-    browser.check_login(second)
+    check_login(second)
 
-    followers = [
-        node for node in nodes if node.connect().info("raft")["raft_role"] != "leader"
-    ]
+    followers = [node for node in nodes if node.connect().info("raft")["raft_role"] != "leader"]
     check_stage("replicate", followers, followers[0], given.work)
     check_stage("append", nodes, first, given.work)
     assert "in the stage" in second.call("LATENCY DOCTOR")
     assert "###" in first.call("LATENCY GRAPH fsync")
 
     stop = Event()
-    with ThreadPoolExecutor(3) as threads, browser.opened(first) as page:
-        programs = [
-            threads.submit(work, node, user, stop)
-            for node, user in zip(nodes, PROGRAMS)
-        ]
+    with ThreadPoolExecutor(3) as threads, browser.opened(first) if given.pictures else nullcontext() as page:
+        programs = [threads.submit(work, node, user, stop) for node, user in zip(nodes, PROGRAMS, strict=True)]
         try:
             scrapers.check_prometheus(given.prometheus, second)
             scrapers.check_exporter(given.exporter)
-            browser.check_page(page, given.pictures)
+            if page:
+                browser.check_page(page, given.pictures)
         finally:
             stop.set()
         for program in programs:
             program.result()
-        found = subprocess.check_output(
-            ["redis-cli", "-p", str(third.port), "--hotkeys"], text=True
-        )
+        found = subprocess.check_output(["redis-cli", "-p", str(third.port), "--hotkeys"], text=True)
         assert "cart:7" in found.partition("summary")[2], found
 
         for node, finding, alert in (
@@ -100,12 +99,14 @@ def main() -> None:
             (second, "There is no leader", "TinyKVNoLeader"),
         ):
             os.kill(node.pid, signal.SIGKILL)
-            expect(page.locator("#findings")).to_contain_text(finding)
+            if page:
+                browser.await_text(page, "#findings", finding)
             scrapers.await_alert(given.prometheus, alert)
         os.kill(first.pid, signal.SIGKILL)
-        expect(page.locator("#state")).to_contain_text("does not answer")
+        if page:
+            browser.await_text(page, "#state", "does not answer")
         scrapers.await_alert(given.prometheus, "TinyKVNodeDown")
-    print("the page and the alerts tell of lost nodes")
+    print("lost nodes are reported")
 
 
 if __name__ == "__main__":

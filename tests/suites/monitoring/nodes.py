@@ -9,6 +9,9 @@ from typing import Any
 
 import redis
 
+# A key that would become an element if the status page took it for HTML.
+MARKUP_KEY = "report:<img/src=x>"
+
 
 @dataclass(frozen=True)
 class Node:

@@ -12,17 +12,13 @@ from nodes import Node, get, until
 MANUAL = Path(__file__).parents[3] / "docs" / "monitoring"
 
 # These names are released, and stay as they are.
-RELEASED = re.compile(
-    r"tinykv_(transport_|clock_ahead|checkpoint_seconds|raft_messages_dropped)"
-)
+RELEASED = re.compile(r"tinykv_(transport_|clock_ahead|checkpoint_seconds|raft_messages_dropped)")
 
 
 def has_figures(port: int, query: str) -> bool:
     status, text = get(port, "/api/v1/query?query=" + quote(query))
     assert status in (200, 503), f"{query}: {text}"
-    return status == 200 and any(
-        series["value"][1] != "NaN" for series in json.loads(text)["data"]["result"]
-    )
+    return status == 200 and any(series["value"][1] != "NaN" for series in json.loads(text)["data"]["result"])
 
 
 def check_prometheus(port: int, node: Node) -> None:
@@ -38,9 +34,7 @@ def check_prometheus(port: int, node: Node) -> None:
     for query in queries + watched:
         query = query.replace("$job", "tinykv").replace("$__rate_interval", "1m")
         until(query, partial(has_figures, port, query))
-    print(
-        f"{len(queries)} queries of the dashboard and {len(watched)} of alerts have figures"
-    )
+    print(f"{len(queries)} queries of the dashboard and {len(watched)} of alerts have figures")
 
 
 def await_alert(port: int, name: str) -> None:

@@ -5,6 +5,7 @@ import threading
 from typing import Any, Self
 
 import redis
+
 from servers import Server, until
 
 DATABASES = (0, 5, 15)
@@ -77,9 +78,7 @@ class Load:
         while not self.stops.wait(0.002):
             batch = clients[0].pipeline(transaction=False)
             for write in draw.sample(WRITES, 8):
-                for command in write.format(
-                    n=draw.randint(1, 50), r=draw.randrange(99999)
-                ).split(";"):
+                for command in write.format(n=draw.randint(1, 50), r=draw.randrange(99999)).split(";"):
                     batch.execute_command(*command.split())
             try:
                 batch.execute()
@@ -95,9 +94,9 @@ def value(client: redis.Redis, key: bytes) -> Any:
     if kind == b"set":
         return set(found)
     if kind == b"hash":
-        return dict(zip(found[::2], found[1::2]))
+        return dict(zip(found[::2], found[1::2], strict=True))
     if kind == b"zset":
-        return list(zip(found[::2], map(float, found[1::2])))
+        return list(zip(found[::2], map(float, found[1::2]), strict=True))
     if kind == b"stream":
         pending = client.execute_command("XPENDING", key, "g", "-", "+", 1 << 30)
         return found, [(entry, owner, count) for entry, owner, _, count in pending]
@@ -105,9 +104,7 @@ def value(client: redis.Redis, key: bytes) -> Any:
 
 
 def contents(server: Server) -> dict[Any, Any]:
-    found: dict[Any, Any] = {
-        "functions": [library[-1] for library in server.call("FUNCTION LIST WITHCODE")]
-    }
+    found: dict[Any, Any] = {"functions": [library[-1] for library in server.call("FUNCTION LIST WITHCODE")]}
     for db in DATABASES:
         with server.connect(db) as client:
             for key in client.execute_command("KEYS", "*"):

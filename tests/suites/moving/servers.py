@@ -66,9 +66,7 @@ class Server:
 
     def start(self) -> None:
         with self.log.open("a") as log:
-            self.process = subprocess.Popen(
-                self.command, cwd=self.folder, stdout=log, stderr=log, env=ENVIRONMENT
-            )
+            self.process = subprocess.Popen(self.command, cwd=self.folder, stdout=log, stderr=log, env=ENVIRONMENT)
 
     def kill(self) -> None:
         self.process.kill()
@@ -115,18 +113,13 @@ class Servers:
         until("redis-server answers", lambda: server.call("PING"))
         return server
 
-    def tinykv(
-        self, count: int, options: str = "", ports: list[int] | None = None
-    ) -> list[Server]:
+    def tinykv(self, count: int, options: str = "", ports: list[int] | None = None) -> list[Server]:
         members = list(enumerate(ports or [free_port() for _ in range(count)], 1))
         command = f"{TINYKV} --bind 127.0.0.1 --repl-backlog-size 64mb --election-hold-ms 30000 {options}"
         if count > 1:
             peers = ",".join(f"{number}@127.0.0.1:{port}" for number, port in members)
             command += f" --cluster-secret suites --cluster-peers {peers}"
-        nodes = [
-            self.launch(f"{command} --node-id {number}", port)
-            for number, port in members
-        ]
+        nodes = [self.launch(f"{command} --node-id {number}", port) for number, port in members]
         until("all nodes serve", lambda: [node.call("DBSIZE") for node in nodes])
         return nodes
 

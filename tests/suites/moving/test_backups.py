@@ -9,6 +9,7 @@ from datetime import UTC, datetime
 from pathlib import Path
 
 import pytest
+
 from content import Load, assert_holds, contents, fill
 from servers import (
     ENVIRONMENT,
@@ -40,18 +41,14 @@ def start_s3(servers: Servers, scheme: str = "http") -> Server:
 
 def make_bucket(s3: Server, trust: ssl.SSLContext | None = None) -> bool:
     connection = (
-        http.client.HTTPSConnection("127.0.0.1", s3.port, context=trust)
-        if trust
-        else http.client.HTTPConnection("127.0.0.1", s3.port)
+        http.client.HTTPSConnection("127.0.0.1", s3.port, context=trust) if trust else http.client.HTTPConnection("127.0.0.1", s3.port)
     )
     connection.request("PUT", "/backups")
     return connection.getresponse().status == 200
 
 
 def task(arguments: str) -> str:
-    return subprocess.check_output(
-        [TINYKV, "--backup", *arguments.split()], env=ENVIRONMENT, text=True
-    )
+    return subprocess.check_output([TINYKV, "--backup", *arguments.split()], env=ENVIRONMENT, text=True)
 
 
 def now() -> str:
@@ -112,9 +109,7 @@ def test_any_moment_comes_back(servers: Servers, tmp_path: Path, kind: str) -> N
     assert restored[0].call("INCR marks") == 5
 
 
-def test_lost_storage_shows_and_backups_begin_again(
-    servers: Servers, tmp_path: Path
-) -> None:
+def test_lost_storage_shows_and_backups_begin_again(servers: Servers, tmp_path: Path) -> None:
     s3, port = start_s3(servers), free_port()
     url = f"s3://backups --backup-credentials-file {tmp_path}/credentials"
     [node] = servers.tinykv(
@@ -138,9 +133,7 @@ def test_lost_storage_shows_and_backups_begin_again(
     assert "hidden" not in log
 
 
-def test_https_needs_a_known_authority(
-    servers: Servers, tmp_path: Path, monkeypatch: pytest.MonkeyPatch
-) -> None:
+def test_https_needs_a_known_authority(servers: Servers, tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
     start_s3(servers, "https")
     url = f"s3://backups --backup-credentials-file {tmp_path}/credentials"
     [node] = servers.tinykv(1, f"--backup-url {url}")

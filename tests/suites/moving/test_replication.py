@@ -6,6 +6,7 @@ from pathlib import Path
 
 import pytest
 import redis
+
 from content import Load, assert_holds, contents, fill
 from servers import (
     Server,
@@ -143,9 +144,7 @@ def test_tls_and_users_both_ways(servers: Servers, tmp_path: Path) -> None:
     tls = f"--tls-cert-file {tmp_path}/cert --tls-key-file {tmp_path}/key --tls-ca-cert-file {tmp_path}/ca --tls-replication yes"
     ports = free_port(), free_port()
     source = servers.redis(f"{tls} --tls-port {ports[0]}")
-    [node] = servers.tinykv(
-        1, f"{tls} --tls-port {ports[1]} --masteruser mover --masterauth mistaken"
-    )
+    [node] = servers.tinykv(1, f"{tls} --tls-port {ports[1]} --masteruser mover --masterauth mistaken")
     fill(source)
     node.call("REPLICAOF 127.0.0.1", ports[0])
     node.wait_for("master_link_error", "WRONGPASS")
@@ -167,9 +166,7 @@ def test_redis_cli_reads_files_and_the_stream(servers: Servers, tmp_path: Path) 
         subprocess.run([*cli, option, tmp_path / "dump.rdb"], check=True, timeout=60)
         reader = servers.redis(f"--dir {tmp_path}")
         assert (reader.call("DBSIZE"), len(reader.call("FUNCTION LIST"))) == (keys, 1)
-    with subprocess.Popen(
-        ["timeout", "60", *cli, "--replica"], stdout=subprocess.PIPE
-    ) as tail:
+    with subprocess.Popen(["timeout", "60", *cli, "--replica"], stdout=subprocess.PIPE) as tail:
         node.wait_for("slave0", "online")
         drawn = node.call("FCALL draw 1 set")
         assert b'"SREM","set","%s"\n' % drawn in (tail.stdout or [])
@@ -181,9 +178,6 @@ def test_migrate_both_ways(servers: Servers) -> None:
     fill(source)
     expected, keys = contents(source), source.call("KEYS *")
     for old, new in ((source, node), (node, source)):
-        assert (
-            old.call("MIGRATE 127.0.0.1", new.port, "", 0, 60000, "KEYS", *keys)
-            == b"OK"
-        )
+        assert old.call("MIGRATE 127.0.0.1", new.port, "", 0, 60000, "KEYS", *keys) == b"OK"
         assert (old.call("DBSIZE"), new.call("DBSIZE")) == (0, len(keys))
     assert_holds(source, expected)

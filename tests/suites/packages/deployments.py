@@ -10,6 +10,7 @@ from typing import Any
 
 import redis
 import yaml
+
 from engine import Container, Engine
 
 PACKAGING = Path(__file__).resolve().parents[3] / "packaging"

@@ -10,6 +10,7 @@ import signal
 import subprocess
 import time
 from collections.abc import Callable
+from contextlib import suppress
 from dataclasses import dataclass, field
 from pathlib import Path
 
@@ -110,10 +111,8 @@ class Engine:
         return status
 
     def stop(self, container: Container, how: signal.Signals = signal.SIGTERM) -> int:
-        try:
+        with suppress(ProcessLookupError):
             os.kill(container.pid, how)
-        except ProcessLookupError:
-            pass
         return self.wait(container)
 
     def until(self, what: str, condition: Callable[[], object]) -> None:

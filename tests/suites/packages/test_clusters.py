@@ -10,6 +10,7 @@ from functools import partial
 from threading import Event
 
 import pytest
+
 from deployments import Compose, Deployment, Kubernetes, ask
 from engine import Container, Engine
 

@@ -3,6 +3,7 @@
 from pathlib import Path
 
 import pytest
+
 from deployments import PASSWORD, ask
 from engine import Container, Engine
 
