@@ -10,9 +10,9 @@ need redis-server redis-server
 need redis-cli redis-tools
 need openssl openssl
 selection=()
-if short_form "S3, TLS, and most failures of a replication link"; then
+if short_form "12 of the 13 tests: it moves data there and back once, through cut links and lost leaders"; then
     need_redis_py pytest
-    selection=(-k '(there_and_back and yes) or (any_moment and directory)')
+    selection=(-k 'there_and_back and yes')
 else
     need_redis_py pytest 'moto[s3]==5.*' flask flask-cors
 fi

@@ -45,10 +45,10 @@ install_tools() {
     [[ $1 != lint && $1 != containers ]] || need_pypi_list packages-python "$HERE/requirements.txt"
 }
 
-# Two revisions of the package, and the unpacked archive.
+# The package, and the unpacked archive. The part `system` also needs an older revision to upgrade from.
 make_packages() {
     mkdir "$WORK/archive"
-    quietly packaging/build --binary "$TINYKV_BIN" --out "$WORK/packages" --revision 1
+    [[ ${PARTS[*]} != *system* ]] || quietly packaging/build --binary "$TINYKV_BIN" --out "$WORK/packages" --revision 1
     quietly packaging/build --binary "$TINYKV_BIN" --out "$WORK/packages" --revision 2
     tar -xf "$WORK"/packages/*.tar.gz -C "$WORK/archive" --strip-components=1
 }

@@ -1,5 +1,5 @@
-/* A wall clock that obeys: preloaded into a server, it is off by the milliseconds in the file CLOCK_OFFSET_FILE, and
- * runs at the permille of the true pace that stands behind that number. The monotonic clocks are the true ones.
+/* A wrong wall clock, preloaded into a server. The file CLOCK_OFFSET_FILE holds two numbers: the offset in milliseconds, and the
+ * clock's rate in permille. The monotonic clocks stay true.
  */
 #define _GNU_SOURCE
 #include <fcntl.h>

@@ -50,7 +50,8 @@ def main(ports: list[int]) -> None:
     assert [job.return_value() for job in jobs[:JOBS]] == [number * 2 for number in range(JOBS)]
     assert [job.return_value() for job in jobs[JOBS:]] == ["done", 42]
     for worker in workers:
-        worker.terminate()
+        # RQ answers SIGTERM with an exception in the signal handler. If that interrupts a destructor, the worker never ends.
+        worker.kill()
         worker.join()
     print("RQ: retries, dependencies and results work")
 
