@@ -1,5 +1,5 @@
 /* A recorder of everything that a server does to its files: preloaded, it writes each operation into RECORD_LOG, in the order in which
- * they happened, so that the disk after a power cut at any moment can be made later (tests/examples/powercut).
+ * they happened, so that the disk after a power cut at any moment can be made later (`trials powercut`).
  *
  * It catches system calls, not functions, because some libraries bypass libc: a seccomp filter turns each of them into a SIGSYS, unless its
  * sixth argument is COOKIE, as in the calls of this file. Only files under RECORD_DIR count. Several processes may share a log.
