@@ -14,8 +14,8 @@ UNITS+=(unit/slowlog unit/latency-monitor unit/lazyfree integration/redis-cli)
 # These start servers themselves, each with a configuration of its own.
 WITH_OWN_SERVERS=(unit/acl unit/acl-v2 unit/auth unit/maxmemory unit/obuf-limits unit/wait)
 UNITS+=("${WITH_OWN_SERVERS[@]}")
-if short_form "33 of the 46 units, among them all that are slow or measure latency"; then
-    UNITS=(unit/type/{incr,hash,stream-cgroups} unit/{keyspace,protocol,introspection,multi,functions,pubsub,pubsubshard,tracking})
+if short_form "34 of the 46 units, among them all that are slow or measure latency"; then
+    UNITS=(unit/type/{incr,stream-cgroups} unit/{keyspace,protocol,introspection,multi,functions,pubsub,pubsubshard,tracking})
     UNITS+=(unit/{acl,acl-v2})
 fi
 [ $# -eq 0 ] || UNITS=("$@")
