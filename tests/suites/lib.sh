@@ -161,7 +161,7 @@ unpack_redis_source() {
 begin_tests() {
     [ -z "${INSTALL_ONLY:-}" ] || exit 0
     if [ -z "${TINYKV_BIN:-}" ]; then
-        (cd "$ROOT" && cargo build --release --locked --quiet -p tinykv-server)
+        (cd "$ROOT" && cargo build --release --locked --quiet --bin tinykv-server)
         TINYKV_BIN=$ROOT/target/release/tinykv-server
     fi
     TINYKV_BIN=$(realpath "$TINYKV_BIN")
