@@ -158,9 +158,10 @@ fn subscribe(connection: &mut Connection, name: &str, rest: &[Vec<u8>]) -> Comma
 /// The members with a leader, if there is one in time, and the address of the master: the leader's, or the last one's.
 async fn master(connection: &Connection) -> (Topology, Option<(String, u16)>) {
     let is_tls = connection.session.client.address.is_tls;
-    let members = Topology::with_leader(&connection.sentinel.shared)
-        .await
-        .seen_by(is_tls);
+    let members = Topology::with_leader(&connection.sentinel.shared).await;
+    // A node that this answer offers may be gone before the next look. Subscribers must hear that too.
+    connection.sentinel.publish(&members);
+    let members = members.seen_by(is_tls);
     let last = || {
         let told = connection.sentinel.told.read();
         told.as_ref()

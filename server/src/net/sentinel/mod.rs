@@ -119,6 +119,9 @@ impl Sentinel {
         };
         let [plain, tls] =
             [false, true].map(|is_tls| view.events_since(&before, &self.name, is_tls));
+        if plain.is_empty() && tls.is_empty() {
+            return;
+        }
         for Event { channel, text } in &plain {
             tracing::debug!("{channel} {text}");
         }
