@@ -367,7 +367,10 @@ impl Cluster {
                 let mut client = Client::connect(node.port()).ok()?;
                 client.call(&["PING"]).ok()?;
                 let applied: u64 = client.info("raft", "raft_applied_index").parse().ok()?;
-                (applied >= last).then_some(())
+                // INFO's indexes lag by up to a tick. A read on this node waits for every acknowledged write.
+                client.call(&["READONLY"]).ok()?;
+                let has_read = !client.call(&["EXISTS", "no such key"]).ok()?.is_error();
+                (has_read && applied >= last).then_some(())
             });
         }
     }

@@ -91,8 +91,11 @@ fn a_node_is_removed_and_told_so_and_another_takes_its_place() {
     // The removed node still runs: it disturbs nobody, and says what it is.
     let term = first.client().info("raft", "raft_term");
     let mut removed = third.client();
-    let told = error(&mut removed, &["SET", "k", "v"]);
-    assert!(told.contains("no member"), "{told}");
+    // Until it has heard of its removal, it forwards writes.
+    until("the removed node refuses writes", || {
+        let reply = removed.text(&["SET", "k", "v"]);
+        reply.contains("no member").then_some(())
+    });
     let told = error(&mut removed, &["PUBLISH", "c", "m"]);
     assert!(told.contains("no member"), "{told}");
     load.wait_for(200);
