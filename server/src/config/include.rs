@@ -5,7 +5,7 @@ use std::path::{Component, Path, PathBuf};
 
 use glob::Pattern;
 
-/// The files of a path, in alphabetical order. Where it has wildcards, there may be none.
+/// The files of a path, in byte order. Where it has wildcards, there may be none.
 pub(super) fn files(path: &str) -> Vec<PathBuf> {
     if !has_wildcard(path) {
         return vec![path.into()];
@@ -23,7 +23,8 @@ pub(super) fn files(path: &str) -> Vec<PathBuf> {
             other => found.into_iter().map(|path| path.join(other)).collect(),
         };
     }
-    found.retain(|path| path.is_file());
+    // A broken link stays, so that reading it fails: it may stand for a password on a volume that is not mounted.
+    found.retain(|path| path.is_file() || (path.is_symlink() && !path.exists()));
     found.sort();
     found
 }

@@ -103,6 +103,8 @@ pub(super) struct Assignment {
 struct Reading {
     assignments: Vec<Assignment>,
     complaints: Vec<Complaint>,
+    /// Ends all including: a circle through wildcards would take exponential time.
+    has_circle: bool,
 }
 
 /// Reads the arguments after the program's name: `[file | -] [--name value...]... [-]`, as redis-server has them.
@@ -244,6 +246,9 @@ impl Reading {
     /// Reads the files that a directive at `origin` names.
     fn included(&mut self, paths: &[String], depth: usize, origin: &Origin) {
         for file in paths.iter().flat_map(|path| include::files(path)) {
+            if self.has_circle {
+                return;
+            }
             let before = self.complaints.len();
             self.file(&file, depth + 1);
             // A line tells its place; of a file that cannot be read, it is the line that names it.
@@ -289,6 +294,7 @@ impl Reading {
             } else if depth == INCLUDE_DEPTH_MAX {
                 let text = "files include each other too deeply; is there a circle?";
                 self.complain(origin(line), text);
+                self.has_circle = true;
             } else {
                 self.included(words, depth, &origin(line));
             }

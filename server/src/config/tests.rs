@@ -156,6 +156,22 @@ fn files_include_files() {
 }
 
 #[test]
+fn a_wildcard_that_leads_in_a_circle_or_to_a_broken_link_is_refused() {
+    let dir = tempfile::tempdir().expect("a directory");
+    let all = format!("{}/*.conf", dir.path().display());
+    let link = dir.path().join("secret.conf");
+    std::os::unix::fs::symlink("missing", &link).expect("a link");
+    assert!(refusal(&["--include", &all]).contains("secret.conf"));
+
+    fs::remove_file(link).expect("removed");
+    for number in 0..6 {
+        let file = dir.path().join(format!("{number}.conf"));
+        fs::write(file, format!("include {all}\n")).expect("written");
+    }
+    assert_eq!(refusal(&["--include", &all]).matches("circle").count(), 1);
+}
+
+#[test]
 fn a_refusal_names_the_place() {
     let (_dir, path) = file("port 1\n\nport abc\n");
     assert_eq!(
