@@ -5,6 +5,7 @@
 
 use std::net::SocketAddr;
 use std::sync::Arc;
+use std::sync::atomic::{AtomicU64, Ordering};
 use std::time::Duration;
 
 use hyper::header::{CONNECTION, HeaderValue};
@@ -34,9 +35,29 @@ const TIME_LIMIT: Duration = Duration::from_secs(5);
 /// The longest wait for a request while all places are taken. A probe of Kubernetes waits one second by default.
 const CROWDED_TIME_LIMIT: Duration = Duration::from_millis(200);
 
+/// The places for connections on one listener.
+struct Places {
+    free: Arc<Semaphore>,
+    /// How often the last place was taken. Idle connections close together, and all but the first would find a place free.
+    fillings: AtomicU64,
+}
+
+impl Places {
+    fn are_taken(&self) -> bool {
+        self.free.available_permits() == 0
+    }
+
+    fn fillings(&self) -> u64 {
+        self.fillings.load(Ordering::Relaxed)
+    }
+}
+
 /// Serves the connections of `listener` until the runtime ends.
 pub(super) async fn accept(listener: TcpListener, shared: Arc<Shared>) {
-    let places = Arc::new(Semaphore::new(MAX_CONNECTIONS));
+    let places = Arc::new(Places {
+        free: Arc::new(Semaphore::new(MAX_CONNECTIONS)),
+        fillings: AtomicU64::new(0),
+    });
     loop {
         let (stream, from) = match listener.accept().await {
             Ok(accepted) => accepted,
@@ -45,22 +66,28 @@ pub(super) async fn accept(listener: TcpListener, shared: Arc<Shared>) {
                 continue;
             }
         };
-        let Ok(place) = Arc::clone(&places).acquire_owned().await else {
+        let Ok(place) = Arc::clone(&places.free).acquire_owned().await else {
             return;
         };
-        let shared = Arc::clone(&shared);
-        tokio::spawn(async move { serve(stream, from, place.semaphore(), &shared).await });
+        if places.are_taken() {
+            places.fillings.fetch_add(1, Ordering::Relaxed);
+        }
+        let (places, shared) = (Arc::clone(&places), Arc::clone(&shared));
+        tokio::spawn(async move {
+            serve(stream, from, &places, &shared).await;
+            drop(place);
+        });
     }
 }
 
-async fn serve(stream: TcpStream, from: SocketAddr, places: &Semaphore, shared: &Arc<Shared>) {
+async fn serve(stream: TcpStream, from: SocketAddr, places: &Places, shared: &Arc<Shared>) {
     let (answering, is_answering) = watch::channel(false);
     let answering = &answering;
     let service = service_fn(|request| async move {
         answering.send_replace(true);
         let mut response = super::respond(&request.into_parts().0, from, shared).await?;
         answering.send_replace(false);
-        if is_crowded(places) {
+        if places.are_taken() {
             // A busy client is never idle, and must take turns too.
             let close = HeaderValue::from_static("close");
             response.headers_mut().insert(CONNECTION, close);
@@ -90,18 +117,16 @@ async fn serve(stream: TcpStream, from: SocketAddr, places: &Semaphore, shared: 
     }
 }
 
-fn is_crowded(places: &Semaphore) -> bool {
-    places.available_permits() == 0
-}
-
 /// Returns when the connection has reached a time limit.
-async fn overstays(mut is_answering: watch::Receiver<bool>, places: &Semaphore) {
+async fn overstays(mut is_answering: watch::Receiver<bool>, places: &Places) {
     let mut since = Instant::now();
     while since.elapsed() < TIME_LIMIT {
+        let fillings = places.fillings();
         let change = timeout(CROWDED_TIME_LIMIT, is_answering.changed()).await;
+        let was_crowded = places.are_taken() || places.fillings() != fillings;
         if matches!(change, Ok(Ok(()))) {
             since = Instant::now();
-        } else if is_crowded(places) && !*is_answering.borrow() {
+        } else if was_crowded && !*is_answering.borrow() {
             return;
         }
     }
