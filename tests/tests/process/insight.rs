@@ -73,12 +73,6 @@ fn any_node_tells_who_loads_the_cluster_and_where_writes_wait() {
             &["AUTH shop pw", "CLIENT SETNAME web", "INCR hot"],
         );
     }
-    let hot = &items(&mut operator, "HOTKEYS GET")[0];
-    assert!(field(hot, "by-requests").starts_with("hot "), "{hot:?}");
-    assert!(
-        field(hot, "clients-by-requests").contains("user=shop name=web host=127.0.0.1"),
-        "{hot:?}"
-    );
     let mut writes = items(&mut operator, "SLOWLOG STAGES -1");
     writes.retain(|entry| field(entry, "command") == "INCR hot");
     assert_eq!(writes.len(), 3);
@@ -93,6 +87,16 @@ fn any_node_tells_who_loads_the_cluster_and_where_writes_wait() {
         assert!(us("append") > 0 && us("apply") > 0, "{write:?}");
         assert_eq!(field(&write, "user"), "shop");
     }
+    // Hot keys come from samples, which may miss a few commands.
+    let mut web = cluster.nodes[leader].client();
+    run(&mut web, &["AUTH shop pw", "CLIENT SETNAME web"]);
+    until("the key and its client are hot", || {
+        run(&mut web, &["GET hot"]);
+        let hot = &items(&mut operator, "HOTKEYS GET")[0];
+        let clients = field(hot, "clients-by-requests");
+        let has_client = clients.contains("user=shop name=web host=127.0.0.1");
+        (has_client && field(hot, "by-requests").starts_with("hot ")).then_some(())
+    });
     cluster.nodes[leader].kill();
     let mut next = cluster.nodes[cluster.leader(Some(leader))].client();
     let told = run(&mut next, &["LATENCY DOCTOR"]);
