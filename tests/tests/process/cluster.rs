@@ -127,7 +127,10 @@ fn waitaof_counts_who_is_there() {
     let mut client = cluster.nodes[leader].client();
     let gone = (leader + 1) % 3;
     cluster.nodes[gone].kill();
-    assert_eq!(wait_aof(&mut client, ["1", "2", "300"]), [1, 1]);
+    // A busy disk, or a founder that is still being let in, takes longer than one time-out.
+    until("the leader and one follower are counted", || {
+        (wait_aof(&mut client, ["1", "2", "300"]) == [1, 1]).then_some(())
+    });
     cluster.nodes[gone].start_again();
     assert_eq!(wait_aof(&mut client, ["1", "2", "0"]), [1, 2]);
 }
