@@ -18,6 +18,7 @@
 //! | 6 | a request may tell when its deliveries of stream entries began |
 //! | 7 | blocked clients are served between the commands of a pipeline; an entry tells how much work its scripts may do, and commands count; the second edition of Lua, with the global `server`; a transaction names its killed scripts; BITCOUNT and BITPOS in scripts check the range of a missing key; transactions pin watched keys; CLIENT PAUSE; PUBLISH in transactions |
 //! | 8 | settings of the cluster; a failed write of a Redis primary stops its link; RAFT.SWITCH; safeguards in scripts and rules of users |
+//! | 9 | the commands, options and replies of Redis 8 and Valkey 9; JSON documents and Bloom filters |
 
 use std::fmt;
 
@@ -29,7 +30,7 @@ pub struct Level(pub u32);
 pub const FIRST: Level = Level(0);
 
 /// The greatest level that this version executes.
-pub const NEWEST: Level = Level(8);
+pub const NEWEST: Level = Level(9);
 
 /// From here on entries hold transactions, and checkpoints what decides them.
 pub const TRANSACTIONS: Level = Level(2);
@@ -115,6 +116,12 @@ pub const EXACT_LINK: Level = Level(8);
 
 /// From here on a request may lack replicas or have fewer databases, and rules of users may name databases and the commands of Valkey 9.
 pub const SAFEGUARDS: Level = Level(8);
+
+/// From here on the commands, options and replies that Redis 8 and Valkey 9 have added to the older types exist.
+pub const REDIS_8: Level = Level(9);
+
+/// From here on keys may hold JSON documents and Bloom filters.
+pub const MODULES: Level = Level(9);
 
 impl fmt::Display for Level {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
