@@ -172,11 +172,13 @@ def grow(arguments, nodes, batches):
 
 
 def disk_speed(folder, megabytes):
-    """MB/s at which a file is copied and synced."""
+    """MB/s at which a file is read from the disk, copied and synced."""
     original, copy, piece = folder / "original", folder / "copy", os.urandom(MB)
     with original.open("wb") as file:
         file.writelines(piece for _ in range(megabytes))
         os.fsync(file.fileno())
+        # Otherwise the copy would read from memory. The nodes' data has been pushed out of there, and shares the disk with its copy.
+        os.posix_fadvise(file.fileno(), 0, 0, os.POSIX_FADV_DONTNEED)
     began = time.monotonic()
     with original.open("rb") as source, copy.open("wb") as file:
         shutil.copyfileobj(source, file, MB)
