@@ -43,6 +43,20 @@ impl UnixTime {
     pub const AT: &[(&str, i64, &str)] = &[("EXAT", 1_000, "PXAT"), ("PXAT", 1, "PXAT")];
 }
 
+/// Forms of a command that are newer than the command, such as SET with IFEQ.
+///
+/// A client's request in such a form waits for the level, as a new command does. A script is not asked beforehand, so the handler must
+/// also check the level, and below it answer as it always has.
+#[derive(Clone, Copy, Debug)]
+pub struct NewerForm {
+    /// The level that brought them.
+    pub level: Level,
+    /// The arguments of the shortest one, the name included. Shorter requests cost no call.
+    pub least_args: usize,
+    /// Whether these arguments, the name first, may be such a form. It must be true for all that the level makes valid.
+    pub is_used: fn(&[&[u8]]) -> bool,
+}
+
 /// See the module.
 #[derive(Clone, Copy, Debug)]
 pub struct Traits {
@@ -98,6 +112,8 @@ pub struct Traits {
     pub waits_on_purpose: bool,
     /// Its reply differs between replicas.
     pub is_local: bool,
+    /// Its forms that need a higher level than its row.
+    pub newer_form: Option<&'static NewerForm>,
 }
 
 impl Traits {
@@ -129,6 +145,7 @@ impl Traits {
         ends_waits: false,
         waits_on_purpose: false,
         is_local: false,
+        newer_form: None,
     };
 }
 
@@ -143,6 +160,12 @@ impl<H: Copy> Command<H> {
     /// See [`Traits::is_local`].
     pub const fn local(mut self) -> Self {
         self.traits.is_local = true;
+        self
+    }
+
+    /// See [`Traits::newer_form`].
+    pub const fn newer_form(mut self, form: &'static NewerForm) -> Self {
+        self.traits.newer_form = Some(form);
         self
     }
 
@@ -338,6 +361,12 @@ impl DataCommand {
     /// The level that must be in force.
     #[inline]
     pub fn needs_level(&self, args: &[&[u8]]) -> Level {
+        if let Some(form) = self.traits.newer_form
+            && args.len() >= form.least_args
+            && (form.is_used)(args)
+        {
+            return form.level;
+        }
         if self.traits.waits.is_some() && self.timeout_ms(args).is_some() {
             return self.spec.level.max(WAITS);
         }
