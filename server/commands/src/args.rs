@@ -91,6 +91,12 @@ impl<'a> Args<'a> {
     }
 }
 
+/// Whether an argument is one of these words, whatever its case.
+pub(super) fn is_one_of(arg: &[u8], words: &[&str]) -> bool {
+    let is = |word: &&str| arg.eq_ignore_ascii_case(word.as_bytes());
+    words.iter().any(is)
+}
+
 /// A command that takes this many elements is still quick.
 pub(super) const QUICK_COUNT: usize = 100;
 

@@ -60,8 +60,13 @@ pub enum Place {
         /// Distance between keys.
         step: i32,
     },
-    /// Behind the argument at this position, which tells their number.
-    Counted(i32),
+    /// Behind the argument that tells their number.
+    Counted {
+        /// Position of that argument.
+        at: i32,
+        /// Distance between keys.
+        step: i32,
+    },
     /// Behind one of these words.
     Behind(&'static Words),
     /// The first half of what follows the word STREAMS. In a valid request the word stands at this position or later.
@@ -84,7 +89,7 @@ impl Place {
                 let last = if last < 0 { argc + last } else { last };
                 (first..=last).contains(&position) && (position - first) % step == 0
             }
-            Self::Counted(at) | Self::Streams(at) => position > at,
+            Self::Counted { at, .. } | Self::Streams(at) => position > at,
             Self::Behind(_) | Self::Listed => true,
             Self::Lookups => false,
         }
@@ -124,8 +129,8 @@ impl KeySpec {
     }
 
     /// See [`Place::Counted`].
-    pub const fn counted(self, position: i32) -> Self {
-        self.placed(Place::Counted(position))
+    pub const fn counted(self, at: i32) -> Self {
+        self.placed(Place::Counted { at, step: 1 })
     }
 
     /// See [`Place::Behind`].

@@ -2,6 +2,8 @@
 //! even, printed with 17 decimals and without trailing zeros. Replicas of any architecture must agree on every digit, and
 //! with Redis.
 
+use std::cmp::Ordering;
+
 use num_bigint::{BigInt, BigUint, Sign};
 
 /// Bits of the mantissa.
@@ -23,19 +25,34 @@ const MAX_TEXT_LEN: usize = 5 * 1024;
 const DECIMALS: u32 = 17;
 
 /// A finite value: `mantissa * 2^exponent`.
-#[derive(Clone, Debug, PartialEq, Eq)]
+#[derive(Clone, Debug)]
 pub struct LongDouble {
     mantissa: BigInt,
     exponent: i64,
 }
 
-/// What a text stands for.
-#[derive(Clone, Debug, PartialEq, Eq)]
+impl PartialEq for LongDouble {
+    fn eq(&self, other: &Self) -> bool {
+        self.partial_cmp(other) == Some(Ordering::Equal)
+    }
+}
+
+impl PartialOrd for LongDouble {
+    fn partial_cmp(&self, other: &Self) -> Option<Ordering> {
+        let (left, right, _) = self.aligned(other);
+        Some(left.cmp(&right))
+    }
+}
+
+/// What a text stands for, in ascending order.
+#[derive(Clone, Debug, PartialEq, PartialOrd)]
 pub enum Parsed {
+    /// `-inf` and the like.
+    MinusInfinity,
     /// A finite number.
     Finite(LongDouble),
-    /// `inf`, `-infinity` and the like.
-    Infinite,
+    /// `inf` and the like.
+    Infinity,
 }
 
 impl LongDouble {
@@ -48,7 +65,10 @@ impl LongDouble {
         let text = std::str::from_utf8(text).ok()?;
         let unsigned = text.strip_prefix(['-', '+']).unwrap_or(text);
         if unsigned.eq_ignore_ascii_case("inf") || unsigned.eq_ignore_ascii_case("infinity") {
-            return Some(Parsed::Infinite);
+            return Some(match text.starts_with('-') {
+                true => Parsed::MinusInfinity,
+                false => Parsed::Infinity,
+            });
         }
         let value = match unsigned.strip_prefix("0x").or(unsigned.strip_prefix("0X")) {
             Some(digits) => Self::parse_hexadecimal(digits)?,
@@ -95,7 +115,8 @@ impl LongDouble {
         Self::round(number, power, false).not_vanished()
     }
 
-    fn zero() -> Self {
+    /// Zero.
+    pub fn zero() -> Self {
         Self {
             mantissa: BigInt::ZERO,
             exponent: 0,
@@ -109,12 +130,32 @@ impl LongDouble {
 
     /// The rounded sum; `None` if it is out of range.
     pub fn add(&self, other: &Self) -> Option<Self> {
-        let exponent = self.exponent.min(other.exponent);
-        let at = |value: &Self| value.mantissa.clone() << (value.exponent - exponent) as u64;
-        let (sign, magnitude) = (at(self) + at(other)).into_parts();
+        let (left, right, exponent) = self.aligned(other);
+        let (sign, magnitude) = (left + right).into_parts();
         Self::round(magnitude, exponent, false)
             .signed(sign)
             .finite()
+    }
+
+    /// The rounded difference; `None` if it is out of range.
+    pub fn subtract(&self, other: &Self) -> Option<Self> {
+        self.add(&other.clone().signed(Sign::Minus))
+    }
+
+    /// The least and the greatest value.
+    pub fn limits() -> (Self, Self) {
+        let greatest = Self {
+            mantissa: u64::MAX.into(),
+            exponent: MAX_EXPONENT - MANTISSA_BITS as i64,
+        };
+        (greatest.clone().signed(Sign::Minus), greatest)
+    }
+
+    /// Both mantissas at one exponent, and that exponent.
+    fn aligned(&self, other: &Self) -> (BigInt, BigInt, i64) {
+        let exponent = self.exponent.min(other.exponent);
+        let at = |value: &Self| value.mantissa.clone() << (value.exponent - exponent) as u64;
+        (at(self), at(other), exponent)
     }
 
     /// `numerator / denominator`, rounded.
@@ -281,13 +322,8 @@ mod tests {
         ] {
             assert_eq!(LongDouble::parse(text.as_bytes()), None, "{text}");
         }
-        for text in ["inf", "-INFINITY", "+Inf"] {
-            assert_eq!(
-                LongDouble::parse(text.as_bytes()),
-                Some(Parsed::Infinite),
-                "{text}"
-            );
-        }
+        assert_eq!(LongDouble::parse(b"+Inf"), Some(Parsed::Infinity));
+        assert_eq!(LongDouble::parse(b"-INFINITY"), Some(Parsed::MinusInfinity));
         assert_eq!(parse("0x10").to_string(), "16");
         assert_eq!(parse("-0X1.8P1").to_string(), "-3");
         assert_eq!(parse(".5").to_string(), "0.5");

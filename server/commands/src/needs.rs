@@ -6,6 +6,7 @@
 
 use smallvec::{SmallVec, smallvec};
 use storage::dataset::{ElementNames, KeyNeed, Selection};
+use storage::level;
 use storage::types::{Drawn, Limits};
 
 use super::args::Args;
@@ -169,7 +170,7 @@ pub(super) fn walked<'a>(args: &[&'a [u8]], _: &Limits) -> Option<KeyNeeds<'a>> 
 /// The cursor, and the number of elements that are asked for.
 fn walk(args: &mut Args<'_>) -> CommandResult<(u64, usize)> {
     let cursor = scan::cursor(args.bytes()?)?;
-    Ok((cursor, scan::Options::of_fields(args)?.count))
+    Ok((cursor, scan::element_count(args, level::NEWEST)?))
 }
 
 #[cfg(test)]

@@ -15,6 +15,8 @@ pub struct Keys {
     /// Position of an argument that tells how many keys follow it, besides those of the range; 0: none. COMMAND INFO does
     /// not show it: such a command is `movablekeys`.
     pub counted: i32,
+    /// Distance between the counted keys.
+    pub counted_step: i32,
     /// Words that another key may follow, besides; COMMAND INFO does not show them either.
     pub words: Option<&'static Words>,
     /// Position from which on the word STREAMS is looked for; the first half of what follows it are keys. 0: none.
@@ -58,6 +60,7 @@ impl Keys {
         last: 0,
         step: 0,
         counted: 0,
+        counted_step: 1,
         words: None,
         streams: 0,
         or_listed: false,
@@ -76,7 +79,7 @@ impl Keys {
                     assert!(continues, "the ranges of keys must form one range");
                     keys.last = last;
                 }
-                Place::Counted(at) => keys.counted = at,
+                Place::Counted { at, step } => (keys.counted, keys.counted_step) = (at, step),
                 Place::Behind(words) => keys.words = Some(words),
                 // Options may come in any order, so the search begins at the first.
                 Place::Streams(_) => keys.streams = 1,
@@ -117,7 +120,7 @@ impl Keys {
             })
             .step_by(self.step.max(1) as usize)
             .map(|position| position as usize)
-            .chain(counted.into_iter().flatten())
+            .chain(counted.unwrap_or(0..0).step_by(self.counted_step as usize))
             .chain(self.words.and_then(|words| words.position(args)))
             .chain(self.streams_range(args))
     }
@@ -141,8 +144,8 @@ impl Keys {
 
     fn counted_range(self, args: &[&[u8]], at: usize) -> Option<std::ops::Range<usize>> {
         let count = usize::try_from(parse_i64(args.get(at)?)?).ok()?;
-        let first = at + 1;
-        (count > 0 && count <= args.len() - first).then_some(first..first + count)
+        let (first, len) = (at + 1, count.checked_mul(self.counted_step as usize)?);
+        (len > 0 && len <= args.len() - first).then(|| first..first + len)
     }
 }
 

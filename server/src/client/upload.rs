@@ -68,7 +68,7 @@ fn segment(session: &Session, call: Call<'_>, args: &[&[u8]], upload: Option<Upl
     let mut builder = Builder::expecting(1, false);
     builder.push(Call { args, ..call });
     let mut segment = builder.finish(session);
-    segment.request.needs_level = UPLOADS.0;
+    segment.request.needs_level = segment.request.needs_level.max(UPLOADS.0);
     // With GET it answers the old value, which is likely to be large too.
     segment.request.takes_long = true;
     segment.request.upload = upload.map(Box::new);

@@ -71,22 +71,10 @@ fn changes(args: &[&[u8]], skew: ClockSkew) -> Option<Changes> {
             changes.push((0, name.into()));
         }
         UnixTime::Option(from, words) => {
-            let mut unit = None;
-            for (place, arg) in args.iter().enumerate().skip(from) {
-                if arg.eq_ignore_ascii_case(b"FIELDS") {
-                    break;
-                }
-                let is_here =
-                    |(word, ..): &&(&str, i64, &str)| arg.eq_ignore_ascii_case(word.as_bytes());
-                let Some(&(_, unit_ms, word)) = words.iter().find(is_here) else {
-                    continue;
-                };
-                if unit.replace(unit_ms).is_some_and(|other| other != unit_ms) {
-                    return None;
-                }
-                changes.push((place, word.into()));
-                changes.push((place + 1, time(place + 1, unit_ms)?));
-            }
+            changes = behind_words(args, words, |at| from.saturating_sub(at), time)?;
+        }
+        UnixTime::Among(data_len) => {
+            changes = behind_words(args, UnixTime::AT, |at| data_len(args, at), time)?;
         }
         UnixTime::Restore => {
             let is_absolute = args
@@ -97,6 +85,29 @@ fn changes(args: &[&[u8]], skew: ClockSkew) -> Option<Changes> {
         }
     }
     (!changes.is_empty()).then_some(changes)
+}
+
+/// The changes behind these words. `data_len` tells how many arguments from a position on are no options.
+fn behind_words(
+    args: &[&[u8]],
+    words: &[(&str, i64, &str)],
+    data_len: impl Fn(usize) -> usize,
+    time: impl Fn(usize, i64) -> Option<Vec<u8>>,
+) -> Option<Changes> {
+    let (mut changes, mut unit, mut place) = (Changes::new(), None, 1);
+    while let Some(arg) = args.get(place) {
+        let is_here = |(word, ..): &&(&str, i64, &str)| arg.eq_ignore_ascii_case(word.as_bytes());
+        let passed = data_len(place);
+        if let Some(&(_, unit_ms, word)) = words.iter().find(is_here).filter(|_| passed == 0) {
+            if unit.replace(unit_ms).is_some_and(|other| other != unit_ms) {
+                return None;
+            }
+            changes.push((place, word.into()));
+            changes.push((place + 1, time(place + 1, unit_ms)?));
+        }
+        place += passed.max(1);
+    }
+    Some(changes)
 }
 
 #[cfg(test)]
@@ -132,6 +143,18 @@ mod tests {
             (
                 "set k v NX get pxat 1000100000",
                 "set k v NX get PXAT 1003699900",
+            ),
+            (
+                "SET k v IFEQ EXAT EXAT 1000100",
+                "SET k v IFEQ EXAT PXAT 1003699900",
+            ),
+            (
+                "MSETEX 1 EXAT 5 EXAT 1000100",
+                "MSETEX 1 EXAT 5 PXAT 1003699900",
+            ),
+            (
+                "HSETEX h FIELDS 1 EXAT 5 EXAT 1000100",
+                "HSETEX h FIELDS 1 EXAT 5 PXAT 1003699900",
             ),
             ("GETEX k EXAT 1000100", "GETEX k PXAT 1003699900"),
             ("ExpireAt k 1000100 GT", "pexpireat k 1003699900 GT"),

@@ -6,6 +6,7 @@ mod cluster;
 mod entries;
 mod facts;
 mod golden;
+mod newer_forms;
 mod payloads;
 mod random;
 mod redis;

@@ -14,7 +14,7 @@ use storage::level::{EARLY_DELIVERIES, Level, SCRIPT_WORK};
 use storage::proto::command::{RaftCmdRequest, Request, RequestHeader};
 use storage::types::Limits;
 
-struct Replica {
+pub(super) struct Replica {
     machine: Machine,
     engine: Arc<MemoryEngine>,
     level: Level,
@@ -22,7 +22,7 @@ struct Replica {
 }
 
 impl Replica {
-    fn at(level: Level) -> Self {
+    pub(super) fn at(level: Level) -> Self {
         let engine = MemoryEngine::new();
         let dataset = Dataset::open(FIRST_REGION, engine.clone(), DatasetOptions::default());
         let replica = Self {
@@ -37,7 +37,7 @@ impl Replica {
     }
 
     /// Executes an entry with one command.
-    fn apply(&self, words: &[&str]) -> String {
+    pub(super) fn apply(&self, words: &[&str]) -> String {
         let args: Vec<&[u8]> = words.iter().map(|word| word.as_bytes()).collect();
         let mut commands = BytesMut::new();
         batch::push(&mut commands, &args);

@@ -28,8 +28,8 @@ use super::spec::{DataCommand, Flags, Group};
 use super::work::{CountFn, Work};
 
 pub(super) use visits::{
-    bitcount, bitop, bitpos, copy, dump, element_scan, key_scan, keys, lcs, linsert, lpos, lrem,
-    xautoclaim, xpending,
+    bitcount, bitop, bitpos, compared_digest, copy, digest, dump, element_scan, key_scan, keys,
+    lcs, linsert, lpos, lrem, xautoclaim, xpending,
 };
 
 /// Steps of a command with these arguments, the name first. An error reply means that the command fails, and costs nothing more.

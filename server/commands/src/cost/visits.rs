@@ -1,6 +1,7 @@
 //! The costs of commands that go through many elements. Where a command may stop early, most of these count the longest way.
 
 use storage::dataset::{Object, View};
+use storage::level::REDIS_8;
 use storage::types::{End, Item, Kind};
 
 use super::size::{len_at, steps_to_copy, steps_to_store, string_bytes};
@@ -9,6 +10,7 @@ use crate::args::Args;
 use crate::error::CommandResult;
 use crate::number::parse_i64;
 use crate::scan;
+use crate::string::has_digest;
 use crate::work::{CountFn, Work};
 
 // Steps for one element.
@@ -176,13 +178,13 @@ pub(crate) fn keys(view: &View<'_>, _: &[&[u8]]) -> CommandResult<u64> {
 
 /// SCAN cursor [option ...]
 pub(crate) fn key_scan(view: &View<'_>, args: &[&[u8]]) -> CommandResult<u64> {
-    let count = scan::Options::of_keys(&mut Args::behind(args, 1))?.count;
+    let count = scan::key_count(&mut Args::behind(args, 1))?;
     Ok(view.len().min(count as u64) * KEY_WALKED)
 }
 
 /// HSCAN, SSCAN or ZSCAN key cursor [option ...]
 pub(crate) fn element_scan(view: &View<'_>, args: &[&[u8]]) -> CommandResult<u64> {
-    let count = scan::Options::of_fields(&mut Args::behind(args, 2))?.count;
+    let count = scan::element_count(&mut Args::behind(args, 2), view.dataset().level())?;
     Ok(len_at(view, args[1])?.min(count as u64) * SCANNED)
 }
 
@@ -195,6 +197,22 @@ pub(crate) fn copy(view: &View<'_>, args: &[&[u8]]) -> CommandResult<u64> {
 /// DUMP key
 pub(crate) fn dump(view: &View<'_>, args: &[&[u8]]) -> CommandResult<u64> {
     Ok(len_at(view, args[1])? * DUMPED)
+}
+
+/// DIGEST key
+pub(crate) fn digest(view: &View<'_>, args: &[&[u8]]) -> CommandResult<u64> {
+    Ok(string_bytes(view, args[1])? / BYTES_READ)
+}
+
+/// SET or DELEX, whose options begin at `FROM`.
+pub(crate) fn compared_digest<const FROM: usize>(
+    view: &View<'_>,
+    args: &[&[u8]],
+) -> CommandResult<u64> {
+    match has_digest(&args[FROM..]) && view.dataset().level() >= REDIS_8 {
+        true => digest(view, args),
+        false => Ok(0),
+    }
 }
 
 /// LCS key1 key2 …

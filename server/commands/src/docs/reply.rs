@@ -134,10 +134,10 @@ fn write_key_spec(key: &KeySpec, nth: usize, out: &mut Writer<'_>) {
             write_search("index", &[("index", first)], out);
             write_range(if last < 0 { last } else { last - first }, step, 0, out);
         }
-        Place::Counted(at) => {
+        Place::Counted { at, step } => {
             write_search("index", &[("index", at)], out);
             out.bulk(b"find_keys");
-            let numbers = [("keynumidx", 0), ("firstkey", 1), ("keystep", 1)];
+            let numbers = [("keynumidx", 0), ("firstkey", 1), ("keystep", step)];
             write_search("keynum", &numbers, out);
         }
         // Otherwise a client's search could mistake the argument of another option for the word.

@@ -6,7 +6,7 @@ use crate::args::Args;
 use crate::context::ReadContext;
 use crate::error::CommandResult;
 use crate::glob;
-use crate::scan::{Options, cursor};
+use crate::scan::{Options, Over, cursor};
 
 /// KEYS pattern
 pub(super) fn keys(
@@ -34,7 +34,7 @@ pub(super) fn scan(
     out: &mut Writer<'_>,
 ) -> CommandResult {
     let cursor = cursor(args.bytes()?)?;
-    let options = Options::of_keys(args)?;
+    let options = Options::of(Over::Keys, ctx, args)?;
     let (next, mut found) = ctx.view.scan(cursor, options.count)?;
     found.retain(|found| {
         options.admit(&found.key)

@@ -7,7 +7,7 @@ use storage::types::SetRef;
 use super::super::args::Args;
 use super::super::context::{ReadContext, WriteContext};
 use super::super::error::CommandResult;
-use super::super::scan::{Options, cursor};
+use super::super::scan::{Options, Over, cursor};
 use super::{set, write_item};
 
 /// SCARD key
@@ -89,7 +89,7 @@ pub(super) fn sscan(
         return Ok(());
     };
     let set = set(object)?;
-    let options = Options::of_elements(args)?;
+    let options = Options::of(Over::Members, ctx, args)?;
     if ctx.defers(object.work(options.count)) {
         return Ok(());
     }
