@@ -101,6 +101,12 @@ texts! {
     HASH_NOT_INTEGER = "ERR hash value is not an integer";
     /// HINCRBYFLOAT of a field that is no number.
     HASH_NOT_FLOAT = "ERR hash value is not a float";
+    /// IFDEQ or IFDNE with a digest of another length.
+    NOT_DIGEST = "ERR must be exactly 16 hexadecimal characters";
+    /// DELEX with a condition, of another type.
+    CONDITION_NEEDS_STRING = "ERR Key should be of string type if conditions are specified";
+    /// DELEX with an unknown condition.
+    INVALID_CONDITION = "ERR Invalid condition. Use IFEQ, IFNE, IFDEQ, or IFDNE";
     /// A command on fields without `FIELDS` in its place.
     FIELDS_MISSING = "ERR Mandatory argument FIELDS is missing or not at the right position";
     /// Another number of fields than was announced.
@@ -109,10 +115,28 @@ texts! {
     NUMFIELDS = "ERR Parameter `numFields` should be greater than 0";
     /// Other commands on fields with such a number.
     NUMBER_OF_FIELDS = "ERR Number of fields must be a positive integer";
+    /// HGETEX or HSETEX with such a number.
+    INVALID_FIELD_COUNT = "ERR invalid number of fields";
+    /// Options, and no `FIELDS` among them.
+    NO_FIELDS = "ERR missing FIELDS argument";
+    /// A second `FIELDS` among options.
+    FIELDS_TWICE = "ERR FIELDS keyword specified multiple times";
+    /// HEXPIRE and its like with no field behind `FIELDS`.
+    EMPTY_FIELDS = "ERR FIELDS requires at least numfields and one field argument";
+    /// Fewer fields than were announced, where options may follow.
+    TOO_FEW_FIELDS = "ERR wrong number of arguments";
+    /// HEXPIRE and its like with conditions that exclude each other.
+    MULTIPLE_CONDITIONS = "ERR Multiple condition flags specified";
+    /// HGETEX or HSETEX that ends with EX or its like.
+    NO_EXPIRE_TIME = "ERR missing expire time";
     /// A count that is negative, or not an integer.
     NOT_POSITIVE = "ERR value is out of range, must be positive";
     /// A number of keys that is not positive.
     NUMKEYS = "ERR numkeys should be greater than 0";
+    /// The same of MSETEX.
+    INVALID_NUMKEYS = "ERR invalid numkeys value";
+    /// MSETEX with fewer pairs than it has announced.
+    PAIRS_MISMATCH = "ERR wrong number of key-value pairs";
     /// More keys announced than there are arguments.
     TOO_FEW_KEYS = "ERR Number of keys can't be greater than number of args";
     /// More random elements than a reply may hold.
@@ -121,6 +145,8 @@ texts! {
     NEGATIVE_LIMIT = "ERR LIMIT can't be negative";
     /// An integer that is not a cursor.
     INVALID_CURSOR = "ERR invalid cursor";
+    /// NOVALUES in another walk.
+    NOVALUES_OUTSIDE_HSCAN = "ERR NOVALUES option can only be used in HSCAN";
     /// SELECT, MOVE, COPY or SWAPDB beyond the last database.
     DB_OUT_OF_RANGE = "ERR DB index is out of range";
     /// Memory is full and nothing may be deleted.

@@ -1,8 +1,12 @@
 //! What SCAN, HSCAN, SSCAN and ZSCAN have in common: their cursor and their options.
 
+use storage::level::{Level, READS_OF_7_4, REDIS_8};
+
 use super::args::Args;
+use super::context::ReadContext;
 use super::error::{CommandError, CommandResult};
 use super::glob;
+use super::traits::NewerForm;
 
 /// Elements that a step visits without COUNT.
 const DEFAULT_COUNT: i64 = 10;
@@ -33,13 +37,42 @@ pub fn cursor(text: &[u8]) -> CommandResult<u64> {
 
 /// What a walk visits.
 #[derive(Clone, Copy, PartialEq, Eq)]
-enum Over {
+pub enum Over {
+    /// The keys of a database.
     Keys,
+    /// The fields of a hash.
     Fields,
-    Elements,
+    /// The members of a set.
+    Members,
+    /// The members of a sorted set.
+    Scored,
 }
 
-/// MATCH, COUNT, TYPE and NOVALUES.
+/// ZSCAN with NOSCORES.
+pub(super) const NO_SCORES: NewerForm = NewerForm {
+    level: REDIS_8,
+    least_args: 4,
+    is_used: |args| {
+        let mut options = Args::behind(args, 2);
+        Options::parse(&mut options, &["NOSCORES"]).is_ok_and(|options| options.names_only)
+    },
+};
+
+/// The COUNT among the options of SCAN.
+pub(super) fn key_count(args: &mut Args<'_>) -> CommandResult<usize> {
+    Ok(Options::parse(args, &["TYPE"])?.count)
+}
+
+/// The COUNT among the options of HSCAN, SSCAN or ZSCAN.
+pub(super) fn element_count(args: &mut Args<'_>, level: Level) -> CommandResult<usize> {
+    let words: &[&str] = match level >= REDIS_8 {
+        true => &["NOVALUES", "NOSCORES"],
+        false => &["NOVALUES"],
+    };
+    Ok(Options::parse(args, words)?.count)
+}
+
+/// MATCH, COUNT, TYPE, NOVALUES and NOSCORES.
 pub struct Options<'a> {
     /// Elements to visit, at least 1.
     pub count: usize,
@@ -47,50 +80,57 @@ pub struct Options<'a> {
     pub pattern: Option<&'a [u8]>,
     /// The type that keys are to be of.
     pub kind: Option<&'a [u8]>,
-    /// Fields are answered without their values.
-    pub no_values: bool,
+    /// Fields are answered without their values, and members without their scores.
+    pub names_only: bool,
 }
 
 impl<'a> Options<'a> {
-    /// Of a walk over the elements of one key. A syntax error for anything else.
-    pub fn of_elements(args: &mut Args<'a>) -> CommandResult<Self> {
-        Self::parse(args, Over::Elements)
+    /// Takes all arguments behind the cursor.
+    pub fn of(over: Over, ctx: &ReadContext<'_>, args: &mut Args<'a>) -> CommandResult<Self> {
+        let is_newer = ctx.may_answer_as(REDIS_8);
+        let words: &[&str] = match over {
+            Over::Keys => &["TYPE"],
+            Over::Fields if ctx.may_answer_as(READS_OF_7_4) => &["NOVALUES"],
+            Over::Scored if is_newer => &["NOSCORES"],
+            _ => &[],
+        };
+        let options = Self::take(args, words)?;
+        if is_newer && args.flag("NOVALUES") {
+            return Err(CommandError::NOVALUES_OUTSIDE_HSCAN);
+        }
+        args.finish().map(|()| options)
     }
 
-    /// Of a walk over the fields of a hash, perhaps with NOVALUES.
-    pub fn of_fields(args: &mut Args<'a>) -> CommandResult<Self> {
-        Self::parse(args, Over::Fields)
+    fn parse(args: &mut Args<'a>, words: &[&str]) -> CommandResult<Self> {
+        let options = Self::take(args, words)?;
+        args.finish().map(|()| options)
     }
 
-    /// Of a walk over keys, which may be of one TYPE.
-    pub fn of_keys(args: &mut Args<'a>) -> CommandResult<Self> {
-        Self::parse(args, Over::Keys)
-    }
-
-    fn parse(args: &mut Args<'a>, over: Over) -> CommandResult<Self> {
+    /// Takes MATCH, COUNT and these further options, up to an unknown word.
+    fn take(args: &mut Args<'a>, words: &[&str]) -> CommandResult<Self> {
         let (mut count, mut pattern, mut kind) = (DEFAULT_COUNT, None, None);
-        let mut no_values = false;
-        while !args.is_empty() {
-            if args.flag("COUNT") && !args.is_empty() {
+        let mut names_only = false;
+        loop {
+            if args.flag("COUNT") {
                 count = args.int()?;
                 if count < 1 {
                     return Err(CommandError::SYNTAX);
                 }
             } else if args.flag("MATCH") {
                 pattern = Some(args.bytes()?);
-            } else if over == Over::Fields && args.flag("NOVALUES") {
-                no_values = true;
-            } else if over == Over::Keys && args.flag("TYPE") {
-                kind = Some(args.bytes()?);
             } else {
-                return Err(CommandError::SYNTAX);
+                match words.iter().find(|word| args.flag(word)) {
+                    Some(&"TYPE") => kind = Some(args.bytes()?),
+                    Some(_) => names_only = true,
+                    None => break,
+                }
             }
         }
         Ok(Self {
             count: usize::try_from(count).unwrap_or(usize::MAX),
             pattern,
             kind,
-            no_values,
+            names_only,
         })
     }
 

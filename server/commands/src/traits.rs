@@ -34,6 +34,8 @@ pub enum UnixTime {
     Second(i64, &'static str),
     /// Behind a word, from this argument on: the word, the unit, and the word for milliseconds.
     Option(usize, &'static [(&'static str, i64, &'static str)]),
+    /// Behind EXAT or PXAT. The function tells how many arguments, from a position on, are keys, values or fields, whatever they look like.
+    Among(fn(&[&[u8]], usize) -> usize),
     /// As RESTORE does, if ABSTTL is there.
     Restore,
 }

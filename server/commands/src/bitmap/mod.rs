@@ -48,6 +48,7 @@ pub static COMMANDS: &[DataCommand] = &[
         op::bitop,
     )
     .effects(rules::first_key)
+    .newer_form(&op::NEWER)
     .cost(Cost::Of(cost::bitop))
     .work(Work::All)
     .overwrites(0)

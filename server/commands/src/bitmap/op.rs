@@ -2,45 +2,84 @@
 
 use resp::Writer;
 use storage::dataset::Expiry;
+use storage::level::{Level, REDIS_8};
 use storage::types::StringRef;
 
-use super::super::args::Args;
+use super::super::args::{Args, is_one_of};
 use super::super::context::WriteContext;
 use super::super::error::{CommandError, CommandResult};
+use super::super::traits::NewerForm;
 use super::bits;
+
+/// BITOP with one of [`NEWER_WORDS`].
+pub(super) const NEWER: NewerForm = NewerForm {
+    level: REDIS_8,
+    least_args: 4,
+    is_used: |args| is_one_of(args[1], NEWER_WORDS),
+};
+
+const NEWER_WORDS: &[&str] = &["DIFF", "DIFF1", "ANDOR", "ONE"];
+
+/// Combines two bytes.
+type Combine = fn(u8, u8) -> u8;
 
 /// What is done with the bits.
 #[derive(Clone, Copy)]
 enum Operation {
     Not,
-    Of(fn(u8, u8) -> u8),
+    /// Combines the result so far with each further source.
+    Of(Combine),
+    /// Combines the union of the other sources with the first.
+    OthersWithFirst(Combine),
+    /// Keeps the bits that exactly one source has.
+    One,
 }
 
-/// BITOP AND | OR | XOR | NOT destination key [key ...]
+const OR: Combine = |left, right| left | right;
+
+const OPERATIONS: [(&str, Operation); 8] = [
+    ("AND", Operation::Of(|left, right| left & right)),
+    ("OR", Operation::Of(OR)),
+    ("XOR", Operation::Of(|left, right| left ^ right)),
+    ("NOT", Operation::Not),
+    (
+        "DIFF",
+        Operation::OthersWithFirst(|others, first| first & !others),
+    ),
+    (
+        "DIFF1",
+        Operation::OthersWithFirst(|others, first| others & !first),
+    ),
+    (
+        "ANDOR",
+        Operation::OthersWithFirst(|others, first| first & others),
+    ),
+    ("ONE", Operation::One),
+];
+
+/// BITOP AND | OR | XOR | NOT | DIFF | DIFF1 | ANDOR | ONE destination key [key ...]
 pub(super) fn bitop(
     ctx: &mut WriteContext<'_, '_>,
     args: &mut Args<'_>,
     out: &mut Writer<'_>,
 ) -> CommandResult {
-    let operation = operation(args)?;
+    let operation = operation(args, ctx.txn.level())?;
     let (destination, keys) = (args.bytes()?, args.rest());
-    if matches!(operation, Operation::Not) && keys.len() != 1 {
-        return Err(CommandError::reply(
-            "ERR BITOP NOT must be called with a single source key.",
-        ));
-    }
-    let mut result = Vec::new();
-    for (nth, key) in keys.iter().enumerate() {
-        let object = ctx.txn.lookup(key)?;
-        let source = bits(object.as_ref())?;
-        match operation {
-            Operation::Of(combine) if nth > 0 => add(&mut result, source, combine),
-            _ => result = source.bytes().into_owned(),
+    let result = match operation {
+        Operation::Not => {
+            let mut result = combined(ctx, keys, OR)?;
+            result.iter_mut().for_each(|byte| *byte = !*byte);
+            result
         }
-    }
-    if matches!(operation, Operation::Not) {
-        result.iter_mut().for_each(|byte| *byte = !*byte);
-    }
+        Operation::Of(combine) => combined(ctx, keys, combine)?,
+        Operation::OthersWithFirst(combine) => {
+            let mut result = combined(ctx, &keys[1..], OR)?;
+            let first = ctx.txn.lookup(keys[0])?;
+            add(&mut result, bits(first.as_ref())?, combine);
+            result
+        }
+        Operation::One => in_one(ctx, keys)?,
+    };
     if !result.is_empty() {
         ctx.txn.set_raw(destination, &result, Expiry::Clear)?;
         ctx.txn.notify("set", destination);
@@ -51,22 +90,62 @@ pub(super) fn bitop(
     Ok(())
 }
 
-fn operation(args: &mut Args<'_>) -> CommandResult<Operation> {
-    if args.flag("AND") {
-        Ok(Operation::Of(|left, right| left & right))
-    } else if args.flag("OR") {
-        Ok(Operation::Of(|left, right| left | right))
-    } else if args.flag("XOR") {
-        Ok(Operation::Of(|left, right| left ^ right))
-    } else if args.flag("NOT") {
-        Ok(Operation::Not)
-    } else {
-        Err(CommandError::SYNTAX)
+/// Takes the operation, and checks the number of its sources.
+fn operation(args: &mut Args<'_>, level: Level) -> CommandResult<Operation> {
+    let (word, operation) = OPERATIONS
+        .into_iter()
+        .filter(|(word, _)| level >= REDIS_8 || !NEWER_WORDS.contains(word))
+        .find(|(word, _)| args.flag(word))
+        .ok_or(CommandError::SYNTAX)?;
+    let needed = match (operation, args.remaining() - 1) {
+        (Operation::Not, 2..) => "a single source key",
+        (Operation::OthersWithFirst(_), 1) => "at least two source keys",
+        _ => return Ok(operation),
+    };
+    Err(CommandError::reply(format!(
+        "ERR BITOP {word} must be called with {needed}."
+    )))
+}
+
+fn combined(
+    ctx: &mut WriteContext<'_, '_>,
+    keys: &[&[u8]],
+    combine: Combine,
+) -> CommandResult<Vec<u8>> {
+    let mut result = Vec::new();
+    for (nth, key) in keys.iter().enumerate() {
+        let object = ctx.txn.lookup(key)?;
+        let source = bits(object.as_ref())?;
+        match nth {
+            0 => result = source.bytes().into_owned(),
+            _ => add(&mut result, source, combine),
+        }
     }
+    Ok(result)
+}
+
+/// The bits that exactly one source has.
+fn in_one(ctx: &mut WriteContext<'_, '_>, keys: &[&[u8]]) -> CommandResult<Vec<u8>> {
+    let (mut once, mut seen) = (Vec::new(), Vec::new());
+    for key in keys {
+        let object = ctx.txn.lookup(key)?;
+        let source = bits(object.as_ref())?;
+        let len = once.len().max(source.len());
+        once.resize(len, 0);
+        seen.resize(len, 0);
+        let mut both = once.iter_mut().zip(&mut seen);
+        for slice in source.slices(0..source.len()) {
+            for (byte, (once, seen)) in slice.iter().zip(&mut both) {
+                *once = (*once & !byte) | (byte & !*seen);
+                *seen |= byte;
+            }
+        }
+    }
+    Ok(once)
 }
 
 /// Combines the sources so far with another one. Where either ends, zeros follow.
-fn add(result: &mut Vec<u8>, source: StringRef<'_>, combine: fn(u8, u8) -> u8) {
+fn add(result: &mut Vec<u8>, source: StringRef<'_>, combine: Combine) {
     result.resize(result.len().max(source.len()), 0);
     let (mut together, alone) = result.split_at_mut(source.len());
     for slice in source.slices(0..source.len()) {

@@ -40,7 +40,7 @@ pub(crate) fn restored_functions(
 /// Sets the first key to the result. It suits a write that sets an expiry, whose sources may have expired, or whose sums and orders may
 /// differ in Redis.
 pub(crate) fn first_key(write: &Write<'_>, txn: &mut Txn<'_>, effects: &mut Effects) -> Result<()> {
-    whole_key(0, write, txn, effects)
+    nth_key(0, write, txn, effects)
 }
 
 /// As [`first_key`], if the command has a second key.
@@ -49,20 +49,30 @@ pub(crate) fn second_key(
     txn: &mut Txn<'_>,
     effects: &mut Effects,
 ) -> Result<()> {
-    whole_key(1, write, txn, effects)
+    nth_key(1, write, txn, effects)
 }
 
-/// Sets the command's `nth` key to what it is now.
+/// As [`first_key`], for all its keys.
+pub(crate) fn every_key(write: &Write<'_>, txn: &mut Txn<'_>, effects: &mut Effects) -> Result<()> {
+    let mut positions = write.spec.keys.positions(write.args);
+    positions.try_for_each(|position| whole_key(position, write, txn, effects))
+}
+
+fn nth_key(nth: usize, write: &Write<'_>, txn: &mut Txn<'_>, effects: &mut Effects) -> Result<()> {
+    let position = write.spec.keys.positions(write.args).nth(nth);
+    position.map_or(Ok(()), |position| whole_key(position, write, txn, effects))
+}
+
+/// Sets the key at a position to what it is now.
 fn whole_key(
-    nth: usize,
+    position: usize,
     write: &Write<'_>,
     txn: &mut Txn<'_>,
     effects: &mut Effects,
 ) -> Result<()> {
-    let position = write.spec.keys.positions(write.args).nth(nth);
-    let Some(position) = position.filter(|_| write.has_event) else {
+    if !write.has_event {
         return Ok(());
-    };
+    }
     txn.unfocus();
     let (db, key, view) = (txn.db(), write.args[position], txn.view());
     let Some(object) = view.peek(key)? else {

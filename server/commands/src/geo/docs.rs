@@ -20,15 +20,12 @@ const ORDER: Argument = Argument::oneof(
     ],
 )
 .optional();
+const POINT: &[Argument] = &[Argument::double("longitude"), Argument::double("latitude")];
 const FROM: Argument = Argument::oneof(
     "from",
     &[
         Argument::string("member").after("FROMMEMBER"),
-        Argument::block(
-            "fromlonlat",
-            &[Argument::double("longitude"), Argument::double("latitude")],
-        )
-        .after("FROMLONLAT"),
+        Argument::block("fromlonlat", POINT).after("FROMLONLAT"),
     ],
 );
 const BY: Argument = Argument::oneof(
@@ -48,6 +45,17 @@ const BY: Argument = Argument::oneof(
         ),
     ],
 );
+const POLYGON: Argument = Argument::block(
+    "polygon",
+    &[
+        Argument::integer("num-vertices").after("BYPOLYGON"),
+        Argument::block("first", POINT),
+        Argument::block("second", POINT),
+        Argument::block("further", POINT).multiple(),
+    ],
+)
+.since("9.0.0");
+const AREA: Argument = Argument::oneof("area", &[Argument::block("around", &[FROM, BY]), POLYGON]);
 const COUNT: Argument = Argument::block(
     "count-block",
     &[
@@ -200,13 +208,12 @@ pub(super) const GEORADIUSBYMEMBER_RO: &Doc = &Doc::new(
 pub(super) const GEOSEARCH: &Doc = &Doc::new(
     "geosearch",
     "6.2.0",
-    "Finds the places within a circle or a box.",
+    "Finds the places within a circle, a box or a polygon.",
 )
 .complexity("O(N+log(M))")
 .arguments(&[
     KEY,
-    FROM,
-    BY,
+    AREA,
     ORDER,
     COUNT,
     Argument::token("withcoord", "WITHCOORD").optional(),
@@ -217,14 +224,13 @@ pub(super) const GEOSEARCH: &Doc = &Doc::new(
 pub(super) const GEOSEARCHSTORE: &Doc = &Doc::new(
     "geosearchstore",
     "6.2.0",
-    "Stores the places within a circle or a box.",
+    "Stores the places within a circle, a box or a polygon.",
 )
 .complexity("O(N+log(M))")
 .arguments(&[
     Argument::key("destination", 0),
     Argument::key("source", 1),
-    FROM,
-    BY,
+    AREA,
     ORDER,
     COUNT,
     Argument::token("storedist", "STOREDIST").optional(),

@@ -3,17 +3,19 @@
 //! | module | what it holds |
 //! |---|---|
 //! | `cell` | points, and the cells that geohashes stand for |
-//! | `shape` | circles and boxes on the globe: distances, and the cells that cover a shape |
+//! | `shape` | circles, boxes and polygons on the globe: distances, and the cells that cover a shape |
+//! | `polygon` | the centre of a polygon, and what lies within it |
 //! | `place` | GEOADD GEOPOS GEODIST GEOHASH |
 //! | `options` | arguments of searches |
 //! | `search` | GEOSEARCH GEORADIUS and their kin |
-//! | `points` | what searches look at, told from their arguments |
+//! | `needs` | what searches look at, told from their arguments |
 
 mod cell;
 mod docs;
 mod needs;
 mod options;
 mod place;
+mod polygon;
 mod search;
 mod shape;
 
@@ -54,6 +56,7 @@ pub static COMMANDS: &[DataCommand] = &[
     DataCommand::read(docs::GEODIST, -4, GEO, &[READ], place::geodist).selecting(two_members),
     DataCommand::read(docs::GEOHASH, -2, GEO, &[READ], place::geohash).selecting(all_members),
     DataCommand::read(docs::GEOSEARCH, -7, GEO, &[READ], search::geosearch)
+        .newer_form(&options::BY_POLYGON)
         .cost(Cost::Places(search::count_answered))
         .selecting(needs::search),
     DataCommand::read(docs::GEORADIUS_RO, -6, GEO, &[READ], search::georadius_ro)
@@ -81,6 +84,7 @@ pub static COMMANDS: &[DataCommand] = &[
         search::geosearchstore,
     )
     .effects(rules::first_key)
+    .newer_form(&options::BY_POLYGON)
     .cost(Cost::Places(search::count_searched))
     .work(Work::Some(search::count_searched))
     .selecting(needs::stored_search)

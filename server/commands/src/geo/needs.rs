@@ -29,7 +29,7 @@ impl Near {
     fn shape(&self, around: Option<f64>) -> Option<Shape> {
         Some(Shape {
             centre: self.centre.or_else(|| around.map(cell::Point::of_score))?,
-            form: self.form,
+            form: self.form.clone(),
             unit_m: self.unit_m,
         })
     }
@@ -117,6 +117,7 @@ fn found<'a>(
     let members = RefCell::new(Vec::new());
     let within = Within {
         exists: true,
+        knows_polygons: true,
         place: &|member| {
             members.borrow_mut().push(Box::from(member));
             Some(cell::Point::of_score(0.0))

@@ -1,12 +1,28 @@
 //! Arguments of GEOSEARCH, GEORADIUS and related commands. Redis checks the key before the arguments, and looks up a member as soon as it
 //! is named. That order decides which of several errors is returned.
 
-use super::super::args::Args;
+use std::sync::Arc;
+
+use storage::level::REDIS_8;
+
+use super::super::args::{Args, is_one_of};
 use super::super::error::{CommandError, CommandResult};
-use super::super::number::parse_f64;
+use super::super::number::{parse_f64, parse_i64};
+use super::super::traits::NewerForm;
 use super::cell::Point;
+use super::polygon::{MAX_VERTICES, Polygon};
 use super::shape::{Form, Shape};
 use super::{point, unit};
+
+/// A search with BYPOLYGON. A key or a member of that name is followed by an option, not by a number.
+pub(super) const BY_POLYGON: NewerForm = NewerForm {
+    level: REDIS_8,
+    least_args: 10,
+    is_used: |args| {
+        let mut pairs = args.windows(2);
+        pairs.any(|pair| is_one_of(pair[0], &["BYPOLYGON"]) && parse_i64(pair[1]).is_some())
+    },
+};
 
 /// Which command it is.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -62,6 +78,8 @@ enum Centre {
 pub(super) struct Within<'s> {
     /// Whether it is there.
     pub(super) exists: bool,
+    /// Whether BYPOLYGON is an option.
+    pub(super) knows_polygons: bool,
     /// Where a member is, if it is in the set.
     pub(super) place: &'s dyn Fn(&[u8]) -> Option<Point>,
 }
@@ -100,6 +118,25 @@ fn rectangle(args: &mut Args<'_>) -> CommandResult<(Form, f64)> {
         ));
     }
     Ok((Form::Box(width, height), unit(args.bytes()?)?))
+}
+
+/// Takes the number of vertices, and them.
+fn polygon(args: &mut Args<'_>) -> CommandResult<Polygon> {
+    let count = parse_i64(args.bytes()?).and_then(|count| i32::try_from(count).ok());
+    let count = count.ok_or_else(|| CommandError::reply("ERR invalid number of vertices"))?;
+    let count = usize::try_from(count).unwrap_or(0);
+    if count < 3 || count > args.remaining() / 2 {
+        return Err(CommandError::reply(
+            "ERR GEOSEARCH BYPOLYGON must have at least 3 vertices",
+        ));
+    }
+    if count > MAX_VERTICES {
+        return Err(CommandError::reply(format!(
+            "ERR GEOSEARCH BYPOLYGON must have at most {MAX_VERTICES} vertices"
+        )));
+    }
+    let vertices = (0..count).map(|_| point(args));
+    Ok(Polygon::new(vertices.collect::<CommandResult<_>>()?))
 }
 
 impl<'a> Options<'a> {
@@ -244,12 +281,21 @@ impl<'a> Options<'a> {
     fn take_of_search(&mut self, args: &mut Args<'a>, within: Within<'_>) -> CommandResult<bool> {
         let from_point = matches!(self.centre, Some(Centre::Given(_)));
         let from_member = self.centre.is_some() && !from_point;
-        let (by_radius, by_box) = match self.form {
-            Some((Form::Circle(_), _)) => (true, false),
-            Some((Form::Box(..), _)) => (false, true),
-            None => (false, false),
+        let (by_radius, by_box, by_polygon) = match self.form {
+            Some((Form::Circle(_), _)) => (true, false, false),
+            Some((Form::Box(..), _)) => (false, true, false),
+            Some((Form::Polygon(_), _)) => (false, false, true),
+            None => (false, false, false),
         };
-        if args.remaining() > 1 && !from_point && args.flag("FROMMEMBER") {
+        // A polygon goes with no other centre or form.
+        let is_open = by_polygon || (self.centre.is_none() && self.form.is_none());
+        if args.remaining() > 2 && is_open && within.knows_polygons && args.flag("BYPOLYGON") {
+            let polygon = polygon(args)?;
+            self.centre = Some(Centre::Given(polygon.centre()));
+            self.form = Some((Form::Polygon(Arc::new(polygon)), 1.0));
+        } else if by_polygon {
+            return Ok(false);
+        } else if args.remaining() > 1 && !from_point && args.flag("FROMMEMBER") {
             self.centre = Some(within.centre(args.bytes()?)?);
         } else if args.remaining() > 2 && !from_member && args.flag("FROMLONLAT") {
             self.centre = Some(Centre::Given(point(args)?));
@@ -322,7 +368,7 @@ impl<'a> Options<'a> {
             Centre::Place(point) | Centre::Given(point) => point,
             Centre::Nowhere => return None,
         };
-        let (form, unit_m) = self.form?;
+        let (form, unit_m) = self.form.clone()?;
         Some(Shape {
             centre,
             form,

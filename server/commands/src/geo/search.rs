@@ -4,6 +4,7 @@ use std::ops::{Bound, Range};
 
 use resp::Writer;
 use storage::dataset::{Object, View};
+use storage::level::REDIS_8;
 use storage::types::SortedSetRef;
 
 use super::super::args::Args;
@@ -13,7 +14,7 @@ use super::super::zset::{store, zset};
 use super::cell::{Cell, Point};
 use super::options::{Command, Options, Order, Store, Within};
 use super::place::write_point;
-use super::shape::Shape;
+use super::shape::{Form, Shape};
 use super::{distance_text, place};
 
 /// A place that was found.
@@ -27,8 +28,8 @@ struct FoundMember {
 /// How a command's arguments behind its key are read.
 type Parse<'a, 'p> = dyn Fn(&mut Args<'a>, Within<'_>) -> CommandResult<Options<'a>> + 'p;
 
-/// GEOSEARCH key FROMMEMBER member | FROMLONLAT longitude latitude BYRADIUS radius unit | BYBOX width height unit [ASC | DESC]
-/// [COUNT count [ANY]] [WITHCOORD] [WITHDIST] [WITHHASH]
+/// GEOSEARCH key (FROMMEMBER member | FROMLONLAT longitude latitude) (BYRADIUS radius unit | BYBOX width height unit) |
+/// BYPOLYGON count longitude latitude ... [ASC | DESC] [COUNT count [ANY]] [WITHCOORD] [WITHDIST] [WITHHASH]
 pub(super) fn geosearch(
     ctx: &ReadContext<'_>,
     args: &mut Args<'_>,
@@ -216,14 +217,18 @@ pub(super) fn count_around_member(
     Ok(count_candidates(object, &options))
 }
 
-/// The members in the cells around the shape, or as many as are enough.
+/// The members in the cells around the shape, or as many as are enough. For a polygon of many edges each counts several times.
 fn count_candidates(object: &Object<'_>, options: &Options<'_>) -> usize {
     let (Some(set), Some(shape)) = (object.zset(), options.shape()) else {
         return 0;
     };
     let cells = shape.cells().into_iter();
     let members: usize = cells.map(|cell| ranks_in(set, cell).len()).sum();
-    members.min(options.enough().unwrap_or(usize::MAX))
+    match shape.form {
+        // Any number of them may lie outside, whatever is enough.
+        Form::Polygon(polygon) => members * polygon.weight(),
+        _ => members.min(options.enough().unwrap_or(usize::MAX)),
+    }
 }
 
 fn ranks_in(set: SortedSetRef<'_>, cell: Cell) -> Range<usize> {
@@ -242,6 +247,7 @@ fn options_of<'a>(
     let hash = |member: &[u8]| view.element_hash(member);
     let within = Within {
         exists: set.is_some(),
+        knows_polygons: view.dataset().level() >= REDIS_8,
         place: &|member| place(set?, member, hash),
     };
     parse(args, within)

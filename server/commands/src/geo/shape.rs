@@ -1,18 +1,21 @@
-//! Circles and boxes on the globe: what is within, how far it is, and the cells that cover a shape. Sines are computed by the
+//! Circles, boxes and polygons on the globe: what is within, how far it is, and the cells that cover a shape. Sines are computed by the
 //! `libm` crate, so that replicas of any platform agree about which places a stored search finds.
 
-use super::cell::{Cell, MAX_STEP, Point};
+use std::sync::Arc;
+
+use super::cell::{Cell, MAX_STEP, Point, Span};
+use super::polygon::Polygon;
 
 /// Half of the earth's circumference in Web Mercator, in metres.
 const MERCATOR_MAX_M: f64 = 20_037_726.37;
 /// The earth's radius as Redis has it, in metres.
 const EARTH_RADIUS_M: f64 = 6_372_797.560_856;
 
-fn radians(degrees: f64) -> f64 {
+pub(super) fn radians(degrees: f64) -> f64 {
     degrees * (std::f64::consts::PI / 180.0)
 }
 
-fn degrees(radians: f64) -> f64 {
+pub(super) fn degrees(radians: f64) -> f64 {
     radians / (std::f64::consts::PI / 180.0)
 }
 
@@ -34,16 +37,18 @@ fn latitude_distance_m(from: f64, to: f64) -> f64 {
 }
 
 /// What a search looks into, around a centre.
-#[derive(Clone, Copy, Debug, PartialEq)]
+#[derive(Clone, Debug, PartialEq)]
 pub(super) enum Form {
     /// Radius.
     Circle(f64),
     /// Width and height, along the parallels and meridians.
     Box(f64, f64),
+    /// It has its own centre.
+    Polygon(Arc<Polygon>),
 }
 
 /// A form somewhere on the globe.
-#[derive(Clone, Copy, Debug)]
+#[derive(Clone, Debug)]
 pub(super) struct Shape {
     pub(super) centre: Point,
     pub(super) form: Form,
@@ -52,11 +57,32 @@ pub(super) struct Shape {
 }
 
 /// Greatest extents of a shape, in degrees.
-struct Bounds {
-    west: f64,
-    south: f64,
-    east: f64,
-    north: f64,
+#[derive(Clone, Copy, Debug, PartialEq)]
+pub(super) struct Bounds {
+    pub(super) west: f64,
+    pub(super) south: f64,
+    pub(super) east: f64,
+    pub(super) north: f64,
+}
+
+impl Bounds {
+    pub(super) fn contains(&self, point: Point) -> bool {
+        (self.west..=self.east).contains(&point.longitude)
+            && (self.south..=self.north).contains(&point.latitude)
+    }
+
+    /// Metres from a point to the farthest corner.
+    fn reach_m(&self, from: Point) -> f64 {
+        let corners = [self.west, self.east].into_iter().flat_map(|longitude| {
+            [self.south, self.north].map(|latitude| Point {
+                longitude,
+                latitude,
+            })
+        });
+        corners
+            .map(|corner| distance_m(from, corner))
+            .fold(0.0, f64::max)
+    }
 }
 
 impl Shape {
@@ -84,6 +110,9 @@ impl Shape {
                 }
                 Some(distance_m(centre, point))
             }
+            Form::Polygon(ref polygon) => {
+                polygon.contains(point).then(|| distance_m(centre, point))
+            }
         }
     }
 
@@ -93,11 +122,22 @@ impl Shape {
     pub(super) fn cells(&self) -> Vec<Cell> {
         let bounds = self.bounds();
         let mut step = self.step();
-        let mut cell = Cell::of(self.centre, step);
-        if step > 1 && !reaches(cell, &bounds) {
+        let is_polygon = matches!(self.form, Form::Polygon(_));
+        // The centre of a wide polygon may lie beyond its bounds, even beyond the map.
+        let middle = match is_polygon {
+            true => Point {
+                longitude: self.centre.longitude.clamp(bounds.west, bounds.east),
+                latitude: self.centre.latitude.clamp(bounds.south, bounds.north),
+            },
+            false => self.centre,
+        };
+        if step > 1 && !reaches(Cell::of(middle, step), &bounds) {
             step -= 1;
-            cell = Cell::of(self.centre, step);
         }
+        while is_polygon && step > 1 && !covers(Cell::of(middle, step), &bounds) {
+            step -= 1;
+        }
+        let cell = Cell::of(middle, step);
         // Of the coarsest cells, neighbours are on both sides.
         let all = step < 2;
         let area = cell.area();
@@ -127,6 +167,7 @@ impl Shape {
         let (half_width, half_height) = match self.form {
             Form::Circle(radius) => (radius, radius),
             Form::Box(width, height) => (width / 2.0, height / 2.0),
+            Form::Polygon(ref polygon) => return polygon.bounds,
         };
         let Point {
             longitude,
@@ -156,6 +197,7 @@ impl Shape {
                 let (width, height) = (width / 2.0, height / 2.0);
                 (width * width + height * height).sqrt()
             }
+            Form::Polygon(ref polygon) => polygon.bounds.reach_m(self.centre),
         };
         let mut range_m = radius * self.unit_m;
         if range_m == 0.0 {
@@ -179,6 +221,17 @@ fn reaches(cell: Cell, bounds: &Bounds) -> bool {
     let east = cell.neighbour(1, 0).area().longitudes.max;
     let west = cell.neighbour(-1, 0).area().longitudes.min;
     !(north < bounds.north || south > bounds.south || east < bounds.east || west > bounds.west)
+}
+
+/// As [`reaches`], but a neighbour beyond an edge of the map does not count against it.
+fn covers(cell: Cell, bounds: &Bounds) -> bool {
+    let spans = |span: Span, min: f64, max: f64| {
+        let size = span.max - span.min;
+        span.min - size <= min && max <= span.max + size
+    };
+    let area = cell.area();
+    spans(area.longitudes, bounds.west, bounds.east)
+        && spans(area.latitudes, bounds.south, bounds.north)
 }
 
 #[cfg(test)]

@@ -41,7 +41,7 @@ pub(super) fn hincrbyfloat(
     let (key, field, increment) = (args.bytes()?, args.bytes()?, args.bytes()?);
     let increment = match LongDouble::parse(increment).ok_or(CommandError::NOT_FLOAT)? {
         Parsed::Finite(increment) => increment,
-        Parsed::Infinite => return Err(CommandError::reply("ERR value is NaN or Infinity")),
+        _ => return Err(CommandError::reply("ERR value is NaN or Infinity")),
     };
     check_type(ctx, key)?;
     let sum = ctx.txn.edit_hash(key, |hash, edit| {

@@ -245,6 +245,11 @@ pub(super) const HSETEX: &Doc = &Doc::new(
 .arguments(&[
     KEY,
     Argument::oneof(
+        "key-condition",
+        &[Argument::token("nx", "NX"), Argument::token("xx", "XX")],
+    )
+    .optional(),
+    Argument::oneof(
         "condition",
         &[Argument::token("fnx", "FNX"), Argument::token("fxx", "FXX")],
     )

@@ -11,6 +11,7 @@ use super::super::context::{ReadContext, WriteContext};
 use super::super::error::{CommandError, CommandResult};
 use super::super::number::parse_i64;
 use super::hash;
+use super::options::Conditions;
 use super::write::check_type;
 
 /// No expiry of a field may lie beyond this, in milliseconds of Unix time.
@@ -90,40 +91,6 @@ pub(super) fn fields<'a>(
     Ok(fields)
 }
 
-/// NX, XX, GT or LT.
-#[derive(Clone, Copy)]
-enum Condition {
-    Always,
-    IfNone,
-    IfAny,
-    IfLater,
-    IfEarlier,
-}
-
-impl Condition {
-    fn parse(args: &mut Args<'_>) -> Self {
-        let conditions = [
-            ("NX", Self::IfNone),
-            ("XX", Self::IfAny),
-            ("GT", Self::IfLater),
-            ("LT", Self::IfEarlier),
-        ];
-        let found = conditions.into_iter().find(|(word, _)| args.flag(word));
-        found.map_or(Self::Always, |(_, condition)| condition)
-    }
-
-    /// True if the expiry `old` may become `new`. A field without expiry counts as one that expires after all others.
-    fn allows(self, old: Option<u64>, new: u64) -> bool {
-        match self {
-            Self::Always => true,
-            Self::IfNone => old.is_none(),
-            Self::IfAny => old.is_some(),
-            Self::IfLater => old.is_some_and(|old| new > old),
-            Self::IfEarlier => old.is_none_or(|old| new < old),
-        }
-    }
-}
-
 /// What became of a field that was to be given an expiry.
 #[derive(Clone, Copy, PartialEq, Eq)]
 pub(super) enum Outcome {
@@ -170,8 +137,7 @@ fn expire_by(
     let (key, time) = (args.bytes()?, args.bytes()?);
     check_type(ctx, key)?;
     let expire_at_ms = scale.expire_at_ms(time, ctx.txn.now_ms(), command)?;
-    let condition = Condition::parse(args);
-    let fields = fields(args, CommandError::NUMFIELDS)?;
+    let (conditions, fields) = Conditions::parse(args, ctx.txn.level())?;
     if !ctx.txn.exists(key)? {
         write_codes(vec![NO_FIELD; fields.len()], out);
         return Ok(());
@@ -184,7 +150,7 @@ fn expire_by(
                 let view = hash.as_ref().at(edit.expiry_ms());
                 match view.get_expiring(field, |field| edit.hash(field)) {
                     None => Outcome::NoField,
-                    Some((_, old)) if !condition.allows(old, expire_at_ms) => Outcome::NotAllowed,
+                    Some((_, old)) if !conditions.allow(old, expire_at_ms) => Outcome::NotAllowed,
                     Some(_) => expire_field(hash, field, expire_at_ms, edit),
                 }
             })

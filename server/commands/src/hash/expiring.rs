@@ -6,21 +6,11 @@ use storage::types::{Edit, Hash, HashRef};
 use super::super::args::Args;
 use super::super::context::WriteContext;
 use super::super::error::{CommandError, CommandResult};
-use super::super::number::parse_i64;
-use super::expire::{Outcome, Scale, expire_field, fields, persist_field};
+use super::expire::{Outcome, expire_field, fields, persist_field};
+use super::options::{self, Expiry, SetOptions};
 use super::read::write_item;
 use super::with_hash;
 use super::write::check_type;
-
-/// What HGETEX and HSETEX do with when a field expires.
-#[derive(Clone, Copy, PartialEq, Eq)]
-enum Expiry {
-    /// HGETEX leaves it; HSETEX clears it.
-    Default,
-    Keep,
-    Clear,
-    AtMs(u64),
-}
 
 /// Writes the value of a field, null if it is not there. True if it is.
 fn write_value(
@@ -50,14 +40,7 @@ pub(super) fn hgetex(
 ) -> CommandResult {
     let key = args.bytes()?;
     check_type(ctx, key)?;
-    let expiry = if let Some(scale) = Scale::option(args) {
-        Expiry::AtMs(scale.expire_at_ms(args.bytes()?, ctx.txn.now_ms(), "hgetex")?)
-    } else if args.flag("PERSIST") {
-        Expiry::Clear
-    } else {
-        Expiry::Default
-    };
-    let fields = fields(args, CommandError::NUMBER_OF_FIELDS)?;
+    let (expiry, fields) = options::of_get(args, ctx.txn.now_ms(), ctx.txn.level())?;
     out.array(fields.len());
     if expiry == Expiry::Default || !ctx.txn.exists(key)? {
         return with_hash(ctx, key, |hash, hasher| {
@@ -129,76 +112,7 @@ pub(super) fn hgetdel(
     Ok(())
 }
 
-/// What HSETEX was asked for.
-struct SetOptions<'a> {
-    if_none: bool,
-    if_all: bool,
-    expiry: Expiry,
-    pairs: &'a [[&'a [u8]; 2]],
-}
-
-impl<'a> SetOptions<'a> {
-    fn parse(args: &mut Args<'a>, now_ms: u64) -> CommandResult<Self> {
-        let (mut if_none, mut if_all, mut expiry) = (false, false, Expiry::Default);
-        while !args.flag("FIELDS") {
-            let none = args.flag("FNX");
-            let all = !none && args.flag("FXX");
-            if none || all {
-                if if_none || if_all {
-                    return Err(CommandError::reply(
-                        "ERR Only one of FXX or FNX arguments can be specified",
-                    ));
-                }
-                (if_none, if_all) = (none, all);
-                continue;
-            }
-            let scale = Scale::option(args);
-            let keeps = scale.is_none() && args.flag("KEEPTTL");
-            if scale.is_none() && !keeps {
-                let Ok(argument) = args.bytes() else {
-                    return Err(CommandError::arity("hsetex"));
-                };
-                return Err(CommandError::quoting([b"ERR unknown argument: ", argument]));
-            }
-            if expiry != Expiry::Default {
-                return Err(CommandError::reply(
-                    "ERR Only one of EX, PX, EXAT, PXAT or KEEPTTL arguments can be specified",
-                ));
-            }
-            expiry = match scale {
-                None => Expiry::Keep,
-                Some(scale) => {
-                    let missing = |_| CommandError::reply("ERR missing expire time");
-                    let time = args.bytes().map_err(missing)?;
-                    Expiry::AtMs(scale.expire_at_ms(time, now_ms, "hsetex")?)
-                }
-            };
-        }
-        Ok(Self {
-            if_none,
-            if_all,
-            expiry,
-            pairs: pairs(args)?,
-        })
-    }
-}
-
-/// The number of fields, and them with their values.
-fn pairs<'a>(args: &mut Args<'a>) -> CommandResult<&'a [[&'a [u8]; 2]]> {
-    let arity = || CommandError::arity("hsetex");
-    if args.remaining() < 3 {
-        return Err(arity());
-    }
-    let number =
-        parse_i64(args.bytes()?).filter(|number| (1..=i64::from(i32::MAX)).contains(number));
-    let number = number.ok_or_else(|| CommandError::reply("ERR invalid number of fields"))?;
-    match args.rest().as_chunks::<2>() {
-        (pairs, []) if pairs.len() as i64 == number => Ok(pairs),
-        _ => Err(arity()),
-    }
-}
-
-/// HSETEX key [FNX | FXX] [EX seconds | PX milliseconds | EXAT unix-time-seconds | PXAT unix-time-milliseconds | KEEPTTL]
+/// HSETEX key [NX | XX] [FNX | FXX] [EX seconds | PX milliseconds | EXAT unix-time-seconds | PXAT unix-time-milliseconds | KEEPTTL]
 /// FIELDS numfields field value [field value ...]
 pub(super) fn hsetex(
     ctx: &mut WriteContext<'_, '_>,
@@ -206,16 +120,13 @@ pub(super) fn hsetex(
     out: &mut Writer<'_>,
 ) -> CommandResult {
     let key = args.bytes()?;
-    let options = SetOptions::parse(args, ctx.txn.now_ms())?;
+    let options = SetOptions::parse(args, ctx.txn.now_ms(), ctx.txn.level())?;
     let allowed = with_hash(ctx, key, |hash, hasher| {
         let is_there =
             |[field, _]: &[&[u8]; 2]| hash.is_some_and(|hash| hash.get(field, hasher).is_some());
-        let mut there = options.pairs.iter().map(is_there);
-        match (options.if_none, options.if_all) {
-            (true, _) => !there.any(|there| there),
-            (_, true) => there.all(|there| there),
-            _ => true,
-        }
+        let all_are = |wanted| options.pairs.iter().all(|pair| is_there(pair) == wanted);
+        options.key_exists.is_none_or(|it| it == hash.is_some())
+            && options.fields_exist.is_none_or(all_are)
     })?;
     out.integer(allowed.into());
     if !allowed {

@@ -5,6 +5,7 @@ mod docs;
 mod draw;
 mod expire;
 mod expiring;
+mod options;
 mod read;
 mod write;
 
@@ -93,22 +94,26 @@ pub static COMMANDS: &[DataCommand] = &[
         .fast(),
     DataCommand::write(docs::HEXPIRE, -6, HASH, &[UPDATE], expire::hexpire)
         .effects(rules::listed_fields::<1>)
+        .newer_form(&options::NEWER_EXPIRE)
         .selecting(needs::fields)
         .deny_oom()
         .fast(),
     DataCommand::write(docs::HPEXPIRE, -6, HASH, &[UPDATE], expire::hpexpire)
         .effects(rules::listed_fields::<1>)
+        .newer_form(&options::NEWER_EXPIRE)
         .selecting(needs::fields)
         .deny_oom()
         .fast(),
     DataCommand::write(docs::HEXPIREAT, -6, HASH, &[UPDATE], expire::hexpireat)
         .effects(rules::listed_fields::<1>)
+        .newer_form(&options::NEWER_EXPIRE)
         .selecting(needs::fields)
         .deny_oom()
         .fast()
         .unix_time(&UnixTime::Second(1_000, "hpexpireat")),
     DataCommand::write(docs::HPEXPIREAT, -6, HASH, &[UPDATE], expire::hpexpireat)
         .effects(rules::listed_fields::<1>)
+        .newer_form(&options::NEWER_EXPIRE)
         .selecting(needs::fields)
         .deny_oom()
         .fast()
@@ -121,7 +126,8 @@ pub static COMMANDS: &[DataCommand] = &[
         .effects(rules::listed_fields::<1>)
         .selecting(needs::fields)
         .fast()
-        .unix_time(&UnixTime::Option(2, UnixTime::AT)),
+        .newer_form(&options::NEWER_GET)
+        .unix_time(&options::TIME_OF_GET),
     DataCommand::write(docs::HGETDEL, -5, HASH, &[TAKE], expiring::hgetdel)
         .effects(rules::listed_fields::<1>)
         .selecting(needs::fields)
@@ -131,7 +137,8 @@ pub static COMMANDS: &[DataCommand] = &[
         .selecting(needs::fields_with_values)
         .deny_oom()
         .fast()
-        .unix_time(&UnixTime::Option(2, UnixTime::AT)),
+        .newer_form(&options::NEWER_SET)
+        .unix_time(&options::TIME_OF_SET),
 ];
 
 /// The hash that an object is; another type is refused.

@@ -2,13 +2,12 @@
 
 use resp::Writer;
 use storage::dataset::Object;
-use storage::level::READS_OF_7_4;
 use storage::types::{HashRef, Item};
 
 use super::super::args::Args;
 use super::super::context::ReadContext;
 use super::super::error::CommandResult;
-use super::super::scan::{Options, cursor};
+use super::super::scan::{Options, Over, cursor};
 use super::{hash, value};
 
 /// HGET key field
@@ -164,20 +163,17 @@ pub(super) fn hscan(
         return Ok(());
     };
     let hash = hash(object)?;
-    let options = match ctx.may_answer_as(READS_OF_7_4) {
-        true => Options::of_fields(args)?,
-        false => Options::of_elements(args)?,
-    };
+    let options = Options::of(Over::Fields, ctx, args)?;
     if ctx.defers(object.work(options.count)) {
         return Ok(());
     }
     let (next, mut pairs) = hash.scan(cursor, options.count);
     pairs.retain(|(field, _)| options.admit(field.bytes(&mut itoa::Buffer::new())));
     out.bulk_integer(next as i64);
-    out.array(pairs.len() * if options.no_values { 1 } else { 2 });
+    out.array(pairs.len() * if options.names_only { 1 } else { 2 });
     for (field, value) in pairs {
         write_item(field, out);
-        if !options.no_values {
+        if !options.names_only {
             write_item(value, out);
         }
     }

@@ -3,7 +3,22 @@
 use crate::docs::{Argument, Doc};
 
 const KEY: Argument = Argument::key("key", 0);
-const PAIRS: &[Argument] = &[Argument::block("data", &[KEY, Argument::string("value")]).multiple()];
+const DATA: Argument = Argument::block("data", &[KEY, Argument::string("value")]).multiple();
+const PAIRS: &[Argument] = &[DATA];
+const NX: Argument = Argument::token("nx", "NX");
+const XX: Argument = Argument::token("xx", "XX");
+const IFEQ: Argument = Argument::string("ifeq-value").after("IFEQ");
+const IFNE: Argument = Argument::string("ifne-value").after("IFNE");
+const IFDEQ: Argument = Argument::string("ifdeq-digest").after("IFDEQ");
+const IFDNE: Argument = Argument::string("ifdne-digest").after("IFDNE");
+const EX: Argument = Argument::integer("seconds").after("EX");
+const PX: Argument = Argument::integer("milliseconds").after("PX");
+const EXAT: Argument = Argument::unix_time("unix-time-seconds").after("EXAT");
+const PXAT: Argument = Argument::unix_time("unix-time-milliseconds").after("PXAT");
+const KEEPTTL: Argument = Argument::token("keepttl", "KEEPTTL");
+const PERSIST: Argument = Argument::token("persist", "PERSIST");
+const EXPIRATION: Argument =
+    Argument::oneof("expiration", &[EX, PX, EXAT, PXAT, PERSIST]).optional();
 const RANGE: &[Argument] = &[KEY, Argument::integer("start"), Argument::integer("end")];
 
 pub(super) const APPEND: &Doc = &Doc::new(
@@ -30,6 +45,30 @@ pub(super) const DECRBY: &Doc = &Doc::new(
 .complexity("O(1)")
 .arguments(&[KEY, Argument::integer("decrement")]);
 
+pub(super) const DELEX: &Doc = &Doc::new(
+    "delex",
+    "8.4.0",
+    "Deletes a key, or only a string that passes a comparison.",
+)
+.complexity("O(1), or O(N) for the digest of N bytes")
+.arguments(&[
+    KEY,
+    Argument::oneof("condition", &[IFEQ, IFNE, IFDEQ, IFDNE]).optional(),
+]);
+
+pub(super) const DELIFEQ: &Doc =
+    &Doc::new("delifeq", "9.0.0", "Deletes a string if it equals a value.")
+        .complexity("O(1)")
+        .arguments(&[KEY, Argument::string("value")]);
+
+pub(super) const DIGEST: &Doc = &Doc::new(
+    "digest",
+    "8.4.0",
+    "Tells the XXH3 hash of a string, in 16 hexadecimal digits.",
+)
+.complexity("O(N) where N is the length of the string")
+.arguments(&[KEY]);
+
 pub(super) const GET: &Doc = &Doc::new("get", "1.0.0", "Reads a string.")
     .complexity("O(1)")
     .arguments(&[KEY]);
@@ -44,20 +83,7 @@ pub(super) const GETEX: &Doc = &Doc::new(
     "Reads a string and sets, changes or removes the expiry of its key.",
 )
 .complexity("O(1)")
-.arguments(&[
-    KEY,
-    Argument::oneof(
-        "expiration",
-        &[
-            Argument::integer("seconds").after("EX"),
-            Argument::integer("milliseconds").after("PX"),
-            Argument::unix_time("unix-time-seconds").after("EXAT"),
-            Argument::unix_time("unix-time-milliseconds").after("PXAT"),
-            Argument::token("persist", "PERSIST"),
-        ],
-    )
-    .optional(),
-]);
+.arguments(&[KEY, EXPIRATION]);
 
 pub(super) const GETRANGE: &Doc = &Doc::new("getrange", "2.4.0", "Reads a part of a string.")
     .complexity("O(N) where N is the length of the part")
@@ -96,6 +122,29 @@ pub(super) const INCRBYFLOAT: &Doc = &Doc::new(
 .complexity("O(1)")
 .arguments(&[KEY, Argument::double("increment")]);
 
+pub(super) const INCREX: &Doc = &Doc::new(
+    "increx",
+    "8.8.0",
+    "Adds to a number within bounds, and sets its expiry; a missing key counts as 0.",
+)
+.complexity("O(1)")
+.arguments(&[
+    KEY,
+    Argument::oneof(
+        "increment",
+        &[
+            Argument::double("float").after("BYFLOAT"),
+            Argument::integer("integer").after("BYINT"),
+        ],
+    )
+    .optional(),
+    Argument::token("saturate", "SATURATE").optional(),
+    Argument::string("lowerbound").after("LBOUND").optional(),
+    Argument::string("upperbound").after("UBOUND").optional(),
+    EXPIRATION,
+    Argument::token("enx", "ENX").optional(),
+]);
+
 pub(super) const LCS: &Doc = &Doc::new(
     "lcs",
     "7.0.0",
@@ -125,6 +174,23 @@ pub(super) const MSET: &Doc = &Doc::new("mset", "1.0.1", "Stores several strings
         "response_policy:all_succeeded",
     ])
     .arguments(PAIRS);
+
+pub(super) const MSETEX: &Doc = &Doc::new(
+    "msetex",
+    "8.4.0",
+    "Stores several strings at once, with one expiry.",
+)
+.complexity("O(N) where N is the number of keys")
+.tips(&[
+    "request_policy:multi_shard",
+    "response_policy:all_succeeded",
+])
+.arguments(&[
+    Argument::integer("numkeys"),
+    DATA,
+    Argument::oneof("condition", &[NX, XX]).optional(),
+    Argument::oneof("expiration", &[EX, PX, EXAT, PXAT, KEEPTTL]).optional(),
+]);
 
 pub(super) const MSETNX: &Doc = &Doc::new(
     "msetnx",
@@ -158,7 +224,14 @@ pub(super) const SET: &Doc = &Doc::new(
     Argument::string("value"),
     Argument::oneof(
         "condition",
-        &[Argument::token("nx", "NX"), Argument::token("xx", "XX")],
+        &[
+            NX,
+            XX,
+            IFEQ.since("8.4.0"),
+            IFNE.since("8.4.0"),
+            IFDEQ.since("8.4.0"),
+            IFDNE.since("8.4.0"),
+        ],
     )
     .since("2.6.12")
     .optional(),
@@ -166,17 +239,11 @@ pub(super) const SET: &Doc = &Doc::new(
     Argument::oneof(
         "expiration",
         &[
-            Argument::integer("seconds").after("EX").since("2.6.12"),
-            Argument::integer("milliseconds")
-                .after("PX")
-                .since("2.6.12"),
-            Argument::unix_time("unix-time-seconds")
-                .after("EXAT")
-                .since("6.2.0"),
-            Argument::unix_time("unix-time-milliseconds")
-                .after("PXAT")
-                .since("6.2.0"),
-            Argument::token("keepttl", "KEEPTTL").since("6.0.0"),
+            EX.since("2.6.12"),
+            PX.since("2.6.12"),
+            EXAT.since("6.2.0"),
+            PXAT.since("6.2.0"),
+            KEEPTTL.since("6.0.0"),
         ],
     )
     .optional(),

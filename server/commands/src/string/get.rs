@@ -9,7 +9,7 @@ use super::super::context::{ReadContext, WriteContext};
 use super::super::error::{CommandError, CommandResult};
 use super::super::key_specs::{KeySpec, MODIFY};
 use super::super::number::parse_i64;
-use super::{Unit, absolute_ms, answer, string};
+use super::{Unit, absolute_ms, answer, delete, string};
 
 /// Of GETEX.
 pub(super) const EXPIRING: &[KeySpec] =
@@ -94,8 +94,7 @@ pub(super) fn getdel(
 ) -> CommandResult {
     let key = args.bytes()?;
     if answer_key(ctx, key, out)? {
-        ctx.txn.remove(key)?;
-        ctx.txn.notify("del", key);
+        delete(ctx, key)?;
     }
     Ok(())
 }
@@ -154,8 +153,7 @@ pub(super) fn getex(
             let value = parse_i64(value).ok_or(CommandError::NOT_INTEGER)?;
             let at_ms = absolute_ms(value, unit, ctx.txn.now_ms(), "getex")?;
             if at_ms <= ctx.txn.expiry_ms() {
-                ctx.txn.remove(key)?;
-                ctx.txn.notify("del", key);
+                delete(ctx, key)?;
             } else {
                 ctx.txn.set_expiry(key, Some(at_ms))?;
                 ctx.txn.notify("expire", key);

@@ -1,5 +1,7 @@
 //! Strings. The table first; handlers by concern in the files below.
 
+mod bounded;
+mod compare;
 mod count;
 mod docs;
 mod expiry;
@@ -9,16 +11,21 @@ mod needs;
 mod range;
 mod set;
 
+pub(super) use compare::has_digest;
 pub(super) use expiry::{Unit, absolute_ms};
 
 use resp::Writer;
 use storage::dataset::Object;
+use storage::level::REDIS_8;
 use storage::types::StringRef;
 
+use super::context::WriteContext;
 use super::cost::{self, Cost};
 use super::effects::rules;
 use super::error::{CommandError, CommandResult};
-use super::key_specs::{CREATE, INSERT, INSPECT, KeySpec, MODIFY, OVERWRITE, READ, TAKE, UPDATE};
+use super::key_specs::{
+    CREATE, INSERT, INSPECT, KeySpec, MODIFY, OVERWRITE, Place, READ, REMOVE, TAKE, UPDATE,
+};
 use super::needs::key_itself;
 use super::spec::{DataCommand, Group};
 use super::traits::{Time, UnixTime};
@@ -30,6 +37,7 @@ pub(super) const MAX_STRING_BYTES: usize = 512 << 20;
 const STRING: Group = Group::String;
 const REPLACED_PAIRS: &[KeySpec] = &[OVERWRITE.range(1, -1, 2)];
 const NEW_PAIRS: &[KeySpec] = &[CREATE.range(1, -1, 2)];
+const COUNTED_PAIRS: &[KeySpec] = &[OVERWRITE.placed(Place::Counted { at: 1, step: 2 })];
 
 /// The family.
 pub static COMMANDS: &[DataCommand] = &[
@@ -42,6 +50,10 @@ pub static COMMANDS: &[DataCommand] = &[
     DataCommand::read(docs::SUBSTR, 4, STRING, &[READ], range::getrange).selecting(needs::range),
     DataCommand::read(docs::LCS, -3, STRING, &[READ.range(1, 2, 1)], lcs::lcs)
         .cost(Cost::Of(cost::lcs)),
+    DataCommand::read(docs::DIGEST, 2, STRING, &[READ], compare::digest)
+        .cost(Cost::Of(cost::digest))
+        .since(REDIS_8)
+        .fast(),
     DataCommand::write(docs::SET, -3, STRING, &[set::KEY], set::set)
         .effects(rules::first_key)
         .whole_value(2)
@@ -49,7 +61,9 @@ pub static COMMANDS: &[DataCommand] = &[
         .time(Time::Quick)
         .probe(unchanged::LOCK_IS_HELD)
         .deny_oom()
-        .unix_time(&UnixTime::Option(3, UnixTime::AT)),
+        .newer_form(&set::COMPARING)
+        .cost(Cost::Of(cost::compared_digest::<3>))
+        .unix_time(&set::TIME),
     DataCommand::write(docs::SETNX, 3, STRING, &[CREATE], set::setnx)
         .effects(rules::same)
         .whole_value(2)
@@ -75,6 +89,21 @@ pub static COMMANDS: &[DataCommand] = &[
         .effects(rules::same)
         .time(Time::Quick)
         .deny_oom(),
+    DataCommand::write(docs::MSETEX, -4, STRING, COUNTED_PAIRS, set::msetex)
+        .effects(rules::every_key)
+        .time(Time::Quick)
+        .since(REDIS_8)
+        .deny_oom()
+        .unix_time(&set::TIME_BEHIND_PAIRS),
+    DataCommand::write(docs::DELEX, -2, STRING, &[compare::DELETED], compare::delex)
+        .effects(rules::first_key)
+        .cost(Cost::Of(cost::compared_digest::<2>))
+        .since(REDIS_8)
+        .fast(),
+    DataCommand::write(docs::DELIFEQ, 3, STRING, &[REMOVE], compare::delifeq)
+        .effects(rules::first_key)
+        .since(REDIS_8)
+        .fast(),
     DataCommand::write(docs::GETSET, 3, STRING, &[MODIFY], set::getset)
         .effects(rules::first_key)
         .whole_value(2)
@@ -118,7 +147,22 @@ pub static COMMANDS: &[DataCommand] = &[
         .effects(rules::first_key)
         .deny_oom()
         .fast(),
+    DataCommand::write(docs::INCREX, -2, STRING, &[MODIFY], bounded::increx)
+        .effects(rules::first_key)
+        .since(REDIS_8)
+        .deny_oom()
+        .fast()
+        .unix_time(&UnixTime::Option(2, UnixTime::AT)),
 ];
+
+/// Removes a key, and notes what happened. False if it was not there.
+fn delete(ctx: &mut WriteContext<'_, '_>, key: &[u8]) -> CommandResult<bool> {
+    let was_there = ctx.txn.remove(key)?;
+    if was_there {
+        ctx.txn.notify("del", key);
+    }
+    Ok(was_there)
+}
 
 /// A string object, to be read where a command looks; another type is refused.
 #[inline]

@@ -4,8 +4,9 @@ use smallvec::SmallVec;
 use storage::dataset::Selection;
 use storage::types::Limits;
 
-use super::super::needs::{KeyNeeds, at_key};
+use super::super::needs::{KeyNeeds, at_key, key_itself};
 use super::super::number::parse_i64;
+use super::set;
 
 /// GETRANGE, SUBSTR
 pub(super) fn range<'a>(args: &[&'a [u8]], _: &Limits) -> Option<KeyNeeds<'a>> {
@@ -33,15 +34,12 @@ pub(super) fn overwritten<'a>(args: &[&'a [u8]], _: &Limits) -> Option<KeyNeeds<
     })
 }
 
-/// SET. Without options it does not look at the old value at all; only GET needs its bytes.
-pub(super) fn replaced<'a>(args: &[&'a [u8]], _: &Limits) -> Option<KeyNeeds<'a>> {
-    let options = args.get(3..).filter(|options| !options.is_empty())?;
-    let gets = options
-        .iter()
-        .any(|option| option.eq_ignore_ascii_case(b"GET"));
-    at_key(args, |_| {
-        (!gets).then(|| Selection::Elements(SmallVec::new()))
-    })
+/// SET. Without options it does not look at the old value at all; only GET and comparisons need its bytes.
+pub(super) fn replaced<'a>(args: &[&'a [u8]], limits: &Limits) -> Option<KeyNeeds<'a>> {
+    if args.len() <= 3 || set::gets(args) || set::compares(args) {
+        return None;
+    }
+    key_itself(args, limits)
 }
 
 /// APPEND

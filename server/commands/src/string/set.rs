@@ -1,24 +1,61 @@
-//! Writing whole strings: SET SETNX SETEX PSETEX MSET MSETNX GETSET.
+//! Writing whole strings: SET SETNX SETEX PSETEX MSET MSETNX MSETEX GETSET.
 
 use resp::Writer;
 use storage::dataset::{Expiry, WARM_KEYS};
+use storage::level::REDIS_8;
 
-use super::super::args::Args;
+use super::super::args::{Args, is_one_of};
 use super::super::context::WriteContext;
 use super::super::error::{CommandError, CommandResult};
-use super::super::key_specs::{KeyFlags, KeySpec, MODIFY, OVERWRITE};
+use super::super::key_specs::{KeyFlags, KeySpec, MODIFY, OVERWRITE, UPDATE};
 use super::super::number::parse_i64;
-use super::{Unit, absolute_ms, answer};
+use super::super::traits::{NewerForm, UnixTime};
+use super::compare::{self, Test};
+use super::{Unit, absolute_ms, answer, delete};
 
-/// SET reads its key only with GET.
+/// SET tells the old value only with GET.
 pub(super) const KEY: KeySpec = MODIFY
     .depending(key_flags)
     .notes("RW and access because of GET");
 
-fn key_flags(args: &[&[u8]]) -> KeyFlags {
+/// SET with IFEQ and its kin.
+pub(super) const COMPARING: NewerForm = NewerForm {
+    level: REDIS_8,
+    least_args: 5,
+    is_used: compares,
+};
+
+/// Of SET: the key, the value and the value of a condition are no options.
+pub(super) const TIME: UnixTime = UnixTime::Among(|args, at| match at {
+    1 => 2,
+    _ if is_one_of(args[at], &compare::WORDS) => 2,
+    _ => 0,
+});
+
+/// Of MSETEX: the options follow the pairs.
+pub(super) const TIME_BEHIND_PAIRS: UnixTime = UnixTime::Among(|args, at| match at {
+    1 => pair_count(args[1]).map_or(args.len(), |count| 1 + 2 * count),
+    _ => 0,
+});
+
+/// Whether SET looks at the bytes of the old value, though it may not tell them.
+pub(super) fn compares(args: &[&[u8]]) -> bool {
     let mut options = args.iter().skip(3);
-    let reads = options.any(|arg| arg.eq_ignore_ascii_case(b"get"));
-    if reads { MODIFY.flags } else { OVERWRITE.flags }
+    options.any(|arg| is_one_of(arg, &compare::WORDS))
+}
+
+/// Whether SET tells the old value.
+pub(super) fn gets(args: &[&[u8]]) -> bool {
+    let mut options = args.iter().skip(3);
+    options.any(|arg| arg.eq_ignore_ascii_case(b"GET"))
+}
+
+fn key_flags(args: &[&[u8]]) -> KeyFlags {
+    match (gets(args), compares(args)) {
+        (true, _) => MODIFY.flags,
+        (false, true) => UPDATE.flags,
+        (false, false) => OVERWRITE.flags,
+    }
 }
 
 /// When SET may write.
@@ -27,11 +64,14 @@ enum Condition {
     Always,
     IfAbsent,
     IfPresent,
+    If(Test),
 }
 
-/// The options of SET.
+/// The options of SET and MSETEX.
 struct Options<'a> {
     condition: Condition,
+    /// The value or digest behind IFEQ and its kin.
+    compared: &'a [u8],
     get: bool,
     keep_ttl: bool,
     /// Looked at only after all options: a syntax error among them comes first.
@@ -39,9 +79,11 @@ struct Options<'a> {
 }
 
 impl<'a> Options<'a> {
-    fn parse(args: &mut Args<'a>) -> CommandResult<Self> {
+    /// IFEQ and its kin are options only if `may_compare`.
+    fn parse(args: &mut Args<'a>, may_compare: bool) -> CommandResult<Self> {
         let mut options = Self {
             condition: Condition::Always,
+            compared: b"",
             get: false,
             keep_ttl: false,
             expire: None,
@@ -55,8 +97,14 @@ impl<'a> Options<'a> {
                 options.get = true;
             } else if options.expire.is_none() && args.flag("KEEPTTL") {
                 options.keep_ttl = true;
-            } else if let Some(unit) = Unit::take(args).filter(|_| !options.keep_ttl) {
+            } else if let Some(unit) = Unit::take(args) {
+                if options.keep_ttl {
+                    return Err(CommandError::SYNTAX);
+                }
                 options.expire = Some((unit.value(args, options.expire)?, unit));
+            } else if let Some(test) = Test::take(args).filter(|_| may_compare) {
+                options.only(Condition::If(test))?;
+                options.compared = args.bytes()?;
             } else {
                 return Err(CommandError::SYNTAX);
             }
@@ -64,13 +112,24 @@ impl<'a> Options<'a> {
         Ok(options)
     }
 
-    /// Either condition may be told twice, but not both.
+    /// A condition may be told twice, but not beside another.
     fn only(&mut self, condition: Condition) -> CommandResult {
         if self.condition != Condition::Always && self.condition != condition {
             return Err(CommandError::SYNTAX);
         }
         self.condition = condition;
         Ok(())
+    }
+
+    fn expiry(&self, now_ms: u64, command: &str) -> CommandResult<Expiry> {
+        match self.expire {
+            Some((value, unit)) => {
+                let value = parse_i64(value).ok_or(CommandError::NOT_INTEGER)?;
+                Ok(Expiry::AtMs(absolute_ms(value, unit, now_ms, command)?))
+            }
+            None if self.keep_ttl => Ok(Expiry::Keep),
+            None => Ok(Expiry::Clear),
+        }
     }
 }
 
@@ -84,8 +143,8 @@ fn put(ctx: &mut WriteContext<'_, '_>, key: &[u8], value: &[u8], expiry: Expiry)
     Ok(())
 }
 
-/// SET key value [NX | XX] [GET] [EX seconds | PX milliseconds | EXAT unix-time-seconds | PXAT unix-time-milliseconds |
-/// KEEPTTL]
+/// SET key value [NX | XX | IFEQ value | IFNE value | IFDEQ digest | IFDNE digest] [GET] [EX seconds | PX milliseconds |
+/// EXAT unix-time-seconds | PXAT unix-time-milliseconds | KEEPTTL]
 pub(super) fn set(
     ctx: &mut WriteContext<'_, '_>,
     args: &mut Args<'_>,
@@ -97,17 +156,16 @@ pub(super) fn set(
         out.ok();
         return Ok(());
     }
-    let options = Options::parse(args)?;
-    let expiry = match options.expire {
-        Some((value, unit)) => {
-            let value = parse_i64(value).ok_or(CommandError::NOT_INTEGER)?;
-            Expiry::AtMs(absolute_ms(value, unit, ctx.txn.now_ms(), "set")?)
-        }
-        None if options.keep_ttl => Expiry::Keep,
-        None => Expiry::Clear,
-    };
+    let is_newer = ctx.txn.level() >= REDIS_8;
+    let options = Options::parse(args, is_newer)?;
+    let expiry = options.expiry(ctx.txn.now_ms(), "set")?;
     let old = ctx.txn.lookup(key)?;
-    let exists = old.is_some();
+    let allowed = match options.condition {
+        Condition::Always => true,
+        Condition::IfAbsent => old.is_none(),
+        Condition::IfPresent => old.is_some(),
+        Condition::If(test) => test.holds(old.as_ref(), options.compared)?,
+    };
     if options.get {
         match &old {
             Some(object) => answer(object, out)?,
@@ -115,13 +173,12 @@ pub(super) fn set(
         }
     }
     drop(old);
-    let allowed = match options.condition {
-        Condition::Always => true,
-        Condition::IfAbsent => !exists,
-        Condition::IfPresent => exists,
-    };
-    if allowed {
-        put(ctx, key, value, expiry)?;
+    match expiry {
+        _ if !allowed => {}
+        Expiry::AtMs(at_ms) if is_newer && at_ms <= ctx.txn.expiry_ms() => {
+            delete(ctx, key)?;
+        }
+        _ => put(ctx, key, value, expiry)?,
     }
     match (options.get, allowed) {
         (true, _) => {}
@@ -213,6 +270,47 @@ pub(super) fn msetnx(
         }
     }
     put_all(ctx, pairs)?;
+    out.integer(1);
+    Ok(())
+}
+
+/// The number of keys of MSETEX.
+fn pair_count(text: &[u8]) -> Option<usize> {
+    let count = parse_i64(text).filter(|count| (1..=i32::MAX.into()).contains(count))?;
+    Some(count as usize)
+}
+
+/// MSETEX numkeys key value [key value ...] [NX | XX] [EX seconds | PX milliseconds | EXAT unix-time-seconds |
+/// PXAT unix-time-milliseconds | KEEPTTL]: all or nothing.
+pub(super) fn msetex(
+    ctx: &mut WriteContext<'_, '_>,
+    args: &mut Args<'_>,
+    out: &mut Writer<'_>,
+) -> CommandResult {
+    let count = pair_count(args.bytes()?).ok_or(CommandError::INVALID_NUMKEYS)?;
+    let pairs = args.several(2 * count);
+    let (pairs, _) = pairs.map_err(|_| CommandError::PAIRS_MISMATCH)?.as_chunks();
+    let options = Options::parse(args, false)?;
+    if options.get {
+        return Err(CommandError::SYNTAX);
+    }
+    let expiry = options.expiry(ctx.txn.now_ms(), "msetex")?;
+    if options.condition != Condition::Always {
+        for [key, _] in pairs {
+            if ctx.txn.exists(key)? != (options.condition == Condition::IfPresent) {
+                out.integer(0);
+                return Ok(());
+            }
+        }
+    }
+    for [key, value] in pairs {
+        ctx.txn.set_string(key, value, expiry)?;
+        // Redis tells these in another order than for SET.
+        if matches!(expiry, Expiry::AtMs(_)) {
+            ctx.txn.notify("expire", key);
+        }
+        ctx.txn.notify("set", key);
+    }
     out.integer(1);
     Ok(())
 }

@@ -5,14 +5,31 @@ use std::collections::HashMap;
 
 use resp::Writer;
 use storage::dataset::{Object, View};
+use storage::level::REDIS_8;
 use storage::types::{Item, SetRef, SortedSetRef};
 
 use super::super::args::Args;
 use super::super::context::{ReadContext, WriteContext};
 use super::super::error::{CommandError, CommandResult};
 use super::super::number::{parse_f64, parse_i64};
+use super::super::traits::NewerForm;
 use super::super::work::Work;
 use super::{store, write_header, write_pair};
+
+/// AGGREGATE COUNT.
+pub(super) const COUNTING: NewerForm = NewerForm {
+    level: REDIS_8,
+    least_args: 5,
+    is_used: |args| {
+        let is = |arg: &[u8], word: &[u8]| arg.eq_ignore_ascii_case(word);
+        // Keys may have these names too. In the longer names of the stores, a destination precedes their number.
+        let at = 1 + usize::from(args[0].len() > "zunion".len());
+        let keys = parse_i64(args[at]).and_then(|keys| usize::try_from(keys).ok());
+        let options = keys.and_then(|keys| args[at + 1..].get(keys..));
+        let mut pairs = options.unwrap_or_default().windows(2);
+        pairs.any(|pair| is(pair[0], b"AGGREGATE") && is(pair[1], b"COUNT"))
+    },
+};
 
 /// What is done with several sorted sets.
 #[derive(Clone, Copy, PartialEq, Eq)]
@@ -28,6 +45,8 @@ enum Aggregate {
     Sum,
     Min,
     Max,
+    /// The sum of the weights of the sets that have it.
+    Count,
 }
 
 /// What is answered.
@@ -41,7 +60,7 @@ enum Reply {
 /// Scores and members.
 type Scored = Vec<(f64, Vec<u8>)>;
 
-/// ZUNION numkeys key [key ...] [WEIGHTS weight [weight ...]] [AGGREGATE SUM | MIN | MAX] [WITHSCORES]
+/// ZUNION numkeys key [key ...] [WEIGHTS weight [weight ...]] [AGGREGATE SUM | MIN | MAX | COUNT] [WITHSCORES]
 pub(super) fn zunion(
     ctx: &ReadContext<'_>,
     args: &mut Args<'_>,
@@ -50,7 +69,7 @@ pub(super) fn zunion(
     answer(Operation::Unite, "zunion", ctx, args, out)
 }
 
-/// ZINTER numkeys key [key ...] [WEIGHTS weight [weight ...]] [AGGREGATE SUM | MIN | MAX] [WITHSCORES]
+/// ZINTER numkeys key [key ...] [WEIGHTS weight [weight ...]] [AGGREGATE SUM | MIN | MAX | COUNT] [WITHSCORES]
 pub(super) fn zinter(
     ctx: &ReadContext<'_>,
     args: &mut Args<'_>,
@@ -77,7 +96,8 @@ fn answer(
 ) -> CommandResult {
     let keys = keys(args, name)?;
     let objects = look_up(keys, |key| Ok(ctx.view.lookup(key)?))?;
-    let options = Options::parse(args, operation, Reply::Members, keys.len())?;
+    let may_count = ctx.may_answer_as(REDIS_8);
+    let options = Options::parse(args, operation, Reply::Members, keys.len(), may_count)?;
     if ctx.defers(operation.work().of(&objects)) {
         return Ok(());
     }
@@ -97,7 +117,7 @@ pub(super) fn zintercard(
 ) -> CommandResult {
     let keys = keys(args, "zintercard")?;
     let objects = look_up(keys, |key| Ok(ctx.view.lookup(key)?))?;
-    let options = Options::parse(args, Operation::Intersect, Reply::Count, keys.len())?;
+    let options = Options::parse(args, Operation::Intersect, Reply::Count, keys.len(), false)?;
     if ctx.defers(Work::Smallest.of(&objects)) {
         return Ok(());
     }
@@ -116,7 +136,7 @@ pub(super) fn zintercard(
     Ok(())
 }
 
-/// ZUNIONSTORE destination numkeys key [key ...] [WEIGHTS weight [weight ...]] [AGGREGATE SUM | MIN | MAX]
+/// ZUNIONSTORE destination numkeys key [key ...] [WEIGHTS weight [weight ...]] [AGGREGATE SUM | MIN | MAX | COUNT]
 pub(super) fn zunionstore(
     ctx: &mut WriteContext<'_, '_>,
     args: &mut Args<'_>,
@@ -125,7 +145,7 @@ pub(super) fn zunionstore(
     store_result(Operation::Unite, "zunionstore", ctx, args, out)
 }
 
-/// ZINTERSTORE destination numkeys key [key ...] [WEIGHTS weight [weight ...]] [AGGREGATE SUM | MIN | MAX]
+/// ZINTERSTORE destination numkeys key [key ...] [WEIGHTS weight [weight ...]] [AGGREGATE SUM | MIN | MAX | COUNT]
 pub(super) fn zinterstore(
     ctx: &mut WriteContext<'_, '_>,
     args: &mut Args<'_>,
@@ -156,10 +176,11 @@ fn store_result(
         // Removes what has expired, and brings the others into memory, where the view finds them.
         ctx.txn.lookup(key)?;
     }
+    let may_count = ctx.txn.level() >= REDIS_8;
     let mut members = {
         let view = ctx.txn.view();
         let objects = look_up(keys, |key| Ok(view.peek(key)?))?;
-        let options = Options::parse(args, operation, Reply::Stored, keys.len())?;
+        let options = Options::parse(args, operation, Reply::Stored, keys.len(), may_count)?;
         operation.run(&view, &objects, &options)?
     };
     // A long member makes the set large before the others come: a flat one would forget the sign of a zero.
@@ -212,6 +233,7 @@ impl Options {
         operation: Operation,
         reply: Reply,
         keys: usize,
+        may_count: bool,
     ) -> CommandResult<Self> {
         let mut options = Self {
             weights: vec![1.0; keys],
@@ -227,7 +249,7 @@ impl Options {
                         .ok_or_else(|| CommandError::reply("ERR weight value is not a float"))?;
                 }
             } else if combines && args.remaining() > 1 && args.flag("AGGREGATE") {
-                options.aggregate = Aggregate::parse(args)?;
+                options.aggregate = Aggregate::parse(args, may_count)?;
             } else if reply == Reply::Members && args.flag("WITHSCORES") {
                 options.with_scores = true;
             } else if reply == Reply::Count && args.remaining() > 1 && args.flag("LIMIT") {
@@ -243,22 +265,32 @@ impl Options {
 }
 
 impl Aggregate {
-    fn parse(args: &mut Args<'_>) -> CommandResult<Self> {
+    fn parse(args: &mut Args<'_>, may_count: bool) -> CommandResult<Self> {
         if args.flag("SUM") {
             Ok(Self::Sum)
         } else if args.flag("MIN") {
             Ok(Self::Min)
         } else if args.flag("MAX") {
             Ok(Self::Max)
+        } else if may_count && args.flag("COUNT") {
+            Ok(Self::Count)
         } else {
             Err(CommandError::SYNTAX)
+        }
+    }
+
+    /// What a set contributes for a member with this score.
+    fn weighted(self, score: f64, weight: f64) -> f64 {
+        match self {
+            Self::Count => weight,
+            Self::Sum | Self::Min | Self::Max => score * weight,
         }
     }
 
     /// What `score` becomes with `other`. Infinities of both signs make 0.
     fn combine(self, score: f64, other: f64) -> f64 {
         match self {
-            Self::Sum => or_zero(score + other),
+            Self::Sum | Self::Count => or_zero(score + other),
             Self::Min if other < score => other,
             Self::Max if other > score => other,
             Self::Min | Self::Max => score,
@@ -382,7 +414,7 @@ fn unite(inputs: &[Input<'_>], aggregate: Aggregate) -> Scored {
     let mut buffer = itoa::Buffer::new();
     for input in inputs {
         for (member, score) in input.source.into_iter().flat_map(Source::iter) {
-            let score = or_zero(score * input.weight);
+            let score = or_zero(aggregate.weighted(score, input.weight));
             let member = member.bytes(&mut buffer);
             match found.get_mut(member) {
                 Some(sum) => *sum = aggregate.combine(*sum, score),
@@ -413,10 +445,10 @@ fn intersect(
     for (member, score) in smallest.source.into_iter().flat_map(Source::iter) {
         let member = member.bytes(&mut buffer);
         let hash = |member: &[u8]| view.element_hash(member);
-        let first = or_zero(score * smallest.weight);
+        let first = or_zero(aggregate.weighted(score, smallest.weight));
         let score = others.iter().try_fold(first, |score, input| {
             let other = input.source?.score(member, hash)?;
-            Some(aggregate.combine(score, other * input.weight))
+            Some(aggregate.combine(score, aggregate.weighted(other, input.weight)))
         });
         if score.is_some_and(|score| !emit(member, score)) {
             return;

@@ -10,6 +10,7 @@ const AGGREGATE: Argument = Argument::oneof(
         Argument::token("sum", "SUM"),
         Argument::token("min", "MIN"),
         Argument::token("max", "MAX"),
+        Argument::token("count", "COUNT").since("8.8.0"),
     ],
 )
 .after("AGGREGATE")
@@ -407,6 +408,9 @@ pub(super) const ZSCAN: &Doc = &Doc::new(
     Argument::integer("cursor"),
     Argument::pattern("pattern").after("MATCH").optional(),
     Argument::integer("count").after("COUNT").optional(),
+    Argument::token("noscores", "NOSCORES")
+        .since("8.0.0")
+        .optional(),
 ]);
 
 pub(super) const ZSCORE: &Doc = &Doc::new("zscore", "1.2.0", "Tells the score of a member.")

@@ -7,7 +7,7 @@ use super::super::args::Args;
 use super::super::context::ReadContext;
 use super::super::error::{CommandError, CommandResult};
 use super::super::number::long_text;
-use super::super::scan::{Options, cursor};
+use super::super::scan::{Options, Over, cursor};
 use super::{bounds, write_item, zset};
 
 /// ZCARD key
@@ -150,7 +150,7 @@ pub(super) fn zlexcount(
     Ok(())
 }
 
-/// ZSCAN key cursor [MATCH pattern] [COUNT count]
+/// ZSCAN key cursor [MATCH pattern] [COUNT count] \[NOSCORES\]
 pub(super) fn zscan(
     ctx: &ReadContext<'_>,
     args: &mut Args<'_>,
@@ -166,7 +166,7 @@ pub(super) fn zscan(
         return Ok(());
     };
     let set = zset(object)?;
-    let options = Options::of_elements(args)?;
+    let options = Options::of(Over::Scored, ctx, args)?;
     if ctx.defers(object.work(options.count)) {
         return Ok(());
     }
@@ -174,9 +174,12 @@ pub(super) fn zscan(
     members.retain(|(member, _)| options.admit(member.bytes(&mut itoa::Buffer::new())));
     out.array(2);
     out.bulk_integer(next as i64);
-    out.array(2 * members.len());
+    out.array(members.len() * if options.names_only { 1 } else { 2 });
     for (member, score) in members {
         write_item(member, out);
+        if options.names_only {
+            continue;
+        }
         if set.is_flat() {
             out.bulk(DoubleBuffer::new().format(score).as_bytes());
         } else {

@@ -63,6 +63,7 @@ pub static COMMANDS: &[DataCommand] = &[
         .selecting(needs::counted_members)
         .fast(),
     DataCommand::read(docs::ZSCAN, -3, ZSET, &[READ], member::zscan)
+        .newer_form(&super::scan::NO_SCORES)
         .cost(Cost::Of(cost::element_scan))
         .selecting(walked),
     DataCommand::read(docs::ZRANDMEMBER, -2, ZSET, &[READ], draw::zrandmember)
@@ -91,8 +92,10 @@ pub static COMMANDS: &[DataCommand] = &[
     )
     .selecting(needs::by_member_backwards),
     DataCommand::read(docs::ZUNION, -3, ZSET, COUNTED, algebra::zunion)
+        .newer_form(&algebra::COUNTING)
         .cost(Cost::Combines(Work::All)),
     DataCommand::read(docs::ZINTER, -3, ZSET, COUNTED, algebra::zinter)
+        .newer_form(&algebra::COUNTING)
         .cost(Cost::Combines(Work::Smallest)),
     DataCommand::read(docs::ZINTERCARD, -3, ZSET, COUNTED, algebra::zintercard)
         .cost(Cost::Combines(Work::Smallest)),
@@ -200,12 +203,14 @@ pub static COMMANDS: &[DataCommand] = &[
     .deny_oom(),
     DataCommand::write(docs::ZUNIONSTORE, -4, ZSET, STORED, algebra::zunionstore)
         .effects(rules::first_key)
+        .newer_form(&algebra::COUNTING)
         .cost(Cost::Combines(Work::All))
         .work(Work::All)
         .overwrites(0)
         .deny_oom(),
     DataCommand::write(docs::ZINTERSTORE, -4, ZSET, STORED, algebra::zinterstore)
         .effects(rules::first_key)
+        .newer_form(&algebra::COUNTING)
         .cost(Cost::Combines(Work::Smallest))
         .work(Work::Smallest)
         .overwrites(0)

@@ -1,0 +1,295 @@
+//! The options of HEXPIRE and its kin, of HGETEX and of HSETEX. From [`REDIS_8`] on they may also follow the fields.
+
+use storage::level::{Level, REDIS_8};
+
+use super::super::args::{Args, is_one_of};
+use super::super::error::{CommandError, CommandResult};
+use super::super::number::parse_i64;
+use super::super::traits::{NewerForm, UnixTime};
+use super::expire::{Scale, fields};
+
+/// All options of these commands.
+const WORDS: &[&str] = &[
+    "NX", "XX", "GT", "LT", "FNX", "FXX", "EX", "PX", "EXAT", "PXAT", "KEEPTTL", "PERSIST",
+];
+
+/// HEXPIRE and its kin with two conditions, or with one behind the fields.
+pub(super) const NEWER_EXPIRE: NewerForm = NewerForm {
+    level: REDIS_8,
+    least_args: 7,
+    is_used: |args| is_one_of(args[4], WORDS) || has_option_behind::<1>(args),
+};
+
+/// HGETEX with an option behind the fields.
+pub(super) const NEWER_GET: NewerForm = NewerForm {
+    level: REDIS_8,
+    least_args: 6,
+    is_used: has_option_behind::<1>,
+};
+
+/// HSETEX with NX or XX, or with an option behind the fields.
+pub(super) const NEWER_SET: NewerForm = NewerForm {
+    level: REDIS_8,
+    least_args: 7,
+    is_used: |args| {
+        let mut before = args[2..].iter().take_while(|arg| !is_fields(arg));
+        before.any(|arg| is_one_of(arg, &["NX", "XX"])) || has_option_behind::<2>(args)
+    },
+};
+
+/// Of HGETEX and of HSETEX.
+pub(super) const TIME_OF_GET: UnixTime = UnixTime::Among(data_len::<1>);
+pub(super) const TIME_OF_SET: UnixTime = UnixTime::Among(data_len::<2>);
+
+fn is_fields(arg: &[u8]) -> bool {
+    arg.eq_ignore_ascii_case(b"FIELDS")
+}
+
+fn field_count(text: &[u8]) -> Option<usize> {
+    let count = parse_i64(text).filter(|count| (1..=i32::MAX.into()).contains(count))?;
+    Some(count as usize)
+}
+
+/// How many arguments from `at` on are no options: the key, or FIELDS and its list. Each field takes `STEP` arguments.
+fn data_len<const STEP: usize>(args: &[&[u8]], at: usize) -> usize {
+    if at == 1 || !is_fields(args[at]) {
+        return usize::from(at == 1);
+    }
+    let count = args.get(at + 1).and_then(|count| field_count(count));
+    count.map_or(args.len(), |count| 2 + STEP * count)
+}
+
+fn has_option_behind<const STEP: usize>(args: &[&[u8]]) -> bool {
+    let list = (2..args.len()).find(|&at| is_fields(args[at]));
+    let behind = list.and_then(|at| args.get(at + data_len::<STEP>(args, at)));
+    behind.is_some_and(|arg| is_one_of(arg, WORDS))
+}
+
+/// Takes all arguments, and returns those of the fields. `list` takes what follows FIELDS, and `option` an option if it is next.
+fn take_all<'a>(
+    args: &mut Args<'a>,
+    list: impl Fn(&mut Args<'a>) -> CommandResult<&'a [&'a [u8]]>,
+    mut option: impl FnMut(&mut Args<'a>) -> CommandResult<bool>,
+) -> CommandResult<&'a [&'a [u8]]> {
+    let mut fields = None;
+    while let Some(arg) = args.peek() {
+        if args.flag("FIELDS") {
+            if fields.is_some() {
+                return Err(CommandError::FIELDS_TWICE);
+            }
+            fields = Some(list(args)?);
+        } else if !option(args)? {
+            return Err(CommandError::quoting([b"ERR unknown argument: ", arg]));
+        }
+    }
+    fields.ok_or(CommandError::NO_FIELDS)
+}
+
+/// Takes the number of fields, and `step` arguments for each.
+fn counted<'a>(
+    args: &mut Args<'a>,
+    step: usize,
+    wrong_number: CommandError,
+) -> CommandResult<&'a [&'a [u8]]> {
+    let count = field_count(args.bytes()?).ok_or(wrong_number)?;
+    let fields = args.several(step * count);
+    fields.map_err(|_| CommandError::TOO_FEW_FIELDS)
+}
+
+/// NX, XX, GT and LT.
+#[derive(Clone, Copy, Default)]
+pub(super) struct Conditions {
+    if_none: bool,
+    if_any: bool,
+    if_later: bool,
+    if_earlier: bool,
+}
+
+impl Conditions {
+    /// Takes the arguments of HEXPIRE behind its time. Returns the fields too.
+    pub(super) fn parse<'a>(
+        args: &mut Args<'a>,
+        level: Level,
+    ) -> CommandResult<(Self, &'a [&'a [u8]])> {
+        let mut given = Self::default();
+        if level < REDIS_8 {
+            given.take(args);
+            return Ok((given, fields(args, CommandError::NUMFIELDS)?));
+        }
+        let list = |args: &mut Args<'a>| match args.remaining() {
+            ..2 => Err(CommandError::EMPTY_FIELDS),
+            _ => counted(args, 1, CommandError::NUMFIELDS),
+        };
+        let fields = take_all(args, list, |args| Ok(given.take(args)))?;
+        // XX may go with GT or LT, as in Valkey and in EXPIRE.
+        let compares = given.if_later || given.if_earlier;
+        if given.if_none && (given.if_any || compares) || given.if_later && given.if_earlier {
+            return Err(CommandError::MULTIPLE_CONDITIONS);
+        }
+        Ok((given, fields))
+    }
+
+    fn take(&mut self, args: &mut Args<'_>) -> bool {
+        let mut flags = [
+            ("NX", &mut self.if_none),
+            ("XX", &mut self.if_any),
+            ("GT", &mut self.if_later),
+            ("LT", &mut self.if_earlier),
+        ];
+        let found = flags.iter_mut().find(|(word, _)| args.flag(word));
+        found.map(|(_, flag)| **flag = true).is_some()
+    }
+
+    /// True if the expiry `old` may become `new`. A field without expiry counts as one that expires after all others.
+    pub(super) fn allow(self, old: Option<u64>, new: u64) -> bool {
+        (!self.if_none || old.is_none())
+            && (!self.if_any || old.is_some())
+            && (!self.if_later || old.is_some_and(|old| new > old))
+            && (!self.if_earlier || old.is_none_or(|old| new < old))
+    }
+}
+
+/// What HGETEX and HSETEX do with when a field expires.
+#[derive(Clone, Copy, Default, PartialEq, Eq)]
+pub(super) enum Expiry {
+    /// HGETEX leaves it; HSETEX clears it.
+    #[default]
+    Default,
+    Keep,
+    Clear,
+    AtMs(u64),
+}
+
+/// What HGETEX and HSETEX do not have in common.
+struct Grammar {
+    name: &'static str,
+    /// The option about expiry that has no time, and what it means.
+    word: (&'static str, Expiry),
+    /// The arguments of one field.
+    step: usize,
+}
+
+const HGETEX: Grammar = Grammar {
+    name: "hgetex",
+    word: ("PERSIST", Expiry::Clear),
+    step: 1,
+};
+const HSETEX: Grammar = Grammar {
+    name: "hsetex",
+    word: ("KEEPTTL", Expiry::Keep),
+    step: 2,
+};
+
+impl Grammar {
+    /// Takes an option about expiry if it is next.
+    fn take_expiry(
+        &self,
+        args: &mut Args<'_>,
+        expiry: &mut Expiry,
+        now_ms: u64,
+    ) -> CommandResult<bool> {
+        let ((word, meaning), scale) = (self.word, Scale::option(args));
+        if scale.is_none() && !args.flag(word) {
+            return Ok(false);
+        }
+        if *expiry != Expiry::Default {
+            return Err(CommandError::reply(format!(
+                "ERR Only one of EX, PX, EXAT, PXAT or {word} arguments can be specified"
+            )));
+        }
+        *expiry = match scale {
+            None => meaning,
+            Some(scale) => {
+                let time = args.bytes().map_err(|_| CommandError::NO_EXPIRE_TIME)?;
+                Expiry::AtMs(scale.expire_at_ms(time, now_ms, self.name)?)
+            }
+        };
+        Ok(true)
+    }
+
+    /// Takes what follows FIELDS.
+    fn list<'a>(&self, args: &mut Args<'a>) -> CommandResult<&'a [&'a [u8]]> {
+        if args.is_empty() {
+            return Err(CommandError::arity(self.name));
+        }
+        counted(args, self.step, CommandError::INVALID_FIELD_COUNT)
+    }
+}
+
+/// Takes the arguments of HGETEX behind its key: what becomes of the expiry, and the fields.
+pub(super) fn of_get<'a>(
+    args: &mut Args<'a>,
+    now_ms: u64,
+    level: Level,
+) -> CommandResult<(Expiry, &'a [&'a [u8]])> {
+    let mut expiry = Expiry::Default;
+    let mut option = |args: &mut Args<'a>| HGETEX.take_expiry(args, &mut expiry, now_ms);
+    let fields = if level < REDIS_8 {
+        option(args)?;
+        fields(args, CommandError::NUMBER_OF_FIELDS)?
+    } else {
+        take_all(args, |args| HGETEX.list(args), option)?
+    };
+    Ok((expiry, fields))
+}
+
+/// What HSETEX was asked for.
+#[derive(Default)]
+pub(super) struct SetOptions<'a> {
+    /// XX or NX: whether the key must exist, or must not.
+    pub(super) key_exists: Option<bool>,
+    /// FXX or FNX: the same of each field.
+    pub(super) fields_exist: Option<bool>,
+    pub(super) expiry: Expiry,
+    pub(super) pairs: &'a [[&'a [u8]; 2]],
+}
+
+impl<'a> SetOptions<'a> {
+    /// Takes the arguments behind the key.
+    pub(super) fn parse(args: &mut Args<'a>, now_ms: u64, level: Level) -> CommandResult<Self> {
+        let mut options = Self::default();
+        let is_newer = level >= REDIS_8;
+        let option = |args: &mut Args<'a>| {
+            Ok(
+                take_either(args, ["FXX", "FNX"], &mut options.fields_exist)?
+                    || is_newer && take_either(args, ["XX", "NX"], &mut options.key_exists)?
+                    || HSETEX.take_expiry(args, &mut options.expiry, now_ms)?,
+            )
+        };
+        let list = |args: &mut Args<'a>| match is_newer {
+            true => HSETEX.list(args),
+            false => last_pairs(args),
+        };
+        options.pairs = take_all(args, list, option)?.as_chunks().0;
+        Ok(options)
+    }
+}
+
+/// Takes one of two words if it is next, and notes whether it is the first.
+fn take_either(
+    args: &mut Args<'_>,
+    [first, second]: [&str; 2],
+    taken: &mut Option<bool>,
+) -> CommandResult<bool> {
+    let is_first = args.flag(first);
+    if !is_first && !args.flag(second) {
+        return Ok(false);
+    }
+    match taken.replace(is_first) {
+        None => Ok(true),
+        Some(_) => Err(CommandError::reply(format!(
+            "ERR Only one of {first} or {second} arguments can be specified"
+        ))),
+    }
+}
+
+/// What follows FIELDS in HSETEX before [`REDIS_8`]: nothing may follow the pairs.
+fn last_pairs<'a>(args: &mut Args<'a>) -> CommandResult<&'a [&'a [u8]]> {
+    if args.remaining() >= 3 {
+        let count = field_count(args.bytes()?).ok_or(CommandError::INVALID_FIELD_COUNT)?;
+        if args.remaining() == 2 * count {
+            return Ok(args.rest());
+        }
+    }
+    Err(CommandError::arity("hsetex"))
+}

@@ -1,0 +1,130 @@
+//! The commands and options of Redis 8 and Valkey 9 on strings, hashes, bitmaps, sorted sets and places wait for their level.
+
+use server::region::segment::needs_level;
+use storage::level::{Level, REDIS_8, SAFEGUARDS};
+
+use super::script_work::Replica;
+
+const SYNTAX: &str = "ERR syntax error";
+const UNKNOWN: &str = "ERR Unknown Redis command called from script";
+const MISMATCH: &str = "ERR The `numfields` parameter must match the number of arguments";
+const MISPLACED: &str = "ERR Mandatory argument FIELDS is missing or not at the right position";
+
+/// Valid commands, and what they answer a script in 0.4.0.
+const NEWER: &[(&str, &str)] = &[
+    ("SET s 2 IFEQ 1", SYNTAX),
+    ("SET s 2 GET IFDNE 0123456789abcdef", SYNTAX),
+    ("DELEX s", UNKNOWN),
+    ("DELIFEQ s 1", UNKNOWN),
+    ("DIGEST s", UNKNOWN),
+    ("MSETEX 1 s 1", UNKNOWN),
+    ("INCREX s", UNKNOWN),
+    ("HEXPIRE h 100 FIELDS 1 f NX", MISMATCH),
+    ("HPEXPIRE h 100 XX GT FIELDS 1 f", MISPLACED),
+    ("HEXPIREAT h 100 FIELDS 1 f NX", MISMATCH),
+    ("HPEXPIREAT h 100 FIELDS 1 f NX", MISMATCH),
+    ("HGETEX h FIELDS 1 f PERSIST", MISMATCH),
+    (
+        "HSETEX h FIELDS 1 f 1 FXX",
+        "ERR wrong number of arguments for 'hsetex' command",
+    ),
+    ("HSETEX h XX FIELDS 1 f 1", "ERR unknown argument: XX"),
+    ("BITOP ONE d s", SYNTAX),
+    ("BITOP DIFF d s s", SYNTAX),
+    ("ZUNION 1 z AGGREGATE COUNT", SYNTAX),
+    ("ZINTER 1 z AGGREGATE COUNT", SYNTAX),
+    ("ZUNIONSTORE d 1 z AGGREGATE COUNT", SYNTAX),
+    ("ZINTERSTORE d 1 z WEIGHTS 2 AGGREGATE COUNT", SYNTAX),
+    ("ZSCAN z 0 NOSCORES", SYNTAX),
+    ("GEOSEARCH z BYPOLYGON 3 0 0 5 0 2 5", SYNTAX),
+    ("GEOSEARCHSTORE d z BYPOLYGON 3 0 0 5 0 2 5", SYNTAX),
+];
+
+fn replica(level: Level) -> Replica {
+    let replica = Replica::at(level);
+    replica.apply(&["SET", "s", "1"]);
+    replica.apply(&["HSET", "h", "f", "1"]);
+    replica.apply(&["ZADD", "z", "1", "m"]);
+    replica
+}
+
+/// The error that a script gets for a command, or `fine`.
+fn in_script(replica: &Replica, command: &str) -> String {
+    let script = "local reply = redis.pcall(unpack(ARGV)) return type(reply) == 'table' and reply.err or 'fine'";
+    let words = ["EVAL", script, "0"].into_iter().chain(command.split(' '));
+    replica.apply(&words.collect::<Vec<_>>())
+}
+
+fn level_of(command: &str) -> Level {
+    needs_level(&command.split(' ').map(str::as_bytes).collect::<Vec<_>>())
+}
+
+#[test]
+fn a_request_needs_the_level_and_a_script_sees_the_old_error_below_it() {
+    for (command, error) in NEWER {
+        assert_eq!(level_of(command), REDIS_8, "{command}");
+        assert_eq!(
+            in_script(&replica(SAFEGUARDS), command),
+            *error,
+            "{command}"
+        );
+        assert_eq!(in_script(&replica(REDIS_8), command), "fine", "{command}");
+    }
+}
+
+#[test]
+fn data_that_looks_like_a_newer_option_needs_no_level() {
+    for command in [
+        "SET IFEQ IFEQ EX 10",
+        "HEXPIRE h 100 NX FIELDS 2 NX XX",
+        "HGETEX h FIELDS 2 EX PERSIST",
+        "HSETEX NX FNX FIELDS 2 NX XX EX 1",
+        "BITOP OR ONE DIFF",
+        "ZUNION 2 AGGREGATE COUNT WITHSCORES",
+        "ZUNIONSTORE 0 2 AGGREGATE COUNT",
+        "ZSCAN z 0 MATCH NOSCORES",
+        "GEOSEARCH BYPOLYGON FROMMEMBER BYPOLYGON BYBOX 1 1 m COUNT 3",
+    ] {
+        assert!(level_of(command) <= SAFEGUARDS, "{command}");
+    }
+}
+
+#[test]
+fn changed_replies_wait_for_the_level() {
+    for (command, old, new) in [
+        (
+            "ZSCAN z 0 NOVALUES",
+            SYNTAX,
+            "ERR NOVALUES option can only be used in HSCAN",
+        ),
+        (
+            "HEXPIRE h 100 FIELDS 2 f",
+            MISMATCH,
+            "ERR wrong number of arguments",
+        ),
+        (
+            "HGETEX h FNX FIELDS 1 f",
+            MISPLACED,
+            "ERR unknown argument: FNX",
+        ),
+    ] {
+        assert_eq!(in_script(&replica(SAFEGUARDS), command), old);
+        assert_eq!(in_script(&replica(REDIS_8), command), new);
+    }
+}
+
+#[test]
+fn a_polygon_has_a_limit_of_vertices() {
+    let search = |vertices: usize| {
+        let command = format!(
+            "GEOSEARCHSTORE d z BYPOLYGON {vertices}{}",
+            " 1 1".repeat(vertices)
+        );
+        replica(REDIS_8).apply(&command.split(' ').collect::<Vec<_>>())
+    };
+    assert_eq!(search(4096), "0");
+    assert_eq!(
+        search(4097),
+        "ERR GEOSEARCH BYPOLYGON must have at most 4096 vertices"
+    );
+}
