@@ -186,6 +186,6 @@ fn element_of<'k>(object: &LargeValue, args: &'k [&'k [u8]]) -> Option<&'k [u8]>
         // Behind its score.
         Layout::Members if object.kind() == Kind::ZSet => args.last().copied(),
         Layout::Members => args.first().copied(),
-        Layout::Nodes | Layout::Pieces => None,
+        Layout::Nodes | Layout::Pieces | Layout::Blocks => None,
     }
 }

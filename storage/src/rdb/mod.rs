@@ -122,6 +122,11 @@ pub fn longest_string(payload: &[u8]) -> usize {
         .max(payload.len())
 }
 
+/// Whether a payload has the value of a module.
+pub fn is_of_module(payload: &[u8]) -> bool {
+    payload.first() == Some(&codec::MODULE)
+}
+
 /// The value in a payload of RESTORE. All replicas must agree on it, so the versions that are read depend on the level in force.
 pub fn restore(payload: &[u8], level: Level) -> Result<Value, PayloadError> {
     let (version, mut input) = check(payload, level).ok_or(PayloadError::VersionOrChecksum)?;
@@ -367,6 +372,7 @@ mod tests {
                 Some(Value::ZSet(members)) => members.len(),
                 Some(Value::Hash(fields)) => fields.len(),
                 Some(Value::Stream(log)) => log.view().len(),
+                Some(Value::Bloom(filter)) => filter.bitmaps().len(),
             };
             prop_assert!(elements <= body.len() * 264);
         }

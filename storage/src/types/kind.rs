@@ -1,6 +1,6 @@
 //! The list of all types, and how their values are represented.
 
-use crate::types::{self, Collection, Large, Layout};
+use crate::types::{self, Collection, Large, Layout, ModuleType};
 
 /// Gives the list of all types to the macro `$make`.
 ///
@@ -15,6 +15,7 @@ macro_rules! collected {
             ZSet = 3, "zset", types::SortedSet, types::SortedSetRef<'_>, zset, edit_zset;
             Hash = 4, "hash", types::Hash, types::HashRef<'_>, hash, edit_hash;
             Stream = 5, "stream", types::stream::Stream, types::stream::StreamRef<'_>, stream, edit_stream;
+            Bloom = 7, "MBbloom--", types::bloom::Bloom, types::bloom::BloomRef<'_>, bloom, edit_bloom;
         }
     };
 }
@@ -47,6 +48,11 @@ macro_rules! kinds {
             pub(crate) fn layout(self) -> Layout {
                 match self { $(Self::$name => <$type>::LAYOUT,)* }
             }
+
+            /// The types of Redis's and Valkey's modules whose values become this type. Empty if it is no module's.
+            pub fn module_types(self) -> &'static [ModuleType] {
+                match self { $(Self::$name => <$type>::MODULE_TYPES,)* }
+            }
         }
     };
 }
@@ -75,7 +81,7 @@ impl Kind {
 /// and is persisted, so that replay, reload and replicas agree.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Encoding {
-    /// Any bytes; everything longer than 44, and what was edited in place.
+    /// Any bytes; everything longer than 44, and what was edited in place. Also a flat Bloom filter.
     Raw,
     /// A canonical signed 64-bit decimal number.
     Int,
@@ -97,6 +103,8 @@ pub enum Encoding {
     Quicklist,
     /// A stream.
     Stream,
+    /// A large Bloom filter. Redis calls every value of a module raw.
+    Blocks,
 }
 
 /// The longest string that Redis allocates together with its object.
@@ -108,7 +116,7 @@ impl Encoding {
     /// The word of OBJECT ENCODING.
     pub fn name(self) -> &'static str {
         match self {
-            Self::Raw | Self::Pieces => "raw",
+            Self::Raw | Self::Pieces | Self::Blocks => "raw",
             Self::Int => "int",
             Self::Embstr => "embstr",
             Self::Listpack => "listpack",
@@ -147,7 +155,7 @@ impl Encoding {
         match self {
             Self::Raw | Self::Int | Self::Embstr => true,
             Self::Listpack | Self::ListpackEx | Self::Intset => true,
-            Self::Pieces => false,
+            Self::Pieces | Self::Blocks => false,
             Self::Hashtable | Self::Skiplist | Self::Quicklist | Self::Stream => false,
         }
     }
@@ -159,7 +167,7 @@ impl Encoding {
             Self::Raw | Self::Listpack => 0,
             Self::Int | Self::Intset | Self::ListpackEx => 1,
             Self::Embstr | Self::Hashtable | Self::Skiplist | Self::Quicklist | Self::Stream => 2,
-            Self::Pieces => 3,
+            Self::Pieces | Self::Blocks => 3,
         }
     }
 
@@ -178,9 +186,10 @@ impl Encoding {
             (Kind::ZSet, 2) => Self::Skiplist,
             (Kind::List, 2) => Self::Quicklist,
             (Kind::Stream, 2) => Self::Stream,
-            (Kind::String | Kind::List | Kind::Set | Kind::ZSet | Kind::Hash | Kind::Stream, _) => {
-                return None;
-            }
+            (Kind::Bloom, 0) => Self::Raw,
+            (Kind::Bloom, 3) => Self::Blocks,
+            (Kind::String | Kind::List | Kind::Set | Kind::ZSet | Kind::Hash, _) => return None,
+            (Kind::Stream | Kind::Bloom, _) => return None,
         })
     }
 }
@@ -276,14 +285,14 @@ mod tests {
                 encodings += 1;
             }
         }
-        assert_eq!(encodings, 15);
+        assert_eq!(encodings, 17);
     }
 
     #[test]
     fn kinds_come_back_from_their_codes() {
-        for code in 0..=5 {
-            assert_eq!(Kind::from_code(code).map(Kind::code), Some(code));
+        for kind in Kind::ALL {
+            assert_eq!(Kind::from_code(kind.code()), Some(kind));
         }
-        assert_eq!(Kind::from_code(6), None);
+        assert_eq!(Kind::from_code(Kind::MAX_CODE + 1), None);
     }
 }

@@ -17,10 +17,12 @@
 //! | `room` | copies that take as much memory as the original |
 //! | `drawn` | what a command that draws elements at random looks at |
 //! | `ranked`, `score` | members by score and rank; scores as text |
-//! | `hash`, `set`, `list`, `zset`, [`stream`] | the types; each implements `Collection` |
+//! | `murmur` | Redis's hash for sketches |
+//! | `hash`, `set`, `list`, `zset`, [`stream`], [`bloom`] | the types; each implements `Collection` |
 //! | `quicklist` | large lists |
 //! | `string` | strings, the large ones in pieces |
 
+pub mod bloom;
 pub(crate) mod codec;
 mod drawn;
 mod edit;
@@ -32,6 +34,7 @@ mod kind;
 mod limits;
 mod list;
 pub mod listpack;
+mod murmur;
 mod quicklist;
 mod ranked;
 mod room;
@@ -42,6 +45,7 @@ mod string;
 pub mod table;
 mod zset;
 
+pub use codec::module::ModuleType;
 pub(crate) use drawn::Draw;
 pub use drawn::Drawn;
 pub use edit::Edit;
@@ -59,6 +63,7 @@ pub(crate) use kind::collected;
 pub use kind::{Encoding, Kind, parse_int};
 pub use limits::Limits;
 pub use list::{End, List, ListBackIter, ListIter, ListRef};
+pub use murmur::murmur64a;
 pub use quicklist::QuickList;
 pub(crate) use quicklist::{JOINED_MAX_BYTES, ListEnds};
 pub use set::{Set, SetRef, SetTable};
@@ -196,12 +201,16 @@ pub(crate) enum Layout {
     Nodes,
     /// Stretches of bytes, which copies share.
     Pieces,
+    /// Short stretches of bytes, which count as one element each.
+    Blocks,
 }
 
 /// A type of value, flat or large. Generic code reaches it through [`collected`].
 pub(crate) trait Collection: Default {
     /// What its records hold when it is large.
     const LAYOUT: Layout;
+    /// Of a type that is a module's in Redis: the ids of the RDB encodings that [`Self::read_rdb`] takes. See [`codec::module`].
+    const MODULE_TYPES: &'static [ModuleType] = &[];
     /// Its structure when it is large.
     type Large: Large + 'static;
     /// What reads see.

@@ -10,6 +10,7 @@ use storage::ids::DB_COUNT;
 use storage::level;
 use storage::rdb::file::{FileKey, FilePart, FileReader};
 use storage::rdb::{self, ExpiringField, Value};
+use storage::types::bloom::WholeBloom;
 use storage::types::stream::{StreamId, StreamRef};
 use tokio::sync::mpsc;
 
@@ -19,9 +20,6 @@ use crate::machine::batch;
 use crate::region::segment;
 use crate::services::imports::Totals;
 
-/// What a key holds whose value does not decode.
-const DAMAGED: &str = "a damaged value";
-
 /// Elements of a large value that one command takes.
 const ELEMENTS: usize = 1024;
 
@@ -30,6 +28,14 @@ const MOST_IN_ONE: usize = 1 << 20;
 
 /// Strings that one command sets: more save nothing.
 const STRINGS: usize = 64;
+
+/// What a key holds whose value does not decode.
+fn undecodable(key: &FileKey) -> String {
+    match key.module_type() {
+        Some(name) => format!("a value of the module {name} that is damaged or beyond the limits"),
+        None => "a damaged value".to_owned(),
+    }
+}
 
 impl Batch {
     fn new(db: u32) -> Self {
@@ -213,7 +219,7 @@ impl Feed {
             Err(_) => {
                 self.totals.keys -= 1;
                 self.batch.keys = self.batch.keys.saturating_sub(1);
-                self.unreadable.meet(&key.key, DAMAGED.to_owned());
+                self.unreadable.meet(&key.key, undecodable(key));
                 self.skips_slices = true;
                 // Earlier slices must not pass for the whole.
                 Ok(if key.is_first {
@@ -307,6 +313,7 @@ impl Feed {
         match value {
             Value::Stream(stream) => self.stream(key, stream.view())?,
             Value::String(string) => self.large_string(&key.key, string)?,
+            Value::Bloom(filter) => self.bloom(&key.key, filter)?,
             Value::List(elements) => {
                 self.elements(&key.key, b"RPUSH", elements, |args, element| {
                     args.push(element.clone());
@@ -346,6 +353,22 @@ impl Feed {
         self.grow(key, b"SET", &[first])?;
         let mut pieces = others.chunks(MOST_IN_ONE);
         pieces.try_for_each(|piece| self.grow(key, b"APPEND", &[piece]))
+    }
+
+    /// A large Bloom filter: its header, and then each bitmap in chunks.
+    fn bloom(&mut self, key: &[u8], filter: &WholeBloom) -> Option<()> {
+        const LOAD: &[u8] = b"BF.LOADCHUNK";
+        let (header, mut bitmaps) = (filter.header(), filter.bitmaps());
+        let mut iterator = 1;
+        self.grow(key, LOAD, &[b"1", header.as_bytes()])?;
+        for sub_filter in header.sub_filters() {
+            let bitmap = bitmaps.split_off(..sub_filter.bytes as usize);
+            for chunk in bitmap.unwrap_or_default().chunks(MOST_IN_ONE) {
+                iterator += chunk.len();
+                self.grow(key, LOAD, &[iterator.to_string().as_bytes(), chunk])?;
+            }
+        }
+        Some(())
     }
 
     /// A large stream. First everything but the entries, as a payload, because no commands tell when consumers were seen and

@@ -4,6 +4,7 @@
 //! others. Changes go to the write set as usual, so records and replies do not depend on what was in memory. Every read here is bounded. A
 //! command that needs more gets no part, and the collection is loaded instead.
 
+mod bloom;
 mod expiries;
 mod list;
 mod pieces;
@@ -185,6 +186,7 @@ impl Dataset {
             Kind::List => reader.of_list(meta, &focus.selection, &focus.limits)?,
             Kind::Stream => reader.of_stream(meta, &focus.selection)?,
             Kind::String => reader.of_string(meta, &focus.selection)?,
+            Kind::Bloom => Some(reader.of_bloom(meta, focus)?),
             kind @ (Kind::Set | Kind::Hash | Kind::ZSet) => Some(match &focus.selection {
                 &Selection::Walk { cursor, count } => match u32::try_from(cursor) {
                     Ok(_) if count > WALKED_MAX => return Ok(None),

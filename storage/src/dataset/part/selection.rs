@@ -30,7 +30,7 @@ pub struct KeyNeed<'a> {
 /// What of a collection a command looks at. What does not fit the type of the collection means nothing but its size.
 #[derive(Clone, Debug, PartialEq)]
 pub enum Selection<M = Vec<Box<[u8]>>> {
-    /// These members or fields.
+    /// These members or fields, or these items of a Bloom filter.
     Elements(M),
     /// Where elements are added to a list or, at its tail, to a stream.
     Add(End),
@@ -45,7 +45,7 @@ pub enum Selection<M = Vec<Box<[u8]>>> {
     Ranks(RankSelection),
     /// Elements of a hash, set or sorted set that are drawn at random.
     Draw(Drawn),
-    /// Elements of a list, or bytes of a string, from a first to a last position, negative ones counted from the end.
+    /// Elements of a list, or bytes of a string or Bloom filter, from a first to a last position, negative ones counted from the end.
     Range {
         /// The first one.
         start: i64,

@@ -63,7 +63,7 @@ impl Dataset {
         let has_nodes = match stored.kind.layout() {
             Layout::Members => false,
             Layout::Nodes => true,
-            Layout::Pieces => return Ok(0),
+            Layout::Pieces | Layout::Blocks => return Ok(0),
         };
         let (place, meta) = stored.elements(db, slot)?;
         let first = self.reader(place, stored).elements_from(0).next();

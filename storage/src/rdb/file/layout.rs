@@ -4,7 +4,7 @@ use std::io::BufRead;
 
 use super::FileError;
 use super::source::Source;
-use crate::types::codec::{self, string};
+use crate::types::codec::{self, module, string};
 use crate::types::stream::rdb as stream;
 
 /// A hash with fields that expire as Valkey 9 writes it, under a number that Redis uses otherwise. No file has this one.
@@ -87,6 +87,11 @@ pub(super) fn copy<R: BufRead>(kind: u8, source: &mut Source<R>) -> Result<Encod
         copy_stream(kind, source, &mut out)?;
         return Ok((out, None));
     }
+    if kind == codec::MODULE {
+        source.length(&mut out)?;
+        copy_module_items(source, &mut out)?;
+        return Ok((out, None));
+    }
     let unknown = || source.format(format!("an unknown type, {kind}"));
     let (head_bytes, parts) = layout(kind).ok_or_else(unknown)?;
     source.bytes(head_bytes, &mut out)?;
@@ -137,6 +142,40 @@ impl Part {
             }
         }
     }
+}
+
+/// Appends the items of a module's value as they stand, and their end.
+pub(super) fn copy_module_items<R: BufRead>(
+    source: &mut Source<R>,
+    out: &mut Vec<u8>,
+) -> Result<(), FileError> {
+    while copy_module_item(source, out)? {}
+    Ok(())
+}
+
+/// The same for items that nobody wants: only one is in memory at a time.
+pub(super) fn skip_module_items<R: BufRead>(source: &mut Source<R>) -> Result<(), FileError> {
+    let mut item = Vec::new();
+    while copy_module_item(source, &mut item)? {
+        item.clear();
+    }
+    Ok(())
+}
+
+/// False at the end of the items.
+fn copy_module_item<R: BufRead>(
+    source: &mut Source<R>,
+    out: &mut Vec<u8>,
+) -> Result<bool, FileError> {
+    match source.length(out)? {
+        module::END => return Ok(false),
+        module::SIGNED | module::UNSIGNED => source.lengths(1, out)?,
+        module::FLOAT => source.bytes(4, out)?,
+        module::DOUBLE => source.bytes(8, out)?,
+        module::STRING => source.string(out)?,
+        tag => return Err(source.format(format!("a module's data has an unknown tag, {tag}"))),
+    }
+    Ok(true)
 }
 
 /// Skips an array of Redis 8.8: its size, maybe a position for insertions, and then index, tag and value of each element.

@@ -8,18 +8,15 @@ use crate::dataset::{Object, slot_of};
 use crate::ids::SLOT_COUNT;
 use crate::level::NEWEST;
 use crate::rdb::{CRC64, Dialect, PayloadError, REDIS_VERSION_MAX, VERSION_MAX, Value};
-use crate::types::codec::{self, string};
-use crate::types::read_valkey_hash;
+use crate::types::codec::{self, module, string};
 use crate::types::stream::rdb as stream;
+use crate::types::{Kind, ModuleType, read_valkey_hash};
 
 /// From this version on a checksum stands at the end.
 const CHECKSUM_SINCE: u16 = 5;
 
 /// The version of Valkey 9, and that of Redis which is like it but for hashes with fields that expire.
 const VALKEY: (&[u8], u16) = (b"080", 11);
-
-/// The type of what a module has written, with tags that tell its extent.
-const MODULE_VALUE: u8 = 7;
 
 /// The type of the arrays of Redis 8.8.
 const ARRAY: u8 = 28;
@@ -136,6 +133,12 @@ impl FileKey {
         self.encoded.len() <= VACANT_MAX_BYTES
             && self.encoded.first() != Some(&codec::STRING)
             && self.value().is_ok_and(|value| value.is_vacant())
+    }
+
+    /// Whose value it is, if it is a module's.
+    pub fn module_type(&self) -> Option<ModuleType> {
+        let (&kind, mut input) = self.encoded.split_first()?;
+        module::Reader::begin(kind, &mut input, NEWEST).map(|reader| reader.module_type)
     }
 
     /// Bytes of the value as it stands in the file.
@@ -287,18 +290,14 @@ impl<R: BufRead> FileReader<R> {
                 super::SIZES => FilePart::Sizes(self.source.number()?, self.source.number()?),
                 super::FUNCTION => FilePart::Function(self.source.text()?),
                 super::MODULE_AUX => {
-                    self.skip_module_data()?;
+                    let _module_type = self.source.number()?;
+                    layout::skip_module_items(&mut self.source)?;
                     FilePart::Skipped("data of a module")
                 }
                 codec::VALKEY_HASH if self.is_of_valkey => {
                     self.key_part(layout::VALKEY_HASH, facts)?
                 }
-                MODULE_VALUE => {
-                    let key = self.source.text()?;
-                    let module = module_name(self.source.number()?);
-                    self.skip_module_values()?;
-                    FilePart::Unreadable(key, format!("a value of the module {module}"))
-                }
+                codec::MODULE => self.module_key(facts)?,
                 ARRAY if !self.is_of_valkey => {
                     let key = self.source.text()?;
                     layout::skip_array(&mut self.source)?;
@@ -339,13 +338,52 @@ impl<R: BufRead> FileReader<R> {
     fn skip_key_metadata(&mut self) -> Result<(), FileError> {
         for _ in 0..self.source.number()? {
             let _class: [u8; 4] = self.source.array()?;
-            self.skip_module_values()?;
+            layout::skip_module_items(&mut self.source)?;
         }
         Ok(())
     }
 
     fn key_part(&mut self, kind: u8, facts: KeyFacts) -> Result<FilePart, FileError> {
-        let key = self.key(kind, facts)?;
+        let unsupported = layout::unsupported(kind);
+        if !layout::is_known(kind) && unsupported.is_none() {
+            return Err(self.source.format(format!("an unknown type, {kind}")));
+        }
+        let key = self.source.text()?;
+        if let Some(what) = unsupported {
+            return Err(FileError::Unsupported { key, what });
+        }
+        let value = layout::copy(kind, &mut self.source)?;
+        self.part_of_key(key, facts, value)
+    }
+
+    fn module_key(&mut self, facts: KeyFacts) -> Result<FilePart, FileError> {
+        let (key, mut encoded) = (self.source.text()?, vec![codec::MODULE]);
+        if let Some(what) = foreign(ModuleType(self.source.length(&mut encoded)?)) {
+            layout::skip_module_items(&mut self.source)?;
+            return Ok(FilePart::Unreadable(key, what));
+        }
+        layout::copy_module_items(&mut self.source, &mut encoded)?;
+        self.part_of_key(key, facts, (encoded, None))
+    }
+
+    fn part_of_key(
+        &mut self,
+        key: Vec<u8>,
+        facts: KeyFacts,
+        value: layout::Encoded,
+    ) -> Result<FilePart, FileError> {
+        let key = FileKey {
+            db: self.db,
+            key,
+            expire_at_ms: facts.expire_at_ms,
+            idle_seconds: facts.idle_seconds,
+            frequency: facts.frequency,
+            is_first: true,
+            is_last: true,
+            version: self.version,
+            encoded: Vec::new(),
+        };
+        let key = self.with_value(key, value);
         let slot = || usize::from(slot_of(&key.key).get());
         if !self.half_moved.is_empty() && self.half_moved.get(slot()) == Some(&true) {
             let mut remainder = self.sliced.take().map(|(_, remainder)| remainder);
@@ -358,30 +396,6 @@ impl<R: BufRead> FileReader<R> {
             true => FilePart::Skipped("a collection without elements"),
             false => FilePart::Key(key),
         })
-    }
-
-    fn key(&mut self, kind: u8, facts: KeyFacts) -> Result<FileKey, FileError> {
-        let unsupported = layout::unsupported(kind);
-        if !layout::is_known(kind) && unsupported.is_none() {
-            return Err(self.source.format(format!("an unknown type, {kind}")));
-        }
-        let key = self.source.text()?;
-        if let Some(what) = unsupported {
-            return Err(FileError::Unsupported { key, what });
-        }
-        let value = layout::copy(kind, &mut self.source)?;
-        let key = FileKey {
-            db: self.db,
-            key,
-            expire_at_ms: facts.expire_at_ms,
-            idle_seconds: facts.idle_seconds,
-            frequency: facts.frequency,
-            is_first: true,
-            is_last: true,
-            version: self.version,
-            encoded: Vec::new(),
-        };
-        Ok(self.with_value(key, value))
     }
 
     fn with_value(&mut self, key: FileKey, (encoded, remainder): layout::Encoded) -> FileKey {
@@ -401,31 +415,6 @@ impl<R: BufRead> FileReader<R> {
         }
     }
 
-    /// A module's number, and its values, of which the first tells a moment.
-    fn skip_module_data(&mut self) -> Result<(), FileError> {
-        self.source.number()?;
-        self.skip_module_values()
-    }
-
-    /// Tagged values up to tag 0.
-    fn skip_module_values(&mut self) -> Result<(), FileError> {
-        let mut skipped = Vec::new();
-        loop {
-            match self.source.number()? {
-                0 => return Ok(()),
-                1 | 2 => self.source.number().map(drop)?,
-                3 => self.source.array::<4>().map(drop)?,
-                4 => self.source.array::<8>().map(drop)?,
-                5 => self.source.string(&mut skipped)?,
-                tag => {
-                    let what = format!("a module's data has an unknown tag, {tag}");
-                    return Err(self.source.format(what));
-                }
-            }
-            skipped.clear();
-        }
-    }
-
     fn end(&mut self) -> Result<(), FileError> {
         if self.version >= CHECKSUM_SINCE {
             let expected = self.source.checksum();
@@ -442,12 +431,17 @@ impl<R: BufRead> FileReader<R> {
     }
 }
 
-/// The name of a module's type: nine characters of six bits, above ten bits of a version.
-fn module_name(id: u64) -> String {
-    const LETTERS: &[u8; 64] = b"ABCDEFGHIJKLMNOPQRSTUVWXYZabcdefghijklmnopqrstuvwxyz0123456789-_";
-    let letters = (0..9).rev().map(|nth| (id >> (10 + 6 * nth)) & 63);
-    let letters = letters.filter_map(|letter| LETTERS.get(letter as usize));
-    letters.map(|letter| char::from(*letter)).collect()
+/// What a value of this type is, if no type here takes it.
+fn foreign(module_type: ModuleType) -> Option<String> {
+    let mut known = Kind::ALL.into_iter().flat_map(Kind::module_types);
+    if known.clone().any(|known| *known == module_type) {
+        return None;
+    }
+    let mut what = format!("a value of the module {module_type}");
+    if known.any(|known| known.has_name_of(module_type)) {
+        what += &format!(" in its encoding {}", module_type.version());
+    }
+    Some(what)
 }
 
 /// The version of Redis that a file's values are read by, and whether Valkey has written them.

@@ -5,6 +5,7 @@
 //! | 0 | a string |
 //! | 1, 2, 4 | a list, set, hash: number of elements (pairs), then as many strings |
 //! | 3, 5 | a sorted set: number of members, then member and score; as text (3), as a double (5) |
+//! | 7 | a value of a module: see [`module`] |
 //! | 9, 10, 12, 13 | a zipmap, ziplists of a list, sorted set, hash, as one string |
 //! | 11 | an intset, as one string |
 //! | 14, 18 | a list: number of nodes; each a ziplist (14), or a kind and an element or a listpack (18) |
@@ -14,10 +15,11 @@
 //! | 24 | a hash whose fields may expire: the earliest expiry, number of fields, then expiry (beyond the earliest, and 1; 0: none), field, value |
 //! | 25 | the same: the earliest expiry, a listpack of field, value, expiry (0: none) in turn |
 //!
-//! Written are 0, 2, 4, 5, 11, 16, 17, 18, 19, which every server from 7.0 on reads: a set that is a listpack here goes out member by
+//! Written are 0, 2, 4, 5, 7, 11, 16, 17, 18, 19, which every server from 7.0 on reads: a set that is a listpack here goes out member by
 //! member. A hash with fields that expire goes out as 24 or as 22: see [`Dialect`].
 
 mod lzf;
+pub(crate) mod module;
 pub(crate) mod old;
 pub(crate) mod string;
 
@@ -34,6 +36,7 @@ pub(crate) const SET: u8 = 2;
 pub(crate) const ZSET: u8 = 3;
 pub(crate) const HASH: u8 = 4;
 pub(crate) const ZSET_2: u8 = 5;
+pub(crate) const MODULE: u8 = 7;
 pub(crate) const HASH_ZIPMAP: u8 = 9;
 pub(crate) const LIST_ZIPLIST: u8 = 10;
 pub(crate) const SET_INTSET: u8 = 11;
