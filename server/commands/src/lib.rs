@@ -29,6 +29,7 @@ pub mod waiting;
 pub mod work;
 
 pub mod bitmap;
+pub mod bloom;
 pub mod geo;
 pub mod hash;
 pub mod hyperloglog;
@@ -54,6 +55,7 @@ pub static FAMILIES: &[&[DataCommand]] = &[
     zset::COMMANDS,
     stream::COMMANDS,
     geo::COMMANDS,
+    bloom::COMMANDS,
     key::COMMANDS,
     sort::COMMANDS,
     script::COMMANDS,

@@ -41,6 +41,8 @@ flags! {
     READONLY = 1, "readonly";
     /// May need more memory: refused when there is none.
     DENYOOM = 2, "denyoom";
+    /// In Redis it belongs to a module.
+    MODULE = 19, "module";
     /// For operators.
     ADMIN = 3, "admin";
     /// Publish and subscribe.
@@ -113,6 +115,10 @@ pub enum Group {
     Bitmap,
     /// Estimates of how many different elements were seen.
     HyperLogLog,
+    /// JSON documents.
+    Json,
+    /// Bloom filters.
+    Bloom,
     /// Keys of any type.
     Generic,
     /// The connection.
@@ -142,6 +148,7 @@ impl Group {
             Self::Geo => "geo",
             Self::Bitmap => "bitmap",
             Self::HyperLogLog => "hyperloglog",
+            Self::Json | Self::Bloom => "module",
             Self::Generic => "generic",
             Self::Connection => "connection",
             Self::Server => "server",
@@ -149,6 +156,15 @@ impl Group {
             Self::Transactions => "transactions",
             Self::Scripting => "scripting",
             Self::PubSub => "pubsub",
+        }
+    }
+
+    /// The name of Redis's module that has these commands.
+    pub const fn module(self) -> Option<&'static str> {
+        match self {
+            Self::Json => Some("ReJSON"),
+            Self::Bloom => Some("bf"),
+            _ => None,
         }
     }
 }
@@ -209,16 +225,20 @@ pub struct Command<H: 'static> {
 }
 
 impl<H: Copy> Command<H> {
-    /// A row.
+    /// A row. That of a module's command has its flag and its level.
     pub const fn new(name: &'static str, arity: i32, group: Group, handler: H) -> Self {
+        let (flags, level) = match group.module() {
+            Some(_) => (Flags::MODULE, level::MODULES),
+            None => (Flags::NONE, level::FIRST),
+        };
         let spec = Spec {
             name,
             arity,
-            flags: Flags::NONE,
+            flags,
             key_specs: &[],
             keys: Keys::NONE,
             group,
-            level: level::FIRST,
+            level,
             databases: &DbUse::PLAIN,
             doc: None,
             effects: None,

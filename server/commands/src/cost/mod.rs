@@ -181,6 +181,7 @@ impl DataCommand {
             Group::String | Group::Bitmap | Group::HyperLogLog | Group::Stream | Group::Generic => {
                 false
             }
+            Group::Json | Group::Bloom => false,
             Group::Scripting | Group::Server | Group::Connection => false,
             Group::Cluster | Group::Transactions | Group::PubSub => false,
         }

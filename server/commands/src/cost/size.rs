@@ -26,7 +26,7 @@ pub(super) fn steps_to_store(kind: Kind) -> u64 {
         Kind::String => 0,
         // Many elements share a record.
         Kind::List => 20,
-        Kind::Set | Kind::ZSet | Kind::Hash | Kind::Stream => 100,
+        Kind::Set | Kind::ZSet | Kind::Hash | Kind::Stream | Kind::Bloom => 100,
     }
 }
 
@@ -35,7 +35,7 @@ pub(super) fn steps_to_copy(kind: Kind) -> u64 {
     match kind {
         // Its elements are stretches of bytes, which are copied as they are.
         Kind::String => 1,
-        Kind::List | Kind::Set | Kind::ZSet | Kind::Hash | Kind::Stream => 40,
+        Kind::List | Kind::Set | Kind::ZSet | Kind::Hash | Kind::Stream | Kind::Bloom => 40,
     }
 }
 
@@ -49,6 +49,6 @@ pub(super) fn flat_search(view: &View<'_>, key: &[u8]) -> storage::Result<u64> {
         Kind::Hash | Kind::Set => flat.element_count() / 2,
         // Most commands work at an end.
         Kind::List => flat.element_count() / 16,
-        Kind::String | Kind::Stream => 0,
+        Kind::String | Kind::Stream | Kind::Bloom => 0,
     }))
 }

@@ -2,13 +2,21 @@
 
 use resp::Writer;
 use storage::dataset::Outcome;
-use storage::rdb;
+use storage::{level, rdb};
 
 use crate::args::Args;
 use crate::context::{ReadContext, WriteContext};
 use crate::error::{CommandError, CommandResult};
 use crate::number::parse_i64;
+use crate::traits::NewerForm;
 use crate::work;
+
+/// RESTORE of a JSON document or a Bloom filter.
+pub(super) const OF_MODULE: NewerForm = NewerForm {
+    level: level::MODULES,
+    least_args: 4,
+    is_used: |args| rdb::is_of_module(args[3]),
+};
 
 /// DUMP key
 pub(super) fn dump(

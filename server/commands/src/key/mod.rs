@@ -113,7 +113,7 @@ pub static COMMANDS: &[DataCommand] = &[
     .time(Time::Long)
     .fast(),
     DataCommand::write(docs::COPY, -3, KEY, &[READ, OVERWRITE.at(2)], rename::copy)
-        .effects(rules::same)
+        .effects(rename::copy_effects)
         .cost(Cost::Of(cost::copy))
         .selecting(needs::key_itself)
         .overwrites(1)
@@ -149,6 +149,7 @@ pub static COMMANDS: &[DataCommand] = &[
         .effects(rules::first_key)
         .selecting(needs::key_itself)
         .payload(3)
+        .newer_form(&dump::OF_MODULE)
         .deny_oom()
         .unix_time(&UnixTime::Restore),
     DataCommand::write(
@@ -161,6 +162,7 @@ pub static COMMANDS: &[DataCommand] = &[
     .effects(rules::first_key)
     .selecting(needs::key_itself)
     .payload(3)
+    .newer_form(&dump::OF_MODULE)
     .deny_oom()
     .flags(Flags::ASKING)
     .since(REPLICATION)

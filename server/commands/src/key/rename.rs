@@ -1,11 +1,14 @@
 //! Other places for a value: RENAME RENAMENX COPY MOVE.
 
 use resp::Writer;
+use storage::dataset::Txn;
 use storage::ids::DbIndex;
+use storage::types::Kind;
 
 use super::db_index;
 use crate::args::Args;
 use crate::context::WriteContext;
+use crate::effects::{Effects, Write, rules};
 use crate::error::{CommandError, CommandResult};
 
 /// RENAME key newkey
@@ -58,17 +61,7 @@ pub(super) fn copy(
     out: &mut Writer<'_>,
 ) -> CommandResult {
     let (from, to) = (args.bytes()?, args.bytes()?);
-    let mut to_db = ctx.txn.db();
-    let mut replace = false;
-    while !args.is_empty() {
-        if args.flag("REPLACE") {
-            replace = true;
-        } else if args.flag("DB") && !args.is_empty() {
-            to_db = db_index(args)?;
-        } else {
-            return Err(CommandError::SYNTAX);
-        }
-    }
+    let (to_db, replace) = copy_options(args, ctx.txn.db())?;
     if to_db == ctx.txn.db() && from == to {
         return Err(CommandError::SAME_OBJECT);
     }
@@ -80,6 +73,39 @@ pub(super) fn copy(
     }
     out.integer(copied.into());
     Ok(())
+}
+
+/// The database of the destination, and whether it may be replaced.
+fn copy_options(args: &mut Args<'_>, mut to_db: DbIndex) -> CommandResult<(DbIndex, bool)> {
+    let mut replace = false;
+    while !args.is_empty() {
+        if args.flag("REPLACE") {
+            replace = true;
+        } else if args.flag("DB") && !args.is_empty() {
+            to_db = db_index(args)?;
+        } else {
+            return Err(CommandError::SYNTAX);
+        }
+    }
+    Ok((to_db, replace))
+}
+
+/// Redis refuses to copy a Bloom filter, so its replicas get the value.
+pub(super) fn copy_effects(
+    write: &Write<'_>,
+    txn: &mut Txn<'_>,
+    effects: &mut Effects,
+) -> storage::Result<()> {
+    let kind = txn.view().head(write.args[1])?.map(|source| source.kind());
+    if kind != Some(Kind::Bloom) {
+        return rules::same(write, txn, effects);
+    }
+    let here = txn.db();
+    let options = copy_options(&mut Args::behind(write.args, 2), here);
+    txn.select(options.map_or(here, |(to_db, _)| to_db));
+    let added = rules::second_key(write, txn, effects);
+    txn.select(here);
+    added
 }
 
 /// MOVE key db

@@ -1,0 +1,132 @@
+//! A filter in chunks: BF.SCANDUMP BF.LOADCHUNK.
+//!
+//! The first chunk is the header, and has the iterator 1. Each further one holds bytes of one bitmap. Its iterator is 1 more than the
+//! position of its end among all bitmaps.
+
+use std::ops::Range;
+
+use resp::Writer;
+use storage::dataset::{ElementNames, Selection};
+use storage::types::Limits;
+use storage::types::bloom::{CHUNK_BYTES, Header};
+
+use super::{NOT_FOUND, existing, filter};
+use crate::args::Args;
+use crate::context::{ReadContext, WriteContext};
+use crate::error::{CommandError, CommandResult};
+use crate::needs::{KeyNeeds, at_key};
+use crate::number::parse_i64;
+
+const OF_HEADER: i64 = 1;
+
+const BAD_DATA: &str = "ERR received bad data";
+
+/// The position behind the chunk that has this iterator.
+fn end_of_chunk(iterator: i64) -> Option<usize> {
+    usize::try_from(iterator.checked_sub(OF_HEADER)?).ok()
+}
+
+/// The bytes of the chunk behind the one that has this iterator, at most.
+fn next_chunk(iterator: i64) -> Option<Range<usize>> {
+    end_of_chunk(iterator).map(|start| start..start + CHUNK_BYTES)
+}
+
+/// The bytes that a chunk of `data` stands for.
+fn chunk(iterator: i64, data: &[u8]) -> Option<Range<usize>> {
+    let end = end_of_chunk(iterator)?;
+    Some(end.checked_sub(data.len())?..end)
+}
+
+/// BF.SCANDUMP key iterator
+pub(super) fn scandump(
+    ctx: &ReadContext<'_>,
+    args: &mut Args<'_>,
+    out: &mut Writer<'_>,
+) -> CommandResult {
+    let object = ctx.view.lookup(args.bytes()?)?;
+    let filter = existing(object.as_ref())?;
+    let iterator = parse_i64(args.bytes()?);
+    let iterator = iterator.ok_or(CommandError::reply("Second argument must be numeric"))?;
+    let bytes = next_chunk(iterator).and_then(|most| {
+        let end = filter.header.end_of_bitmap_at(most.start)?;
+        Some(most.start..most.end.min(end))
+    });
+    let (next, data) = match bytes {
+        Some(bytes) => (bytes.end as i64 + OF_HEADER, filter.bytes(bytes)),
+        None if iterator == 0 => (OF_HEADER, filter.header.as_bytes().into()),
+        None => (0, Vec::new().into()),
+    };
+    out.array(2);
+    out.integer(next);
+    out.bulk(&data);
+    Ok(())
+}
+
+/// BF.LOADCHUNK key iterator data
+pub(super) fn loadchunk(
+    ctx: &mut WriteContext<'_, '_>,
+    args: &mut Args<'_>,
+    out: &mut Writer<'_>,
+) -> CommandResult {
+    let (key, iterator, data) = (args.bytes()?, parse_i64(args.bytes()?), args.bytes()?);
+    let iterator = iterator.ok_or(CommandError::reply("ERR Second argument must be numeric"))?;
+    let start = match filter(ctx.txn.lookup(key)?.as_ref())? {
+        Some(filter) => Some(start_of_chunk(filter.header, iterator, data)?),
+        None if iterator == OF_HEADER => None,
+        None => return Err(CommandError::reply(NOT_FOUND)),
+    };
+    match start {
+        Some(at) => ctx
+            .txn
+            .edit_bloom(key, |it, edit| it.write(at, data, edit))?,
+        None => {
+            let header = Header::parse(data).ok_or(CommandError::reply(BAD_DATA))?;
+            ctx.txn
+                .edit_bloom(key, |it, edit| it.replace(header, &[], edit))?;
+        }
+    }
+    ctx.txn.notify("bloom.loadchunk", key);
+    out.ok();
+    Ok(())
+}
+
+/// Refuses a chunk that does not lie within one bitmap.
+fn start_of_chunk(header: Header<'_>, iterator: i64, data: &[u8]) -> CommandResult<usize> {
+    if iterator < (data.len() as i64).max(OF_HEADER) {
+        return Err(CommandError::reply(BAD_DATA));
+    }
+    let bytes = chunk(iterator, data);
+    match bytes.and_then(|it| Some((header.end_of_bitmap_at(it.start)?, it))) {
+        Some((end, bytes)) if bytes.end <= end => Ok(bytes.start),
+        Some(_) => Err(CommandError::reply(
+            "ERR invalid chunk - Too big for current filter",
+        )),
+        None => Err(CommandError::reply("ERR invalid offset - no link found")),
+    }
+}
+
+/// The needs of BF.SCANDUMP.
+pub(super) fn dumped_bytes<'a>(args: &[&'a [u8]], _: &Limits) -> Option<KeyNeeds<'a>> {
+    at_key(args, |rest| {
+        Some(selection(parse_i64(rest.first()?).and_then(next_chunk)))
+    })
+}
+
+/// The needs of BF.LOADCHUNK.
+pub(super) fn loaded_bytes<'a>(args: &[&'a [u8]], _: &Limits) -> Option<KeyNeeds<'a>> {
+    at_key(args, |rest| {
+        let (iterator, data) = (parse_i64(rest.first()?), rest.get(1)?);
+        Some(selection(iterator.and_then(|it| chunk(it, data))))
+    })
+}
+
+fn selection<'a>(bytes: Option<Range<usize>>) -> Selection<ElementNames<'a>> {
+    let range = bytes.and_then(|bytes| {
+        let (start, end) = (i64::try_from(bytes.start), i64::try_from(bytes.end));
+        Some(Selection::Range {
+            start: start.ok()?,
+            stop: end.ok()? - 1,
+        })
+    });
+    range.unwrap_or(Selection::Elements(ElementNames::new()))
+}
