@@ -115,21 +115,25 @@ fn parse_hexadecimal(text: &str) -> Option<(f64, bool)> {
     Some((value, in_range))
 }
 
-/// The text of a double as Redis writes a long double: 17 digits and no zeros behind the last, with an exponent where that is
-/// below -4 or beyond 16.
+/// The text of a double as Redis writes a long double.
 pub fn long_text(value: f64) -> String {
+    significant_text(value, 17)
+}
+
+/// As C's `%g`: this many digits and no zeros behind the last, with an exponent where that is below -4 or the digits do not reach the point.
+pub fn significant_text(value: f64, digits: usize) -> String {
     if value.is_infinite() {
         return (if value > 0.0 { "inf" } else { "-inf" }).to_owned();
     }
-    let scientific = format!("{value:.16e}");
+    let scientific = format!("{value:.*e}", digits - 1);
     let (mantissa, exponent) = scientific.split_once('e').unwrap_or((&scientific, "0"));
     let exponent: i32 = exponent.parse().unwrap_or(0);
     let trim = |text: &str| match text.contains('.') {
         true => text.trim_end_matches('0').trim_end_matches('.').to_owned(),
         false => text.to_owned(),
     };
-    if (-4..17).contains(&exponent) {
-        let decimals = (16 - exponent) as usize;
+    if (-4..digits as i32).contains(&exponent) {
+        let decimals = (digits as i32 - 1 - exponent) as usize;
         return trim(&format!("{value:.decimals$}"));
     }
     let sign = if exponent < 0 { '-' } else { '+' };

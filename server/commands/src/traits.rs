@@ -325,8 +325,8 @@ impl DataCommand {
         // No wildcard: a new group needs a decision, or its large values would load under the lock.
         let by_group = match self.spec.group {
             Group::List | Group::Hash | Group::Set | Group::SortedSet => true,
-            Group::Stream | Group::Geo | Group::Generic => true,
-            Group::Bitmap => self.traits.selection.is_none(),
+            Group::Stream | Group::Geo | Group::Generic | Group::Json => true,
+            Group::Bitmap | Group::Bloom => self.traits.selection.is_none(),
             Group::String | Group::HyperLogLog | Group::Scripting | Group::Server => false,
             Group::Connection | Group::Cluster | Group::Transactions | Group::PubSub => false,
         };

@@ -20,6 +20,8 @@ pub enum Unchanged {
     Null,
     /// An array without elements.
     EmptyArray,
+    /// False, which is 0 in RESP2.
+    False,
 }
 
 impl Unchanged {
@@ -29,6 +31,7 @@ impl Unchanged {
             Self::Integer(number) => out.integer(number),
             Self::Null => out.null(),
             Self::EmptyArray => out.array(0),
+            Self::False => out.boolean(false),
         }
     }
 }

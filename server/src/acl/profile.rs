@@ -2,7 +2,7 @@
 
 use std::ops::Range;
 
-use storage::level::{Level, SAFEGUARDS, USERS};
+use storage::level::{Level, MODULES, SAFEGUARDS, USERS};
 
 use commands::docs::{self, CATEGORIES};
 use commands::key_specs::Place;
@@ -144,6 +144,9 @@ pub(super) fn is_command(name: &str) -> bool {
 
 /// The level from which all members can read a rule about this category, command or `command|first-argument`.
 pub(super) fn level_of_rule(name: &str) -> Level {
+    if matches!(name, "@bloom" | "@json") {
+        return MODULES;
+    }
     if is_among(&OF_VALKEY, name) {
         return SAFEGUARDS;
     }

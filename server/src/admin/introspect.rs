@@ -112,8 +112,7 @@ fn list(registry: &Registry, args: &mut Args<'_>, out: &mut Writer<'_>) -> Comma
 /// What COMMAND LIST is restricted to.
 enum Filter {
     All,
-    /// TinyKV has no modules.
-    Module,
+    Module(Vec<u8>),
     Category(Vec<u8>),
     Pattern(Vec<u8>),
 }
@@ -126,8 +125,7 @@ fn filter(args: &mut Args<'_>) -> CommandResult<Filter> {
         return Err(CommandError::SYNTAX);
     }
     let filter = if args.flag("MODULE") {
-        args.bytes()?;
-        Filter::Module
+        Filter::Module(args.bytes()?.to_vec())
     } else if args.flag("ACLCAT") {
         Filter::Category(args.bytes()?.to_ascii_lowercase())
     } else if args.flag("PATTERN") {
@@ -143,7 +141,7 @@ impl Filter {
     fn accepts(&self, entry: &Entry) -> bool {
         match self {
             Self::All => true,
-            Self::Module => false,
+            Self::Module(name) => entry.spec.group.module().map(str::as_bytes) == Some(name),
             Self::Category(wanted) => docs::categories(entry.spec)
                 .any(|category| category.trim_start_matches('@').as_bytes() == wanted),
             Self::Pattern(pattern) => glob::matches(pattern, entry.spec.name.as_bytes()),

@@ -88,6 +88,7 @@ fn class(event: &str) -> u8 {
         "del" | "expire" | "persist" | "restore" | "rename_from" | "rename_to" | "move_from"
         | "move_to" | "copy_to" => b'g',
         "sortstore" => b'l',
+        _ if event.contains('.') => b'd',
         _ => match event.as_bytes().first() {
             Some(b'l' | b'r') => b'l',
             Some(b's') => b's',
@@ -140,6 +141,7 @@ mod tests {
             ("geosearchstore", "z"),
             ("zadd", "z"),
             ("xadd", "t"),
+            ("bloom.add", "d"),
             ("expired", "x"),
             ("evicted", "e"),
             ("new", "n"),

@@ -7,7 +7,7 @@ use crate::key_specs::{KeySpec, Place};
 use crate::spec::{Flags, Group, Spec};
 
 /// All ACL categories in the order in which Redis tells them.
-pub const CATEGORIES: [&str; 21] = [
+pub const CATEGORIES: [&str; 23] = [
     "@keyspace",
     "@read",
     "@write",
@@ -29,6 +29,8 @@ pub const CATEGORIES: [&str; 21] = [
     "@connection",
     "@transaction",
     "@scripting",
+    "@bloom",
+    "@json",
 ];
 
 /// The ACL categories of a command: those of its documentation, and those that follow from its flags.
@@ -63,6 +65,8 @@ fn of_group(group: Group) -> &'static [&'static str] {
         Group::Geo => &["@geo"],
         Group::Bitmap => &["@bitmap"],
         Group::HyperLogLog => &["@hyperloglog"],
+        Group::Json => &["@json"],
+        Group::Bloom => &["@bloom"],
         Group::Generic => &["@keyspace"],
         Group::Scripting => &["@scripting"],
         Group::Connection | Group::Server | Group::Cluster => &[],
@@ -201,6 +205,10 @@ pub fn write_docs(spec: &Spec, subcommands: &[&Spec], out: &mut Writer<'_>) {
     let mut fields = doc.map_or(0, |doc| write_summary(doc, out));
     write_text("group", spec.group.name(), out);
     fields += 1;
+    if let Some(module) = spec.group.module() {
+        write_text("module", module, out);
+        fields += 1;
+    }
     fields += doc.map_or(0, |doc| write_details(doc, out));
     if !subcommands.is_empty() {
         out.bulk(b"subcommands");
