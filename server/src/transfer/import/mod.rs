@@ -79,7 +79,7 @@ pub(crate) struct Batch {
     keys: u64,
     /// The first command is for the key of the last one before: that has to be executed by then.
     goes_on: bool,
-    needs_level: Level,
+    pub(crate) needs_level: Level,
     /// Of the file, read so far.
     pub(crate) position: u64,
 }

@@ -165,6 +165,12 @@ fn propose(
         let Some(batch) = batch else {
             return Ok(());
         };
+        ensure!(
+            batch.needs_level <= steps.level(),
+            Stuck::at(
+                "the primary has keys, such as JSON documents or Bloom filters, that need a version that not all nodes here run yet"
+            )
+        );
         if shown.elapsed() >= PROGRESS_INTERVAL {
             shown = Instant::now();
             tracing::info!("REPLICAOF: {} MB copied", batch.position >> 20);

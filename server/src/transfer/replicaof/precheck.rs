@@ -14,7 +14,8 @@ use commands::cost::Cost;
 const MAX_TRIES: usize = 4096;
 
 /// The starts of errors that say only that a key or a group is missing.
-const OF_MISSING_DATA: [&[u8]; 3] = [
+const OF_MISSING_DATA: [&[u8]; 4] = [
+    b"ERR not found",
     b"ERR no such key",
     b"NOGROUP",
     b"ERR The XGROUP subcommand requires the key",

@@ -4,7 +4,7 @@ use std::collections::VecDeque;
 
 use anyhow::{Context, bail, ensure};
 use bytes::BytesMut;
-use storage::level::{EXACT_LINK, REPLICATION};
+use storage::level::{EXACT_LINK, Level, REPLICATION};
 use storage::proto::command::{PrimaryAction, PrimaryStep, RaftCmdResponse, Request};
 use storage::proto::store::{Primary, StreamPosition};
 
@@ -47,9 +47,14 @@ impl<'a> Steps<'a> {
         Ok(primary.position)
     }
 
+    /// The level in force. No step may hold a command that needs a higher one.
+    pub(super) fn level(&self) -> Level {
+        self.shared.regions.root().level()
+    }
+
     /// Whether all members stop at a command that fails.
     pub(super) fn are_exact(&self) -> bool {
-        self.shared.regions.root().level() >= EXACT_LINK
+        self.level() >= EXACT_LINK
     }
 
     /// Tells all members why the link is down, if this Store still can.

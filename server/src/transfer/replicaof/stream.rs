@@ -9,6 +9,7 @@ use std::time::{Duration, Instant};
 use anyhow::{anyhow, bail, ensure};
 use bytes::{Buf, BytesMut};
 use resp::{Limits, Request, RequestParser};
+use storage::level::{self, EXACT_LINK, Level};
 use storage::proto::command::PrimaryAction;
 use storage::proto::store::{Primary, StreamPosition};
 
@@ -45,7 +46,7 @@ pub(super) fn run(
     let mut splitter = Splitter::new(executed.clone());
     let (mut heard, mut acknowledged) = (Instant::now(), None::<Instant>);
     loop {
-        splitter.is_exact = steps.are_exact();
+        splitter.level = steps.level();
         let split = splitter.split();
         // The first step tells that the link is up.
         let has_news = splitter.whole.offset > executed.offset || acknowledged.is_none();
@@ -97,8 +98,8 @@ struct Splitter {
     whole: StreamPosition,
     whole_bytes: usize,
     in_transaction: bool,
-    /// See [`Steps::are_exact`].
-    is_exact: bool,
+    /// See [`Steps::level`].
+    level: Level,
     precheck: Precheck,
 }
 
@@ -117,7 +118,7 @@ impl Splitter {
             whole: position,
             whole_bytes: 0,
             in_transaction: false,
-            is_exact: false,
+            level: level::FIRST,
             precheck: Precheck::default(),
         }
     }
@@ -146,11 +147,16 @@ impl Splitter {
         let Some(name) = args.first() else {
             return Ok(());
         };
+        let is_exact = self.level >= EXACT_LINK;
         if let Some(command) = Replicated::of(&args) {
             match command {
                 Replicated::Select(db) => self.parsed.db = db.get().into(),
+                Replicated::Data(call) if call.command.needs_level(&args) > self.level => bail!(
+                    "the primary has sent {}, which needs a version that not all nodes here run yet",
+                    name.escape_ascii()
+                ),
                 // An entry cannot take back the first half of a transaction. Below the level it cannot even stop.
-                Replicated::Data(call) if self.in_transaction || !self.is_exact => {
+                Replicated::Data(call) if self.in_transaction || !is_exact => {
                     self.precheck.check(&call, self.parsed.db)?;
                 }
                 Replicated::Data(_) | Replicated::Publish(..) => {}
@@ -165,7 +171,7 @@ impl Splitter {
         match &name.to_ascii_uppercase()[..] {
             mark @ (b"MULTI" | b"EXEC") => {
                 self.in_transaction = mark == b"MULTI";
-                if self.is_exact {
+                if is_exact {
                     batch::push(&mut self.commands, &[mark]);
                 }
             }
@@ -217,8 +223,21 @@ mod tests {
         let begun = feed(splitter, &["PING", "DEL a", "MULTI", "SELECT 3", "DEL b"]);
         assert_eq!(begun.ok(), Some((1, 34, 0)));
         assert_eq!(feed(splitter, &["EXEC"]).ok(), Some((2, 106, 3)));
-        let error = feed(splitter, &["JSON.SET a"]).expect_err("unknown");
-        assert!(error.to_string().contains("JSON.SET"));
+        let error = feed(splitter, &["TS.ADD a"]).expect_err("unknown");
+        assert!(error.to_string().contains("TS.ADD"));
         assert_eq!(splitter.whole.offset, 106);
+    }
+
+    #[test]
+    fn a_write_that_some_nodes_cannot_execute_ends_the_stream() {
+        for command in ["BF.ADD f a", "RESTORE f 0 \x07"] {
+            let at = |level| {
+                let splitter = &mut Splitter::new(StreamPosition::default());
+                splitter.level = level;
+                feed(splitter, &[command]).map_err(|error| error.to_string())
+            };
+            assert!(at(EXACT_LINK).is_err_and(|error| error.contains("not all nodes")));
+            assert!(at(level::MODULES).is_ok_and(|(commands, ..)| commands == 1));
+        }
     }
 }

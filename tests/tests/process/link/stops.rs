@@ -81,6 +81,7 @@ fn commands_that_need_their_keys_pass_in_a_transaction() {
         "MULTI; XADD s 1-1 f 1; XGROUP CREATE s g 0; XCLAIM s g c 0 1-1 FORCE JUSTID; XGROUP SETID s g 1-1; XSETID s 2-2; \
          GEOADD p 1 1 m; GEORADIUSBYMEMBER p m 1 km STORE q; GEOSEARCHSTORE q p FROMMEMBER m BYRADIUS 1 km; \
          HSET h f 1; HPEXPIREAT h 9999999999999 FIELDS 1 f; SORT q STORE l BY nosort; LSET l 0 x; RENAME l k; \
+         BF.RESERVE f 0.01 10; BF.INSERT f NOCREATE ITEMS a; \
          SELECT 1; SET last 1; COPY last last DB 0; EXEC",
     );
     becomes(copy, "GET last", "1");
