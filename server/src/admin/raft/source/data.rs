@@ -6,6 +6,7 @@ use std::time::{Duration, Instant};
 use resp::Frame;
 use storage::ids::DB_COUNT;
 use storage::types::Kind;
+use storage::types::bloom::Plan;
 use storage::{level, rdb};
 
 use super::Check;
@@ -25,6 +26,39 @@ const SCAN_LIMIT: Duration = Duration::from_secs(10);
 
 /// Valkey lists its engine for scripts as a module.
 const LUA_MODULE: &str = "lua";
+
+/// The modules for JSON of Redis and of Valkey.
+const JSON_MODULES: [&str; 2] = ["ReJSON", "json"];
+
+/// The module for Bloom filters of both.
+const BLOOM_MODULE: &str = "bf";
+
+/// Names of types and modules, and what they have that does not exist here.
+const MISSING: [(&str, &str); 10] = [
+    ("vectorset", "vector sets"),
+    ("array", "arrays"),
+    ("TSDB-TYPE", "time series"),
+    ("MBbloomCF", "Cuckoo filters"),
+    ("CMSk-TYPE", "Count-min sketches"),
+    ("TopK-TYPE", "Top-K"),
+    ("TDIS-TYPE", "t-digests"),
+    ("timeseries", "TS.*"),
+    ("search", "FT.*"),
+    (BLOOM_MODULE, "CF.*, CMS.*, TOPK.*, TDIGEST.*"),
+];
+
+/// What is missing of a type or module.
+fn missing(name: &str) -> Option<&'static str> {
+    let found = MISSING.iter().find(|(known, _)| *known == name);
+    found.map(|(_, missing)| *missing)
+}
+
+/// The type here for keys of which the source's TYPE answers `name`.
+fn kind_of(name: &str) -> Option<Kind> {
+    Kind::ALL.into_iter().find(|kind| {
+        kind.name() == name || kind.module_types().iter().any(|it| it.to_string() == name)
+    })
+}
 
 /// The databases that have keys, and how many.
 fn keyspace(info: &Info) -> Vec<(u64, u64)> {
@@ -75,20 +109,35 @@ pub(super) fn types(check: &mut Check<'_>) -> Answer<()> {
         true => format!("all {seen} keys"),
         false => format!("a sample of {seen} keys"),
     };
-    let is_known = |name: &str| Kind::ALL.iter().any(|kind| kind.name() == name);
-    let (known, foreign): (Vec<_>, Vec<_>) = types.into_iter().partition(|it| is_known(&it.0));
-    let counted = |types: Vec<(String, u64)>| {
-        listed(types.iter().map(|(name, keys)| format!("{name} ({keys})")))
+    let (known, foreign): (Vec<_>, Vec<_>) = types.iter().partition(|it| kind_of(it.0).is_some());
+    let counted = |types: &[(&String, &u64)]| {
+        let types = types.iter();
+        listed(types.map(|(name, keys)| match missing(name) {
+            Some(what) => format!("{name} ({what}, {keys})"),
+            None => format!("{name} ({keys})"),
+        }))
     };
+    let mut too_new = known.clone();
+    too_new.retain(|it| kind_of(it.0).is_some_and(|kind| !kind.module_types().is_empty()));
+    if !too_new.is_empty() && check.level() < level::MODULES {
+        check.report.obstacle(
+            format!(
+                "among {of} are types that need a version that not all nodes here run yet: {}",
+                counted(&too_new)
+            ),
+            "Finish the upgrade of this cluster, and check again.",
+        );
+    }
     if !foreign.is_empty() {
         check.report.obstacle(
-            format!("among {of} are types that do not exist here: {}", counted(foreign)),
+            format!("among {of} are types that do not exist here: {}", counted(&foreign)),
             "Find those keys with SCAN 0 TYPE and the type's name. Delete them, or store their data in another type.",
         );
     } else if seen == 0 && is_whole {
         check.report.fine("the source has no keys");
     } else {
-        check.report.fine(format!("{of}: {}", counted(known)));
+        let text = format!("{of}: {}", counted(&known));
+        check.report.otherwise_fine(text);
     }
     Ok(())
 }
@@ -142,18 +191,47 @@ fn module_names(check: &mut Check<'_>) -> Answer<Vec<String>> {
 }
 
 pub(super) fn modules(check: &mut Check<'_>) -> Answer<()> {
-    let names = module_names(check)?.into_iter();
-    match listed(names.filter(|name| name != LUA_MODULE)).as_str() {
-        "" => check.report.fine("none"),
-        names if check.saw_all_keys => check.report.fine(format!(
-            "loaded: {names}. They matter only if their types or commands are listed here"
+    let mut names = module_names(check)?;
+    names.retain(|name| name != LUA_MODULE);
+    if names.iter().any(|name| name == BLOOM_MODULE) {
+        bloom_defaults(check);
+    }
+    let is_whole = |name: &str| JSON_MODULES.contains(&name) && check.level() >= level::MODULES;
+    let lacking = names.iter().filter(|name| !is_whole(name));
+    match listed(lacking.map(|name| missing(name).unwrap_or(name).to_owned())).as_str() {
+        "" if names.is_empty() => check.report.fine("none"),
+        "" => check.report.fine("only JSON, which exists here"),
+        lacking if check.saw_all_keys => check.report.otherwise_fine(format!(
+            "modules offer what is missing here: {lacking}. That matters only if such types or commands are listed here"
         )),
-        names => check.report.warning(
-            format!("loaded: {names}. Their keys may lie outside the sample"),
-            "Make sure that no program uses these modules. The copy stops at the first key of a module.",
+        lacking => check.report.warning(
+            format!("modules offer what is missing here: {lacking}. Such keys may lie outside the sample"),
+            "Make sure that no program uses it. The copy stops at the first such key.",
         ),
     }
     Ok(())
+}
+
+/// Redis passes BF.ADD on as it came, so a new filter has the defaults of the server that executes it.
+fn bloom_defaults(check: &mut Check<'_>) {
+    let own = Plan::DEFAULT;
+    let defaults = [
+        ("bf-error-rate", own.error_rate),
+        ("bf-initial-size", own.capacity as f64),
+        ("bf-expansion-factor", own.expansion.into()),
+    ];
+    let differing = defaults.into_iter().filter_map(|(name, own)| {
+        let reply = check.source.list(&["CONFIG", "GET", name]).ok()?;
+        let theirs: f64 = reply.get(1)?.as_str()?.parse().ok()?;
+        (theirs != own).then(|| format!("{name} {theirs} (here {own})"))
+    });
+    let differing = listed(differing);
+    if !differing.is_empty() {
+        check.report.warning(
+            format!("the source has other defaults for Bloom filters: {differing}"),
+            "Create filters with BF.RESERVE, or with BF.INSERT and all its options.",
+        );
+    }
 }
 
 pub(super) fn functions(check: &mut Check<'_>) -> Answer<()> {

@@ -25,6 +25,7 @@ mod usage;
 use std::sync::Arc;
 use std::time::Duration;
 
+use storage::level::Level;
 use tokio::sync::Semaphore;
 
 use super::{Form, tell};
@@ -83,12 +84,12 @@ const STEPS: &[(&str, Step, &str)] = &[
     (
         "types",
         data::types,
-        "Make sure that the source has no keys of modules.",
+        "Make sure that the source has no keys of modules but JSON documents and Bloom filters.",
     ),
     (
         "modules",
         data::modules,
-        "Make sure that no program uses a module.",
+        "Make sure that no program uses a module but for JSON and Bloom filters.",
     ),
     (
         "functions",
@@ -147,6 +148,11 @@ struct Check<'a> {
 impl Check<'_> {
     fn info(&self) -> Answer<Arc<Info>> {
         self.info.clone()
+    }
+
+    /// The level in force: what needs a higher one does not exist here yet.
+    fn level(&self) -> Level {
+        self.shared.regions.root().level()
     }
 
     /// The value of a directive on this node, as CONFIG GET tells it.

@@ -71,7 +71,8 @@ impl SupportCheck {
         let is_refused = match self.error_of(db, &with_keys)? {
             Some(error) if error == CommandError::SYNTAX.to_string() => true,
             Some(error) if error == CommandError::NO_SUCH_KEY.to_string() => false,
-            Some(error) if error.starts_with("ERR") => {
+            // Many errors of modules have no code.
+            Some(error) if error.starts_with("ERR") || group.module().is_some() => {
                 self.error_of(db, &[command])? == Some(error)
             }
             _ => false,
@@ -105,6 +106,7 @@ fn maker(group: Group, key: &[u8]) -> Option<Vec<&[u8]>> {
         Group::Set => vec![b"SADD", key, b"a"],
         Group::SortedSet | Group::Geo => vec![b"ZADD", key, b"1", b"a"],
         Group::Stream => vec![b"XADD", key, b"0-1", b"a", b"1"],
+        Group::Bloom => vec![b"BF.ADD", key, b"a"],
         _ => return None,
     })
 }

@@ -61,7 +61,8 @@ pub(super) fn commands(check: &mut Check<'_>) -> Answer<()> {
     let (mut on_data, mut others) = (Vec::new(), Vec::new());
     for (name, calls) in &used {
         let words: Vec<_> = name.split('|').map(str::as_bytes).collect();
-        if !matches!(check.shared.registry.find(&words), Found::Command(..)) {
+        let found = check.shared.registry.find(&words);
+        if !matches!(found, Found::Command(entry, _) if entry.spec.level <= check.level()) {
             let missing = match may_use_data(&mut check.source, name) {
                 true => &mut on_data,
                 false => &mut others,
@@ -179,8 +180,9 @@ fn judge(check: &Check<'_>, lines: &[u8], judged: &mut Judged) -> Answer<()> {
         judged.data_commands += usize::from(call.is_some());
         // A higher database is an obstacle of its own.
         let db = sampled.db.min(u64::from(DB_COUNT) - 1) as u32;
-        let is_accepted =
-            spec.accepts(args.len()) && call.map_or(Ok(true), |call| support.accepts(call, db))?;
+        let is_accepted = spec.accepts(args.len())
+            && call.is_none_or(|call| call.command.needs_level(&args) <= check.level())
+            && call.map_or(Ok(true), |call| support.accepts(call, db))?;
         if !is_accepted {
             let refused = judged.refused.entry(spec.name);
             refused.or_insert((spec, Vec::new())).1.push(sampled);
