@@ -372,6 +372,7 @@ mod tests {
                 Some(Value::ZSet(members)) => members.len(),
                 Some(Value::Hash(fields)) => fields.len(),
                 Some(Value::Stream(log)) => log.view().len(),
+                Some(Value::Json(root)) => root.json().bytes(),
                 Some(Value::Bloom(filter)) => filter.bitmaps().len(),
             };
             prop_assert!(elements <= body.len() * 264);

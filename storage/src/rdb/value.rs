@@ -5,6 +5,7 @@ use crate::dataset::{Expiry, Txn};
 use crate::level::Level;
 use crate::types::bloom::WholeBloom;
 use crate::types::codec::ExpiringField;
+use crate::types::json::JsonValue;
 use crate::types::stream::StreamLog;
 use crate::types::{self, Collection, End, collected};
 
@@ -24,6 +25,8 @@ pub enum Value {
     Hash(Vec<ExpiringField>),
     /// A stream; it may be without entries.
     Stream(Box<StreamLog>),
+    /// A JSON document.
+    Json(JsonValue),
     /// A Bloom filter; it may be without items.
     Bloom(WholeBloom),
 }
@@ -44,7 +47,7 @@ impl Value {
     /// Whether it is a collection without elements, which no key can hold. A stream may be empty.
     pub fn is_vacant(&self) -> bool {
         match self {
-            Self::String(_) | Self::Stream(_) | Self::Bloom(_) => false,
+            Self::String(_) | Self::Stream(_) | Self::Json(_) | Self::Bloom(_) => false,
             Self::List(elements) | Self::Set(elements) => elements.is_empty(),
             Self::ZSet(members) => members.is_empty(),
             Self::Hash(fields) => fields.is_empty(),
@@ -91,6 +94,9 @@ impl Value {
             })?,
             Self::Stream(log) => {
                 txn.edit_stream(key, |stream, edit| stream.set_whole(log, edit))?;
+            }
+            Self::Json(root) => {
+                txn.edit_json(key, |document, edit| document.set(&[], root.json(), edit))?
             }
             Self::Bloom(whole) => txn.edit_bloom(key, |filter, edit| {
                 filter.replace(whole.header(), whole.bitmaps(), edit);

@@ -80,7 +80,7 @@ impl<'e> Edit<'e> {
     }
 
     /// True when something changed.
-    pub(crate) fn is_changed(&self) -> bool {
+    pub fn is_changed(&self) -> bool {
         self.changed
     }
 

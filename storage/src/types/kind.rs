@@ -15,6 +15,7 @@ macro_rules! collected {
             ZSet = 3, "zset", types::SortedSet, types::SortedSetRef<'_>, zset, edit_zset;
             Hash = 4, "hash", types::Hash, types::HashRef<'_>, hash, edit_hash;
             Stream = 5, "stream", types::stream::Stream, types::stream::StreamRef<'_>, stream, edit_stream;
+            Json = 6, "ReJSON-RL", types::json::Document, types::json::Json<'_>, json, edit_json;
             Bloom = 7, "MBbloom--", types::bloom::Bloom, types::bloom::BloomRef<'_>, bloom, edit_bloom;
         }
     };
@@ -81,7 +82,7 @@ impl Kind {
 /// and is persisted, so that replay, reload and replicas agree.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Encoding {
-    /// Any bytes; everything longer than 44, and what was edited in place. Also a flat Bloom filter.
+    /// Any bytes; everything longer than 44, and what was edited in place. Also a flat JSON document or Bloom filter.
     Raw,
     /// A canonical signed 64-bit decimal number.
     Int,
@@ -103,7 +104,7 @@ pub enum Encoding {
     Quicklist,
     /// A stream.
     Stream,
-    /// A large Bloom filter. Redis calls every value of a module raw.
+    /// A large JSON document or Bloom filter. Redis calls every value of a module raw.
     Blocks,
 }
 
@@ -186,10 +187,10 @@ impl Encoding {
             (Kind::ZSet, 2) => Self::Skiplist,
             (Kind::List, 2) => Self::Quicklist,
             (Kind::Stream, 2) => Self::Stream,
-            (Kind::Bloom, 0) => Self::Raw,
-            (Kind::Bloom, 3) => Self::Blocks,
+            (Kind::Json | Kind::Bloom, 0) => Self::Raw,
+            (Kind::Json | Kind::Bloom, 3) => Self::Blocks,
             (Kind::String | Kind::List | Kind::Set | Kind::ZSet | Kind::Hash, _) => return None,
-            (Kind::Stream | Kind::Bloom, _) => return None,
+            (Kind::Stream | Kind::Json | Kind::Bloom, _) => return None,
         })
     }
 }
@@ -285,7 +286,7 @@ mod tests {
                 encodings += 1;
             }
         }
-        assert_eq!(encodings, 17);
+        assert_eq!(encodings, 19);
     }
 
     #[test]

@@ -18,7 +18,7 @@
 //! | `drawn` | what a command that draws elements at random looks at |
 //! | `ranked`, `score` | members by score and rank; scores as text |
 //! | `murmur` | Redis's hash for sketches |
-//! | `hash`, `set`, `list`, `zset`, [`stream`], [`bloom`] | the types; each implements `Collection` |
+//! | `hash`, `set`, `list`, `zset`, [`stream`], [`json`], [`bloom`] | the types; each implements `Collection` |
 //! | `quicklist` | large lists |
 //! | `string` | strings, the large ones in pieces |
 
@@ -30,6 +30,7 @@ mod hash;
 mod hasher;
 mod intset;
 mod item;
+pub mod json;
 mod kind;
 mod limits;
 mod list;

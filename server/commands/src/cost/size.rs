@@ -26,6 +26,7 @@ pub(super) fn steps_to_store(kind: Kind) -> u64 {
         Kind::String => 0,
         // Many elements share a record.
         Kind::List => 20,
+        Kind::Json => 100,
         Kind::Set | Kind::ZSet | Kind::Hash | Kind::Stream | Kind::Bloom => 100,
     }
 }
@@ -35,6 +36,8 @@ pub(super) fn steps_to_copy(kind: Kind) -> u64 {
     match kind {
         // Its elements are stretches of bytes, which are copied as they are.
         Kind::String => 1,
+        // The same, but they are printed for DUMP.
+        Kind::Json => 60,
         Kind::List | Kind::Set | Kind::ZSet | Kind::Hash | Kind::Stream | Kind::Bloom => 40,
     }
 }
@@ -49,6 +52,6 @@ pub(super) fn flat_search(view: &View<'_>, key: &[u8]) -> storage::Result<u64> {
         Kind::Hash | Kind::Set => flat.element_count() / 2,
         // Most commands work at an end.
         Kind::List => flat.element_count() / 16,
-        Kind::String | Kind::Stream | Kind::Bloom => 0,
+        Kind::String | Kind::Stream | Kind::Json | Kind::Bloom => 0,
     }))
 }

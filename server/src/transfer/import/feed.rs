@@ -313,6 +313,11 @@ impl Feed {
         match value {
             Value::Stream(stream) => self.stream(key, stream.view())?,
             Value::String(string) => self.large_string(&key.key, string)?,
+            // No commands build it in steps.
+            Value::Json(_) => {
+                self.restore_payload(key, &key.payload(), None);
+                self.hand_over_if_full(true)?;
+            }
             Value::Bloom(filter) => self.bloom(&key.key, filter)?,
             Value::List(elements) => {
                 self.elements(&key.key, b"RPUSH", elements, |args, element| {

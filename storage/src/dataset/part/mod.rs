@@ -186,6 +186,7 @@ impl Dataset {
             Kind::List => reader.of_list(meta, &focus.selection, &focus.limits)?,
             Kind::Stream => reader.of_stream(meta, &focus.selection)?,
             Kind::String => reader.of_string(meta, &focus.selection)?,
+            Kind::Json => None,
             Kind::Bloom => Some(reader.of_bloom(meta, focus)?),
             kind @ (Kind::Set | Kind::Hash | Kind::ZSet) => Some(match &focus.selection {
                 &Selection::Walk { cursor, count } => match u32::try_from(cursor) {

@@ -18,6 +18,11 @@ impl Txn<'_> {
         self.expiry_ms = if holds { 0 } else { self.now_ms };
     }
 
+    /// Whether [`Self::hold_expiry`] is in force: another server has executed the commands at work.
+    pub fn holds_expiry(&self) -> bool {
+        self.expiry_ms != self.now_ms
+    }
+
     /// Deletes all keys of the staging databases. O(1).
     pub fn clear_staging(&mut self) {
         for db in (0..DB_COUNT).map(|db| DbIndex(db).staging()) {

@@ -1,0 +1,164 @@
+//! Packs a value as a parser meets its parts.
+
+use std::collections::BTreeMap;
+
+use xxhash_rust::xxh3::xxh3_64;
+
+use super::packed::{self, Container, HEADER_BYTES};
+use super::precision::Precision;
+use super::value::{Json, Number, Shape};
+use super::{MAX_BYTES, MAX_DEPTH};
+
+/// Why there is no value.
+#[derive(Debug, thiserror::Error)]
+pub enum JsonError {
+    /// The text is no JSON.
+    #[error("{0}")]
+    Syntax(String),
+    /// See [`MAX_DEPTH`].
+    #[error("a JSON document may have at most {MAX_DEPTH} levels of arrays and objects")]
+    TooDeep,
+    /// See [`MAX_BYTES`].
+    #[error("a JSON document may take at most {} MB", MAX_BYTES >> 20)]
+    TooLarge,
+    /// A number does not fit the precision that was asked for.
+    #[error("value out of range for {0:?}")]
+    OutOfRange(Precision),
+}
+
+/// A value by itself, outside a document.
+#[derive(Clone, Debug, Default, PartialEq, Eq)]
+pub struct JsonValue {
+    pub(super) packed: Vec<u8>,
+    depth: usize,
+}
+
+impl JsonValue {
+    /// A value without children.
+    pub fn of(shape: Shape<'_>) -> Self {
+        let mut packed = Vec::with_capacity(16);
+        packed::push(&mut packed, shape);
+        let depth = usize::from(matches!(shape, Shape::Array | Shape::Object));
+        Self { packed, depth }
+    }
+
+    /// To read it.
+    pub fn json(&self) -> Json<'_> {
+        Json::flat(&self.packed)
+    }
+
+    /// Its levels of arrays and objects.
+    pub fn depth(&self) -> usize {
+        self.depth
+    }
+}
+
+/// A value in the making.
+#[derive(Default)]
+pub(super) struct Builder {
+    value: JsonValue,
+    /// The arrays and objects that are open.
+    open: usize,
+    /// For arrays of numbers.
+    precision: Option<Precision>,
+    hashes_of_names: Vec<u64>,
+}
+
+impl Builder {
+    pub(super) fn new(capacity: usize, precision: Option<Precision>) -> Self {
+        let mut builder = Self {
+            precision,
+            ..Self::default()
+        };
+        builder.value.packed.reserve(capacity.min(MAX_BYTES));
+        builder
+    }
+
+    /// Adds a value without children, or the name of a member.
+    #[inline]
+    pub(super) fn push(&mut self, shape: Shape<'_>) -> Result<(), JsonError> {
+        packed::push(&mut self.value.packed, shape);
+        match self.value.packed.len() <= MAX_BYTES {
+            true => Ok(()),
+            false => Err(JsonError::TooLarge),
+        }
+    }
+
+    /// Begins an array or object. [`Self::close`] needs the result.
+    pub(super) fn open(&mut self, shape: Shape<'_>) -> Result<usize, JsonError> {
+        self.open += 1;
+        if self.open > MAX_DEPTH {
+            return Err(JsonError::TooDeep);
+        }
+        self.value.depth = self.value.depth.max(self.open);
+        let start = self.value.packed.len();
+        self.push(shape).map(|()| start)
+    }
+
+    /// Ends the array or object that was opened last.
+    pub(super) fn close(&mut self, start: usize) -> Result<(), JsonError> {
+        self.open -= 1;
+        let buffer = &mut self.value.packed;
+        let body_bytes = buffer.len() - start - HEADER_BYTES;
+        packed::grow(buffer, start, body_bytes.cast_signed());
+        let children = buffer.get(start..).and_then(packed::children);
+        let body = match (children, self.precision) {
+            (Some(members), _) if members.container == Container::Object => {
+                without_repeated_names(members, &mut self.hashes_of_names)
+            }
+            (Some(elements), Some(precision)) => rounded(elements, precision)?,
+            _ => None,
+        };
+        if let Some(body) = body {
+            packed::grow(
+                buffer,
+                start,
+                body.len().cast_signed() - body_bytes.cast_signed(),
+            );
+            buffer.splice(start + HEADER_BYTES.., body);
+        }
+        match buffer.len() <= MAX_BYTES {
+            true => Ok(()),
+            false => Err(JsonError::TooLarge),
+        }
+    }
+
+    pub(super) fn finish(self) -> JsonValue {
+        self.value
+    }
+}
+
+/// Of members with one name, the first keeps its place and gets the last value. `None` if all names differ.
+fn without_repeated_names(members: packed::Children<'_>, hashes: &mut Vec<u64>) -> Option<Vec<u8>> {
+    hashes.clear();
+    hashes.extend(members.clone().map(|(name, _)| xxh3_64(name)));
+    hashes.sort_unstable();
+    if hashes.is_sorted_by(|one, next| one < next) {
+        return None;
+    }
+    let mut values: BTreeMap<_, _> = BTreeMap::new();
+    values.extend(members.clone());
+    let kept = members.filter_map(|(name, _)| Some([name, values.remove(name)?]));
+    Some(kept.flatten().flatten().copied().collect())
+}
+
+/// The elements as floats of a precision. `None` unless all are numbers.
+fn rounded(
+    elements: packed::Children<'_>,
+    precision: Precision,
+) -> Result<Option<Vec<u8>>, JsonError> {
+    let number = |(_, value)| match packed::shape(value) {
+        Some(Shape::Number(number)) => Some(number.to_float()),
+        _ => None,
+    };
+    if !elements.clone().all(|element| number(element).is_some()) {
+        return Ok(None);
+    }
+    let mut body = Vec::new();
+    for number in elements.filter_map(number) {
+        let number = precision.round(number);
+        let number = number.ok_or(JsonError::OutOfRange(precision))?;
+        packed::push(&mut body, Shape::Number(Number::Float(number)));
+    }
+    Ok(Some(body))
+}

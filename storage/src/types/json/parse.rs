@@ -1,0 +1,105 @@
+//! From JSON text to a value. `serde_json` reads the text, so its errors are those that Redis gives.
+
+use std::fmt;
+
+use serde::de::{DeserializeSeed, Deserializer, Error, MapAccess, SeqAccess, Visitor};
+
+use super::build::{Builder, JsonError, JsonValue};
+use super::precision::Precision;
+use super::value::{Number, Shape};
+
+impl JsonValue {
+    /// Parses a text. With a precision, arrays of numbers become arrays of such floats.
+    pub fn parse(text: &[u8], precision: Option<Precision>) -> Result<Self, JsonError> {
+        let text = str::from_utf8(text)
+            .map_err(|_| JsonError::Syntax("Couldn't parse as UTF-8 string".to_owned()))?;
+        let mut parser = Parser {
+            builder: Builder::new(text.len() + 16, precision),
+            refusal: None,
+        };
+        let mut input = serde_json::Deserializer::from_str(text);
+        // The builder has its own limit, and tells what it is.
+        input.disable_recursion_limit();
+        match parser.deserialize(&mut input).and_then(|()| input.end()) {
+            Ok(()) => Ok(parser.builder.finish()),
+            Err(error) => Err(parser
+                .refusal
+                .unwrap_or_else(|| JsonError::Syntax(error.to_string()))),
+        }
+    }
+}
+
+struct Parser {
+    builder: Builder,
+    /// Why the builder has stopped.
+    refusal: Option<JsonError>,
+}
+
+impl Parser {
+    #[inline]
+    fn build<T, E: Error>(
+        &mut self,
+        step: impl FnOnce(&mut Builder) -> Result<T, JsonError>,
+    ) -> Result<T, E> {
+        step(&mut self.builder).map_err(|refusal| E::custom(self.refusal.insert(refusal)))
+    }
+
+    #[inline]
+    fn push<E: Error>(&mut self, shape: Shape<'_>) -> Result<(), E> {
+        self.build(|builder| builder.push(shape))
+    }
+}
+
+impl<'de> DeserializeSeed<'de> for &mut Parser {
+    type Value = ();
+
+    fn deserialize<D: Deserializer<'de>>(self, input: D) -> Result<(), D::Error> {
+        input.deserialize_any(self)
+    }
+}
+
+impl<'de> Visitor<'de> for &mut Parser {
+    type Value = ();
+
+    fn expecting(&self, formatter: &mut fmt::Formatter<'_>) -> fmt::Result {
+        formatter.write_str("a JSON value")
+    }
+
+    fn visit_unit<E: Error>(self) -> Result<(), E> {
+        self.push(Shape::Null)
+    }
+
+    fn visit_bool<E: Error>(self, value: bool) -> Result<(), E> {
+        self.push(Shape::Boolean(value))
+    }
+
+    fn visit_i64<E: Error>(self, number: i64) -> Result<(), E> {
+        self.push(Shape::Number(Number::Integer(number)))
+    }
+
+    fn visit_u64<E: Error>(self, number: u64) -> Result<(), E> {
+        self.push(Shape::Number(Number::of_unsigned(number)))
+    }
+
+    fn visit_f64<E: Error>(self, number: f64) -> Result<(), E> {
+        self.push(Shape::Number(Number::Float(number)))
+    }
+
+    fn visit_str<E: Error>(self, text: &str) -> Result<(), E> {
+        self.push(Shape::String(text.as_bytes()))
+    }
+
+    fn visit_seq<A: SeqAccess<'de>>(self, mut elements: A) -> Result<(), A::Error> {
+        let start = self.build(|builder| builder.open(Shape::Array))?;
+        while elements.next_element_seed(&mut *self)?.is_some() {}
+        self.build(|builder| builder.close(start))
+    }
+
+    fn visit_map<A: MapAccess<'de>>(self, mut members: A) -> Result<(), A::Error> {
+        let start = self.build(|builder| builder.open(Shape::Object))?;
+        while members.next_key_seed(&mut *self)?.is_some() {
+            members.next_value_seed(&mut *self)?;
+        }
+        self.build(|builder| builder.close(start))
+    }
+}

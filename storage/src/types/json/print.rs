@@ -1,0 +1,175 @@
+//! JSON values as text.
+
+use super::value::{Json, Number, Shape};
+
+/// White space. By default there is none.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
+pub struct Style<'a> {
+    /// Stands before a child, once for each level.
+    pub indent: &'a [u8],
+    /// Ends a line.
+    pub newline: &'a [u8],
+    /// Stands between a name and its value.
+    pub space: &'a [u8],
+}
+
+/// Writes values, up to a limit.
+pub struct Printer<'a> {
+    out: Vec<u8>,
+    /// `None` without white space.
+    style: Option<Style<'a>>,
+    depth: usize,
+    max_bytes: usize,
+}
+
+/// The text of a value, without white space.
+pub fn text(value: Json<'_>) -> Vec<u8> {
+    let mut printer = Printer::new(Style::default(), usize::MAX);
+    printer.value(value);
+    printer.out
+}
+
+impl<'a> Printer<'a> {
+    /// It stops soon after the text has more than `max_bytes`.
+    pub fn new(style: Style<'a>, max_bytes: usize) -> Self {
+        let has_space = style.indent.len() + style.newline.len() + style.space.len() > 0;
+        Self {
+            out: Vec::with_capacity(64),
+            style: has_space.then_some(style),
+            depth: 0,
+            max_bytes,
+        }
+    }
+
+    /// The text; `None` if it is too long.
+    pub fn finish(self) -> Option<Vec<u8>> {
+        (!self.is_full()).then_some(self.out)
+    }
+
+    fn is_full(&self) -> bool {
+        self.out.len() > self.max_bytes
+    }
+
+    /// Writes a value.
+    pub fn value(&mut self, value: Json<'_>) {
+        self.out
+            .reserve(value.packed.len() + value.packed.len() / 2);
+        self.child(value);
+    }
+
+    #[inline]
+    fn child(&mut self, value: Json<'_>) {
+        match value.shape() {
+            Shape::Null => self.out.extend_from_slice(b"null"),
+            Shape::Boolean(true) => self.out.extend_from_slice(b"true"),
+            Shape::Boolean(false) => self.out.extend_from_slice(b"false"),
+            Shape::Number(number) => self.number(number),
+            Shape::String(text) => self.string(text),
+            Shape::Array => self.array(value.children().map(|(_, child)| child), Self::child),
+            Shape::Object => self.object(value.children(), Self::child),
+        }
+    }
+
+    /// Writes an array. `write` writes each of its children.
+    pub fn array<T>(&mut self, children: impl Iterator<Item = T>, write: impl FnMut(&mut Self, T)) {
+        self.enclose(*b"[]", children, write);
+    }
+
+    /// Writes an object. `write` writes the value of each member.
+    pub fn object<'n, T>(
+        &mut self,
+        members: impl Iterator<Item = (&'n [u8], T)>,
+        mut write: impl FnMut(&mut Self, T),
+    ) {
+        self.enclose(*b"{}", members, |printer, (name, value)| {
+            printer.string(name);
+            printer.out.push(b':');
+            if let Some(style) = printer.style {
+                printer.out.extend_from_slice(style.space);
+            }
+            write(printer, value);
+        });
+    }
+
+    fn enclose<T>(
+        &mut self,
+        [open, close]: [u8; 2],
+        children: impl Iterator<Item = T>,
+        mut write: impl FnMut(&mut Self, T),
+    ) {
+        self.out.push(open);
+        self.depth += 1;
+        let mut has_children = false;
+        for child in children {
+            if self.is_full() {
+                break;
+            }
+            if std::mem::replace(&mut has_children, true) {
+                self.out.push(b',');
+            }
+            self.new_line();
+            write(self, child);
+        }
+        self.depth -= 1;
+        if has_children {
+            self.new_line();
+        }
+        self.out.push(close);
+    }
+
+    #[inline]
+    fn new_line(&mut self) {
+        let Some(style) = self.style else {
+            return;
+        };
+        for part in
+            std::iter::once(style.newline).chain(std::iter::repeat_n(style.indent, self.depth))
+        {
+            if !self.is_full() {
+                self.out.extend_from_slice(part);
+            }
+        }
+    }
+
+    /// Scripts see these digits, so another format needs a new level.
+    fn number(&mut self, number: Number) {
+        let (mut integer, mut float) = (itoa::Buffer::new(), ryu::Buffer::new());
+        let digits = match number {
+            Number::Integer(number) => integer.format(number),
+            Number::Unsigned(number) => integer.format(number),
+            Number::Float(number) => float.format_finite(number),
+        };
+        self.out.extend_from_slice(digits.as_bytes());
+    }
+
+    #[inline]
+    fn string(&mut self, text: &[u8]) {
+        self.out.push(b'"');
+        // Without an early exit, the compiler checks many bytes at once.
+        match text.iter().fold(false, |any, byte| any | is_special(*byte)) {
+            true => self.escaped(text),
+            false => self.out.extend_from_slice(text),
+        }
+        self.out.push(b'"');
+    }
+
+    fn escaped(&mut self, text: &[u8]) {
+        for &byte in text {
+            match byte {
+                b'"' | b'\\' => self.out.extend([b'\\', byte]),
+                b'\x08' => self.out.extend(br"\b"),
+                b'\x0c' => self.out.extend(br"\f"),
+                b'\n' => self.out.extend(br"\n"),
+                b'\r' => self.out.extend(br"\r"),
+                b'\t' => self.out.extend(br"\t"),
+                ..b' ' => self.out.extend(format!(r"\u{byte:04x}").bytes()),
+                _ => self.out.push(byte),
+            }
+        }
+    }
+}
+
+#[inline]
+fn is_special(byte: u8) -> bool {
+    (byte < b' ') | (byte == b'"') | (byte == b'\\')
+}
