@@ -17,6 +17,11 @@ pub enum CommandError {
 pub type CommandResult<T = ()> = Result<T, CommandError>;
 
 impl CommandError {
+    /// An error reply with a fixed text.
+    pub const fn of_text(text: &'static str) -> Self {
+        Self::Reply(Cow::Borrowed(text.as_bytes()))
+    }
+
     /// An error reply with a text made for the occasion.
     pub fn reply(text: impl Into<Cow<'static, str>>) -> Self {
         Self::Reply(match text.into() {
@@ -59,7 +64,7 @@ impl CommandError {
 macro_rules! texts {
     ($($(#[$doc:meta])* $name:ident = $text:literal;)*) => {
         impl CommandError {
-            $($(#[$doc])* pub const $name: Self = Self::Reply(Cow::Borrowed($text.as_bytes()));)*
+            $($(#[$doc])* pub const $name: Self = Self::of_text($text);)*
         }
     };
 }

@@ -33,6 +33,7 @@ pub mod bloom;
 pub mod geo;
 pub mod hash;
 pub mod hyperloglog;
+pub mod json;
 pub mod key;
 pub mod list;
 pub mod script;
@@ -55,6 +56,7 @@ pub static FAMILIES: &[&[DataCommand]] = &[
     zset::COMMANDS,
     stream::COMMANDS,
     geo::COMMANDS,
+    json::COMMANDS,
     bloom::COMMANDS,
     key::COMMANDS,
     sort::COMMANDS,

@@ -1,0 +1,228 @@
+//! Facts about values: JSON.TYPE JSON.STRLEN JSON.ARRLEN JSON.ARRINDEX JSON.OBJLEN JSON.OBJKEYS.
+//!
+//! A path with `$` gets an array with a fact for each match, or null where the type is wrong. A path in the older form gets the fact of its
+//! first match. Redis has its own reply in each command for a missing key, a missing value and a wrong type: see [`Lacks`].
+
+use resp::{Protocol, Writer};
+use storage::types::json::{Json, Number, Shape};
+
+use super::path::{self, Path, clamp};
+use super::{
+    NO_KEY, NO_PATH, NOT_A_STRING_VALUE, NOT_AN_ARRAY, document, find, integer, parse_value,
+    path_or_root,
+};
+use crate::args::Args;
+use crate::context::ReadContext;
+use crate::error::{CommandError, CommandResult};
+
+const NOT_AN_OBJECT: CommandError =
+    CommandError::of_text("ERR Path does not exist or not an object");
+
+/// The errors of a command. `None` stands for the reply null.
+struct Lacks {
+    /// The key is missing: with a path with `$`, and with one in the older form.
+    key: [Option<CommandError>; 2],
+    /// A path in the older form matches nothing.
+    value: Option<CommandError>,
+    /// Its match has a wrong type.
+    right_type: CommandError,
+}
+
+/// `write` writes the fact of a value, unless that has a wrong type.
+fn tell(
+    ctx: &ReadContext<'_>,
+    (key, path): (&[u8], &[u8]),
+    lacks: Lacks,
+    out: &mut Writer<'_>,
+    write: impl Fn(Json<'_>, &mut Writer<'_>) -> Option<()>,
+) -> CommandResult {
+    let refuse = |error: Option<CommandError>, out: &mut Writer<'_>| match error {
+        Some(error) => Err(error),
+        None => {
+            out.null();
+            Ok(())
+        }
+    };
+    let Some(object) = ctx.view.lookup(key)? else {
+        let [newer, legacy] = lacks.key;
+        return refuse(if path::is_legacy(path) { legacy } else { newer }, out);
+    };
+    document(&object)?;
+    let path = Path::parse(path)?;
+    let Some(values) = find(ctx, &object, &path)? else {
+        return Ok(());
+    };
+    if path.is_legacy {
+        return match values.first() {
+            Some(first) => write(*first, out).ok_or(lacks.right_type),
+            None => refuse(lacks.value, out),
+        };
+    }
+    let start = out.mark();
+    out.array(values.len());
+    values.into_iter().try_for_each(|value| {
+        write(value, out).unwrap_or_else(|| out.null());
+        super::check_reply(out, start)
+    })
+}
+
+/// JSON.TYPE key [path]
+pub(super) fn type_of(
+    ctx: &ReadContext<'_>,
+    args: &mut Args<'_>,
+    out: &mut Writer<'_>,
+) -> CommandResult {
+    let lacks = Lacks {
+        key: [None, None],
+        value: None,
+        right_type: NO_PATH,
+    };
+    // Redis wraps the reply once more in RESP3.
+    if out.protocol() == Protocol::Resp3 {
+        out.array(1);
+    }
+    tell(
+        ctx,
+        (args.bytes()?, path_or_root(args)),
+        lacks,
+        out,
+        |value, out| {
+            out.bulk(match value.shape() {
+                Shape::Null => b"null",
+                Shape::Boolean(_) => b"boolean",
+                Shape::Number(Number::Float(_)) => b"number",
+                Shape::Number(Number::Integer(_) | Number::Unsigned(_)) => b"integer",
+                Shape::String(_) => b"string",
+                Shape::Array => b"array",
+                Shape::Object => b"object",
+            });
+            Some(())
+        },
+    )
+}
+
+/// JSON.STRLEN key [path]
+pub(super) fn strlen(
+    ctx: &ReadContext<'_>,
+    args: &mut Args<'_>,
+    out: &mut Writer<'_>,
+) -> CommandResult {
+    let lacks = Lacks {
+        key: [Some(NO_KEY), None],
+        value: Some(NO_PATH),
+        right_type: NOT_A_STRING_VALUE,
+    };
+    tell(
+        ctx,
+        (args.bytes()?, path_or_root(args)),
+        lacks,
+        out,
+        |value, out| {
+            let Shape::String(text) = value.shape() else {
+                return None;
+            };
+            out.integer(text.len() as i64);
+            Some(())
+        },
+    )
+}
+
+/// JSON.ARRLEN key [path]
+pub(super) fn arrlen(
+    ctx: &ReadContext<'_>,
+    args: &mut Args<'_>,
+    out: &mut Writer<'_>,
+) -> CommandResult {
+    let lacks = Lacks {
+        key: [Some(NO_KEY), None],
+        value: Some(NO_PATH),
+        right_type: NOT_AN_ARRAY,
+    };
+    tell(
+        ctx,
+        (args.bytes()?, path_or_root(args)),
+        lacks,
+        out,
+        |value, out| (value.shape() == Shape::Array).then(|| out.integer(value.len() as i64)),
+    )
+}
+
+/// JSON.ARRINDEX key path value [start [stop]]
+pub(super) fn arrindex(
+    ctx: &ReadContext<'_>,
+    args: &mut Args<'_>,
+    out: &mut Writer<'_>,
+) -> CommandResult {
+    let (key, path, wanted) = (
+        args.bytes()?,
+        args.bytes()?,
+        parse_value(args.bytes()?, None)?,
+    );
+    let (start, stop) = match args.rest() {
+        [] => (0, 0),
+        [start] => (integer(start)?, 0),
+        [start, stop] => (integer(start)?, integer(stop)?),
+        _ => return Err(CommandError::arity("json.arrindex")),
+    };
+    let lacks = Lacks {
+        key: [Some(NO_PATH), Some(NO_PATH)],
+        value: Some(NO_PATH),
+        right_type: CommandError::of_text("WRONGTYPE wrong type of path value - expected array"),
+    };
+    tell(ctx, (key, path), lacks, out, |array, out| {
+        (array.shape() == Shape::Array).then(|| {
+            // A start behind the end stands for the last element. The stop is not searched, and 0 stands for the end.
+            let len = array.len();
+            let first = clamp(start, len).min(len.saturating_sub(1));
+            let end = if stop == 0 { len } else { clamp(stop, len) };
+            let mut searched = (first..end).zip(array.children_from(first));
+            let found = searched.find(|(_, (_, element))| wanted.json() == *element);
+            out.integer(found.map_or(-1, |(nth, _)| nth as i64));
+        })
+    })
+}
+
+/// JSON.OBJLEN key [path]
+pub(super) fn objlen(
+    ctx: &ReadContext<'_>,
+    args: &mut Args<'_>,
+    out: &mut Writer<'_>,
+) -> CommandResult {
+    let lacks = Lacks {
+        key: [Some(NOT_AN_OBJECT), None],
+        value: None,
+        right_type: CommandError::of_text("WRONGTYPE wrong type of path value - expected object"),
+    };
+    tell(
+        ctx,
+        (args.bytes()?, path_or_root(args)),
+        lacks,
+        out,
+        |value, out| (value.shape() == Shape::Object).then(|| out.integer(value.len() as i64)),
+    )
+}
+
+/// JSON.OBJKEYS key [path]
+pub(super) fn objkeys(
+    ctx: &ReadContext<'_>,
+    args: &mut Args<'_>,
+    out: &mut Writer<'_>,
+) -> CommandResult {
+    let lacks = Lacks {
+        key: [Some(NO_KEY), None],
+        value: None,
+        right_type: NOT_AN_OBJECT,
+    };
+    tell(
+        ctx,
+        (args.bytes()?, path_or_root(args)),
+        lacks,
+        out,
+        |value, out| {
+            (value.shape() == Shape::Object).then(|| {
+                out.array(value.len());
+                value.children().for_each(|(name, _)| out.bulk(name));
+            })
+        },
+    )
+}

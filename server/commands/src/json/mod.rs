@@ -1,0 +1,300 @@
+//! JSON documents, as Redis's module for them answers. The table first; handlers by concern in the files below.
+//!
+//! A write checks all its matches before it changes one, so an error leaves the document as it was.
+
+mod array;
+mod change;
+mod cost;
+mod docs;
+mod inspect;
+mod merge;
+pub mod path;
+mod read;
+mod remove;
+mod scalar;
+mod set;
+
+use std::collections::BTreeSet;
+
+use resp::{Mark, Writer};
+use smallvec::SmallVec;
+use storage::dataset::Object;
+use storage::types::Edit;
+use storage::types::json::{
+    Document, Json, JsonError, JsonValue, MAX_BYTES, MAX_DEPTH, Number, Precision, Shape,
+};
+
+use self::path::{Path, Way};
+use super::args::Args;
+use super::context::{ReadContext, WriteContext};
+use super::cost::{Cost, CostFn};
+use super::docs::Doc;
+use super::effects::rules;
+use super::error::{CommandError, CommandResult};
+use super::key_specs::{DELETE, KeySpec, MODIFY, READ, TAKE, UPDATE};
+use super::number::parse_i64;
+use super::spec::{DataCommand, Group, ReadFn, WriteFn};
+use super::traits::Time;
+
+/// The family.
+pub static COMMANDS: &[DataCommand] = &[
+    read(docs::GET, -2, &[READ], read::get, cost::get),
+    read(
+        docs::MGET,
+        -3,
+        &[READ.range(1, -2, 1)],
+        read::mget,
+        cost::mget,
+    ),
+    read(docs::RESP, -2, &[READ], read::resp, cost::read),
+    read(
+        docs::DEBUG,
+        -2,
+        &[READ.range(2, -1, 2)],
+        read::debug,
+        cost::debug,
+    ),
+    read(docs::TYPE, -2, &[READ], inspect::type_of, cost::read),
+    read(docs::STRLEN, -2, &[READ], inspect::strlen, cost::read),
+    read(docs::ARRLEN, -2, &[READ], inspect::arrlen, cost::read),
+    read(docs::ARRINDEX, -4, &[READ], inspect::arrindex, cost::search),
+    read(docs::OBJLEN, -2, &[READ], inspect::objlen, cost::read),
+    read(docs::OBJKEYS, -2, &[READ], inspect::objkeys, cost::read),
+    write(docs::SET, -4, &[UPDATE], set::set, cost::write).deny_oom(),
+    write(
+        docs::MSET,
+        -4,
+        &[UPDATE.range(1, -1, 3)],
+        set::mset,
+        cost::mset,
+    )
+    .deny_oom(),
+    write(docs::MERGE, -4, &[UPDATE], merge::merge, cost::merge).deny_oom(),
+    write(docs::DEL, -2, &[DELETE], remove::del, cost::write),
+    write(docs::FORGET, -2, &[DELETE], remove::del, cost::write),
+    write(docs::CLEAR, -2, &[DELETE], remove::clear, cost::write),
+    write(
+        docs::NUMINCRBY,
+        4,
+        &[MODIFY],
+        scalar::numincrby,
+        cost::write,
+    ),
+    write(
+        docs::NUMMULTBY,
+        4,
+        &[MODIFY],
+        scalar::nummultby,
+        cost::write,
+    ),
+    write(docs::NUMPOWBY, 4, &[MODIFY], scalar::numpowby, cost::write),
+    write(
+        docs::STRAPPEND,
+        -3,
+        &[MODIFY],
+        scalar::strappend,
+        cost::strappend,
+    )
+    .deny_oom(),
+    write(docs::TOGGLE, 3, &[MODIFY], scalar::toggle, cost::write),
+    write(
+        docs::ARRAPPEND,
+        -4,
+        &[MODIFY],
+        array::arrappend,
+        cost::write,
+    )
+    .deny_oom(),
+    write(
+        docs::ARRINSERT,
+        -5,
+        &[MODIFY],
+        array::arrinsert,
+        cost::write,
+    )
+    .deny_oom(),
+    write(docs::ARRPOP, -2, &[TAKE], array::arrpop, cost::write),
+    write(docs::ARRTRIM, 5, &[MODIFY], array::arrtrim, cost::write),
+];
+
+const fn read(
+    doc: &'static Doc,
+    arity: i32,
+    keys: &'static [KeySpec],
+    handler: ReadFn,
+    cost: CostFn,
+) -> DataCommand {
+    DataCommand::read(doc, arity, Group::Json, keys, handler).cost(Cost::Of(cost))
+}
+
+const fn write(
+    doc: &'static Doc,
+    arity: i32,
+    keys: &'static [KeySpec],
+    handler: WriteFn,
+    cost: CostFn,
+) -> DataCommand {
+    DataCommand::write(doc, arity, Group::Json, keys, handler)
+        .effects(rules::same)
+        .cost(Cost::Of(cost))
+        .time(Time::LongIf(may_write_long))
+}
+
+/// A write is quick if it has one path that names one place, and short values.
+fn may_write_long(args: &[&[u8]]) -> bool {
+    const QUICK_BYTES: usize = 4096;
+    args.len() > 6
+        || args.get(2).is_some_and(|text| path::may_search(text))
+        || args.get(5).is_some_and(|text| path::may_search(text))
+        || args.iter().any(|arg| arg.len() > QUICK_BYTES)
+}
+
+/// The path of a command that was given none.
+const ROOT: &[u8] = b".";
+
+/// A longer reply is refused.
+const MAX_REPLY_BYTES: usize = 512 << 20;
+
+const WRONG_TYPE: CommandError = CommandError::of_text("Existing key has wrong Redis type");
+const NO_KEY: CommandError =
+    CommandError::of_text("ERR could not perform this operation on a key that doesn't exist");
+const NO_PATH: CommandError = CommandError::of_text("ERR Path does not exist");
+const NOT_AN_ARRAY: CommandError = CommandError::of_text("ERR Path does not exist or not an array");
+const NOT_A_STRING_VALUE: CommandError =
+    CommandError::of_text("WRONGTYPE wrong type of path value - expected string");
+
+fn path_or_root<'a>(args: &mut Args<'a>) -> &'a [u8] {
+    args.bytes().unwrap_or(ROOT)
+}
+
+fn integer(text: &[u8]) -> CommandResult<i64> {
+    parse_i64(text).ok_or(CommandError::of_text("Couldn't parse as integer"))
+}
+
+fn parse_value(text: &[u8], precision: Option<Precision>) -> CommandResult<JsonValue> {
+    JsonValue::parse(text, precision).map_err(refusal)
+}
+
+/// The errors of Redis's parser have no code.
+#[cold]
+fn refusal(error: JsonError) -> CommandError {
+    match error {
+        JsonError::Syntax(_) | JsonError::OutOfRange(_) => CommandError::reply(error.to_string()),
+        JsonError::TooDeep | JsonError::TooLarge => CommandError::reply(format!("ERR {error}")),
+    }
+}
+
+/// Refuses a reply that has grown too long since `start`.
+fn check_reply(out: &Writer<'_>, start: Mark) -> CommandResult {
+    match out.since(start).len() <= MAX_REPLY_BYTES {
+        true => Ok(()),
+        false => Err(CommandError::REPLY_TOO_LONG),
+    }
+}
+
+/// The root of the document that an object is; another type is refused.
+fn document<'o>(object: &'o Object<'_>) -> CommandResult<Json<'o>> {
+    object.json().ok_or(WRONG_TYPE)
+}
+
+/// The matches of a read. `None` if the read [is deferred](ReadContext::defers).
+#[inline]
+fn find<'o>(
+    ctx: &ReadContext<'_>,
+    object: &'o Object<'_>,
+    path: &Path<'_>,
+) -> CommandResult<Option<SmallVec<[Json<'o>; 2]>>> {
+    let root = document(object)?;
+    if root.is_paged() && !path.is_static() && ctx.defers(object.all_work()) {
+        return Ok(None);
+    }
+    let values = path.values(root)?;
+    let is_deferred = values.iter().any(|value| value.is_paged()) && ctx.defers(object.all_work());
+    Ok((!is_deferred).then_some(values))
+}
+
+/// Changes the document at `key`, which has no root if the key is missing. A change sends the event.
+fn edit<R>(
+    ctx: &mut WriteContext<'_, '_>,
+    key: &[u8],
+    event: &'static str,
+    change: impl FnOnce(&mut Document, &mut Edit<'_>) -> CommandResult<R>,
+) -> CommandResult<R> {
+    if let Some(object) = ctx.txn.lookup(key)? {
+        document(&object)?;
+    }
+    let (result, is_changed) = ctx.txn.edit_json(key, |document, edit| {
+        (change(document, edit), edit.is_changed())
+    })?;
+    debug_assert!(result.is_ok() || !is_changed, "an error changes nothing");
+    if is_changed {
+        ctx.txn.notify(event, key);
+    }
+    result
+}
+
+/// Refuses a write that reaches down to `depth` or adds `bytes`, if the document has no room for that once the `replaced` value is gone.
+fn check_room<'d>(
+    root: Json<'d>,
+    depth: usize,
+    bytes: usize,
+    replaced: impl FnOnce() -> Option<Json<'d>>,
+) -> CommandResult {
+    if depth > MAX_DEPTH {
+        return Err(refusal(JsonError::TooDeep));
+    }
+    let excess = (root.document_bytes() + bytes).saturating_sub(MAX_BYTES);
+    match excess == 0 || excess <= replaced().map_or(0, Json::bytes) {
+        true => Ok(()),
+        false => Err(refusal(JsonError::TooLarge)),
+    }
+}
+
+/// Drops the ways that lead through the end of another one, and sorts the others.
+fn outermost(mut ways: SmallVec<[Way; 1]>) -> SmallVec<[Way; 1]> {
+    if ways.len() > 1 {
+        ways.sort_unstable();
+        ways.dedup_by(|way, outer| way.len() > outer.len() && way.starts_with(outer));
+    }
+    ways
+}
+
+/// Redis 8.8 refuses JSON.CLEAR and JSON.MERGE on an element of an array that has only integers, or only floats. Clients get the same
+/// error here, so a replica of that version can execute all that it is sent.
+#[derive(Clone, Copy)]
+struct NumberArrays {
+    are_refused: bool,
+}
+
+impl NumberArrays {
+    /// What another server has executed is never refused.
+    fn of(ctx: &WriteContext<'_, '_>) -> Self {
+        Self {
+            are_refused: !ctx.txn.holds_expiry(),
+        }
+    }
+
+    fn check(self, root: Json<'_>, ways: &[Way]) -> CommandResult {
+        let is_float = |value: Json<'_>| match value.shape() {
+            Shape::Number(number) => Some(matches!(number, Number::Float(_))),
+            _ => None,
+        };
+        let numbers = ways.iter().filter(|_| self.are_refused).filter_map(|way| {
+            let (_, parent) = way.split_last()?;
+            Some((parent, is_float(root.at(way)?)?))
+        });
+        for (parent, kind) in numbers.collect::<BTreeSet<_>>() {
+            let array = root
+                .at(parent)
+                .filter(|parent| parent.shape() == Shape::Array);
+            if array.is_some_and(|array| {
+                array
+                    .children()
+                    .all(|(_, value)| is_float(value) == Some(kind))
+            }) {
+                return Err(CommandError::reply("ERR bad object type"));
+            }
+        }
+        Ok(())
+    }
+}

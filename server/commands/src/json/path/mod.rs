@@ -1,0 +1,116 @@
+//! Paths into documents, in Redis's dialect of JSONPath and in the older form without `$`.
+//!
+//! | step | selects |
+//! |---|---|
+//! | `.name`, `["name"]`, `['one','other']` | members |
+//! | `[0]`, `[-1]`, `[0,2]`, `[start:end:stride]` | elements |
+//! | `.*`, `[*]` | all children |
+//! | `[?(filter)]` | the children that pass a [filter](Filter) |
+//! | `..` before another step | the value and all values below it |
+//!
+//! All replicas must select the same values and refuse the same paths. So work is counted, not timed, and the grammar and the limits here
+//! are part of [`storage::level::MODULES`].
+
+mod filter;
+mod parse;
+mod select;
+#[cfg(test)]
+mod tests;
+
+use std::borrow::Cow;
+
+use smallvec::SmallVec;
+use storage::types::json::JsonValue;
+
+pub(super) use self::select::{Way, budget, clamp};
+
+/// A parsed path.
+#[derive(Debug, PartialEq)]
+pub struct Path<'a> {
+    steps: Steps<'a>,
+    /// It is in the older form, whose replies tell of one value.
+    pub(super) is_legacy: bool,
+}
+
+type Steps<'a> = SmallVec<[Step<'a>; 4]>;
+
+#[derive(Debug, PartialEq)]
+enum Step<'a> {
+    Name(Cow<'a, [u8]>),
+    Names(Vec<Cow<'a, [u8]>>),
+    Index(i64),
+    Indexes(Vec<i64>),
+    Slice { start: i64, end: i64, stride: usize },
+    All,
+    Descendants,
+    Filter(Box<Filter<'a>>),
+}
+
+/// A condition on a value.
+#[derive(Debug, PartialEq)]
+enum Filter<'a> {
+    /// `||`
+    Any(Vec<Filter<'a>>),
+    /// `&&`
+    All(Vec<Filter<'a>>),
+    /// The term has a value, even if that is `false`.
+    Exists(Term<'a>),
+    Compare(Term<'a>, Operator, Term<'a>),
+}
+
+#[derive(Debug, PartialEq)]
+enum Term<'a> {
+    /// A path from `@`.
+    Current(Steps<'a>),
+    /// A path from `$`.
+    Root(Steps<'a>),
+    Literal(JsonValue),
+}
+
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+enum Operator {
+    Equal,
+    NotEqual,
+    Less,
+    LessOrEqual,
+    Greater,
+    GreaterOrEqual,
+    Matches,
+}
+
+/// The last step of a path that names one place.
+pub(super) enum Last<'p> {
+    Name(&'p [u8]),
+    Index,
+}
+
+/// Whether a path is in the older form. `$name` is: it names the member `$name`.
+pub(super) fn is_legacy(text: &[u8]) -> bool {
+    !matches!(text, [b'$'] | [b'$', b'.' | b'[', ..])
+}
+
+/// Whether a path names the whole document.
+pub(super) fn is_root(text: &[u8]) -> bool {
+    matches!(text, b"$" | b".")
+}
+
+/// False only of texts that name one place at most, if they are paths. It does not parse them.
+pub(super) fn may_search(text: &[u8]) -> bool {
+    text.iter().any(|byte| b"*?:,".contains(byte)) || text.windows(2).any(|pair| pair == b"..")
+}
+
+impl Path<'_> {
+    /// Whether it names one place, whatever the document is.
+    pub(super) fn is_static(&self) -> bool {
+        let names_one = |step: &Step<'_>| matches!(step, Step::Name(_) | Step::Index(_));
+        self.steps.iter().all(names_one)
+    }
+
+    /// Its last step, if it is static and not the root.
+    pub(super) fn last(&self) -> Option<Last<'_>> {
+        match self.steps.last().filter(|_| self.is_static())? {
+            Step::Name(name) => Some(Last::Name(name)),
+            _ => Some(Last::Index),
+        }
+    }
+}
