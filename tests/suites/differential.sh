@@ -1,23 +1,28 @@
 #!/usr/bin/env bash
-# Random commands go to tinykv-server and to redis-server; replies and data must be equal. First on one node, then on three whose
-# leader is killed again and again, then on each server with a replica of the other kind.
+# Random commands go to tinykv-server and to Redis 8.8, then to tinykv-server and to Valkey 9.1; replies and data must be equal. First on
+# one node, then on three whose leader is killed again and again, then on each server with a replica of the other kind.
 #
 #   tests/suites/differential.sh [COUNT [SEED [CLUSTER_COUNT]]]
 #
-# COUNT commands (400,000) go to one node, and CLUSTER_COUNT (25,000) to three. Running out of time is a failure.
+# Beside each server, COUNT commands (200,000) go to one node, and CLUSTER_COUNT (12,500) to three. Running out of time is a failure.
 # The default seed is fixed, so a run can be repeated. Try others: tests/suites/differential.sh 10000000 "$(date +%s)000"
 . "$(dirname "$0")/lib.sh"
 
-need redis-server redis-server
+need_newer_servers
 begin_tests
 
-count=${1:-400000} seed=${2:-1221} cluster_count=${3:-25000}
-if short_form "most commands: 20,000 instead of 400,000, and 2,500 instead of 25,000 on three nodes"; then
-    count=${1:-20000} cluster_count=${3:-2500}
+count=${1:-200000} seed=${2:-1221} cluster_count=${3:-12500}
+if short_form "most commands: 10,000 instead of 200,000, and 1,000 instead of 12,500 on three nodes"; then
+    count=${1:-10000} cluster_count=${3:-1000}
 fi
 
-trials differential --seed "$seed" --count "$count" --seconds "$((1200 + count / 400))" || fail "differences from redis-server, seed $seed"
-trials differential --seed "$seed" --count "$cluster_count" --seconds "$((300 + cluster_count / 100))" --cluster ||
-    fail "differences from redis-server on three nodes, seed $seed"
-trials differential --seed "$seed" --count "$((count / 10))" --seconds "$((600 + count / 400))" --replicas ||
-    fail "a replica differs from its primary, seed $seed"
+for other in "$REDIS8" "$VALKEY9"; do
+    name=$(basename "$other")
+    echo "beside $name"
+    trials differential --beside "$other" --seed "$seed" --count "$count" --seconds "$((1200 + count / 400))" ||
+        fail "differences from $name, seed $seed"
+    trials differential --beside "$other" --seed "$seed" --count "$cluster_count" --seconds "$((300 + cluster_count / 100))" --cluster ||
+        fail "differences from $name on three nodes, seed $seed"
+    trials differential --beside "$other" --seed "$seed" --count "$((count / 10))" --seconds "$((600 + count / 400))" --replicas ||
+        fail "a replica differs from its primary, beside $name, seed $seed"
+done

@@ -5,6 +5,7 @@
 #   SUITES=short     runs the short form of the suite, as the gate does; default: the full form
 #   INSTALL_ONLY=1   ends the suite at begin_tests
 #   TINYKV_BIN       the server to test; default: a release build of this tree
+#   REDIS8, VALKEY9  the programs of Redis 8.8 and Valkey 9.1; default: those of conda-forge
 #   TINYKV_TRIALS    the program `trials`; default: a release build of this tree
 
 set -euo pipefail
@@ -124,6 +125,22 @@ need_npm() {
 # shellcheck disable=SC2120 # The arguments are optional.
 need_redis_py() {
     need_pypi python redis "$@"
+}
+
+# need_conda NAME PACKAGE...: installs programs from conda-forge in $CACHE/NAME/env/bin. It needs micromamba, which Debian does not have.
+need_conda() {
+    local folder=$CACHE/$1
+    shift
+    command -v micromamba >/dev/null || fail "micromamba is missing: it installs $* from conda-forge"
+    quietly locked once "$folder" micromamba create --yes --prefix "$folder/env" --override-channels --channel conda-forge "$@"
+}
+
+# need_newer_servers: sets REDIS8 and VALKEY9 to the programs of Redis 8.8 and Valkey 9.1, unless they are set.
+need_newer_servers() {
+    [ -n "${REDIS8:-}" ] || need_conda redis8 redis-server=8.8
+    [ -n "${VALKEY9:-}" ] || need_conda valkey9 valkey-server=9.1
+    REDIS8=${REDIS8:-$CACHE/redis8/env/bin/redis-server}
+    VALKEY9=${VALKEY9:-$CACHE/valkey9/env/bin/valkey-server}
 }
 
 need_node_clients() {

@@ -62,6 +62,8 @@ const WORDS: &[&str] = &[
     "MATCH",
     "WITHSCORES",
     "WITHSCORE",
+    "NOVALUES",
+    "FIELDS",
     "BYSCORE",
     "BYLEX",
     "REV",
@@ -128,6 +130,16 @@ const ELEMENTS: &[&str] = &[
     "9223372036854775807",
     "*",
     "\r\n",
+];
+
+/// Of the elements `a`, `b`, `1` and `2`, and some that are none.
+const DIGESTS: &[&str] = &[
+    "e6c632b61e964e1f",
+    "575a0b1c44d8843f",
+    "65cd25028f98f158",
+    "FB95A7322F5DA314",
+    "zzzzzzzzzzzzzzzz",
+    "123",
 ];
 
 /// Payloads kept for RESTORE.
@@ -232,6 +244,8 @@ impl Arguments {
             }),
             "lon" => coordinate(random, 180.0),
             "lat" => coordinate(random, 85.05),
+            "polygon" => return polygon(random, out),
+            "digest" => bytes(DIGESTS[random.random_range(0..DIGESTS.len())]),
             "size" => size(random),
             "unit" => bytes(
                 ["m", "m", "km", "KM", "ft", "mi", "x"]
@@ -527,6 +541,14 @@ fn coordinate(random: &mut ChaCha8Rng, most: f64) -> Vec<u8> {
         7..11 => random.random_range(-most..most).to_string().into_bytes(),
         _ => score(random),
     }
+}
+
+/// The number of vertices, and them: around the places where most members are.
+fn polygon(random: &mut ChaCha8Rng, out: &mut Vec<Vec<u8>>) {
+    let count = random.random_range(3..8);
+    out.push(count.to_string().into_bytes());
+    let coordinate = |_| random.random_range(11.0..18.0_f64).to_string().into_bytes();
+    out.extend((0..2 * count).map(coordinate));
 }
 
 fn size(random: &mut ChaCha8Rng) -> Vec<u8> {

@@ -1,7 +1,7 @@
 //! Three nodes, of which the leader is killed and started again all the while.
 //!
 //! Commands go through any node, alone, in transactions or in scripts. Around a kill they go one by one, and of one whose outcome is unknown, because
-//! the connection broke or the server says so, the data tells whether it was executed: it must be that of redis-server before the command
+//! the connection broke or the server says so, the data tells whether it was executed: it must be that of the other server before the command
 //! or transaction, or after it. At the end all three must have the same digest.
 
 use std::io;
@@ -15,7 +15,7 @@ use tests::process::{Client, Cluster, free_port, until};
 
 use crate::differential::arguments::Arguments;
 use crate::differential::compare::show;
-use crate::differential::grammar::{Command, Grammar, may_wait};
+use crate::differential::grammar::{Command, Grammar};
 use crate::differential::scripts::script;
 use crate::differential::servers::{Redis, call, run};
 use crate::differential::steps::{Queue, transaction};
@@ -68,7 +68,7 @@ pub(crate) fn fuzz(options: &Options) -> Done {
     let through = (0, cluster.nodes[0].client());
     let mut world = World {
         cluster,
-        redis: Client::connect(redis.port).expect("redis-server accepts connections"),
+        redis: Client::connect(redis.port).expect("the other server accepts connections"),
         grammar: Grammar::new(),
         arguments: Arguments::default(),
         random: ChaCha8Rng::seed_from_u64(options.seed),
@@ -114,8 +114,8 @@ impl World<'_> {
             let commands: Vec<Command> = (0..PIPELINE).flat_map(|_| self.draw()).collect();
             let ours = run(&mut self.through.1, &commands)
                 .map_err(|error| format!("while no node dies: {error}"))?;
-            let theirs =
-                run(&mut self.redis, &commands).map_err(|error| format!("redis: {error}"))?;
+            let theirs = run(&mut self.redis, &commands)
+                .map_err(|error| format!("the other server: {error}"))?;
             self.commands += commands.len();
             self.check(&commands, &ours, &theirs)?;
         }
@@ -145,13 +145,9 @@ impl World<'_> {
             return vec![self.draw_command()];
         }
         let count = self.random.random_range(1..6);
-        let mut commands: Vec<Command> = (0..count).map(|_| self.draw_command()).collect();
+        let commands: Vec<Command> = (0..count).map(|_| self.draw_command()).collect();
         if kind < TRANSACTIONS {
             return transaction(commands);
-        }
-        if commands.iter().any(may_wait) {
-            commands.truncate(1);
-            return commands;
         }
         vec![script(commands, &mut self.random)]
     }
@@ -227,7 +223,7 @@ impl World<'_> {
         }
     }
 
-    /// Finds out whether all of this was executed, or nothing, and brings redis-server to the same.
+    /// Finds out whether all of this was executed, or nothing, and brings the other server to the same.
     fn settle(&mut self, commands: &[Command]) -> Result<(), String> {
         self.unknown += 1;
         let Some(without) = self.compare_data() else {
@@ -245,7 +241,7 @@ impl World<'_> {
     }
 
     fn on_redis(&mut self, commands: &[Command]) -> Result<Vec<Frame>, String> {
-        run(&mut self.redis, commands).map_err(|error| format!("redis: {error}"))
+        run(&mut self.redis, commands).map_err(|error| format!("the other server: {error}"))
     }
 
     fn check(
@@ -262,7 +258,7 @@ impl World<'_> {
             }
             if !queue.same(command, ours, theirs) {
                 return Err(format!(
-                    "{}\n  ours:  {}\n  redis: {}",
+                    "{}\n  ours:   {}\n  theirs: {}",
                     text(command),
                     show(ours),
                     show(theirs)
@@ -272,7 +268,7 @@ impl World<'_> {
         Ok(())
     }
 
-    /// How the data differs from redis-server's.
+    /// How the data differs from the other server's.
     fn compare_data(&mut self) -> Option<String> {
         let compared: io::Result<Option<String>> =
             state::difference(&mut self.through.1, &mut self.redis);

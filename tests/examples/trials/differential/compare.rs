@@ -1,9 +1,10 @@
-//! When two replies say the same. Everything is compared as it is, but for what is listed here.
+//! When two replies say the same. Everything is compared as it is, but for order, chance and time, and for the list in `known`.
 
 use resp::Frame;
 
 use crate::differential::consumers;
-use crate::differential::grammar::Command;
+use crate::differential::grammar::{Command, has_word};
+use crate::differential::known;
 use crate::differential::scripts::same_of_script;
 
 /// Commands whose replies have an order that means nothing.
@@ -29,20 +30,17 @@ const WALKS: &[&str] = &["SCAN", "HSCAN", "SSCAN", "ZSCAN"];
 const DRAWS: &[&str] = &["HRANDFIELD", "ZRANDMEMBER", "SRANDMEMBER"];
 
 /// Commands that answer times, which pass while the servers are asked one after the other.
-const TIMES: &[&str] = &["TTL", "PTTL", "EXPIRETIME", "PEXPIRETIME"];
-pub(crate) const TIME_TOLERANCE: u64 = 20_000;
-
-/// Errors that redis-server 7.0 words otherwise than 7.2 or than we do, or does not know: how ours begin, and how its own reply does.
-const REWORDED: &[(&str, &str)] = &[
-    ("-ERR Unbalanced 'xread", "-ERR Unbalanced XREAD list"),
-    (
-        "-ERR value is out of range, value must between -9223372036854775807 and",
-        "",
-    ),
+const TIMES: &[&str] = &[
+    "TTL",
+    "PTTL",
+    "EXPIRETIME",
+    "PEXPIRETIME",
+    "HTTL",
+    "HPTTL",
+    "HEXPIRETIME",
+    "HPEXPIRETIME",
 ];
-
-/// What SORT of numbers answers by chance in Redis: it takes the trace of a number out of range in an earlier command for its own.
-const NOT_SORTABLE: &[u8] = b"ERR One or more scores can't be converted into double";
+pub(crate) const TIME_TOLERANCE: u64 = 20_000;
 
 /// How many nodes Redis's own index of a stream has.
 const OF_REDIS_ONLY: &[u8] = b"radix-tree-nodes";
@@ -52,20 +50,11 @@ pub(crate) fn same(command: &Command, ours: &Frame, theirs: &Frame) -> bool {
     if ours == theirs {
         return true;
     }
-    if let Frame::Error(text) = ours {
-        let (ours, theirs) = (
-            format!("-{}", String::from_utf8_lossy(text)),
-            show(theirs).replace("\\'", "'"),
-        );
-        if REWORDED
-            .iter()
-            .any(|(our, their)| ours.starts_with(our) && theirs.starts_with(their))
-        {
-            return true;
-        }
-    }
     if let Some(same) = same_of_script(command, ours, theirs) {
         return same;
+    }
+    if known::is_allowed(command, ours, theirs) {
+        return true;
     }
     if let Some(same) = consumers::same(command, ours, theirs) {
         return same;
@@ -73,42 +62,11 @@ pub(crate) fn same(command: &Command, ours: &Frame, theirs: &Frame) -> bool {
     let name = command[0].to_ascii_uppercase();
     let name = std::str::from_utf8(&name).unwrap_or_default();
     if TIMES.contains(&name) {
-        return match (ours.as_integer(), theirs.as_integer()) {
-            (Some(ours), Some(theirs)) => {
-                ours > 0 && theirs > 0 && ours.abs_diff(theirs) < TIME_TOLERANCE
-            }
-            _ => false,
-        };
+        return same_times(ours, theirs);
     }
-    match name {
+    if name == "DUMP" {
         // How a value is laid out in its payload depends on what came before; `state` compares what is in it.
-        "DUMP" => return matches!((ours, theirs), (Frame::Bulk(_), Frame::Bulk(_))),
-        // Small sets and lists are listpacks since Redis 7.2.
-        // SORT makes a skip list of a small sorted set in Redis, here it only reads.
-        "OBJECT"
-            if ours.as_bytes() == Some(b"listpack") && theirs.as_bytes() == Some(b"skiplist") =>
-        {
-            return true;
-        }
-        // SDIFFSTORE in Redis may add all and then remove: what was too long for an intset on the way leaves its trace.
-        "OBJECT" if ours.as_bytes() == Some(b"intset") => {
-            return theirs.as_bytes() == Some(b"hashtable");
-        }
-        "OBJECT" => {
-            return ours.as_bytes() == Some(b"listpack")
-                && matches!(theirs.as_bytes(), Some(b"hashtable" | b"quicklist"));
-        }
-        // XAUTOCLAIM and XREADGROUP make the consumer even if they find nothing for it since Redis 7.2.
-        "XGROUP" if command.len() == 5 && command[1].eq_ignore_ascii_case(b"CREATECONSUMER") => {
-            return ours.as_integer() == Some(0) && theirs.as_integer() == Some(1);
-        }
-        // The range of a missing key is checked since Redis 7.4.
-        "BITCOUNT" | "BITPOS" if ours.is_error() && matches!(theirs.as_integer(), Some(0 | -1)) => {
-            return true;
-        }
-        // WITHSCORE came with Redis 7.2.
-        "ZRANK" | "ZREVRANK" if command.len() == 4 => return true,
-        _ => {}
+        return matches!((ours, theirs), (Frame::Bulk(_), Frame::Bulk(_)));
     }
     if WALKS.contains(&name) {
         return same_walk(ours, theirs);
@@ -120,16 +78,10 @@ pub(crate) fn same(command: &Command, ours: &Frame, theirs: &Frame) -> bool {
     {
         return true;
     }
-    if matches!(name, "SORT" | "SORT_RO")
-        && theirs.is_error()
-        && theirs.as_bytes() == Some(NOT_SORTABLE)
-    {
-        return ours.as_slice().is_some();
-    }
     if matches!(name, "SORT" | "SORT_RO") && sorts_by_nothing(command) {
         return len(ours).is_some() && len(ours) == len(theirs);
     }
-    if name.starts_with("GEO") && has_word(command, b"COUNT") {
+    if name.starts_with("GEO") && has_word(command, "COUNT") {
         // Which of several at the same distance are the nearest depends on the order in which they came.
         return equal(ours, theirs, true) || (len(ours).is_some() && len(ours) == len(theirs));
     }
@@ -156,8 +108,18 @@ fn is_choice(command: &Command) -> bool {
     command.len() == 2 || count.is_some_and(|count| count < 100_000)
 }
 
-fn has_word(command: &Command, word: &[u8]) -> bool {
-    command.iter().any(|arg| arg.eq_ignore_ascii_case(word))
+/// A time, or one for each field.
+fn same_times(ours: &Frame, theirs: &Frame) -> bool {
+    match (ours, theirs) {
+        (Frame::Integer(ours @ 1..), Frame::Integer(theirs @ 1..)) => {
+            ours.abs_diff(*theirs) < TIME_TOLERANCE
+        }
+        (Frame::Array(ours), Frame::Array(theirs)) => {
+            let mut pairs = ours.iter().zip(theirs);
+            ours.len() == theirs.len() && pairs.all(|(ours, theirs)| same_times(ours, theirs))
+        }
+        _ => ours == theirs,
+    }
 }
 
 /// SORT with BY and a pattern without a star keeps the order of what is sorted, and a set has none.
@@ -249,9 +211,7 @@ fn equal(ours: &Frame, theirs: &Frame, scores: bool) -> bool {
                     equal(&ours.0, &theirs.0, scores) && equal(&ours.1, &theirs.1, scores)
                 })
         }
-        (Frame::Bulk(_), Frame::Bulk(_)) if scores => {
-            ours == theirs || number(ours).is_some_and(|score| number(theirs) == Some(score))
-        }
+        (Frame::Bulk(_), Frame::Bulk(_)) if scores => ours == theirs,
         _ => ours == theirs,
     }
 }

@@ -3,16 +3,19 @@
 //! A template is words: upper case stands for itself, lower case for a kind of argument (see `arguments`). `[…]` may be left out,
 //! `(…|…)` is one of several, a `+` after either or after a word repeats it, one to five times.
 //!
-//! Not here, because redis-server 7.0, which we compare with, does not know them or answers by chance or by the clock: fields of
-//! hashes that expire, ZRANK with WITHSCORE, MEMORY USAGE, OBJECT FREQ and IDLETIME, XADD with `*` for the time,
+//! A template that begins with `Redis:` or `Valkey:` is drawn only beside that server.
+//!
+//! Not here, because they answer by chance or by the clock: MEMORY USAGE, OBJECT FREQ and IDLETIME, XADD with `*` for the time,
 //! XINFO STREAM FULL, SPOP and draws of which there is a choice (a count that draws all is here), RANDOMKEY, SORT with
-//! BY and ALPHA (equal weights come in any order), STOREDIST (the last digit is the mathematical library's), XSETID (7.2 checks
-//! more). Golden scripts and models hold those.
+//! BY and ALPHA (equal weights come in any order), STOREDIST (the last digit is the mathematical library's). Golden scripts and models
+//! hold those.
 
 use rand::Rng as _;
 use rand_chacha::ChaCha8Rng;
 
 use crate::differential::arguments::{self, Arguments};
+use crate::differential::known;
+use crate::differential::servers::{Other, other};
 
 /// A command: its name and its arguments.
 pub(crate) type Command = Vec<Vec<u8>>;
@@ -97,6 +100,16 @@ pub(crate) const FAMILIES: &[Family] = &[
             "SET ks float",
             "STRLEN k",
             "MSET k+",
+            "SET ks e",
+            "SET ks e IFEQ e [GET] [(EX rel|PXAT atms|KEEPTTL)]",
+            "MSETEX ONE ks v [(NX|XX)] [(EX rel|PX rel|EXAT at|PXAT atms|KEEPTTL)]",
+            "MSETEX few ks e ks e [(EX rel|PXAT atms|KEEPTTL)] [(NX|XX)]",
+            "Valkey: DELIFEQ ks e",
+            "Redis: SET ks e [GET] (IFNE e|IFDEQ digest|IFDNE digest) [(PX rel|EXAT at|KEEPTTL)]",
+            "Redis: DELEX ks [(IFEQ e|IFNE e|IFDEQ digest|IFDNE digest)]",
+            "Redis: DIGEST ks",
+            "Redis: INCREX ks [BYINT number] [LBOUND number] [UBOUND number] [SATURATE] [(EX rel|PX rel|EXAT at|PXAT atms|PERSIST)] [ENX]",
+            "Redis: INCREX ks [SATURATE] [UBOUND float] BYFLOAT float [LBOUND float] [(EX rel [ENX]|PERSIST)]",
         ],
     ),
     (
@@ -106,11 +119,13 @@ pub(crate) const FAMILIES: &[Family] = &[
             "SETBIT ks bit ONE",
             "GETBIT ks bit",
             "BITCOUNT ks",
+            "Valkey: BITCOUNT ks index",
             "BITCOUNT ks index index [(BYTE|BIT|x)]",
             "BITPOS ks (ONE|ZERO|index) [index]",
             "BITPOS ks (ONE|ZERO) index index [(BYTE|BIT)]",
             "BITOP (AND|OR|XOR) ks ks+",
             "BITOP NOT ks ks+",
+            "Redis: BITOP (DIFF|DIFF1|ANDOR|ONLY) ks ks+",
             "BITFIELD ks (GET width bitpos|SET width bitpos number|INCRBY width bitpos number|OVERFLOW (WRAP|SAT|FAIL|x))+",
             "BITFIELD ks OVERFLOW (SAT|FAIL|WRAP) INCRBY width bitpos number SET width bitpos number",
             "BITFIELD_RO ks (GET width bitpos)+",
@@ -187,7 +202,18 @@ pub(crate) const FAMILIES: &[Family] = &[
             "HRANDFIELD kh all [WITHVALUES]",
             "HSCAN kh cursor COUNT huge [MATCH pattern]",
             "HSCAN kh ZERO",
+            "HSCAN kh ZERO COUNT huge NOVALUES",
             "OBJECT ENCODING kh",
+            "(HEXPIRE|HPEXPIRE) kh rel [(NX|XX)] FIELDS (ONE e|TWO e e|few e+)",
+            "(HEXPIREAT kh at|HPEXPIREAT kh atms) [(NX|XX|GT|LT)] FIELDS (ONE e|TWO e e)",
+            "(HTTL|HPTTL|HEXPIRETIME|HPEXPIRETIME|HPERSIST|HGETDEL) kh FIELDS (ONE e|TWO e e|few e+)",
+            "HGETEX kh [(EX rel|PX rel|EXAT at|PXAT atms|PERSIST)] FIELDS (ONE e|TWO e e|few e+)",
+            "HSETEX kh [(FNX|FXX)] [(EX rel|PX rel|EXAT at|PXAT atms|KEEPTTL)] FIELDS (ONE e v|TWO e e e e|few e+)",
+            "Redis: HPEXPIREAT kh atms FIELDS (ONE e|TWO e e) (NX|XX|GT|LT)",
+            "Redis: HGETEX kh FIELDS (ONE e|TWO e e) (EX rel|PXAT atms|PERSIST)",
+            "Redis: HSETEX kh [FNX] FIELDS (ONE e v|TWO e e e e) [FXX] (EX rel|PXAT atms|KEEPTTL)",
+            "Valkey: HPEXPIREAT kh atms XX (GT|LT) FIELDS (ONE e|TWO e e)",
+            "Valkey: HSETEX kh (NX|XX) [(FNX|FXX)] [EXAT at] FIELDS (ONE e v|TWO e e e e)",
         ],
     ),
     (
@@ -235,8 +261,8 @@ pub(crate) const FAMILIES: &[Family] = &[
             "ZCARD kz",
             "ZSCORE kz e",
             "ZMSCORE kz e+",
-            "ZRANK kz e",
-            "ZREVRANK kz e",
+            "ZRANK kz e [WITHSCORE]",
+            "ZREVRANK kz e [WITHSCORE]",
             "ZCOUNT kz scoreend scoreend",
             "ZLEXCOUNT lex lexend lexend",
             "ZRANGE kz index index [REV] [WITHSCORES]",
@@ -267,6 +293,9 @@ pub(crate) const FAMILIES: &[Family] = &[
             "ZINTERCARD TWO ka ka [LIMIT index]",
             "ZSCAN kz cursor COUNT huge [MATCH pattern]",
             "OBJECT ENCODING kz",
+            "Redis: (ZUNION|ZINTER) TWO ka ka [WEIGHTS score score] AGGREGATE COUNT [WITHSCORES]",
+            "Redis: (ZUNIONSTORE|ZINTERSTORE) kz TWO ka ka AGGREGATE COUNT [WEIGHTS score score]",
+            "Valkey: ZSCAN kz ZERO COUNT huge NOSCORES [MATCH pattern]",
         ],
     ),
     (
@@ -323,25 +352,30 @@ pub(crate) const FAMILIES: &[Family] = &[
             "GEORADIUSBYMEMBER kg e size unit [WITHCOORD] [WITHDIST] [WITHHASH] [COUNT index] [(ASC|DESC)] [STORE kz]",
             "GEORADIUSBYMEMBER_RO kg e size unit [WITHDIST] [COUNT index [ANY]]",
             "ZRANGE kg ZERO huge WITHSCORES",
+            "Valkey: GEOSEARCH kg BYPOLYGON polygon [(ASC|DESC)] [COUNT index [ANY]] [WITHCOORD] [WITHDIST] [WITHHASH]",
+            "Valkey: GEOSEARCHSTORE kz kg BYPOLYGON polygon [(ASC|DESC)] [COUNT index]",
         ],
     ),
 ];
 
-/// Words that stand for numbers, because a template's words are in upper case.
+/// Words that stand for numbers, because a template's words are in upper case; and one for the word that stands for 1.
 const NUMBERS: &[(&str, &str)] = &[
     ("ZERO", "0"),
     ("ONE", "1"),
     ("TWO", "2"),
     ("SOON", "0.001"),
     ("TICK", "1"),
+    ("ONLY", "ONE"),
 ];
 
-/// Whether a command may wait.
-pub(crate) fn may_wait(command: &Command) -> bool {
-    let name = command[0].to_ascii_uppercase();
-    let waits = |word: &Vec<u8>| word.eq_ignore_ascii_case(b"BLOCK");
-    timeout_at(&name, command).is_some()
-        || (name.starts_with(b"XREAD") && command.iter().any(waits))
+/// Whether a command has one of these words, which are separated by spaces.
+pub(crate) fn has_word(command: &[Vec<u8>], words: &str) -> bool {
+    let has = |word: &str| {
+        command
+            .iter()
+            .any(|arg| arg.eq_ignore_ascii_case(word.as_bytes()))
+    };
+    words.split(' ').any(has)
 }
 
 /// Where the time-out of BLPOP and its kin is.
@@ -358,9 +392,6 @@ fn timeout_at(name: &[u8], command: &Command) -> Option<usize> {
 /// Most repetitions of what a `+` follows.
 const MAX_REPETITIONS: u32 = 5;
 
-/// A command of more is one of a whole collection.
-const MANY_ARGUMENTS: usize = 50;
-
 /// A template, parsed.
 enum Part {
     Word(&'static str),
@@ -370,9 +401,9 @@ enum Part {
     Repeated(Box<Part>),
 }
 
-/// All templates of a family, parsed.
+/// The templates of each family that the other server knows, parsed.
 pub(crate) struct Grammar {
-    families: Vec<(&'static str, Vec<Vec<Part>>)>,
+    families: Vec<Vec<Vec<Part>>>,
 }
 
 impl Grammar {
@@ -380,14 +411,21 @@ impl Grammar {
     /// When the table is wrong.
     pub(crate) fn new() -> Self {
         let parse = |template: &&'static str| {
-            let mut rest = *template;
+            let mut rest = match (template.split_once(": "), other()) {
+                (None, _) => *template,
+                (Some(("Redis", rest)), Other::Redis) | (Some(("Valkey", rest)), Other::Valkey) => {
+                    rest
+                }
+                (Some(("Redis" | "Valkey", _)), _) => return None,
+                (Some((name, _)), _) => panic!("{template}: {name} is no server"),
+            };
             let parts = parse_parts(&mut rest);
             assert!(rest.is_empty(), "{template}: {rest} is left");
-            parts
+            Some(parts)
         };
         let families = FAMILIES
             .iter()
-            .map(|(name, templates)| (*name, templates.iter().map(parse).collect()));
+            .map(|(_, templates)| templates.iter().filter_map(parse).collect());
         Self {
             families: families.collect(),
         }
@@ -398,11 +436,6 @@ impl Grammar {
         self.families.len()
     }
 
-    /// The place of the family of this name.
-    pub(crate) fn family(&self, name: &str) -> Option<usize> {
-        self.families.iter().position(|(of, _)| *of == name)
-    }
-
     /// A command of a family, sometimes spoilt.
     pub(crate) fn command(
         &self,
@@ -410,13 +443,17 @@ impl Grammar {
         arguments: &mut Arguments,
         random: &mut ChaCha8Rng,
     ) -> Command {
-        let (_, templates) = &self.families[family];
-        let template = &templates[random.random_range(0..templates.len())];
-        let mut command = Vec::new();
-        expand(template, arguments, random, &mut command);
-        spoil(&mut command, random);
-        tame(&mut command);
-        command
+        let templates = &self.families[family];
+        loop {
+            let template = &templates[random.random_range(0..templates.len())];
+            let mut command = Vec::new();
+            expand(template, arguments, random, &mut command);
+            spoil(&mut command, random);
+            tame(&mut command);
+            if !known::is_avoided(&command) {
+                return command;
+            }
+        }
     }
 }
 
@@ -536,10 +573,6 @@ fn tame(command: &mut Command) {
         if let Some(timeout) = block.and_then(|at| command.get_mut(at + 1)) {
             *timeout = b"1".to_vec();
         }
-        // `+` stands for the last entry since Redis 7.4.
-        for id in command.iter_mut().filter(|word| *word == b"+") {
-            *id = b"-".to_vec();
-        }
     }
     let number = command
         .get(2)
@@ -582,25 +615,11 @@ fn tame(command: &mut Command) {
         // A cursor that no step gave leads somewhere else on each.
         b"SCAN" => tame_cursor(&mut command[1..]),
         b"HSCAN" | b"SSCAN" | b"ZSCAN" if command.len() > 2 => tame_cursor(&mut command[2..]),
-        // Of many members at once Redis 7.2 makes a large set at once, which keeps the sign of a zero.
-        b"ZADD" if command.len() > MANY_ARGUMENTS => {
-            for score in command.iter_mut().filter(|score| *score == b"-0") {
-                *score = b"0".to_vec();
-            }
-        }
         // Of two relative times the later is that of the server that was asked later.
-        b"EXPIRE" | b"PEXPIRE" => {
+        b"EXPIRE" | b"PEXPIRE" | b"HEXPIRE" | b"HPEXPIRE" => {
             command.retain(|word| {
                 !word.eq_ignore_ascii_case(b"GT") && !word.eq_ignore_ascii_case(b"LT")
             });
-        }
-        // Redis 7.2 refuses the least integer, of which 7.0 takes the magnitude.
-        b"LREM"
-            if command
-                .get(2)
-                .is_some_and(|count| count == b"-9223372036854775808") =>
-        {
-            command[2] = b"-1".to_vec()
         }
         b"XADD" => {
             for argument in command.iter_mut().skip(2) {
@@ -614,14 +633,6 @@ fn tame(command: &mut Command) {
                 !word.eq_ignore_ascii_case(b"ALPHA") && !word.eq_ignore_ascii_case(b"STORE")
             });
         }
-        // Redis refuses to sort numbers by chance: after any command that read a number out of range.
-        b"SORT"
-            if command
-                .iter()
-                .any(|word| word.eq_ignore_ascii_case(b"STORE")) =>
-        {
-            command.insert(2, b"ALPHA".to_vec());
-        }
         _ => {}
     }
 }
@@ -629,8 +640,10 @@ fn tame(command: &mut Command) {
 /// Relative times may have come to where a time is from elsewhere: soon, a key would expire while the other server is asked.
 fn tame_times(name: &[u8], command: &mut Command) {
     let is_time = |at: usize| match name {
-        b"SETEX" | b"PSETEX" | b"EXPIRE" | b"PEXPIRE" | b"RESTORE" => at == 2,
-        b"SET" | b"GETEX" => {
+        b"SETEX" | b"PSETEX" | b"EXPIRE" | b"PEXPIRE" | b"HEXPIRE" | b"HPEXPIRE" | b"RESTORE" => {
+            at == 2
+        }
+        b"SET" | b"GETEX" | b"MSETEX" | b"INCREX" | b"HSETEX" | b"HGETEX" => {
             let before = command.get(at.wrapping_sub(1));
             before.is_some_and(|word| {
                 word.eq_ignore_ascii_case(b"EX") || word.eq_ignore_ascii_case(b"PX")
@@ -652,7 +665,11 @@ fn tame_times(name: &[u8], command: &mut Command) {
 fn tame_cursor(arguments: &mut [Vec<u8>]) {
     if let Some(cursor) = arguments.first_mut() {
         let text = String::from_utf8_lossy(cursor).into_owned();
-        if text.parse::<i128>().is_ok_and(|number| number != 0) {
+        if text
+            .trim_start()
+            .parse::<i128>()
+            .is_ok_and(|number| number != 0)
+        {
             *cursor = b"0".to_vec();
         }
     }

@@ -1,7 +1,8 @@
-//! Random commands, valid and not, also in transactions and scripts, to tinykv-server and to redis-server: replies and data must be the same.
+//! Random commands, valid and not, also in transactions and scripts, to tinykv-server and to Redis 8.8 or Valkey 9.1. Replies and data must
+//! be the same, but for the list in `known`.
 //!
 //! ```sh
-//! cargo run --release -p tests --example trials -- differential [--seed N] [--count N] [--seconds N] [--differences N] [--family NAME] [--first-port N] [--cluster | --replicas]
+//! cargo run --release -p tests --example trials -- differential --beside PROGRAM [--seed N] [--count N] [--seconds N] [--differences N] [--family NAME] [--first-port N] [--cluster | --replicas]
 //! ```
 //!
 //! A round has its own seed, printed with a difference: `--seed` of it and `--count 1` repeat the round. `--family` draws only
@@ -13,6 +14,7 @@ mod cluster;
 mod compare;
 mod consumers;
 mod grammar;
+mod known;
 mod replicas;
 mod scripts;
 mod servers;
@@ -21,14 +23,18 @@ mod state;
 mod steps;
 mod watched;
 
+use std::path::PathBuf;
 use std::process::ExitCode;
 
 use clap::Args;
-use grammar::{Command, Grammar};
+use grammar::{Command, FAMILIES};
 
-/// Sends random commands to tinykv-server and to redis-server, and compares.
+/// Sends random commands to tinykv-server and to another server, and compares.
 #[derive(Args)]
 pub(crate) struct Options {
+    /// The program of Redis 8.8 or of Valkey 9.1.
+    #[arg(long)]
+    beside: PathBuf,
     /// Of the first round; printed with a difference.
     #[arg(long, default_value_t = 0)]
     seed: u64,
@@ -56,7 +62,7 @@ pub(crate) struct Options {
 }
 
 fn family(name: &str) -> Result<usize, String> {
-    let family = Grammar::new().family(name);
+    let family = FAMILIES.iter().position(|(of, _)| *of == name);
     family.ok_or_else(|| "there is no such family".to_owned())
 }
 
@@ -68,6 +74,7 @@ pub(crate) struct Done {
 }
 
 pub(crate) fn run(options: Options) -> ExitCode {
+    servers::choose(&options.beside);
     let done = if options.cluster {
         cluster::fuzz(&options)
     } else if options.replicas {

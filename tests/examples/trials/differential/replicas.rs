@@ -15,7 +15,7 @@ use crate::differential::arguments::Arguments;
 use crate::differential::compare::{same, show};
 use crate::differential::grammar::{Command, Grammar};
 use crate::differential::servers::{Redis, call, run};
-use crate::differential::state::{DATABASES, keys, words};
+use crate::differential::state::{DATABASES, expiries_of, keys, words};
 use crate::differential::steps::{By, arrange};
 use crate::differential::{Done, Options, text};
 
@@ -35,11 +35,12 @@ const UNREPEATABLE: &[&str] = &[
     "XAUTOCLAIM K g late 1 0",
     "SORT K BY nosort STORE sorted",
     "EVAL redis.call('rpush','drawn',math.random(99),redis.call('time')[2]) 0",
-    // These need a newer redis-server than Debian's.
     "HPEXPIRE K 1 FIELDS 2 a 1",
     "HEXPIRE K 1000 FIELDS 2 b 0",
     "HSETEX K PX 1 FIELDS 2 a 1 b 2",
     "HGETEX K PERSIST FIELDS 1 b",
+    "MSETEX 2 K 1 soon 2 PX 1 XX",
+    "INCREX K PX 1 ENX",
 ];
 
 /// Runs rounds until the count or the time is reached.
@@ -49,7 +50,7 @@ pub(crate) fn fuzz(options: &Options) -> Done {
     let theirs = [2, 3].map(|nth| Redis::start(free_port(), dirs[nth].path()));
     let links = [
         ("TinyKV", ours[0].port(), theirs[0].port),
-        ("Redis", theirs[1].port, ours[1].port()),
+        ("the other server", theirs[1].port, ours[1].port()),
     ];
     for (_, primary, replica) in links {
         connect(primary).text(&["CONFIG", "SET", "repl-diskless-sync-delay", "0"]);
@@ -62,13 +63,6 @@ pub(crate) fn fuzz(options: &Options) -> Done {
             (replica.info("replication", "master_link_status") == "up").then_some(())
         });
     }
-    let mut redis = connect(theirs[1].port);
-    let mut extras = UNREPEATABLE.to_vec();
-    extras.retain(|extra| {
-        !redis
-            .text(&extra.split(' ').take(1).collect::<Vec<_>>())
-            .contains("unknown")
-    });
     let (grammar, started) = (Grammar::new(), Instant::now());
     let (mut done, mut seed) = (
         Done {
@@ -81,10 +75,10 @@ pub(crate) fn fuzz(options: &Options) -> Done {
         && done.differences < options.differences
         && started.elapsed().as_secs() < options.seconds
     {
-        let commands = draw(&grammar, &extras, options.family, seed);
+        let commands = draw(&grammar, options.family, seed);
         for (name, primary, replica) in links {
             let mut commands = commands.clone();
-            if name == "Redis" {
+            if name != "TinyKV" {
                 // Redis creates the key for a BITFIELD whose writes all fail, and tells no replica.
                 commands.retain(|command| {
                     !command
@@ -129,7 +123,7 @@ fn connect(port: u16) -> Client {
     Client::connect(port).expect("the server runs")
 }
 
-fn draw(grammar: &Grammar, extras: &[&str], family: Option<usize>, seed: u64) -> Vec<Command> {
+fn draw(grammar: &Grammar, family: Option<usize>, seed: u64) -> Vec<Command> {
     let (mut random, mut arguments) = (ChaCha8Rng::seed_from_u64(seed), Arguments::default());
     let family = family.unwrap_or_else(|| random.random_range(1..grammar.len()));
     let mut commands = Vec::new();
@@ -139,7 +133,7 @@ fn draw(grammar: &Grammar, extras: &[&str], family: Option<usize>, seed: u64) ->
         let key = command.get(1).cloned().unwrap_or_default();
         commands.push(command);
         if random.random_ratio(1, 5)
-            && let Some(extra) = extras.choose(&mut random)
+            && let Some(extra) = UNREPEATABLE.choose(&mut random)
         {
             commands.push(
                 extra
@@ -193,6 +187,7 @@ fn difference(primary: &mut Client, replica: &mut Client) -> io::Result<Option<D
             call(server, &[b"SELECT", db.as_bytes()])?;
             for key in keys(server)? {
                 questions.push(words(&[b"PEXPIRETIME", &key]));
+                questions.extend(expiries_of(server, &key)?);
                 questions.extend(reads(&call(server, &[b"TYPE", &key])?, &key));
             }
         }
@@ -202,7 +197,8 @@ fn difference(primary: &mut Client, replica: &mut Client) -> io::Result<Option<D
             .into_iter()
             .zip(run(replica, &questions)?);
         for (question, (there, here)) in questions.iter().zip(answers) {
-            let is_exact = matches!(there, Frame::Integer(_) | Frame::Bulk(_));
+            let is_exact = matches!(there, Frame::Integer(_) | Frame::Bulk(_))
+                || question[0] == b"HPEXPIRETIME";
             if there != here && (is_exact || !same(question, &there, &here)) {
                 let told = format!(
                     "{}\n  primary: {}\n  replica: {}",

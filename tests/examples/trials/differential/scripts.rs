@@ -1,7 +1,6 @@
 //! Commands that a script runs. One EVAL takes one or several, each behind the number of its words.
 //!
-//! Not here: `redis.setresp(3)`, after which a script returns maps in an order that is each server's own; and commands that may wait, which
-//! scripts may call since Redis 7.2.
+//! Not here: `redis.setresp(3)`, after which a script returns maps in an order that is each server's own.
 
 use rand::Rng as _;
 use rand::seq::IndexedRandom as _;
@@ -9,8 +8,7 @@ use rand_chacha::ChaCha8Rng;
 use resp::Frame;
 
 use crate::differential::compare::same;
-use crate::differential::grammar::{Command, may_wait};
-use crate::differential::steps::make_acceptable;
+use crate::differential::grammar::Command;
 
 /// How often a command is run by a script, alone or with those that follow.
 const SCRIPTS: f64 = 0.1;
@@ -24,8 +22,7 @@ const OF_ONE: [&str; 2] = [
     "return redis.pcall(unpack(ARGV, 2))",
 ];
 
-/// They answer a list. An error of the last command may end the second: what the others have written stays. It would be too early to end
-/// at any error, as a few commands fail in one version of Redis only.
+/// They answer a list. An error of the last command may end the second: what the others have written stays.
 const OF_SEVERAL: [&str; 2] = [
     "local replies, at = {}, 1
     while at <= #ARGV do
@@ -47,27 +44,22 @@ const OF_SEVERAL: [&str; 2] = [
 /// The same commands, some of them in scripts.
 pub(crate) fn put_some_in(commands: Vec<Command>, random: &mut ChaCha8Rng) -> Vec<Command> {
     let mut all = Vec::with_capacity(commands.len());
-    let mut left = commands.into_iter().peekable();
+    let mut left = commands.into_iter();
     while let Some(command) = left.next() {
-        if !random.random_bool(SCRIPTS) || may_wait(&command) {
+        if !random.random_bool(SCRIPTS) {
             all.push(command);
             continue;
         }
         let more = random.random_range(0..MOST_COMMANDS);
         let mut inner = vec![command];
-        while inner.len() <= more
-            && let Some(next) = left.next_if(|next| !may_wait(next))
-        {
-            inner.push(next);
-        }
+        inner.extend(left.by_ref().take(more));
         all.push(script(inner, random));
     }
     all
 }
 
 /// One script that runs these.
-pub(crate) fn script(mut commands: Vec<Command>, random: &mut ChaCha8Rng) -> Command {
-    commands.iter_mut().for_each(make_acceptable);
+pub(crate) fn script(commands: Vec<Command>, random: &mut ChaCha8Rng) -> Command {
     let sources = match commands.len() {
         1 if random.random() => &OF_ONE,
         _ => &OF_SEVERAL,

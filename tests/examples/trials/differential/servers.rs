@@ -1,8 +1,9 @@
-//! The server under test and redis-server beside it.
+//! The other server: Redis 8.8 or Valkey 9.1.
 
 use std::io;
-use std::path::Path;
+use std::path::{Path, PathBuf};
 use std::process::{Child, Command as Process, Stdio};
+use std::sync::OnceLock;
 
 use bytes::BytesMut;
 use resp::{Frame, encode_command};
@@ -10,17 +11,49 @@ use tests::process::{Client, until};
 
 use crate::differential::grammar::Command;
 
-/// A redis-server of our own, stopped when dropped.
+/// What TinyKV is compared with.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(crate) enum Other {
+    Redis,
+    Valkey,
+}
+
+/// The other server of this run, and its program.
+static CHOSEN: OnceLock<(Other, PathBuf)> = OnceLock::new();
+
+/// Chooses the other server, once.
+///
+/// # Panics
+/// If the program is of another version: the known differences would not fit.
+pub(crate) fn choose(program: &Path) {
+    let output = Process::new(program).arg("--version").output();
+    let version = String::from_utf8(output.expect("the other server runs").stdout).expect("a text");
+    let other = match &version {
+        text if text.starts_with("Redis server v=8.8.") => Other::Redis,
+        text if text.starts_with("Valkey server v=9.1.") => Other::Valkey,
+        text => panic!("neither Redis 8.8 nor Valkey 9.1: {text}"),
+    };
+    CHOSEN.get_or_init(|| (other, program.to_owned()));
+}
+
+fn chosen() -> &'static (Other, PathBuf) {
+    CHOSEN.get().expect("the other server is chosen first")
+}
+
+/// The other server of this run.
+pub(crate) fn other() -> Other {
+    chosen().0
+}
+
+/// A process of the other server, stopped when dropped.
 pub(crate) struct Redis {
     process: Child,
     pub(crate) port: u16,
 }
 
 impl Redis {
-    /// # Panics
-    /// Without redis-server on this machine.
     pub(crate) fn start(port: u16, dir: &Path) -> Self {
-        let process = Process::new("redis-server")
+        let process = Process::new(&chosen().1)
             .args([
                 "--bind",
                 "127.0.0.1",
@@ -39,8 +72,8 @@ impl Redis {
             .arg(dir)
             .stdout(Stdio::null())
             .spawn()
-            .expect("redis-server is installed");
-        until("redis-server answers", || {
+            .expect("the other server runs");
+        until("the other server answers", || {
             Client::connect(port).ok()?.call(&["PING"]).ok()
         });
         Self { process, port }

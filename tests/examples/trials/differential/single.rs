@@ -64,7 +64,7 @@ impl Pair<'_> {
         })
     }
 
-    /// Runs these on both; the replies of redis-server, or what differs.
+    /// Runs these on both; the replies of the other server, or what differs.
     fn compare(&self, clients: &mut Clients, steps: &[Step]) -> Result<Vec<Frame>, Difference> {
         let mut replies = Vec::with_capacity(steps.len());
         // What one connection sends waits for the replies to the other.
@@ -94,7 +94,7 @@ impl Pair<'_> {
         let by = steps[0].by;
         let commands: Vec<Command> = steps.iter().map(|step| step.command.clone()).collect();
         let theirs = run(&mut clients.theirs[by as usize], &commands);
-        let theirs = theirs.map_err(|error| lost("redis", error))?;
+        let theirs = theirs.map_err(|error| lost("theirs", error))?;
         let ours = run(&mut clients.ours[by as usize], &commands);
         let ours = ours.map_err(|error| lost("ours", error))?;
         let mut none = Queue::default();
@@ -107,7 +107,7 @@ impl Pair<'_> {
                 return Err(Difference {
                     after: at + 1,
                     text: format!(
-                        "{}\n  ours:  {}\n  redis: {}",
+                        "{}\n  ours:   {}\n  theirs: {}",
                         text(command),
                         show(&ours[at]),
                         show(&theirs[at])

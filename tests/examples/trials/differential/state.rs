@@ -7,6 +7,7 @@ use tests::process::Client;
 
 use crate::differential::compare::{same, show};
 use crate::differential::grammar::Command;
+use crate::differential::known;
 use crate::differential::servers::{call, run};
 
 /// Databases that commands use.
@@ -49,7 +50,7 @@ fn in_database(ours: &mut Client, theirs: &mut Client) -> io::Result<Option<Stri
                 .collect::<Vec<_>>()
         };
         return Ok(Some(format!(
-            "keys\n  ours:  {:?}\n  redis: {:?}",
+            "keys\n  ours:   {:?}\n  theirs: {:?}",
             show(&our_keys),
             show(&their_keys)
         )));
@@ -82,12 +83,15 @@ fn in_database(ours: &mut Client, theirs: &mut Client) -> io::Result<Option<Stri
             key,
             // A digest says whether there is an expiry.
             expires: their_answers[4 * at + 2].as_integer() > Some(0),
-            is_sorted_set: their_answers[4 * at].as_bytes() == Some(b"zset"),
+            kind: their_answers[4 * at].as_str().unwrap_or_default(),
         };
         for (client, other, name) in [
-            (&mut *theirs, &our_payload, "redis"),
+            (&mut *theirs, &our_payload, "theirs"),
             (&mut *ours, &their_payload, "ours"),
         ] {
+            if name == "theirs" && !known::can_restore(other) {
+                continue;
+            }
             if let Some(text) = value.differs_from(other, client)? {
                 return Ok(Some(format!(
                     "the value of {} is not the other's, as seen by {name}: {text}",
@@ -96,14 +100,17 @@ fn in_database(ours: &mut Client, theirs: &mut Client) -> io::Result<Option<Stri
             }
         }
     }
-    groups(ours, theirs, &our_keys)
+    match field_expiries(ours, theirs, &our_keys)? {
+        None => groups(ours, theirs, &our_keys),
+        found => Ok(found),
+    }
 }
 
 /// A value that both have, with payloads that differ.
 struct Value<'a> {
     key: &'a [u8],
     expires: bool,
-    is_sorted_set: bool,
+    kind: &'a str,
 }
 
 impl Value<'_> {
@@ -114,13 +121,16 @@ impl Value<'_> {
         } else {
             b"0"
         };
-        // In Redis, SORT makes a skiplist of a small sorted set, which then keeps the sign of a zero; a listpack does not. Here
-        // SORT only reads. So sorted sets are compared by their scores, of which zero is one.
-        let all =
-            [self.key, SCRATCH].map(|key| words(&[b"ZRANGE", key, b"0", b"-1", b"WITHSCORES"]));
-        let looks = match self.is_sorted_set {
-            true => all.to_vec(),
-            false => vec![words(&[b"DEBUG", b"DIGEST-VALUE", self.key, SCRATCH])],
+        // A digest would tell the sign of a zero score, which depends on the encoding, and the millisecond at which a field expires.
+        let read = |key| match self.kind {
+            "zset" => Some(words(&[b"ZRANGE", key, b"0", b"-1", b"WITHSCORES"])),
+            "hash" => Some(words(&[b"HGETALL", key])),
+            _ => None,
+        };
+        let read = read(self.key).zip(read(SCRATCH));
+        let looks = match read.clone() {
+            Some((own, other)) => vec![own, other],
+            None => vec![words(&[b"DEBUG", b"DIGEST-VALUE", self.key, SCRATCH])],
         };
         let mut commands = vec![words(&[
             b"RESTORE", SCRATCH, expire_at, payload, b"REPLACE", b"ABSTTL",
@@ -129,7 +139,7 @@ impl Value<'_> {
         commands.push(words(&[b"DEL", SCRATCH]));
         let replies = run(client, &commands)?;
         let alike = match (&replies[1], &replies[2]) {
-            (own, other) if self.is_sorted_set => same(&commands[1], own, other),
+            (own, other) if read.is_some() => same(&commands[1], own, other),
             (digests, _) => digests.as_slice().is_some_and(|pair| pair[0] == pair[1]),
         };
         let differs = replies[0].is_error() || replies[1].is_error() || !alike;
@@ -142,6 +152,31 @@ impl Value<'_> {
             )
         }))
     }
+}
+
+/// The question for the expiry times of all fields of a hash; `None` for another type.
+pub(crate) fn expiries_of(client: &mut Client, key: &[u8]) -> io::Result<Option<Command>> {
+    let fields = call(client, &[b"HKEYS", key])?;
+    let fields = fields.as_slice().filter(|fields| !fields.is_empty());
+    Ok(fields.map(|fields| {
+        let count = fields.len().to_string();
+        let mut question = words(&[b"HPEXPIRETIME", key, b"FIELDS", count.as_bytes()]);
+        question.extend(fields.iter().filter_map(Frame::as_bytes).map(Vec::from));
+        question
+    }))
+}
+
+/// What digests of hashes leave out.
+fn field_expiries(
+    ours: &mut Client,
+    theirs: &mut Client,
+    keys: &[Vec<u8>],
+) -> io::Result<Option<String>> {
+    let mut questions = Vec::new();
+    for key in keys {
+        questions.extend(expiries_of(theirs, key)?);
+    }
+    first_difference(ours, theirs, &questions)
 }
 
 /// What Redis's digests of streams leave out.
@@ -163,7 +198,15 @@ fn groups(ours: &mut Client, theirs: &mut Client, keys: &[Vec<u8>]) -> io::Resul
             }))
         })
         .collect();
-    let (our_answers, their_answers) = (run(ours, &questions)?, run(theirs, &questions)?);
+    first_difference(ours, theirs, &questions)
+}
+
+fn first_difference(
+    ours: &mut Client,
+    theirs: &mut Client,
+    questions: &[Command],
+) -> io::Result<Option<String>> {
+    let (our_answers, their_answers) = (run(ours, questions)?, run(theirs, questions)?);
     let all = questions.iter().zip(&our_answers).zip(&their_answers);
     let mut differences = all.filter(|((question, ours), theirs)| !same(question, ours, theirs));
     Ok(differences
@@ -173,7 +216,7 @@ fn groups(ours: &mut Client, theirs: &mut Client, keys: &[Vec<u8>]) -> io::Resul
 
 fn differ(question: &Command, ours: &Frame, theirs: &Frame) -> String {
     format!(
-        "{}\n  ours:  {}\n  redis: {}",
+        "{}\n  ours:   {}\n  theirs: {}",
         crate::differential::text(question),
         show(ours),
         show(theirs)

@@ -24,6 +24,12 @@ const DISPUTED: &[&str] = &[
     "XAUTOCLAIM",
     "SETBIT",
     "BITFIELD",
+    "LTRIM",
+    "HEXPIRE",
+    "HPEXPIRE",
+    "HEXPIREAT",
+    "HPEXPIREAT",
+    "HGETEX",
 ];
 
 /// Who sends a command: one of two connections.
@@ -91,16 +97,12 @@ fn in_a_transaction(left: &mut Vec<Command>, steps: &mut Vec<Step>, random: &mut
         steps.push(control(&[b"UNWATCH"]));
     }
     steps.push(control(&[b"MULTI"]));
-    let first = steps.len();
     take(
         random.random_range(0..=MOST_QUEUED),
         By::Client,
         left,
         steps,
     );
-    steps[first..]
-        .iter_mut()
-        .for_each(|step| make_acceptable(&mut step.command));
     if random.random_bool(0.3) {
         let first = steps.len();
         take(1, By::Other, left, steps);
@@ -116,7 +118,6 @@ fn in_a_transaction(left: &mut Vec<Command>, steps: &mut Vec<Step>, random: &mut
 
 /// These commands as one transaction.
 pub(crate) fn transaction(mut commands: Vec<Command>) -> Vec<Command> {
-    commands.iter_mut().for_each(make_acceptable);
     commands.insert(0, vec![b"MULTI".to_vec()]);
     commands.push(vec![b"EXEC".to_vec()]);
     commands
@@ -141,15 +142,6 @@ fn leave_out_disputed(first: usize, steps: &mut Vec<Step>) {
         let commands = scripts::commands(&step.command);
         !commands.into_iter().any(is_disputed)
     }));
-}
-
-/// What redis-server 7.0 does not accept, and 7.2 does, would end its transaction alone.
-pub(crate) fn make_acceptable(command: &mut Command) {
-    let is = |name: &str| command[0].eq_ignore_ascii_case(name.as_bytes());
-    // WITHSCORE.
-    if command.len() == 4 && (is("ZRANK") || is("ZREVRANK")) {
-        command.pop();
-    }
 }
 
 /// The commands that a connection has sent since MULTI: EXEC answers them.

@@ -1,4 +1,4 @@
-//! What WATCH takes for a change: for each of these commands, whether EXEC holds after it, here and in Redis.
+//! What WATCH takes for a change: for each of these commands, whether EXEC holds after it, here and in the other server.
 
 use std::io;
 
@@ -58,7 +58,6 @@ const SAME: &[(&str, &str)] = &[
     ("m", "INCRBY m 0"),
     ("n", "INCRBY n 0"),
     ("n", "INCRBYFLOAT n 0"),
-    ("l", "LTRIM l 0 -1"),
     ("l", "LSET l 0 a"),
     ("l", "LREM l 0 zz"),
     ("l", "LINSERT l BEFORE zz q"),
@@ -138,12 +137,23 @@ const SAME: &[(&str, &str)] = &[
     ("x", "XGROUP DELCONSUMER x g c"),
     ("x", "XSETID x 9-9"),
     ("s", "SWAPDB 0 0"),
+    ("s", "SET s abc IFEQ other"),
+    ("s", "SET s abc IFEQ abc"),
+    ("m", "SET m abc PXAT 1"),
+    ("s", "MSETEX 2 s q m q NX"),
+    ("s", "MSETEX 1 s abc KEEPTTL"),
+    ("h", "HSETEX h FNX FIELDS 1 f v"),
 ];
 
-/// The same, where EXEC holds in Redis and not here: it may be asked for once more than needed.
+/// The same, where EXEC does not hold here, though it may in the other server: it may be asked for once more than needed.
 const STRICTER: &[(&str, &str)] = &[
     ("s", "BITFIELD s OVERFLOW FAIL INCRBY u8 0 255"),
     ("m", "BITFIELD m OVERFLOW FAIL INCRBY u8 0 256"),
+    // It holds in Valkey only.
+    ("l", "LTRIM l 0 -1"),
+    // These change the encoding of a small hash, as in Redis.
+    ("h", "HEXPIRE h 100 XX FIELDS 1 f"),
+    ("h", "HGETEX h PERSIST FIELDS 1 f"),
 ];
 
 fn command(text: &str) -> Command {
@@ -172,14 +182,9 @@ pub(crate) fn differences(ours: u16, redis: u16) -> io::Result<Vec<String>> {
     let same = SAME.iter().map(|case| (case, false));
     for (&(key, change), is_stricter) in same.chain(STRICTER.iter().map(|case| (case, true))) {
         let (here, there) = (holds(ours, key, change)?, holds(redis, key, change)?);
-        let expected = if is_stricter {
-            (false, true)
-        } else {
-            (there, there)
-        };
-        if (here, there) != expected {
+        if here != (there && !is_stricter) {
             found.push(format!(
-                "WATCH {key}, another client: {change}: EXEC holds here: {here}, in Redis: {there}"
+                "WATCH {key}, another client: {change}: EXEC holds here: {here}, there: {there}"
             ));
         }
     }
