@@ -1,5 +1,7 @@
 //! The directives of [`storage::types::Limits`]: when a collection is no longer kept in one piece of memory, and when a script is ended.
 
+use storage::types::stream::Window;
+
 use super::directives::Directive;
 use super::fields::LONG_MAX;
 use super::kind::Kind;
@@ -102,6 +104,31 @@ pub const ROWS: &[Directive] = &[
         "100",
         count_of!(stream_node_max_entries),
         "The most entries in a stream node. `0` means no limit.",
+    )
+    .cluster_wide(),
+    Directive::new(
+        "stream-idmp-duration",
+        "100",
+        Kind::Int {
+            min: *Window::DURATIONS.start(),
+            max: *Window::DURATIONS.end(),
+            get: |s| s.limits.stream_idmp.duration_s,
+            set: |s, value| s.limits.stream_idmp.duration_s = value,
+        },
+        "For how many seconds a stream remembers a message of `XADD … IDMP`. A stream takes this value when it is created. `XCFGSET` \
+         changes it for one stream.",
+    )
+    .cluster_wide(),
+    Directive::new(
+        "stream-idmp-maxsize",
+        "100",
+        Kind::Int {
+            min: *Window::SIZES.start(),
+            max: *Window::SIZES.end(),
+            get: |s| s.limits.stream_idmp.max_size,
+            set: |s, value| s.limits.stream_idmp.max_size = value,
+        },
+        "The most messages of one producer that a stream remembers for `XADD … IDMP`. A stream takes this value when it is created.",
     )
     .cluster_wide(),
     Directive::new(

@@ -155,8 +155,6 @@ const IGNORED: &[&str] = &[
     "slot-migration-max-failover-repl-bytes",
     "slowlog-entry-max-argc",
     "slowlog-entry-max-string-len",
-    "stream-idmp-duration",
-    "stream-idmp-maxsize",
     "tcp-keepalive-probes",
     "tls-auto-reload-interval",
     "use-exit-on-panic",

@@ -53,6 +53,10 @@ pub struct Limits {
     pub hll_sparse_max_bytes: ::core::option::Option<u64>,
     #[prost(uint64, optional, tag = "12")]
     pub script_max_work_ms: ::core::option::Option<u64>,
+    #[prost(uint64, optional, tag = "13")]
+    pub stream_idmp_duration: ::core::option::Option<u64>,
+    #[prost(uint64, optional, tag = "14")]
+    pub stream_idmp_maxsize: ::core::option::Option<u64>,
 }
 /// One connection's pipelined batch. Replies are encoded for `protocol`.
 #[derive(Clone, PartialEq, ::prost::Message)]

@@ -1,5 +1,6 @@
 //! When a flat collection becomes large, and when a script is ended.
 
+use super::stream::Window;
 use crate::proto::command as pb;
 
 /// Redis's directives of the same names. They decide how a collection is represented, and so which member SPOP takes: the
@@ -26,12 +27,16 @@ pub struct Limits {
     pub stream_node_max_bytes: usize,
     /// `stream-node-max-entries`: entries of a stream's node; 0: any.
     pub stream_node_max_entries: usize,
+    /// `stream-idmp-duration` and `stream-idmp-maxsize`, which a new stream takes.
+    pub stream_idmp: Window,
     /// `hll-sparse-max-bytes`: bytes of a sparse HyperLogLog.
     pub hll_sparse_max_bytes: usize,
     /// `script-max-work-ms`, which Redis lacks: the work of a script in an entry.
     pub script_max_work_ms: u64,
     /// Bytes of the longest string that is not in pieces. No directive: it follows from the [level](crate::level) in force.
     pub string_max_flat_bytes: usize,
+    /// Whether entries of a stream that are delivered in one millisecond keep their order. It follows from the level too.
+    pub stream_has_turns: bool,
 }
 
 impl Default for Limits {
@@ -48,9 +53,11 @@ impl Default for Limits {
             list_max_listpack_size: -2,
             stream_node_max_bytes: 4096,
             stream_node_max_entries: 100,
+            stream_idmp: Window::default(),
             hll_sparse_max_bytes: 3000,
             script_max_work_ms: 10_000,
             string_max_flat_bytes: 1 << 20,
+            stream_has_turns: true,
         }
     }
 }
@@ -74,7 +81,15 @@ impl From<pb::Limits> for Limits {
             script_max_work_ms: message
                 .script_max_work_ms
                 .unwrap_or(Self::default().script_max_work_ms),
-            string_max_flat_bytes: Self::default().string_max_flat_bytes,
+            stream_idmp: Window {
+                duration_s: message
+                    .stream_idmp_duration
+                    .unwrap_or(Window::default().duration_s),
+                max_size: message
+                    .stream_idmp_maxsize
+                    .unwrap_or(Window::default().max_size),
+            },
+            ..Self::default()
         }
     }
 }
@@ -94,6 +109,8 @@ impl From<Limits> for pb::Limits {
             list_max_listpack_size: limits.list_max_listpack_size,
             hll_sparse_max_bytes: Some(limits.hll_sparse_max_bytes as u64),
             script_max_work_ms: Some(limits.script_max_work_ms),
+            stream_idmp_duration: Some(limits.stream_idmp.duration_s),
+            stream_idmp_maxsize: Some(limits.stream_idmp.max_size),
         }
     }
 }
@@ -108,6 +125,10 @@ mod tests {
             list_max_listpack_size: -5,
             stream_node_max_bytes: 7,
             script_max_work_ms: 70,
+            stream_idmp: Window {
+                duration_s: 8,
+                max_size: 9,
+            },
             ..Limits::default()
         };
         assert_eq!(Limits::from(pb::Limits::from(limits)), limits);
