@@ -61,7 +61,8 @@ fn replconf(call: &AdminCall, args: &mut Args<'_>, out: &mut Writer<'_>) -> Comm
                 return Err(CommandError::reply("ERR a cluster cannot copy itself"));
             }
             (b"capa", _) | (b"rdb-filter-only", b"") => {}
-            (b"version", _) => wishes.dialect = dialect_of(value),
+            // Only Valkey tells its version.
+            (b"version", _) => wishes.dialect = Dialect::Valkey,
             (b"rdb-only", b"0" | b"1") => wishes.file_only = value == b"1",
             (b"rdb-filter-only", _) if value.eq_ignore_ascii_case(b"functions") => {
                 wishes.functions_only = true
@@ -87,15 +88,6 @@ fn replconf(call: &AdminCall, args: &mut Args<'_>, out: &mut Writer<'_>) -> Comm
     }
     out.ok();
     Ok(())
-}
-
-/// Only Valkey tells its version. Before 9.0 it reads no fields that expire, in either dialect.
-fn dialect_of(version: &[u8]) -> Dialect {
-    let major = version.split(|byte| *byte == b'.').next();
-    match major.and_then(parse_i64) {
-        Some(9..) => Dialect::Valkey,
-        _ => Dialect::Redis,
-    }
 }
 
 /// SYNC, and PSYNC replicationid offset

@@ -55,8 +55,13 @@ impl std::error::Error for PayloadError {}
 
 /// The payload of DUMP.
 pub fn dump(object: &Object<'_>) -> Vec<u8> {
+    dump_as(Dialect::Redis, object)
+}
+
+/// The same for a given reader.
+pub fn dump_as(dialect: Dialect, object: &Object<'_>) -> Vec<u8> {
     let mut out = Vec::new();
-    let version = object.write_rdb(Dialect::Redis, &mut out);
+    let version = object.write_rdb(dialect, &mut out);
     finish(&mut out, version);
     out
 }

@@ -244,8 +244,7 @@ pub(crate) trait Collection: Default {
     fn element_bytes(value: Self::Ref<'_>) -> usize;
     /// Equal for equal contents, whatever the representation.
     fn value_digest(value: Self::Ref<'_>, hash: DigestFn) -> ValueDigest;
-    /// Appends the RDB type and the value. Returns the RDB version that a reader must know; a file has one of the two that
-    /// `rdb::file::FileWriter` offers.
+    /// Appends the RDB type and the value. Returns the RDB version that a reader must know.
     fn write_rdb(value: Self::Ref<'_>, dialect: Dialect, out: &mut Vec<u8>) -> u16;
     /// Decodes a value of the RDB type `code`. `None` if that is another type's, or the value is damaged. All replicas must agree, so
     /// a new encoding is `None` below its level.

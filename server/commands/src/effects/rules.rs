@@ -93,11 +93,16 @@ fn whole_key(
         (Some(value), None) => effects.push(db, &[b"SET", key, &value]),
         (Some(value), Some(at_ms)) => effects.push(db, &[b"SET", key, &value, b"PXAT", &at_ms]),
         (None, at_ms) => {
-            let (at_ms, payload) = (at_ms.as_deref().unwrap_or(b"0"), rdb::dump(&object));
-            effects.push(
-                db,
-                &[b"RESTORE", key, at_ms, &payload, b"REPLACE", b"ABSTTL"],
-            );
+            let at_ms = at_ms.as_deref().unwrap_or(b"0");
+            // A replica that refuses the second payload keeps the first.
+            let is_newer = object.stream().is_some_and(|it| it.needs_newer_payload());
+            let older = is_newer.then(|| rdb::dump_as(rdb::Dialect::Valkey, &object));
+            for payload in older.into_iter().chain([rdb::dump(&object)]) {
+                effects.push(
+                    db,
+                    &[b"RESTORE", key, at_ms, &payload, b"REPLACE", b"ABSTTL"],
+                );
+            }
         }
     }
     Ok(())

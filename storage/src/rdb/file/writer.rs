@@ -9,11 +9,11 @@ use crate::rdb::{CRC64, Dialect};
 use crate::skew::ClockSkew;
 use crate::types::codec::{COMMON, VALKEY_VERSION, string};
 
-/// Writes a file. The version that a reader must know is only known at the end, when the head is written anew: so there are two
-/// checksums, as if it had had either version from the start.
+/// Writes a file. The version that a reader must know is only known at the end, when the head is written anew.
 pub struct FileWriter<W> {
     out: W,
-    digests: [(u16, Digest<'static, u64, Table<16>>); 2],
+    /// The checksum of the bytes behind the head, and their number.
+    body: (Digest<'static, u64, Table<16>>, u64),
     version: u16,
     buffer: Vec<u8>,
     skew: ClockSkew,
@@ -31,14 +31,9 @@ impl<W: Write + Seek> FileWriter<W> {
     /// Begins a file at the start of `out`, which should be buffered.
     pub fn new(mut out: W, dialect: Dialect) -> io::Result<Self> {
         out.write_all(&head(COMMON))?;
-        let digests = [COMMON, dialect.version_with_expiring_fields()].map(|version| {
-            let mut digest = CRC64.digest();
-            digest.update(&head(version));
-            (version, digest)
-        });
         Ok(Self {
             out,
-            digests,
+            body: (CRC64.digest(), 0),
             version: COMMON,
             buffer: Vec::new(),
             skew: ClockSkew::default(),
@@ -99,12 +94,16 @@ impl<W: Write + Seek> FileWriter<W> {
     pub fn finish(mut self) -> io::Result<W> {
         self.buffer.push(super::END);
         self.put()?;
-        let mut checksum = 0;
-        for (version, digest) in self.digests {
-            if version == self.version {
-                checksum = digest.finalize();
-            }
+        // This CRC is linear and begins at 0. So the checksum is that of the body, XOR that of the head with zeros for a body.
+        let (body, mut left) = self.body;
+        let (mut of_head, zeros) = (CRC64.digest(), [0; 4096]);
+        of_head.update(&head(self.version));
+        while left > 0 {
+            let some = zeros.get(..left as usize).unwrap_or(&zeros);
+            of_head.update(some);
+            left -= some.len() as u64;
         }
+        let checksum = body.finalize() ^ of_head.finalize();
         self.out.write_all(&checksum.to_le_bytes())?;
         self.out.seek(SeekFrom::Start(0))?;
         self.out.write_all(&head(self.version))?;
@@ -121,9 +120,8 @@ impl<W: Write + Seek> FileWriter<W> {
     }
 
     fn put_bytes(&mut self, bytes: &[u8]) -> io::Result<()> {
-        for (_, digest) in &mut self.digests {
-            digest.update(bytes);
-        }
+        self.body.0.update(bytes);
+        self.body.1 += bytes.len() as u64;
         self.out.write_all(bytes)
     }
 }

@@ -16,7 +16,7 @@
 //! | 25 | the same: the earliest expiry, a listpack of field, value, expiry (0: none) in turn |
 //!
 //! Written are 0, 2, 4, 5, 7, 11, 16, 17, 18, 19, which every server from 7.0 on reads: a set that is a listpack here goes out member by
-//! member. A hash with fields that expire goes out as 24 or as 22: see [`Dialect`].
+//! member. A hash with fields that expire goes out as 24 or as 22, and a stream with newer state as 26 or 27: see [`Dialect`].
 
 mod lzf;
 pub(crate) mod module;
@@ -65,8 +65,8 @@ pub(crate) const VALKEY_VERSION: u16 = 80;
 /// A field, its value, and when it expires in milliseconds of Unix time; none: never.
 pub type ExpiringField = (Vec<u8>, Vec<u8>, Option<u64>);
 
-/// Whose format is written where Redis and Valkey differ. They differ only in hashes with fields that expire, and neither reads the
-/// other's.
+/// Whose format is written where Redis and Valkey differ. Neither reads the other's hashes with fields that expire. Valkey's streams
+/// have no producers and no released entries.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub enum Dialect {
     /// Redis 7.4 and later.
