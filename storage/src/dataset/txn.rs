@@ -33,6 +33,7 @@ use crate::level::{self, Level};
 use crate::proto::command::WatchedKey;
 use crate::random;
 use crate::types::Limits;
+use crate::types::stream::Trimmed;
 use crate::types::table::Order;
 
 /// What happens to a key's expiry when its value is set.
@@ -88,6 +89,8 @@ pub struct Txn<'a> {
     delivery_ms: Option<u64>,
     /// See [`Self::record_removals`].
     removals: Option<Vec<Removal>>,
+    /// See [`Self::trimmed`].
+    trimmed: Trimmed,
     seed: u64,
     touches: bool,
     /// What is changed is no change for who watches the key.
@@ -129,6 +132,7 @@ impl<'a> Txn<'a> {
             expiry_ms: now_ms,
             delivery_ms: None,
             removals: None,
+            trimmed: Trimmed::default(),
             seed,
             touches: true,
             quiet: false,

@@ -55,7 +55,10 @@ pub enum Cost {
 }
 
 /// Finding an entry in a node of a stream.
-pub(super) const STREAM_SEARCH: Cost = Cost::Fixed(800);
+pub(super) const STEPS_OF_SEARCH: u64 = 800;
+
+/// The same, as the cost of a command.
+pub(super) const STREAM_SEARCH: Cost = Cost::Fixed(STEPS_OF_SEARCH);
 
 /// The same for each argument, most of which are ids.
 pub(super) const STREAM_SEARCHES: Cost = Cost::EachArgument(400);

@@ -78,15 +78,17 @@ impl<'d> ElementReader<'d> {
 
     /// The element of this key, which is known to be there.
     pub(in crate::dataset) fn element(&self, key: &[u8]) -> Result<(Bytes, Bytes)> {
+        self.find(key)?
+            .ok_or_else(|| Error::corrupt("collection", format!("no record {key:02x?}")))
+    }
+
+    /// The element of this key, if it is there.
+    pub(in crate::dataset) fn find(&self, key: &[u8]) -> Result<Option<(Bytes, Bytes)>> {
         let (hash, rest) = crate::types::split_key(key)?;
         let record = RecordKey::element(self.hasher, self.place, hash, rest);
-        match self.layers.get(&record)? {
-            Some(value) => record::decode_element(&record.to_vec().into(), &value),
-            None => Err(Error::corrupt(
-                "collection",
-                format!("no record {key:02x?}"),
-            )),
-        }
+        let value = self.layers.get(&record)?;
+        let element = value.map(|value| record::decode_element(&record.to_vec().into(), &value));
+        element.transpose()
     }
 }
 

@@ -84,6 +84,15 @@ pub enum Selection<M = Vec<Box<[u8]>>> {
         /// How many go at most; 0: any number.
         limit: usize,
     },
+    /// What a stream remembers of a producer's message, besides some entries.
+    Message {
+        /// The producer's name.
+        producer: Box<[u8]>,
+        /// The message's name.
+        name: Box<[u8]>,
+        /// The entries.
+        entries: Box<Selection>,
+    },
 }
 
 impl<M> Selection<M> {
@@ -92,6 +101,7 @@ impl<M> Selection<M> {
         match self {
             Self::Elements(_) | Self::Add(_) => true,
             Self::Walk { count, .. } => *count <= WALKED_MAX,
+            Self::Message { entries, .. } => entries.is_small(),
             Self::Draw(drawn) => drawn.count() <= DRAWN_MAX,
             _ => false,
         }
@@ -169,6 +179,15 @@ impl Focus {
             },
             Selection::Delete(ids) => Selection::Delete(ids),
             Selection::KeepEntries { keep, limit } => Selection::KeepEntries { keep, limit },
+            Selection::Message {
+                producer,
+                name,
+                entries,
+            } => Selection::Message {
+                producer,
+                name,
+                entries,
+            },
         };
         Self {
             key: need.key.into(),

@@ -8,7 +8,7 @@ use crate::dataset::position::Position;
 use crate::dataset::record::PhysicalDb;
 use crate::dataset::watch::Happened;
 use crate::level;
-use crate::types::stream::Stream;
+use crate::types::stream::{Stream, Trimmed, Window};
 use crate::types::{self, Edit, Limits, Parts, Records, collected};
 use crate::{Error, Result};
 
@@ -40,6 +40,17 @@ impl Txn<'_> {
         result
     }
 
+    /// Makes the last [`Self::edit_groups`] a change for all, because it has deleted entries too.
+    pub fn note_entries_changed(&mut self, key: &[u8]) {
+        let at = self.position(key);
+        self.note_change(self.physical, at, key, Happened::Written);
+    }
+
+    /// What the last trim of a stream has removed. The command leaves it here for its effects, because its reply does not tell.
+    pub fn trimmed(&mut self) -> &mut Trimmed {
+        &mut self.trimmed
+    }
+
     /// Notes a change of a collection that was there.
     pub(super) fn note_edit(&mut self, db: PhysicalDb, at: Position, key: &[u8]) {
         match self.quiet {
@@ -58,6 +69,10 @@ impl Txn<'_> {
         self.limits = limits;
         if self.level() < level::STRINGS_IN_PIECES {
             self.limits.string_max_flat_bytes = usize::MAX;
+        }
+        if self.level() < level::REDIS_8 {
+            self.limits.stream_idmp = Window::default();
+            self.limits.stream_has_turns = false;
         }
     }
 
