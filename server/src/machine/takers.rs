@@ -41,7 +41,7 @@ impl Standby {
         let takers = requests.iter().take_while(|it| it.waiting.is_some());
         for (at, taker) in takers.enumerate() {
             standby.takers.push_back((taker.clone(), None));
-            let Some(Wish { db, want, keys }) = Wish::of(taker) else {
+            let Some(Wish { db, want, keys }) = Wish::of(taker, level) else {
                 continue;
             };
             for key in keys {

@@ -74,7 +74,8 @@ impl Region {
         let is_refused = self.machine.level() < WAITS;
         let entered = {
             let dataset = self.memory();
-            let ready = waits::ready(&dataset, &request).unwrap_or_else(unreadable);
+            let ready = waits::ready(&dataset, self.store.time.now_ms(), &request)
+                .unwrap_or_else(unreadable);
             // An error is for who has just come; and what is only read needs no place in the log.
             let runs_now = is_refused
                 || (ready == Ready::Wrong && !wait.goes_on)
@@ -196,7 +197,9 @@ async fn at(deadline: Option<Instant>) {
 pub(super) async fn serve_due(region: Arc<Region>) {
     let waits = region.machine.waits();
     loop {
-        let due = waits.take_due(|| region.memory()).await;
+        let due = waits
+            .take_due(|| region.memory(), || region.store.time.now_ms())
+            .await;
         let due = due.unwrap_or_else(unreadable);
         let proposals = due.into_iter().map(|take| Proposal::of_take(take, waits));
         region.router.propose_all(proposals.collect());

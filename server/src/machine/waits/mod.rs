@@ -1,11 +1,12 @@
 //! The leader's queue of clients that are blocked on keys, in order of arrival.
 //!
 //! A blocking command is an ordinary request with [`Request::waiting`]. It is proposed only when there may be something for it. All
-//! replicas then execute it, or find that another client was faster and leave it waiting. There are two ways into the log:
+//! replicas then execute it, or find that another client was faster and leave it waiting. There are three ways into the log:
 //!
 //! 1. Behind the request that names its key, in the same entry ([`Waits::behind`], `super::takers`). One fsync serves both.
 //! 2. After an entry has touched its key ([`Waits::look`]). This finds what the first way cannot foresee. The request that brought the
 //!    element is answered only when the client is served ([`Waits::hold`]).
+//! 3. When a pending entry of a stream becomes idle enough for it (`alarms`).
 //!
 //! The work for a write grows with the clients that it serves, not with the clients that wait.
 //!
@@ -19,6 +20,7 @@
 //!
 //! A client whose request is on its way into the log leaves only when the outcome is known.
 
+mod alarms;
 mod behind;
 mod queue;
 mod wish;
@@ -32,6 +34,7 @@ use storage::dataset::{Dataset, Touches};
 use storage::ids::StoreId;
 use storage::proto::command::{Origin, RaftCmdResponse, Request, RequestHeader};
 use tokio::sync::{Notify, oneshot};
+use tokio::time::timeout;
 
 use super::outstanding::Verdict;
 use queue::{Queue, Waiter};
@@ -40,6 +43,9 @@ pub use behind::Behind;
 pub use queue::Answer;
 pub(super) use wish::{Wish, ready_in};
 pub use wish::{is_nothing, ready};
+
+/// After this time the distance to an alarm is measured again, because the Region's time may jump.
+const LONGEST_SLEEP: Duration = Duration::from_secs(1);
 
 /// How a client's wait has ended.
 #[derive(Debug, PartialEq)]
@@ -184,25 +190,33 @@ impl Waits {
         let touches = dataset.take_touches();
         self.change(|queue| {
             queue.serve_readers(touches, dataset, dataset.now_ms())?;
-            queue.call_takers(dataset)
+            queue.call_takers(dataset, dataset.now_ms())
         })
     }
 
-    /// The requests of clients for which there is something, when there are any. `lock` gives the Region's memory.
+    /// The requests of clients for which there is something, when there are any. `lock` gives the Region's memory, and `now_ms`
+    /// its time.
     pub async fn take_due<D: std::ops::Deref<Target = Dataset>>(
         &self,
         lock: impl Fn() -> D,
+        now_ms: impl Fn() -> u64,
     ) -> storage::Result<Vec<Take>> {
         loop {
-            if self.change(|queue| std::mem::take(&mut queue.needs_look)) {
+            if self.change(|queue| queue.take_need_of_look(now_ms())) {
                 let dataset = lock();
-                self.change(|queue| queue.call_takers(&dataset))?;
+                self.change(|queue| queue.call_takers(&dataset, now_ms()))?;
             }
             let due = self.change(Queue::take_due);
             if !due.is_empty() {
                 return Ok(due);
             }
-            self.work.notified().await;
+            let alarm_ms = self.queue.lock().alarms.first_ms();
+            let Some(alarm_ms) = alarm_ms else {
+                self.work.notified().await;
+                continue;
+            };
+            let left = Duration::from_millis(alarm_ms.saturating_sub(now_ms()));
+            let _ = timeout(left.min(LONGEST_SLEEP), self.work.notified()).await;
         }
     }
 
@@ -238,7 +252,9 @@ impl Waits {
     /// Changes the queue, and then tells whoever has to know.
     fn change<T>(&self, change: impl FnOnce(&mut Queue) -> T) -> T {
         let mut queue = self.queue.lock();
+        let alarm_ms = queue.alarms.first_ms();
         let changed = change(&mut queue);
+        let is_sooner = queue.alarms.first_ms().unwrap_or(u64::MAX) < alarm_ms.unwrap_or(u64::MAX);
         let before = self.count.swap(queue.len(), Ordering::Relaxed);
         self.has_readers
             .store(queue.has_readers(), Ordering::Relaxed);
@@ -249,7 +265,7 @@ impl Waits {
         drop(queue);
         // Answers are given without the lock.
         drop(released);
-        if has_work {
+        if has_work || is_sooner {
             self.work.notify_one();
         }
         if is_shorter {

@@ -5,6 +5,7 @@
 //! 1. A waiter is counted in the line of each of its keys, and is among the `idle` ones of these lines exactly while its state is `Idle`.
 //! 2. A key that has something for an idle waiter is `touched`, or a waiter that was called for the key is not back yet. When that
 //!    waiter is back or leaves, the key is touched again: it may have taken from another key, or nothing.
+//! 3. A key that will have something for an idle waiter as time passes is `touched` too, or has an alarm.
 
 use std::collections::{BTreeMap, BTreeSet, HashMap};
 use std::sync::Arc;
@@ -14,9 +15,11 @@ use parking_lot::Mutex;
 use smallvec::SmallVec;
 use storage::dataset::{Dataset, KeyFingerprint, Touches};
 use storage::ids::{DbIndex, StoreId};
+use storage::level::NEWEST;
 use storage::proto::command::{Origin, RaftCmdResponse, Request, RequestHeader};
 use tokio::sync::oneshot;
 
+use super::alarms::Alarms;
 use super::wish::{self, Found, Wish};
 use super::{Take, Turn, Waited};
 use crate::machine::Verdict;
@@ -62,7 +65,7 @@ impl Waiter {
         header: Option<Box<RequestHeader>>,
         told: oneshot::Sender<Waited>,
     ) -> Self {
-        let wish = Wish::of(&request).unwrap_or_else(|| Wish {
+        let wish = Wish::of(&request, NEWEST).unwrap_or_else(|| Wish {
             db: request.db,
             want: Want::List,
             keys: SmallVec::new(),
@@ -112,6 +115,7 @@ pub(super) struct Queue {
     touched: BTreeSet<Bytes>,
     /// A key was touched, and no entry is being executed after which it would be looked at.
     pub(super) needs_look: bool,
+    pub(super) alarms: Alarms,
     due: Vec<Turn>,
     /// Of the entry that is being executed.
     pub(super) held: Vec<Answer>,
@@ -178,7 +182,26 @@ impl Queue {
         }
         self.readers += usize::from(*want == Want::Entries);
         self.waiters.insert(turn, waiter);
+        self.ask_for_alarms(turn);
         turn
+    }
+
+    /// A waiter has become idle. If time alone may serve it, the next look at its keys sets their alarms.
+    fn ask_for_alarms(&mut self, turn: Turn) {
+        let wish = &self.waiters[&turn].wish;
+        if wish.want.comes_with_time() {
+            self.touched.extend(wish.keys.iter().cloned());
+            self.needs_look = true;
+        }
+    }
+
+    /// Touches the keys whose alarms are due. True if a key has to be looked at.
+    pub(super) fn take_need_of_look(&mut self, now_ms: u64) -> bool {
+        while let Some(key) = self.alarms.take(now_ms) {
+            self.touched.insert(key);
+            self.needs_look = true;
+        }
+        std::mem::take(&mut self.needs_look)
     }
 
     fn remove(&mut self, turn: Turn, waited: Waited) {
@@ -197,6 +220,7 @@ impl Queue {
             if lines.is_empty() {
                 self.keys.remove(key);
                 self.touched.remove(key);
+                self.alarms.set(key, None);
             }
             self.forget_place(place, key);
         }
@@ -331,23 +355,30 @@ impl Queue {
     }
 
     /// Makes as many waiters due as the touched keys have elements for. They hold back the answers of the entry.
-    pub(super) fn call_takers(&mut self, dataset: &Dataset) -> storage::Result<()> {
+    pub(super) fn call_takers(&mut self, dataset: &Dataset, now_ms: u64) -> storage::Result<()> {
         let held = (!self.held.is_empty()).then(|| std::mem::take(&mut self.held));
         let held = held.map(|answers| Arc::new(HeldAnswers(Mutex::new(answers))));
         for key in std::mem::take(&mut self.touched) {
+            let mut alarm_ms: Option<u64> = None;
             for LineName(_, id) in self.lines_of_takers(&key, None) {
                 let idle = &self.keys[&key][&id].idle;
                 if idle.is_empty() {
                     continue;
                 }
-                let view = dataset.view(DbIndex(id.0 as u8), dataset.now_ms());
-                let Supply::For(count) = id.1.supply(&view, &key, idle.len())? else {
-                    continue;
+                let view = dataset.view(DbIndex(id.0 as u8), now_ms);
+                let count = match id.1.supply(&view, &key, idle.len())? {
+                    Supply::For(count) => count,
+                    Supply::From(at_ms) => {
+                        alarm_ms = Some(at_ms.min(alarm_ms.unwrap_or(at_ms)));
+                        0
+                    }
+                    Supply::UpTo(_) => 0,
                 };
                 for turn in idle.iter().take(count).copied().collect::<Vec<_>>() {
                     self.call(turn, &key).holds.clone_from(&held);
                 }
             }
+            self.alarms.set(&key, alarm_ms);
         }
         self.released.extend(held);
         Ok(())
@@ -380,7 +411,10 @@ impl Queue {
             (Verdict::Unknown, _) => self.remove(turn, Waited::Unknown),
             (_, Some(waited)) => self.remove(turn, waited),
             (Verdict::Lost, None) => self.remove(turn, Waited::Lost),
-            (Verdict::Executed(_), None) => _ = self.set_state(turn, State::Idle),
+            (Verdict::Executed(_), None) => {
+                self.set_state(turn, State::Idle);
+                self.ask_for_alarms(turn);
+            }
         }
     }
 

@@ -5,6 +5,7 @@ use resp::Writer;
 use smallvec::SmallVec;
 use storage::dataset::{Dataset, View};
 use storage::ids::DbIndex;
+use storage::level::Level;
 use storage::proto::command::Request;
 use storage::skew::ClockSkew;
 
@@ -22,10 +23,11 @@ pub(in crate::machine) struct Wish {
 
 impl Wish {
     /// `None` if the request holds no command that waits.
-    pub(in crate::machine) fn of(request: &Request) -> Option<Self> {
+    pub(in crate::machine) fn of(request: &Request, level: Level) -> Option<Self> {
         let args = batch::iter(&request.commands).next()?.ok()?;
         let waits = Call::find(&args)?.command.traits.waits?;
-        let keys = waits.keys.positions(&args);
+        let want = (waits.wants)(&args);
+        let keys = waits.keys_at(level, &want).positions(&args);
         let mut keys: SmallVec<_> = keys
             .map(|at| request.commands.slice_ref(args[at]))
             .collect();
@@ -33,15 +35,15 @@ impl Wish {
         keys.dedup();
         Some(Self {
             db: request.db,
-            want: (waits.wants)(&args),
+            want,
             keys,
         })
     }
 }
 
-/// What the command of a request would find.
-pub fn ready(dataset: &Dataset, request: &Request) -> storage::Result<Ready> {
-    ready_at(dataset.view(db_of(request), dataset.now_ms()), request)
+/// What the command of a request would find at a time.
+pub fn ready(dataset: &Dataset, now_ms: u64, request: &Request) -> storage::Result<Ready> {
+    ready_at(dataset.view(db_of(request), now_ms), request)
 }
 
 fn ready_at(view: View<'_>, request: &Request) -> storage::Result<Ready> {
