@@ -5,6 +5,7 @@
 
 use resp::Frame;
 use storage::dataset::{Object, View};
+use storage::level::{Level, REDIS_8};
 use storage::types::Kind;
 use storage::types::stream::StreamId;
 
@@ -48,6 +49,20 @@ pub struct Blocking {
     pub put_back: Option<PutBackFn>,
 }
 
+impl Blocking {
+    /// The keys by which an entry of the log serves it early. All members must find the same.
+    pub fn keys_at(&self, level: Level, want: &Want) -> Keys {
+        match want {
+            // Older members look for STREAMS as if GROUP came first.
+            Want::News(..) if level < REDIS_8 => Keys {
+                streams: 4,
+                ..Keys::NONE
+            },
+            _ => self.keys,
+        }
+    }
+}
+
 /// Looks for arguments, the name first, at their keys.
 pub type ReadyFn = fn(&ReadContext<'_>, Keys, &[&[u8]]) -> storage::Result<Ready>;
 
@@ -64,8 +79,9 @@ pub enum Want {
     List,
     /// A member of a sorted set.
     SortedSet,
-    /// An entry of a stream that this group has not delivered.
-    News(Box<[u8]>),
+    /// An entry of a stream that this group has not delivered. With a number, also a pending one that has been idle for that many
+    /// milliseconds.
+    News(Box<[u8]>, Option<u64>),
     /// An entry of a stream, only to read it.
     Entries,
 }
@@ -75,11 +91,18 @@ pub enum Want {
 pub enum Supply {
     /// An answer for this many of them, if each takes one element.
     For(usize),
+    /// Nothing until this time in milliseconds, unless the key changes.
+    From(u64),
     /// A stream with this last entry, or no entry. Each reader has its own position.
     UpTo(Option<StreamId>),
 }
 
 impl Want {
+    /// Whether a key may come to have it without a change.
+    pub fn comes_with_time(&self) -> bool {
+        matches!(self, Self::News(_, Some(_)))
+    }
+
     /// What `key` has for `clients` that want this.
     pub fn supply(&self, view: &View<'_>, key: &[u8], clients: usize) -> storage::Result<Supply> {
         let elements = |kind| {
@@ -89,12 +112,12 @@ impl Want {
         let group = match self {
             Self::List => return elements(Kind::List),
             Self::SortedSet => return elements(Kind::ZSet),
-            Self::News(group) => Some(group),
+            Self::News(group, claim_ms) => Some((group, *claim_ms)),
             Self::Entries => None,
         };
         let object = view.peek(key)?;
         let stream = object.as_ref().and_then(Object::stream);
-        let Some(group) = group else {
+        let Some((group, claim_ms)) = group else {
             return Ok(Supply::UpTo(stream.and_then(|it| it.last_entry_id())));
         };
         let Some((stream, group)) = stream.and_then(|it| Some((it, it.group(group)?))) else {
@@ -104,7 +127,17 @@ impl Want {
         let first = group.last_id.next();
         let first = first.filter(|first| stream.last_entry_id() >= Some(*first));
         let news = first.map(|first| stream.entries(first..=StreamId::MAX).take(clients).count());
-        Ok(Supply::For(news.unwrap_or(0)))
+        let news = news.unwrap_or(0);
+        let Some(claim_ms) = claim_ms else {
+            return Ok(Supply::For(news));
+        };
+        let idle = stream.claimable(group, claim_ms, view.now_ms());
+        let count = news + idle.take(clients - news).count();
+        let next = || stream.claimable(group, 0, 0).next();
+        Ok(match (count == 0).then(next).flatten() {
+            Some((_, oldest)) => Supply::From(oldest.delivered_ms.saturating_add(claim_ms)),
+            None => Supply::For(count),
+        })
     }
 }
 

@@ -1,25 +1,58 @@
-//! Adding and removing entries: XADD XTRIM XDEL XSETID.
+//! Adding and trimming entries: XADD XTRIM XSETID.
 
 use resp::Writer;
-use storage::types::Limits;
-use storage::types::stream::{IdRequest, Keep, StreamId};
+use storage::level::REDIS_8;
+use storage::types::stream::{IdRequest, Keep, Stream, StreamId, Trimmed};
+use storage::types::{Edit, Limits};
 
 use super::super::args::Args;
 use super::super::context::{ReadContext, WriteContext};
 use super::super::error::{CommandError, CommandResult};
 use super::super::number::parse_i64;
+use super::super::traits::NewerForm;
 use super::super::unchanged::{Probe, Unchanged};
-use super::parse::{self, AddOptions};
-use super::{look, write_id};
+use super::parse::{self, AddOptions, Syntax};
+use super::{is_replayed, look, write_id};
 
-/// XADD key [NOMKSTREAM] [MAXLEN | MINID [= | ~] threshold [LIMIT count]] * | id field value [field value ...]
+/// XADD with one of the options of Redis 8.
+pub(super) static NEWER_ADD: NewerForm = NewerForm {
+    level: REDIS_8,
+    least_args: 6,
+    is_used: |args| {
+        options_of(args, true).is_some_and(|it| it.references.is_some() || it.message.is_some())
+    },
+};
+
+/// The same of XTRIM.
+pub(super) static NEWER_TRIM: NewerForm = NewerForm {
+    level: REDIS_8,
+    least_args: 5,
+    is_used: |args| options_of(args, false).is_some_and(|it| it.references.is_some()),
+};
+
+/// The options of XADD or XTRIM, the name first. Their limit may not be the one in force.
+fn options_of<'a>(args: &'a [&'a [u8]], is_add: bool) -> Option<AddOptions<'a>> {
+    parse::options(
+        &mut Args::behind(args, 1),
+        Syntax::widest(is_add),
+        &Limits::default(),
+    )
+    .ok()
+}
+
+/// XADD key [NOMKSTREAM] [KEEPREF | DELREF | ACKED] [IDMPAUTO producer | IDMP producer name]
+/// [MAXLEN | MINID [= | ~] threshold [LIMIT count]] * | id field value [field value ...]
 pub(super) fn xadd(
     ctx: &mut WriteContext<'_, '_>,
     args: &mut Args<'_>,
     out: &mut Writer<'_>,
 ) -> CommandResult {
     let key = args.bytes()?;
-    let options = parse::options(args, true, ctx.txn.limits())?;
+    let syntax = Syntax {
+        is_replayed: is_replayed(ctx),
+        ..Syntax::at(ctx.txn.level(), true)
+    };
+    let options = parse::options(args, syntax, ctx.txn.limits())?;
     let (fields, rest) = args.rest().as_chunks::<2>();
     if fields.is_empty() || !rest.is_empty() {
         return Err(CommandError::arity("xadd"));
@@ -29,9 +62,31 @@ pub(super) fn xadd(
             "ERR The ID specified in XADD must be greater than 0-0",
         ));
     }
-    let last = look(ctx, key, |stream| stream.last_id())?;
-    if last.is_none() && options.must_exist {
+    let message = options.message;
+    let message = message.map(|it| (it.producer, it.name(fields.as_flattened())));
+    let found = look(ctx, key, |stream| {
+        let known = message
+            .as_ref()
+            .and_then(|(by, name)| stream.remembered(by, name));
+        (stream.last_id(), known)
+    })?;
+    let (last, known) = (found.map(|it| it.0), found.and_then(|it| it.1));
+    let is_duplicate = match options.id {
+        _ if !syntax.is_replayed || message.is_none() => known.is_some(),
+        // The primary has decided, by its own clock. It passes a new message on with its new id.
+        IdRequest::Exact(id) => Some(id) <= last,
+        _ => true,
+    };
+    if last.is_none() && (options.must_exist || is_duplicate) {
         out.null();
+        return Ok(());
+    }
+    if is_duplicate {
+        ctx.txn.edit_groups(key, Stream::count_duplicate)?;
+        match known {
+            Some(id) => write_id(id, out),
+            None => out.null(),
+        }
         return Ok(());
     }
     if last == Some(StreamId::MAX) {
@@ -39,58 +94,66 @@ pub(super) fn xadd(
             "ERR The stream has exhausted the last possible ID, unable to add more items",
         ));
     }
-    let (id, trimmed) = ctx.txn.edit_stream(key, |stream, edit| {
-        let id = stream.add(options.id, fields, edit);
-        let trims = options.keep.filter(|_| id.is_some());
-        let trimmed = trims.map_or(0, |keep| {
-            stream.trim(keep, options.approximate, options.limit, edit)
-        });
-        (id, trimmed)
+    let added = ctx.txn.edit_stream(key, |stream, edit| {
+        if last.is_none() {
+            stream.inherit_window(edit.limits());
+        }
+        let id = stream.add(options.id, fields, edit)?;
+        if let Some((producer, name)) = &message {
+            stream.remember(producer, name, id, edit);
+        }
+        Some((id, trim(&options, stream, edit)))
     })?;
-    let id = id.ok_or(CommandError::reply(
+    let (id, trimmed) = added.ok_or(CommandError::reply(
         "ERR The ID specified in XADD is equal or smaller than the target stream top item",
     ))?;
     ctx.txn.notify("xadd", key);
-    if trimmed > 0 {
-        ctx.txn.notify("xtrim", key);
-    }
+    tell_trimmed(ctx, key, trimmed);
     write_id(id, out);
     Ok(())
 }
 
-/// Whether an XADD trims.
-pub(super) fn trims(args: &[&[u8]]) -> bool {
-    // Behind the key, or behind NOMKSTREAM.
-    let words = args.iter().skip(2).take(2);
-    words
-        .into_iter()
-        .any(|arg| arg.eq_ignore_ascii_case(b"maxlen") || arg.eq_ignore_ascii_case(b"minid"))
+fn trim(options: &AddOptions<'_>, stream: &mut Stream, edit: &mut Edit<'_>) -> Trimmed {
+    match (options.keep, options.references) {
+        (Some(keep), Some(references)) if options.looks_at_groups() => {
+            stream.trim_referenced(keep, references, options.limit, edit)
+        }
+        (Some(keep), _) => Trimmed {
+            len: stream.trim(keep, options.approximate, options.limit, edit),
+            ..Trimmed::default()
+        },
+        (None, _) => Trimmed::default(),
+    }
 }
 
-/// XTRIM key MAXLEN | MINID [= | ~] threshold [LIMIT count]
+fn tell_trimmed(ctx: &mut WriteContext<'_, '_>, key: &[u8], trimmed: Trimmed) {
+    if trimmed.len > 0 {
+        ctx.txn.notify("xtrim", key);
+    }
+    *ctx.txn.trimmed() = trimmed;
+}
+
+/// Whether an XADD trims.
+pub(super) fn trims(args: &[&[u8]]) -> bool {
+    options_of(args, true).is_some_and(|options| options.keep.is_some())
+}
+
+/// XTRIM key MAXLEN | MINID [= | ~] threshold [LIMIT count] [KEEPREF | DELREF | ACKED]
 pub(super) fn xtrim(
     ctx: &mut WriteContext<'_, '_>,
     args: &mut Args<'_>,
     out: &mut Writer<'_>,
 ) -> CommandResult {
     let key = args.bytes()?;
-    let AddOptions {
-        keep,
-        approximate,
-        limit,
-        ..
-    } = parse::options(args, false, ctx.txn.limits())?;
-    let keep = keep.unwrap_or(Keep::From(StreamId::MIN));
-    let mut removed = 0;
+    let options = parse::options(args, Syntax::at(ctx.txn.level(), false), ctx.txn.limits())?;
+    let mut trimmed = Trimmed::default();
     if look(ctx, key, |_| ())?.is_some() {
-        removed = ctx.txn.edit_stream(key, |stream, edit| {
-            stream.trim(keep, approximate, limit, edit)
-        })?;
+        trimmed = ctx
+            .txn
+            .edit_stream(key, |stream, edit| trim(&options, stream, edit))?;
     }
-    if removed > 0 {
-        ctx.txn.notify("xtrim", key);
-    }
-    out.integer(removed as i64);
+    out.integer(trimmed.len as i64);
+    tell_trimmed(ctx, key, trimmed);
     Ok(())
 }
 
@@ -102,8 +165,9 @@ fn nothing_to_trim(ctx: &ReadContext<'_>, args: &[&[u8]]) -> storage::Result<Opt
     let Ok(key) = args.bytes() else {
         return Ok(None);
     };
+    let syntax = Syntax::at(ctx.view.dataset().level(), false);
     // The limits say only how many entries an approximate one looks at.
-    let Ok(options) = parse::options(&mut args, false, &Limits::default()) else {
+    let Ok(options) = parse::options(&mut args, syntax, &Limits::default()) else {
         return Ok(None);
     };
     let Some(object) = ctx.view.lookup(key)? else {
@@ -115,27 +179,6 @@ fn nothing_to_trim(ctx: &ReadContext<'_>, args: &[&[u8]]) -> storage::Result<Opt
         None => false,
     });
     Ok(nothing.then_some(Unchanged::Integer(0)))
-}
-
-/// XDEL key id [id ...]
-pub(super) fn xdel(
-    ctx: &mut WriteContext<'_, '_>,
-    args: &mut Args<'_>,
-    out: &mut Writer<'_>,
-) -> CommandResult {
-    let key = args.bytes()?;
-    let mut removed = 0;
-    if look(ctx, key, |_| ())?.is_some() {
-        let ids = parse::ids(args)?;
-        removed = ctx.txn.edit_stream(key, |stream, edit| {
-            ids.iter().filter(|&&id| stream.delete(id, edit)).count()
-        })?;
-    }
-    if removed > 0 {
-        ctx.txn.notify("xdel", key);
-    }
-    out.integer(removed as i64);
-    Ok(())
 }
 
 /// XSETID key last-id [ENTRIESADDED entries-added] [MAXDELETEDID max-deleted-id]

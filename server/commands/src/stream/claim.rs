@@ -4,6 +4,7 @@ use std::ops::Bound::{Included, Unbounded};
 
 use resp::Writer;
 use storage::dataset::{Object, View};
+use storage::level::Level;
 use storage::types::Edit;
 use storage::types::stream::{Group, Pending, Stream, StreamId};
 
@@ -11,7 +12,9 @@ use super::super::args::Args;
 use super::super::context::{ReadContext, WriteContext};
 use super::super::error::{CommandError, CommandResult};
 use super::super::number::parse_i64;
-use super::{busy_consumers, elapsed_ms, look, no_group, parse, stream, write_entry, write_id};
+use super::{
+    busy_consumers, elapsed_ms, look, no_group, one_more, parse, stream, write_entry, write_id,
+};
 
 /// Entries that XAUTOCLAIM looks at for each that it may claim.
 const LOOKS_PER_CLAIM: usize = 10;
@@ -25,7 +28,7 @@ pub(super) fn xack(
     let (key, group) = (args.bytes()?, args.bytes()?);
     let mut acknowledged = 0;
     if look(ctx, key, |stream| stream.group(group).is_some())? == Some(true) {
-        let ids = parse::ids(args)?;
+        let ids = parse::ids(args.rest())?;
         acknowledged = ctx.txn.edit_groups(key, |stream, edit| {
             let ids = ids.iter();
             ids.filter(|&&id| stream.remove_pending(group, id, edit))
@@ -141,20 +144,27 @@ impl<'a> Filter<'a> {
     fn write(&self, group: &Group, now_ms: u64, out: &mut Writer<'_>) {
         let (mark, mut count) = (out.mark(), 0);
         if self.start <= self.end {
-            let entries = self.of_consumer(group).filter(|(_, pending)| {
-                elapsed_ms(now_ms, pending.delivered_ms) >= self.min_idle_ms
-            });
+            let entries = self.of_consumer(group);
+            let entries = entries.filter(|(_, pending)| is_idle(pending, self.min_idle_ms, now_ms));
             for (id, pending) in entries.take(self.count) {
                 out.array(4);
                 write_id(id, out);
                 out.bulk(&pending.consumer);
-                out.integer(elapsed_ms(now_ms, pending.delivered_ms) as i64);
+                out.integer(match pending.is_released {
+                    true => -1,
+                    false => elapsed_ms(now_ms, pending.delivered_ms) as i64,
+                });
                 out.integer(pending.count as i64);
                 count += 1;
             }
         }
         out.array_since(mark, count);
     }
+}
+
+/// A released entry is idle enough for any minimum.
+fn is_idle(pending: &Pending, min_idle_ms: u64, now_ms: u64) -> bool {
+    pending.is_released || elapsed_ms(now_ms, pending.delivered_ms) >= min_idle_ms
 }
 
 /// The minimum idle time of XCLAIM and XAUTOCLAIM.
@@ -176,6 +186,7 @@ struct Claim<'a> {
     retry_count: Option<u64>,
     force: bool,
     just_id: bool,
+    level: Level,
 }
 
 impl Claim<'_> {
@@ -191,15 +202,16 @@ impl Claim<'_> {
         let group = stream.as_ref().group(self.group);
         let pending = group.and_then(|group| group.pending.get(&id)).cloned();
         let count = match &pending {
-            Some(pending) if elapsed_ms(now_ms, pending.delivered_ms) < self.min_idle_ms => {
-                return false;
-            }
+            Some(pending) if !is_idle(pending, self.min_idle_ms, now_ms) => return false,
             Some(pending) => pending.count,
             // As Redis makes an entry that nobody had.
             None if self.force => 1,
             None => return false,
         };
-        let count = self.retry_count.unwrap_or(count + u64::from(!self.just_id));
+        let count = self.retry_count.unwrap_or(match self.just_id {
+            true => count,
+            false => one_more(count, self.level),
+        });
         stream.set_pending(
             self.group,
             id,
@@ -251,6 +263,7 @@ pub(super) fn xclaim(
             retry_count: None,
             force: false,
             just_id: false,
+            level: ctx.txn.level(),
         },
     )?;
     let is_new = ctx.txn.edit_groups(key, |stream, edit| {
@@ -344,6 +357,7 @@ pub(super) fn xautoclaim(
         retry_count: None,
         force: false,
         just_id,
+        level: ctx.txn.level(),
     };
     let is_new = ctx.txn.edit_groups(key, |stream, edit| {
         let is_new = stream.see_consumer(group, consumer, now_ms, false, edit);

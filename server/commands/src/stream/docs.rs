@@ -14,28 +14,45 @@ const ENTRIES_READ: Argument = Argument::integer("entriesread")
     .shown_as("entries-read")
     .optional();
 const COUNT: Argument = Argument::integer("count").after("COUNT").optional();
-const TRIM: &[Argument] = &[
-    Argument::oneof(
-        "strategy",
-        &[
-            Argument::token("maxlen", "MAXLEN"),
-            Argument::token("minid", "MINID").since("6.2.0"),
-        ],
-    ),
-    Argument::oneof(
-        "operator",
-        &[
-            Argument::token("equal", "="),
-            Argument::token("approximately", "~"),
-        ],
-    )
-    .optional(),
-    Argument::string("threshold"),
-    Argument::integer("count")
-        .after("LIMIT")
-        .since("6.2.0")
-        .optional(),
-];
+const STRATEGY: Argument = Argument::oneof(
+    "strategy",
+    &[
+        Argument::token("maxlen", "MAXLEN"),
+        Argument::token("minid", "MINID").since("6.2.0"),
+    ],
+);
+const OPERATOR: Argument = Argument::oneof(
+    "operator",
+    &[
+        Argument::token("equal", "="),
+        Argument::token("approximately", "~"),
+    ],
+)
+.optional();
+const THRESHOLD: Argument = Argument::string("threshold");
+const LIMIT: Argument = Argument::integer("count")
+    .after("LIMIT")
+    .since("6.2.0")
+    .optional();
+const REFERENCES: Argument = Argument::oneof(
+    "condition",
+    &[
+        Argument::token("keepref", "KEEPREF"),
+        Argument::token("delref", "DELREF"),
+        Argument::token("acked", "ACKED"),
+    ],
+)
+.optional();
+const IDS: Argument = Argument::block(
+    "ids",
+    &[
+        Argument::integer("numids"),
+        Argument::string("id").multiple(),
+    ],
+)
+.after("IDS");
+const PRODUCER: Argument = Argument::string("pid");
+const MESSAGE: Argument = Argument::string("iid");
 
 const BLOCK: Argument = Argument::integer("milliseconds").after("BLOCK").optional();
 const STREAMS: Argument = Argument::block(
@@ -52,6 +69,14 @@ pub(super) const XACK: &Doc = &Doc::new(
 .complexity("O(1) for each id")
 .arguments(&[KEY, GROUP, Argument::string("id").multiple()]);
 
+pub(super) const XACKDEL: &Doc = &Doc::new(
+    "xackdel",
+    "8.2.0",
+    "Acknowledges entries for a group, and deletes them.",
+)
+.complexity("O(1) for each id")
+.arguments(&[KEY, GROUP, REFERENCES, IDS]);
+
 pub(super) const XADD: &Doc = &Doc::new("xadd", "5.0.0", "Adds an entry to a stream.")
     .complexity("O(1), or O(N) with N entries that are trimmed")
     .tips(&["nondeterministic_output"])
@@ -60,7 +85,17 @@ pub(super) const XADD: &Doc = &Doc::new("xadd", "5.0.0", "Adds an entry to a str
         Argument::token("nomkstream", "NOMKSTREAM")
             .since("6.2.0")
             .optional(),
-        Argument::block("trim", TRIM).optional(),
+        REFERENCES,
+        Argument::oneof(
+            "idmp",
+            &[
+                PRODUCER.after("IDMPAUTO"),
+                Argument::block("idmp", &[PRODUCER, MESSAGE]).after("IDMP"),
+            ],
+        )
+        .since("8.6.0")
+        .optional(),
+        Argument::block("trim", &[STRATEGY, OPERATOR, THRESHOLD, LIMIT]).optional(),
         Argument::oneof(
             "id-selector",
             &[Argument::token("auto-id", "*"), Argument::string("id")],
@@ -89,6 +124,22 @@ pub(super) const XAUTOCLAIM: &Doc = &Doc::new(
     Argument::token("justid", "JUSTID").optional(),
 ]);
 
+pub(super) const XCFGSET: &Doc = &Doc::new(
+    "xcfgset",
+    "8.6.0",
+    "Sets how long a stream remembers messages, and how many.",
+)
+.complexity("O(N) with N messages that are forgotten")
+.arguments(&[
+    KEY,
+    Argument::integer("idmp-duration")
+        .after("IDMP-DURATION")
+        .optional(),
+    Argument::integer("idmp-maxsize")
+        .after("IDMP-MAXSIZE")
+        .optional(),
+]);
+
 pub(super) const XCLAIM: &Doc = &Doc::new(
     "xclaim",
     "5.0.0",
@@ -115,6 +166,14 @@ pub(super) const XCLAIM: &Doc = &Doc::new(
 pub(super) const XDEL: &Doc = &Doc::new("xdel", "5.0.0", "Deletes entries of a stream.")
     .complexity("O(1) for each id")
     .arguments(&[KEY, Argument::string("id").multiple()]);
+
+pub(super) const XDELEX: &Doc = &Doc::new(
+    "xdelex",
+    "8.2.0",
+    "Deletes entries of a stream, with regard to its groups.",
+)
+.complexity("O(1) for each id")
+.arguments(&[KEY, REFERENCES, IDS]);
 
 pub(super) const XGROUP: &Doc = &Doc::new("xgroup", "5.0.0", "Commands about groups of consumers.")
     .complexity("Depends on the subcommand.")
@@ -163,6 +222,14 @@ pub(super) const XGROUP_SETID: &Doc = &Doc::new(
 .complexity("O(1)")
 .arguments(&[KEY, GROUP, ID_OR_NEW, ENTRIES_READ]);
 
+pub(super) const XIDMPRECORD: &Doc = &Doc::new(
+    "xidmprecord",
+    "8.6.2",
+    "Makes a stream remember an entry as a producer's message.",
+)
+.complexity("O(1)")
+.arguments(&[KEY, PRODUCER, MESSAGE, Argument::string("stream-id")]);
+
 pub(super) const XINFO: &Doc = &Doc::new("xinfo", "5.0.0", "Commands that look into streams.")
     .complexity("Depends on the subcommand.")
     .categories(&[]);
@@ -195,6 +262,28 @@ pub(super) const XINFO_STREAM: &Doc =
 pub(super) const XLEN: &Doc = &Doc::new("xlen", "5.0.0", "Tells how many entries a stream has.")
     .complexity("O(1)")
     .arguments(&[KEY]);
+
+pub(super) const XNACK: &Doc = &Doc::new(
+    "xnack",
+    "8.8.0",
+    "Gives pending entries back to their group.",
+)
+.complexity("O(1) for each id")
+.arguments(&[
+    KEY,
+    GROUP,
+    Argument::oneof(
+        "mode",
+        &[
+            Argument::token("silent", "SILENT"),
+            Argument::token("fail", "FAIL"),
+            Argument::token("fatal", "FATAL"),
+        ],
+    ),
+    IDS,
+    Argument::integer("count").after("RETRYCOUNT").optional(),
+    Argument::token("force", "FORCE").optional(),
+]);
 
 pub(super) const XPENDING: &Doc = &Doc::new(
     "xpending",
@@ -246,6 +335,7 @@ pub(super) const XREADGROUP: &Doc = &Doc::new(
     Argument::block("group-block", &[GROUP, CONSUMER]).after("GROUP"),
     COUNT,
     BLOCK,
+    Argument::integer("min-idle-time").after("CLAIM").optional(),
     Argument::token("noack", "NOACK").optional(),
     STREAMS,
 ]);
@@ -282,4 +372,7 @@ pub(super) const XTRIM: &Doc =
     &Doc::new("xtrim", "5.0.0", "Removes the oldest entries of a stream.")
         .complexity("O(N) with N entries that are removed")
         .tips(&["nondeterministic_output"])
-        .arguments(&[KEY, Argument::block("trim", TRIM)]);
+        .arguments(&[
+            KEY,
+            Argument::block("trim", &[STRATEGY, OPERATOR, THRESHOLD, LIMIT, REFERENCES]),
+        ]);

@@ -1,52 +1,208 @@
 //! The [effects](crate::effects) of commands whose ids, idle times or trimming would differ in a replica of Redis.
+//!
+//! They are commands of Redis 7.0 wherever these can set the result. A newer command stands [`alone`].
 
 use resp::Frame;
 use storage::Result;
 use storage::dataset::{Object, Txn};
+use storage::types::stream::{Group, References, StreamId, StreamRef};
 
-use super::parse;
+use super::delete::{DELETED, Deletion, NOT_FOUND};
+use super::parse::{self, Syntax};
+use super::read::Request;
 use crate::args::Args;
 use crate::effects::{Effects, Write};
 
-/// XADD with the id that the entry got, and the length that is left.
+/// Adds a command that older replicas lack. It stands outside of any transaction, or they would refuse the other writes with it.
+fn alone(args: &[&[u8]], txn: &Txn<'_>, effects: &mut Effects) {
+    effects.end_step();
+    effects.push(txn.db(), args);
+    effects.end_step();
+}
+
+/// The command itself, [`alone`].
+pub(super) fn same_alone(
+    write: &Write<'_>,
+    txn: &mut Txn<'_>,
+    effects: &mut Effects,
+) -> Result<()> {
+    alone(write.args, txn, effects);
+    Ok(())
+}
+
+/// XADD with the id that the entry got, then what the stream remembers of it, then the trim.
 pub(super) fn added(write: &Write<'_>, txn: &mut Txn<'_>, effects: &mut Effects) -> Result<()> {
-    let (key, reply) = (write.args[1], write.decoded_reply());
-    let mut args = Args::new(&write.args[1..]);
-    let (Some(id), Ok(options)) = (
-        reply.as_bytes(),
-        parse::options(&mut args, true, txn.limits()),
-    ) else {
+    let (db, key, reply) = (txn.db(), write.args[1], write.decoded_reply());
+    let mut args = Args::behind(write.args, 1);
+    let options = parse::options(&mut args, Syntax::widest(true), txn.limits());
+    let (Some(id), Ok(options)) = (reply.as_bytes(), options) else {
         return Ok(());
     };
-    let len = options.keep.map(|_| length(txn, key)).transpose()?;
-    let head: &[&[u8]] = match &len {
-        Some(len) => &[b"XADD", key, b"MAXLEN", len.as_bytes(), id],
-        None => &[b"XADD", key, id],
-    };
-    effects.push(txn.db(), &[head, args.rest()].concat());
-    Ok(())
-}
-
-/// XTRIM to the length that is left.
-pub(super) fn trimmed(write: &Write<'_>, txn: &mut Txn<'_>, effects: &mut Effects) -> Result<()> {
-    if write.has_event {
-        let key = write.args[1];
+    let fields = args.rest();
+    let message = options.message.map(|it| (it.producer, it.name(fields)));
+    if let Some((producer, name)) = message.as_ref().filter(|_| !write.has_event) {
+        // A duplicate is only counted. With its old id it can add nothing, whatever the replica remembers.
         effects.push(
-            txn.db(),
-            &[b"XTRIM", key, b"MAXLEN", length(txn, key)?.as_bytes()],
+            db,
+            &[
+                b"XADD",
+                key,
+                b"NOMKSTREAM",
+                b"IDMP",
+                producer,
+                name,
+                id,
+                b"",
+                b"",
+            ],
         );
+        return Ok(());
     }
-    Ok(())
+    if options.keep.is_some() && message.is_none() && !options.looks_at_groups() {
+        let len = tell(txn, key, |stream| stream.len())?.to_string();
+        effects.push(
+            db,
+            &[&[b"XADD", key, b"MAXLEN", len.as_bytes(), id], fields].concat(),
+        );
+        return Ok(());
+    }
+    effects.push(db, &[&[b"XADD", key, id], fields].concat());
+    if let Some((producer, name)) = &message {
+        let (added, window) = tell(txn, key, |it| (it.messages_added(), it.window()))?;
+        if added == 1 {
+            // The replica's stream has the window of its own directives so far.
+            let [duration, size] = [window.duration_s, window.max_size].map(|it| it.to_string());
+            let [duration, size] = [duration.as_bytes(), size.as_bytes()];
+            alone(
+                &[
+                    b"XCFGSET",
+                    key,
+                    b"IDMP-DURATION",
+                    duration,
+                    b"IDMP-MAXSIZE",
+                    size,
+                ],
+                txn,
+                effects,
+            );
+        }
+        alone(&[b"XIDMPRECORD", key, producer, name, id], txn, effects);
+    }
+    match options.keep {
+        Some(_) => trimmed(write, txn, effects),
+        None => Ok(()),
+    }
 }
 
-fn length(txn: &Txn<'_>, key: &[u8]) -> Result<String> {
+/// XTRIM to the length that is left, and what DELREF and ACKED have done besides.
+pub(super) fn trimmed(write: &Write<'_>, txn: &mut Txn<'_>, effects: &mut Effects) -> Result<()> {
+    let (db, key, trimmed) = (txn.db(), write.args[1], std::mem::take(txn.trimmed()));
+    if trimmed.len == 0 {
+        return Ok(());
+    }
+    let len = tell(txn, key, |stream| stream.len())?;
+    let in_order = (len + trimmed.out_of_order.len()).to_string();
+    effects.push(db, &[b"XTRIM", key, b"MAXLEN", in_order.as_bytes()]);
+    if !trimmed.out_of_order.is_empty() {
+        // XDEL moves `max-deleted-entry-id`. So it is left only what a replica without ACKED has not trimmed.
+        effects.push(
+            db,
+            &[
+                b"XTRIM",
+                key,
+                b"MAXLEN",
+                len.to_string().as_bytes(),
+                b"ACKED",
+            ],
+        );
+        with_ids(&[b"XDEL", key], &trimmed.out_of_order, txn, effects);
+    }
+    unreferenced(key, &trimmed.were_pending, txn, effects)
+}
+
+/// What `of` finds in the stream that a command has just changed.
+fn tell<R: Default>(txn: &Txn<'_>, key: &[u8], of: impl FnOnce(StreamRef<'_>) -> R) -> Result<R> {
     let object = txn.view().peek(key)?;
-    let stream = object.as_ref().and_then(Object::stream);
-    Ok(stream.map_or(0, |stream| stream.len()).to_string())
+    Ok(object
+        .as_ref()
+        .and_then(Object::stream)
+        .map(of)
+        .unwrap_or_default())
+}
+
+/// Adds a command that ends with ids, unless there are none.
+fn with_ids(head: &[&[u8]], ids: &[StreamId], txn: &Txn<'_>, effects: &mut Effects) {
+    if !ids.is_empty() {
+        let ids: Vec<String> = ids.iter().map(ToString::to_string).collect();
+        let ids: Vec<&[u8]> = ids.iter().map(String::as_bytes).collect();
+        effects.push(txn.db(), &[head, &ids].concat());
+    }
+}
+
+/// XACK in every group.
+fn unreferenced(key: &[u8], ids: &[StreamId], txn: &Txn<'_>, effects: &mut Effects) -> Result<()> {
+    tell(txn, key, |stream| {
+        for (group, _) in stream.groups() {
+            with_ids(&[b"XACK", key, group], ids, txn, effects);
+        }
+    })
+}
+
+/// XDELEX as XACK and XDEL.
+pub(super) fn deleted(write: &Write<'_>, txn: &mut Txn<'_>, effects: &mut Effects) -> Result<()> {
+    deletion(None, write, txn, effects)
+}
+
+/// XACKDEL as XACK and XDEL.
+pub(super) fn acknowledged_and_deleted(
+    write: &Write<'_>,
+    txn: &mut Txn<'_>,
+    effects: &mut Effects,
+) -> Result<()> {
+    deletion(Some(write.args[2]), write, txn, effects)
+}
+
+fn deletion(
+    group: Option<&[u8]>,
+    write: &Write<'_>,
+    txn: &Txn<'_>,
+    effects: &mut Effects,
+) -> Result<()> {
+    let (key, reply) = (write.args[1], write.decoded_reply());
+    let mut options = Args::behind(write.args, 1 + usize::from(group.is_some()));
+    let Ok(Deletion { references, ids }) = Deletion::parse(&mut options) else {
+        return Ok(());
+    };
+    let ids_with = |is_meant: fn(i64) -> bool| -> Vec<StreamId> {
+        let replies = ids.iter().zip(reply.as_slice().unwrap_or_default());
+        let meant =
+            replies.filter(|(_, reply)| matches!(reply, Frame::Integer(it) if is_meant(*it)));
+        meant.filter_map(|(id, _)| parse::id(id, 0).ok()).collect()
+    };
+    let found = ids_with(|reply| reply != NOT_FOUND);
+    match (references, group) {
+        // It drops the references to entries that were deleted before, too.
+        (References::Delete, None) => unreferenced(key, &ids_with(|_| true), txn, effects)?,
+        (References::Delete, Some(_)) => unreferenced(key, &found, txn, effects)?,
+        (_, Some(group)) => with_ids(&[b"XACK", key, group], &found, txn, effects),
+        (_, None) => {}
+    }
+    with_ids(
+        &[b"XDEL", key],
+        &ids_with(|reply| reply == DELETED),
+        txn,
+        effects,
+    );
+    Ok(())
 }
 
 /// XREADGROUP without BLOCK. The replica notes its own time of delivery.
 pub(super) fn delivered(write: &Write<'_>, txn: &mut Txn<'_>, effects: &mut Effects) -> Result<()> {
+    if let Ok(request) = Request::parse(&mut Args::new(write.args), true)
+        && request.claim_ms.is_some()
+    {
+        return delivered_with_claims(&request, write, txn, effects);
+    }
     let (mut kept, mut rest) = (Vec::new(), write.args);
     while let Some(word) = rest.first() {
         let word = word.to_ascii_uppercase();
@@ -63,6 +219,51 @@ pub(super) fn delivered(write: &Write<'_>, txn: &mut Txn<'_>, effects: &mut Effe
         rest = behind;
     }
     effects.push(txn.db(), &kept);
+    Ok(())
+}
+
+/// XREADGROUP with CLAIM: the entries that it has answered, and the group's place.
+fn delivered_with_claims(
+    request: &Request<'_>,
+    write: &Write<'_>,
+    txn: &Txn<'_>,
+    effects: &mut Effects,
+) -> Result<()> {
+    let (name, consumer) = request.group.unwrap_or_default();
+    for key in request.keys.iter().filter(|_| write.has_event) {
+        effects.push(
+            txn.db(),
+            &[b"XGROUP", b"CREATECONSUMER", key, name, consumer],
+        );
+    }
+    let reply = write.decoded_reply();
+    let streams: Vec<(&Frame, &Frame)> = match &reply {
+        Frame::Map(pairs) => pairs.iter().map(|(key, entries)| (key, entries)).collect(),
+        reply => {
+            let pairs = reply
+                .as_slice()
+                .unwrap_or_default()
+                .iter()
+                .filter_map(Frame::as_slice);
+            pairs
+                .filter_map(|pair| pair.first().zip(pair.last()))
+                .collect()
+        }
+    };
+    for (key, entries) in streams {
+        let key = key.as_bytes().unwrap_or_default();
+        let entries = entries.as_slice().unwrap_or_default().iter();
+        // A consumer's history has deleted entries, which stay as they are.
+        let ids = entries.filter_map(|entry| match entry.as_slice()? {
+            [id, fields, ..] if !fields.is_null() => id.as_bytes(),
+            _ => None,
+        });
+        let object = txn.view().peek(key)?;
+        if let Some(group) = GroupEffects::of(object.as_ref(), key, name) {
+            group.set_pending(ids, write, txn, effects);
+            group.set_place(txn, effects);
+        }
+    }
     Ok(())
 }
 
@@ -96,61 +297,88 @@ fn pending<'a>(
     txn: &Txn<'_>,
     effects: &mut Effects,
 ) -> Result<()> {
-    let (db, key, name) = (txn.db(), write.args[1], write.args[2]);
+    let (key, name) = (write.args[1], write.args[2]);
     let object = txn.view().peek(key)?;
-    let Some(group) = object
-        .as_ref()
-        .and_then(|object| object.stream()?.group(name))
-    else {
+    let Some(group) = GroupEffects::of(object.as_ref(), key, name) else {
         return Ok(());
     };
     if write.has_event {
         effects.push(
-            db,
+            txn.db(),
             &[b"XGROUP", b"CREATECONSUMER", key, name, write.args[3]],
         );
     }
-    for (word, id) in words.map_while(|word| Some((word, parse::id(word, 0).ok()?))) {
-        let Some(pending) = group.pending.get(&id) else {
-            effects.push(db, &[b"XACK", key, name, word]);
-            continue;
-        };
-        let (at_ms, count) = (
-            write.unix_ms(pending.delivered_ms),
-            pending.count.to_string(),
-        );
-        let claim: [&[u8]; 6] = [b"XCLAIM", key, name, &pending.consumer, b"0", word];
-        let options: [&[u8]; 6] = [
-            b"TIME",
-            &at_ms,
-            b"RETRYCOUNT",
-            count.as_bytes(),
-            b"FORCE",
-            b"JUSTID",
-        ];
-        effects.push(db, &[claim, options].concat());
+    group.set_pending(words, write, txn, effects);
+    let mut options = write.args[5..].iter();
+    if options.any(|arg| arg.eq_ignore_ascii_case(b"LASTID")) {
+        group.set_place(txn, effects);
     }
-    if write.args[5..]
-        .iter()
-        .any(|arg| arg.eq_ignore_ascii_case(b"LASTID"))
-    {
-        let last = group.last_id.to_string();
-        let read = group
+    Ok(())
+}
+
+/// A group, whose state a replica is to take over.
+struct GroupEffects<'a> {
+    key: &'a [u8],
+    name: &'a [u8],
+    group: &'a Group,
+}
+
+impl<'a> GroupEffects<'a> {
+    fn of(object: Option<&'a Object<'_>>, key: &'a [u8], name: &'a [u8]) -> Option<Self> {
+        let group = object?.stream()?.group(name)?;
+        Some(Self { key, name, group })
+    }
+
+    /// Of the leading ids in `words`.
+    fn set_pending<'w>(
+        &self,
+        words: impl Iterator<Item = &'w [u8]>,
+        write: &Write<'_>,
+        txn: &Txn<'_>,
+        effects: &mut Effects,
+    ) {
+        let (db, key, name) = (txn.db(), self.key, self.name);
+        for (word, id) in words.map_while(|word| Some((word, parse::id(word, 0).ok()?))) {
+            let Some(pending) = self.group.pending.get(&id) else {
+                effects.push(db, &[b"XACK", key, name, word]);
+                continue;
+            };
+            let (at_ms, count) = (
+                write.unix_ms(pending.delivered_ms),
+                pending.count.to_string(),
+            );
+            let claim: [&[u8]; 6] = [b"XCLAIM", key, name, &pending.consumer, b"0", word];
+            let options: [&[u8]; 6] = [
+                b"TIME",
+                &at_ms,
+                b"RETRYCOUNT",
+                count.as_bytes(),
+                b"FORCE",
+                b"JUSTID",
+            ];
+            effects.push(db, &[claim, options].concat());
+        }
+    }
+
+    fn set_place(&self, txn: &Txn<'_>, effects: &mut Effects) {
+        let last = self.group.last_id.to_string();
+        let read = self
+            .group
             .entries_read
             .map_or(-1, |read| read as i64)
             .to_string();
+        let (last, read) = (last.as_bytes(), read.as_bytes());
         effects.push(
-            db,
+            txn.db(),
             &[
                 b"XGROUP",
                 b"SETID",
-                key,
-                name,
-                last.as_bytes(),
+                self.key,
+                self.name,
+                last,
                 b"ENTRIESREAD",
-                read.as_bytes(),
+                read,
             ],
         );
     }
-    Ok(())
 }

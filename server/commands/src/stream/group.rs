@@ -2,7 +2,8 @@
 
 use resp::Writer;
 use storage::dataset::{Object, View};
-use storage::types::stream::StreamId;
+use storage::level::{Level, REDIS_8};
+use storage::types::stream::{Stream, StreamId};
 
 use super::super::args::Args;
 use super::super::context::{ReadContext, WriteContext};
@@ -45,6 +46,14 @@ fn options(args: &mut Args<'_>, creates: bool) -> CommandResult<(bool, Option<u6
     Ok((make, entries_read))
 }
 
+/// A group cannot have read more entries than were added.
+fn at_most_added(entries_read: Option<u64>, stream: &Stream, level: Level) -> Option<u64> {
+    match level >= REDIS_8 {
+        true => entries_read.map(|read| read.min(stream.as_ref().entries_added())),
+        false => entries_read,
+    }
+}
+
 /// XGROUP CREATE key group id | $ [MKSTREAM] [ENTRIESREAD entries-read]
 pub(super) fn create(
     ctx: &mut WriteContext<'_, '_>,
@@ -64,8 +73,12 @@ pub(super) fn create(
         b"$" => last.unwrap_or(StreamId::MIN),
         id => parse::id(id, 0)?,
     };
+    let level = ctx.txn.level();
     let created = ctx.txn.edit_groups(key, |stream, edit| {
-        stream.create_group(group, id, entries_read, edit)
+        if last.is_none() {
+            stream.inherit_window(edit.limits());
+        }
+        stream.create_group(group, id, at_most_added(entries_read, stream, level), edit)
     })?;
     if !created {
         return Err(CommandError::reply(
@@ -103,8 +116,9 @@ pub(super) fn set_id(
         b"$" => last,
         id => parse::id_or_end(id, 0)?,
     };
+    let level = ctx.txn.level();
     ctx.txn.edit_groups(key, |stream, edit| {
-        stream.set_group(group, id, entries_read, edit);
+        stream.set_group(group, id, at_most_added(entries_read, stream, level), edit);
     })?;
     ctx.txn.notify("xgroup-setid", key);
     out.ok();

@@ -1,6 +1,9 @@
 //! What a stream is made of: XINFO.
+//!
+//! The fields that Redis 8 has added come last, unlike in Redis. So the others stay where programs find them by position.
 
 use resp::Writer;
+use storage::level::{Level, REDIS_8};
 use storage::types::stream::{Consumer, Group, StreamId, StreamRef};
 
 use super::super::args::Args;
@@ -22,10 +25,12 @@ pub(super) fn stream(
     let object = object.ok_or(CommandError::NO_SUCH_KEY)?;
     let stream = of_type(&object)?;
     let count = full(args)?;
-    if ctx.defers(object.work(count.unwrap_or(0))) {
+    if ctx.defers(object.work(count.unwrap_or(0)) + stream.messages_stored() as u64) {
         return Ok(());
     }
-    out.map(if count.is_some() { 9 } else { 10 });
+    let level = ctx.view.dataset().level();
+    let idmp = (level >= REDIS_8).then(|| idmp_fields(stream));
+    out.map(if count.is_some() { 9 } else { 10 } + idmp.map_or(0, |fields| fields.len()));
     let mut number = |name: &str, number: u64| {
         out.bulk(name.as_bytes());
         out.integer(number as i64);
@@ -44,10 +49,30 @@ pub(super) fn stream(
     out.bulk(b"recorded-first-entry-id");
     write_id(stream.first_id(), out);
     match count {
-        Some(count) => write_full(stream, count, out),
+        Some(count) => write_full(stream, count, level, out),
         None => write_ends(stream, out),
     }
+    for (name, number) in idmp.into_iter().flatten() {
+        out.bulk(name.as_bytes());
+        out.integer(number as i64);
+    }
     Ok(())
+}
+
+fn idmp_fields(stream: StreamRef<'_>) -> [(&'static str, u64); 6] {
+    let (mut producers, mut messages) = (0, 0);
+    for (_, remembered) in stream.producers() {
+        producers += 1;
+        messages += remembered.len() as u64;
+    }
+    [
+        ("idmp-duration", stream.window().duration_s),
+        ("idmp-maxsize", stream.window().max_size),
+        ("pids-tracked", producers),
+        ("iids-tracked", messages),
+        ("iids-added", stream.messages_added()),
+        ("iids-duplicates", stream.duplicates()),
+    ]
 }
 
 /// Takes `[FULL [COUNT count]]`; a count of 0 is any number.
@@ -87,7 +112,7 @@ fn write_ends(stream: StreamRef<'_>, out: &mut Writer<'_>) {
     }
 }
 
-fn write_full(stream: StreamRef<'_>, count: usize, out: &mut Writer<'_>) {
+fn write_full(stream: StreamRef<'_>, count: usize, level: Level, out: &mut Writer<'_>) {
     out.bulk(b"entries");
     write_entries(
         stream.entries(StreamId::MIN..=StreamId::MAX).take(count),
@@ -96,8 +121,8 @@ fn write_full(stream: StreamRef<'_>, count: usize, out: &mut Writer<'_>) {
     out.bulk(b"groups");
     out.array(stream.groups().len());
     for (name, group) in stream.groups() {
-        out.map(7);
-        write_group(stream, name, group, out);
+        out.map(7 + usize::from(level >= REDIS_8));
+        write_group(stream, name, group, level, out);
         out.bulk(b"pel-count");
         out.integer(group.pending.len() as i64);
         out.bulk(b"pending");
@@ -114,22 +139,32 @@ fn write_full(stream: StreamRef<'_>, count: usize, out: &mut Writer<'_>) {
         for (name, consumer) in &group.consumers {
             write_consumer(name, consumer, group, count, out);
         }
+        if level >= REDIS_8 {
+            out.bulk(b"nacked-count");
+            out.integer(group.released().count() as i64);
+        }
     }
 }
 
 /// Name, last id, entries read and lag of a group.
-fn write_group(stream: StreamRef<'_>, name: &[u8], group: &Group, out: &mut Writer<'_>) {
+fn write_group(
+    stream: StreamRef<'_>,
+    name: &[u8],
+    group: &Group,
+    level: Level,
+    out: &mut Writer<'_>,
+) {
     out.bulk(b"name");
     out.bulk(name);
     out.bulk(b"last-delivered-id");
     write_id(group.last_id, out);
-    write_progress(stream, group, out);
+    write_progress(stream, group, level, out);
 }
 
-fn write_progress(stream: StreamRef<'_>, group: &Group, out: &mut Writer<'_>) {
+fn write_progress(stream: StreamRef<'_>, group: &Group, level: Level, out: &mut Writer<'_>) {
     for (name, number) in [
         ("entries-read", group.entries_read),
-        ("lag", stream.lag(group)),
+        ("lag", stream.lag(group, level)),
     ] {
         out.bulk(name.as_bytes());
         match number {
@@ -188,7 +223,7 @@ pub(super) fn groups(
         out.integer(group.pending.len() as i64);
         out.bulk(b"last-delivered-id");
         write_id(group.last_id, out);
-        write_progress(stream, group, out);
+        write_progress(stream, group, ctx.view.dataset().level(), out);
     }
     Ok(())
 }

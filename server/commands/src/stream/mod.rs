@@ -2,25 +2,31 @@
 
 mod add;
 mod claim;
+mod costs;
+mod delete;
+mod delivery;
 mod docs;
 mod effects;
 mod group;
+mod idmp;
 mod info;
 mod needs;
 mod parse;
 mod range;
 mod read;
+mod release;
 
 use resp::Writer;
 use smallvec::SmallVec;
 use storage::dataset::Object;
+use storage::level::{Level, REDIS_8};
 use storage::types::stream::{Entry, Group as ConsumerGroup, StreamId, StreamRef};
 
 use super::context::WriteContext;
 use super::cost::{self, Cost};
 use super::effects::rules;
 use super::error::{CommandError, CommandResult};
-use super::key_specs::{DELETE, INSERT, INSPECT, READ, TAKE, UPDATE};
+use super::key_specs::{DELETE, INSERT, INSPECT, KeySpec, READ, TAKE, UPDATE};
 use super::needs::key_itself;
 use super::spec::{DataCommand, Flags, Group};
 use super::traits::{Time, UnixTime};
@@ -28,6 +34,10 @@ use super::work::Work;
 
 const STREAM: Group = Group::Stream;
 const HELP: Flags = Flags::LOADING.with(Flags::STALE);
+const UPDATE_AND_DELETE: KeySpec = KeySpec::new(&["RW", "update", "delete"]);
+
+/// The count of deliveries that XNACK FATAL sets. It grows no further.
+const MOST_DELIVERIES: u64 = i64::MAX as u64;
 
 /// The family.
 pub static COMMANDS: &[DataCommand] = &[
@@ -49,6 +59,8 @@ pub static COMMANDS: &[DataCommand] = &[
     DataCommand::container(docs::XINFO, STREAM, XINFO),
     DataCommand::write(docs::XADD, -5, STREAM, &[UPDATE], add::xadd)
         .effects(effects::added)
+        .newer_form(&add::NEWER_ADD)
+        .cost(Cost::Of(costs::trim::<true>))
         .brings(super::waiting::one)
         .selecting(needs::added)
         .time(Time::LongIf(add::trims))
@@ -56,13 +68,43 @@ pub static COMMANDS: &[DataCommand] = &[
         .fast(),
     DataCommand::write(docs::XTRIM, -4, STREAM, &[DELETE], add::xtrim)
         .effects(effects::trimmed)
-        .cost(cost::STREAM_SEARCH)
+        .newer_form(&add::NEWER_TRIM)
+        .cost(Cost::Of(costs::trim::<false>))
         .selecting(needs::trimmed)
         .probe(add::NOTHING_TO_TRIM),
-    DataCommand::write(docs::XDEL, -3, STREAM, &[DELETE], add::xdel)
+    DataCommand::write(docs::XDEL, -3, STREAM, &[DELETE], delete::xdel)
         .effects(rules::same)
         .cost(cost::STREAM_SEARCHES)
         .selecting(needs::deleted)
+        .fast(),
+    DataCommand::write(docs::XDELEX, -5, STREAM, &[DELETE], delete::xdelex)
+        .effects(effects::deleted)
+        .cost(cost::STREAM_SEARCHES)
+        .selecting(needs::deleted_alone)
+        .since(REDIS_8)
+        .fast(),
+    DataCommand::write(
+        docs::XACKDEL,
+        -6,
+        STREAM,
+        &[UPDATE_AND_DELETE],
+        delete::xackdel,
+    )
+    .effects(effects::acknowledged_and_deleted)
+    .cost(cost::STREAM_SEARCHES)
+    .since(REDIS_8)
+    .fast(),
+    DataCommand::write(docs::XCFGSET, -2, STREAM, &[UPDATE], idmp::xcfgset)
+        .effects(effects::same_alone)
+        .time(Time::Long)
+        .since(REDIS_8)
+        .fast(),
+    DataCommand::write(docs::XIDMPRECORD, 5, STREAM, &[UPDATE], idmp::xidmprecord)
+        .effects(effects::same_alone)
+        .cost(cost::STREAM_SEARCH)
+        .selecting(needs::recorded)
+        .since(REDIS_8)
+        .deny_oom()
         .fast(),
     DataCommand::write(docs::XSETID, -3, STREAM, &[UPDATE], add::xsetid)
         .effects(rules::same)
@@ -77,7 +119,8 @@ pub static COMMANDS: &[DataCommand] = &[
         read::xreadgroup,
     )
     .effects(effects::delivered)
-    .cost(cost::STREAM_SEARCH)
+    .newer_form(&read::WITH_CLAIM)
+    .cost(Cost::Of(costs::xreadgroup))
     .waits(read::FOR_NEWS)
     .work(Work::Some(read::count_delivered))
     .in_steps(read::each_stream)
@@ -85,6 +128,12 @@ pub static COMMANDS: &[DataCommand] = &[
     .time(Time::LongIf(read::may_deliver_many)),
     DataCommand::write(docs::XACK, -4, STREAM, &[UPDATE], claim::xack)
         .effects(rules::same)
+        .fast(),
+    DataCommand::write(docs::XNACK, -7, STREAM, &[UPDATE], release::xnack)
+        .effects(effects::same_alone)
+        .cost(cost::STREAM_SEARCHES)
+        .ends_waits()
+        .since(REDIS_8)
         .fast(),
     DataCommand::write(docs::XCLAIM, -6, STREAM, &[UPDATE], claim::xclaim)
         .effects(effects::claimed)
@@ -103,7 +152,7 @@ pub static COMMANDS: &[DataCommand] = &[
 
 static XINFO: &[DataCommand] = &[
     DataCommand::read(docs::XINFO_STREAM, -3, STREAM, &[READ.at(2)], info::stream)
-        .cost(cost::STREAM_SEARCH),
+        .cost(Cost::Of(costs::xinfo_stream)),
     DataCommand::read(docs::XINFO_GROUPS, 3, STREAM, &[READ.at(2)], info::groups)
         .cost(cost::STREAM_SEARCH),
     DataCommand::read(
@@ -183,6 +232,16 @@ fn look<R>(
     }
 }
 
+/// Whether the command comes from a primary or an append-only file. Only these run while nothing expires.
+fn is_replayed(ctx: &WriteContext<'_, '_>) -> bool {
+    ctx.txn.expiry_ms() == 0
+}
+
+/// The count of deliveries after one more.
+fn one_more(count: u64, level: Level) -> u64 {
+    count.wrapping_add(u64::from(count != MOST_DELIVERIES || level < REDIS_8))
+}
+
 /// An id as a bulk string.
 fn write_id(id: StreamId, out: &mut Writer<'_>) {
     out.bulk(id.to_string().as_bytes());
@@ -190,8 +249,12 @@ fn write_id(id: StreamId, out: &mut Writer<'_>) {
 
 /// An entry: its id, and names and values in turn.
 fn write_entry(entry: Entry<'_>, out: &mut Writer<'_>) {
-    let mut buffer = itoa::Buffer::new();
     out.array(2);
+    write_id_and_fields(entry, out);
+}
+
+fn write_id_and_fields(entry: Entry<'_>, out: &mut Writer<'_>) {
+    let mut buffer = itoa::Buffer::new();
     write_id(entry.id, out);
     out.array(entry.len * 2);
     for (name, value) in entry.fields() {
@@ -257,7 +320,9 @@ pub fn drop_propagated_limit(args: &mut SmallVec<[&[u8]; 8]>) {
     let mut at = 2;
     while at + 1 < args.len() {
         match &args[at].to_ascii_uppercase()[..] {
-            b"NOMKSTREAM" => at += 1,
+            b"NOMKSTREAM" | b"KEEPREF" | b"DELREF" | b"ACKED" => at += 1,
+            b"IDMPAUTO" => at += 2,
+            b"IDMP" => at += 3,
             b"MAXLEN" | b"MINID" => at += 2 + usize::from(args[at + 1] == b"="),
             b"LIMIT" => drop(args.drain(at..at + 2)),
             _ => return,
@@ -274,6 +339,10 @@ mod tests {
             (
                 "XADD k MAXLEN = 5 LIMIT 9 1-1 LIMIT 9",
                 "XADD k MAXLEN = 5 1-1 LIMIT 9",
+            ),
+            (
+                "XADD k ACKED IDMP limit 1 MAXLEN = 5 LIMIT 9 1-1 f v",
+                "XADD k ACKED IDMP limit 1 MAXLEN = 5 1-1 f v",
             ),
             ("HSET k LIMIT 9", "HSET k LIMIT 9"),
         ] {

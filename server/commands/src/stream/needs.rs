@@ -1,13 +1,14 @@
 //! The part of a stream that a command needs, derived from its arguments.
 
 use storage::dataset::{ElementNames, KeyNeed, Selection};
-use storage::types::stream::StreamId;
+use storage::types::stream::{References, StreamId};
 use storage::types::{End, Limits};
 
 use super::super::args::Args;
 use super::super::error::CommandResult;
 use super::super::needs::{KeyNeeds, at_key};
-use super::parse;
+use super::delete::Deletion;
+use super::parse::{self, AddOptions, Syntax};
 use super::read;
 
 /// What is parsed from the arguments behind the key. Wrong ones are refused before the stream is looked at.
@@ -34,17 +35,43 @@ pub(super) fn entries_backwards<'a>(args: &[&'a [u8]], _: &Limits) -> Option<Key
 
 /// XDEL
 pub(super) fn deleted<'a>(args: &[&'a [u8]], _: &Limits) -> Option<KeyNeeds<'a>> {
-    parsed(args, |args| parse::ids(args).map(Selection::Delete))
+    parsed(args, |args| parse::ids(args.rest()).map(Selection::Delete))
+}
+
+/// XDELEX, unless it looks at the groups: no part has them.
+pub(super) fn deleted_alone<'a>(args: &[&'a [u8]], _: &Limits) -> Option<KeyNeeds<'a>> {
+    match Deletion::parse(&mut Args::behind(args, 1)) {
+        Ok(deletion) if deletion.references != References::Keep => None,
+        deletion => parsed(args, |_| parse::ids(deletion?.ids).map(Selection::Delete)),
+    }
+}
+
+/// XIDMPRECORD
+pub(super) fn recorded<'a>(args: &[&'a [u8]], _: &Limits) -> Option<KeyNeeds<'a>> {
+    parsed(args, |args| {
+        let (producer, name) = (args.bytes()?.into(), args.bytes()?.into());
+        let id = parse::id(args.bytes()?, 0)?;
+        let entries = Box::new(Selection::Entries {
+            ids: id..=id,
+            count: 1,
+            backwards: false,
+        });
+        Ok(Selection::Message {
+            producer,
+            name,
+            entries,
+        })
+    })
 }
 
 /// XADD
 pub(super) fn added<'a>(args: &[&'a [u8]], limits: &Limits) -> Option<KeyNeeds<'a>> {
-    parsed(args, |args| kept(args, true, limits))
+    kept(args, true, limits)
 }
 
 /// XTRIM
 pub(super) fn trimmed<'a>(args: &[&'a [u8]], limits: &Limits) -> Option<KeyNeeds<'a>> {
-    parsed(args, |args| kept(args, false, limits))
+    kept(args, false, limits)
 }
 
 fn range<'a>(args: &mut Args<'_>, backwards: bool) -> CommandResult<Selection<ElementNames<'a>>> {
@@ -66,20 +93,32 @@ fn range<'a>(args: &mut Args<'_>, backwards: bool) -> CommandResult<Selection<El
     })
 }
 
-fn kept<'a>(
-    args: &mut Args<'_>,
-    is_add: bool,
-    limits: &Limits,
-) -> CommandResult<Selection<ElementNames<'a>>> {
-    let options = parse::options(args, is_add, limits)?;
-    Ok(match options.keep {
-        Some(keep) => Selection::KeepEntries {
-            keep,
-            limit: options.limit,
-        },
-        None if is_add => Selection::Add(End::Tail),
-        None => Selection::Elements(ElementNames::new()),
+/// `None` if the trim looks at the groups.
+fn kept<'a>(args: &[&'a [u8]], is_add: bool, limits: &Limits) -> Option<KeyNeeds<'a>> {
+    let mut behind_key = Args::behind(args, 1);
+    let options = parse::options(&mut behind_key, Syntax::widest(is_add), limits);
+    if options.as_ref().is_ok_and(AddOptions::looks_at_groups) {
+        return None;
+    }
+    parsed(args, |_| {
+        let options = options?;
+        Ok(match options.message {
+            Some(message) => Selection::Message {
+                producer: message.producer.into(),
+                name: message.name(behind_key.rest()).into(),
+                entries: Box::new(ends(&options)),
+            },
+            None => ends(&options),
+        })
     })
+}
+
+fn ends<M>(options: &AddOptions<'_>) -> Selection<M> {
+    let limit = options.limit;
+    match options.keep {
+        Some(keep) => Selection::KeepEntries { keep, limit },
+        None => Selection::Add(End::Tail),
+    }
 }
 
 /// XSETID, which compares with the last entry.

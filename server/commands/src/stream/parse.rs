@@ -1,11 +1,13 @@
 //! Ids and options that several commands take.
 
+use storage::level::{Level, NEWEST, REDIS_8};
 use storage::types::Limits;
-use storage::types::stream::{IdRequest, Keep, StreamId};
+use storage::types::stream::{IdRequest, Keep, References, StreamId};
 
 use super::super::args::Args;
 use super::super::error::{CommandError, CommandResult};
 use super::super::number::parse_i64;
+use super::idmp::Message;
 
 const INVALID_ID: CommandError = CommandError::Reply(std::borrow::Cow::Borrowed(
     b"ERR Invalid stream ID specified as stream command argument",
@@ -92,33 +94,93 @@ pub(super) fn end(arg: &[u8]) -> CommandResult<StreamId> {
     }
 }
 
-/// All ids that are left.
-pub(super) fn ids(args: &mut Args<'_>) -> CommandResult<Vec<StreamId>> {
-    args.rest().iter().map(|arg| id(arg, 0)).collect()
+/// Each argument as an id.
+pub(super) fn ids(args: &[&[u8]]) -> CommandResult<Vec<StreamId>> {
+    args.iter().map(|arg| id(arg, 0)).collect()
+}
+
+/// Takes a number, and that many arguments. The refusals are for a wrong number, and for too few arguments.
+pub(super) fn counted<'a>(
+    args: &mut Args<'a>,
+    no_count: &'static str,
+    too_few: &'static str,
+) -> CommandResult<&'a [&'a [u8]]> {
+    let count = parse_i64(args.bytes()?).filter(|count| *count > 0);
+    let count = count.ok_or(CommandError::reply(no_count))?;
+    args.several(count as usize)
+        .map_err(|_| CommandError::reply(too_few))
+}
+
+/// Takes KEEPREF, DELREF or ACKED into `chosen`, unless that has one already. True if it took one.
+pub(super) fn references(args: &mut Args<'_>, chosen: &mut Option<References>) -> bool {
+    if chosen.is_some() {
+        return false;
+    }
+    let words = [
+        ("KEEPREF", References::Keep),
+        ("DELREF", References::Delete),
+        ("ACKED", References::Acked),
+    ];
+    let mut words = words.into_iter();
+    *chosen = words.find_map(|(word, references)| args.flag(word).then_some(references));
+    chosen.is_some()
+}
+
+/// Which options XADD or XTRIM takes.
+#[derive(Clone, Copy)]
+pub(super) struct Syntax {
+    pub(super) is_add: bool,
+    pub(super) level: Level,
+    /// IDMP may have the id that the entry got at a primary.
+    pub(super) is_replayed: bool,
+}
+
+impl Syntax {
+    /// Of a client's command.
+    pub(super) fn at(level: Level, is_add: bool) -> Self {
+        Self {
+            is_add,
+            level,
+            is_replayed: false,
+        }
+    }
+
+    /// All that a handler may accept.
+    pub(super) fn widest(is_add: bool) -> Self {
+        Self {
+            is_replayed: true,
+            ..Self::at(NEWEST, is_add)
+        }
+    }
 }
 
 /// The options of XADD and XTRIM before the id.
-pub(super) struct AddOptions {
+pub(super) struct AddOptions<'a> {
     pub(super) keep: Option<Keep>,
     /// Only whole nodes go.
     pub(super) approximate: bool,
     /// Entries that go at most; 0: any number.
     pub(super) limit: usize,
+    pub(super) references: Option<References>,
+    pub(super) message: Option<Message<'a>>,
     pub(super) must_exist: bool,
     /// Of XADD.
     pub(super) id: IdRequest,
 }
 
 /// Takes the options of XADD and the id, or those of XTRIM to the end.
-pub(super) fn options(
-    args: &mut Args<'_>,
-    is_add: bool,
+pub(super) fn options<'a>(
+    args: &mut Args<'a>,
+    syntax: Syntax,
     limits: &Limits,
-) -> CommandResult<AddOptions> {
+) -> CommandResult<AddOptions<'a>> {
+    let (is_add, is_newer) = (syntax.is_add, syntax.level >= REDIS_8);
     let mut options = AddOptions {
         keep: None,
         approximate: false,
         limit: 0,
+        references: None,
+        message: None,
         must_exist: false,
         id: IdRequest::Auto,
     };
@@ -144,8 +206,18 @@ pub(super) fn options(
             limit = Some(number);
         } else if is_add && args.flag("NOMKSTREAM") {
             options.must_exist = true;
+        } else if is_newer
+            && (references(args, &mut options.references)
+                || is_add && Message::parse(args, &mut options.message)?)
+        {
+            continue;
         } else if is_add {
             options.id = request(args.bytes()?)?;
+            if options.message.is_some() && !syntax.is_replayed {
+                return Err(CommandError::reply(
+                    "ERR syntax error, IDMP/IDMPAUTO can be used only with auto-generated IDs",
+                ));
+            }
             break;
         } else {
             return Err(CommandError::SYNTAX);
@@ -163,7 +235,12 @@ pub(super) fn options(
     Ok(options)
 }
 
-impl AddOptions {
+impl AddOptions<'_> {
+    /// Whether it trims with DELREF or ACKED.
+    pub(super) fn looks_at_groups(&self) -> bool {
+        self.keep.is_some() && self.references.unwrap_or_default() != References::Keep
+    }
+
     /// Takes `~` or `=` before a threshold.
     fn threshold(&mut self, args: &mut Args<'_>) -> CommandResult {
         if self.keep.is_some() {

@@ -2,9 +2,8 @@
 
 use resp::Writer;
 use storage::dataset::{Object, View};
-use storage::level::READS_OF_7_4;
-use storage::types::Edit;
-use storage::types::stream::{Stream, StreamId};
+use storage::level::{Level, NEWEST, READS_OF_7_4, REDIS_8};
+use storage::types::stream::StreamId;
 
 use super::super::args::{Args, QUICK_COUNT};
 use super::super::context::{ReadContext, WriteContext};
@@ -12,28 +11,42 @@ use super::super::error::{CommandError, CommandResult};
 use super::super::key_specs::{KeySpec, Place, READ};
 use super::super::number::parse_i64;
 use super::super::positions::Keys;
+use super::super::traits::NewerForm;
 use super::super::waiting::{self, Blocking, Ready, Want};
 use super::super::work::{self, EDITED_FROM_ONE_IN};
-use super::{look, parse, stream, write_entries, write_entry, write_id};
+use super::delivery::{Delivery, GroupRead};
+use super::{look, parse, stream, write_entries};
 
 /// The arguments of XREAD and XREADGROUP.
 pub(super) struct Request<'a> {
     /// Group and consumer, of XREADGROUP.
-    group: Option<(&'a [u8], &'a [u8])>,
-    noack: bool,
+    pub(super) group: Option<(&'a [u8], &'a [u8])>,
+    pub(super) noack: bool,
+    /// It first takes the pending entries that have been idle for this many milliseconds.
+    pub(super) claim_ms: Option<u64>,
     /// For how many milliseconds at most it waits for something new, 0 for ever.
     block_ms: Option<u64>,
     /// Of each stream.
     pub(super) count: usize,
-    keys: &'a [&'a [u8]],
+    pub(super) keys: &'a [&'a [u8]],
     pub(super) ids: &'a [&'a [u8]],
 }
 
 impl<'a> Request<'a> {
     pub(super) fn parse(args: &mut Args<'a>, in_group: bool) -> CommandResult<Self> {
+        Self::parse_at(args, in_group, NEWEST)
+    }
+
+    /// With the options and refusals of a level.
+    pub(super) fn parse_at(
+        args: &mut Args<'a>,
+        in_group: bool,
+        level: Level,
+    ) -> CommandResult<Self> {
         let mut request = Self {
             group: None,
             noack: false,
+            claim_ms: None,
             block_ms: None,
             count: usize::MAX,
             keys: &[],
@@ -53,8 +66,11 @@ impl<'a> Request<'a> {
             } else if left > 1 && args.flag("COUNT") {
                 let count = usize::try_from(args.int()?).unwrap_or(0);
                 request.count = if count == 0 { usize::MAX } else { count };
+            } else if left > 1 && level >= REDIS_8 && args.flag("CLAIM") {
+                only_of_group("CLAIM", in_group)?;
+                request.claim_ms = Some(min_idle_ms(args.bytes()?)?);
             } else if left > 1 && args.flag("STREAMS") {
-                request.split(args.rest(), in_group)?;
+                request.split(args.rest(), in_group, level)?;
                 break;
             } else if left > 2 && args.flag("GROUP") {
                 only_of_group("GROUP", in_group)?;
@@ -74,21 +90,38 @@ impl<'a> Request<'a> {
         Ok(request)
     }
 
-    fn split(&mut self, rest: &'a [&'a [u8]], in_group: bool) -> CommandResult {
+    fn split(&mut self, rest: &'a [&'a [u8]], in_group: bool, level: Level) -> CommandResult {
         if !rest.len().is_multiple_of(2) {
-            let (name, symbol) = if in_group {
-                ("xreadgroup", '>')
-            } else {
-                ("xread", '$')
+            let (name, ids) = match (in_group, level >= REDIS_8) {
+                (true, _) => ("xreadgroup", "an ID or '>'"),
+                (false, true) => ("xread", "an ID, '+', or '$'"),
+                (false, false) => ("xread", "an ID or '$'"),
             };
             return Err(CommandError::reply(format!(
-                "ERR Unbalanced '{name}' list of streams: for each stream key an ID or '{symbol}' must be specified."
+                "ERR Unbalanced '{name}' list of streams: for each stream key {ids} must be specified."
             )));
         }
         (self.keys, self.ids) = rest.split_at(rest.len() / 2);
         Ok(())
     }
 }
+
+fn min_idle_ms(arg: &[u8]) -> CommandResult<u64> {
+    let ms = parse_i64(arg).ok_or(CommandError::reply(
+        "ERR min-idle-time is not an integer or out of range",
+    ))?;
+    u64::try_from(ms)
+        .map_err(|_| CommandError::reply("ERR min-idle-time must be a positive integer"))
+}
+
+/// XREADGROUP with CLAIM.
+pub(super) static WITH_CLAIM: NewerForm = NewerForm {
+    level: REDIS_8,
+    least_args: 9,
+    is_used: |args| {
+        Request::parse(&mut Args::new(args), true).is_ok_and(|it| it.claim_ms.is_some())
+    },
+};
 
 fn only_of_group(option: &str, in_group: bool) -> CommandResult {
     if in_group {
@@ -100,7 +133,7 @@ fn only_of_group(option: &str, in_group: bool) -> CommandResult {
 }
 
 /// Begins the answer of one stream.
-fn write_key(key: &[u8], out: &mut Writer<'_>) {
+pub(super) fn write_key(key: &[u8], out: &mut Writer<'_>) {
     if out.protocol() == resp::Protocol::Resp2 {
         out.array(2);
     }
@@ -135,16 +168,12 @@ pub(super) const FOR_ENTRIES: Blocking = Blocking {
 
 /// How XREADGROUP waits.
 pub(super) const FOR_NEWS: Blocking = Blocking {
-    // Unlike the row's keys, these are looked for as if GROUP came first.
-    keys: Keys {
-        streams: 4,
-        ..Keys::NONE
-    },
+    keys: Keys::of(KEYS_OF_GROUP),
     timeout_ms: |args| Request::parse(&mut Args::new(args), true).ok()?.block_ms,
     wants: |args| {
         let request = Request::parse(&mut Args::new(args), true).ok();
-        let (group, _) = request.and_then(|it| it.group).unwrap_or_default();
-        Want::News(group.into())
+        let (group, _) = request.as_ref().and_then(|it| it.group).unwrap_or_default();
+        Want::News(group.into(), request.and_then(|it| it.claim_ms))
     },
     ready: has_news,
     // The entries are pending for the consumer.
@@ -175,6 +204,7 @@ fn has_news(ctx: &ReadContext<'_>, _: Keys, args: &[&[u8]]) -> storage::Result<R
         group: Some((group, consumer)),
         keys,
         ids,
+        claim_ms,
         ..
     }) = request
     else {
@@ -188,6 +218,12 @@ fn has_news(ctx: &ReadContext<'_>, _: Keys, args: &[&[u8]]) -> storage::Result<R
             id == b">"
                 && group.consumers.contains_key(consumer)
                 && stream.last_entry_id() <= Some(group.last_id)
+                && claim_ms.is_none_or(|ms| {
+                    stream
+                        .claimable(group, ms, ctx.view.now_ms())
+                        .next()
+                        .is_none()
+                })
         });
         if !waits {
             return Ok(Ready::Something);
@@ -202,7 +238,7 @@ pub(super) fn xread(
     args: &mut Args<'_>,
     out: &mut Writer<'_>,
 ) -> CommandResult {
-    let request = Request::parse(args, false)?;
+    let request = Request::parse_at(args, false, ctx.view.dataset().level())?;
     let mut after = Vec::with_capacity(request.ids.len());
     for (key, &id) in request.keys.iter().zip(request.ids) {
         let object = ctx.view.lookup(key)?;
@@ -245,22 +281,14 @@ pub(super) fn xread(
     Ok(())
 }
 
-/// What XREADGROUP wants of a stream.
-#[derive(Clone, Copy)]
-enum GroupRead {
-    /// What no consumer of the group has got.
-    New,
-    /// What this consumer has got after an id, and not acknowledged.
-    Pending(StreamId),
-}
-
-/// XREADGROUP GROUP group consumer [COUNT count] [BLOCK milliseconds] [NOACK] STREAMS key [key ...] id [id ...]
+/// XREADGROUP GROUP group consumer [COUNT count] [BLOCK milliseconds] [CLAIM min-idle-time] [NOACK] STREAMS key [key ...] id [id ...]
 pub(super) fn xreadgroup(
     ctx: &mut WriteContext<'_, '_>,
     args: &mut Args<'_>,
     out: &mut Writer<'_>,
 ) -> CommandResult {
-    let request = Request::parse(args, true)?;
+    let level = ctx.txn.level();
+    let request = Request::parse_at(args, true, level)?;
     let Some((group, consumer)) = request.group else {
         return Err(CommandError::SYNTAX);
     };
@@ -276,21 +304,7 @@ pub(super) fn xreadgroup(
                 b"' in XREADGROUP with GROUP option",
             ]));
         }
-        wanted.push(match id {
-            b"$" => {
-                return Err(CommandError::reply(
-                    "ERR The $ ID is meaningless in the context of XREADGROUP: you want to read the history of this \
-                     consumer by specifying a proper ID, or use the > ID to get new messages. The $ ID would just return \
-                     an empty result set.",
-                ));
-            }
-            b">" => GroupRead::New,
-            id => match parse::id(id, 0)? {
-                // Nothing can be pending behind it: to Redis it is the same as `>`.
-                StreamId::MAX => GroupRead::New,
-                after => GroupRead::Pending(after),
-            },
-        });
+        wanted.push(GroupRead::parse(id, level)?);
     }
     let (start, mut streams) = (out.mark(), 0);
     let steps = match ctx.txn.dataset().has_rehearsals() {
@@ -309,6 +323,8 @@ pub(super) fn xreadgroup(
             group,
             consumer,
             noack: request.noack,
+            claim_ms: request.claim_ms,
+            level,
             count: request.count,
             now_ms: ctx.txn.delivery_ms(),
         };
@@ -374,117 +390,13 @@ pub(super) fn count_delivered(
         return Ok(0);
     };
     Ok(match (id, group.consumers.get(consumer)) {
-        (b">", _) => stream.entries(ids).take(most).count(),
+        (b">", _) => {
+            let idle = request
+                .claim_ms
+                .map(|ms| group.idle(ms, view.now_ms()).take(most).count());
+            most.min(idle.unwrap_or(0) + stream.entries(ids).take(most).count())
+        }
         (_, Some(consumer)) => consumer.pending.range(ids).take(most).count(),
         (_, None) => 0,
     })
-}
-
-/// Entries on their way to a consumer.
-struct Delivery<'a> {
-    key: &'a [u8],
-    group: &'a [u8],
-    consumer: &'a [u8],
-    noack: bool,
-    count: usize,
-    now_ms: u64,
-}
-
-impl Delivery<'_> {
-    /// Answers whether there was anything to answer, and whether the consumer is new.
-    fn run(
-        &self,
-        wanted: GroupRead,
-        stream: &mut Stream,
-        edit: &mut Edit<'_>,
-        out: &mut Writer<'_>,
-    ) -> (bool, bool) {
-        let now_ms = self.now_ms;
-        let is_new = stream.see_consumer(self.group, self.consumer, now_ms, false, edit);
-        let answered = match wanted {
-            GroupRead::New => self.new_entries(stream, edit, out),
-            GroupRead::Pending(after) => {
-                write_key(self.key, out);
-                self.pending_entries(after, stream, edit, out);
-                true
-            }
-        };
-        (answered, is_new)
-    }
-
-    /// Delivers what follows the last entry that was delivered to the group.
-    fn new_entries(&self, stream: &mut Stream, edit: &mut Edit<'_>, out: &mut Writer<'_>) -> bool {
-        let view = stream.as_ref();
-        let Some(group) = view.group(self.group) else {
-            return false;
-        };
-        let (last, mut read) = (group.last_id, group.entries_read);
-        let (Some(first), true) = (last.next(), view.last_entry_id() > Some(last)) else {
-            return false;
-        };
-        write_key(self.key, out);
-        let mut delivered = Vec::new();
-        let (start, mut count) = (out.mark(), 0);
-        for entry in view.entries(first..=StreamId::MAX).take(self.count) {
-            let id = entry.id;
-            read = match read {
-                Some(read) if !view.has_gaps_after(id) => Some(read.wrapping_add(1)),
-                _ => view.entries_up_to(id),
-            };
-            write_entry(entry, out);
-            delivered.push(id);
-            count += 1;
-        }
-        out.array_since(start, count);
-        let now_ms = self.now_ms;
-        if let Some(&last) = delivered.last() {
-            stream.set_group(self.group, last, read, edit);
-        }
-        if !self.noack {
-            for id in delivered {
-                stream.set_pending(self.group, id, self.consumer, now_ms, 1, edit);
-            }
-            stream.see_consumer(self.group, self.consumer, now_ms, true, edit);
-        }
-        true
-    }
-
-    /// Delivers again what is pending of the consumer.
-    fn pending_entries(
-        &self,
-        after: StreamId,
-        stream: &mut Stream,
-        edit: &mut Edit<'_>,
-        out: &mut Writer<'_>,
-    ) {
-        let view = stream.as_ref();
-        let group = view.group(self.group);
-        let consumer = group.and_then(|group| group.consumers.get(self.consumer));
-        let pending = consumer.into_iter().flat_map(|consumer| {
-            use std::ops::Bound::{Excluded, Unbounded};
-            consumer.pending.range((Excluded(after), Unbounded))
-        });
-        let mut again = Vec::new();
-        let (start, mut count) = (out.mark(), 0);
-        for &id in pending.take(self.count) {
-            count += 1;
-            match view.entry(id) {
-                Some(entry) => {
-                    write_entry(entry, out);
-                    let before = group.and_then(|group| group.pending.get(&id));
-                    again.push((id, before.map_or(0, |pending| pending.count) + 1));
-                }
-                None => {
-                    out.array(2);
-                    write_id(id, out);
-                    out.null_array();
-                }
-            }
-        }
-        out.array_since(start, count);
-        let now_ms = self.now_ms;
-        for (id, count) in again {
-            stream.set_pending(self.group, id, self.consumer, now_ms, count, edit);
-        }
-    }
 }

@@ -1,4 +1,5 @@
-//! Parts of streams: the nodes that hold a range of ids, and the records of their deleted entries.
+//! Parts of streams: the nodes that hold a range of ids, and the records of their deleted entries. For XADD with IDMP,
+//! also the few producers and messages that it meets.
 
 use std::ops::RangeInclusive;
 
@@ -6,9 +7,9 @@ use bytes::Bytes;
 
 use super::reader::{ElementReader, PART_MAX_NODES, PartElements, PartRecords};
 use super::selection::Selection;
-use crate::Result;
 use crate::types::Missing;
-use crate::types::stream::{Keep, Shape, StreamId};
+use crate::types::stream::{Idmp, Keep, SWEPT, Shape, StreamId};
+use crate::{Error, Result};
 
 impl ElementReader<'_> {
     /// The nodes of a stream that a command looks at, and the records of their deleted entries; none if these are too many.
@@ -25,6 +26,17 @@ impl ElementReader<'_> {
             shape,
             records: PartRecords::new(),
             deleted: &[],
+        };
+        let selection = match selection {
+            Selection::Message {
+                producer,
+                name,
+                entries,
+            } => {
+                part.message(producer, name)?;
+                entries
+            }
+            selection => selection,
         };
         if let Selection::Delete(ids) = selection {
             part.deleted = ids;
@@ -236,4 +248,57 @@ impl StreamPart<'_, '_> {
             spare > 1
         })
     }
+}
+
+/// The records that [`crate::types::stream::Stream::remember`] reads.
+impl StreamPart<'_, '_> {
+    fn message(&mut self, producer: &[u8], name: &[u8]) -> Result<()> {
+        let head = self.shape.idmp;
+        for key in self.messages(head.swept, u64::MAX, SWEPT)? {
+            self.producer(Idmp::producer_in(&key).ok_or_else(damaged)?)?;
+        }
+        let Some(number) = self.number_of(0, producer)? else {
+            return Ok(());
+        };
+        let (len, from) = self.producer(number)?;
+        if len >= head.window.max_size {
+            self.messages((number, from), number, 1)?;
+        }
+        if let Some(message) = self.number_of(number, name)? {
+            let key = Idmp::message_key((number, message));
+            self.records.extend([self.reader.element(&key)?]);
+        }
+        Ok(())
+    }
+
+    /// Takes the first `count` messages from a place on, up to those of the producer `last`. Answers their keys.
+    fn messages(&mut self, from: (u64, u64), last: u64, count: usize) -> Result<Vec<Bytes>> {
+        let (from, to) = (Idmp::message_key(from), Idmp::message_key((last, u64::MAX)));
+        let found = self.reader.walk(&from, &to, false).take(count);
+        let found: Vec<_> = found.collect::<Result<_>>()?;
+        self.records.extend(found.iter().cloned());
+        Ok(found.into_iter().map(|(key, _)| key).collect())
+    }
+
+    /// Takes a producer. Answers its count of messages, and where they begin.
+    fn producer(&mut self, number: u64) -> Result<(u64, u64)> {
+        let key = Idmp::producer_key(number);
+        let value = match self.records.get(&key[..]) {
+            Some(value) => value.clone(),
+            None => self.reader.element(&key)?.1,
+        };
+        let extent = Idmp::extent_in(&value).ok_or_else(damaged);
+        self.records.insert(key.into(), value);
+        extent
+    }
+
+    fn number_of(&self, owner: u64, name: &[u8]) -> Result<Option<u64>> {
+        let found = self.reader.find(&Idmp::index_key(owner, name))?;
+        let number = found.map(|(_, value)| Idmp::number_in(&value).ok_or_else(damaged));
+        number.transpose()
+    }
+}
+
+fn damaged() -> Error {
+    Error::corrupt("stream", "a record of its producers is too short")
 }

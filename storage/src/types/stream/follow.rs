@@ -2,7 +2,7 @@
 
 use std::collections::BTreeSet;
 
-use super::load::{CONSUMER, DELETED, GROUP, Numbers, PENDING};
+use super::load::{self, CONSUMER, DELETED, GROUP, Numbers};
 use super::{DELETED_BYTES, NAMED_BYTES, PENDING_BYTES, StreamId, StreamLog};
 
 impl StreamLog {
@@ -57,6 +57,7 @@ impl StreamLog {
             self.load_record(&mut Numbers::new(), GROUP, name, value)?;
             if let (Some(before), Some(now)) = (before, self.groups.get_mut(name)) {
                 (now.consumers, now.pending) = (before.consumers, before.pending);
+                now.by_age = before.by_age;
             }
         }
         Some(())
@@ -79,19 +80,24 @@ impl StreamLog {
         Some(())
     }
 
-    pub(super) fn set_pending_record(&mut self, rest: &[u8], record: Option<&[u8]>) -> Option<()> {
+    pub(super) fn set_pending_record(
+        &mut self,
+        kind: u32,
+        rest: &[u8],
+        record: Option<&[u8]>,
+    ) -> Option<()> {
         let (number, id) = rest.split_first_chunk()?;
         let (name, mut numbers) = self.group_numbered(u64::from_be_bytes(*number))?;
         let group = self.groups.get_mut(&name[..])?;
         let id = StreamId::from_bytes(*id.first_chunk()?);
-        if let Some(before) = group.pending.remove(&id) {
+        // The record of its other kind may be gone, while the entry stays.
+        let is_meant = |pending| record.is_some() || load::kind_of(pending) == kind;
+        if group.pending.get(&id).is_some_and(is_meant) {
+            group.remove(id);
             self.bytes -= PENDING_BYTES;
-            if let Some(owner) = group.consumers.get_mut(&before.consumer) {
-                owner.pending.remove(&id);
-            }
         }
         match record {
-            Some(value) => self.load_record(&mut numbers, PENDING, rest, value),
+            Some(value) => self.load_record(&mut numbers, kind, rest, value),
             None => Some(()),
         }
     }

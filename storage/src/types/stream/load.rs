@@ -6,6 +6,7 @@ use std::sync::Arc;
 
 use super::group::{Consumer, Group, Pending};
 use super::id::StreamId;
+use super::idmp::{self, Head};
 use super::node::Node;
 use super::{DELETED_MAX, NAMED_BYTES, PENDING_BYTES, StreamLog};
 use crate::types::edit::Edit;
@@ -18,10 +19,16 @@ pub(super) const GROUP: u32 = 1 << 24;
 pub(super) const CONSUMER: u32 = 2 << 24;
 pub(super) const PENDING: u32 = 3 << 24;
 pub(super) const DELETED: u32 = 4 << 24;
+/// The same of the records of [`idmp`].
+pub(super) const PRODUCER: u32 = 5 << 24;
+pub(super) const MESSAGE: u32 = 6 << 24;
+pub(super) const INDEX: u32 = 7 << 24;
+/// The same of pending entries that are not [plain](Pending::is_plain). Their turn, and whether they are released, precede the rest.
+pub(super) const PENDING_IN_TURN: u32 = 8 << 24;
 
 /// Bytes of an id.
 const ID_BYTES: usize = 16;
-/// Bytes of the first ids of the last and of the first node, at the end of the stream's own record.
+/// Bytes of the first ids of the last and of the first node, near the end of the stream's own record. Only a [`Head`] may follow.
 const END_NODES_BYTES: usize = 2 * ID_BYTES;
 
 /// In place of a number that is not known.
@@ -72,17 +79,49 @@ pub(super) fn delete_consumer(group: u64, name: &[u8], edit: &mut Edit<'_>) {
     edit.delete(CONSUMER, &in_group(group, name));
 }
 
+pub(super) fn kind_of(pending: &Pending) -> u32 {
+    match pending.is_plain() {
+        true => PENDING,
+        false => PENDING_IN_TURN,
+    }
+}
+
 pub(super) fn put_pending(group: u64, id: StreamId, pending: &Pending, edit: &mut Edit<'_>) {
     let value = [
-        &pending.delivered_ms.to_le_bytes()[..],
+        &pending.turn.to_le_bytes()[..],
+        &[pending.is_released.into()],
+        &pending.delivered_ms.to_le_bytes(),
         &pending.count.to_le_bytes(),
         &pending.consumer,
     ];
-    edit.put(PENDING, &in_group(group, &id.to_bytes()), &value);
+    let [_, _, plain @ ..] = &value;
+    let value = if pending.is_plain() {
+        &plain[..]
+    } else {
+        &value
+    };
+    edit.put(kind_of(pending), &in_group(group, &id.to_bytes()), value);
 }
 
-pub(super) fn delete_pending(group: u64, id: StreamId, edit: &mut Edit<'_>) {
-    edit.delete(PENDING, &in_group(group, &id.to_bytes()));
+pub(super) fn delete_pending(group: u64, id: StreamId, pending: &Pending, edit: &mut Edit<'_>) {
+    edit.delete(kind_of(pending), &in_group(group, &id.to_bytes()));
+}
+
+/// The value of a record of a pending entry of this group.
+fn read_pending(kind: u32, group: &Group, mut value: &[u8]) -> Option<Pending> {
+    let (turn, is_released) = match kind {
+        PENDING => (0, false),
+        _ => (number(&mut value)?, *value.split_off_first()? != 0),
+    };
+    let (delivered_ms, count) = (number(&mut value)?, number(&mut value)?);
+    let pending = match is_released {
+        true => Pending::released(count),
+        false => {
+            let (consumer, _) = group.consumers.get_key_value(value)?;
+            Pending::of(Arc::clone(consumer), delivered_ms, count)
+        }
+    };
+    Some(Pending { turn, ..pending })
 }
 
 /// Notes that an entry is not there any more which the record of its node has.
@@ -94,11 +133,11 @@ pub(super) fn delete_deleted(id: StreamId, edit: &mut Edit<'_>) {
     edit.delete(DELETED, &id.to_bytes());
 }
 
-fn number(input: &mut &[u8]) -> Option<u64> {
+pub(super) fn number(input: &mut &[u8]) -> Option<u64> {
     Some(u64::from_le_bytes(*input.split_off(..8)?.first_chunk()?))
 }
 
-fn id(input: &mut &[u8]) -> Option<StreamId> {
+pub(super) fn id(input: &mut &[u8]) -> Option<StreamId> {
     Some(StreamId::from_bytes(*input.split_off(..16)?.first_chunk()?))
 }
 
@@ -110,6 +149,7 @@ pub(crate) struct Shape {
     /// The first ids of the first and of the last node, if they are known.
     pub(crate) first: Option<StreamId>,
     pub(crate) last: Option<StreamId>,
+    pub(crate) idmp: Head,
 }
 
 impl Shape {
@@ -122,6 +162,7 @@ impl Shape {
             last_id: log.last_id,
             max_deleted_id: log.max_deleted_id,
             first: id(&mut ends),
+            idmp: log.idmp.head,
         })
     }
 
@@ -196,13 +237,16 @@ impl StreamLog {
     pub(super) fn load_meta(meta: &[u8]) -> Option<(Self, usize, &[u8])> {
         let mut input = meta;
         let len = usize::try_from(number(&mut input)?).ok()?;
-        let log = Self {
+        let mut log = Self {
             last_id: id(&mut input)?,
             max_deleted_id: id(&mut input)?,
             entries_added: number(&mut input)?,
             groups_made: number(&mut input)?,
             ..Self::default()
         };
+        if let Some(ends) = input.len().checked_sub(idmp::HEAD_BYTES) {
+            log.idmp.head = Head::read(input.split_off(ends..)?)?;
+        }
         matches!(input.len(), 0 | ID_BYTES | END_NODES_BYTES).then_some((log, len, input))
     }
 
@@ -236,20 +280,13 @@ impl StreamLog {
                 group.consumers.insert(name.into(), consumer);
                 self.bytes += name.len() + NAMED_BYTES;
             }
-            PENDING => {
+            PENDING | PENDING_IN_TURN => {
                 let (group, mut rest) = self.group_of(numbers, rest)?;
-                let id = id(&mut rest)?;
-                let (delivered_ms, count) = (number(&mut value)?, number(&mut value)?);
-                let consumer = Arc::clone(group.consumers.get_key_value(value)?.0);
-                group.consumers.get_mut(value)?.pending.insert(id);
-                let pending = Pending {
-                    consumer,
-                    delivered_ms,
-                    count,
-                };
-                group.pending.insert(id, pending);
+                let pending = read_pending(kind, group, value)?;
+                group.insert(id(&mut rest)?, pending);
                 self.bytes += PENDING_BYTES;
             }
+            PRODUCER | MESSAGE | INDEX => self.idmp.set_record(kind, rest, Some(value))?,
             DELETED => {
                 let mut rest = rest;
                 let id = id(&mut rest)?;
@@ -293,7 +330,10 @@ impl Large for StreamLog {
 
     fn memory_bytes(&self) -> usize {
         // Nodes of the tree are two thirds full or better.
-        size_of::<Self>() + self.bytes + self.nodes.len() * size_of::<Node>() * 3 / 2
+        size_of::<Self>()
+            + self.bytes
+            + self.idmp.bytes
+            + self.nodes.len() * size_of::<Node>() * 3 / 2
     }
 
     fn meta(&self, out: &mut Vec<u8>) {
@@ -308,6 +348,7 @@ impl Large for StreamLog {
         for end in [last, first].into_iter().flatten() {
             out.extend_from_slice(&end.to_bytes());
         }
+        self.idmp.head.write(out);
     }
 
     fn load_part(meta: &[u8], elements: &mut Elements<'_>, _: &Missing) -> Result<Option<Self>> {
@@ -330,7 +371,8 @@ impl Large for StreamLog {
         let changed = match kind {
             GROUP => self.set_group_record(rest, record),
             CONSUMER => self.set_consumer_record(rest, record),
-            PENDING => self.set_pending_record(rest, record),
+            PENDING | PENDING_IN_TURN => self.set_pending_record(kind, rest, record),
+            PRODUCER | MESSAGE | INDEX => self.idmp.set_record(kind, rest, record),
             DELETED => self.set_deleted_record(rest, record),
             _ => self.set_node_record(kind, rest, Shape::first_of(key)?, record),
         };
@@ -344,6 +386,7 @@ impl Large for StreamLog {
         self.max_deleted_id = head.max_deleted_id;
         self.entries_added = head.entries_added;
         self.groups_made = head.groups_made;
+        self.idmp.head = head.idmp.head;
         Ok(())
     }
 
@@ -360,6 +403,7 @@ impl Large for StreamLog {
                 put_pending(group.number, id, pending, edit);
             }
         }
+        self.idmp.write_all(edit);
     }
 
     fn write_unwritten(&mut self, edit: &mut Edit<'_>) {
@@ -387,8 +431,13 @@ impl Large for StreamLog {
                 bytes.extend_from_slice(&pending.consumer);
                 bytes.extend_from_slice(&pending.delivered_ms.to_le_bytes());
                 bytes.extend_from_slice(&pending.count.to_le_bytes());
+                if !pending.is_plain() {
+                    bytes.extend_from_slice(&pending.turn.to_le_bytes());
+                    bytes.push(pending.is_released.into());
+                }
             }
         }
+        self.idmp.write_contents(&mut bytes);
         digest(&bytes)
     }
 }

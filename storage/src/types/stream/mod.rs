@@ -2,14 +2,18 @@
 //!
 //! Each node of entries, each group, each consumer and each pending entry has a record. The first four bytes of a record's key give its
 //! kind. For a node they are 0 and the start of its first id. For the other kinds the first byte is 1, 2 or 3. An individually deleted
-//! entry gets a record too (4). So its node need not be rewritten until many of the node's entries are deleted.
+//! entry gets a record too (4). So its node need not be rewritten until many of the node's entries are deleted. The kinds 5 to 7 are those of
+//! `idmp`. A pending entry that is released, or has a turn, is of kind 8 instead of 3.
 
 mod follow;
 mod group;
 mod id;
+mod idmp;
+mod lag;
 mod load;
 mod node;
 pub(crate) mod rdb;
+mod trim;
 mod whole;
 
 use std::collections::BTreeMap;
@@ -18,18 +22,22 @@ use std::sync::Arc;
 
 pub use group::{Consumer, Group, Pending};
 pub use id::StreamId;
+pub(crate) use idmp::{Idmp, SWEPT};
+pub use idmp::{Remembered, Window};
 pub(crate) use load::Shape;
 pub use node::Entry;
+pub use trim::{References, Trimmed};
 
-use super::codec::{self, Dialect};
+use super::codec::Dialect;
 use super::edit::Edit;
 use super::kind::Encoding;
+use super::table::Order;
 use super::{Collection, DigestFn, Layout, Parts, ValueDigest};
 use crate::level::{Level, NEWER_PAYLOADS};
 use node::{Mark, Node};
 
-/// Bytes that a pending entry takes: in its group and in its consumer, in nodes of trees that are two thirds full.
-const PENDING_BYTES: usize = 120;
+/// Bytes that a pending entry takes: twice in its group and once in its consumer, in nodes of trees that are two thirds full.
+const PENDING_BYTES: usize = 190;
 /// Bytes that a consumer or a group takes besides its name.
 const NAMED_BYTES: usize = 160;
 
@@ -44,9 +52,9 @@ const DELETED_BYTES: usize = 32;
 #[derive(Default)]
 pub struct Stream(Box<StreamLog>);
 
-/// A stream to read.
+/// A stream to read, and the time in milliseconds by which it has forgotten messages.
 #[derive(Clone, Copy)]
-pub struct StreamRef<'a>(&'a StreamLog);
+pub struct StreamRef<'a>(&'a StreamLog, u64);
 
 /// The entries and groups of a stream.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
@@ -59,6 +67,7 @@ pub struct StreamLog {
     entries_added: u64,
     groups: BTreeMap<Arc<[u8]>, Group>,
     groups_made: u64,
+    idmp: Idmp,
     bytes: usize,
     /// The first id of the node that was changed last, whose record is still to be put: entries are often added, or deleted, one
     /// after the other.
@@ -89,11 +98,29 @@ pub enum Keep {
     From(StreamId),
 }
 
+impl Keep {
+    /// Whether all entries of the first node go, of a stream with `len` entries.
+    fn drops_node(self, len: usize, node: &Node) -> bool {
+        match self {
+            Self::Last(kept) => len - node.live() >= kept,
+            Self::From(id) => node.last() < id,
+        }
+    }
+
+    /// Whether the entry `id` stays, of a stream with `len` entries.
+    fn is_reached(self, len: usize, id: StreamId) -> bool {
+        match self {
+            Self::Last(kept) => len <= kept,
+            Self::From(from) => id >= from,
+        }
+    }
+}
+
 impl Stream {
     /// To read it.
     #[inline]
     pub fn as_ref(&self) -> StreamRef<'_> {
-        StreamRef(&self.0)
+        self.0.view()
     }
 
     /// Adds an entry; answers its id. None if that would not be greater than the last one.
@@ -170,11 +197,7 @@ impl Stream {
             if done || (limit > 0 && removed + live > limit) {
                 break;
             }
-            let goes = match keep {
-                Keep::Last(kept) => log.len - live >= kept,
-                Keep::From(id) => node.last() < id,
-            };
-            if goes {
+            if keep.drops_node(log.len, node) {
                 log.remove_node(first, edit);
                 log.len -= live;
                 removed += live;
@@ -185,15 +208,11 @@ impl Stream {
             if whole_nodes || stays {
                 break;
             }
-            let mut excess = match keep {
-                Keep::Last(kept) => log.len - kept,
-                Keep::From(_) => usize::MAX,
-            };
-            let mut deleted = 0;
+            let (mut len, mut deleted) = (log.len, 0);
             log.change_node(first, edit, |node| {
                 deleted = node.delete(|id| {
-                    let goes = excess > 0 && !matches!(keep, Keep::From(from) if id >= from);
-                    excess -= usize::from(goes);
+                    let goes = !keep.is_reached(len, id);
+                    len -= usize::from(goes);
                     goes.then_some(true)
                 });
             });
@@ -239,166 +258,12 @@ impl Stream {
         log.max_deleted_id = max_deleted_id.unwrap_or(log.max_deleted_id);
         edit.changed();
     }
-
-    /// Adds a group. False if there is one of this name.
-    pub fn create_group(
-        &mut self,
-        name: &[u8],
-        last_id: StreamId,
-        entries_read: Option<u64>,
-        edit: &mut Edit<'_>,
-    ) -> bool {
-        let log = &mut *self.0;
-        if log.groups.contains_key(name) {
-            return false;
-        }
-        log.groups_made += 1;
-        log.bytes += name.len() + NAMED_BYTES;
-        let group = Group {
-            number: log.groups_made,
-            last_id,
-            entries_read,
-            ..Group::default()
-        };
-        load::put_group(name, &group, edit);
-        log.groups.insert(name.into(), group);
-        true
-    }
-
-    /// Removes a group with all that it has. True if it was there.
-    pub fn destroy_group(&mut self, name: &[u8], edit: &mut Edit<'_>) -> bool {
-        let Some(group) = self.0.groups.remove(name) else {
-            return false;
-        };
-        for (consumer, known) in &group.consumers {
-            self.0.bytes -= consumer.len() + NAMED_BYTES + known.pending.len() * PENDING_BYTES;
-            load::delete_consumer(group.number, consumer, edit);
-        }
-        for &id in group.pending.keys() {
-            load::delete_pending(group.number, id, edit);
-        }
-        self.0.bytes -= name.len() + NAMED_BYTES;
-        load::delete_group(name, edit);
-        true
-    }
-
-    /// Sets how far a group has read.
-    pub fn set_group(
-        &mut self,
-        name: &[u8],
-        last_id: StreamId,
-        entries_read: Option<u64>,
-        edit: &mut Edit<'_>,
-    ) {
-        if let Some(group) = self.0.groups.get_mut(name) {
-            (group.last_id, group.entries_read) = (last_id, entries_read);
-            load::put_group(name, group, edit);
-        }
-    }
-
-    /// Notes that a consumer was seen at `seen_ms`, and perhaps got something then. True if the consumer is new.
-    pub fn see_consumer(
-        &mut self,
-        name: &[u8],
-        consumer: &[u8],
-        seen_ms: u64,
-        active: bool,
-        edit: &mut Edit<'_>,
-    ) -> bool {
-        let Some(group) = self.0.groups.get_mut(name) else {
-            return false;
-        };
-        let is_new = !group.consumers.contains_key(consumer);
-        if is_new {
-            self.0.bytes += consumer.len() + NAMED_BYTES;
-            group.consumers.insert(consumer.into(), Consumer::default());
-        }
-        if let Some(known) = group.consumers.get_mut(consumer) {
-            known.seen_ms = seen_ms;
-            if active {
-                known.active_ms = Some(seen_ms);
-            }
-            load::put_consumer(group.number, consumer, known, edit);
-        }
-        is_new
-    }
-
-    /// Removes a consumer and what is pending of it; answers how many entries that were, none if there is no such consumer.
-    pub fn delete_consumer(
-        &mut self,
-        name: &[u8],
-        consumer: &[u8],
-        edit: &mut Edit<'_>,
-    ) -> Option<usize> {
-        let group = self.0.groups.get_mut(name)?;
-        let gone = group.consumers.remove(consumer)?;
-        for id in &gone.pending {
-            group.pending.remove(id);
-            load::delete_pending(group.number, *id, edit);
-        }
-        self.0.bytes -= consumer.len() + NAMED_BYTES + gone.pending.len() * PENDING_BYTES;
-        load::delete_consumer(group.number, consumer, edit);
-        Some(gone.pending.len())
-    }
-
-    /// Notes that an entry was delivered to a consumer, who is in the group, whoever had it before.
-    pub fn set_pending(
-        &mut self,
-        name: &[u8],
-        id: StreamId,
-        consumer: &[u8],
-        delivered_ms: u64,
-        count: u64,
-        edit: &mut Edit<'_>,
-    ) {
-        let Some(group) = self.0.groups.get_mut(name) else {
-            return;
-        };
-        let Some((owner, known)) = group.consumers.get_key_value(consumer) else {
-            return;
-        };
-        let pending = Pending {
-            consumer: Arc::clone(owner),
-            delivered_ms,
-            count,
-        };
-        let is_new = !known.pending.contains(&id);
-        load::put_pending(group.number, id, &pending, edit);
-        if let Some(before) = group.pending.insert(id, pending) {
-            if before.consumer[..] != *consumer
-                && let Some(previous) = group.consumers.get_mut(&before.consumer)
-            {
-                previous.pending.remove(&id);
-            }
-        } else {
-            self.0.bytes += PENDING_BYTES;
-        }
-        if is_new && let Some(known) = group.consumers.get_mut(consumer) {
-            known.pending.insert(id);
-        }
-    }
-
-    /// Removes a pending entry. True if it was there.
-    pub fn remove_pending(&mut self, name: &[u8], id: StreamId, edit: &mut Edit<'_>) -> bool {
-        let Some(group) = self.0.groups.get_mut(name) else {
-            return false;
-        };
-        let Some(gone) = group.pending.remove(&id) else {
-            return false;
-        };
-        if let Some(known) = group.consumers.get_mut(&gone.consumer) {
-            known.pending.remove(&id);
-        }
-        self.0.bytes -= PENDING_BYTES;
-        load::delete_pending(group.number, id, edit);
-        true
-    }
 }
 
 impl StreamLog {
     /// To read it.
     pub fn view(&self) -> StreamRef<'_> {
-        StreamRef(self)
+        StreamRef(self, 0)
     }
 
     /// Changes a node, and has its record put.
@@ -572,48 +437,6 @@ impl<'a> StreamRef<'a> {
     pub fn groups(self) -> impl ExactSizeIterator<Item = (&'a [u8], &'a Group)> {
         self.0.groups.iter().map(|(name, group)| (&name[..], group))
     }
-
-    /// True if an entry after `id` may have been deleted by name: then counting does not tell how many follow.
-    pub fn has_gaps_after(self, id: StreamId) -> bool {
-        let deleted = self.0.max_deleted_id;
-        !self.is_empty() && deleted != StreamId::MIN && self.first_id() <= deleted && id <= deleted
-    }
-
-    /// How many entries were added up to `id`, if that can be told.
-    pub fn entries_up_to(self, id: StreamId) -> Option<u64> {
-        let (added, len) = (self.0.entries_added, self.0.len as u64);
-        if added == 0 {
-            return Some(0);
-        }
-        if (len == 0 && id <= self.0.last_id) || id == self.0.last_id {
-            return Some(added);
-        }
-        if id > self.0.last_id {
-            return None;
-        }
-        let (first, deleted) = (self.first_id(), self.0.max_deleted_id);
-        if deleted != StreamId::MIN && deleted >= first {
-            return None;
-        }
-        match id.cmp(&first) {
-            std::cmp::Ordering::Less => Some(added - len),
-            std::cmp::Ordering::Equal => Some(added - len + 1),
-            std::cmp::Ordering::Greater => None,
-        }
-    }
-
-    /// How many entries a group has not been given yet, if that can be told.
-    pub fn lag(self, group: &Group) -> Option<u64> {
-        if self.0.entries_added == 0 {
-            return Some(0);
-        }
-        let read = match group.entries_read {
-            Some(read) if !self.has_gaps_after(group.last_id) => Some(read),
-            _ => self.entries_up_to(group.last_id),
-        };
-        // A client may have told any number of entries read.
-        Some(self.0.entries_added.wrapping_sub(read?))
-    }
 }
 
 impl Collection for Stream {
@@ -636,11 +459,15 @@ impl Collection for Stream {
 
     fn flat_ref(_: Encoding, _: &[u8]) -> StreamRef<'_> {
         static EMPTY: std::sync::LazyLock<StreamLog> = std::sync::LazyLock::new(StreamLog::default);
-        StreamRef(&EMPTY)
+        EMPTY.view()
     }
 
     fn large_ref(large: &StreamLog) -> StreamRef<'_> {
-        StreamRef(large)
+        large.view()
+    }
+
+    fn seen(stream: Self::Ref<'_>, now_ms: u64, _: Order) -> Self::Ref<'_> {
+        StreamRef(stream.0, now_ms)
     }
 
     /// A stream may have no entries.
@@ -656,8 +483,8 @@ impl Collection for Stream {
         0
     }
 
-    /// Of the counters, the entries in their order, and the groups. Consumers without an entry are left out: whether Redis makes one
-    /// depends on its version. So are times, which a payload does not hold exactly.
+    /// Of the counters, the entries in their order, the groups, and the messages that it remembers. Consumers without an entry
+    /// are left out: whether Redis makes one depends on its version. So are times, which a payload does not hold exactly.
     fn value_digest(stream: StreamRef<'_>, hash: DigestFn) -> ValueDigest {
         let of_id = |id: StreamId| hash(&[&id.ms.to_le_bytes(), &id.seq.to_le_bytes()]);
         let (last, deleted) = (of_id(stream.last_id()), of_id(stream.max_deleted_id()));
@@ -674,20 +501,35 @@ impl Collection for Stream {
             for (&id, pending) in &group.pending {
                 let count = pending.count.to_le_bytes();
                 own = hash(&[&own, &of_id(id), &pending.consumer, &count]);
+                if pending.is_released {
+                    own = hash(&[&own]);
+                }
             }
             all = hash(&[&all, name, &own]);
+        }
+        let window = stream.window();
+        let counters = [stream.messages_added(), stream.duplicates()];
+        if (window, counters) != Default::default() {
+            let numbers = [[window.duration_s, window.max_size], counters];
+            for number in numbers.as_flattened() {
+                all = hash(&[&all, &number.to_le_bytes()]);
+            }
+        }
+        for (producer, messages) in stream.producers() {
+            for (name, id) in messages {
+                all = hash(&[&all, producer, name, &of_id(id)]);
+            }
         }
         all
     }
 
-    fn write_rdb(stream: StreamRef<'_>, _: Dialect, out: &mut Vec<u8>) -> u16 {
-        rdb::write(out, stream);
-        codec::COMMON
+    fn write_rdb(stream: StreamRef<'_>, dialect: Dialect, out: &mut Vec<u8>) -> u16 {
+        rdb::write(out, stream, dialect)
     }
 
     fn read_rdb(code: u8, input: &mut &[u8], level: Level) -> Option<Box<StreamLog>> {
         let is_read = rdb::is_one(code) && (code < rdb::STREAM_4 || level >= NEWER_PAYLOADS);
-        is_read.then(|| rdb::read(code, input).map(Box::new))?
+        is_read.then(|| rdb::read_at(code, input, level).map(Box::new))?
     }
 }
 

@@ -10,16 +10,19 @@
 //! | of a group: released | from type 27 on: their number; each the id of a pending entry that XNACK took from its consumer |
 //! | producers | from type 26 on: two limits; their number; each a name and its messages (a name and an id each); two counters |
 //!
-//! Released entries go to a consumer with an empty name, from which XAUTOCLAIM takes them. Producers are dropped: XADD has no IDMP here.
-//!
 //! Written is 19, which every server from 7.0 on reads; it does not tell when consumers were active, and readers take when
-//! they were seen, as Redis does.
+//! they were seen, as Redis does. Only a stream that needs them is written as 26 or 27, and never for Valkey.
+//!
+//! Where released entries have no place, they go to a consumer with an empty name, and producers are dropped. That is so in type 19, and
+//! for a payload that is read below [`REDIS_8`].
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
 
-use super::{Consumer, Group, Pending, StreamId, StreamLog, StreamRef};
-use crate::types::codec::string;
+use super::idmp::Idmp;
+use super::{Consumer, Group, Pending, StreamId, StreamLog, StreamRef, Window};
+use crate::level::{Level, NEWEST, REDIS_8};
+use crate::types::codec::{COMMON, Dialect, string};
 
 pub(crate) const STREAM: u8 = 15;
 pub(crate) const STREAM_2: u8 = 19;
@@ -32,9 +35,27 @@ pub(crate) const STREAM_5: u8 = 27;
 /// In place of a number of entries read that is not known.
 const UNKNOWN: usize = u64::MAX as usize;
 
-/// Appends type and value.
-pub(crate) fn write(out: &mut Vec<u8>, stream: StreamRef<'_>) {
-    out.push(STREAM_2);
+impl StreamRef<'_> {
+    /// The type, and its RDB version, of a stream with state that only Redis 8.6 and later can hold.
+    fn newer_type(self) -> Option<(u8, u16)> {
+        let mut groups = self.groups();
+        match groups.any(|(_, group)| group.released().next().is_some()) {
+            true => Some((STREAM_5, 14)),
+            false => self.has_idmp().then_some((STREAM_4, 13)),
+        }
+    }
+
+    /// Whether its payload is one that Valkey and older versions of Redis refuse.
+    pub fn needs_newer_payload(self) -> bool {
+        self.newer_type().is_some()
+    }
+}
+
+/// Appends type and value. Returns the RDB version that a reader must know.
+pub(crate) fn write(out: &mut Vec<u8>, stream: StreamRef<'_>, dialect: Dialect) -> u16 {
+    let newer = stream.newer_type().filter(|_| dialect == Dialect::Redis);
+    let (kind, version) = newer.unwrap_or((STREAM_2, COMMON));
+    out.push(kind);
     let nodes = stream.raw_nodes();
     string::write_length(out, nodes.len());
     for (first, listpack) in nodes {
@@ -46,27 +67,47 @@ pub(crate) fn write(out: &mut Vec<u8>, stream: StreamRef<'_>) {
     write_id(out, stream.first_id());
     write_id(out, stream.max_deleted_id());
     string::write_length(out, stream.entries_added() as usize);
-    write_groups(out, stream, STREAM_2);
+    write_readers_and_writers(out, stream, kind);
+    version
 }
 
-/// Appends type and value of a stream with the same groups, and without an entry ever added.
+/// Appends type and value of a stream with the same groups and producers, and without an entry ever added.
 pub(crate) fn write_without_entries(out: &mut Vec<u8>, stream: StreamRef<'_>) {
-    out.push(STREAM_3);
+    let kind = stream.newer_type().map_or(STREAM_3, |(kind, _)| kind);
+    out.push(kind);
     string::write_length(out, 0);
     string::write_length(out, 0);
     for id in [StreamId::MIN; 3] {
         write_id(out, id);
     }
     string::write_length(out, 0);
-    write_groups(out, stream, STREAM_3);
+    write_readers_and_writers(out, stream, kind);
 }
 
-fn write_groups(out: &mut Vec<u8>, stream: StreamRef<'_>, kind: u8) {
+/// The groups, and the producers if the type has them.
+fn write_readers_and_writers(out: &mut Vec<u8>, stream: StreamRef<'_>, kind: u8) {
     string::write_length(out, stream.groups().len());
     for (name, group) in stream.groups() {
         string::write(out, name);
         write_group(out, group, kind);
     }
+    if kind < STREAM_4 {
+        return;
+    }
+    string::write_length(out, stream.window().duration_s as usize);
+    string::write_length(out, stream.window().max_size as usize);
+    let producers: Vec<_> = stream.producers().collect();
+    string::write_length(out, producers.len());
+    for (name, messages) in producers {
+        string::write(out, name);
+        string::write_length(out, messages.len());
+        for (name, id) in messages {
+            string::write(out, name);
+            write_id(out, id);
+        }
+    }
+    string::write_length(out, stream.messages_added() as usize);
+    string::write_length(out, stream.duplicates() as usize);
 }
 
 fn write_group(out: &mut Vec<u8>, group: &Group, kind: u8) {
@@ -81,19 +122,35 @@ fn write_group(out: &mut Vec<u8>, group: &Group, kind: u8) {
         out.extend_from_slice(&pending.delivered_ms.to_le_bytes());
         string::write_length(out, pending.count as usize);
     }
-    string::write_length(out, group.consumers.len());
-    for (name, consumer) in &group.consumers {
+    let mut nameless;
+    let mut consumers: BTreeMap<&[u8], &Consumer> = BTreeMap::new();
+    consumers.extend(group.consumers.iter().map(|(name, it)| (&name[..], it)));
+    let released: Vec<_> = group.released().collect();
+    if kind < STREAM_5 && !released.is_empty() {
+        nameless = group.consumers.get(&b""[..]).cloned().unwrap_or_default();
+        nameless.pending.extend(&released);
+        consumers.insert(b"", &nameless);
+    }
+    string::write_length(out, consumers.len());
+    for (name, consumer) in consumers {
         string::write(out, name);
         out.extend_from_slice(&consumer.seen_ms.to_le_bytes());
-        if kind == STREAM_3 {
+        if kind >= STREAM_3 {
             // Beyond all times: never.
             let active_ms = consumer.active_ms.unwrap_or(u64::MAX);
             out.extend_from_slice(&active_ms.to_le_bytes());
         }
-        string::write_length(out, consumer.pending.len());
-        for &id in &consumer.pending {
-            out.extend_from_slice(&raw_id(id));
-        }
+        write_raw_ids(out, consumer.pending.iter());
+    }
+    if kind >= STREAM_5 {
+        write_raw_ids(out, released.iter());
+    }
+}
+
+fn write_raw_ids<'a>(out: &mut Vec<u8>, ids: impl ExactSizeIterator<Item = &'a StreamId>) {
+    string::write_length(out, ids.len());
+    for &id in ids {
+        out.extend_from_slice(&raw_id(id));
     }
 }
 
@@ -133,15 +190,20 @@ pub(crate) fn is_one(kind: u8) -> bool {
 
 /// Takes a value of type `kind` off the front; none if it does not decode, or contradicts itself.
 pub(crate) fn read(kind: u8, input: &mut &[u8]) -> Option<StreamLog> {
-    read_counted(kind, input, false)
+    read_at(kind, input, NEWEST)
+}
+
+/// The same, as all members read it at a level.
+pub(super) fn read_at(kind: u8, input: &mut &[u8], level: Level) -> Option<StreamLog> {
+    read_counted(kind, input, false, level)
 }
 
 /// The same, but its entries are counted anew: candidates of Redis 5.0 told wrong numbers.
 pub(crate) fn read_counting(kind: u8, input: &mut &[u8]) -> Option<StreamLog> {
-    read_counted(kind, input, true)
+    read_counted(kind, input, true, NEWEST)
 }
 
-fn read_counted(kind: u8, input: &mut &[u8], anew: bool) -> Option<StreamLog> {
+fn read_counted(kind: u8, input: &mut &[u8], anew: bool, level: Level) -> Option<StreamLog> {
     let mut log = StreamLog::default();
     for _ in 0..string::read_length(input)? {
         let first = string::read(input)?;
@@ -166,32 +228,46 @@ fn read_counted(kind: u8, input: &mut &[u8], anew: bool) -> Option<StreamLog> {
     log.set_head(len, last_id, max_deleted_id, entries_added)?;
     for _ in 0..string::read_length(input)? {
         let name = string::read(input)?;
-        let group = read_group(kind, &log, input)?;
+        let group = read_group(kind, &log, input, level)?;
         log.push_group(&name, group)?;
     }
     if kind >= STREAM_4 {
-        skip_producers(input)?;
+        read_producers(input, (level >= REDIS_8).then_some(&mut log.idmp))?;
     }
     Some(log)
 }
 
-fn skip_producers(input: &mut &[u8]) -> Option<()> {
-    let _limits = (string::read_length(input)?, string::read_length(input)?);
-    for _ in 0..string::read_length(input)? {
-        string::read(input)?;
-        for _ in 0..string::read_length(input)? {
-            string::read(input)?;
-            read_id(input)?;
+/// Without `idmp` they are passed over.
+fn read_producers(input: &mut &[u8], mut idmp: Option<&mut Idmp>) -> Option<()> {
+    let number = |input: &mut &[u8]| string::read_length(input).map(|number| number as u64);
+    let window = Window {
+        duration_s: number(input)?,
+        max_size: number(input)?,
+    };
+    for _ in 0..number(input)? {
+        let producer = string::read(input)?;
+        for later in (0..number(input)?).rev() {
+            let (name, id) = (string::read(input)?, read_id(input)?);
+            if let Some(idmp) = idmp.as_mut().filter(|_| later < window.max_size) {
+                idmp.push(&producer, &name, id)?;
+            }
         }
     }
-    let _counters = (string::read_length(input)?, string::read_length(input)?);
-    Some(())
+    let counters = (number(input)?, number(input)?);
+    let Some(idmp) = idmp else {
+        return Some(());
+    };
+    (idmp.head.added, idmp.head.duplicates) = counters;
+    (idmp.head.window, idmp.is_told) = (window, true);
+    idmp.head.is_own = window != Window::default();
+    let is_valid = Window::DURATIONS.contains(&window.duration_s);
+    (is_valid && Window::SIZES.contains(&window.max_size)).then_some(())
 }
 
-fn read_group(kind: u8, log: &StreamLog, input: &mut &[u8]) -> Option<Group> {
+fn read_group(kind: u8, log: &StreamLog, input: &mut &[u8], level: Level) -> Option<Group> {
     let last_id = read_id(input)?;
     let entries_read = if kind == STREAM {
-        log.view().entries_up_to(last_id)
+        log.view().entries_up_to(last_id, level)
     } else {
         // Others that are negative have been counted beyond the greatest number, as Redis does.
         let told = string::read_length(input)?;
@@ -228,8 +304,15 @@ fn read_group(kind: u8, log: &StreamLog, input: &mut &[u8]) -> Option<Group> {
         }
         assign(&mut group, &name, &mut deliveries, input)?;
     }
-    if kind >= STREAM_5 {
+    if kind >= STREAM_5 && level < REDIS_8 {
         assign(&mut group, &Arc::default(), &mut deliveries, input)?;
+    } else if kind >= STREAM_5 {
+        for _ in 0..string::read_length(input)? {
+            let id = read_raw_id(input)?;
+            let mut pending = Pending::released(deliveries.remove(&id)?.1);
+            pending.turn = group.last_turn(id, &pending);
+            group.insert(id, pending);
+        }
     }
     deliveries.is_empty().then_some(group)
 }
@@ -244,18 +327,8 @@ fn assign(
     for _ in 0..string::read_length(input)? {
         let id = read_raw_id(input)?;
         let (delivered_ms, count) = deliveries.remove(&id)?;
-        let pending = Pending {
-            consumer: Arc::clone(name),
-            delivered_ms,
-            count,
-        };
-        group.pending.insert(id, pending);
-        group
-            .consumers
-            .entry(Arc::clone(name))
-            .or_default()
-            .pending
-            .insert(id);
+        group.consumers.entry(Arc::clone(name)).or_default();
+        group.insert(id, Pending::of(Arc::clone(name), delivered_ms, count));
     }
     Some(())
 }
@@ -327,7 +400,7 @@ mod tests {
 
     fn written(stream: StreamRef<'_>) -> Vec<u8> {
         let mut out = Vec::new();
-        write(&mut out, stream);
+        write(&mut out, stream, Dialect::Redis);
         out
     }
 

@@ -1,0 +1,62 @@
+//! What the commands cost a script that may pass over many entries without answering them. See [`crate::cost`].
+
+use storage::dataset::{Object, View};
+use storage::types::Limits;
+use storage::types::stream::References;
+
+use super::parse::{self, Syntax};
+use super::read::Request;
+use crate::args::Args;
+use crate::cost::STEPS_OF_SEARCH;
+use crate::error::CommandResult;
+
+/// Steps of looking at one entry or message.
+const PASSED: u64 = 30;
+
+/// XADD and XTRIM: ACKED passes over the pending entries.
+pub(super) fn trim<const IS_ADD: bool>(view: &View<'_>, args: &[&[u8]]) -> CommandResult<u64> {
+    let fixed = if IS_ADD { 0 } else { STEPS_OF_SEARCH };
+    let syntax = Syntax::at(view.dataset().level(), IS_ADD);
+    let options = parse::options(&mut Args::behind(args, 1), syntax, &Limits::default());
+    if !options.is_ok_and(|it| it.keep.is_some() && it.references == Some(References::Acked)) {
+        return Ok(fixed);
+    }
+    let object = view.peek(args[1])?;
+    let groups = object
+        .iter()
+        .filter_map(Object::stream)
+        .flat_map(|it| it.groups());
+    Ok(fixed + PASSED * groups.map(|(_, it)| it.pending.len() as u64).sum::<u64>())
+}
+
+/// XREADGROUP: CLAIM searches for pending entries in vain if they are deleted.
+pub(super) fn xreadgroup(view: &View<'_>, args: &[&[u8]]) -> CommandResult<u64> {
+    let mut searches = 1;
+    if let Ok(request) = Request::parse_at(&mut Args::new(args), true, view.dataset().level())
+        && let (Some((name, _)), Some(min_idle_ms)) = (request.group, request.claim_ms)
+    {
+        for key in request.keys {
+            let object = view.peek(key)?;
+            let stream = object.as_ref().and_then(Object::stream);
+            let Some((stream, group)) = stream.and_then(|it| Some((it, it.group(name)?))) else {
+                continue;
+            };
+            let mut left = request.count;
+            for (id, _) in group.idle(min_idle_ms, view.now_ms()) {
+                searches += 1;
+                left -= usize::from(stream.entry(id).is_some());
+                if left == 0 {
+                    break;
+                }
+            }
+        }
+    }
+    Ok(searches * STEPS_OF_SEARCH)
+}
+
+/// XINFO STREAM counts the messages that are not forgotten.
+pub(super) fn xinfo_stream(view: &View<'_>, args: &[&[u8]]) -> CommandResult<u64> {
+    let object = view.peek(args[2])?;
+    let stream = object.as_ref().and_then(Object::stream);
+    Ok(STEPS_OF_SEARCH + PASSED * stream.map_or(0, |it| it.messages_stored() as u64))
+}

@@ -1,0 +1,174 @@
+//! What XREADGROUP gives a consumer of one stream.
+
+use resp::Writer;
+use storage::level::{Level, REDIS_8};
+use storage::types::Edit;
+use storage::types::stream::{Entry, Stream, StreamId};
+
+use super::super::error::{CommandError, CommandResult};
+use super::read::write_key;
+use super::{elapsed_ms, one_more, parse, write_entry, write_id, write_id_and_fields};
+
+/// What XREADGROUP wants of a stream.
+#[derive(Clone, Copy)]
+pub(super) enum GroupRead {
+    /// What no consumer of the group has got.
+    New,
+    /// What this consumer has got after an id, and not acknowledged.
+    Pending(StreamId),
+}
+
+impl GroupRead {
+    pub(super) fn parse(id: &[u8], level: Level) -> CommandResult<Self> {
+        if id == b"$" || (id == b"+" && level >= REDIS_8) {
+            let id = id.escape_ascii();
+            return Err(CommandError::reply(format!(
+                "ERR The {id} ID is meaningless in the context of XREADGROUP: you want to read the history of this \
+                 consumer by specifying a proper ID, or use the > ID to get new messages. The {id} ID would just return \
+                 an empty result set."
+            )));
+        }
+        Ok(match id {
+            b">" => Self::New,
+            id => match parse::id(id, 0)? {
+                // Nothing can be pending behind it: to Redis it is the same as `>`.
+                StreamId::MAX => Self::New,
+                after => Self::Pending(after),
+            },
+        })
+    }
+}
+
+/// Entries on their way to a consumer.
+pub(super) struct Delivery<'a> {
+    pub(super) key: &'a [u8],
+    pub(super) group: &'a [u8],
+    pub(super) consumer: &'a [u8],
+    pub(super) noack: bool,
+    pub(super) claim_ms: Option<u64>,
+    pub(super) count: usize,
+    pub(super) now_ms: u64,
+    pub(super) level: Level,
+}
+
+impl Delivery<'_> {
+    /// Answers whether there was anything to answer, and whether the consumer is new.
+    pub(super) fn run(
+        &self,
+        wanted: GroupRead,
+        stream: &mut Stream,
+        edit: &mut Edit<'_>,
+        out: &mut Writer<'_>,
+    ) -> (bool, bool) {
+        let now_ms = self.now_ms;
+        let is_new = stream.see_consumer(self.group, self.consumer, now_ms, false, edit);
+        let answered = match wanted {
+            GroupRead::New => self.new_entries(stream, edit, out),
+            GroupRead::Pending(after) => {
+                write_key(self.key, out);
+                self.pending_entries(after, stream, edit, out);
+                true
+            }
+        };
+        (answered, is_new)
+    }
+
+    /// Delivers the entries that it may claim, and then those that follow the group's last one.
+    fn new_entries(&self, stream: &mut Stream, edit: &mut Edit<'_>, out: &mut Writer<'_>) -> bool {
+        let view = stream.as_ref();
+        let Some(group) = view.group(self.group) else {
+            return false;
+        };
+        let claimable = self
+            .claim_ms
+            .map(|ms| view.claimable(group, ms, self.now_ms));
+        let mut claimable = claimable.into_iter().flatten().take(self.count).peekable();
+        let first = group.last_id.next();
+        let first = first.filter(|first| view.last_entry_id() >= Some(*first));
+        if first.is_none() && claimable.peek().is_none() {
+            return false;
+        }
+        write_key(self.key, out);
+        let (start, mut claimed, mut new) = (out.mark(), Vec::new(), Vec::new());
+        for (entry, pending) in claimable {
+            claimed.push((entry.id, one_more(pending.count, self.level)));
+            let idle_ms = elapsed_ms(self.now_ms, pending.delivered_ms);
+            self.write(entry, idle_ms, pending.count, out);
+        }
+        let entries = first.map(|first| view.entries(first..=StreamId::MAX));
+        for entry in entries
+            .into_iter()
+            .flatten()
+            .take(self.count - claimed.len())
+        {
+            new.push(entry.id);
+            self.write(entry, 0, 0, out);
+        }
+        out.array_since(start, claimed.len() + new.len());
+        if let Some(&last) = new.last() {
+            let read = view.entries_read_after(group, &new, self.level);
+            stream.set_group(self.group, last, read, edit);
+        }
+        let new = new.into_iter().filter(|_| !self.noack).map(|id| (id, 1));
+        let mut is_active = false;
+        for (id, count) in claimed.into_iter().chain(new) {
+            stream.set_pending(self.group, id, self.consumer, self.now_ms, count, edit);
+            is_active = true;
+        }
+        if is_active {
+            stream.see_consumer(self.group, self.consumer, self.now_ms, true, edit);
+        }
+        true
+    }
+
+    /// An entry. With CLAIM also how long it was idle, and how often it was delivered before.
+    fn write(&self, entry: Entry<'_>, idle_ms: u64, count: u64, out: &mut Writer<'_>) {
+        if self.claim_ms.is_none() {
+            return write_entry(entry, out);
+        }
+        out.array(4);
+        write_id_and_fields(entry, out);
+        out.integer(idle_ms as i64);
+        out.integer(count as i64);
+    }
+
+    /// Delivers again what is pending of the consumer.
+    fn pending_entries(
+        &self,
+        after: StreamId,
+        stream: &mut Stream,
+        edit: &mut Edit<'_>,
+        out: &mut Writer<'_>,
+    ) {
+        let view = stream.as_ref();
+        let group = view.group(self.group);
+        let consumer = group.and_then(|group| group.consumers.get(self.consumer));
+        let pending = consumer.into_iter().flat_map(|consumer| {
+            use std::ops::Bound::{Excluded, Unbounded};
+            consumer.pending.range((Excluded(after), Unbounded))
+        });
+        let mut again = Vec::new();
+        let (start, mut count) = (out.mark(), 0);
+        for &id in pending.take(self.count) {
+            count += 1;
+            match view.entry(id) {
+                Some(entry) => {
+                    write_entry(entry, out);
+                    let before = group.and_then(|group| group.pending.get(&id));
+                    let before = before.map_or(0, |pending| pending.count);
+                    again.push((id, one_more(before, self.level)));
+                }
+                None => {
+                    out.array(2);
+                    write_id(id, out);
+                    out.null_array();
+                }
+            }
+        }
+        out.array_since(start, count);
+        let now_ms = self.now_ms;
+        for (id, count) in again {
+            stream.set_pending(self.group, id, self.consumer, now_ms, count, edit);
+        }
+    }
+}

@@ -1,0 +1,81 @@
+//! How many entries a group has read, and how many it has not.
+//!
+//! Redis 7.2 counts wrongly after some deletions and trims. Below [`REDIS_8`] its counts apply, because older members have them.
+
+use super::StreamRef;
+use super::group::Group;
+use super::id::StreamId;
+use crate::level::{Level, REDIS_8};
+
+impl StreamRef<'_> {
+    /// True if an entry from `id` on may have been deleted by name: then counting does not tell how many follow.
+    fn has_gaps_after(self, id: StreamId, level: Level) -> bool {
+        let deleted = self.max_deleted_id();
+        !self.is_empty()
+            && deleted != StreamId::MIN
+            && id <= deleted
+            && (level >= REDIS_8 || self.first_id() <= deleted)
+    }
+
+    /// How many entries were added up to `id`, if that can be told.
+    pub(super) fn entries_up_to(self, id: StreamId, level: Level) -> Option<u64> {
+        let (added, len) = (self.entries_added(), self.len() as u64);
+        let (last, deleted) = (self.last_id(), self.max_deleted_id());
+        if added == 0 {
+            return Some(0);
+        }
+        if len == 0 && id <= last {
+            return Some(added);
+        }
+        if level >= REDIS_8 && id != StreamId::MIN && id < deleted {
+            return None;
+        }
+        if id >= last {
+            return (id == last).then_some(added);
+        }
+        let first = self.first_id();
+        if deleted != StreamId::MIN && deleted >= first {
+            return None;
+        }
+        match id.cmp(&first) {
+            std::cmp::Ordering::Less => Some(added - len),
+            std::cmp::Ordering::Equal => Some(added - len + 1),
+            std::cmp::Ordering::Greater => None,
+        }
+    }
+
+    /// The count of entries read of a group that goes on to the entries `ids`, which follow its last one.
+    pub fn entries_read_after(self, group: &Group, ids: &[StreamId], level: Level) -> Option<u64> {
+        let (mut last, mut read) = (group.last_id, group.entries_read);
+        let first = self.first_id();
+        for &id in ids {
+            let counts = match level >= REDIS_8 {
+                true => last >= first && !self.has_gaps_after(last, level),
+                false => !self.has_gaps_after(id, level),
+            };
+            read = match read {
+                Some(read) if counts => Some(read.wrapping_add(1)),
+                _ => self.entries_up_to(id, level),
+            };
+            last = id;
+        }
+        read
+    }
+
+    /// How many entries a group has not been given yet, if that can be told.
+    pub fn lag(self, group: &Group, level: Level) -> Option<u64> {
+        if self.entries_added() == 0 {
+            return Some(0);
+        }
+        let all_follow = || group.last_id.max(self.max_deleted_id()) < self.first_id();
+        if level >= REDIS_8 && (self.is_empty() || all_follow()) {
+            return Some(self.len() as u64);
+        }
+        let read = match group.entries_read {
+            Some(read) if !self.has_gaps_after(group.last_id, level) => Some(read),
+            _ => self.entries_up_to(group.last_id, level),
+        };
+        // A client may have told any number of entries read.
+        Some(self.entries_added().wrapping_sub(read?))
+    }
+}

@@ -1,0 +1,93 @@
+//! Removes entries with regard to the groups that refer to them.
+
+use super::id::StreamId;
+use super::{Keep, Stream, StreamRef};
+use crate::types::edit::Edit;
+
+/// What the removal of an entry does about the groups that refer to it.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
+pub enum References {
+    /// KEEPREF: it stays pending.
+    #[default]
+    Keep,
+    /// DELREF: it is pending no more.
+    Delete,
+    /// ACKED: it goes only if every group has read and acknowledged it.
+    Acked,
+}
+
+/// What [`Stream::trim_referenced`] has removed.
+#[derive(Clone, Debug, Default, PartialEq, Eq)]
+pub struct Trimmed {
+    /// The number of entries.
+    pub len: usize,
+    /// The removed entries that were pending.
+    pub were_pending: Vec<StreamId>,
+    /// The removed entries that stood behind one that stays.
+    pub out_of_order: Vec<StreamId>,
+}
+
+impl Stream {
+    /// Removes the oldest entries one by one, as far as `references` allows. With a `limit`, it stops before a node that could exceed it.
+    /// The stream must be whole.
+    pub fn trim_referenced(
+        &mut self,
+        keep: Keep,
+        references: References,
+        limit: usize,
+        edit: &mut Edit<'_>,
+    ) -> Trimmed {
+        let (mut trimmed, mut one_stays) = (Trimmed::default(), false);
+        let is_acked = references == References::Acked;
+        let read_by_all = self.as_ref().read_by_all();
+        let mut from = Some(StreamId::MIN);
+        while let Some((&first, node)) = from.and_then(|from| self.0.nodes.range(from..).next()) {
+            let (len, live) = (self.0.len, node.live());
+            if (limit > 0 && trimmed.len + live > limit) || (is_acked && first > read_by_all) {
+                break;
+            }
+            // As in Redis, it ends in the first node that a plain trim would keep, even if it has kept too much so far.
+            let goes_on = keep.drops_node(len, node);
+            let mut ids = Vec::new();
+            for id in node.entries().map(|entry| entry.id) {
+                if keep.is_reached(len - ids.len(), id) {
+                    break;
+                } else if is_acked && self.as_ref().is_referenced(id) {
+                    one_stays = true;
+                } else {
+                    ids.push(id);
+                    trimmed.out_of_order.extend(one_stays.then_some(id));
+                }
+            }
+            self.0.len -= ids.len();
+            if goes_on && ids.len() == live {
+                self.0.remove_node(first, edit);
+            } else if !ids.is_empty() {
+                self.0.change_node(first, edit, |node| {
+                    node.delete(|id| Some(ids.binary_search(&id).is_ok()));
+                });
+            }
+            trimmed.len += ids.len();
+            if references == References::Delete {
+                ids.retain(|&id| self.drop_references(id, edit));
+                trimmed.were_pending.append(&mut ids);
+            }
+            from = first.next().filter(|_| goes_on);
+        }
+        trimmed
+    }
+}
+
+impl StreamRef<'_> {
+    /// The last id that all groups have read.
+    fn read_by_all(self) -> StreamId {
+        let places = self.groups().map(|(_, group)| group.last_id);
+        places.min().unwrap_or(StreamId::MAX)
+    }
+
+    /// Whether a group has not read this id yet, or has not acknowledged it.
+    pub fn is_referenced(self, id: StreamId) -> bool {
+        let mut groups = self.groups();
+        groups.any(|(_, group)| group.last_id < id || group.pending.contains_key(&id))
+    }
+}
