@@ -85,6 +85,8 @@ pub struct Txn<'a> {
     index: LogIndex,
     now_ms: u64,
     expiry_ms: u64,
+    /// See [`Self::hold_expiry`].
+    holds_expiry: bool,
     /// See [`Self::set_delivery_ms`].
     delivery_ms: Option<u64>,
     /// See [`Self::record_removals`].
@@ -130,6 +132,7 @@ impl<'a> Txn<'a> {
             index,
             now_ms,
             expiry_ms: now_ms,
+            holds_expiry: false,
             delivery_ms: None,
             removals: None,
             trimmed: Trimmed::default(),

@@ -16,6 +16,12 @@ impl Txn<'_> {
     pub fn hold_expiry(&mut self, holds: bool) {
         self.unfocus();
         self.expiry_ms = if holds { 0 } else { self.now_ms };
+        self.holds_expiry = holds;
+    }
+
+    /// Whether they do.
+    pub fn holds_expiry(&self) -> bool {
+        self.holds_expiry
     }
 
     /// Whether [`Self::hold_expiry`] is in force: another server has executed the commands at work.
