@@ -7,6 +7,7 @@ mod entries;
 mod facts;
 mod golden;
 mod newer_forms;
+mod newer_streams;
 mod payloads;
 mod random;
 mod redis;

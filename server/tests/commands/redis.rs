@@ -229,6 +229,11 @@ fn same(args: &[&[u8]], ours: &str, theirs: &str) -> bool {
     if name.eq_ignore_ascii_case(b"OBJECT") {
         return ours == "\"listpack\"" && matches!(theirs, "\"hashtable\"" | "\"quicklist\"");
     }
+    if name.eq_ignore_ascii_case(b"XINFO") {
+        // The fields of Redis 8.6 follow the others.
+        let older = ours.split(", \"idmp-duration\"").next();
+        return older == theirs.strip_suffix([']', '}']);
+    }
     if name.eq_ignore_ascii_case(b"SSCAN") || name.eq_ignore_ascii_case(b"HSCAN") {
         // A walk in several steps goes its own way.
         let goes_on = |reply: &str| reply.starts_with("[\"") && !reply.starts_with("[\"0\"");

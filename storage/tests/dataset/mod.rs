@@ -12,6 +12,7 @@ mod fetching;
 mod fields;
 mod golden;
 mod loading;
+mod messages;
 mod model;
 mod ranks;
 mod residency;

@@ -46,6 +46,7 @@ mod sentinel;
 mod settings;
 mod single;
 mod source_check;
+mod streams;
 mod supervised;
 mod tls;
 mod tracking;

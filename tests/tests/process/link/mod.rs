@@ -2,6 +2,7 @@
 
 mod primary;
 mod stops;
+mod streams;
 mod switch;
 
 use tests::process::{Client, Server, until};
