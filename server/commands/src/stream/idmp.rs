@@ -161,3 +161,15 @@ pub(super) fn xidmprecord(
     out.ok();
     Ok(())
 }
+
+#[cfg(test)]
+mod tests {
+    /// The names in DUMP of Redis 8.8 after XADD with IDMPAUTO.
+    #[test]
+    fn names_of_contents_are_those_of_redis() {
+        let hash = |fields: &[[&[u8]; 2]]| u128::from_be_bytes(super::content_hash(fields));
+        assert_eq!(hash(&[[b"f", b"v"]]), 0x6e95729ee727f0814aedffba55730079);
+        let repeated: [[&[u8]; 2]; 3] = [[b"b", b"xyz"], [b"aa", b"1"], [b"b", b"xyz"]];
+        assert_eq!(hash(&repeated), 0x932ce9d2542b61655b2208cc23057d81);
+    }
+}

@@ -234,7 +234,7 @@ fn look<R>(
 
 /// Whether the command comes from a primary or an append-only file. Only these run while nothing expires.
 fn is_replayed(ctx: &WriteContext<'_, '_>) -> bool {
-    ctx.txn.expiry_ms() == 0
+    ctx.txn.holds_expiry()
 }
 
 /// The count of deliveries after one more.

@@ -338,6 +338,7 @@ mod tests {
     use proptest::prelude::*;
 
     use super::*;
+    use crate::level::SAFEGUARDS;
     use crate::types::stream::{IdRequest, Stream};
     use crate::types::{Large, Limits, Recorder};
 
@@ -420,6 +421,52 @@ mod tests {
             (after.len(), after.max_deleted_id())
         );
         assert_eq!(after.group(b"unknown").unwrap().entries_read, None);
+    }
+
+    /// Writes and reads a stream. Answers the type, the version, and what was read.
+    fn passed_on(stream: &Stream, dialect: Dialect, level: Level) -> (u8, u16, StreamLog) {
+        let mut out = Vec::new();
+        let version = write(&mut out, stream.as_ref(), dialect);
+        (
+            out[0],
+            version,
+            read_at(out[0], &mut &out[1..], level).unwrap(),
+        )
+    }
+
+    #[test]
+    fn newer_state_takes_a_newer_type_unless_the_reader_lacks_it() {
+        let (mut stream, limits) = (stream(), Limits::default());
+        let (mut recorder, whole) = (Recorder::new(), stream.0.clone());
+        recorder.edit(&limits, |edit| stream.set_whole(&whole, edit));
+        let [three, four] = [3, 4].map(|ms| StreamId { ms, seq: ms % 3 });
+        assert_eq!(passed_on(&stream, Dialect::Redis, NEWEST).0, STREAM_2);
+
+        recorder.edit(&limits, |edit| stream.remember(b"p", b"m", three, edit));
+        let (kind, version, log) = passed_on(&stream, Dialect::Redis, NEWEST);
+        assert_eq!((kind, version), (STREAM_4, 13));
+        assert_eq!(log.view().remembered(b"p", b"m"), Some(three));
+
+        recorder.edit(&limits, |edit| {
+            stream.release(b"g", four, 1, edit);
+            stream.release(b"g", three, 1, edit);
+        });
+        let (kind, version, log) = passed_on(&stream, Dialect::Redis, NEWEST);
+        assert_eq!(
+            (kind, version, log.view().messages_added()),
+            (STREAM_5, 14, 1)
+        );
+        assert!(log.view().group(b"g").unwrap().released().eq([four, three]));
+
+        for (dialect, level, expected) in [
+            (Dialect::Valkey, NEWEST, STREAM_2),
+            (Dialect::Redis, SAFEGUARDS, STREAM_5),
+        ] {
+            let (kind, _, log) = passed_on(&stream, dialect, level);
+            assert_eq!((kind, log.view().needs_newer_payload()), (expected, false));
+            let group = log.view().group(b"g").unwrap();
+            assert_eq!(group.consumers[&b""[..]].pending, [three, four].into());
+        }
     }
 
     /// One node as XADD s 1-1 f v leaves it, which says that it has so many entries.
@@ -521,16 +568,24 @@ mod tests {
         #[test]
         fn hostile_bytes_cost_nothing_but_an_error(
             changes in proptest::collection::vec((any::<prop::sample::Index>(), any::<u8>()), 1..4),
-            kind in prop_oneof![4 => Just(STREAM_2), 1 => Just(STREAM), 1 => Just(STREAM_3)],
+            kind in prop_oneof![4 => Just(STREAM_2), 1 => Just(STREAM), 1 => Just(STREAM_3), 4 => Just(STREAM_5)],
         ) {
-            let mut bytes = written(stream().as_ref());
+            let mut stream = stream();
+            if kind == STREAM_5 {
+                Recorder::new().edit(&Limits::default(), |edit| {
+                    stream.release(b"g", StreamId::MAX, 1, edit);
+                    stream.remember(b"p", b"1", StreamId::MAX, edit);
+                    stream.remember(b"p", b"2", StreamId::MAX, edit);
+                });
+            }
+            let mut bytes = written(stream.as_ref());
             for (at, byte) in changes {
                 let at = at.index(bytes.len());
                 bytes[at] = byte;
             }
             if let Some(log) = read(kind, &mut &bytes[1..]) {
                 let again = written(log.view());
-                let log = read(STREAM_2, &mut &again[1..]);
+                let log = read(again[0], &mut &again[1..]);
                 prop_assert_eq!(log.map(|log| written(log.view())), Some(again));
             }
         }

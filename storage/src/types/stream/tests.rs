@@ -19,6 +19,10 @@ enum Step {
     Forget(u8, u8),
     Pend(u8, u8, u64),
     Ack(u8, u64),
+    Release(u8, u64),
+    TrimReferenced(usize, bool),
+    Remember(u8, u8, u64),
+    Window(u64),
 }
 
 fn step() -> impl Strategy<Value = Step> {
@@ -41,6 +45,10 @@ fn step() -> impl Strategy<Value = Step> {
         1 => (0u8..3, 0u8..3).prop_map(|(g, c)| Step::Forget(g, c)),
         4 => (0u8..3, 0u8..3, 0u64..60).prop_map(|(g, c, id)| Step::Pend(g, c, id)),
         2 => (0u8..3, 0u64..60).prop_map(|(g, id)| Step::Ack(g, id)),
+        2 => (0u8..3, 0u64..60).prop_map(|(g, id)| Step::Release(g, id)),
+        1 => (0usize..30, any::<bool>()).prop_map(|(len, acked)| Step::TrimReferenced(len, acked)),
+        4 => (0u8..3, 0u8..5, 0u64..60).prop_map(|(p, m, id)| Step::Remember(p, m, id)),
+        1 => (1u64..4).prop_map(Step::Window),
     ]
 }
 
@@ -137,6 +145,64 @@ fn run(step: &Step, stream: &mut Stream, model: &mut Model, edit: &mut Edit<'_>)
             let there = pending.and_then(|pending| pending.remove(&at(*number)));
             assert_eq!(removed, there.is_some());
         }
+        Step::Release(group, number) => {
+            stream.release(&name(group), at(*number), 2, edit);
+            if let Some(pending) = model.groups.get_mut(&name(group)) {
+                pending.insert(at(*number), Vec::new());
+            }
+        }
+        Step::TrimReferenced(len, acked) => trim_referenced(*len, *acked, stream, model, edit),
+        Step::Remember(producer, message, number) => {
+            let (producer, message) = (name(producer), name(message));
+            stream.remember(&producer, &message, at(*number), edit);
+            assert_eq!(
+                stream.as_ref().remembered(&producer, &message),
+                Some(at(*number))
+            );
+        }
+        &Step::Window(max_size) => {
+            let duration_s = 1;
+            stream.set_window(
+                Window {
+                    duration_s,
+                    max_size,
+                },
+                edit,
+            );
+            assert_eq!(stream.as_ref().messages_stored(), 0);
+        }
+    }
+}
+
+fn trim_referenced(
+    len: usize,
+    acked: bool,
+    stream: &mut Stream,
+    model: &mut Model,
+    edit: &mut Edit<'_>,
+) {
+    let references = if acked {
+        References::Acked
+    } else {
+        References::Delete
+    };
+    let trimmed = stream.trim_referenced(Keep::Last(len), references, 0, edit);
+    let excess = model.entries.len().saturating_sub(len);
+    assert!(trimmed.len == excess || (acked && trimmed.len < excess));
+    // Every group has read up to `at(7)`.
+    let is_needed = |id: &StreamId| {
+        acked
+            && model
+                .groups
+                .values()
+                .any(|it| *id > at(7) || it.contains_key(id))
+    };
+    let gone = model.entries.keys().filter(|id| !is_needed(id));
+    for id in gone.take(trimmed.len).copied().collect::<Vec<_>>() {
+        model.entries.remove(&id);
+        for pending in model.groups.values_mut() {
+            pending.remove(&id);
+        }
     }
 }
 
@@ -176,7 +242,8 @@ fn check(stream: &Stream, model: &Model, recorder: Option<&Recorder>) {
             .map(|(id, pending)| (*id, pending.consumer.to_vec()));
         assert_eq!(&owners.collect::<BTreeMap<_, _>>(), pending);
         let of_consumers: usize = group.consumers.values().map(|c| c.pending.len()).sum();
-        assert_eq!(of_consumers, pending.len());
+        assert_eq!(of_consumers + group.released().count(), pending.len());
+        assert_eq!(group.by_age.len(), pending.len());
     }
     assert_eq!(view.groups().len(), model.groups.len());
     if let Some(recorder) = recorder {
@@ -184,7 +251,11 @@ fn check(stream: &Stream, model: &Model, recorder: Option<&Recorder>) {
         stream.0.meta(&mut meta);
         let loaded: StreamLog = recorder.load(&meta).unwrap();
         assert_eq!(loaded.digest(), stream.0.digest());
-        assert_eq!(contents(StreamRef(&loaded)), model.entries);
+        assert_eq!(
+            (&loaded.groups, &loaded.idmp),
+            (&stream.0.groups, &stream.0.idmp)
+        );
+        assert_eq!(contents(loaded.view()), model.entries);
     }
     for node in stream.0.nodes.values() {
         let bytes = node.listpack().bytes().to_vec();
@@ -216,7 +287,8 @@ proptest! {
                 let followed = follower.catch_up(&recorder, &meta);
                 let loaded: StreamLog = recorder.load(&meta).unwrap();
                 assert_eq!(followed.memory_bytes(), loaded.memory_bytes());
-                assert_eq!(contents(StreamRef(followed)), model.entries);
+                assert_eq!((&followed.groups, &followed.idmp), (&loaded.groups, &loaded.idmp));
+                assert_eq!(contents(followed.view()), model.entries);
             }
         }
     }

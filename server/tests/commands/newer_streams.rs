@@ -1,0 +1,120 @@
+//! The commands, options and replies that Redis 8 has added to streams wait for their level.
+
+use commands::table::data_commands;
+use commands::waiting::Want;
+use server::region::segment::needs_level;
+use storage::level::{Level, REDIS_8, SAFEGUARDS};
+
+use super::script_work::Replica;
+
+const SYNTAX: &str = "ERR syntax error";
+const UNKNOWN: &str = "ERR Unknown Redis command called from script";
+const NO_ID: &str = "ERR Invalid stream ID specified as stream command argument";
+
+/// A stream of three entries, the first of which is pending.
+fn replica(level: Level) -> Replica {
+    let replica = Replica::at(level);
+    for command in [
+        "XADD s 1 f v",
+        "XADD s 2 f v",
+        "XADD s 3 f v",
+        "XGROUP CREATE s g 0",
+        "XREADGROUP GROUP g c COUNT 1 STREAMS s >",
+    ] {
+        assert_eq!(in_script(&replica, command), "fine");
+    }
+    replica
+}
+
+/// The error that a script gets for a command, or `fine`.
+fn in_script(replica: &Replica, command: &str) -> String {
+    let script = "local reply = redis.pcall(unpack(ARGV)) return type(reply) == 'table' and reply.err or 'fine'";
+    let words = ["EVAL", script, "0"].into_iter().chain(command.split(' '));
+    replica.apply(&words.collect::<Vec<_>>())
+}
+
+fn words(command: &str) -> Vec<&[u8]> {
+    command.split(' ').map(str::as_bytes).collect()
+}
+
+#[test]
+fn a_request_needs_the_level_and_a_script_sees_the_old_error_below_it() {
+    for (command, error) in [
+        ("XDELEX s IDS 1 1", UNKNOWN),
+        ("XACKDEL s g IDS 1 1", UNKNOWN),
+        ("XNACK s g FAIL IDS 1 1", UNKNOWN),
+        ("XCFGSET s IDMP-MAXSIZE 1", UNKNOWN),
+        ("XIDMPRECORD s p 1 1", UNKNOWN),
+        ("XADD s KEEPREF * f v", NO_ID),
+        ("XADD s MAXLEN 1 ACKED * f v", NO_ID),
+        ("XADD s IDMP p 1 * f v", NO_ID),
+        ("XADD s IDMPAUTO p * f v", NO_ID),
+        ("XTRIM s MAXLEN 1 DELREF", SYNTAX),
+        ("XREADGROUP GROUP g c CLAIM 0 STREAMS s >", SYNTAX),
+    ] {
+        assert_eq!(needs_level(&words(command)), REDIS_8, "{command}");
+        assert_eq!(in_script(&replica(SAFEGUARDS), command), error, "{command}");
+        assert_eq!(in_script(&replica(REDIS_8), command), "fine", "{command}");
+    }
+    for command in [
+        "XADD IDMP * IDMP p ACKED 1",
+        "XTRIM ACKED MAXLEN = 1",
+        "XREADGROUP GROUP CLAIM 1 COUNT 1 STREAMS CLAIM >",
+    ] {
+        assert!(needs_level(&words(command)) <= SAFEGUARDS, "{command}");
+    }
+}
+
+/// The old replies are those of 0.4.0.
+#[test]
+fn changed_replies_wait_for_the_level() {
+    let group = "redis.call('XINFO', 'GROUPS', 's')[1]";
+    let trimmed = "redis.call('XTRIM', 's', 'MAXLEN', 1)";
+    let read = "redis.call('XREADGROUP', 'GROUP', 'g', 'c', 'STREAMS', 's', '>')";
+    let set = "redis.call('XGROUP', 'SETID', 's', 'g', 0, 'ENTRIESREAD', 9)";
+    let most = "redis.call('XCLAIM', 's', 'g', 'c', 0, 1, 'RETRYCOUNT', '9223372036854775807')";
+    let count = "redis.call('XCLAIM', 's', 'g', 'c', 0, 1) and redis.call('XPENDING', 's', 'g', '-', '+', 1)[1][4]";
+    for (expression, old, new) in [
+        ("#redis.call('XINFO', 'STREAM', 's')", "20", "32"),
+        ("redis.call('XINFO', 'STREAM', 's')[15]", "groups", "groups"),
+        (
+            "#redis.call('XINFO', 'STREAM', 's', 'FULL')[18][1]",
+            "14",
+            "16",
+        ),
+        (&format!("{trimmed} and {group}[12]"), "2", "1"),
+        (&format!("{trimmed} and {read} and {group}[10]"), "2", "3"),
+        (&format!("{set} and {group}[10]"), "9", "3"),
+        (&format!("{most} and {count} > 0 and 1 or 0"), "0", "1"),
+        (
+            "redis.pcall('XREAD', 'STREAMS', 's', 't', 0).err:find('+') and 1 or 0",
+            "0",
+            "1",
+        ),
+        (
+            "redis.pcall('XREADGROUP', 'GROUP', 'g', 'c', 'STREAMS', 's', '+').err:sub(1, 9)",
+            "ERR Inval",
+            "ERR The +",
+        ),
+    ] {
+        let script = format!("return {expression}");
+        let replies =
+            [SAFEGUARDS, REDIS_8].map(|level| replica(level).apply(&["EVAL", &script, "0"]));
+        assert_eq!(replies, [old, new], "{expression}");
+    }
+}
+
+/// Older members look for the keys of a blocked XREADGROUP in the wrong place, and an entry must serve it alike on all.
+#[test]
+fn an_entry_finds_the_keys_of_a_blocked_client_as_its_level_says() {
+    let args = words("XREADGROUP BLOCK 0 GROUP streams c STREAMS k >");
+    let row = data_commands().by_name(args[0]).unwrap();
+    let (waits, want) = (row.traits.waits.unwrap(), Want::News([].into(), None));
+    let keys = |level| {
+        waits
+            .keys_at(level, &want)
+            .positions(&args)
+            .collect::<Vec<_>>()
+    };
+    assert_eq!((keys(SAFEGUARDS), keys(REDIS_8)), (vec![5, 6], vec![7]));
+}
