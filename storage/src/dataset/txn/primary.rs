@@ -19,14 +19,9 @@ impl Txn<'_> {
         self.holds_expiry = holds;
     }
 
-    /// Whether they do.
+    /// Whether they do. Then another server has executed the commands at work.
     pub fn holds_expiry(&self) -> bool {
         self.holds_expiry
-    }
-
-    /// Whether [`Self::hold_expiry`] is in force: another server has executed the commands at work.
-    pub fn holds_expiry(&self) -> bool {
-        self.expiry_ms != self.now_ms
     }
 
     /// Deletes all keys of the staging databases. O(1).
