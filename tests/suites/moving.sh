@@ -3,16 +3,18 @@
 #
 #   tests/suites/moving.sh [ARGUMENTS OF PYTEST]
 #
-# REDIS_SERVER names another server than Debian's, such as Valkey's.
+# Most tests use Debian's redis-server, or the program that REDIS_SERVER names. Some use Redis 8.8 and Valkey 9.1.
 . "$(dirname "$0")/lib.sh"
 
 need redis-server redis-server
 need redis-cli redis-tools
 need openssl openssl
+need_newer_servers
+export REDIS8 VALKEY9
 selection=()
-if short_form "most tests: it moves data there and back once, through cut links and lost leaders"; then
+if short_form "most tests: it moves data there and back once with each server, through cut links and lost leaders"; then
     need_redis_py pytest
-    selection=(-k 'there_and_back and yes')
+    selection=(-k 'there_and_back and (yes or three)')
 else
     need_redis_py pytest 'moto[s3]==5.*' flask flask-cors
 fi

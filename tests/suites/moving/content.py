@@ -2,6 +2,7 @@
 
 import random
 import threading
+from collections.abc import Sequence
 from typing import Any, Self
 
 import redis
@@ -38,6 +39,8 @@ READS = {
     b"zset": ["ZRANGE", 0, -1, "WITHSCORES"],
     b"hash": ["HGETALL"],
     b"stream": ["XRANGE", "-", "+"],
+    b"ReJSON-RL": ["JSON.GET"],
+    b"MBbloom--": ["DUMP"],
 }
 
 
@@ -54,8 +57,8 @@ def fill(server: Server) -> None:
 class Load:
     """Writes until its block ends, to the next server whenever one is gone."""
 
-    def __init__(self, servers: list[Server]) -> None:
-        self.servers, self.rounds = servers, 0
+    def __init__(self, servers: list[Server], more_writes: Sequence[str] = ()) -> None:
+        self.servers, self.writes, self.rounds = servers, [*WRITES, *more_writes], 0
         self.stops = threading.Event()
         self.thread = threading.Thread(target=self.run)
 
@@ -77,7 +80,7 @@ class Load:
         clients = [server.connect() for server in self.servers]
         while not self.stops.wait(0.002):
             batch = clients[0].pipeline(transaction=False)
-            for write in draw.sample(WRITES, 8):
+            for write in draw.sample(self.writes, 8):
                 for command in write.format(n=draw.randint(1, 50), r=draw.randrange(99999)).split(";"):
                     batch.execute_command(*command.split())
             try:
@@ -93,6 +96,9 @@ def value(client: redis.Redis, key: bytes) -> Any:
     found = client.execute_command(name, key, *arguments)
     if kind == b"set":
         return set(found)
+    if kind == b"hash" and key.startswith(b"expiring"):
+        expiries = client.execute_command("HPEXPIRETIME", key, "FIELDS", len(found) // 2, *found[::2])
+        return set(zip(found[::2], found[1::2], expiries, strict=True))
     if kind == b"hash":
         return dict(zip(found[::2], found[1::2], strict=True))
     if kind == b"zset":
@@ -104,7 +110,7 @@ def value(client: redis.Redis, key: bytes) -> Any:
 
 
 def contents(server: Server) -> dict[Any, Any]:
-    found: dict[Any, Any] = {"functions": [library[-1] for library in server.call("FUNCTION LIST WITHCODE")]}
+    found: dict[Any, Any] = {"functions": {library[-1] for library in server.call("FUNCTION LIST WITHCODE")}}
     for db in DATABASES:
         with server.connect(db) as client:
             for key in client.execute_command("KEYS", "*"):

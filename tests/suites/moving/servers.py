@@ -107,9 +107,9 @@ class Servers:
         self.all.append(Server([*command.split(), "--port", str(port)], port, folder))
         return self.all[-1]
 
-    def redis(self, options: str = "") -> Server:
+    def redis(self, options: str = "", program: str = REDIS) -> Server:
         usual = "--bind 127.0.0.1 --repl-backlog-size 64mb --repl-diskless-sync-delay 0"
-        server = self.launch(f"{REDIS} {usual} {options}", free_port())
+        server = self.launch(f"{program} {usual} {options}", free_port())
         until("redis-server answers", lambda: server.call("PING"))
         return server
 
