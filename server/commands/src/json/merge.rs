@@ -6,7 +6,7 @@ use storage::types::json::{Document, Json, JsonValue, Shape};
 
 use super::path::Way;
 use super::set::{Condition, Target, takes_format, write_stored};
-use super::{NumberArrays, check_room, edit, parse_value};
+use super::{NumberArrays, check_room, edit, outermost, parse_value};
 use crate::args::Args;
 use crate::context::WriteContext;
 use crate::error::CommandResult;
@@ -28,7 +28,7 @@ pub(super) fn merge(
             Target::find(document.root(), path, &patch, Condition::Always)?,
         ) {
             (Some(root), Target::Values(mut ways)) => {
-                number_arrays.check(root, &ways)?;
+                number_arrays.check(root, &outermost(ways.clone()))?;
                 // What is there may stay.
                 check_room(root, 0, ways.len() * patch.json().bytes(), || None)?;
                 ways.sort_unstable();
