@@ -1,11 +1,12 @@
 #!/usr/bin/env bash
-# The test suites of redis-py, fakeredis and redis-rs, from their source packages, against tinykv-server and against redis-server.
+# The test suites of redis-py, fakeredis and redis-rs, from their source packages, against tinykv-server and against Redis 8.8.
 #
 #   tests/suites/libraries.sh [redis-py | fakeredis | redis-rs]...
 #
 # Prints counts for both servers. Each test runs once. One that fails on tinykv-server makes the script fail, unless it also fails on
 # redis-server or libraries/NAME.left-out excuses it. Tests that race against the clock run at the end, one at a time, and only on
-# tinykv-server. They need a machine that does nothing else.
+# tinykv-server. They need a machine that does nothing else. Those of JSON and Bloom filters run only on tinykv-server too: no package of
+# Redis has the modules.
 . "$(dirname "$0")/lib.sh"
 
 NAMES=(fakeredis redis-py redis-rs)
@@ -20,7 +21,7 @@ LOGS=$STORE/logs
 TIMEOUT_S=900
 
 need python3 python3
-need redis-server redis-server
+need_newer_servers
 need ip iproute2
 need mount mount
 need unshare util-linux
@@ -61,7 +62,7 @@ prepare_redis_rs() {
 # with the first one in the namespace. The data is in memory: an fsync on a busy disk can outlast the timeouts of the libraries.
 start_tests() {
     local out=$LOGS/$1/$2 binary=$TINYKV_BIN
-    [ "$2" = tinykv-server ] || binary=$(command -v "$2")
+    [ "$2" = tinykv-server ] || binary=$REDIS8
     mkdir -p "$out"
     # shellcheck disable=SC2016 # The inner shell expands its variables.
     TMPDIR=$WORK timeout --kill-after 1 "$TIMEOUT_S" unshare --map-root-user --net --pid --fork --kill-child --mount-proc \

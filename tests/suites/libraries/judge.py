@@ -7,7 +7,7 @@ from pathlib import Path
 from textwrap import indent
 from typing import get_args
 
-from results import LeftOut, Outcome, Result, saved, without_parameters
+from results import LeftOut, Outcome, Result, is_of_modules, saved, without_parameters
 
 # A little under the usual counts. With fewer, the setup is broken.
 MIN_PASSED = {"redis-py": 2400, "fakeredis": 1800, "redis-rs": 430}
@@ -40,7 +40,7 @@ def problems(library: str, ours: Results, theirs: Results, is_sample: bool) -> I
         if not left_out.excuses(ours[name].test):
             detail = ours[name].detail.strip()[-DETAIL_CHARS:]
             yield f"{name}\n{indent(detail, ' ' * 6)}"
-    compared = {name for name in ours if not left_out.isolates(ours[name].test)}
+    compared = {name for name, result in ours.items() if not (left_out.isolates(result.test) or is_of_modules(library, result.test))}
     for name in sorted(compared ^ theirs.keys()):
         yield f"a result on one server only: {name}"
     if not is_sample:

@@ -8,12 +8,13 @@ from pathlib import Path
 
 import pytest
 
-from results import LeftOut, Outcome, Result
+from results import OF_MODULES, LeftOut, Outcome, Result, is_of_modules
 
 JOB = json.loads(os.environ["JOB"])
 # Tests get the server through these fixtures. The others test the library alone.
 SERVER_FIXTURES = {
     "async_redis",
+    "client",
     "create_connection",
     "create_redis",
     "decoded_r",
@@ -37,12 +38,17 @@ def uses_server(item: pytest.Function) -> bool:
     return connects or not SERVER_FIXTURES.isdisjoint(item.fixturenames)
 
 
+def needs_other_modules(item: pytest.Function) -> bool:
+    needs_modules = item.get_closest_marker("redismod") or item.nodeid.partition("::")[0] in OF_MODULES[JOB["library"]]
+    return bool(needs_modules) and not is_of_modules(JOB["library"], item.nodeid)
+
+
 @pytest.hookimpl(trylast=True)
 def pytest_collection_modifyitems(items: list[pytest.Function]) -> None:
     left_out = LeftOut(JOB["library"])
     selected = []
     for item in filter(uses_server, items):
-        if left_out.isolates(item.nodeid) != JOB["alone"]:
+        if left_out.isolates(item.nodeid) != JOB["alone"] or needs_other_modules(item):
             continue
         if left_out.forbids(item.nodeid):
             save(item.nodeid, "not begun")

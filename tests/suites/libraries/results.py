@@ -12,6 +12,24 @@ from typing import Literal, NamedTuple
 
 HERE = Path(__file__).parent
 
+# Files about JSON and Bloom filters, each with the beginning of the tests that count. The others are about other types.
+OF_MODULES = {
+    "redis-py": {
+        "tests/test_bloom.py": "test_bf_",
+        "tests/test_json.py": "",
+        "tests/test_asyncio/test_bloom.py": "test_bf_",
+        "tests/test_asyncio/test_json.py": "",
+    },
+    "fakeredis": {
+        "test/test_stack/test_bloomfilter.py": "",
+        "test/test_stack/test_json.py": "",
+        "test/test_stack/test_json_arr_commands.py": "",
+        "test/test_stack/test_json_commands.py": "",
+        "test/test_stack/test_json_fpha.py": "",
+    },
+    "redis-rs": {},
+}
+
 Outcome = Literal["passed", "failed", "skipped", "not begun"]
 
 
@@ -35,6 +53,11 @@ def saved(folder: Path) -> list[Result]:
     """All results of one server."""
     with (folder / "results.jsonl").open() as file:
         return [Result(*json.loads(line)) for line in file]
+
+
+def is_of_modules(library: str, test: str) -> bool:
+    """Whether it is one of the tests that run on tinykv-server only."""
+    return test.startswith(tuple(f"{file}::{beginning}" for file, beginning in OF_MODULES[library].items()))
 
 
 def without_parameters(test: str) -> str:

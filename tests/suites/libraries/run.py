@@ -21,15 +21,14 @@ from contextlib import contextmanager, suppress
 from dataclasses import dataclass
 from pathlib import Path
 
-from results import HERE, LeftOut, Result
+from results import HERE, OF_MODULES, LeftOut, Result
 
 # For one test, and for the start of a server.
 TIMEOUT_S = 30
 # Each test of redis-rs has its own server, and mostly waits.
 AT_ONCE = 2
 
-# The other files need no server, or else modules, TLS, Redis Cluster, Sentinel,
-# a newer Redis or a cloud account.
+# The other files need no server, or else other modules, TLS, Redis Cluster, Sentinel or a cloud account.
 REDIS_PY_SUBJECTS = [
     "command_parser",
     "commands",
@@ -48,12 +47,13 @@ REDIS_PY_SUBJECTS = [
 # By protocol. The tests for asyncio mostly repeat the others, so they run once.
 REDIS_PY_FOLDERS = {"2": ["tests"], "3": ["tests", "tests/test_asyncio"]}
 REDIS_PY_SAMPLE = ["commands", "encoding", "function", "lock", "monitor", "pipeline", "scripting"]
-REDIS_PY_MARKS = "not (onlycluster or redismod or ssl or cp_integration)"
-# The other folders test fakeredis alone, modules or other servers, or are random.
+REDIS_PY_MARKS = "not (onlycluster or ssl or cp_integration)"
+# The other folders test fakeredis alone, other modules or other servers, or are random.
 FAKEREDIS_FILES = [
     "test/test_async",
     "test/test_keyspace_notifications.py",
     "test/test_mixins",
+    "test/test_subkey_notifications.py",
 ]
 
 
@@ -64,6 +64,11 @@ class Job:
     out: Path
     alone: bool
     sample: bool
+
+    def files_of_modules(self, folders: list[str]) -> list[str]:
+        """Those directly in these folders, if the server has the modules."""
+        files = OF_MODULES[self.library] if self.out.name == "tinykv-server" else {}
+        return [file for file in files if file.rpartition("/")[0] in folders]
 
 
 def answers(port: int) -> bool:
@@ -132,7 +137,7 @@ def run_redis_py(job: Job) -> None:
     subjects = REDIS_PY_SAMPLE if job.sample else REDIS_PY_SUBJECTS
     folders_by_protocol = {"3": ["tests"]} if job.sample else REDIS_PY_FOLDERS
     for protocol, folders in folders_by_protocol.items():
-        files = [f"{at}/test_{name}.py" for at in folders for name in subjects]
+        files = [f"{at}/test_{name}.py" for at in folders for name in subjects] + job.files_of_modules(folders)
         options = ["-m", REDIS_PY_MARKS, f"--protocol={protocol}"]
         options += [f"--redis-url={url}", f"--redis-mod-url={url}"]
         run_pytest(job, protocol, 6379, options, files)
@@ -140,7 +145,7 @@ def run_redis_py(job: Job) -> None:
 
 def run_fakeredis(job: Job) -> None:
     # Its tests have the protocol as a parameter.
-    run_pytest(job, "", 6390, ["-m", "real and not fake_only"], FAKEREDIS_FILES)
+    run_pytest(job, "", 6390, ["-m", "real and not fake_only"], FAKEREDIS_FILES + job.files_of_modules(["test/test_stack"]))
 
 
 def rust_tests(source: Path) -> Iterator[tuple[str, str]]:
