@@ -195,7 +195,7 @@ fn number(frame: &Frame) -> Option<f64> {
     }
 }
 
-/// Equal, and the text of a score may be that of any version: they are the same if they read back as the same number.
+/// Equal, but for the sign of a zero score: whether a sorted set keeps it depends on its encoding.
 fn equal(ours: &Frame, theirs: &Frame, scores: bool) -> bool {
     match (ours, theirs) {
         (Frame::Array(ours), Frame::Array(theirs)) | (Frame::Set(ours), Frame::Set(theirs)) => {
@@ -211,7 +211,7 @@ fn equal(ours: &Frame, theirs: &Frame, scores: bool) -> bool {
                     equal(&ours.0, &theirs.0, scores) && equal(&ours.1, &theirs.1, scores)
                 })
         }
-        (Frame::Bulk(_), Frame::Bulk(_)) if scores => ours == theirs,
+        _ if scores && number(ours) == Some(0.0) => number(theirs) == Some(0.0),
         _ => ours == theirs,
     }
 }

@@ -378,6 +378,13 @@ pub(crate) fn has_word(command: &[Vec<u8>], words: &str) -> bool {
     words.split(' ').any(has)
 }
 
+/// Whether a command may wait.
+pub(crate) fn may_wait(command: &Command) -> bool {
+    let name = command[0].to_ascii_uppercase();
+    timeout_at(&name, command).is_some()
+        || (name.starts_with(b"XREAD") && has_word(command, "BLOCK"))
+}
+
 /// Where the time-out of BLPOP and its kin is.
 fn timeout_at(name: &[u8], command: &Command) -> Option<usize> {
     match name {

@@ -50,10 +50,11 @@ const KNOWN: &[(&[Other], &str, Rule)] = &[
     (BOTH, "SCAN HSCAN SSCAN ZSCAN", Rule::Allow(|_, _, theirs| is(theirs, "ERR invalid cursor"))),
     (BOTH, "SORT SORT_RO", Rule::Allow(|_, ours, theirs| !ours.is_error() && is(theirs, "ERR One or more scores"))),
     (BOTH, "SORT", Rule::Avoid(|command| has_word(command, "STORE") && !has_word(command, "ALPHA"))),
-    // Encodings are Redis's. But there the longest `embstr` depends on the key's length, and SORT makes a sorted set large.
+    // Encodings are Redis's. But there the longest `embstr` depends on the key's length, SORT makes a sorted set large, and a
+    // restored hash without expiry times may be a `listpackex`.
     (VALKEY, "OBJECT", Rule::Allow(|_, ours, theirs| matches!((ours, theirs), (Frame::Bulk(_), Frame::Bulk(_))))),
     (REDIS, "OBJECT", Rule::Allow(|_, ours, theirs| {
-        is(ours, "embstr") && is(theirs, "raw") || is(ours, "listpack") && is(theirs, "skiplist")
+        is(ours, "embstr") && is(theirs, "raw") || is(ours, "listpack") && (is(theirs, "skiplist") || is(theirs, "listpackex"))
     })),
     // Valkey refuses more: an unknown type, a wrong time for a missing key, a score in hexadecimal or after a space.
     (VALKEY, "SCAN GETEX", Rule::Allow(|_, _, theirs| is(theirs, "ERR unknown type name") || is(theirs, "ERR invalid expire") || is(theirs, "ERR value is not an int"))),
@@ -61,6 +62,8 @@ const KNOWN: &[(&[Other], &str, Rule)] = &[
         let is_odd = |arg: &Vec<u8>| matches!(arg.strip_prefix(b"(").unwrap_or(arg), b"0x10" | b" 1" | b"");
         matches!(command[0].to_ascii_uppercase()[..], [b'Z', ..] | [b'G', b'E', b'O', ..]) && command.iter().any(is_odd)
     })),
+    // Valkey reads the time of HSETEX only if its condition holds.
+    (VALKEY, "HSETEX", Rule::Allow(|_, ours, theirs| ours.is_error() && *theirs == Frame::Integer(0))),
     // Valkey lets fields expire after 2^46 ms, and counts a negative LIMIT from the end of a large sorted set.
     (VALKEY, "HEXPIRE HPEXPIRE HEXPIREAT HPEXPIREAT HGETEX HSETEX", Rule::Avoid(|command| {
         let unit_ms = if has_word(command, "HEXPIRE HEXPIREAT EX EXAT") { 1000 } else { 1 };

@@ -9,7 +9,7 @@ use bytes::BytesMut;
 use resp::{Frame, encode_command};
 use tests::process::{Client, until};
 
-use crate::differential::grammar::Command;
+use crate::differential::grammar::{Command, may_wait};
 
 /// What TinyKV is compared with.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -88,14 +88,20 @@ impl Drop for Redis {
     }
 }
 
-/// Sends all, then waits for all replies.
+/// Sends all, then waits for all replies. Valkey 9.1 may never go on with a long pipeline behind a wait, so there a wait ends it.
 pub(crate) fn run(client: &mut Client, commands: &[Command]) -> io::Result<Vec<Frame>> {
-    let mut out = BytesMut::new();
-    for command in commands {
-        encode_command(command, &mut out);
+    let mut replies = Vec::with_capacity(commands.len());
+    for pipeline in commands.split_inclusive(|it| other() == Other::Valkey && may_wait(it)) {
+        let mut out = BytesMut::new();
+        for command in pipeline {
+            encode_command(command, &mut out);
+        }
+        client.send(&out)?;
+        for _ in pipeline {
+            replies.push(client.reply()?);
+        }
     }
-    client.send(&out)?;
-    commands.iter().map(|_| client.reply()).collect()
+    Ok(replies)
 }
 
 /// Sends one and waits.
