@@ -279,7 +279,10 @@ pub fn unknown_command(args: &[&[u8]]) -> CommandError {
     CommandError::quoting([
         b"ERR unknown command '",
         name,
-        b"', with args beginning with: ",
+        match args.len() {
+            ..2 => b"'",
+            _ => b"', with args beginning with: ",
+        },
         &beginning,
     ])
 }

@@ -223,8 +223,21 @@ fn same(args: &[&[u8]], ours: &str, theirs: &str) -> bool {
         return name.ends_with(b"RANK") && args.len() > 3;
     }
     if name.eq_ignore_ascii_case(b"BITCOUNT") || name.eq_ignore_ascii_case(b"BITPOS") {
-        // The range of a missing key is checked since Redis 7.4.
-        return ours.starts_with("(ERR ") && matches!(theirs, "0" | "-1");
+        // The range is checked before the key since Redis 7.4, and Valkey's BITCOUNT needs no end.
+        let is_unchecked = matches!(theirs, "0" | "-1") || theirs.starts_with("(WRONGTYPE");
+        return ours.starts_with("(ERR ") && is_unchecked
+            || args.len() == 3 && theirs == "(ERR syntax error)";
+    }
+    if name.to_ascii_uppercase().starts_with(b"GEO") {
+        // Coordinates have as few digits as they need since Redis 8.
+        let words = |reply| str::split(reply, ['"', '[', ']', ' ']).collect::<Vec<_>>();
+        let (ours, theirs) = (words(ours), words(theirs));
+        let is_near =
+            |(ours, theirs): (&&str, &&str)| match (ours.parse::<f64>(), theirs.parse::<f64>()) {
+                (Ok(ours), Ok(theirs)) => ours == theirs || (ours - theirs).abs() < 1e-16,
+                _ => ours == theirs,
+            };
+        return ours.len() == theirs.len() && ours.iter().zip(&theirs).all(is_near);
     }
     if name.eq_ignore_ascii_case(b"OBJECT") {
         return ours == "\"listpack\"" && matches!(theirs, "\"hashtable\"" | "\"quicklist\"");

@@ -113,7 +113,7 @@ fn pipeline(
             7 => ("WAIT 0 10".to_owned(), "?".to_owned()),
             _ => (
                 "NOSUCH".to_owned(),
-                "ERR unknown command 'NOSUCH', with args beginning with:".to_owned(),
+                "ERR unknown command 'NOSUCH'".to_owned(),
             ),
         };
         match numbers.below(12) {

@@ -101,7 +101,7 @@ const OPEN: &[(&str, &str)] = &[
 const LOCKED: &[(&str, &str)] = &[
     (
         "PING\r\nGET a\r\nNOSUCH\r\nGET\r\nCLIENT ID\r\nRESET\r\nQUIT\r\nPING\r\n",
-        "-NOAUTH Authentication required.\r\n-NOAUTH Authentication required.\r\n-ERR unknown command 'NOSUCH', with args beginning with: \r\n\
+        "-NOAUTH Authentication required.\r\n-NOAUTH Authentication required.\r\n-ERR unknown command 'NOSUCH'\r\n\
          -ERR wrong number of arguments for 'get' command\r\n-NOAUTH Authentication required.\r\n+RESET\r\n+OK\r\n",
     ),
     (

@@ -67,10 +67,7 @@ fn what_is_refused_while_commands_wait_refuses_them_all() {
             ("SET a 2", "QUEUED"),
             ("EXEC", aborted),
             ("MULTI", "OK"),
-            (
-                "NOSUCH",
-                "ERR unknown command 'NOSUCH', with args beginning with: ",
-            ),
+            ("NOSUCH", "ERR unknown command 'NOSUCH'"),
             ("EXEC", aborted),
             ("MULTI", "OK"),
             ("SAVE", "ERR Command not allowed inside a transaction"),
