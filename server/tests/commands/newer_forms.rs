@@ -29,6 +29,7 @@ const NEWER: &[(&str, &str)] = &[
         "ERR wrong number of arguments for 'hsetex' command",
     ),
     ("HSETEX h XX FIELDS 1 f 1", "ERR unknown argument: XX"),
+    ("BITCOUNT s 0", SYNTAX),
     ("BITOP ONE d s", SYNTAX),
     ("BITOP DIFF d s s", SYNTAX),
     ("ZUNION 1 z AGGREGATE COUNT", SYNTAX),
@@ -92,6 +93,12 @@ fn data_that_looks_like_a_newer_option_needs_no_level() {
 #[test]
 fn changed_replies_wait_for_the_level() {
     for (command, old, new) in [
+        ("BITCOUNT s -1 -5 x", "fine", SYNTAX),
+        (
+            "BITPOS h 1 0 1 x",
+            "WRONGTYPE Operation against a key holding the wrong kind of value",
+            SYNTAX,
+        ),
         (
             "ZSCAN z 0 NOVALUES",
             SYNTAX,
@@ -111,6 +118,10 @@ fn changed_replies_wait_for_the_level() {
         assert_eq!(in_script(&replica(SAFEGUARDS), command), old);
         assert_eq!(in_script(&replica(REDIS_8), command), new);
     }
+    let latitude =
+        |level| replica(level).apply(&["EVAL", "return redis.call('GEOPOS', 'z', 'm')[1][2]", "0"]);
+    assert_eq!(latitude(SAFEGUARDS), "-85.05112497791824921");
+    assert_eq!(latitude(REDIS_8), "-85.05112497791825");
 }
 
 #[test]

@@ -4,14 +4,22 @@ use std::ops::Range;
 
 use resp::Writer;
 use storage::dataset::Object;
-use storage::level::CHECKED_BIT_RANGES;
+use storage::level::{CHECKED_BIT_RANGES, REDIS_8};
 use storage::types::StringRef;
 
 use super::super::args::Args;
 use super::super::context::ReadContext;
 use super::super::error::{CommandError, CommandResult};
 use super::super::number::parse_i64;
+use super::super::traits::NewerForm;
 use super::{bit_at, bits, unit};
+
+/// BITCOUNT with a start and no end, as in Valkey.
+pub(super) const WITHOUT_END: NewerForm = NewerForm {
+    level: REDIS_8,
+    least_args: 3,
+    is_used: |args| args.len() == 3,
+};
 
 /// A range as given: both ends included, negative ones counted from the end of the string.
 struct Span {
@@ -46,44 +54,51 @@ impl Span {
     }
 }
 
-/// BITCOUNT key [start end [BYTE | BIT]]
+/// BITCOUNT key [start [end [BYTE | BIT]]]
 pub(super) fn bitcount(
     ctx: &ReadContext<'_>,
     args: &mut Args<'_>,
     out: &mut Writer<'_>,
 ) -> CommandResult {
     let object = ctx.view.lookup(args.bytes()?)?;
-    let string = bits(object.as_ref())?;
+    let is_newer = ctx.may_answer_as(REDIS_8);
+    check_type_early(ctx, object.as_ref())?;
     if object.is_none() && !ctx.may_answer_as(CHECKED_BIT_RANGES) {
         // Whatever the range says.
         out.integer(0);
         return Ok(());
     }
-    let span = if args.is_empty() {
-        Span::ALL
+    let mut span = Span::ALL;
+    match args.remaining() {
+        0 => {}
+        1 if is_newer => span.start = args.int()?,
+        2 | 3 => (span.start, span.end) = (args.int()?, args.int()?),
+        _ => return Err(CommandError::SYNTAX),
+    }
+    // Of two negative ends Redis's BITCOUNT compares what is given; its BITPOS what they mean.
+    let is_reversed = span.start < 0 && span.start > span.end;
+    if is_newer || !is_reversed {
+        span.in_bits = unit(args)?;
+    }
+    let string = bits(object.as_ref())?;
+    let range = if is_reversed {
+        0..0
     } else {
-        if !(2..=3).contains(&args.remaining()) {
-            return Err(CommandError::SYNTAX);
-        }
-        let (start, end) = (args.int()?, args.int()?);
-        // Of two negative ends Redis's BITCOUNT compares what is given, before it looks at the unit; its BITPOS what they mean.
-        if start < 0 && end < 0 && start > end {
-            out.integer(0);
-            return Ok(());
-        }
-        let in_bits = unit(args)?;
-        Span {
-            start,
-            end,
-            in_bits,
-        }
+        span.of(string.len())
     };
-    let range = span.of(string.len());
     if ctx.defers(work(object.as_ref(), &range)) {
         return Ok(());
     }
     out.integer(count_ones(string, &range) as i64);
     Ok(())
+}
+
+/// From [`REDIS_8`] on, a wrong range is refused before a wrong type.
+fn check_type_early(ctx: &ReadContext<'_>, object: Option<&Object<'_>>) -> CommandResult {
+    match ctx.may_answer_as(REDIS_8) {
+        true => Ok(()),
+        false => bits(object).map(drop),
+    }
 }
 
 fn work(object: Option<&Object<'_>>, bits: &Range<usize>) -> u64 {
@@ -131,7 +146,7 @@ pub(super) fn bitpos(
         _ => return Err(CommandError::reply("ERR The bit argument must be 1 or 0.")),
     };
     let object = ctx.view.lookup(key)?;
-    let string = bits(object.as_ref())?;
+    check_type_early(ctx, object.as_ref())?;
     // A missing key has nothing but zeros, whatever the range says.
     let of_missing = if wanted { -1 } else { 0 };
     if object.is_none() && !ctx.may_answer_as(CHECKED_BIT_RANGES) {
@@ -156,6 +171,7 @@ pub(super) fn bitpos(
         out.integer(of_missing);
         return Ok(());
     }
+    let string = bits(object.as_ref())?;
     let range = span.of(string.len());
     if ctx.defers(work(object.as_ref(), &range)) {
         return Ok(());

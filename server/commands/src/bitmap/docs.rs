@@ -27,7 +27,10 @@ pub(super) const BITCOUNT: &Doc = &Doc::new(
     KEY,
     Argument::block(
         "range",
-        &[Argument::integer("start"), Argument::integer("end"), UNIT],
+        &[
+            Argument::integer("start"),
+            Argument::block("end-unit-block", &[Argument::integer("end"), UNIT]).optional(),
+        ],
     )
     .optional(),
 ]);

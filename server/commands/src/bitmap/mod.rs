@@ -29,6 +29,7 @@ pub static COMMANDS: &[DataCommand] = &[
         .selecting(needs::bit)
         .fast(),
     DataCommand::read(docs::BITCOUNT, -2, BITMAP, &[READ], count::bitcount)
+        .newer_form(&count::WITHOUT_END)
         .cost(Cost::Of(cost::bitcount)),
     DataCommand::read(docs::BITPOS, -3, BITMAP, &[READ], count::bitpos)
         .cost(Cost::Of(cost::bitpos)),

@@ -1,6 +1,7 @@
 //! Places one by one: GEOADD GEOPOS GEODIST GEOHASH.
 
 use resp::{Protocol, Writer};
+use storage::level::REDIS_8;
 
 use super::super::args::Args;
 use super::super::context::{ReadContext, WriteContext};
@@ -43,8 +44,9 @@ pub(super) fn geopos(
     args: &mut Args<'_>,
     out: &mut Writer<'_>,
 ) -> CommandResult {
+    let is_short = ctx.may_answer_as(REDIS_8);
     for_each_place(ctx, args, out, |place, out| match place {
-        Some(point) => write_point(point, out),
+        Some(point) => write_point(point, is_short, out),
         None => out.null_array(),
     })
 }
@@ -78,10 +80,14 @@ fn for_each_place(
     Ok(())
 }
 
-/// Both coordinates, with all their decimals.
-pub(super) fn write_point(point: Point, out: &mut Writer<'_>) {
+/// Both coordinates: in the shortest text that reads back as the same number, or with all their decimals as before [`REDIS_8`].
+pub(super) fn write_point(point: Point, is_short: bool, out: &mut Writer<'_>) {
     out.array(2);
     for coordinate in [point.longitude, point.latitude] {
+        if is_short {
+            out.double(coordinate);
+            continue;
+        }
         let text = format!("{coordinate:.DECIMALS$}");
         let text = text.trim_end_matches('0').trim_end_matches('.');
         let text = if text == "-0" { "0" } else { text };

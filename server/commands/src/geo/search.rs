@@ -132,7 +132,8 @@ fn answer<'a>(
     {
         return Ok(());
     }
-    write(&options, search(object.as_ref(), &options), out);
+    let found = search(object.as_ref(), &options);
+    write(&options, found, ctx.may_answer_as(REDIS_8), out);
     Ok(())
 }
 
@@ -154,7 +155,7 @@ fn answer_or_store<'a>(
         (options, found)
     };
     let Some(Store { key, distances }) = options.store else {
-        write(&options, found, out);
+        write(&options, found, ctx.txn.level() >= REDIS_8, out);
         return Ok(());
     };
     let unit_m = options.shape().map_or(1.0, |shape| shape.unit_m);
@@ -308,7 +309,12 @@ fn find_in_cell(
     }
 }
 
-fn write(options: &Options<'_>, found: Vec<FoundMember>, out: &mut Writer<'_>) {
+fn write(
+    options: &Options<'_>,
+    found: Vec<FoundMember>,
+    has_short_points: bool,
+    out: &mut Writer<'_>,
+) {
     let unit_m = options.shape().map_or(1.0, |shape| shape.unit_m);
     let details = [options.with_distance, options.with_hash, options.with_point];
     let details = details.into_iter().filter(|asked| *asked).count();
@@ -325,7 +331,7 @@ fn write(options: &Options<'_>, found: Vec<FoundMember>, out: &mut Writer<'_>) {
             out.integer(place.score as i64);
         }
         if options.with_point {
-            write_point(place.point, out);
+            write_point(place.point, has_short_points, out);
         }
     }
 }
