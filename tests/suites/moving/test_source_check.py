@@ -12,14 +12,7 @@ from servers import REDIS, Server, Servers, free_port, make_certificate, until
 
 # A command of newer servers, and how the report names it.
 NEWER = {
-    "SET s3cret s3cret IFEQ s3cret": "SET ... IFEQ ...",
-    "BITOP DIFF s3cret:1 s3cret:2 s3cret:3": "BITOP DIFF ...",
-    "XADD s3cret:s IDMP s3cret 1 * s3cret s3cret": "XADD ... IDMP ...",
-    "XADD s3cret:s KEEPREF MAXLEN 9 * s3cret s3cret": "XADD ... KEEPREF MAXLEN",
-    "ZUNIONSTORE s3cret:z 1 s3cret:y AGGREGATE COUNT": "ZUNIONSTORE ... AGGREGATE COUNT",
-    "HEXPIRE s3cret:h 1000 FIELDS 1 s3cret NX": "HEXPIRE ... FIELDS ... NX",
-    "HSETEX s3cret:h FIELDS 1 s3cret 2 EX 1000": "HSETEX ... FIELDS ... EX ...",
-    "MSETEX 1 s3cret:m s3cret EX 1000": "MSETEX (",
+    "ARSET s3cret:a 0 s3cret": "ARSET (",
     "VADD s3cret:v VALUES 2 1 1 s3cret": "vectorset (1)",
 }
 

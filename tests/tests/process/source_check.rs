@@ -211,20 +211,21 @@ fn errors_that_come_from_missing_data_are_no_obstacles() {
 
 #[test]
 fn missing_commands_and_options_are_named_without_their_data() {
+    // Options that a later Redis might have.
     let sample = monitored(&[
         "SET s3cret s3cret",
-        "SET s3cret s3cret IFEQ s3cret",
-        "set ifeq s3cret ifeq s3cret",
-        "BITOP DIFF a b c",
-        "XADD s IDMP s3cret 1 * f v",
-        "HEXPIRE h 100 FIELDS 1 s3cret NX",
+        "SET s3cret s3cret IFGT s3cret",
+        "set ifgt s3cret ifgt s3cret",
+        "BITOP NAND a b c",
+        "XADD s ONCE s3cret 1 * f v",
+        "HEXPIRE h 100 FIELDS 1 s3cret EQ",
         "EXPIRE k 100 s3cret",
-        "ZSCAN z 0 NOSCORES",
+        "ZSCAN z 0 RANKS",
         "s3cret-flushall",
     ]);
     let statistics = "# Commandstats\r\ncmdstat_JSON.SET:calls=7\r\ncmdstat_script|show:calls=2\r\n\
                       cmdstat_delex:calls=1,failed_calls=1\r\n";
-    let options = words("token IFEQ token DIFF token IDMP token FIELDS token NX token NOSCORES");
+    let options = words("token IFGT token NAND token ONCE token FIELDS token EQ token RANKS");
     let source = Imitation::start(vec![
         ("MONITOR", sample),
         ("INFO commandstats", bulk(statistics)),
@@ -239,12 +240,12 @@ fn missing_commands_and_options_are_named_without_their_data() {
     assert_has(
         &report,
         &[
-            "OBSTACLE options: SET ... IFEQ ... (2)",
-            "OBSTACLE options: BITOP DIFF ... (1)",
-            "OBSTACLE options: XADD ... IDMP ... (1)",
-            "OBSTACLE options: HEXPIRE ... FIELDS ... NX (1)",
+            "OBSTACLE options: SET ... IFGT ... (2)",
+            "OBSTACLE options: BITOP NAND ... (1)",
+            "OBSTACLE options: XADD ... ONCE ... (1)",
+            "OBSTACLE options: HEXPIRE ... FIELDS ... EQ (1)",
             "OBSTACLE options: EXPIRE ... (1)",
-            "OBSTACLE options: ZSCAN ... NOSCORES (1)",
+            "OBSTACLE options: ZSCAN ... RANKS (1)",
             "OBSTACLE options: names may be secret",
             "OBSTACLE commands: missing here: JSON.SET (7)",
             "warning commands: SCRIPT SHOW (2)",

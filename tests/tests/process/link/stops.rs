@@ -22,7 +22,7 @@ fn a_failed_write_stops_the_link_through_elections_and_restarts() {
     follow(copy, &primary);
     let good = primary.write("SET a 1");
     primary.wait("the first write", |it| it.acknowledged == good);
-    primary.write("INCR before; SET a 2 IFEQ 1; SET after 1");
+    primary.write("INCR before; SET a 2 IFGT 1; SET after 1");
     let error = stop_of(copy);
     let advice = format!("send REPLICAOF 127.0.0.1 {}", primary.port);
     for part in ["SET of \"a\"", "syntax error", &advice] {
@@ -53,14 +53,14 @@ fn nothing_of_a_transaction_is_executed_if_a_part_does_not_exist_here() {
     let (primary, (node, _dir)) = (Primary::start(), node());
     let copy = &mut node.client();
     for (command, named) in [
-        ("SET a 2 IFEQ 1", "SET of"),
-        ("BITOP DIFF c a b", "BITOP of"),
-        ("XADD s KEEPREF MAXLEN 9 1-1 f 1", "XADD of"),
-        ("HPEXPIREAT h 9999999999999 FIELDS 1 f NX", "HPEXPIREAT of"),
-        ("ZUNIONSTORE u 1 z AGGREGATE COUNT", "ZUNIONSTORE of"),
+        ("SET a 2 IFGT 1", "SET of"),
+        ("BITOP NAND c a b", "BITOP of"),
+        ("XADD s NEWREF MAXLEN 9 1-1 f 1", "XADD of"),
+        ("HPEXPIREAT h 9999999999999 FIELDS 1 f EQ", "HPEXPIREAT of"),
+        ("ZUNIONSTORE u 1 z AGGREGATE MEAN", "ZUNIONSTORE of"),
         ("RESTORE r 0 damaged", "RESTORE of"),
         ("FUNCTION LOAD nonsense", "FUNCTION LOAD fails"),
-        ("DELEX a", "DELEX, which does not exist"),
+        ("VREM a b", "VREM, which does not exist"),
         ("INCR a b", "INCR with 2 arguments"),
         ("SELECT 16", "database above 15"),
     ] {
