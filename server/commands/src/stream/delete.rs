@@ -48,6 +48,7 @@ impl<'a> Deletion<'a> {
             if args.remaining() > 1 && args.flag("IDS") {
                 ids = Some(parse::counted(
                     args,
+                    i64::MAX,
                     "ERR Number of IDs must be a positive integer",
                     "ERR The `numids` parameter must match the number of arguments",
                 )?);

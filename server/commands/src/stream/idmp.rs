@@ -133,17 +133,17 @@ pub(super) fn xidmprecord(
 ) -> CommandResult {
     let (key, producer, name) = (args.bytes()?, args.bytes()?, args.bytes()?);
     let id = parse::id(args.bytes()?, 0)?;
-    let found = look(ctx, key, |stream| {
-        let known = stream.remembered(producer, name);
-        (stream.entry(id).is_some(), known)
-    })?;
-    let (has_entry, known) = found.ok_or(CommandError::NO_SUCH_KEY)?;
     if producer.is_empty() {
         return Err(CommandError::reply("ERR producer ID must be non-empty"));
     }
     if name.is_empty() {
         return Err(CommandError::reply("ERR idempotent ID must be non-empty"));
     }
+    let found = look(ctx, key, |stream| {
+        let known = stream.remembered(producer, name);
+        (stream.entry(id).is_some(), known)
+    })?;
+    let (has_entry, known) = found.ok_or(CommandError::NO_SUCH_KEY)?;
     if !has_entry {
         return Err(CommandError::reply("ERR No such message in stream"));
     }

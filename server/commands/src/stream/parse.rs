@@ -99,13 +99,14 @@ pub(super) fn ids(args: &[&[u8]]) -> CommandResult<Vec<StreamId>> {
     args.iter().map(|arg| id(arg, 0)).collect()
 }
 
-/// Takes a number, and that many arguments. The refusals are for a wrong number, and for too few arguments.
+/// Takes a number up to `most`, and that many arguments. The refusals are for a wrong number, and for too few arguments.
 pub(super) fn counted<'a>(
     args: &mut Args<'a>,
+    most: i64,
     no_count: &'static str,
     too_few: &'static str,
 ) -> CommandResult<&'a [&'a [u8]]> {
-    let count = parse_i64(args.bytes()?).filter(|count| *count > 0);
+    let count = parse_i64(args.bytes()?).filter(|count| (1..=most).contains(count));
     let count = count.ok_or(CommandError::reply(no_count))?;
     args.several(count as usize)
         .map_err(|_| CommandError::reply(too_few))

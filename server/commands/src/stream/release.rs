@@ -34,6 +34,7 @@ impl<'a> Release<'a> {
             if more && args.flag("IDS") {
                 ids = Some(parse::counted(
                     args,
+                    i32::MAX.into(),
                     "ERR numids must be a positive integer",
                     "ERR number of IDs doesn't match numids",
                 )?);
