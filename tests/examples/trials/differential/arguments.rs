@@ -235,6 +235,7 @@ impl Arguments {
             "lexend" => lexend(random),
             "id" => id(random),
             "idend" => idend(random),
+            "later" => format!("9000000000000-{}", random.random_range(0..6)).into_bytes(),
             "next" => self.next_id(random),
             "group" => bytes(if random.random_bool(0.7) { "g" } else { "h" }),
             "consumer" => bytes(if random.random_bool(0.6) {

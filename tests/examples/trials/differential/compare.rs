@@ -42,9 +42,6 @@ const TIMES: &[&str] = &[
 ];
 pub(crate) const TIME_TOLERANCE: u64 = 20_000;
 
-/// How many nodes Redis's own index of a stream has.
-const OF_REDIS_ONLY: &[u8] = b"radix-tree-nodes";
-
 /// Whether two replies to a command mean the same.
 pub(crate) fn same(command: &Command, ours: &Frame, theirs: &Frame) -> bool {
     if ours == theirs {
@@ -89,10 +86,6 @@ pub(crate) fn same(command: &Command, ours: &Frame, theirs: &Frame) -> bool {
         .iter()
         .any(|family| name.starts_with(family));
     let (mut ours, mut theirs) = (ours.clone(), theirs.clone());
-    if name == "XINFO" {
-        forget_nodes(&mut ours);
-        forget_nodes(&mut theirs);
-    }
     if UNORDERED.contains(&name) {
         sort(&mut ours, scores);
         sort(&mut theirs, scores);
@@ -143,21 +136,6 @@ fn same_walk(ours: &Frame, theirs: &Frame) -> bool {
     sort(&mut our_items, true);
     sort(&mut their_items, true);
     equal(&our_items, &their_items, true)
-}
-
-fn forget_nodes(frame: &mut Frame) {
-    match frame {
-        Frame::Map(pairs) => pairs.retain(|(name, _)| name.as_bytes() != Some(OF_REDIS_ONLY)),
-        Frame::Array(items) => {
-            if let Some(at) = items
-                .iter()
-                .position(|item| item.as_bytes() == Some(OF_REDIS_ONLY))
-            {
-                items.drain(at..(at + 2).min(items.len()));
-            }
-        }
-        _ => {}
-    }
 }
 
 fn len(frame: &Frame) -> Option<usize> {

@@ -329,11 +329,25 @@ pub(crate) const FAMILIES: &[Family] = &[
             "XPENDING kx group",
             "XPENDING kx group idend idend index [consumer]",
             "XPENDING kx group IDLE ZERO idend idend index [consumer]",
-            "XCLAIM kx group consumer ZERO id+ [FORCE] [JUSTID] [IDLE index] [TIME at] [RETRYCOUNT index] [LASTID id]",
+            "XCLAIM kx group consumer ZERO id+ [FORCE] [JUSTID] [IDLE (ZERO|huge)] [TIME at] [RETRYCOUNT index] [LASTID id]",
             "XAUTOCLAIM kx group consumer ZERO idend [COUNT index] [JUSTID]",
             "XINFO STREAM kx",
             "XINFO GROUPS kx",
             "XINFO CONSUMERS kx group",
+            "XSETID kx id [ENTRIESADDED index] [MAXDELETEDID id]",
+            "XREAD [COUNT index] STREAMS kx idend",
+            "Redis: XADD kx (KEEPREF|DELREF|ACKED) [(MAXLEN [(=|~)] index|MINID [(=|~)] id)] next e e",
+            "Redis: XTRIM kx (MAXLEN [(=|~)] index|MINID [(=|~)] id) [LIMIT index] (KEEPREF|DELREF|ACKED)",
+            "Redis: XDELEX kx [(KEEPREF|DELREF|ACKED)] IDS (ONE id|TWO id id|few id+)",
+            "Redis: XACKDEL kx group [(KEEPREF|DELREF|ACKED)] IDS (ONE id|TWO id id|few id+)",
+            "Redis: XNACK kx group (SILENT|FAIL|FATAL) IDS (ONE id|TWO id id|few id+) [RETRYCOUNT index] [FORCE]",
+            "Redis: XREADGROUP GROUP group consumer [COUNT index] [BLOCK TICK] CLAIM (ZERO|huge) [NOACK] STREAMS kx (>|>|id)",
+            "Redis: XADD LATER later e e",
+            "Redis: XADD LATER NOMKSTREAM (IDMP consumer group|IDMPAUTO consumer) [MAXLEN index] * group consumer",
+            "Redis: XADD LATER NOMKSTREAM IDMP e e * e e",
+            "Redis: XIDMPRECORD LATER consumer group later",
+            "Redis: XCFGSET (LATER|kx) [IDMP-DURATION index] [IDMP-MAXSIZE index]",
+            "Redis: XINFO STREAM LATER",
         ],
     ),
     (
@@ -627,6 +641,13 @@ fn tame(command: &mut Command) {
             command.retain(|word| {
                 !word.eq_ignore_ascii_case(b"GT") && !word.eq_ignore_ascii_case(b"LT")
             });
+        }
+        // The ids of this stream are in the future, so `*` does not depend on the clock, and no message expires.
+        b"XADD" if command.get(1).is_some_and(|key| key == b"LATER") => {
+            if !has_word(command.get(2..3).unwrap_or_default(), "NOMKSTREAM") {
+                let first = ["XADD", "LATER", "9000000000000-*", "f", "v"];
+                *command = first.map(Vec::from).to_vec();
+            }
         }
         b"XADD" => {
             for argument in command.iter_mut().skip(2) {

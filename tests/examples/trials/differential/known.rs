@@ -35,6 +35,8 @@ const KNOWN: &[(&[Other], &str, Rule)] = &[
     (VALKEY, "HGETEX", Rule::Avoid(|command| !ends_with_fields(command, 1))),
     (VALKEY, "HSETEX", Rule::Avoid(|command| !ends_with_fields(command, 2))),
     (VALKEY, "ZUNION ZINTER ZUNIONSTORE ZINTERSTORE", Rule::Avoid(|command| has_word(command, "COUNT"))),
+    // For `+` Valkey finds no entry if the last id is not that of one.
+    (VALKEY, "XREAD", Rule::Avoid(|command| has_word(command, "+"))),
     // Valkey lets an option stand twice, and does not read the word in the place of FIELDS. Redis's tests ask for errors.
     (VALKEY, "HSETEX HGETEX", Rule::Avoid(|command| repeats_word(command))),
     (VALKEY, "HTTL HPTTL HEXPIRETIME HPEXPIRETIME HPERSIST HGETDEL", Rule::Avoid(|command| !has_word(command.get(2..3).unwrap_or_default(), "FIELDS"))),

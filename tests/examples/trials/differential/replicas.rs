@@ -13,7 +13,7 @@ use tests::process::{Client, Server, free_port, until};
 
 use crate::differential::arguments::Arguments;
 use crate::differential::compare::{same, show};
-use crate::differential::grammar::{Command, Grammar};
+use crate::differential::grammar::{Command, Grammar, has_word};
 use crate::differential::servers::{Redis, call, run};
 use crate::differential::state::{DATABASES, expiries_of, keys, words};
 use crate::differential::steps::{By, arrange};
@@ -84,6 +84,11 @@ pub(crate) fn fuzz(options: &Options) -> Done {
                     !command
                         .iter()
                         .any(|word| word.eq_ignore_ascii_case(b"FAIL"))
+                });
+                // Nor does it pass on all that DELREF and ACKED remove, by XDELEX or by an approximate MINID.
+                commands.retain(|command| {
+                    let has = |words| has_word(command, words);
+                    !(has("DELREF ACKED") && (has("XDELEX") || has("MINID") && has("~")))
                 });
             }
             if let Some((key, difference)) =

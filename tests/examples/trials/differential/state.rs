@@ -8,7 +8,7 @@ use tests::process::Client;
 use crate::differential::compare::{same, show};
 use crate::differential::grammar::Command;
 use crate::differential::known;
-use crate::differential::servers::{call, run};
+use crate::differential::servers::{Other, call, other, run};
 
 /// Databases that commands use.
 pub(crate) const DATABASES: [&str; 3] = ["0", "1", "2"];
@@ -125,6 +125,8 @@ impl Value<'_> {
         let read = |key| match self.kind {
             "zset" => Some(words(&[b"ZRANGE", key, b"0", b"-1", b"WITHSCORES"])),
             "hash" => Some(words(&[b"HGETALL", key])),
+            // Valkey counts the entries that a group has read otherwise. `groups` compares the rest.
+            "stream" if other() == Other::Valkey => Some(words(&[b"XRANGE", key, b"-", b"+"])),
             _ => None,
         };
         let read = read(self.key).zip(read(SCRATCH));
