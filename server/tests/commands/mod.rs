@@ -6,6 +6,7 @@ mod cluster;
 mod entries;
 mod facts;
 mod golden;
+mod json;
 mod newer_forms;
 mod newer_streams;
 mod payloads;

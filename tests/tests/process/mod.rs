@@ -20,6 +20,7 @@ mod hangup;
 mod import;
 mod insight;
 mod jobs;
+mod json;
 mod link;
 mod lockout;
 mod log;
