@@ -36,7 +36,7 @@ const OPEN: &[(&str, &str)] = &[
     // Without replies there is none for a broken protocol either.
     ("CLIENT REPLY OFF\r\nECHO a\r\n*1\r\n!\r\n", ""),
     (
-        "CLIENT REPLY OFF\r\nSET a 5\r\nGET a\r\nNOSUCH a\r\nGET\r\nPING\r\nCLIENT REPLY SKIP\r\nCLIENT REPLY ON\r\nGET a\r\nQUIT\r\n",
+        "CLIENT REPLY OFF\r\nSET a 5\r\nGET a\r\nNOSUCH\r\nGET\r\nPING\r\nCLIENT REPLY SKIP\r\nCLIENT REPLY ON\r\nGET a\r\nQUIT\r\n",
         "+OK\r\n$1\r\n5\r\n+OK\r\n",
     ),
     (
@@ -100,7 +100,7 @@ const OPEN: &[(&str, &str)] = &[
 /// The same with `requirepass secret`.
 const LOCKED: &[(&str, &str)] = &[
     (
-        "PING\r\nGET a\r\nNOSUCH\r\nGET\r\nCLIENT ID\r\nRESET\r\nQUIT\r\nPING\r\n",
+        "PING\r\nGET a\r\nNOSUCH a\r\nGET\r\nCLIENT ID\r\nRESET\r\nQUIT\r\nPING\r\n",
         "-NOAUTH Authentication required.\r\n-NOAUTH Authentication required.\r\n-ERR unknown command 'NOSUCH', with args beginning with: 'a' \r\n\
          -ERR wrong number of arguments for 'get' command\r\n-NOAUTH Authentication required.\r\n+RESET\r\n+OK\r\n",
     ),
