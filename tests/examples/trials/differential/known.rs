@@ -38,7 +38,7 @@ const KNOWN: &[(&[Other], &str, Rule)] = &[
     // For `+` Valkey finds no entry if the last id is not that of one.
     (VALKEY, "XREAD", Rule::Avoid(|command| has_word(command, "+"))),
     // Valkey lets an option stand twice, and does not read the word in the place of FIELDS. Redis's tests ask for errors.
-    (VALKEY, "HSETEX HGETEX", Rule::Avoid(|command| repeats_word(command))),
+    (VALKEY, "HSETEX HGETEX", Rule::Avoid(repeats_word)),
     (VALKEY, "HTTL HPTTL HEXPIRETIME HPEXPIRETIME HPERSIST HGETDEL", Rule::Avoid(|command| !has_word(command.get(2..3).unwrap_or_default(), "FIELDS"))),
     // Redis accepts NX and XX behind IFEQ, though not before it. With GET it answers twice to a digest of a wrong length.
     (REDIS, "SET", Rule::Avoid(|command| has_word(command, "IFEQ IFNE IFDEQ IFDNE") && has_word(command, "NX XX"))),
