@@ -125,7 +125,11 @@ fn answer<'a>(
     parse: &Parse<'a, '_>,
 ) -> CommandResult {
     let object = ctx.view.lookup(args.bytes()?)?;
-    let options = options_of(&ctx.view, object.as_ref(), args, parse)?;
+    let is_newer = ctx.may_answer_as(REDIS_8);
+    let options = options_of(&ctx.view, object.as_ref(), args, &|args, mut within| {
+        within.knows_polygons = is_newer;
+        parse(args, within)
+    })?;
     if let Some(object) = &object
         && ctx.is_too_long(object.all_work())
         && ctx.defers(object.work(count_candidates(object, &options)))
@@ -133,7 +137,7 @@ fn answer<'a>(
         return Ok(());
     }
     let found = search(object.as_ref(), &options);
-    write(&options, found, ctx.may_answer_as(REDIS_8), out);
+    write(&options, found, is_newer, out);
     Ok(())
 }
 
