@@ -25,7 +25,7 @@ mod usage;
 use std::sync::Arc;
 use std::time::Duration;
 
-use storage::level::Level;
+use storage::level::{self, Level};
 use tokio::sync::Semaphore;
 
 use super::{Form, tell};
@@ -150,9 +150,13 @@ impl Check<'_> {
         self.info.clone()
     }
 
-    /// The level in force: what needs a higher one does not exist here yet.
+    /// What needs a higher level does not exist here yet. A single node raises its level a moment after its start.
     fn level(&self) -> Level {
-        self.shared.regions.root().level()
+        let region = self.shared.regions.root();
+        match region.status().members.list.len() {
+            1 => level::NEWEST,
+            _ => region.level(),
+        }
     }
 
     /// The value of a directive on this node, as CONFIG GET tells it.
