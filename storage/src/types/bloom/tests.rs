@@ -178,6 +178,27 @@ fn false_positives_stay_near_the_error_rate_while_a_filter_grows() {
     }
 }
 
+/// The bitmaps are those of the crate `bloomfilter` 3.0.1, which Valkey uses.
+#[test]
+fn a_filter_of_valkey_has_its_bits() {
+    let valkey = ValkeyOptions {
+        tightening: 0.5,
+        seed: *b"0123456789abcdefFEDCBA9876543210",
+    };
+    let plan = Plan {
+        error_rate: 0.1,
+        capacity: 2,
+        valkey: Some(valkey),
+        ..Plan::DEFAULT
+    };
+    let recorder = &mut Recorder::new();
+    let mut filter = stored(&plan.build().unwrap(), recorder);
+    for number in 0..5 {
+        add(&mut filter, format!("item{number}").as_bytes(), recorder).unwrap();
+    }
+    assert_eq!(content(filter.as_ref()).1, b"\x17\x2a\x14\x15\x54\x55");
+}
+
 /// An old filter of Redis, for 10 million items at 1e-7, has 2^29 bits and a capacity of 16,003,208.
 #[test]
 fn an_old_filter_grows_by_powers_of_two() {
