@@ -6,6 +6,7 @@ mod backup_history;
 mod backup_requests;
 mod backups;
 mod blocking;
+mod bloom;
 mod cache_or_store;
 mod catch_up;
 mod clients;

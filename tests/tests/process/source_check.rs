@@ -269,10 +269,10 @@ fn data_without_a_place_here_is_an_obstacle() {
         ("INFO", bulk(format!("{info}{INFO}"))),
         ("CLUSTER INFO", bulk("cluster_size:3\r\n")),
         ("SCAN", array([bulk("7"), words(SECRET)])),
-        ("TYPE", line("+ReJSON-RL")),
+        ("TYPE", line("+TSDB-TYPE")),
         (
             "MODULE LIST",
-            array([words("name ReJSON"), words("name lua")]),
+            array(["name ReJSON", "name search", "name lua"].map(words)),
         ),
         ("FUNCTION DUMP", bulk(libraries)),
         ("PUBSUB NUMSUB", array([bulk("channel"), line(":3")])),
@@ -286,9 +286,9 @@ fn data_without_a_place_here_is_an_obstacle() {
         &[
             "OBSTACLE mode: Redis Cluster",
             "OBSTACLE databases: has keys in 20",
-            "OBSTACLE types: ReJSON-RL",
+            "OBSTACLE types: TSDB-TYPE (time series, ",
             "OBSTACLE functions: do not load here: foreign",
-            "warning modules: loaded: ReJSON. ",
+            "warning modules: missing here: FT.*. ",
             "warning sentinels: 3",
             "warning eviction: evicts by allkeys-lru",
             "warning size: the copy deletes: 1",
@@ -302,6 +302,31 @@ fn data_without_a_place_here_is_an_obstacle() {
     // The cursor never ends.
     assert!(source.received("SCAN").len() <= 100);
     assert!(source.received("MONITOR").is_empty());
+}
+
+#[test]
+fn bloom_filters_of_both_servers_have_a_place_here() {
+    let (server, _dir) = start(&[]);
+    for name in ["MBbloom--", "bloomfltr"] {
+        let sample = [
+            "BF.ADD f a",
+            "BF.RESERVE g 0.01 1000",
+            "BF.INSERT f FAST ITEMS a",
+        ];
+        let source = Imitation::start(vec![
+            ("TYPE", line(&format!("+{name}"))),
+            ("MODULE LIST", array([words("name bf")])),
+            ("CONFIG GET bf-initial-size", words("name 5000")),
+            ("CONFIG GET bf-error-rate", words("name 0.01")),
+            ("MONITOR", monitored(&sample)),
+        ]);
+        let report = check(&server, source.port, "1");
+        let defaults = "warning modules: filters: bf-initial-size 5000 (here 100)";
+        assert_has(&report, &[&format!("ok types: {name}"), defaults]);
+        assert_has(&report, &["OBSTACLE options: BF.INSERT ... (1)"]);
+        assert!(report.contains("(obstacles: 1,"), "{report}");
+        assert!(!report.contains("bf-error-rate"), "{report}");
+    }
 }
 
 #[test]
