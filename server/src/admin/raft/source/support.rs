@@ -106,6 +106,7 @@ fn maker(group: Group, key: &[u8]) -> Option<Vec<&[u8]>> {
         Group::Set => vec![b"SADD", key, b"a"],
         Group::SortedSet | Group::Geo => vec![b"ZADD", key, b"1", b"a"],
         Group::Stream => vec![b"XADD", key, b"0-1", b"a", b"1"],
+        Group::Json => vec![b"JSON.SET", key, b"$", b"{}"],
         Group::Bloom => vec![b"BF.ADD", key, b"a"],
         _ => return None,
     })
