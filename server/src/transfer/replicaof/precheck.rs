@@ -13,12 +13,16 @@ use commands::cost::Cost;
 /// Commands after which the data set is replaced, because it remembers each key that it has deleted.
 const MAX_TRIES: usize = 4096;
 
-/// The starts of errors that say only that a key or a group is missing.
-const OF_MISSING_DATA: [&[u8]; 4] = [
-    b"ERR not found",
+/// The starts of errors that say only that a key, a group or a path is missing.
+const OF_MISSING_DATA: [&[u8]; 7] = [
     b"ERR no such key",
     b"NOGROUP",
     b"ERR The XGROUP subcommand requires the key",
+    // Of Bloom filters, and of JSON documents.
+    b"ERR not found",
+    b"ERR could not perform this operation on a key that doesn't exist",
+    b"ERR new objects must be created at the root",
+    b"ERR Path does not exist",
 ];
 
 /// See the module's page.
