@@ -9,11 +9,13 @@ use std::sync::{Arc, OnceLock};
 
 use arc_swap::ArcSwap;
 use storage::dataset::StoredUsers;
+use storage::level::{Level, NEWEST, SAFEGUARDS};
 use tokio::sync::watch;
 
 use super::log::Log;
 use super::profile::Profile;
 use super::users::Users;
+use commands::docs;
 
 /// See the module's page.
 #[derive(Debug, Default)]
@@ -86,11 +88,19 @@ impl Directory {
 
     /// The command or subcommand that a request asks for.
     pub fn command(&self, args: &[&[u8]]) -> Option<&Profile> {
+        self.command_at(args, NEWEST)
+    }
+
+    /// The same among the subcommands that all members know at this level.
+    pub fn command_at(&self, args: &[&[u8]], level: Level) -> Option<&Profile> {
         let find = |words: &[&[u8]]| {
             let name = words.join(&b'|').to_ascii_lowercase();
             self.commands.get(std::str::from_utf8(&name).ok()?)
         };
         let command = find(args.get(..1)?)?;
-        Some(args.get(..2).and_then(find).unwrap_or(command))
+        // Versions up to SAFEGUARDS find every subcommand of theirs at any level.
+        let is_known = |it: &&Profile| docs::level_of(it.spec.name) <= Some(level.max(SAFEGUARDS));
+        let subcommand = args.get(..2).and_then(find).filter(is_known);
+        Some(subcommand.unwrap_or(command))
     }
 }

@@ -25,8 +25,7 @@ const ELSEWHERE: [&str; 12] = [
     "slowlog",
 ];
 
-/// The commands of Valkey 9 that do not exist here. Rules about them are kept, so that they hold if such a command is added. This list is
-/// frozen too, since [`SAFEGUARDS`].
+/// Commands of Valkey 9 that rules may name since [`SAFEGUARDS`], whether they exist here or not. This list is frozen too.
 const OF_VALKEY: [&str; 6] = [
     "client|import-source",
     "clusterscan",

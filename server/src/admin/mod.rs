@@ -19,7 +19,7 @@
 //! | [`pubsub`] | PUBLISH, SPUBLISH, PUBSUB |
 //! | [`clients`] | CLIENT LIST, KILL, UNBLOCK, PAUSE, UNPAUSE |
 //! | `settle` | waiting for memory and disk |
-//! | [`slowlog`], [`latency`], [`hotkeys`], [`memory`] | SLOWLOG, LATENCY, HOTKEYS; MEMORY of the whole process |
+//! | [`commandlog`], [`latency`], [`hotkeys`], [`memory`] | COMMANDLOG and SLOWLOG, LATENCY, HOTKEYS; MEMORY of the whole process |
 //! | [`metrics`] | the text for Prometheus |
 //! | [`watch`] | what is measured or tidied at intervals |
 
@@ -27,6 +27,7 @@ pub mod acl;
 pub mod answer;
 pub mod clients;
 pub mod cluster;
+pub mod commandlog;
 pub mod config;
 pub mod debug;
 pub mod hotkeys;
@@ -46,7 +47,6 @@ pub mod save;
 pub mod scripts;
 pub mod server;
 mod settle;
-pub mod slowlog;
 pub mod sync;
 pub mod watch;
 
@@ -74,7 +74,7 @@ pub static FAMILIES: [&[AdminCommand]; 20] = [
     scripts::SUBCOMMANDS,
     clients::SUBCOMMANDS,
     pubsub::COMMANDS,
-    slowlog::COMMANDS,
+    commandlog::COMMANDS,
     latency::COMMANDS,
     hotkeys::COMMANDS,
     memory::SUBCOMMANDS,

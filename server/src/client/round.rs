@@ -17,7 +17,7 @@ use super::hang_up::hang_up;
 use super::pipeline::{Pipeline, RequestArgs};
 use super::read_ahead::ClientStream;
 use super::reads::Done;
-use super::tally::Tally;
+use super::tally::{Tally, request_bytes};
 use super::{browser, gates, pause, replies, upload};
 use crate::insight::BatchKind;
 use crate::machine::Call;
@@ -544,7 +544,7 @@ impl<'c> Round<'c> {
         }
         self.tally.push(entry.id, self.out.len() - mark);
         let batch = self.tally.lap(BatchKind::Other);
-        self.count(&batch, &|_| args.into());
+        self.count(&batch, request_bytes(args), &|_| args.into());
     }
 
     pub(crate) fn refuse(&mut self, shared: &Shared, args: &[&[u8]], error: &CommandError) {

@@ -8,7 +8,7 @@ use storage::proto::insight::{SlowCommand, WriteTimes};
 use super::pipeline::RequestArgs;
 use super::round::Round;
 use crate::insight::hot::Usage;
-use crate::insight::{Batch, BatchKind, Event, Executed, Sample, Stages, slow_log};
+use crate::insight::{Batch, BatchKind, Event, Executed, Sample, Stages, command_log};
 use crate::raftstore::clock::monotonic_ns;
 use crate::services::registry::{Entry, Runs};
 use commands::spec::Flags;
@@ -22,12 +22,21 @@ const MAX_KEYS: usize = 16;
 /// The arguments of a batch's command, by its position.
 type ArgsOf<'f, 'p> = &'f dyn Fn(usize) -> RequestArgs<'p>;
 
+/// The length of a request in RESP.
+pub(super) fn request_bytes(args: &[&[u8]]) -> usize {
+    let header = |len: usize| len.max(1).ilog10() as usize + 4;
+    let bulks = args.iter().map(|arg| header(arg.len()) + arg.len() + 2);
+    header(args.len()) + bulks.sum::<usize>()
+}
+
 /// The batch that a connection is running.
 #[derive(Default)]
 pub(crate) struct Tally {
     /// A batch begins where the last one ended, so waiting for a leader or for the disk counts.
     pub(crate) started_ns: u64,
     commands: Vec<Executed>,
+    /// Of all their replies.
+    reply_bytes: usize,
 }
 
 impl Tally {
@@ -41,11 +50,13 @@ impl Tally {
     #[inline]
     pub(crate) fn push(&mut self, id: usize, reply_bytes: usize) {
         self.commands.push(Executed { id, reply_bytes });
+        self.reply_bytes += reply_bytes;
     }
 
     /// Takes the commands back: they will run again.
     pub(crate) fn clear(&mut self) {
         self.commands.clear();
+        self.reply_bytes = 0;
     }
 
     /// Stops the clock for this batch, and starts it for the next.
@@ -105,11 +116,11 @@ impl Round<'_> {
     #[inline]
     pub(crate) fn count_from(&mut self, batch: &Batch, from: usize) {
         let pipeline = self.pipeline;
-        self.count(batch, &|nth| pipeline.args(from + nth));
+        self.count(batch, pipeline.buffered(), &|nth| pipeline.args(from + nth));
     }
 
-    /// Counts the commands that were pushed since the last call.
-    pub(crate) fn count(&mut self, batch: &Batch, args_of: ArgsOf<'_, '_>) {
+    /// Counts the commands that were pushed since the last call. No request among them is larger than `input_bytes`.
+    pub(crate) fn count(&mut self, batch: &Batch, input_bytes: usize, args_of: ArgsOf<'_, '_>) {
         let Some(last) = self.tally.commands.last() else {
             return;
         };
@@ -119,8 +130,13 @@ impl Round<'_> {
         if !samples.is_empty() || insight.recorder.is_active() {
             self.count_keys(batch, &samples, args_of);
         }
-        if insight.slow_log.wants(batch.took_ns) {
+        if insight.slow_log.wants(batch.took_ns / 1000) {
             self.log_as_slow(batch, args_of);
+        }
+        if insight.large_requests.wants(input_bytes as u64)
+            || insight.large_replies.wants(self.tally.reply_bytes as u64)
+        {
+            self.log_as_large(batch, args_of);
         }
         if insight.events.is_spike(batch.took_ns) {
             let is_fast = (0..self.tally.commands.len())
@@ -143,12 +159,7 @@ impl Round<'_> {
 
     /// Of a command and its reply, in RESP.
     fn bytes(&self, nth: usize, args: &[&[u8]]) -> usize {
-        let header = |len: usize| len.max(1).ilog10() as usize + 4;
-        let request: usize = args
-            .iter()
-            .map(|arg| header(arg.len()) + arg.len() + 2)
-            .sum();
-        header(args.len()) + request + self.tally.commands[nth].reply_bytes
+        request_bytes(args) + self.tally.commands[nth].reply_bytes
     }
 
     #[cold]
@@ -201,30 +212,56 @@ impl Round<'_> {
         )
     }
 
+    /// The positions of the commands that may enter a log.
+    fn loggable(&self) -> impl Iterator<Item = usize> {
+        (0..self.tally.commands.len())
+            .filter(|nth| !self.entry(*nth).spec.flags.has(Flags::SKIP_SLOWLOG))
+    }
+
     #[cold]
     fn log_as_slow(&self, batch: &Batch, args_of: ArgsOf<'_, '_>) {
-        let (log, client) = (&self.shared.store.insight.slow_log, &self.session.client);
-        let commands = self.tally.commands.len();
-        let mut logged: Vec<usize> = (0..commands)
-            .filter(|nth| !self.entry(*nth).spec.flags.has(Flags::SKIP_SLOWLOG))
-            .collect();
+        let log = &self.shared.store.insight.slow_log;
+        let mut logged: Vec<usize> = self.loggable().collect();
         if logged.len() > 1 && !log.wants(0) {
             logged = self.suspects(&logged, args_of);
         }
         for nth in logged {
-            log.add(SlowCommand {
-                duration_us: batch.took_ns / 1000,
-                args: slow_log::shortened(self.entry(nth).spec.name, &args_of(nth)),
-                address: client.address.remote.clone(),
-                client_name: client.names.read().name.clone(),
-                user: self.session.login.user.display_name().into(),
-                batch: commands as u64,
-                stages_us: match batch.kind {
-                    BatchKind::Write(stages) => stages.0.to_vec(),
-                    BatchKind::Read | BatchKind::Other => Vec::new(),
-                },
-                ..SlowCommand::default()
-            });
+            let command = self.describe(batch, nth, &args_of(nth));
+            log.add(command.duration_us, command);
+        }
+    }
+
+    #[cold]
+    fn log_as_large(&self, batch: &Batch, args_of: ArgsOf<'_, '_>) {
+        let insight = &self.shared.store.insight;
+        for nth in self.loggable() {
+            let args = args_of(nth);
+            for (log, bytes) in [
+                (&insight.large_requests, request_bytes(&args)),
+                (&insight.large_replies, self.tally.commands[nth].reply_bytes),
+            ] {
+                if log.wants(bytes as u64) {
+                    log.add(bytes as u64, self.describe(batch, nth, &args));
+                }
+            }
+        }
+    }
+
+    /// A command as the logs keep it.
+    fn describe(&self, batch: &Batch, nth: usize, args: &[&[u8]]) -> SlowCommand {
+        let client = &self.session.client;
+        SlowCommand {
+            duration_us: batch.took_ns / 1000,
+            args: command_log::shortened(self.entry(nth).spec.name, args),
+            address: client.address.remote.clone(),
+            client_name: client.names.read().name.clone(),
+            user: self.session.login.user.display_name().into(),
+            batch: self.tally.commands.len() as u64,
+            stages_us: match batch.kind {
+                BatchKind::Write(stages) => stages.0.to_vec(),
+                BatchKind::Read | BatchKind::Other => Vec::new(),
+            },
+            ..SlowCommand::default()
         }
     }
 

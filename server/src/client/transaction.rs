@@ -360,7 +360,7 @@ impl Round<'_> {
             self.push_reply(queued.id, reply);
         }
         let all = LazyCell::new(|| executed().collect::<Vec<_>>());
-        self.count(batch, &|nth| all[nth].args[..].into());
+        self.count(batch, queue.memory_bytes(), &|nth| all[nth].args[..].into());
     }
 
     /// Answers EXEC with the replies of the data commands, and runs the others where theirs belong.

@@ -17,6 +17,10 @@ use crate::insight::Insight;
 pub struct InsightSettings {
     pub slow_from_us: i64,
     pub slow_log_max_len: u64,
+    pub large_request_from_bytes: i64,
+    pub large_requests_max_len: u64,
+    pub large_reply_from_bytes: i64,
+    pub large_replies_max_len: u64,
     pub latency_threshold_ms: u64,
     pub latency_tracking: bool,
     pub percentiles: Vec<f64>,
@@ -28,10 +32,15 @@ impl Eq for InsightSettings {}
 impl InsightSettings {
     /// Puts them in force.
     pub fn apply_to(&self, insight: &Insight) {
-        let slow_from = self.slow_from_us.try_into().ok().map(Duration::from_micros);
-        insight
-            .slow_log
-            .configure(slow_from, self.slow_log_max_len as usize);
+        let Insight {
+            slow_log,
+            large_requests,
+            large_replies,
+            ..
+        } = insight;
+        slow_log.configure(self.slow_from_us, self.slow_log_max_len);
+        large_requests.configure(self.large_request_from_bytes, self.large_requests_max_len);
+        large_replies.configure(self.large_reply_from_bytes, self.large_replies_max_len);
         let spike_from = (self.latency_threshold_ms > 0)
             .then(|| Duration::from_millis(self.latency_threshold_ms));
         insight.events.set_threshold(spike_from);
@@ -48,12 +57,44 @@ pub const ROWS: &[Directive] = &[
         "Commands that take at least this many microseconds enter the slow log. `0` logs every command, and `-1` turns the slow log \
          off. The time of a write includes fsync and replication.",
     )
+    .aliases(&["commandlog-execution-slower-than"])
     .run_time(),
     Directive::new(
         "slowlog-max-len",
         "128",
         Kind::Int { min: 0, max: i64::MAX as u64, get: |s| s.insight.slow_log_max_len, set: |s, value| s.insight.slow_log_max_len = value },
         "The number of entries that the slow log keeps.",
+    )
+    .aliases(&["commandlog-slow-execution-max-len"])
+    .run_time(),
+    Directive::new(
+        "commandlog-request-larger-than",
+        "1048576",
+        Kind::Signed { min: -1, max: i64::MAX, get: |s| s.insight.large_request_from_bytes, set: |s, value| s.insight.large_request_from_bytes = value },
+        "Commands with a request of at least this many bytes enter the `COMMANDLOG` of large requests. `0` logs every command, and \
+         `-1` turns the log off.",
+    )
+    .run_time(),
+    Directive::new(
+        "commandlog-large-request-max-len",
+        "128",
+        Kind::Int { min: 0, max: i64::MAX as u64, get: |s| s.insight.large_requests_max_len, set: |s, value| s.insight.large_requests_max_len = value },
+        "The number of entries that the `COMMANDLOG` of large requests keeps.",
+    )
+    .run_time(),
+    Directive::new(
+        "commandlog-reply-larger-than",
+        "1048576",
+        Kind::Signed { min: -1, max: i64::MAX, get: |s| s.insight.large_reply_from_bytes, set: |s, value| s.insight.large_reply_from_bytes = value },
+        "Commands with a reply of at least this many bytes enter the `COMMANDLOG` of large replies. `0` logs every command, and \
+         `-1` turns the log off.",
+    )
+    .run_time(),
+    Directive::new(
+        "commandlog-large-reply-max-len",
+        "128",
+        Kind::Int { min: 0, max: i64::MAX as u64, get: |s| s.insight.large_replies_max_len, set: |s, value| s.insight.large_replies_max_len = value },
+        "The number of entries that the `COMMANDLOG` of large replies keeps.",
     )
     .run_time(),
     Directive::new(

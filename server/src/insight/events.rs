@@ -132,7 +132,8 @@ pub struct Events {
 impl Events {
     /// Without a threshold no spikes are kept.
     pub fn set_threshold(&self, threshold: Option<Duration>) {
-        self.threshold.set(threshold);
+        let ns = threshold.and_then(|threshold| threshold.as_nanos().try_into().ok());
+        self.threshold.set(ns);
     }
 
     /// Whether an event of this duration is a spike. Commands have histograms of their own, and are only recorded if so.

@@ -1,20 +1,21 @@
 //! What this Store measures of itself: how long things take, and who causes the load. Nothing here changes what a command does.
 //!
 //! The unit of measurement is a *batch*: the commands of one connection that run together. A batch costs one reading of the clock and one
-//! lock that only its own thread takes. Keys and arguments are looked at only for a sample, and when a batch was slow.
+//! lock that only its own thread takes. Keys and arguments are looked at only for a sample, and when a batch was slow or large.
 //!
 //! | file | what it holds |
 //! |---|---|
 //! | `counts` | calls and latencies of commands, for each thread |
 //! | `histogram` | a distribution of durations |
 //! | `stages` | the five stages of a write |
-//! | [`slow_log`] | the last slow commands |
+//! | [`command_log`] | the last commands that were slow or large |
 //! | [`events`] | fsyncs, checkpoints, elections and other things that take time |
 //! | [`hot`], `sampler`, `top` | the heaviest keys and clients of the last minute |
 //! | [`recording`] | the same for keys between HOTKEYS START and STOP |
 //! | `history` | the last minutes, second by second |
 //! | [`process`] | what the operating system says of this process |
 
+pub mod command_log;
 mod counts;
 pub mod events;
 mod histogram;
@@ -23,7 +24,6 @@ pub mod hot;
 pub mod process;
 pub mod recording;
 mod sampler;
-pub mod slow_log;
 mod stages;
 mod top;
 
@@ -33,6 +33,7 @@ use std::time::{Duration, Instant, SystemTime, UNIX_EPOCH};
 
 use storage::engine::lsm::Stopwatch;
 
+pub use command_log::CommandLog;
 pub use counts::{Batch, BatchKind, CommandTimes, Counts, Executed, Latencies};
 pub use events::Event;
 pub use histogram::Histogram;
@@ -46,8 +47,12 @@ pub use top::Measure;
 pub struct Insight {
     /// Calls and latencies of commands.
     pub counts: Counts,
-    /// SLOWLOG.
-    pub slow_log: slow_log::SlowLog,
+    /// SLOWLOG, which is also the log `slow` of COMMANDLOG.
+    pub slow_log: CommandLog,
+    /// The log `large-request` of COMMANDLOG.
+    pub large_requests: CommandLog,
+    /// The log `large-reply` of COMMANDLOG.
+    pub large_replies: CommandLog,
     /// LATENCY.
     pub events: events::Events,
     /// The heaviest keys and clients.
@@ -72,14 +77,14 @@ impl Insight {
         })
     }
 
-    /// CONFIG RESETSTAT. As in Redis, the slow log and the events have their own RESET.
+    /// CONFIG RESETSTAT. As in Redis, the command logs and the events have their own RESET.
     pub fn reset(&self) {
         self.counts.reset_commands();
         self.objects_freed.store(0, Ordering::Relaxed);
     }
 }
 
-/// A duration from which on something is noted. Off at first.
+/// An amount from which on something is noted. Off at first.
 struct Threshold(AtomicU64);
 
 impl Default for Threshold {
@@ -89,14 +94,14 @@ impl Default for Threshold {
 }
 
 impl Threshold {
-    fn set(&self, threshold: Option<Duration>) {
-        let ns = threshold.and_then(|threshold| threshold.as_nanos().try_into().ok());
-        self.0.store(ns.unwrap_or(u64::MAX), Ordering::Relaxed);
+    fn set(&self, threshold: Option<u64>) {
+        self.0
+            .store(threshold.unwrap_or(u64::MAX), Ordering::Relaxed);
     }
 
     #[inline]
-    fn is_reached_by(&self, took_ns: u64) -> bool {
-        took_ns >= self.0.load(Ordering::Relaxed)
+    fn is_reached_by(&self, amount: u64) -> bool {
+        amount >= self.0.load(Ordering::Relaxed)
     }
 }
 

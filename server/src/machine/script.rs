@@ -256,7 +256,7 @@ impl Running {
     }
 
     fn permit(&mut self, args: &[&[u8]]) -> CommandResult {
-        let Some((error, refusal)) = self.caller.refusal(args, self.db) else {
+        let Some((error, refusal)) = self.caller.refusal(args, self.db, self.level) else {
             return Ok(());
         };
         self.called.deny(refusal);
@@ -266,7 +266,7 @@ impl Running {
     /// `redis.acl_check_cmd`
     fn may_call(&self, args: &[&[u8]]) -> Option<bool> {
         self.is_command(args.first()?)
-            .then(|| self.caller.refusal(args, self.db).is_none())
+            .then(|| self.caller.refusal(args, self.db, self.level).is_none())
     }
 
     /// Whether all members know a command of this name, allowed or not. A script can store the answer.

@@ -1,11 +1,49 @@
 //! What the server tells of itself.
 
-use storage::level::INSIGHT;
+use storage::level::{INSIGHT, REDIS_8};
 
 use super::{Argument, Doc};
 
+/// One of the logs of COMMANDLOG.
+const LOG: Argument = Argument::oneof(
+    "type",
+    &[
+        Argument::token("slow", "SLOW"),
+        Argument::token("large-request", "LARGE-REQUEST"),
+        Argument::token("large-reply", "LARGE-REPLY"),
+    ],
+);
+
 /// In order of name.
 pub(super) static DOCS: &[Doc] = &[
+    Doc::new(
+        "commandlog",
+        "8.1.0",
+        "Tells which commands were slow, or had a large request or reply.",
+    )
+    .known_from(REDIS_8)
+    .complexity("As its subcommands"),
+    Doc::new(
+        "commandlog|get",
+        "8.1.0",
+        "Lists the entries of a log of this node.",
+    )
+    .complexity("O(N) where N is the number of entries")
+    .tips(&["request_policy:all_nodes", "nondeterministic_output"])
+    .arguments(&[Argument::integer("count"), LOG]),
+    Doc::new("commandlog|help", "8.1.0", "Lists the subcommands.").complexity("O(1)"),
+    Doc::new("commandlog|len", "8.1.0", "Counts the entries of a log.")
+        .complexity("O(1)")
+        .tips(&[
+            "request_policy:all_nodes",
+            "response_policy:agg_sum",
+            "nondeterministic_output",
+        ])
+        .arguments(&[LOG]),
+    Doc::new("commandlog|reset", "8.1.0", "Empties a log.")
+        .complexity("O(N) where N is the number of entries")
+        .tips(&["request_policy:all_nodes", "response_policy:all_succeeded"])
+        .arguments(&[LOG]),
     Doc::new(
         "hotkeys",
         "8.6.0",

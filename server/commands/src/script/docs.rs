@@ -178,3 +178,8 @@ pub(super) const SCRIPT_LOAD: &Doc =
         .complexity("O(N) where N is the length of the script")
         .tips(&["request_policy:all_nodes", "response_policy:all_succeeded"])
         .arguments(&[Argument::string("script")]);
+
+pub(super) const SCRIPT_SHOW: &Doc =
+    &Doc::new("script|show", "8.0.0", "Returns the source of a script.")
+        .complexity("O(1)")
+        .arguments(&[Argument::string("sha1")]);

@@ -1,7 +1,7 @@
-//! SCRIPT LOAD, EXISTS, FLUSH, DEBUG and HELP.
+//! SCRIPT LOAD, EXISTS, SHOW, FLUSH, DEBUG and HELP.
 
 use resp::Writer;
-use storage::level::SCRIPTS;
+use storage::level::{REDIS_8, SCRIPTS};
 
 use super::compiled::{Compiled, digest};
 use super::docs;
@@ -25,6 +25,9 @@ pub(super) static SCRIPT: &[DataCommand] = &[
     unkeyed(docs::SCRIPT_LOAD, 3, load)
         .effects(rules::nothing)
         .flags(Flags::NOSCRIPT.with(Flags::STALE)),
+    DataCommand::free(docs::SCRIPT_SHOW, 3, Group::Scripting, show)
+        .flags(Flags::NOSCRIPT.with(Flags::STALE))
+        .since(REDIS_8),
 ];
 
 /// A command that changes what the Region keeps, but no key.
@@ -63,6 +66,15 @@ fn exists(ctx: &ReadContext<'_>, args: &mut Args<'_>, out: &mut Writer<'_>) -> C
         let found = parse_digest(text).and_then(|digest| programs.script(&digest));
         out.integer(found.is_some().into());
     }
+    Ok(())
+}
+
+/// SCRIPT SHOW sha1
+fn show(ctx: &ReadContext<'_>, args: &mut Args<'_>, out: &mut Writer<'_>) -> CommandResult {
+    let programs = ctx.view.dataset().programs();
+    let found = parse_digest(args.bytes()?).and_then(|digest| programs.script(&digest));
+    let program = found.ok_or(CommandError::reply("NOSCRIPT No matching script."))?;
+    out.bulk(&program.source);
     Ok(())
 }
 
@@ -118,6 +130,7 @@ fn help(_: &ReadContext<'_>, _: &mut Args<'_>, out: &mut Writer<'_>) -> CommandR
                 "LOAD <script>",
                 "Keep a script without running it, on all nodes.",
             ),
+            ("SHOW <sha1>", "Return the source of a script."),
         ],
         out,
     );

@@ -1,7 +1,6 @@
-//! The last slow commands of this Store's clients.
+//! The last commands of this Store's clients that were slow, or had a large request or reply.
 
 use std::collections::VecDeque;
-use std::time::Duration;
 
 use bytes::Bytes;
 use parking_lot::Mutex;
@@ -14,54 +13,58 @@ use commands::secrets;
 const MAX_ARGS: usize = 32;
 const MAX_ARG_BYTES: usize = 128;
 
+/// An entry.
+#[derive(Clone)]
+pub struct Logged {
+    /// What has reached the threshold: microseconds in the slow log, bytes in the others.
+    pub amount: u64,
+    /// The command, its client and its times.
+    pub command: SlowCommand,
+}
+
 #[derive(Default)]
 struct Entries {
-    newest_first: VecDeque<SlowCommand>,
+    newest_first: VecDeque<Logged>,
     max_len: usize,
     next_id: u64,
 }
 
-/// See the module's page.
+/// One of the three logs.
 #[derive(Default)]
-pub struct SlowLog {
+pub struct CommandLog {
     threshold: Threshold,
     entries: Mutex<Entries>,
 }
 
-impl SlowLog {
-    /// Keeps the last `max_len` commands that reach `threshold`; none without one.
-    pub fn configure(&self, threshold: Option<Duration>, max_len: usize) {
-        self.threshold.set(threshold);
-        let mut entries = self.entries.lock();
-        entries.max_len = max_len;
-        entries.newest_first.truncate(max_len);
+impl CommandLog {
+    /// Keeps the last `max_len` commands that reach `threshold`. A negative threshold turns the log off.
+    pub fn configure(&self, threshold: i64, max_len: u64) {
+        self.threshold.set(threshold.try_into().ok());
+        let entries = &mut *self.entries.lock();
+        entries.max_len = max_len as usize;
+        entries.newest_first.truncate(entries.max_len);
     }
 
-    /// Whether a command of this duration belongs here.
+    /// Whether a command with this amount belongs here.
     #[inline]
-    pub fn wants(&self, took_ns: u64) -> bool {
-        self.threshold.is_reached_by(took_ns)
+    pub fn wants(&self, amount: u64) -> bool {
+        self.threshold.is_reached_by(amount)
     }
 
     /// Adds an entry, and gives it its id and time.
-    pub fn add(&self, mut entry: SlowCommand) {
-        entry.unix_ms = super::unix_time().as_millis() as u64;
+    pub fn add(&self, amount: u64, mut command: SlowCommand) {
+        command.unix_ms = super::unix_time().as_millis() as u64;
         let entries = &mut *self.entries.lock();
-        entry.id = entries.next_id;
+        command.id = entries.next_id;
         entries.next_id += 1;
-        entries.newest_first.push_front(entry);
+        entries.newest_first.push_front(Logged { amount, command });
         entries.newest_first.truncate(entries.max_len);
     }
 
     /// Up to `count` entries, the newest first.
-    pub fn newest(&self, count: usize) -> Vec<SlowCommand> {
-        self.entries
-            .lock()
-            .newest_first
-            .iter()
-            .take(count)
-            .cloned()
-            .collect()
+    pub fn newest(&self, count: usize) -> Vec<Logged> {
+        let entries = self.entries.lock();
+        entries.newest_first.iter().take(count).cloned().collect()
     }
 
     /// Entries that are kept.
