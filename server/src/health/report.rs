@@ -109,7 +109,8 @@ pub fn arrived(shared: &Arc<Shared>, reply: ForwardReply) {
 
 fn own(shared: &Shared) -> Report {
     let (insight, status) = (&shared.store.insight, shared.regions.root().status());
-    let slow = insight.slow_log.newest(MAX_SLOW_COMMANDS);
+    let slow = insight.slow_log.newest(MAX_SLOW_COMMANDS).into_iter();
+    let slow: Vec<_> = slow.map(|logged| logged.command).collect();
     Report {
         store_id: shared.store.id.get(),
         version: TINYKV_VERSION.to_owned(),

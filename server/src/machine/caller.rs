@@ -3,6 +3,7 @@
 use std::sync::Arc;
 
 use storage::ids::DbIndex;
+use storage::level::Level;
 
 use crate::acl::{Context, Directory, Refusal, User};
 use commands::error::CommandError;
@@ -19,9 +20,14 @@ impl Caller {
     }
 
     /// The error for the script and the entry for ACL LOG, if the user may not run this request in `db`.
-    pub(super) fn refusal(&self, args: &[&[u8]], db: DbIndex) -> Option<(CommandError, Refusal)> {
+    pub(super) fn refusal(
+        &self,
+        args: &[&[u8]],
+        db: DbIndex,
+        level: Level,
+    ) -> Option<(CommandError, Refusal)> {
         let (directory, user) = self.0.as_ref()?;
-        let command = directory.command(args)?;
+        let command = directory.command_at(args, level)?;
         let denial = user.check(command, args, db).err()?;
         let text = format!(
             "ERR ACL failure in script: {}",

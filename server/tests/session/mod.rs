@@ -6,6 +6,7 @@ mod client;
 mod closing;
 mod cluster;
 mod cold;
+mod commandlog;
 mod conversations;
 mod expiry;
 mod gates;
