@@ -28,7 +28,7 @@ use super::hang_up::{has_hung_up, was_reset};
 use super::permissions::{revoked, until};
 use super::pipeline::RequestArgs;
 use super::read_ahead::{CLOSE_AFTER, ClientStream, InputEnd};
-use super::round::{Passed, Round, note_bytes};
+use super::round::{Passed, Round, note_sent};
 use crate::machine::Call;
 use crate::machine::waits::is_nothing;
 use crate::region::outcome::{self, Failure};
@@ -229,13 +229,14 @@ impl WaitingConnection<'_> {
     async fn send(&self, stream: &mut dyn ClientStream, bytes: &[u8]) -> io::Result<()> {
         stream.write_all(bytes).await?;
         stream.flush().await?;
-        note_bytes(self.shared, 0, bytes.len());
+        note_sent(self.shared, &self.session.client, bytes.len());
         Ok(())
     }
 
     /// Sends messages that have come meanwhile.
     async fn deliver(&self, stream: &mut dyn ClientStream) -> io::Result<()> {
         if self.session.subscriptions.has_lost_messages() {
+            self.shared.store.stats.add_output_limit_disconnection();
             return Err(io::ErrorKind::ConnectionAborted.into());
         }
         let mut messages = BytesMut::new();

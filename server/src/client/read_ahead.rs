@@ -188,6 +188,7 @@ impl<S: AsyncRead + Unpin> ReadAhead<S> {
             "client {id} at {address} is closed: it reads no replies, and {} bytes of its requests wait, more than {limit}",
             self.backlog.bytes
         );
+        self.shared.store.stats.add_query_limit_disconnection();
         io::Error::other("client-query-buffer-limit")
     }
 }

@@ -20,7 +20,7 @@ pub(super) fn check(
     session: &Session,
     args: &[&[u8]],
 ) -> CommandResult {
-    if !shared.store.cluster_enabled && !session.redirects {
+    if !shared.store.cluster_enabled && !session.redirects() {
         return Ok(());
     }
     let Runs::Data(command) = entry.runs else {

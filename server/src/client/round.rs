@@ -26,7 +26,7 @@ use crate::region::outcome::{self, Failure};
 use crate::region::segment::{Segment, response_of};
 use crate::services::registry::{Entry, Runs, TransactionCommand};
 use crate::services::{AdminCall, AdminCommand, SessionCommand, Shared, users};
-use crate::session::{Multi, Reads, ReplyMode, Session};
+use crate::session::{Client, Multi, Reads, ReplyMode, Session};
 use crate::store::pause::Mode;
 use crate::store::unreadable;
 use commands::args::Args;
@@ -613,13 +613,17 @@ pub(crate) fn gate<'r, 'p>(
     }
 }
 
-/// Adds what a round moved.
-pub(crate) fn note_bytes(shared: &Shared, received: usize, sent: usize) {
-    let stats = &shared.store.stats;
-    stats
-        .net_input_bytes
-        .fetch_add(received as u64, Ordering::Relaxed);
-    stats
-        .net_output_bytes
-        .fetch_add(sent as u64, Ordering::Relaxed);
+/// Counts bytes that were read from a client.
+pub(crate) fn note_received(shared: &Shared, client: &Client, bytes: usize) {
+    let total = &shared.store.stats.net_input_bytes;
+    total.fetch_add(bytes as u64, Ordering::Relaxed);
+    client.traffic.received_bytes.add(bytes);
+    client.traffic.reads.add(1);
+}
+
+/// Counts bytes that were written to a client.
+pub(crate) fn note_sent(shared: &Shared, client: &Client, bytes: usize) {
+    let total = &shared.store.stats.net_output_bytes;
+    total.fetch_add(bytes as u64, Ordering::Relaxed);
+    client.traffic.sent_bytes.add(bytes);
 }

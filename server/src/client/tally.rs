@@ -124,7 +124,9 @@ impl Round<'_> {
         let Some(last) = self.tally.commands.last() else {
             return;
         };
-        self.session.client.note_command(last.id);
+        let client = &self.session.client;
+        client.note_command(last.id);
+        client.traffic.commands.add(self.tally.commands.len());
         let insight = &self.shared.store.insight;
         let samples = insight.counts.add(batch, &self.tally.commands);
         if !samples.is_empty() || insight.recorder.is_active() {
@@ -200,11 +202,7 @@ impl Round<'_> {
     /// What the connections of one program have in common.
     fn program(&self) -> String {
         let client = &self.session.client;
-        let host = client
-            .address
-            .remote
-            .rsplit_once(':')
-            .map_or("", |(host, _)| host);
+        let host = client.address.host();
         format!(
             "user={} name={} host={host}",
             self.session.login.user.display_name(),

@@ -122,6 +122,7 @@ impl Round<'_> {
                 tracing::warn!(
                     "client {id} at {address} is closed: its commands between MULTI and EXEC are longer than client-query-buffer-limit"
                 );
+                self.shared.store.stats.add_query_limit_disconnection();
                 self.session.closing = true;
                 return at + 1;
             }

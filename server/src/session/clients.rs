@@ -1,6 +1,7 @@
 //! Every connection, as CLIENT LIST shows them and CLIENT KILL finds them.
 
 use super::blocked::Blocked;
+use super::traffic::Traffic;
 use super::{Queue, ids};
 use crate::notify::monitor::Watcher;
 use crate::notify::pubsub;
@@ -37,6 +38,11 @@ pub struct Address {
 }
 
 impl Address {
+    /// The client's address without its port.
+    pub fn host(&self) -> &str {
+        self.remote.rsplit_once(':').map_or("", |(host, _)| host)
+    }
+
     /// Of a TCP connection from `remote`.
     pub fn of_tcp(stream: &tokio::net::TcpStream, remote: SocketAddr) -> io::Result<Self> {
         Ok(Self {
@@ -91,6 +97,12 @@ pub struct Client {
     pub subscribed: pubsub::Counts,
     /// Messages for it.
     pub mailbox: Arc<pubsub::Mailbox>,
+    /// It wants to be sent to the leader instead of being forwarded (CLIENT CAPA redirect).
+    pub redirects: AtomicBool,
+    /// The number of the thread that serves it.
+    pub io_thread: AtomicUsize,
+    /// What it has sent, received and run.
+    pub traffic: Traffic,
     users_version: AtomicU64,
     db: AtomicU8,
     protocol: AtomicU8,
@@ -111,6 +123,7 @@ pub struct Client {
     /// Commands that wait for EXEC, and their memory; see [`NO_QUEUE`].
     queued: AtomicUsize,
     queue_bytes: AtomicUsize,
+    watched_keys: AtomicUsize,
     watch_bytes: AtomicUsize,
     prefixes_bytes: AtomicUsize,
     /// What [`ClientRegistry::count_memory`] has counted.
@@ -203,6 +216,9 @@ impl Client {
             is_monitor: AtomicBool::new(false),
             listens: AtomicBool::new(false),
             is_paused: AtomicBool::new(false),
+            redirects: AtomicBool::new(false),
+            io_thread: AtomicUsize::new(0),
+            traffic: Traffic::default(),
             users_version: AtomicU64::new(0),
             replica: Mutex::default(),
             subscribed: pubsub::Counts::default(),
@@ -222,6 +238,7 @@ impl Client {
             output_capacity: AtomicUsize::new(0),
             queued: AtomicUsize::new(NO_QUEUE),
             queue_bytes: AtomicUsize::new(0),
+            watched_keys: AtomicUsize::new(0),
             watch_bytes: AtomicUsize::new(0),
             prefixes_bytes: AtomicUsize::new(0),
             counted_bytes: AtomicUsize::new(0),
@@ -243,6 +260,7 @@ impl Client {
         self.is_readonly.store(false, Ordering::Relaxed);
         self.is_monitor.store(false, Ordering::Relaxed);
         self.listens.store(false, Ordering::Relaxed);
+        self.redirects.store(false, Ordering::Relaxed);
         self.note_queue(None);
         self.note_watch(None);
         self.note_prefixes(0);
@@ -304,10 +322,17 @@ impl Client {
         self.writing.load(Ordering::Acquire)
     }
 
-    /// Notes the memory of the keys that it watches.
+    /// Notes the keys that it watches.
     pub fn note_watch(&self, watch: Option<&Watch>) {
         let bytes = watch.map_or(0, Watch::memory_bytes);
         self.watch_bytes.store(bytes, Ordering::Relaxed);
+        let keys = watch.map_or(0, Watch::key_count);
+        self.watched_keys.store(keys, Ordering::Relaxed);
+    }
+
+    /// How many keys it watches.
+    pub fn watched_keys(&self) -> usize {
+        self.watched_keys.load(Ordering::Relaxed)
     }
 
     /// Notes the memory of the buffer of replies.

@@ -7,6 +7,7 @@ mod blocked;
 mod login;
 mod queue;
 mod tracks;
+mod traffic;
 
 use std::sync::Arc;
 use std::sync::atomic::Ordering;
@@ -104,8 +105,6 @@ pub struct Session {
     pub reads: Reads,
     /// CLIENT TRACKING.
     pub tracks: Tracks,
-    /// It wants to be sent to the leader instead of being forwarded (CLIENT CAPA redirect).
-    pub redirects: bool,
     /// What happens to its commands.
     pub multi: Multi,
     /// The keys that it watches.
@@ -137,7 +136,6 @@ impl Session {
             reply: ReplyMode::On,
             reads: Reads::default(),
             tracks: Tracks::default(),
-            redirects: false,
             multi: Multi::No,
             watch: None,
             monitor: None,
@@ -201,6 +199,11 @@ impl Session {
             Protocol::Resp2 if self.subscriptions.is_empty() => Hears::Nothing,
             Protocol::Resp2 => Hears::Messages,
         });
+    }
+
+    /// CLIENT CAPA redirect.
+    pub fn redirects(&self) -> bool {
+        self.client.redirects.load(Ordering::Relaxed)
     }
 
     /// CLIENT NO-TOUCH.

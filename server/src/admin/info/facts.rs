@@ -111,6 +111,12 @@ pub struct Clients {
     pub connected: u64,
     /// Channels, patterns and shard channels that clients of this Store have subscribed to.
     pub subscribed: [usize; 3],
+    /// Clients that have subscribed to any.
+    pub subscribers: usize,
+    /// Clients that watch keys.
+    pub watching: usize,
+    /// The keys that they watch, each counted once.
+    pub watched_keys: u64,
     /// Clients that keep copies, and of what.
     pub tracking: Figures,
     /// Those whose command waits for others, or for the end of CLIENT PAUSE.
@@ -159,6 +165,9 @@ pub struct Counters {
     pub expired_keys: u64,
     pub evicted_keys: u64,
     pub evicted_clients: u64,
+    pub evicted_scripts: u64,
+    pub client_query_buffer_limit_disconnections: u64,
+    pub client_output_buffer_limit_disconnections: u64,
     pub expired_subkeys: u64,
     /// While data took more than `maxmemory` and keys were to go.
     pub eviction_exceeded_ms: u64,

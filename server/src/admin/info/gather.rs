@@ -38,7 +38,7 @@ pub fn facts(shared: &Shared) -> Facts {
     let unix_time = SystemTime::now()
         .duration_since(UNIX_EPOCH)
         .unwrap_or_default();
-    let (commands, clients) = (commands(shared), clients(shared));
+    let (commands, clients) = (commands(shared), clients(shared, &data));
     Facts {
         config_file: config_file.unwrap_or_default(),
         run_id: shared.store.run_id.clone(),
@@ -98,7 +98,7 @@ pub fn facts(shared: &Shared) -> Facts {
     }
 }
 
-fn clients(shared: &Shared) -> Clients {
+fn clients(shared: &Shared, data: &DatasetStats) -> Clients {
     let all = shared.clients.all();
     let buffers = || all.iter().map(|client| client.buffers());
     let largest = |bytes: Option<usize>| bytes.unwrap_or_default() as u64;
@@ -106,6 +106,9 @@ fn clients(shared: &Shared) -> Clients {
         connected: all.len() as u64,
         tracking: shared.store.tracking.figures(),
         subscribed: Space::ALL.map(|space| shared.pubsub.broker.count(space)),
+        subscribers: all.iter().filter(|it| it.subscribed.is_any()).count(),
+        watching: all.iter().filter(|it| it.watched_keys() > 0).count(),
+        watched_keys: data.watched_keys,
         blocked: shared.clients.waiting(),
         with_timeout: all
             .iter()
@@ -171,6 +174,13 @@ fn counters(shared: &Shared, data: &DatasetStats, commands_processed: u64) -> Co
         expired_keys: data.expired_keys,
         evicted_keys: data.evicted_keys,
         evicted_clients: stats.evicted_clients.load(Ordering::Relaxed),
+        evicted_scripts: data.evicted_scripts,
+        client_query_buffer_limit_disconnections: stats
+            .query_limit_disconnections
+            .load(Ordering::Relaxed),
+        client_output_buffer_limit_disconnections: stats
+            .output_limit_disconnections
+            .load(Ordering::Relaxed),
         expired_subkeys: data.expired_fields,
         eviction_exceeded_ms: stats.eviction_exceeded_us.load(Ordering::Relaxed) / 1000,
         keyspace_hits: data.hits,

@@ -169,7 +169,10 @@ fn clients(facts: &Facts, text: &mut Text) {
     );
     text.field("blocked_clients", facts.clients.blocked);
     text.field("tracking_clients", facts.clients.tracking.clients);
+    text.field("pubsub_clients", facts.clients.subscribers);
+    text.field("watching_clients", facts.clients.watching);
     text.field("clients_in_timeout_table", facts.clients.with_timeout);
+    text.field("total_watched_keys", facts.clients.watched_keys);
     text.field("total_blocking_keys", facts.clients.awaited_keys);
 }
 
@@ -345,6 +348,15 @@ fn stats(facts: &Facts, text: &mut Text) {
     text.field("expired_subkeys", counters.expired_subkeys);
     text.field("evicted_keys", counters.evicted_keys);
     text.field("evicted_clients", counters.evicted_clients);
+    text.field("evicted_scripts", counters.evicted_scripts);
+    text.field(
+        "client_query_buffer_limit_disconnections",
+        counters.client_query_buffer_limit_disconnections,
+    );
+    text.field(
+        "client_output_buffer_limit_disconnections",
+        counters.client_output_buffer_limit_disconnections,
+    );
     text.field(
         "total_eviction_exceeded_time",
         counters.eviction_exceeded_ms,

@@ -54,8 +54,12 @@ fn capa(
     args: &mut Args<'_>,
     out: &mut Writer<'_>,
 ) -> CommandResult {
-    for capability in args.rest() {
-        session.redirects |= capability.eq_ignore_ascii_case(b"redirect");
+    if args
+        .rest()
+        .iter()
+        .any(|it| it.eq_ignore_ascii_case(b"redirect"))
+    {
+        session.client.redirects.store(true, Ordering::Relaxed);
     }
     out.ok();
     Ok(())

@@ -7,22 +7,21 @@ use crate::notify::tracking::Mode;
 use crate::services::Shared;
 use crate::session::Client;
 
-/// Redis 7.2's fields in Redis's order.
+/// The fields of Redis 8.6 in its order, then those that Redis 8.8 and Valkey add.
 pub fn of(client: &Client, shared: &Shared) -> String {
     let names = client.names.read().clone();
-    let buffers = client.buffers();
-    let (mode, redirect, is_broken) = match shared.store.tracking.wishes(client.id) {
-        Some((wishes, is_broken)) => {
-            let redirect = wishes.redirect.map_or(0, |target| target.client as i64);
-            (Some(wishes.mode), redirect, is_broken)
-        }
-        None => (None, -1, false),
+    let (buffers, traffic) = (client.buffers(), &client.traffic);
+    // All subscribers share the bytes of a message.
+    let shared_bytes = client.mailbox.waiting_bytes().min(buffers.output);
+    let redirect = match shared.store.tracking.wishes(client.id) {
+        Some((wishes, _)) => wishes.redirect.map_or(0, |target| target.client as i64),
+        None => -1,
     };
     let command = client
         .last_command()
         .and_then(|id| shared.registry.entries().get(id))
         .map_or("NULL", |entry| entry.spec.name);
-    let fields: [(&str, &dyn std::fmt::Display); 30] = [
+    let fields: [(&str, &dyn std::fmt::Display); 41] = [
         ("id", &client.id),
         ("addr", &client.address.remote),
         ("laddr", &client.address.local),
@@ -30,12 +29,13 @@ pub fn of(client: &Client, shared: &Shared) -> String {
         ("name", &names.name),
         ("age", &client.age_seconds()),
         ("idle", &client.idle_seconds()),
-        ("flags", &flags(client, mode, is_broken)),
+        ("flags", &flags(client, shared)),
         ("db", &client.db()),
         ("sub", &client.subscribed.of(Space::Channels)),
         ("psub", &client.subscribed.of(Space::Patterns)),
         ("ssub", &client.subscribed.of(Space::ShardChannels)),
         ("multi", &client.queued().map_or(-1, |queued| queued as i64)),
+        ("watch", &client.watched_keys()),
         ("qbuf", &buffers.query),
         ("qbuf-free", &buffers.query_free),
         ("argv-mem", &buffers.arguments),
@@ -54,18 +54,34 @@ pub fn of(client: &Client, shared: &Shared) -> String {
         ("resp", &client.protocol()),
         ("lib-name", &names.library),
         ("lib-ver", &names.library_version),
+        ("io-thread", &client.io_thread.load(Ordering::Relaxed)),
+        ("tot-net-in", &traffic.received_bytes.get()),
+        ("tot-net-out", &traffic.sent_bytes.get()),
+        ("tot-cmds", &traffic.commands.get()),
+        ("read-events", &traffic.reads.get()),
+        ("avg-pipeline-len-sum", &traffic.requests.get()),
+        ("avg-pipeline-len-cnt", &traffic.pipelines.get()),
+        ("omem-shared", &shared_bytes),
+        ("omem-unshared", &(buffers.output - shared_bytes)),
+        ("capa", &capabilities(client)),
     ];
-    let mut line = String::new();
-    for (name, value) in fields {
-        if !line.is_empty() {
-            line.push(' ');
-        }
-        line.push_str(&format!("{name}={value}"));
-    }
-    line
+    fields
+        .map(|(name, value)| format!("{name}={value}"))
+        .join(" ")
 }
 
-fn flags(client: &Client, mode: Option<Mode>, is_broken: bool) -> String {
+/// The field `capa`.
+pub(super) fn capabilities(client: &Client) -> &'static str {
+    match client.redirects.load(Ordering::Relaxed) {
+        true => "r",
+        false => "",
+    }
+}
+
+/// The field `flags`.
+pub(super) fn flags(client: &Client, shared: &Shared) -> String {
+    let (wishes, is_broken) = shared.store.tracking.wishes(client.id).unzip();
+    let mode = wishes.map(|wishes| wishes.mode);
     let set = [
         (client.is_monitor.load(Ordering::Relaxed), 'O'),
         (client.replica.lock().is_served, 'S'),
@@ -73,7 +89,7 @@ fn flags(client: &Client, mode: Option<Mode>, is_broken: bool) -> String {
         (client.queued().is_some(), 'x'),
         (client.waits(), 'b'),
         (mode.is_some(), 't'),
-        (is_broken, 'R'),
+        (is_broken == Some(true), 'R'),
         (mode == Some(Mode::Prefixes), 'B'),
         (client.address.is_unix, 'U'),
         (client.is_readonly.load(Ordering::Relaxed), 'r'),
