@@ -16,7 +16,7 @@ use crate::client::closing;
 use crate::client::permissions::until_outdated;
 use crate::client::pipeline::Pipeline;
 use crate::client::read_ahead::{ReadAhead, Socket};
-use crate::client::round::{Round, note_bytes};
+use crate::client::round::{Round, note_received, note_sent};
 use crate::client::tally::Tally;
 use crate::config::Followed;
 use crate::config::settings::Limit;
@@ -129,7 +129,7 @@ impl<S: Socket> Connection<S> {
             if received == 0 {
                 return Ok(End::ByClient);
             }
-            note_bytes(&self.shared, received, 0);
+            note_received(&self.shared, &client, received);
             client.note_activity();
             loop {
                 let parsed = self.parse();
@@ -175,7 +175,11 @@ impl<S: Socket> Connection<S> {
         } else {
             1
         };
-        self.pipeline.parse(most)
+        let parsed = self.pipeline.parse(most);
+        let traffic = &self.session.client.traffic;
+        traffic.requests.add(self.pipeline.len());
+        traffic.pipelines.add(self.pipeline.len().min(1));
+        parsed
     }
 
     /// Runs the parsed requests and sends their replies.
@@ -225,6 +229,7 @@ impl<S: Socket> Connection<S> {
 
     fn write_protocol_error(&mut self, error: &resp::ProtocolError) {
         if error.is_silent() {
+            self.shared.store.stats.add_query_limit_disconnection();
             let client = &self.session.client;
             let (id, address) = (client.id, &client.address.remote);
             tracing::warn!(
@@ -240,6 +245,7 @@ impl<S: Socket> Connection<S> {
     async fn deliver(&mut self) -> io::Result<()> {
         let (protocol, subscriptions) = (self.session.protocol, &self.session.subscriptions);
         if subscriptions.has_lost_messages() {
+            self.shared.store.stats.add_output_limit_disconnection();
             return Err(io::Error::other("client-output-buffer-limit"));
         }
         let large = subscriptions.take(protocol, &mut self.out, KEEP_BYTES);
@@ -307,7 +313,7 @@ impl<S: Socket> Connection<S> {
             flushed = self.stream.flush() => flushed?,
             () = client.until_killed() => return Err(killed()),
         }
-        note_bytes(&self.shared, 0, sent);
+        note_sent(&self.shared, client, sent);
         client.note_output(0);
         Ok(())
     }
@@ -319,6 +325,7 @@ impl<S: Socket> Connection<S> {
             "client {id} at {address} is closed: {waiting} bytes wait for it, more than the {which} limit of \
              client-output-buffer-limit"
         );
+        self.shared.store.stats.add_output_limit_disconnection();
         io::Error::other("client-output-buffer-limit")
     }
 

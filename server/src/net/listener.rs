@@ -507,6 +507,11 @@ fn accepted_unix(
 /// Gives a connection to the next thread.
 async fn hand_over(senders: &[mpsc::Sender<Accepted>], turn: &mut usize, accepted: Accepted) {
     *turn = (*turn + 1) % senders.len();
+    accepted
+        .client
+        .client()
+        .io_thread
+        .store(*turn, Ordering::Relaxed);
     if senders[*turn].send(accepted).await.is_err() {
         tracing::debug!("a connection arrived while the Store stops");
     }

@@ -12,7 +12,7 @@ use tokio::time::timeout;
 
 use crate::admin::sync;
 use crate::client::read_ahead::Socket;
-use crate::client::round::note_bytes;
+use crate::client::round::{note_received, note_sent};
 use crate::machine::backlog::BacklogReader;
 use crate::services::Shared;
 use crate::session::Client;
@@ -34,17 +34,21 @@ pub(super) async fn serve(
         match timeout(KEEPALIVE, &mut beginning).await {
             Ok(Ok(transfer)) => break transfer,
             Ok(Err(error)) => {
-                return send(shared, socket, format!("-{error}\r\n").as_bytes()).await;
+                return send(shared, client, socket, format!("-{error}\r\n").as_bytes()).await;
             }
-            Err(_) => send(shared, socket, b"\n").await?,
+            Err(_) => send(shared, client, socket, b"\n").await?,
         }
     };
-    send(shared, socket, transfer.head.as_bytes()).await?;
+    send(shared, client, socket, transfer.head.as_bytes()).await?;
     if let Some(mut file) = transfer.file {
         // It has just been written, so reading it does not wait for the disk.
         let mut buffer = vec![0; BUFFER_BYTES];
         while let read @ 1.. = file.read(&mut buffer)? {
-            timeout(patience(shared), send(shared, socket, &buffer[..read])).await??;
+            timeout(
+                patience(shared),
+                send(shared, client, socket, &buffer[..read]),
+            )
+            .await??;
         }
     }
     let Some(stream) = transfer.stream else {
@@ -56,7 +60,7 @@ pub(super) async fn serve(
     // Without a time limit: a replica reads nothing while it loads its copy. `listen` notices one that is gone.
     let sending = async {
         while let Some(bytes) = stream.next().await {
-            send(shared, &mut output, &bytes).await?;
+            send(shared, client, &mut output, &bytes).await?;
         }
         Ok(())
     };
@@ -74,10 +78,11 @@ fn patience(shared: &Shared) -> Duration {
 
 async fn send(
     shared: &Shared,
+    client: &Client,
     output: &mut (impl AsyncWrite + Unpin),
     bytes: &[u8],
 ) -> io::Result<()> {
-    note_bytes(shared, 0, bytes.len());
+    note_sent(shared, client, bytes.len());
     output.write_all(bytes).await?;
     output.flush().await
 }
@@ -98,7 +103,7 @@ async fn listen(
     loop {
         match timeout(patience(shared), input.read_buf(&mut buffer)).await {
             Ok(Ok(0)) => return Ok(()),
-            Ok(received) => note_bytes(shared, received?, 0),
+            Ok(received) => note_received(shared, client, received?),
             Err(silent) if acknowledges => return Err(silent.into()),
             Err(_) => continue,
         }

@@ -58,6 +58,10 @@ pub struct Stats {
     pub refused_partial_syncs: AtomicU64,
     /// Connections closed because of maxmemory-clients.
     pub evicted_clients: AtomicU64,
+    /// Connections closed at `client-query-buffer-limit`.
+    pub query_limit_disconnections: AtomicU64,
+    /// Connections closed at `client-output-buffer-limit`.
+    pub output_limit_disconnections: AtomicU64,
     /// Bytes read from clients.
     pub net_input_bytes: AtomicU64,
     /// Bytes written to clients.
@@ -96,6 +100,18 @@ impl Stats {
         *errors
             .entry(if known { code } else { "OTHER".to_owned() })
             .or_default() += 1;
+    }
+
+    /// Counts a connection that is closed at `client-query-buffer-limit`.
+    pub fn add_query_limit_disconnection(&self) {
+        self.query_limit_disconnections
+            .fetch_add(1, Ordering::Relaxed);
+    }
+
+    /// Counts a connection that is closed at `client-output-buffer-limit`.
+    pub fn add_output_limit_disconnection(&self) {
+        self.output_limit_disconnections
+            .fetch_add(1, Ordering::Relaxed);
     }
 
     /// The errors of the command with this id.
@@ -163,6 +179,8 @@ impl Stats {
             &self.partial_syncs,
             &self.refused_partial_syncs,
             &self.evicted_clients,
+            &self.query_limit_disconnections,
+            &self.output_limit_disconnections,
             &self.net_input_bytes,
             &self.net_output_bytes,
             &self.error_replies,

@@ -58,6 +58,8 @@ pub struct Programs {
     cached: BTreeMap<u64, Digest>,
     cached_bytes: usize,
     next: u64,
+    /// Scripts that have made room for others.
+    pub(super) evicted: u64,
     libraries: BTreeMap<Box<[u8]>, Arc<Program>>,
     /// Names of records that the next checkpoint writes or deletes.
     changed: BTreeSet<Vec<u8>>,
@@ -114,6 +116,7 @@ impl Programs {
                 self.cached_bytes -= gone.program.source.len();
             }
             self.changed.insert(script_name(&first));
+            self.evicted += 1;
         }
         program
     }

@@ -52,6 +52,10 @@ pub struct DatasetStats {
     pub expired_keys: u64,
     /// Fields of hashes removed because they had expired, since the start.
     pub expired_fields: u64,
+    /// Scripts of EVAL that have made room for others, since the start.
+    pub evicted_scripts: u64,
+    /// Keys that this Store's clients watch.
+    pub watched_keys: u64,
     /// Objects loaded from the disk, since the start.
     pub loads: u64,
     /// Objects dropped from memory, since the start.
@@ -106,6 +110,8 @@ impl Dataset {
             misses: self.counters.misses.load(Ordering::Relaxed),
             expired_keys: self.counters.expired_keys,
             expired_fields: self.counters.expired_fields,
+            evicted_scripts: self.programs.evicted,
+            watched_keys: self.watchers.keys_of_clients(),
             loads: self.counters.loads,
             dropped: self.counters.dropped,
             evicted_keys: self.counters.evicted_keys,
@@ -121,6 +127,7 @@ impl Dataset {
 
     /// Sets hits, misses, expired keys, loads and drops back to 0 (CONFIG RESETSTAT).
     pub fn reset_stats(&mut self) {
+        self.programs.evicted = 0;
         self.counters = Counters {
             changes: self.counters.changes,
             ..Counters::default()

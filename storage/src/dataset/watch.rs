@@ -207,6 +207,16 @@ pub(super) struct Watchers {
 }
 
 impl Watchers {
+    /// The keys that clients watch. The sources of rehearsals do not count.
+    pub(super) fn keys_of_clients(&self) -> u64 {
+        let by_place = self.by_place.lock();
+        let is_of_client = |watcher: &Watcher| !watcher.includes_quiet;
+        by_place
+            .values()
+            .filter(|all| all.iter().any(is_of_client))
+            .count() as u64
+    }
+
     fn add(&self, place: u64, watcher: Watcher) {
         self.by_place.lock().entry(place).or_default().push(watcher);
         self.count.fetch_add(1, Ordering::Relaxed);
@@ -300,6 +310,11 @@ impl Watch {
     pub fn has_expired(&self, now_ms: u64) -> bool {
         let mut times = self.keys.iter().map(|(_, key)| key.until_ms);
         times.any(|until_ms| until_ms > 0 && is_expired(Some(until_ms), now_ms))
+    }
+
+    /// How many keys it watches.
+    pub fn key_count(&self) -> usize {
+        self.keys.len()
     }
 
     /// What it takes, with what the Region remembers for it.
