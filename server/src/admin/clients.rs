@@ -2,10 +2,11 @@
 //! connection are in [`crate::client::commands::client`].
 
 use bytes::BytesMut;
+use storage::level::REDIS_8;
 
 use super::answer::encode;
-use crate::services::clients::{self, ClientsCommand, Errand};
-use crate::services::{AdminCall, AdminCommand};
+use crate::services::clients::{self, ClientsCommand, Errand, Filter};
+use crate::services::{AdminCall, AdminCommand, Shared};
 use commands::error::{CommandError, CommandResult};
 use commands::spec::{Flags, Group};
 
@@ -19,12 +20,28 @@ pub static SUBCOMMANDS: &[AdminCommand] = &[
 ];
 
 const fn row(name: &'static str, arity: i32) -> AdminCommand {
-    AdminCommand::new(name, arity, Group::Connection, |call| Box::pin(run(call))).flags(
+    AdminCommand::new(name, arity, Group::Connection, |call| {
+        Box::pin(run_at_level(call))
+    })
+    .flags(
         Flags::ADMIN
             .with(Flags::LOADING)
             .with(Flags::STALE)
             .with(Flags::NOSCRIPT),
     )
+}
+
+/// Valkey's filters wait for their level. An older Store would refuse them, and its clients would be missed.
+async fn run_at_level(call: AdminCall) -> CommandResult<BytesMut> {
+    if let Errand::List(filter) | Errand::Kill(filter) = Errand::parse(&call.slices())?
+        && filter.is_of_valkey
+    {
+        call.shared
+            .regions
+            .require(REDIS_8, "these filters")
+            .await?;
+    }
+    run(call).await
 }
 
 /// Runs any of them.
@@ -39,6 +56,7 @@ pub async fn run(call: AdminCall) -> CommandResult<BytesMut> {
     };
     match Errand::parse(&args)? {
         Errand::List(filter) => {
+            check_users(&call.shared, &filter)?;
             let lines = clients::list(asked, &filter).await;
             return encode(&call, |out| {
                 out.verbatim("txt", lines.as_bytes());
@@ -46,11 +64,7 @@ pub async fn run(call: AdminCall) -> CommandResult<BytesMut> {
             });
         }
         Errand::Kill(filter) => {
-            if let Some(user) = &filter.user
-                && call.shared.store.users.newest().get(user).is_none()
-            {
-                return Err(CommandError::quoting([b"ERR No such user '", user, b"'"]));
-            }
+            check_users(&call.shared, &filter)?;
             let closed = clients::kill(asked, &filter).await;
             // CLIENT KILL ip:port tells no number.
             if args.len() > 3 {
@@ -73,6 +87,14 @@ pub async fn run(call: AdminCall) -> CommandResult<BytesMut> {
         out.ok();
         Ok(())
     })
+}
+
+fn check_users(shared: &Shared, filter: &Filter) -> CommandResult {
+    let users = shared.store.users.newest();
+    match filter.users().find(|user| users.get(user).is_none()) {
+        Some(user) => Err(CommandError::quoting([b"ERR No such user '", user, b"'"])),
+        None => Ok(()),
+    }
 }
 
 fn integer(call: &AdminCall, number: u64) -> CommandResult<BytesMut> {

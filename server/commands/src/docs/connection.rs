@@ -4,6 +4,52 @@ use storage::level::CLIENTS;
 
 use super::{Argument, Doc};
 
+const CLIENT_TYPES: &[Argument] = &[
+    Argument::token("normal", "NORMAL"),
+    Argument::token("master", "MASTER").since("3.2.0"),
+    Argument::token("primary", "PRIMARY"),
+    Argument::token("slave", "SLAVE"),
+    Argument::token("replica", "REPLICA").since("5.0.0"),
+    Argument::token("pubsub", "PUBSUB"),
+];
+
+const YES_OR_NO: &[Argument] = &[Argument::token("yes", "YES"), Argument::token("no", "NO")];
+
+const fn filter(value: Argument, token: &'static str) -> Argument {
+    value.after(token).optional()
+}
+
+/// Of CLIENT LIST and CLIENT KILL.
+const FILTERS: &[Argument] = &[
+    filter(Argument::oneof("client-type", CLIENT_TYPES), "TYPE"),
+    filter(Argument::integer("client-id"), "ID").multiple(),
+    filter(Argument::string("username"), "USER"),
+    filter(Argument::string("addr"), "ADDR").shown_as("ip:port"),
+    filter(Argument::string("laddr"), "LADDR").shown_as("ip:port"),
+    filter(Argument::oneof("skipme", YES_OR_NO), "SKIPME"),
+    filter(Argument::integer("maxage"), "MAXAGE"),
+    filter(Argument::integer("idle"), "IDLE"),
+    filter(Argument::integer("db"), "DB"),
+    filter(Argument::string("name"), "NAME"),
+    filter(Argument::string("flags"), "FLAGS"),
+    filter(Argument::string("lib-name"), "LIB-NAME"),
+    filter(Argument::string("lib-ver"), "LIB-VER"),
+    filter(Argument::string("capa"), "CAPA"),
+    filter(Argument::string("ip"), "IP"),
+    filter(Argument::oneof("not-client-type", CLIENT_TYPES), "NOT-TYPE"),
+    filter(Argument::integer("not-client-id"), "NOT-ID").multiple(),
+    filter(Argument::string("not-username"), "NOT-USER"),
+    filter(Argument::string("not-addr"), "NOT-ADDR").shown_as("ip:port"),
+    filter(Argument::string("not-laddr"), "NOT-LADDR").shown_as("ip:port"),
+    filter(Argument::integer("not-db"), "NOT-DB"),
+    filter(Argument::string("not-name"), "NOT-NAME"),
+    filter(Argument::string("not-flags"), "NOT-FLAGS"),
+    filter(Argument::string("not-lib-name"), "NOT-LIB-NAME"),
+    filter(Argument::string("not-lib-ver"), "NOT-LIB-VER"),
+    filter(Argument::string("not-capa"), "NOT-CAPA"),
+    filter(Argument::string("not-ip"), "NOT-IP"),
+];
+
 /// In order of name.
 pub(super) static DOCS: &[Doc] = &[
     Doc::new("auth", "1.0.0", "Authenticates the connection.")
@@ -71,49 +117,7 @@ pub(super) static DOCS: &[Doc] = &[
                 Argument::string("old-format")
                     .shown_as("ip:port")
                     .deprecated_since("2.8.12"),
-                Argument::oneof(
-                    "new-format",
-                    &[
-                        Argument::integer("client-id")
-                            .after("ID")
-                            .since("2.8.12")
-                            .optional(),
-                        Argument::oneof(
-                            "client-type",
-                            &[
-                                Argument::token("normal", "NORMAL"),
-                                Argument::token("master", "MASTER").since("3.2.0"),
-                                Argument::token("slave", "SLAVE"),
-                                Argument::token("replica", "REPLICA").since("5.0.0"),
-                                Argument::token("pubsub", "PUBSUB"),
-                            ],
-                        )
-                        .after("TYPE")
-                        .since("2.8.12")
-                        .optional(),
-                        Argument::string("username").after("USER").optional(),
-                        Argument::string("addr")
-                            .after("ADDR")
-                            .shown_as("ip:port")
-                            .optional(),
-                        Argument::string("laddr")
-                            .after("LADDR")
-                            .shown_as("ip:port")
-                            .since("6.2.0")
-                            .optional(),
-                        Argument::oneof(
-                            "skipme",
-                            &[Argument::token("yes", "YES"), Argument::token("no", "NO")],
-                        )
-                        .after("SKIPME")
-                        .optional(),
-                        Argument::integer("maxage")
-                            .after("MAXAGE")
-                            .since("7.4.0")
-                            .optional(),
-                    ],
-                )
-                .multiple(),
+                Argument::oneof("new-format", FILTERS).multiple(),
             ],
         )]),
     Doc::new(
@@ -124,25 +128,7 @@ pub(super) static DOCS: &[Doc] = &[
     .complexity("O(N) where N is the number of connections")
     .categories(&["@connection"])
     .tips(&["nondeterministic_output"])
-    .arguments(&[
-        Argument::oneof(
-            "client-type",
-            &[
-                Argument::token("normal", "NORMAL"),
-                Argument::token("master", "MASTER"),
-                Argument::token("replica", "REPLICA"),
-                Argument::token("pubsub", "PUBSUB"),
-            ],
-        )
-        .after("TYPE")
-        .since("5.0.0")
-        .optional(),
-        Argument::integer("client-id")
-            .after("ID")
-            .since("6.2.0")
-            .optional()
-            .multiple(),
-    ]),
+    .arguments(FILTERS),
     Doc::new(
         "client|no-evict",
         "7.0.0",

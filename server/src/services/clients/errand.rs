@@ -134,9 +134,9 @@ fn length(milliseconds: &[u8]) -> CommandResult<Duration> {
     Ok(Duration::from_millis(length_ms))
 }
 
-pub(super) fn list(shared: &Shared, filter: &Filter) -> String {
+pub(super) fn list(shared: &Shared, filter: &Filter, asked_by: Option<u64>) -> String {
     let mut lines = String::new();
-    for client in filter.choose(&shared.clients) {
+    for client in filter.choose(shared, asked_by) {
         let line = line::of(&client, shared);
         let _ = writeln!(lines, "{line}"); // writing to a String does not fail
     }
@@ -146,16 +146,13 @@ pub(super) fn list(shared: &Shared, filter: &Filter) -> String {
 /// Closes connections; how many. The asking one, if it is among them, gets its reply first.
 pub(super) fn kill(shared: &Shared, filter: &Filter, asked_by: Option<u64>) -> u64 {
     let mut closed = 0;
-    for client in filter.choose(&shared.clients) {
-        let asks = Some(client.id) == asked_by;
-        if asks && filter.spares_asker {
-            continue;
-        }
-        closed += 1;
-        if asks {
+    for client in filter.choose(shared, asked_by) {
+        // An id may be given twice, and counts once.
+        if Some(client.id) != asked_by {
+            closed += u64::from(shared.clients.kill(&client));
+        } else if !client.closes_behind_reply() {
             client.close_behind_reply();
-        } else {
-            shared.clients.kill(&client);
+            closed += 1;
         }
     }
     closed
@@ -209,7 +206,7 @@ pub fn arrived(shared: &Arc<Shared>, request: Request, reply: ForwardReply) {
 async fn finish(shared: &Shared, errand: Errand) -> BytesMut {
     let mut answer = others::begin_answer();
     match errand {
-        Errand::List(filter) => answer.put_slice(list(shared, &filter).as_bytes()),
+        Errand::List(filter) => answer.put_slice(list(shared, &filter, None).as_bytes()),
         Errand::Kill(filter) => answer.put_u64_le(kill(shared, &filter, None)),
         Errand::Unblock { id, with_error } => {
             answer.put_u64_le(unblock(shared, id, with_error).into());

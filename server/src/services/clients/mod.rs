@@ -61,7 +61,8 @@ pub struct ClientsCommand<'a> {
 
 /// The lines of the connections that a filter chooses, in the order of their ids unless the filter has another one.
 pub async fn list(asked: ClientsCommand<'_>, filter: &Filter) -> String {
-    let mut lists = vec![(asked.shared.store.id, errand::list(asked.shared, filter))];
+    let own = errand::list(asked.shared, filter, Some(asked.by));
+    let mut lists = vec![(asked.shared.store.id, own)];
     let others = asked.others(|store| filter.may_choose_of(store));
     for (store, answer) in asked.ask(&others, PATIENCE).await {
         let lines = answer.unwrap_or_default();
