@@ -69,7 +69,7 @@ impl Databases {
     pub(super) fn parse(list: &[u8]) -> Result<Self, Mistake> {
         let number = |digits: &[u8]| {
             let text = std::str::from_utf8(digits).map_err(|_| Mistake::Syntax)?;
-            let number: i64 = text.parse().map_err(|_| Mistake::Syntax)?;
+            let number: i128 = text.parse().map_err(|_| Mistake::Syntax)?;
             let db = i32::try_from(number).ok().filter(|db| *db >= 0);
             db.ok_or(Mistake::NoSuchDatabase)
         };

@@ -28,7 +28,7 @@ pub enum Reason {
     Key,
     /// A channel.
     Channel,
-    /// A database. The totals count it as a key.
+    /// A database.
     Database,
 }
 
@@ -111,7 +111,7 @@ struct LogState {
     max_len: usize,
     next_id: u64,
     /// By [`Reason`].
-    totals: [u64; 4],
+    totals: [u64; 5],
 }
 
 impl Log {
@@ -123,11 +123,7 @@ impl Log {
     /// Notes a refusal. `client` is the line of CLIENT INFO.
     pub fn add(&self, refusal: Refusal, client: String) {
         let (state, now_ms) = (&mut *self.0.lock(), now_ms());
-        let counted = match refusal.reason {
-            Reason::Database => Reason::Key,
-            reason => reason,
-        };
-        state.totals[counted as usize] += 1;
+        state.totals[refusal.reason as usize] += 1;
         let mut newest = state.entries.iter().take(GROUPED_ENTRIES);
         let same = newest.position(|entry| {
             entry.refusal == refusal && now_ms.abs_diff(entry.updated_ms) <= GROUPED_MS
@@ -156,13 +152,13 @@ impl Log {
     }
 
     /// The number of refusals for each [`Reason`].
-    pub fn totals(&self) -> [u64; 4] {
+    pub fn totals(&self) -> [u64; 5] {
         self.0.lock().totals
     }
 
     /// CONFIG RESETSTAT.
     pub fn reset_totals(&self) {
-        self.0.lock().totals = [0; 4];
+        self.0.lock().totals = [0; 5];
     }
 
     /// The reply of ACL LOG.

@@ -182,7 +182,12 @@ fn write_selector(selector: &Selector, out: &mut Writer<'_>) {
     out.bulk(&selector.describe_channels());
     if let Some(databases) = selector.describe_databases() {
         out.bulk(b"databases");
-        out.bulk(&databases);
+        // Valkey shows no rule for an empty list, as for keys and channels.
+        out.bulk(if databases == b"resetdbs" {
+            b""
+        } else {
+            &databases
+        });
     }
 }
 

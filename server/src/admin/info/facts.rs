@@ -176,8 +176,8 @@ pub struct Counters {
     pub error_replies: u64,
     pub lazyfree_pending_objects: u64,
     pub lazyfreed_objects: u64,
-    /// Refused logins, commands, keys and channels.
-    pub acl_denials: [u64; 4],
+    /// Refused logins, commands, keys, channels and databases.
+    pub acl_denials: [u64; 5],
     /// Objects read from the LSM because they were not in memory.
     pub objects_loaded: u64,
     /// Objects dropped from memory because of `maxmemory`.

@@ -393,7 +393,7 @@ fn stats(facts: &Facts, text: &mut Text) {
         .as_ref()
         .map_or(0, |primary| primary.failed_commands);
     text.field("unexpected_error_replies", failed_commands);
-    for (what, count) in ["auth", "cmd", "key", "channel"]
+    for (what, count) in ["auth", "cmd", "key", "channel", "db"]
         .iter()
         .zip(counters.acl_denials)
     {
