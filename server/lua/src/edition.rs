@@ -5,29 +5,34 @@ use std::ffi::c_void;
 
 /// How scripts run. Within an edition the globals, the order of `pairs` and the count of steps never change, so that an old log is
 /// executed as it was.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub enum Edition {
     /// Tells the version 7.2.4, and hashes 32 bytes of a string at most.
     First,
     /// Tells the version 7.4.0, has Valkey's global `server`, and hashes all of a string. Instructions, allocations, formats and the
     /// values of replies take steps too.
     Second,
+    /// Has `cjson.decode_array_with_array_mt`, and encodes a table with that metatable as an array.
+    Third,
 }
 
 impl Edition {
+    /// All editions, the oldest first.
+    pub const ALL: [Self; 3] = [Self::First, Self::Second, Self::Third];
+
     /// `redis.REDIS_VERSION` and `redis.REDIS_VERSION_NUM`.
     pub const fn redis_version(self) -> (&'static str, i32) {
         match self {
             Self::First => ("7.2.4", 0x0007_0204),
-            Self::Second => ("7.4.0", 0x0007_0400),
+            Self::Second | Self::Third => ("7.4.0", 0x0007_0400),
         }
     }
 
-    /// The steps that count as one second. In the second edition they take from a fifth of a second to three, on a small server.
+    /// The steps that count as one second. From the second edition on they take from a fifth of a second to three, on a small server.
     pub const fn steps_per_second(self) -> u64 {
         match self {
             Self::First => 200_000_000,
-            Self::Second => 100_000_000,
+            Self::Second | Self::Third => 100_000_000,
         }
     }
 }

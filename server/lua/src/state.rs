@@ -51,7 +51,7 @@ impl Lua {
 
     /// A new state of the newest edition.
     pub fn new() -> Self {
-        Self::of(Edition::Second)
+        Self::of(Edition::Third)
     }
 
     /// A new state. It runs only what a state of the same edition has compiled.

@@ -15,7 +15,7 @@ use resp::{Protocol, Writer};
 use storage::dataset::{Program, Txn, View};
 use storage::ids::DbIndex;
 use storage::level::{
-    Level, NO_LOCAL_FIGURES, PUBLISHING_SCRIPTS, SAFEGUARDS, SCRIPT_WORK, SCRIPTS,
+    Level, NO_LOCAL_FIGURES, PUBLISHING_SCRIPTS, REDIS_8, SAFEGUARDS, SCRIPT_WORK, SCRIPTS,
 };
 use storage::proto::command::Lack;
 use storage::random;
@@ -118,6 +118,8 @@ enum Own {
     Echo,
     Time,
     Publish(Space),
+    Wait,
+    WaitAof,
 }
 
 impl Own {
@@ -128,13 +130,15 @@ impl Own {
 }
 
 /// With their arities.
-const OWN: [(&str, i32, Own); 6] = [
+const OWN: [(&str, i32, Own); 8] = [
     ("select", 2, Own::Select),
     ("ping", -1, Own::Ping),
     ("echo", 2, Own::Echo),
     ("time", 1, Own::Time),
     ("publish", 3, Own::Publish(Space::Channels)),
     ("spublish", 3, Own::Publish(Space::ShardChannels)),
+    ("wait", 3, Own::Wait),
+    ("waitaof", 4, Own::WaitAof),
 ];
 
 /// What every run of a script has.
@@ -278,7 +282,11 @@ impl Running {
 
     /// Whether all members let scripts use it.
     fn may_use(&self, own: Own) -> bool {
-        !matches!(own, Own::Publish(_)) || self.level >= PUBLISHING_SCRIPTS
+        match own {
+            Own::Select | Own::Ping | Own::Echo | Own::Time => true,
+            Own::Publish(_) => self.level >= PUBLISHING_SCRIPTS,
+            Own::Wait | Own::WaitAof => self.level >= REDIS_8,
+        }
     }
 
     /// Refuses what needs more of what there is none of, until something is written: a script does not stop halfway.
@@ -327,6 +335,17 @@ impl Running {
                         text,
                     });
                 // How many hear it differs from Store to Store, and a script must run alike on all.
+                out.integer(0);
+            }
+            // A script never waits, as in Redis. Each Store knows other counts, so 0 is all that they can agree on.
+            Own::Wait => {
+                script::parse_wait(args)?;
+                out.integer(0);
+            }
+            Own::WaitAof => {
+                script::parse_wait_aof(args)?;
+                out.array(2);
+                out.integer(0);
                 out.integer(0);
             }
         }

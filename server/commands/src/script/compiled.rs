@@ -20,7 +20,7 @@ pub struct Compiled {
 
 thread_local! {
     /// Each thread has a state for each edition in which it runs scripts.
-    static LUA: RefCell<[Option<Counted>; 2]> = RefCell::default();
+    static LUA: RefCell<[Option<Counted>; Edition::ALL.len()]> = RefCell::default();
 }
 
 static LUA_BYTES: AtomicUsize = AtomicUsize::new(0);

@@ -6,13 +6,15 @@ use std::sync::OnceLock;
 
 use lua::Edition;
 use storage::dataset::Program;
-use storage::level::{Level, SCRIPT_WORK};
+use storage::level::{Level, REDIS_8, SCRIPT_WORK};
 
 use crate::error::CommandResult;
 
 /// The edition in which sources are compiled at this level.
 pub const fn edition(level: Level) -> Edition {
-    if level.0 >= SCRIPT_WORK.0 {
+    if level.0 >= REDIS_8.0 {
+        Edition::Third
+    } else if level.0 >= SCRIPT_WORK.0 {
         Edition::Second
     } else {
         Edition::First
@@ -20,10 +22,10 @@ pub const fn edition(level: Level) -> Edition {
 }
 
 /// What was made of a source, by the edition in force.
-struct ByEdition<T>([OnceLock<T>; 2]);
+struct ByEdition<T>([OnceLock<T>; Edition::ALL.len()]);
 
 fn slot<T: Send + Sync + 'static>(program: &Program, edition: Edition) -> &OnceLock<T> {
-    let made = program.made(|_| ByEdition([OnceLock::new(), OnceLock::new()]));
+    let made = program.made(|_| ByEdition::<T>(Default::default()));
     &made.0[edition as usize]
 }
 
@@ -34,19 +36,22 @@ pub(super) fn keep<T: Send + Sync + 'static>(program: &Program, edition: Edition
 
 /// A program that the Region keeps, compiled when it is first needed.
 ///
-/// A library that was loaded in the first edition may fail in a later one, for example if it checks the version. It then stays in the
-/// first, on every replica.
+/// A library that was loaded in an earlier edition may fail in a later one, for example if it checks the version. It then stays in the
+/// newest edition in which it loads, on every replica.
 ///
 /// # Panics
-/// When it compiles in neither: it was compiled before it was kept.
+/// When it compiles in none: it was compiled before it was kept.
 pub(super) fn compiled<T: Send + Sync + 'static>(
     program: &Program,
     edition: Edition,
     compile: impl Fn(&[u8], Edition) -> CommandResult<T>,
 ) -> &T {
     slot(program, edition).get_or_init(|| {
-        compile(&program.source, edition)
-            .or_else(|_| compile(&program.source, Edition::First))
+        let earlier = Edition::ALL[..edition as usize].iter().rev();
+        earlier
+            .fold(compile(&program.source, edition), |made, earlier| {
+                made.or_else(|_| compile(&program.source, *earlier))
+            })
             .unwrap_or_else(|error| panic!("a source that was kept does not compile: {error}"))
     })
 }

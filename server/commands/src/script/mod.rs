@@ -8,6 +8,7 @@ mod docs;
 mod editions;
 mod function;
 mod keep;
+mod wait;
 
 use storage::dataset::{Dataset, Digest};
 use storage::level::SCRIPTS;
@@ -22,6 +23,7 @@ pub use compiled::{Compiled, declared, digest, lua_bytes, of_program, with_lua};
 pub use editions::edition;
 pub use function::library;
 pub use keep::help_lines;
+pub use wait::{parse_wait, parse_wait_aof};
 
 /// What runs commands of its own.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]

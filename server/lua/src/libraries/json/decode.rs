@@ -1,7 +1,7 @@
 //! `cjson.decode`.
 
 use super::settings::Settings;
-use super::{MAX_DEPTH, push_null};
+use super::{IS_ARRAY, MAX_DEPTH, push_null};
 use crate::api::Stack;
 use crate::buffer::Buffer;
 use crate::numbers;
@@ -273,8 +273,21 @@ impl Decoder<'_> {
         self.depth -= 1;
     }
 
+    /// Gives the table on the top of the stack the metatable of arrays.
+    fn mark_as_array(&self) {
+        let lua = self.lua;
+        lua.push_table(0, 1);
+        lua.push_boolean(true);
+        lua.set_field(-2, IS_ARRAY);
+        lua.set_read_only(-1, true);
+        lua.set_metatable(-2);
+    }
+
     fn array(&mut self) {
         self.descend();
+        if self.settings.marks_arrays {
+            self.mark_as_array();
+        }
         let mut token = self.next();
         let mut index = 0;
         while token != Token::ArrayEnd {

@@ -1,7 +1,8 @@
 //! `cjson.encode`.
 
-use super::MAX_DEPTH;
 use super::settings::{InvalidNumbers, Settings};
+use super::{IS_ARRAY, MAX_DEPTH};
+use crate::Edition;
 use crate::api::{Kind, Stack};
 use crate::buffer::Buffer;
 use crate::numbers;
@@ -88,7 +89,7 @@ impl Encoder<'_> {
                 InvalidNumbers::Written => {}
             }
         }
-        let text = numbers::Text::new(number, self.settings.number_precision);
+        let text = numbers::Text::new(number, self.settings.number_precision.into());
         self.json.add(text.as_bytes());
     }
 
@@ -102,11 +103,27 @@ impl Encoder<'_> {
                 b")",
             ]);
         }
-        match self.array_length() {
-            Some(len) if len > 0 => self.array(len),
-            _ => self.object(),
+        if self.is_marked_as_array() {
+            self.array(self.lua.length(-1) as c_int);
+        } else {
+            match self.array_length() {
+                Some(len) if len > 0 => self.array(len),
+                _ => self.object(),
+            }
         }
         self.depth -= 1;
+    }
+
+    /// Whether the metatable of the table on the top of the stack says so. The field is read raw: a metamethod could encode again, and
+    /// so nest deeper than [`MAX_DEPTH`].
+    fn is_marked_as_array(&self) -> bool {
+        let lua = self.lua;
+        if lua.edition() < Edition::Third || !lua.get_metafield(-1, IS_ARRAY) {
+            return false;
+        }
+        let is_marked = lua.boolean(-1);
+        lua.pop(1);
+        is_marked
     }
 
     /// The highest index of the table on the top of the stack; `None` if it has other keys.

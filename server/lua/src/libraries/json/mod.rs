@@ -4,11 +4,13 @@ mod decode;
 mod encode;
 mod settings;
 
+use crate::Edition;
 use crate::api::{Function, GLOBALS, Stack};
 pub(super) use settings::Settings;
 use std::ffi::{CStr, c_int, c_void};
 
-const FUNCTIONS: [(&CStr, Function); 10] = [
+/// The last one exists from the third edition on.
+const FUNCTIONS: [(&CStr, Function); 11] = [
     (c"decode", decode::decode),
     (c"decode_invalid_numbers", settings::decode_invalid_numbers),
     (c"decode_max_depth", settings::decode_max_depth),
@@ -22,7 +24,14 @@ const FUNCTIONS: [(&CStr, Function); 10] = [
     ),
     (c"encode_sparse_array", settings::encode_sparse_array),
     (c"new", new),
+    (
+        c"decode_array_with_array_mt",
+        settings::decode_array_with_array_mt,
+    ),
 ];
+
+/// The field of a metatable that marks its table as an array, even an empty one.
+const IS_ARRAY: &CStr = c"__is_cjson_array";
 
 /// Tables within each other, whatever the settings allow: each takes a part of Rust's stack.
 const MAX_DEPTH: c_int = 1000;
@@ -41,10 +50,11 @@ extern "C-unwind" fn new(lua: Stack) -> c_int {
 }
 
 fn push_module(lua: Stack) -> *const c_void {
-    lua.push_table(0, FUNCTIONS.len() + 3);
+    let functions = &FUNCTIONS[..FUNCTIONS.len() - usize::from(lua.edition() < Edition::Third)];
+    lua.push_table(0, functions.len() + 3);
     Settings::push_default(lua);
     let settings = lua.userdata(-1);
-    for (name, function) in FUNCTIONS {
+    for &(name, function) in functions {
         lua.push_copy(-1);
         lua.push_closure(function, 1);
         lua.set_field(-3, name);

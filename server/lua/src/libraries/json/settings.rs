@@ -16,10 +16,15 @@ pub(in crate::libraries) struct Settings {
     pub(super) encode_invalid_numbers: InvalidNumbers,
     pub(super) decode_invalid_numbers: bool,
     /// Digits.
-    pub(super) number_precision: c_int,
+    pub(super) number_precision: u8,
+    /// Decoded arrays get a metatable that marks them.
+    pub(super) marks_arrays: bool,
     /// Of no effect here.
     keep_buffer: bool,
 }
+
+// Another size would move the addresses and the count of memory that scripts of older editions see.
+const _: () = assert!(size_of::<Settings>() == 24);
 
 /// What becomes of infinite numbers and `nan`.
 #[derive(Clone, Copy, PartialEq, Eq)]
@@ -41,6 +46,7 @@ impl Settings {
             encode_invalid_numbers: InvalidNumbers::Refused,
             decode_invalid_numbers: true,
             number_precision: 14,
+            marks_arrays: false,
             keep_buffer: true,
         };
         // SAFETY: there is room, and Lua aligns for every type.
@@ -132,13 +138,22 @@ pub(super) extern "C-unwind" fn decode_max_depth(lua: Stack) -> c_int {
 
 pub(super) extern "C-unwind" fn encode_number_precision(lua: Stack) -> c_int {
     take_arguments(lua, 1);
-    integer(lua, 1, &mut Settings::of(lua).number_precision, 1, 14);
+    let setting = &mut Settings::of(lua).number_precision;
+    let mut digits = (*setting).into();
+    integer(lua, 1, &mut digits, 1, 14);
+    *setting = digits as u8;
     1
 }
 
 pub(super) extern "C-unwind" fn encode_keep_buffer(lua: Stack) -> c_int {
     take_arguments(lua, 1);
     boolean(lua, 1, &mut Settings::of(lua).keep_buffer);
+    1
+}
+
+pub(super) extern "C-unwind" fn decode_array_with_array_mt(lua: Stack) -> c_int {
+    take_arguments(lua, 1);
+    boolean(lua, 1, &mut Settings::of(lua).marks_arrays);
     1
 }
 
