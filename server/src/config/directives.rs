@@ -316,13 +316,17 @@ const NETWORK: &[Directive] = &[
         "notify-keyspace-events",
         "\"\"",
         Kind::Text { form: "letters", get: key_events::get, set: key_events::set },
-        "The keyspace events that this node publishes to its clients. Give `K`, `E` or both, and at least one class, such as `KEA`. \
+        "The keyspace events that this node publishes to its clients. Give at least one kind of channel and one class, such as `KEA`. \
          Empty means no events. See docs/compatibility.md#pubsub.\n\
          - `K` publishes to `__keyspace@<db>__:<key>`, and `E` to `__keyevent@<db>__:<event>`.\n\
-         - Classes of commands: `g` generic, `$` strings, `l` lists, `s` sets, `h` hashes, `z` sorted sets, `t` streams. Class `d` \
-         (modules) is accepted and has no events.\n\
-         - Other classes: `x` expired keys, `e` evicted keys, `n` new keys, `m` key misses.\n\
-         - The letter `A` means all classes except `n` and `m`.",
+         - With class `h`, four more kinds of channel name the changed fields: `S` is `__subkeyspace@<db>__:<key>`, `T` is \
+         `__subkeyevent@<db>__:<event>`, `V` is `__subkeyspaceevent@<db>__:<event>|<key>`, and `I` is `__subkeyspaceitem@<db>__:<key>` \
+         with a newline and the field behind it.\n\
+         - Classes of commands: `g` generic, `$` strings, `l` lists, `s` sets, `h` hashes, `z` sorted sets, `t` streams, `d` JSON and \
+         Bloom filters. Class `a` (arrays) is accepted and has no events.\n\
+         - Other classes: `x` expired keys, `e` evicted keys, `n` new keys, `m` key misses, `o` overwritten keys, `c` keys that have \
+         changed their type.\n\
+         - The letter `A` means all classes except `n`, `m`, `o` and `c`.",
     )
     .cluster_wide(),
     Directive::new(

@@ -4,77 +4,121 @@ use storage::dataset::MISSED;
 
 use super::settings::Settings;
 
-/// The classes in the order in which Redis prints them.
-const CLASSES: &[u8] = b"g$lshzxetdnm";
+/// The event of a key whose whole value was replaced.
+pub const OVERWRITTEN: &str = "overwritten";
 
-/// `A` stands for those before the last two.
-const ALL: u16 = (1 << (CLASSES.len() - 2)) - 1;
+/// The event of a key whose new value has another type.
+pub const TYPE_CHANGED: &str = "type_changed";
 
-/// It is printed behind all others.
-const MISSES: u8 = b'm';
+/// The letters of classes and channels, in the order in which Redis prints them.
+const LETTERS: &[u8] = b"g$lshzxetdanocKEmSTIV";
 
-/// See the module.
-#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
-pub struct KeyEvents {
-    /// One bit for each of [`CLASSES`].
-    classes: u16,
-    /// To `__keyspace@<db>__:<key>` (`K`).
-    pub by_key: bool,
-    /// To `__keyevent@<db>__:<event>` (`E`).
-    pub by_event: bool,
+/// The classes that `A` stands for, besides `a`.
+const ALL: KeyEvents = KeyEvents::of(b"g$lshzxetd");
+
+/// All classes that have events. Arrays (`a`) do not exist.
+const CLASSES: KeyEvents = KeyEvents::of(b"g$lshzxetdnocm");
+
+/// The letters that Redis 8 has added.
+const OF_REDIS_8: KeyEvents = KeyEvents::of(b"aocSTIV");
+
+const CHANNELS_OF_KEYS: KeyEvents = KeyEvents::of(b"KE");
+const CHANNELS_OF_FIELDS: KeyEvents = KeyEvents::of(b"STIV");
+
+/// A family of channels, with its letter. The last four tell the fields of a hash.
+#[derive(Clone, Copy, Debug)]
+#[repr(u8)]
+pub enum Channel {
+    /// `__keyspace@<db>__:<key>`
+    Keyspace = b'K',
+    /// `__keyevent@<db>__:<event>`
+    Keyevent = b'E',
+    /// `__subkeyspace@<db>__:<key>`
+    Subkeyspace = b'S',
+    /// `__subkeyevent@<db>__:<event>`
+    Subkeyevent = b'T',
+    /// `__subkeyspaceitem@<db>__:<key>\n<field>`
+    SubkeyspaceItem = b'I',
+    /// `__subkeyspaceevent@<db>__:<event>|<key>`
+    SubkeyspaceEvent = b'V',
 }
 
+/// One bit for each of [`LETTERS`].
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
+pub struct KeyEvents(u32);
+
 impl KeyEvents {
-    /// Whether anything is published.
-    pub fn is_any(self) -> bool {
-        self.classes != 0 && (self.by_key || self.by_event)
+    /// Those of these letters that exist.
+    const fn of(letters: &[u8]) -> Self {
+        let (mut bits, mut at) = (0, 0);
+        while at < letters.len() {
+            bits |= bit(letters[at]);
+            at += 1;
+        }
+        Self(bits)
     }
 
-    /// Whether events of this name are.
+    fn meets(self, others: Self) -> bool {
+        self.0 & others.0 != 0
+    }
+
+    fn has_letter(self, letter: u8) -> bool {
+        self.0 & bit(letter) != 0
+    }
+
+    /// Whether anything is published.
+    pub fn is_any(self) -> bool {
+        (self.meets(CLASSES) && self.meets(CHANNELS_OF_KEYS)) || self.has_fields()
+    }
+
+    /// Whether the fields of hashes are published.
+    pub fn has_fields(self) -> bool {
+        self.has_letter(b'h') && self.meets(CHANNELS_OF_FIELDS)
+    }
+
+    /// Whether events of this name are published.
     pub fn has(self, event: &str) -> bool {
-        self.is_any() && self.classes & bit(class(event)) != 0
+        self.is_any() && self.has_letter(class(event))
+    }
+
+    /// Whether they go to this family of channels.
+    pub fn uses(self, channel: Channel) -> bool {
+        self.has_letter(channel as u8)
     }
 
     fn parse(text: &str) -> Result<Self, String> {
-        let mut events = Self::default();
-        for letter in text.bytes() {
-            match letter {
-                b'A' => events.classes |= ALL,
-                b'K' => events.by_key = true,
-                b'E' => events.by_event = true,
-                class if CLASSES.contains(&class) => events.classes |= bit(class),
-                _ => {
-                    return Err("Invalid event class character. Use 'Ag$lshzxeKEtmdn'.".to_owned());
-                }
-            }
-        }
-        Ok(events)
+        let bits = text.bytes().try_fold(0, |bits, letter| match letter {
+            b'A' => Ok(bits | ALL.0),
+            _ if LETTERS.contains(&letter) => Ok(bits | bit(letter)),
+            _ => Err("Invalid event class character. Use 'Ag$lshzxeKEtmdnocaSTIV'."),
+        })?;
+        // `A` includes `a`.
+        let included = if bits & ALL.0 == ALL.0 { bit(b'a') } else { 0 };
+        Ok(Self(bits & !included))
     }
 }
 
 impl std::fmt::Display for KeyEvents {
     fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
-        let mut text = String::new();
-        let has = |class: u8| self.classes & bit(class) != 0;
-        let has_all = self.classes & ALL == ALL;
-        if has_all {
-            text.push('A');
-        }
-        let set = CLASSES
-            .iter()
-            .copied()
-            .filter(|&class| class != MISSES && has(class) && !(has_all && bit(class) & ALL != 0));
-        text.extend(set.map(char::from));
-        text.extend(self.by_key.then_some('K'));
-        text.extend(self.by_event.then_some('E'));
-        text.extend(has(MISSES).then_some(char::from(MISSES)));
-        f.write_str(&text)
+        let (all, rest) = match self.0 & ALL.0 == ALL.0 {
+            true => ("A", Self(self.0 & !ALL.0)),
+            false => ("", *self),
+        };
+        let letters = LETTERS.iter().filter(|letter| rest.has_letter(**letter));
+        let letters: String = letters.map(|letter| char::from(*letter)).collect();
+        write!(f, "{all}{letters}")
     }
 }
 
-fn bit(class: u8) -> u16 {
-    let at = CLASSES.iter().position(|known| *known == class);
-    at.map_or(0, |at| 1 << at)
+const fn bit(letter: u8) -> u32 {
+    let mut at = 0;
+    while at < LETTERS.len() {
+        if LETTERS[at] == letter {
+            return 1 << at;
+        }
+        at += 1;
+    }
+    0
 }
 
 /// The class of an event.
@@ -82,12 +126,15 @@ fn class(event: &str) -> u8 {
     match event {
         "expired" => b'x',
         "new" => b'n',
-        MISSED => MISSES,
+        MISSED => b'm',
+        OVERWRITTEN => b'o',
+        TYPE_CHANGED => b'c',
         "evicted" => b'e',
         "set" | "setrange" | "setbit" | "append" | "incrby" | "incrbyfloat" | "pfadd" => b'$',
         "del" | "expire" | "persist" | "restore" | "rename_from" | "rename_to" | "move_from"
         | "move_to" | "copy_to" => b'g',
         "sortstore" => b'l',
+        // Of a type that Redis has as a module, such as `json.set`.
         _ if event.contains('.') => b'd',
         _ => match event.as_bytes().first() {
             Some(b'l' | b'r') => b'l',
@@ -97,6 +144,11 @@ fn class(event: &str) -> u8 {
             _ => b't',
         },
     }
+}
+
+/// Whether a directive has a value that Stores from before [`storage::level::REDIS_8`] cannot read.
+pub fn needs_redis_8(directive: &str, value: &str) -> bool {
+    directive == "notify-keyspace-events" && KeyEvents::of(value.as_bytes()).meets(OF_REDIS_8)
 }
 
 pub(super) fn get(settings: &Settings) -> String {
@@ -122,6 +174,8 @@ mod tests {
             ("Eg$lshzxetd", "AE"),
             ("mEnA", "AnEm"),
             ("nmgK", "gnKm"),
+            ("VITScomndaEK", "danocKEmSTIV"),
+            ("g$lshzxetdao", "Ao"),
         ] {
             let events = KeyEvents::parse(given).expect(given);
             assert_eq!(events.to_string(), printed);
@@ -146,6 +200,10 @@ mod tests {
             ("evicted", "e"),
             ("new", "n"),
             ("keymiss", "m"),
+            ("overwritten", "o"),
+            ("type_changed", "c"),
+            ("json.set", "d"),
+            ("bf.add", "d"),
         ] {
             let only = |class: &str| KeyEvents::parse(&format!("K{class}")).expect("a class");
             assert!(only(class).has(event), "{event}");

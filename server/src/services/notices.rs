@@ -6,12 +6,13 @@
 use std::sync::Arc;
 use std::time::Instant;
 
+use smallvec::SmallVec;
 use storage::dataset::{Event, MISSED};
 use storage::ids::LogIndex;
 use tokio::sync::mpsc::{self, Receiver};
 
 use super::{Shared, pubsub};
-use crate::config::key_events::KeyEvents;
+use crate::config::key_events::{Channel, KeyEvents};
 use crate::machine::Notice;
 use crate::notify::pubsub::{Message, Said, Space};
 
@@ -107,19 +108,57 @@ async fn send_misses(shared: Arc<Shared>, mut misses: Receiver<EventMessage>) {
     }
 }
 
-/// The messages that tell of an event.
-fn messages(wanted: KeyEvents, event: &Event, said: Said) -> impl Iterator<Item = EventMessage> {
-    let has = wanted.has(event.kind);
-    let (db, kind, key) = (event.db, event.kind, &event.key);
-    let by_key = (has && wanted.by_key).then(|| EventMessage {
-        channel: [format!("__keyspace@{db}__:").as_bytes(), key].concat(),
-        text: kind.as_bytes().to_vec(),
-        said,
-    });
-    let by_event = (has && wanted.by_event).then(|| EventMessage {
-        channel: format!("__keyevent@{db}__:{kind}").into_bytes(),
-        text: key.to_vec(),
-        said,
-    });
-    by_key.into_iter().chain(by_event)
+/// The messages that tell of an event, in Redis's order.
+fn messages(wanted: KeyEvents, event: &Event, said: Said) -> SmallVec<[EventMessage; 2]> {
+    let mut messages = SmallVec::new();
+    if !wanted.has(event.kind) {
+        return messages;
+    }
+    let (kind, key) = (event.kind.as_bytes(), &*event.key);
+    let mut add = |family: &str, name: &[&[u8]], text: &[&[u8]]| {
+        let mut channel = format!("__{family}@{}__:", event.db).into_bytes();
+        name.iter().for_each(|part| channel.extend_from_slice(part));
+        let text = text.concat();
+        messages.push(EventMessage {
+            channel,
+            text,
+            said,
+        });
+    };
+    if wanted.uses(Channel::Keyspace) {
+        add("keyspace", &[key], &[kind]);
+    }
+    if wanted.uses(Channel::Keyevent) {
+        add("keyevent", &[kind], &[key]);
+    }
+    if event.fields.is_empty() {
+        return messages;
+    }
+    let fields: Vec<_> = event
+        .fields
+        .iter()
+        .map(|field| with_length(field))
+        .collect();
+    let fields = fields.join(&b',');
+    if wanted.uses(Channel::Subkeyspace) {
+        add("subkeyspace", &[key], &[kind, b"|", &fields]);
+    }
+    if wanted.uses(Channel::Subkeyevent) {
+        add("subkeyevent", &[kind], &[&with_length(key), b"|", &fields]);
+    }
+    // A subscriber could not tell where such a key ends.
+    if wanted.uses(Channel::SubkeyspaceItem) && !key.contains(&b'\n') {
+        for field in &event.fields {
+            add("subkeyspaceitem", &[key, b"\n", field], &[kind]);
+        }
+    }
+    if wanted.uses(Channel::SubkeyspaceEvent) {
+        add("subkeyspaceevent", &[kind, b"|", key], &[&fields]);
+    }
+    messages
+}
+
+/// `<length>:<name>`, since a name may hold any bytes.
+fn with_length(name: &[u8]) -> Vec<u8> {
+    [format!("{}:", name.len()).as_bytes(), name].concat()
 }

@@ -14,13 +14,14 @@ use bytes::{Buf, BytesMut};
 use parking_lot::Mutex;
 use prost::Message;
 use storage::ids::StoreId;
-use storage::level::SETTINGS;
+use storage::level::{REDIS_8, SETTINGS};
 use storage::proto::command::{Request, SettingChange, StoreSettings};
 use tokio::sync::watch;
 use tokio::time::{sleep, timeout};
 
 use super::Shared;
 use crate::config::directives::{self, Directive};
+use crate::config::key_events;
 use crate::machine::batch;
 use crate::region::outcome::Failure;
 use crate::store::others::{self, NoAnswer};
@@ -83,6 +84,13 @@ pub async fn change(shared: &Shared, changes: Vec<SettingChange>) -> Result<(), 
         .regions
         .require(SETTINGS, "settings of the cluster")
         .await?;
+    let is_newer = |it: &SettingChange| key_events::needs_redis_8(&it.name, it.value());
+    if changes.iter().any(is_newer) {
+        shared
+            .regions
+            .require(REDIS_8, "these keyspace events")
+            .await?;
+    }
     let mut reply = shared.regions.log(request(changes)).await?.replies;
     let version = reply.try_get_u64().map_err(|_| Failure::Unknown)?;
     tokio::join!(shared.settings.until_adopted(version), ask(shared, version));
