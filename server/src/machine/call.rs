@@ -15,6 +15,7 @@ use super::called::{AllCalled, Called};
 use super::caller::Caller;
 use super::long_run::LongRun;
 use super::notices::Notices;
+use super::overwrites::Overwrites;
 use super::script::{self, Patience};
 use super::told::Told;
 use crate::acl::Directory;
@@ -205,6 +206,7 @@ impl<'a> Call<'a> {
                     kind: MISSED,
                     db,
                     key,
+                    fields: Vec::new(),
                 }));
                 Ran::Answered
             }
@@ -317,8 +319,13 @@ impl<'a> Call<'a> {
                         .databases
                         .check(self.command.spec.databases, self.args)?;
                     let (mark, changes) = (out.mark(), txn.changes());
+                    let is_told = around.notices.overwrites_are_wanted();
+                    let overwrites = is_told.then(|| Overwrites::before(self, txn)).transpose()?;
                     if self.command.traits.work.is_none() || !self.replay(txn, out)? {
                         handler(&mut WriteContext { txn }, &mut cursor, out)?;
+                    }
+                    if let Some(overwrites) = overwrites {
+                        overwrites.tell(txn)?;
                     }
                     txn.note_reply(out.since(mark));
                     if let Some(effects) = around.effects {

@@ -19,6 +19,7 @@ mod loading;
 mod long_run;
 mod notices;
 mod outstanding;
+mod overwrites;
 mod pause;
 mod pressure;
 mod primary;

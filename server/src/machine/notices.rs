@@ -7,10 +7,11 @@ use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
 use std::time::Instant;
 
 use parking_lot::Mutex;
-use storage::dataset::{Dataset, Event, Txn};
+use storage::dataset::{Dataset, Event, MISSED, Txn};
 use storage::ids::LogIndex;
 use tokio::sync::Notify;
 
+use crate::config::key_events::{KeyEvents, OVERWRITTEN, TYPE_CHANGED};
 use crate::notify::pubsub::{Said, Space};
 
 /// Notices that wait at most. Beyond it, a [`Notice::Gap`] replaces them.
@@ -47,6 +48,8 @@ pub struct TakenNotices {
 pub struct Notices {
     events_are_wanted: AtomicBool,
     misses_are_wanted: AtomicBool,
+    overwrites_are_wanted: AtomicBool,
+    fields_are_wanted: AtomicBool,
     /// Entries publish messages, and this Store has subscribers.
     messages_are_heard: AtomicBool,
     /// The entry that is executed, or was last.
@@ -70,10 +73,25 @@ impl Notices {
         }
     }
 
-    /// Whether events are to be kept from the next entry on, and those of keys that reads do not find.
-    pub fn want_events(&self, wanted: bool, misses: bool) {
-        self.events_are_wanted.store(wanted, Ordering::Relaxed);
-        self.misses_are_wanted.store(misses, Ordering::Relaxed);
+    /// Which events are to be kept from the next entry on.
+    pub fn want_events(&self, wanted: KeyEvents) {
+        let overwrites = ["new", OVERWRITTEN, TYPE_CHANGED]
+            .iter()
+            .any(|it| wanted.has(it));
+        for (flag, value) in [
+            (&self.events_are_wanted, wanted.is_any()),
+            (&self.misses_are_wanted, wanted.has(MISSED)),
+            (&self.overwrites_are_wanted, overwrites),
+            (&self.fields_are_wanted, wanted.has_fields()),
+        ] {
+            flag.store(value, Ordering::Relaxed);
+        }
+    }
+
+    /// Whether events depend on what a key was before a command: see [`super::overwrites`].
+    #[inline]
+    pub(super) fn overwrites_are_wanted(&self) -> bool {
+        self.overwrites_are_wanted.load(Ordering::Relaxed)
     }
 
     /// Whether reads are to tell which keys they have not found.
@@ -124,6 +142,7 @@ impl Notices {
         if dataset.records_events() != wanted {
             dataset.record_events(wanted);
         }
+        dataset.record_fields(self.fields_are_wanted.load(Ordering::Relaxed));
     }
 
     /// Keeps the events of that entry so far. So they stand before the messages that it publishes next.

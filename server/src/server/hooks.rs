@@ -2,7 +2,7 @@
 
 use std::sync::Arc;
 
-use storage::dataset::{Dataset, MISSED};
+use storage::dataset::Dataset;
 
 use crate::client::closing;
 use crate::config::directives::Directive;
@@ -32,8 +32,7 @@ pub(super) fn install(shared: &Arc<Shared>, limits: SharedLimits, priority: Shar
         shared.store.users.log.set_max_len(new.acllog_max_len)
     });
     follow(shared, &["notify-keyspace-events"], |shared, new| {
-        let notices = shared.regions.all().notices();
-        notices.want_events(new.key_events.is_any(), new.key_events.has(MISSED));
+        shared.regions.all().notices().want_events(new.key_events);
     });
     let tracking = ["tracking-table-max-keys", "client-output-buffer-limit"];
     follow(shared, &tracking, |shared, new| {

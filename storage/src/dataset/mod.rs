@@ -193,6 +193,8 @@ pub struct Dataset {
     /// A buffer that edits of flat collections use one after the other.
     scratch: Vec<u8>,
     events: Option<Vec<Event>>,
+    /// Events of hashes name their fields.
+    records_fields: bool,
     changes: Option<Vec<Changed>>,
     /// Kept while clients are blocked.
     touches: Option<Touches>,
@@ -282,6 +284,7 @@ impl Dataset {
             cleaning: cleanup::Cleaning::default(),
             scratch: Vec::new(),
             events: None,
+            records_fields: false,
             changes: None,
             touches: None,
             recent: watch::RecentChanges::default(),
@@ -409,6 +412,12 @@ impl Dataset {
     /// Keeps events of keys from now on, or no more. They gather in [`Self::take_events`].
     pub fn record_events(&mut self, enabled: bool) {
         self.events = enabled.then(Vec::new);
+    }
+
+    /// Has the events of hashes name their fields from now on, or no more.
+    #[inline]
+    pub fn record_fields(&mut self, enabled: bool) {
+        self.records_fields = enabled;
     }
 
     /// Whether events of keys are kept.

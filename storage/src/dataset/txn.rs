@@ -59,6 +59,8 @@ pub struct Event {
     pub db: DbIndex,
     /// The key.
     pub key: Box<[u8]>,
+    /// The fields of a hash that it is about, if [`Dataset::record_fields`] asked for them.
+    pub fields: Vec<Vec<u8>>,
 }
 
 /// What expiry or eviction has removed. A replica of Redis removes nothing on its own, and has to be told.
@@ -351,6 +353,29 @@ impl<'a> Txn<'a> {
         self.note_event(kind, self.db, key);
     }
 
+    /// The same for an event of these fields of a hash.
+    #[inline]
+    pub fn notify_fields<'f>(
+        &mut self,
+        kind: &'static str,
+        key: &[u8],
+        fields: impl IntoIterator<Item = &'f [u8]>,
+    ) {
+        self.notify(kind, key);
+        self.name_fields(self.db, fields.into_iter().map(<[u8]>::to_vec));
+    }
+
+    /// Gives the event that was just noted in `db` its fields, if they are recorded.
+    #[inline]
+    fn name_fields(&mut self, db: DbIndex, fields: impl IntoIterator<Item = Vec<u8>>) {
+        if self.dataset.records_fields
+            && !db.is_staging()
+            && let Some(event) = self.events().and_then(|events| events.last_mut())
+        {
+            event.fields.extend(fields);
+        }
+    }
+
     /// Notes the event of keys that a read of this transaction has not found.
     pub fn notify_missed(&mut self, keys: Vec<Box<[u8]>>) {
         for key in keys {
@@ -556,8 +581,13 @@ impl<'a> Txn<'a> {
         if let Some(events) = &mut self.dataset.events
             && !db.is_staging()
         {
-            let key = key.into();
-            events.push(Event { kind, db, key });
+            let (key, fields) = (key.into(), Vec::new());
+            events.push(Event {
+                kind,
+                db,
+                key,
+                fields,
+            });
         }
     }
 

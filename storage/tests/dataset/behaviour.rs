@@ -122,6 +122,7 @@ fn expired_keys_are_removed_counted_and_told() {
         kind,
         db: DbIndex(2),
         key: key.into(),
+        fields: Vec::new(),
     };
     let events = [
         event("new", b"met"),

@@ -9,7 +9,7 @@ use crate::Result;
 use crate::dataset::object::is_expired;
 use crate::dataset::position::Position;
 use crate::dataset::record::{PhysicalDb, Stored, elements_of};
-use crate::types::{Edit, Hash};
+use crate::types::{Edit, Hash, HashRef};
 
 /// Fields that a write removes which meets them: what it does itself must not wait for more. Those that are left stay
 /// invisible, and are found again.
@@ -82,6 +82,13 @@ impl Txn<'_> {
         let db = self.physical;
         self.dataset.counters.expired_fields += elements_of(stored.meta()?);
         self.note(db, "hexpired", key);
+        if self.dataset.records_fields {
+            let all = self
+                .dataset
+                .expired_part(db, at.slot, stored, self.now_ms, usize::MAX)?;
+            let hash = all.as_ref().and_then(|(_, object)| object.read::<Hash>());
+            self.name_fields(self.db, names(hash));
+        }
         self.erase_cold(db, at, key, stored)?;
         self.note(db, "del", key);
         self.note_removal(db, key, None);
@@ -112,8 +119,7 @@ impl Txn<'_> {
         self.note(db, "hexpired", key);
         let remove = self.remover(limit);
         let (removed, names) = self.edit_part(at, key, part, remove)?;
-        self.note_removal(db, key, Some(names));
-        self.dataset.counters.expired_fields += removed as u64;
+        self.note_expired_fields(db, key, removed, names);
         Ok(removed)
     }
 
@@ -141,8 +147,11 @@ impl Txn<'_> {
         let hash = entry.and_then(|entry| entry.expiring_hash());
         let last = hash.and_then(|hash| hash.last_expiry_ms());
         let fields = hash.map_or(0, |hash| hash.len());
+        let is_over = is_expired(last, self.now_ms);
+        let all = names(hash.filter(|_| is_over && self.dataset.records_fields));
         self.note(db, "hexpired", key);
-        if is_expired(last, self.now_ms) {
+        if is_over {
+            self.name_fields(self.logical(db), all);
             // However many they are: the whole goes at once.
             self.dataset.counters.expired_fields += fields as u64;
             self.erase(db, at, key)?;
@@ -152,17 +161,29 @@ impl Txn<'_> {
         }
         let remove = self.remover(limit);
         let (removed, names) = self.edit_present(db, at, key, remove)?;
-        self.note_removal(db, key, Some(names));
-        self.dataset.counters.expired_fields += removed as u64;
+        self.note_expired_fields(db, key, removed, names);
         Ok(Some(removed))
     }
 
-    /// An edit that removes up to `limit` expired fields. It answers their number, and their names if removals are recorded.
+    /// Notes what [`Self::remover`] has answered.
+    fn note_expired_fields(
+        &mut self,
+        db: PhysicalDb,
+        key: &[u8],
+        count: usize,
+        names: Vec<Vec<u8>>,
+    ) {
+        self.name_fields(self.logical(db), names.iter().cloned());
+        self.note_removal(db, key, Some(names));
+        self.dataset.counters.expired_fields += count as u64;
+    }
+
+    /// An edit that removes up to `limit` expired fields. It answers their number, and their names if removals or fields are recorded.
     fn remover(
         &self,
         limit: usize,
     ) -> impl FnOnce(&mut Hash, &mut Edit<'_>) -> (usize, Vec<Vec<u8>>) + use<> {
-        let wants_names = self.removals.is_some();
+        let wants_names = self.removals.is_some() || self.dataset.records_fields;
         move |hash, edit| {
             let mut names = Vec::new();
             if !wants_names {
@@ -177,4 +198,10 @@ impl Txn<'_> {
             (names.len(), names)
         }
     }
+}
+
+/// The names of all fields, expired or not.
+fn names(hash: Option<HashRef<'_>>) -> Vec<Vec<u8>> {
+    let fields = hash.into_iter().flat_map(HashRef::iter);
+    fields.map(|(field, _)| field.to_vec()).collect()
 }
