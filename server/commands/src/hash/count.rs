@@ -27,7 +27,7 @@ pub(super) fn hincrby(
         hash.set_keeping_expiry(field, buffer.format(sum).as_bytes(), edit);
         CommandResult::Ok(sum)
     })??;
-    ctx.txn.notify("hincrby", key);
+    ctx.txn.notify_fields("hincrby", key, [field]);
     out.integer(sum);
     Ok(())
 }
@@ -56,7 +56,7 @@ pub(super) fn hincrbyfloat(
         hash.set_keeping_expiry(field, sum.as_bytes(), edit);
         CommandResult::Ok(sum)
     })??;
-    ctx.txn.notify("hincrbyfloat", key);
+    ctx.txn.notify_fields("hincrbyfloat", key, [field]);
     out.bulk(sum.as_bytes());
     Ok(())
 }

@@ -12,7 +12,7 @@ use super::super::error::{CommandError, CommandResult};
 use super::super::number::parse_i64;
 use super::hash;
 use super::options::Conditions;
-use super::write::check_type;
+use super::write::{Fields, check_type, notify_deleted};
 
 /// No expiry of a field may lie beyond this, in milliseconds of Unix time.
 const MAX_EXPIRY_MS: i64 = (1 << 46) - 1;
@@ -102,6 +102,15 @@ pub(super) enum Outcome {
 }
 
 impl Outcome {
+    /// The fields with this outcome.
+    pub(super) fn among<'a>(self, fields: &[&'a [u8]], outcomes: &[Self]) -> Fields<'a> {
+        let pairs = fields.iter().zip(outcomes);
+        pairs
+            .filter(|(_, it)| **it == self)
+            .map(|(field, _)| *field)
+            .collect()
+    }
+
     fn code(self) -> i64 {
         match self {
             Self::NoField => NO_FIELD,
@@ -157,13 +166,15 @@ fn expire_by(
             .collect();
         (outcomes, hash.as_ref().is_empty())
     })?;
-    if outcomes.contains(&Outcome::Deleted) {
-        ctx.txn.notify("hdel", key);
-        if emptied {
-            ctx.txn.notify("del", key);
-        }
-    } else if outcomes.contains(&Outcome::Set) {
-        ctx.txn.notify("hexpire", key);
+    notify_deleted(
+        ctx,
+        key,
+        &Outcome::Deleted.among(fields, &outcomes),
+        emptied,
+    );
+    if outcomes.contains(&Outcome::Set) {
+        ctx.txn
+            .notify_fields("hexpire", key, Outcome::Set.among(fields, &outcomes));
     }
     write_codes(outcomes.into_iter().map(Outcome::code), out);
     Ok(())
@@ -234,7 +245,9 @@ pub(super) fn hpersist(
         fields.iter().map(persist).collect()
     })?;
     if codes.contains(&1) {
-        ctx.txn.notify("hpersist", key);
+        let persisted = fields.iter().zip(&codes).filter(|(_, code)| **code == 1);
+        ctx.txn
+            .notify_fields("hpersist", key, persisted.map(|(field, _)| *field));
     }
     write_codes(codes, out);
     Ok(())

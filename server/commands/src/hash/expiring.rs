@@ -10,7 +10,7 @@ use super::expire::{Outcome, expire_field, fields, persist_field};
 use super::options::{self, Expiry, SetOptions};
 use super::read::write_item;
 use super::with_hash;
-use super::write::check_type;
+use super::write::{Fields, check_type, notify_deleted};
 
 /// Writes the value of a field, null if it is not there. True if it is.
 fn write_value(
@@ -61,15 +61,17 @@ pub(super) fn hgetex(
         let outcomes: Vec<Outcome> = fields.iter().map(change).collect();
         (outcomes, hash.as_ref().is_empty())
     })?;
-    if outcomes.contains(&Outcome::Deleted) {
-        ctx.txn.notify("hdel", key);
-        if emptied {
-            ctx.txn.notify("del", key);
-        }
-    } else if outcomes.contains(&Outcome::Set) {
+    notify_deleted(
+        ctx,
+        key,
+        &Outcome::Deleted.among(fields, &outcomes),
+        emptied,
+    );
+    if outcomes.contains(&Outcome::Set) {
         let persisted = expiry == Expiry::Clear;
         let event = if persisted { "hpersist" } else { "hexpire" };
-        ctx.txn.notify(event, key);
+        ctx.txn
+            .notify_fields(event, key, Outcome::Set.among(fields, &outcomes));
     }
     Ok(())
 }
@@ -95,20 +97,15 @@ pub(super) fn hgetdel(
     out.array(fields.len());
     let (deleted, emptied) = ctx.txn.edit_hash(key, |hash, edit| {
         // One by one: a field that is named twice has no value the second time.
-        let delete = |field: &&&[u8]| {
+        let delete = |field: &&[u8]| {
             let view = hash.as_ref().at(edit.expiry_ms());
             write_value(Some(view), field, |field| edit.hash(field), out)
                 && hash.remove(field, edit)
         };
-        let deleted = fields.iter().filter(delete).count();
+        let deleted: Fields<'_> = fields.iter().copied().filter(delete).collect();
         (deleted, hash.as_ref().is_empty())
     })?;
-    if deleted > 0 {
-        ctx.txn.notify("hdel", key);
-        if emptied {
-            ctx.txn.notify("del", key);
-        }
-    }
+    notify_deleted(ctx, key, &deleted, emptied);
     Ok(())
 }
 
@@ -135,10 +132,11 @@ pub(super) fn hsetex(
     let (outcome, emptied) = ctx.txn.edit_hash(key, |hash, edit| {
         (set_expiring(hash, &options, edit), hash.as_ref().is_empty())
     })?;
-    ctx.txn.notify("hset", key);
+    let fields = || options.pairs.iter().map(|[field, _]| *field);
+    ctx.txn.notify_fields("hset", key, fields());
     match outcome {
-        Some(Outcome::Deleted) => ctx.txn.notify("hdel", key),
-        Some(_) => ctx.txn.notify("hexpire", key),
+        Some(Outcome::Deleted) => ctx.txn.notify_fields("hdel", key, fields()),
+        Some(_) => ctx.txn.notify_fields("hexpire", key, fields()),
         None => {}
     }
     if emptied {

@@ -45,7 +45,8 @@ fn set_all(
         let set = |[field, value]: &[&[u8]; 2]| hash.set(field, value, edit);
         pairs.iter().map(set).filter(|added| *added).count()
     })?;
-    ctx.txn.notify("hset", key);
+    let fields = pairs.iter().map(|[field, _]| *field);
+    ctx.txn.notify_fields("hset", key, fields);
     Ok(added as i64)
 }
 
@@ -71,7 +72,7 @@ pub(super) fn hsetnx(
         !there && hash.set(field, value, edit)
     })?;
     if added {
-        ctx.txn.notify("hset", key);
+        ctx.txn.notify_fields("hset", key, [field]);
     }
     out.integer(added.into());
     Ok(())
@@ -90,16 +91,29 @@ pub(super) fn hdel(
     };
     hash(&object)?;
     let (deleted, emptied) = ctx.txn.edit_hash(key, |hash, edit| {
-        let remove = |field: &&&[u8]| hash.remove(field, edit);
-        let deleted = fields.iter().filter(remove).count();
+        let remove = |field: &&[u8]| hash.remove(field, edit);
+        let deleted: Fields<'_> = fields.iter().copied().filter(remove).collect();
         (deleted, hash.as_ref().is_empty())
     })?;
-    if deleted > 0 {
-        ctx.txn.notify("hdel", key);
+    notify_deleted(ctx, key, &deleted, emptied);
+    out.integer(deleted.len() as i64);
+    Ok(())
+}
+
+/// Names of fields, for an event.
+pub(super) type Fields<'a> = smallvec::SmallVec<[&'a [u8]; 8]>;
+
+/// Notes that these fields were deleted, if there are any.
+pub(super) fn notify_deleted(
+    ctx: &mut WriteContext<'_, '_>,
+    key: &[u8],
+    fields: &[&[u8]],
+    emptied: bool,
+) {
+    if !fields.is_empty() {
+        ctx.txn.notify_fields("hdel", key, fields.iter().copied());
         if emptied {
             ctx.txn.notify("del", key);
         }
     }
-    out.integer(deleted as i64);
-    Ok(())
 }
