@@ -1,4 +1,4 @@
-//! The first edition never changes; the second is fair to long strings and long loops.
+//! Released editions never change. The later ones are fair to long strings and long loops.
 
 use crate::replies::reply_to;
 use lua::{Edition, Lua};
@@ -25,6 +25,26 @@ fn the_first_edition_stays_as_it_is() {
     ] {
         // A state of another edition on the same thread leaves no trace.
         reply_to(&mut Lua::new(), script);
+        assert_eq!(reply_to(&mut lua, script), expected, "{script}");
+    }
+}
+
+/// The same as the release 0.4.0 has them.
+#[test]
+fn the_second_edition_stays_as_it_is() {
+    let mut lua = Lua::of(Edition::Second);
+    for (script, expected) in [
+        (
+            "local r={} for k in pairs(cjson) do r[#r+1]=k end return table.concat(r,' ',1,4)",
+            "\"_NAME encode decode_max_depth _VERSION\"",
+        ),
+        ("return tostring({})", "\"table: 0x00008990\""),
+        (
+            "local t=cjson.new().encode(setmetatable(cjson.decode('[]'),{__is_cjson_array=true})) \
+             return {t,math.floor(os.clock()*1e8+.5),collectgarbage('count')*1024}",
+            "[\"{}\" 303 28404]",
+        ),
+    ] {
         assert_eq!(reply_to(&mut lua, script), expected, "{script}");
     }
 }

@@ -338,6 +338,38 @@ mod tests {
         assert!(!ids(&[b"-1"]).may_choose_of(StoreId(1)));
     }
 
+    /// Whatever is not marked must mean the same to every version.
+    #[test]
+    fn filters_that_older_stores_do_not_know_are_marked() {
+        for (line, is_of_valkey) in [
+            ("list type normal", false),
+            ("list id 1 2", false),
+            ("list type normal id 1", true),
+            ("list id 1 id 2", true),
+            ("list type primary", true),
+            ("list user default", true),
+            ("kill 127.0.0.1:1", false),
+            (
+                "kill id 1 id 2 type master user u addr a laddr l skipme no maxage 1",
+                false,
+            ),
+            ("kill id 1 2", true),
+            ("kill type primary", true),
+            ("kill not-type normal", true),
+            ("kill name n", true),
+        ] {
+            let words = ["client"].into_iter().chain(line.split(' '));
+            let words: Vec<&[u8]> = words.map(str::as_bytes).collect();
+            let parse = if line.starts_with("list") {
+                Filter::of_list
+            } else {
+                Filter::of_kill
+            };
+            let filter = parse(&mut Args::of_subcommand(&words)).expect(line);
+            assert_eq!(filter.is_of_valkey, is_of_valkey, "{line}");
+        }
+    }
+
     #[test]
     fn lines_come_in_the_order_of_the_ids() {
         let lines = "id=1 a\nid=3 c\nid=2 b\n".to_owned();
