@@ -10,7 +10,7 @@ use server::machine::{Machine, batch};
 use storage::dataset::{Dataset, DatasetOptions};
 use storage::engine::memory::MemoryEngine;
 use storage::ids::{FIRST_REGION, LogIndex, Term};
-use storage::level::{EARLY_DELIVERIES, Level, SCRIPT_WORK};
+use storage::level::{EARLY_DELIVERIES, Level, REDIS_8, SAFEGUARDS, SCRIPT_WORK};
 use storage::proto::command::{RaftCmdRequest, Request, RequestHeader};
 use storage::types::Limits;
 
@@ -292,4 +292,51 @@ fn what_was_loaded_changes_its_edition_with_the_level() {
     replica.level = SCRIPT_WORK;
     assert_eq!(versions(&replica), ["7.4.0", "7.4.0", "7.2.4"]);
     assert_eq!(replica.apply(&["FUNCTION", "LOAD", &of_valkey]), "valkey");
+}
+
+/// The replies at the older level are those of the release whose newest level is 8.
+#[test]
+fn what_redis_8_has_added_to_scripts_waits_for_its_level() {
+    let (old, new) = (Replica::at(SAFEGUARDS), Replica::at(REDIS_8));
+    let refused = "ERR This Redis command is not allowed from script";
+    let unknown = "ERR Unknown Redis command called from script";
+    for (script, before, after) in [
+        (
+            "return type(cjson.decode_array_with_array_mt)",
+            "nil",
+            "function",
+        ),
+        (
+            "return cjson.encode(setmetatable({}, {__is_cjson_array = true}))",
+            "{}",
+            "[]",
+        ),
+        (
+            "local r = redis.pcall('waitaof', 1, 1, 0) return r.err or table.concat(r, ' ')",
+            refused,
+            "0 0",
+        ),
+        ("return redis.pcall('wait', 1, 0)", refused, "0"),
+        (
+            "return redis.pcall('wait', 1, -1)",
+            refused,
+            "ERR timeout is negative",
+        ),
+        (
+            "return redis.pcall('commandlog', 'len', 'slow')",
+            unknown,
+            refused,
+        ),
+        (
+            "return redis.pcall('script', 'show', 'a')",
+            unknown,
+            refused,
+        ),
+    ] {
+        assert_eq!(
+            [old.eval(script), new.eval(script)],
+            [before, after],
+            "{script}"
+        );
+    }
 }

@@ -36,8 +36,9 @@ fn a_client_sees_itself_and_others() {
         .collect();
     assert_eq!(
         names.join(" "),
-        "id addr laddr fd name age idle flags db sub psub ssub multi qbuf qbuf-free argv-mem multi-mem rbs rbp obl oll omem \
-         tot-mem events cmd user redir resp lib-name lib-ver"
+        "id addr laddr fd name age idle flags db sub psub ssub multi watch qbuf qbuf-free argv-mem multi-mem rbs rbp obl oll omem \
+         tot-mem events cmd user redir resp lib-name lib-ver io-thread tot-net-in tot-net-out tot-cmds read-events avg-pipeline-len-sum \
+         avg-pipeline-len-cnt omem-shared omem-unshared capa"
     );
     let expected = [
         ("addr", one.address().as_str()),
@@ -85,6 +86,58 @@ fn a_client_sees_itself_and_others() {
         one.text("CLIENT SETINFO lib-foo a"),
         "ERR Unrecognized option 'lib-foo'"
     );
+}
+
+#[test]
+fn a_connection_counts_its_traffic() {
+    let node = Node::start(&["--io-threads", "2"]);
+    let (mut client, mut observer) = (node.connect(), node.connect());
+    let id = client.text("CLIENT ID");
+    let pipeline = b"SET k 1\r\nGET k\r\nPING\r\n";
+    client.send(pipeline);
+    (0..3).for_each(|_| drop(client.next()));
+    let line = client.text("CLIENT INFO");
+    let received = "*2\r\n$6\r\nCLIENT\r\n$2\r\nID\r\n*2\r\n$6\r\nCLIENT\r\n$4\r\nINFO\r\n".len()
+        + pipeline.len();
+    for (name, value) in [
+        ("tot-net-in", received),
+        (
+            "tot-net-out",
+            format!(":{id}\r\n+OK\r\n$1\r\n1\r\n+PONG\r\n").len(),
+        ),
+        ("tot-cmds", 4),
+        ("read-events", 3),
+        ("avg-pipeline-len-sum", 5),
+        ("avg-pipeline-len-cnt", 3),
+    ] {
+        assert_eq!(field(&line, name), value.to_string(), "{name}");
+    }
+    assert_ne!(field(&line, "io-thread"), observer.field("io-thread"));
+}
+
+#[test]
+fn watched_keys_and_subscribers_are_counted() {
+    let node = Node::start(&[]);
+    let (mut one, mut two, mut subscriber) = (node.connect(), node.connect(), node.connect());
+    let assert_counts = |client: &mut Client, counts: [&str; 3]| {
+        let info = client.text("INFO clients");
+        let names = ["pubsub_clients", "watching_clients", "total_watched_keys"];
+        for (name, count) in names.iter().zip(counts) {
+            assert!(
+                info.contains(&format!("{name}:{count}\r")),
+                "{name}: {info}"
+            );
+        }
+    };
+    one.call("WATCH a b a");
+    two.call("WATCH b c");
+    subscriber.call("SUBSCRIBE news");
+    assert_eq!(one.field("watch"), "2");
+    assert_counts(&mut one, ["1", "2", "3"]);
+    one.call("UNWATCH");
+    subscriber.call("UNSUBSCRIBE");
+    assert_eq!(one.field("watch"), "0");
+    assert_counts(&mut one, ["0", "1", "2"]);
 }
 
 #[test]

@@ -1,5 +1,7 @@
 //! Keyspace notifications on one node.
 
+use std::collections::BTreeSet;
+
 use super::node::{Client, Node, show};
 
 fn heard(client: &mut Client) -> String {
@@ -106,4 +108,154 @@ fn new_and_missed_keys_are_told_of_on_request() {
         heard(&mut subscriber),
         "pmessage * __keyevent@0__:keymiss none"
     );
+}
+
+/// Runs each command, and compares the messages that it causes: each its channel and its text, with `; ` between them.
+fn assert_messages(classes: &str, cases: &[(&str, &str)]) {
+    let node = Node::start(&["--notify-keyspace-events", classes]);
+    let (mut client, mut subscriber) = (node.connect(), node.connect());
+    assert_eq!(subscriber.text("PSUBSCRIBE *"), "psubscribe * 1");
+    for (command, expected) in cases {
+        client.call(command);
+        client.call("PUBLISH end .");
+        let messages: Vec<_> = std::iter::repeat_with(|| heard(&mut subscriber))
+            .map(|message| {
+                message
+                    .replace("pmessage * ", "")
+                    .replace("__keyevent@0__:", "")
+            })
+            .take_while(|message| message != "end .")
+            .collect();
+        assert_eq!(messages.join("; "), *expected, "{command}");
+    }
+}
+
+/// The events and their order are those of Redis 8.8.
+#[test]
+fn overwritten_keys_and_changed_types_are_told_on_request() {
+    assert_messages(
+        "AEnoc",
+        &[
+            ("SET k 1", "new k; set k"),
+            ("SET k 2 EX 100", "overwritten k; set k; expire k"),
+            ("MSETEX 1 k 2 EX 100", "overwritten k; expire k; set k"),
+            ("SETNX k 3", ""),
+            ("INCR k", "incrby k"),
+            ("MSET j 1 j 2", "new j; set j; overwritten j; set j"),
+            ("SADD s 1", "new s; sadd s"),
+            (
+                "SUNIONSTORE k s",
+                "overwritten k; type_changed k; sunionstore k",
+            ),
+            ("SINTERSTORE k s", "overwritten k; sinterstore k"),
+            (
+                "SORT s STORE k",
+                "overwritten k; type_changed k; sortstore k",
+            ),
+            (
+                "RENAME j k",
+                "new k; rename_from j; rename_to k; overwritten k; type_changed k",
+            ),
+            ("COPY k j", "new j; copy_to j"),
+            ("COPY k j REPLACE", "new j; copy_to j; overwritten j"),
+            (
+                "COPY k j DB 1",
+                "__keyevent@1__:new j; __keyevent@1__:copy_to j",
+            ),
+            (
+                "COPY k j DB 1 REPLACE",
+                "__keyevent@1__:new j; __keyevent@1__:copy_to j; __keyevent@1__:overwritten j",
+            ),
+            (
+                "EVAL return(redis.call('set','s',1)) 0",
+                "overwritten s; type_changed s; set s",
+            ),
+            ("SINTERSTORE k none", "del k"),
+        ],
+    );
+    assert_messages("AE", &[("SADD k 1", "sadd k"), ("SET k 1", "set k")]);
+    assert_messages(
+        "Ec",
+        &[
+            ("SADD k 1", ""),
+            ("SET k 1", "type_changed k"),
+            ("SET k 2", ""),
+        ],
+    );
+}
+
+/// The same.
+#[test]
+fn events_of_hashes_name_their_fields() {
+    let all = "__subkeyspace@0__:h hset|1:a,2:bb; __subkeyevent@0__:hset 1:h|1:a,2:bb; __subkeyspaceitem@0__:h\na hset; \
+               __subkeyspaceitem@0__:h\nbb hset; __subkeyspaceevent@0__:hset|h 1:a,2:bb";
+    assert_messages("ASTIV", &[("HSET h a 1 bb 2", all), ("DEL h", "")]);
+    assert_messages("Ih", &[("HSET h\ni a 1", "")]);
+    assert_messages("STIVg", &[("HSET h a 1", "")]);
+    let cases = [
+        ("HMSET h a 1 b 2 c 3 d 4", "hset|1:a,1:b,1:c,1:d"),
+        ("HSETNX h e 1", "hset|1:e"),
+        ("HINCRBY h a 1", "hincrby|1:a"),
+        ("HINCRBYFLOAT h a 1", "hincrbyfloat|1:a"),
+        ("HDEL h x e e", "hdel|1:e"),
+        ("HEXPIRE h 100 FIELDS 3 a x a", "hexpire|1:a,1:a"),
+        ("HEXPIRE h 200 NX FIELDS 2 a b", "hexpire|1:b"),
+        ("HPERSIST h FIELDS 3 a c x", "hpersist|1:a"),
+        ("HEXPIRE h 0 FIELDS 2 a x", "hdel|1:a"),
+        ("HGETEX h PERSIST FIELDS 2 b c", "hpersist|1:b"),
+        ("HGETEX h PXAT 1 FIELDS 2 b x", "hdel|1:b"),
+        ("HGETDEL h FIELDS 3 c x c", "hdel|1:c"),
+        (
+            "HSETEX h EX 100 FIELDS 1 a 1",
+            "hset|1:a; __subkeyspace@0__:h hexpire|1:a",
+        ),
+    ];
+    let cases = cases.map(|(command, text)| (command, format!("__subkeyspace@0__:h {text}")));
+    assert_messages(
+        "Sh",
+        &cases.each_ref().map(|(command, text)| (*command, &**text)),
+    );
+}
+
+/// Of a small and a large hash; when some fields expire, and when all do. A large hash may be only on disk.
+#[test]
+fn expired_fields_are_named() {
+    let node = Node::start(&[
+        "--notify-keyspace-events",
+        "Ih",
+        "--enable-debug-command",
+        "local",
+    ]);
+    let mut client = node.connect();
+    for (fields, expiring, is_cold) in [
+        (3, 2, false),
+        (3, 3, false),
+        (600, 2, false),
+        (600, 600, false),
+        (600, 2, true),
+        (600, 600, true),
+    ] {
+        let key = format!("{fields}-{expiring}-{is_cold}");
+        let names: Vec<_> = (0..fields).map(|n| format!("f{n:03}")).collect();
+        client.call(&format!("HSET {key} {} v", names.join(" v ")));
+        let mut subscriber = node.connect();
+        subscriber.call(&format!("PSUBSCRIBE *:{key}\n*"));
+        let names = &names[..expiring];
+        let expire = format!("HPEXPIRE {key} 300 FIELDS {expiring} {}", names.join(" "));
+        client.call(&expire);
+        if is_cold {
+            assert_eq!(client.text("DEBUG RELOAD"), "OK");
+        }
+        let messages = std::iter::repeat_with(|| heard(&mut subscriber));
+        let named = messages.filter_map(|it| {
+            Some(
+                it.strip_suffix(" hexpired")?
+                    .rsplit_once('\n')?
+                    .1
+                    .to_owned(),
+            )
+        });
+        let named: BTreeSet<_> = named.take(expiring).collect();
+        assert!(named.iter().eq(names), "{key}: {named:?}");
+    }
 }

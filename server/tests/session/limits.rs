@@ -55,6 +55,11 @@ fn a_reply_beyond_the_hard_limit_closes_the_client() {
     modest.send(pipeline.as_bytes());
     assert_eq!(modest.rest(), b"");
     assert_eq!(judge.text("GET ran"), "14");
+    let stats = judge.text("INFO stats");
+    assert!(
+        stats.contains("output_buffer_limit_disconnections:2\r"),
+        "{stats}"
+    );
 }
 
 #[test]
@@ -108,6 +113,11 @@ fn a_request_that_does_not_end_is_given_up() {
     long.send(b"PING\r\n*2\r\n$4\r\nECHO\r\n$2000000\r\n");
     long.send(&[b'x'; 1 << 20]);
     assert_eq!(long.rest(), b"+PONG\r\n");
+    let stats = judge.text("INFO stats");
+    assert!(
+        stats.contains("query_buffer_limit_disconnections:1\r"),
+        "{stats}"
+    );
     let echo = format!("ECHO {}\r\n", "x".repeat(10_000)).repeat(200);
     many.send(echo.as_bytes());
     for _ in 0..200 {

@@ -440,3 +440,30 @@ fn long_scripts_inside_multi_get_their_answers() {
     assert_eq!(node.connect().text("DEL flag"), "1");
     assert_eq!(exec(&mut client, &[long]), "(nil)");
 }
+
+#[test]
+fn kept_scripts_are_shown_until_they_make_room() {
+    let node = Node::start(&[]);
+    let mut client = node.connect();
+    let show = "SCRIPT SHOW E0E1F9FABFC9D4800C877A703B823AC0578FF8DB";
+    assert_eq!(client.text(show), "NOSCRIPT No matching script.");
+    assert_eq!(eval(&mut client, "return 1", &[], &[]), "1");
+    assert_eq!(client.text(show), "return 1");
+    let others: String = (0..513)
+        .map(|n| format!("EVAL return({n}) 0\r\n"))
+        .collect();
+    client.send(others.as_bytes());
+    (0..513).for_each(|_| drop(client.next()));
+    assert_eq!(client.text(show), "NOSCRIPT No matching script.");
+    assert!(client.text("INFO stats").contains("evicted_scripts:2\r"));
+}
+
+#[test]
+fn a_script_that_waits_for_the_clock_ends() {
+    const WAIT: &str = "local start = os.clock() while os.clock() - start < 0.1 do end return 1";
+    let node = Node::start(&[]);
+    let mut client = node.connect();
+    assert_eq!(call(&mut client, &["EVAL_RO", WAIT, "0"]), "1");
+    let writes = format!("redis.call('set', 'k', 1) {WAIT}");
+    assert_eq!(eval(&mut client, &writes, &[], &[]), "1");
+}

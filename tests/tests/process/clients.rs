@@ -239,3 +239,23 @@ fn clients_of_redis_cluster_ask_each_node() {
     assert_eq!(client.text(&pause), "OK");
     assert_eq!(clients[1].0.text(&["PING"]), "PONG");
 }
+
+#[test]
+fn filters_of_valkey_reach_the_clients_of_all_nodes() {
+    let cluster = Cluster::start(&[]);
+    let mut clients = clients(&cluster);
+    for (client, _) in &mut clients {
+        assert_eq!(client.text(&["CLIENT", "SETNAME", "worker"]), "OK");
+    }
+    assert_eq!(clients[2].0.text(&["SELECT", "3"]), "OK");
+    let [(asker, _), (_, second), (third, third_id)] = &mut clients[..] else {
+        panic!("three clients");
+    };
+    let list = asker.text(&["CLIENT", "LIST", "NAME", "worker", "SKIPME", "yes"]);
+    assert_eq!(ids(&list), [second.as_str(), third_id.as_str()]);
+    assert_eq!(
+        asker.text(&["CLIENT", "KILL", "NAME", "worker", "NOT-DB", "0"]),
+        "1"
+    );
+    assert!(is_closed(third));
+}

@@ -64,6 +64,17 @@ fn a_user_stays_within_its_databases() {
     expect(other, "SELECT 2", "OK");
     expect(other, "GET a", "1");
     expect(other, "GET b", "No permissions to access a key");
+    let stats = say(operator, "INFO stats");
+    assert!(
+        stats.contains("acl_access_denied_key:1\r") && !stats.contains("acl_access_denied_db:0\r"),
+        "{stats}"
+    );
+    let none = operator.call(&["ACL", "GETUSER", "none"]).expect("a reply");
+    let fields = none.as_slice().expect("fields");
+    assert_eq!(
+        [fields[10].as_str(), fields[11].as_str()],
+        [Some("databases"), Some("")]
+    );
 }
 
 #[test]
