@@ -189,9 +189,7 @@ fn a_configured_server_from_start_to_shutdown() {
     );
     assert_eq!(client.text("WAIT 0 0"), "Integer(0)");
     let info = client.text("INFO server");
-    assert!(
-        info.contains("redis_version:7.4.") && info.contains(&format!("tcp_port:{}", server.port))
-    );
+    assert!(info.contains("redis_version:") && info.contains(&format!("tcp_port:{}", server.port)));
     assert_eq!(
         fs::read_to_string(&pid).expect("read").trim(),
         server.child.id().to_string()

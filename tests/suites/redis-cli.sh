@@ -59,7 +59,7 @@ use_cli() {
     cli --rdb "$WORK/remote.rdb" >"$WORK/rdb.log" 2>&1 || fail "--rdb: $(tail -3 "$WORK/rdb.log")"
     redis-check-rdb "$WORK/remote.rdb" >"$WORK/check.log" 2>&1 || fail "the file of --rdb: $(tail -3 "$WORK/check.log")"
     grep -aq "rdb value" "$WORK/remote.rdb" || fail "the file of --rdb lacks a key"
-    cli info server | holds "^redis_version:7" || fail "INFO server"
+    cli info server | holds "^redis_version:[78]" || fail "INFO server"
     script -q -c "timeout 0.5 redis-cli -p $PORT --stat -i 0.01" /dev/null >"$WORK/stat" || true
     grep -q "^keys" "$WORK/stat" || fail "--stat"
     cli command docs set | holds "^summary" || fail "the documentation of a command"

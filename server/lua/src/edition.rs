@@ -12,7 +12,7 @@ pub enum Edition {
     /// Tells the version 7.4.0, has Valkey's global `server`, and hashes all of a string. Instructions, allocations, formats and the
     /// values of replies take steps too.
     Second,
-    /// Has `cjson.decode_array_with_array_mt`, and encodes a table with that metatable as an array.
+    /// Tells the version 8.8.0. Has `cjson.decode_array_with_array_mt`, and encodes a table with that metatable as an array.
     Third,
 }
 
@@ -24,7 +24,8 @@ impl Edition {
     pub const fn redis_version(self) -> (&'static str, i32) {
         match self {
             Self::First => ("7.2.4", 0x0007_0204),
-            Self::Second | Self::Third => ("7.4.0", 0x0007_0400),
+            Self::Second => ("7.4.0", 0x0007_0400),
+            Self::Third => ("8.8.0", 0x0008_0800),
         }
     }
 

@@ -1,4 +1,4 @@
-//! Lua 5.1 as the scripts of Redis 7.4 see it. Every script ends, and runs alike on every machine.
+//! Lua 5.1 as the scripts of Redis 8.8 see it. Every script ends, and runs alike on every machine.
 //!
 //! ```
 //! use lua::{Ending, Host, LogLevel, Lua, Run, Stop};

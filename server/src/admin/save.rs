@@ -22,7 +22,7 @@ use tokio::sync::oneshot;
 use super::answer::{encode, now};
 use super::settle;
 use crate::os::privacy;
-use crate::os::version::REDIS_VERSION;
+use crate::os::version::redis_version;
 use crate::services::saves::Saving;
 use crate::services::{AdminCall, AdminCommand, AdminFuture, Shared};
 use crate::transfer::dump_file;
@@ -153,7 +153,7 @@ pub(super) async fn prepare(shared: &Arc<Shared>) -> CommandResult<WholeSave> {
     let dataset = shared.regions.all().memory();
     let now_ms = shared.store.time.now_ms();
     let facts = SaveFacts {
-        redis_version: REDIS_VERSION.to_owned(),
+        redis_version: redis_version(dataset.level()).to_owned(),
         now_ms,
         expiry_ms: now_ms,
         with_keys: true,

@@ -6,7 +6,7 @@ use resp::Writer;
 
 use super::ANY_TIME;
 use super::answer::{self, now, subcommand_now};
-use crate::os::version::{REDIS_VERSION, TINYKV_VERSION};
+use crate::os::version::{self, TINYKV_VERSION};
 use crate::services::{AdminCall, AdminCommand, AdminFuture};
 use crate::store::Stop;
 use commands::args::Args;
@@ -115,7 +115,7 @@ fn parse_shutdown(args: &[&[u8]]) -> CommandResult<Option<Stop>> {
 }
 
 /// LOLWUT [VERSION version]: a log, and who has it.
-fn lolwut(_: &AdminCall, args: &mut Args<'_>, out: &mut Writer<'_>) -> CommandResult {
+fn lolwut(call: &AdminCall, args: &mut Args<'_>, out: &mut Writer<'_>) -> CommandResult {
     if args.flag("VERSION") {
         args.int()?;
     }
@@ -127,14 +127,15 @@ fn lolwut(_: &AdminCall, args: &mut Args<'_>, out: &mut Writer<'_>) -> CommandRe
         ├──┼──┼──┼──┼──┼──┼──┼──┼──┼──┴──┴──┘\n\
         │OK│OK│OK│OK│OK│OK│OK│OK│  │           will catch up\n\
         └──┴──┴──┴──┴──┴──┴──┴──┴──┘\n";
-    let text = format!("{picture}\nTinyKV ver. {TINYKV_VERSION}, Redis ver. {REDIS_VERSION}\n");
+    let redis = version::redis_version(call.shared.regions.root().level());
+    let text = format!("{picture}\nTinyKV ver. {TINYKV_VERSION}, Redis ver. {redis}\n");
     out.verbatim("txt", text.as_bytes());
     Ok(())
 }
 
 /// MODULE LIST
-fn module_list(_: &AdminCall, _: &mut Args<'_>, out: &mut Writer<'_>) -> CommandResult {
-    out.array(0);
+fn module_list(call: &AdminCall, _: &mut Args<'_>, out: &mut Writer<'_>) -> CommandResult {
+    version::write_modules(call.shared.regions.root().level(), out);
     Ok(())
 }
 
@@ -142,7 +143,10 @@ fn module_list(_: &AdminCall, _: &mut Args<'_>, out: &mut Writer<'_>) -> Command
 fn module_help(_: &AdminCall, _: &mut Args<'_>, out: &mut Writer<'_>) -> CommandResult {
     answer::help(
         "MODULE",
-        &[("LIST", "Always empty: TinyKV loads no modules.")],
+        &[(
+            "LIST",
+            "The modules of Redis whose types are built in. TinyKV loads no others.",
+        )],
         out,
     );
     Ok(())

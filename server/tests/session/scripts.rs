@@ -467,3 +467,26 @@ fn a_script_that_waits_for_the_clock_ends() {
     let writes = format!("redis.call('set', 'k', 1) {WAIT}");
     assert_eq!(eval(&mut client, &writes, &[], &[]), "1");
 }
+
+#[test]
+fn hello_info_and_module_list_name_the_same_version_and_modules() {
+    let node = Node::start(&[]);
+    let mut client = node.connect();
+    assert_eq!(
+        eval(&mut client, "return redis.REDIS_VERSION", &[], &[]),
+        "8.8.0"
+    );
+    let modules = "name bf ver 80800 path  args  name ReJSON ver 80800 path  args ";
+    assert_eq!(client.text("MODULE LIST"), modules);
+    let hello = client.text("HELLO");
+    assert!(
+        hello.contains("version 8.8.0") && hello.ends_with(modules),
+        "{hello}"
+    );
+    let info = client.text("INFO modules");
+    assert!(
+        info.contains("module:name=bf,ver=80800,")
+            && info.contains("module:name=ReJSON,ver=80800,"),
+        "{info}"
+    );
+}

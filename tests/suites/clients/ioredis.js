@@ -22,7 +22,7 @@ async function use(client) {
   for await (const keys of client.scanStream({ match: "scan:*", count: 100 })) keys.forEach((key) => seen.add(key));
   assert.equal(seen.size, 1000);
   await assert.rejects(client.incr("key"), /ERR value is not an integer or out of range/);
-  assert.match(await client.info("server"), /redis_version:7/);
+  assert.match(await client.info("server"), /redis_version:[78]/);
   // Commands of one moment travel in one pipeline, and are answered in their order.
   const many = await Promise.all(Array.from({ length: 500 }, () => client.incr("many")));
   assert.deepEqual(many, Array.from({ length: 500 }, (_, at) => at + 1));

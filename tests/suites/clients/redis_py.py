@@ -34,7 +34,7 @@ def use(client):
         raise AssertionError("INCR of text")
     except redis.ResponseError as error:
         assert str(error) == "value is not an integer or out of range", error
-    assert client.info("server")["redis_version"].startswith("7.")
+    assert client.info("server")["redis_version"].startswith(("7.", "8."))
     assert client.config_get("maxmemory") == {"maxmemory": "0"}
     assert client.client_setname("suite") and client.client_getname() in ("suite", b"suite")
     assert any(row["name"] == "suite" and row["lib-name"].startswith("redis-py") for row in client.client_list())

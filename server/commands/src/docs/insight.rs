@@ -201,13 +201,21 @@ pub(super) static DOCS: &[Doc] = &[
         "request_policy:all_shards",
         "response_policy:special",
     ]),
-    Doc::new("module", "4.0.0", "Tells that there are no modules.")
-        .known_from(INSIGHT)
-        .complexity("As its subcommands"),
+    Doc::new(
+        "module",
+        "4.0.0",
+        "Tells which modules of Redis are built in.",
+    )
+    .known_from(INSIGHT)
+    .complexity("As its subcommands"),
     Doc::new("module|help", "5.0.0", "Lists the subcommands.").complexity("O(1)"),
-    Doc::new("module|list", "4.0.0", "Lists the modules: there are none.")
-        .complexity("O(1)")
-        .tips(&["nondeterministic_output_order"]),
+    Doc::new(
+        "module|list",
+        "4.0.0",
+        "Lists the modules of Redis whose types are built in.",
+    )
+    .complexity("O(1)")
+    .tips(&["nondeterministic_output_order"]),
     Doc::new("pfselftest", "2.8.9", "Tests the code of HyperLogLogs.")
         .known_from(INSIGHT)
         .complexity("O(1)")

@@ -3,6 +3,7 @@
 use std::sync::Arc;
 
 use storage::ids::StoreId;
+use storage::level::Level;
 use storage::proto::store::Primary;
 
 use crate::admin::replicas::Replicas;
@@ -24,6 +25,8 @@ use commands::script::Kept;
 pub struct Facts {
     /// The configuration in force.
     pub settings: Arc<Settings>,
+    /// The level in force.
+    pub level: Level,
     /// The file that the Store was started with; empty: none.
     pub config_file: String,
     /// 40 hexadecimal digits, new at every start.

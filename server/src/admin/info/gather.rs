@@ -40,6 +40,7 @@ pub fn facts(shared: &Shared) -> Facts {
         .unwrap_or_default();
     let (commands, clients) = (commands(shared), clients(shared, &data));
     Facts {
+        level: shared.regions.root().level(),
         config_file: config_file.unwrap_or_default(),
         run_id: shared.store.run_id.clone(),
         unix_time_us: unix_time.as_micros() as u64,

@@ -59,8 +59,7 @@ fn is_wanted(section: &Section, wanted: &[&str]) -> bool {
     wanted
         .iter()
         .any(|name| match name.to_ascii_lowercase().as_str() {
-            "all" => section.name != "modules",
-            "everything" => true,
+            "all" | "everything" => true,
             "default" => section.is_default,
             name => name == section.name,
         })

@@ -8,7 +8,7 @@ use crate::config::kind::Choice;
 use crate::config::peers;
 use crate::insight::process;
 use crate::os::supervisor;
-use crate::os::version::{COMMIT, REDIS_VERSION, TINYKV_VERSION};
+use crate::os::version::{self, COMMIT, TINYKV_VERSION};
 use crate::raftstore::EXPIRE_ROUNDS_PER_SECOND;
 use crate::services::backups::BackupFacts;
 use crate::services::imports::ImportsFacts;
@@ -75,7 +75,7 @@ pub const SECTIONS: &[Section] = &[
         name: "modules",
         title: "Modules",
         is_default: true,
-        write: |_, _| (),
+        write: modules,
     },
     Section {
         name: "commandstats",
@@ -119,7 +119,7 @@ pub const SECTIONS: &[Section] = &[
 const LRU_CLOCK_MASK: u64 = 0xff_ffff;
 
 fn server(facts: &Facts, text: &mut Text) {
-    text.field("redis_version", REDIS_VERSION);
+    text.field("redis_version", version::redis_version(facts.level));
     text.field("tinykv_version", TINYKV_VERSION);
     let (commit, is_dirty) = COMMIT.split_once(':').unwrap_or((COMMIT, "0"));
     text.field("redis_git_sha1", commit);
@@ -415,6 +415,14 @@ fn cpu(facts: &Facts, text: &mut Text) {
     );
     text.field("used_cpu_sys_children", "0.000000");
     text.field("used_cpu_user_children", "0.000000");
+}
+
+fn modules(facts: &Facts, text: &mut Text) {
+    for (name, version) in version::modules(facts.level) {
+        let value =
+            format!("name={name},ver={version},api=1,filters=0,usedby=[],using=[],options=[]");
+        text.field("module", value);
+    }
 }
 
 fn commandstats(facts: &Facts, text: &mut Text) {

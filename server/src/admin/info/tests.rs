@@ -5,6 +5,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use storage::ids::{LogIndex, StoreId, Term};
+use storage::level;
 
 use super::facts::{Clients, CommandCounters, Counters, Database, Facts, Persistence};
 use super::render;
@@ -45,6 +46,7 @@ fn facts() -> Facts {
         }],
         receiving: None,
         settings: Arc::default(),
+        level: level::NEWEST,
         config_file: String::new(),
         run_id: "0".repeat(40),
         unix_time_us: (3 << 24 | 5) * 1_000_000,
@@ -159,7 +161,7 @@ fn the_default_sections() {
     }
     assert!(!sections.contains_key("Commandstats"));
     let field = |section: &str, name: &str| sections[section][name].clone();
-    assert!(field("Server", "redis_version").starts_with("7.4."));
+    assert!(field("Server", "redis_version").starts_with("8.8."));
     assert_eq!(field("Server", "redis_mode"), "standalone");
     assert_eq!(field("Server", "uptime_in_days"), "1");
     assert_eq!(field("Server", "lru_clock"), "5");
@@ -206,6 +208,14 @@ fn sections_by_name() {
         text,
         "# Commandstats\r\ncmdstat_config|get:calls=4,usec=10,usec_per_call=2.50,rejected_calls=1,failed_calls=2\r\n"
     );
+}
+
+#[test]
+fn the_version_and_the_modules_wait_for_their_level() {
+    for level in [level::FIRST, level::SAFEGUARDS] {
+        let text = render(&Facts { level, ..facts() }, &[]);
+        assert!(text.contains("redis_version:7.4.0\r\n") && !text.contains("module:"));
+    }
 }
 
 /// Libraries take these lines for another server: BullMQ and others look for them.

@@ -125,11 +125,12 @@ fn protocol(version: &[u8]) -> CommandResult<Protocol> {
 }
 
 fn greet(session: &Session, shared: &Shared, out: &mut Writer<'_>) {
+    let level = shared.regions.root().level();
     out.map(if session.is_sentinel { 6 } else { 7 });
     out.bulk(b"server");
     out.bulk(b"redis");
     out.bulk(b"version");
-    out.bulk(version::REDIS_VERSION.as_bytes());
+    out.bulk(version::redis_version(level).as_bytes());
     out.bulk(b"proto");
     out.integer(if session.protocol == Protocol::Resp3 {
         3
@@ -155,7 +156,10 @@ fn greet(session: &Session, shared: &Shared, out: &mut Writer<'_>) {
         });
     }
     out.bulk(b"modules");
-    out.array(0);
+    match session.is_sentinel {
+        true => out.array(0),
+        false => version::write_modules(level, out),
+    }
 }
 
 /// AUTH [username] password

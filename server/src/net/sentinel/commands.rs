@@ -11,7 +11,7 @@ use super::instances::{self, Fields};
 use super::subscriptions::{By, Subscriptions};
 use crate::admin::{answer, clients};
 use crate::client::{browser, gates};
-use crate::os::version::{REDIS_VERSION, TINYKV_VERSION};
+use crate::os::version::{TINYKV_VERSION, redis_version};
 use crate::services::AdminCall;
 use crate::services::members::{self, Topology};
 use crate::services::registry::Runs;
@@ -340,8 +340,9 @@ fn quorum(connection: &mut Connection, members: &Topology) -> CommandResult {
 async fn info(connection: &mut Connection) -> CommandResult {
     let (members, address) = master(connection).await;
     let name = connection.sentinel.name.clone();
+    let version = redis_version(connection.sentinel.shared.regions.root().level());
     let mut text = format!(
-        "# Server\r\nredis_version:{REDIS_VERSION}\r\ntinykv_version:{TINYKV_VERSION}\r\nredis_mode:sentinel\r\n\r\n\
+        "# Server\r\nredis_version:{version}\r\ntinykv_version:{TINYKV_VERSION}\r\nredis_mode:sentinel\r\n\r\n\
          # Sentinel\r\nsentinel_masters:{}\r\nsentinel_tilt:0\r\nsentinel_running_scripts:0\r\n\
          sentinel_scripts_queue_length:0\r\n",
         u8::from(address.is_some())

@@ -16,7 +16,7 @@ use super::series::{BackupId, Series};
 use super::{restore, survey, time};
 use crate::config::Settings;
 use crate::os::privacy;
-use crate::os::version::REDIS_VERSION;
+use crate::os::version::redis_version;
 use crate::services::registry::Registry;
 
 /// What follows `--backup`.
@@ -156,7 +156,7 @@ fn export(target: &Path, settings: &Settings, registry: &Registry) -> anyhow::Re
             let (dataset, unfinished) =
                 (data.machine.dataset().read().durable()?, place.join("rdb"));
             let facts = SaveFacts {
-                redis_version: REDIS_VERSION.to_owned(),
+                redis_version: redis_version(data.machine.level()).to_owned(),
                 now_ms: dataset.now_ms(),
                 expiry_ms: dataset.now_ms(),
                 with_keys: true,
