@@ -19,10 +19,6 @@ fn documents_wait_for_their_level() {
 fn a_script_pays_for_its_paths() {
     let replica = Replica::at(MODULES);
     replica.apply(&["JSON.SET", "k", "$", &("[".repeat(60) + &"]".repeat(60))]);
-    let repeated = |path| {
-        let script = "redis.call('set', 'written', 1) for _ = 1, 2000 do redis.pcall('JSON.ARRLEN', 'k', ARGV[1]) end return 'ended'";
-        replica.apply(&["EVAL", script, "0", path])
-    };
-    assert!(repeated("$[0]").contains("ended"));
-    assert!(!repeated("$..*..*..*..*..*").contains("ended"));
+    assert!(replica.steps("JSON.ARRLEN k $[0]") < 1_000);
+    assert!(replica.steps("JSON.ARRLEN k $..*..*") > 50_000);
 }

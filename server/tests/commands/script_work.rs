@@ -73,7 +73,7 @@ impl Replica {
     }
 
     /// The steps that a script takes for a command.
-    fn steps(&self, command: &str) -> u64 {
+    pub(super) fn steps(&self, command: &str) -> u64 {
         const TIMED: &str = "local before = os.clock() redis.call(unpack(ARGV)) return (os.clock() - before) * 1e8 + 0.5";
         let words: Vec<&str> = ["EVAL", TIMED, "0"]
             .into_iter()
