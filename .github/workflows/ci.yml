@@ -31,6 +31,10 @@ jobs:
       - uses: actions/setup-node@v5
         with:
           node-version: 20
+      # The suites install Redis 8 and Valkey 9 from conda-forge.
+      - uses: mamba-org/setup-micromamba@v2
+        with:
+          init-shell: none
       - name: Prepare
         # The checkout belongs to the runner's user, so git refuses it to root. The image has no package lists.
         run: |

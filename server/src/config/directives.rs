@@ -490,7 +490,7 @@ const DURABILITY: &[Directive] = &[
         "import-skip-unreadable",
         "no",
         bool_of!(import_skip_unreadable),
-        "Skips keys that an import cannot read, such as keys of modules. The server logs their number and names. With `no`, the import \
+        "Skips keys that an import cannot read, such as time series. The server logs their number and names. With `no`, the import \
          fails and reports the number of such keys.",
     )
     .own(),

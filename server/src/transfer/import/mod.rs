@@ -5,7 +5,7 @@
 //! | `source` | finds out what a path holds |
 //! | `commands`, `replay`, `scratch` | what keys come of an append-only file |
 //! | `feed` | keys become commands |
-//! | `unreadable` | keys of modules, and damaged ones |
+//! | `unreadable` | keys of types that do not exist here, and damaged ones |
 //! | [`unfinished`] | a part is never taken for the whole |
 //!
 //! The file is read as a stream by a thread of its own. Its keys become ordinary commands, in batches of about `BATCH_BYTES`: every
