@@ -223,15 +223,15 @@ fn missing_commands_and_options_are_named_without_their_data() {
         "ZSCAN z 0 RANKS",
         "s3cret-flushall",
     ]);
-    let statistics = "# Commandstats\r\ncmdstat_JSON.SET:calls=7\r\ncmdstat_script|show:calls=2\r\n\
-                      cmdstat_delex:calls=1,failed_calls=1\r\n";
+    let statistics = "# Commandstats\r\ncmdstat_TS.ADD:calls=7\r\ncmdstat_cluster|links:calls=2\r\n\
+                      cmdstat_vrem:calls=1,failed_calls=1\r\n";
     let options = words("token IFGT token NAND token ONCE token FIELDS token EQ token RANKS");
     let source = Imitation::start(vec![
         ("MONITOR", sample),
         ("INFO commandstats", bulk(statistics)),
         ("COMMAND DOCS", array([bulk("name"), options])),
         (
-            "COMMAND INFO script|show",
+            "COMMAND INFO cluster|links",
             array([array([bulk("name"), line(":-3"), words("stale")])]),
         ),
     ]);
@@ -247,13 +247,13 @@ fn missing_commands_and_options_are_named_without_their_data() {
             "OBSTACLE options: EXPIRE ... (1)",
             "OBSTACLE options: ZSCAN ... RANKS (1)",
             "OBSTACLE options: names may be secret",
-            "OBSTACLE commands: missing here: JSON.SET (7)",
-            "warning commands: SCRIPT SHOW (2)",
+            "OBSTACLE commands: missing here: TS.ADD (7)",
+            "warning commands: CLUSTER LINKS (2)",
             "- options (OBSTACLE): send SET in this form. Such a write can stop the copy",
             "verdict: not ready (obstacles: 8,",
         ],
     );
-    assert!(!report.contains("DELEX"), "{report}");
+    assert!(!report.contains("VREM"), "{report}");
 }
 
 #[test]
