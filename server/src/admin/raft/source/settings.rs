@@ -114,8 +114,9 @@ pub(super) fn events(check: &mut Check<'_>) -> Answer<()> {
     let theirs = reply.get(1).and_then(|value| value.as_str());
     let theirs = shown(theirs.ok_or_else(|| Unanswered::strange("CONFIG GET"))?);
     let ours = check.own_setting(NAME);
-    // `A` stands for all classes of events but those of missed and new keys.
-    let is_here = |class| ours.contains(class) || ours.contains('A') && !"KEmn".contains(class);
+    // `A` includes no channel, and not the classes of missed, new, overwritten and retyped keys.
+    let is_here =
+        |class| ours.contains(class) || ours.contains('A') && !"KESTIVmnoc".contains(class);
     match theirs.chars().all(is_here) {
         true => check
             .report
