@@ -75,7 +75,7 @@ fn models() -> impl Strategy<Value = Model> {
     let string = |len: usize| format!("\"{}\"", "x".repeat(len));
     let scalars = prop_oneof![
         2 => Just("null".to_owned()),
-        4 => (any::<i64>(), 0..64).prop_map(|(number, shift)| (number >> shift).to_string()),
+        4 => (any::<i64>(), 0..64u32).prop_map(|(number, shift)| (number >> shift).to_string()),
         12 => (0..300usize).prop_map(string),
         1 => (1000..5000usize).prop_map(string),
     ];
