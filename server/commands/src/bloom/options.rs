@@ -141,7 +141,8 @@ impl<'a> Insertion<'a> {
 fn valkey_options(plan: &mut Plan) -> &mut ValkeyOptions {
     plan.valkey.get_or_insert(ValkeyOptions {
         tightening: TIGHTENING,
-        seed: Seed::default(),
+        // Its halves must differ, or both hashes of an item are equal and false positives are many.
+        seed: std::array::from_fn(|at| at as u8),
     })
 }
 

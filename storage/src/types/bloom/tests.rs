@@ -159,7 +159,7 @@ fn a_new_item_of_a_huge_filter_writes_one_block_for_each_hash() {
 fn false_positives_stay_near_the_error_rate_while_a_filter_grows() {
     let valkey = ValkeyOptions {
         tightening: TIGHTENING,
-        seed: [7; 32],
+        seed: std::array::from_fn(|at| at as u8),
     };
     // Valkey gives the whole rate to the first sub-filter.
     for (valkey, expected) in [(None, 100), (Some(valkey), 200)] {
