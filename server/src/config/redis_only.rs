@@ -90,6 +90,11 @@ const UNMET: &[(&[&str], &[&str], &str)] = &[
     ),
     (&["enable-module-command"], &["no"], "there are no modules"),
     (
+        &["lua-enable-deprecated-api"],
+        &[],
+        "scripts always have getfenv and setfenv, and never newproxy",
+    ),
+    (
         &["oom-score-adj"],
         &["no"],
         "set OOMScoreAdjust in the unit of systemd",
@@ -120,6 +125,8 @@ const IGNORED: &[&str] = &[
     "cluster-ping-interval",
     "cluster-slot-migration-handoff-max-lag-bytes",
     "cluster-slot-migration-log-max-len",
+    "cluster-slot-migration-max-archived-tasks",
+    "cluster-slot-migration-sync-buffer-drain-timeout",
     "cluster-slot-migration-write-pause-timeout",
     "cluster-slot-stats-enabled",
     "dual-channel-replication-enabled",
@@ -129,11 +136,14 @@ const IGNORED: &[&str] = &[
     "hash-seed",
     "hide-user-data-from-log",
     "key-memory-histograms",
+    "lazyexpire-nested-arbitrary-keys",
     "list-max-ziplist-entries",
     "list-max-ziplist-value",
+    "loading-process-events-interval-bytes",
     "log-format",
     "log-timestamp-format",
     "lookahead",
+    "lua-enable-deprecated-api",
     "lua-replicate-commands",
     "max-new-connections-per-cycle",
     "max-new-tls-connections-per-cycle",
@@ -144,6 +154,7 @@ const IGNORED: &[&str] = &[
     "rdma-completion-vector",
     "rdma-rx-size",
     "repl-mptcp",
+    "repl-rdb-channel",
     "replica-full-sync-buffer-limit",
     "server-cpulist",
     "slot-migration-max-failover-repl-bytes",
@@ -153,6 +164,7 @@ const IGNORED: &[&str] = &[
     "tls-auto-reload-interval",
     "use-exit-on-panic",
     "vset-force-single-threaded-execution",
+    "watchdog-period",
 ];
 
 /// Names that are passed over with the value that switches them off; and what to do instead of any other.
@@ -298,6 +310,8 @@ mod tests {
             "array-slice-size 4096",
             "syslog-enabled yes",
             "gopher-enabled NO",
+            "repl-rdb-channel no",
+            "lua-enable-deprecated-api no",
         ] {
             assert_eq!(verdict(line), Some(Verdict::Ignored), "{line}");
         }
