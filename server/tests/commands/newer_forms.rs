@@ -139,3 +139,11 @@ fn a_polygon_has_a_limit_of_vertices() {
         "ERR GEOSEARCH BYPOLYGON must have at most 4096 vertices"
     );
 }
+
+#[test]
+fn small_integers_are_shared_below_the_level_only() {
+    let script = "return redis.call('OBJECT', 'REFCOUNT', 's')";
+    let references = |level| replica(level).apply(&["EVAL", script, "0"]);
+    assert_eq!(references(SAFEGUARDS), "2147483647");
+    assert_eq!(references(REDIS_8), "1");
+}

@@ -2,14 +2,14 @@
 
 use resp::Writer;
 use storage::dataset::Object;
-use storage::level::INSIGHT;
+use storage::level::{INSIGHT, REDIS_8};
 use storage::types::{Encoding, parse_int};
 
 use crate::args::Args;
 use crate::context::ReadContext;
 use crate::error::{CommandError, CommandResult};
 
-/// Redis keeps one object for each integer below this, and tells that its references are too many to count.
+/// Redis 7 keeps one object for each integer below this, and tells that its references are too many to count.
 const SHARED_INTEGERS: std::ops::Range<i64> = 0..10_000;
 
 const NO_FREQUENCY: CommandError = CommandError::Reply(std::borrow::Cow::Borrowed(
@@ -89,18 +89,21 @@ pub(super) fn idletime(
     })
 }
 
-/// OBJECT REFCOUNT key
+/// OBJECT REFCOUNT key: no value is shared, here as in Redis 8.
 pub(super) fn refcount(
     ctx: &ReadContext<'_>,
     args: &mut Args<'_>,
     out: &mut Writer<'_>,
 ) -> CommandResult {
+    if ctx.may_answer_as(REDIS_8) {
+        return about(ctx, args, out, |_, out| out.integer(1));
+    }
     about(ctx, args, out, |object, out| {
-        out.integer(references(object))
+        out.integer(references_in_redis_7(object))
     })
 }
 
-fn references(object: &Object<'_>) -> i64 {
+fn references_in_redis_7(object: &Object<'_>) -> i64 {
     let integer = object
         .string()
         .filter(|_| object.encoding() == Encoding::Int)
