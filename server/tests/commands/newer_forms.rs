@@ -147,3 +147,14 @@ fn small_integers_are_shared_below_the_level_only() {
     assert_eq!(references(SAFEGUARDS), "2147483647");
     assert_eq!(references(REDIS_8), "1");
 }
+
+#[test]
+fn a_payload_without_a_checksum_waits_for_the_level() {
+    let payload = "\0\x03bar\n\0\0\0\0\0\0\0\0\0";
+    let restore = |level| replica(level).apply(&["RESTORE", "r", "0", payload]);
+    assert_eq!(
+        restore(SAFEGUARDS),
+        "ERR DUMP payload version or checksum are wrong"
+    );
+    assert_eq!(restore(REDIS_8), "OK");
+}

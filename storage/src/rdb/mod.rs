@@ -12,7 +12,7 @@ use std::fmt;
 use crc::{CRC_64_REDIS, Crc, Table};
 
 use crate::dataset::Object;
-use crate::level::{Level, NEWER_PAYLOADS};
+use crate::level::{Level, NEWER_PAYLOADS, REDIS_8};
 use crate::types::codec::{self, COMMON, VALKEY_VERSION, string};
 use crate::types::read_valkey_hash;
 use crate::types::stream::{self, StreamRef};
@@ -153,7 +153,9 @@ fn check(payload: &[u8], level: Level) -> Option<(u16, &[u8])> {
     let (value, footer) = payload.split_at_checked(payload.len().checked_sub(FOOTER_BYTES)?)?;
     let (version, checksum) = footer.split_first_chunk::<2>()?;
     let covered = payload.get(..payload.len() - CHECKSUM_BYTES)?;
-    let matches = checksum == CRC64.checksum(covered).to_le_bytes();
+    // Redis 8 takes zeros for a payload that has no checksum.
+    let has_none = level >= REDIS_8 && checksum == [0; CHECKSUM_BYTES];
+    let matches = has_none || checksum == CRC64.checksum(covered).to_le_bytes();
     let version = u16::from_le_bytes(*version);
     (is_known(version, level) && matches).then_some((version, value))
 }
