@@ -132,7 +132,10 @@ impl Answer<'_, '_> {
         } else if self.push_field(table, b"big_number", Kind::String) {
             let digits = lua.text(-1).unwrap_or_default();
             match self.reply.protocol() {
-                Protocol::Resp2 => self.reply.bulk(digits),
+                Protocol::Resp2 => {
+                    let lines: Vec<_> = digits.split(is_line_end).collect();
+                    self.reply.bulk(&lines.join(&b' '));
+                }
                 Protocol::Resp3 => self.line(b"(", digits),
             }
         } else if !self.verbatim(table) {
@@ -154,7 +157,7 @@ impl Answer<'_, '_> {
     /// Writes a kind of one line; line ends within become spaces.
     fn line(&mut self, kind: &[u8], text: &[u8]) {
         self.reply.raw(kind);
-        for (index, piece) in text.split(|byte| matches!(byte, b'\r' | b'\n')).enumerate() {
+        for (index, piece) in text.split(is_line_end).enumerate() {
             if index > 0 {
                 self.reply.raw(b" ");
             }
@@ -221,4 +224,8 @@ impl Answer<'_, '_> {
         self.reply.array(len as usize);
         self.open.push(Open::Array { next: 1, len });
     }
+}
+
+fn is_line_end(byte: &u8) -> bool {
+    matches!(byte, b'\r' | b'\n')
 }

@@ -37,6 +37,7 @@ fn scripts_run_commands() {
         ),
         ("return redis.call('get', KEYS[1])", "12"),
         ("return redis.call('exists', 'absent')", "0"),
+        ("return {big_number = '1\\r\\n2'}", "1  2"),
         (
             "redis.call('set', 'undeclared', 1) return redis.call('ping')",
             "PONG",
