@@ -37,16 +37,13 @@ impl Round<'_> {
     pub(super) async fn wait_for_pause(&mut self, entry: &Entry, mode: Mode) {
         let client = &self.session.client;
         client.note_command(entry.id);
-        client.is_paused.store(true, Ordering::Relaxed);
+        client.is_held.store(true, Ordering::Relaxed);
         tokio::select! {
             () = self.shared.store.pause.over(mode) => {}
             () = hang_up(self.stream.socket()) => self.session.closing = true,
         }
         // Only a connection that ends leaves the wait in another way.
-        self.session
-            .client
-            .is_paused
-            .store(false, Ordering::Relaxed);
+        self.session.client.is_held.store(false, Ordering::Relaxed);
     }
 }
 

@@ -509,6 +509,9 @@ impl<'c> Round<'c> {
             self.shared.regions.all().until_counts_are_exact().await;
         }
         let call = AdminCall::of(self.shared, self.session, args);
+        if command.traits.waits_on_purpose {
+            self.session.client.is_held.store(true, Ordering::Relaxed);
+        }
         let result = tokio::select! {
             biased;
             result = (command.handler)(call) => result,
@@ -519,6 +522,7 @@ impl<'c> Round<'c> {
             }
         };
         if command.traits.waits_on_purpose {
+            self.session.client.is_held.store(false, Ordering::Relaxed);
             self.tally.restart();
         }
         self.session.closing |= self.session.client.closes_behind_reply();

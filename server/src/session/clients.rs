@@ -89,8 +89,8 @@ pub struct Client {
     pub is_monitor: AtomicBool,
     /// It waits for what others say, and may be silent for as long as it likes (`timeout`).
     pub listens: AtomicBool,
-    /// Its command waits for the end of CLIENT PAUSE.
-    pub is_paused: AtomicBool,
+    /// Its command waits, and CLIENT UNBLOCK cannot release it: for the end of CLIENT PAUSE, or as WAIT does.
+    pub is_held: AtomicBool,
     /// What it has asked for as a replica.
     pub replica: Mutex<ReplicaWishes>,
     /// What it has subscribed to.
@@ -215,7 +215,7 @@ impl Client {
             is_readonly: AtomicBool::new(false),
             is_monitor: AtomicBool::new(false),
             listens: AtomicBool::new(false),
-            is_paused: AtomicBool::new(false),
+            is_held: AtomicBool::new(false),
             redirects: AtomicBool::new(false),
             io_thread: AtomicUsize::new(0),
             traffic: Traffic::default(),
@@ -529,7 +529,7 @@ impl Client {
 
     /// Whether it waits in a command, or for the end of a pause.
     pub fn waits(&self) -> bool {
-        self.blocked.is() || self.is_paused.load(Ordering::Relaxed)
+        self.blocked.is() || self.is_held.load(Ordering::Relaxed)
     }
 
     /// Releases it from a command in which it waits: as if its time were over, or with an error. False if it does not wait.

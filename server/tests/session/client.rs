@@ -215,6 +215,22 @@ fn a_client_that_waits_can_be_killed() {
 }
 
 #[test]
+fn a_client_counts_as_blocked_while_it_is_in_wait() {
+    let node = Node::start(&[]);
+    let (mut judge, mut waits) = (node.connect(), node.connect());
+    let mut blocked = |count: u8| {
+        let line = format!("blocked_clients:{count}\r\n");
+        judge.text("INFO clients").contains(&line).then_some(())
+    };
+    assert_eq!(waits.text("WAIT 7 1"), "0");
+    assert_eq!(blocked(0), Some(()));
+    waits.send(b"WAIT 7 0\r\n");
+    until("it is counted", || blocked(1));
+    drop(waits);
+    until("it is forgotten", || blocked(0));
+}
+
+#[test]
 fn a_client_that_leaves_is_not_kept() {
     let node = Node::start(&[]);
     let mut judge = node.connect();
