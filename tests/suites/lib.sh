@@ -147,23 +147,26 @@ need_node_clients() {
     need_npm node ioredis redis redlock
 }
 
-# download_redis_source: uses package lists of its own, so the system's lists stay as they are.
+# download_redis_source FOLDER [RELEASE]: Debian's source package of redis, into FOLDER/source. RELEASE is one of Debian, by default
+# the system's; it is looked for in the archives that apt knows. The package lists are in FOLDER, so the system's stay as they are.
 download_redis_source() {
-    local apt=$CACHE/apt
-    rm -rf "$apt/source"
-    mkdir -p "$apt/parts" "$apt/lists/partial" "$apt/archives/partial" "$apt/source"
-    local list
-    for list in /etc/apt/sources.list /etc/apt/sources.list.d/*; do
-        [ -e "$list" ] || continue
-        sed -e 's/^deb /deb-src /' -e 's/^Types: deb$/Types: deb-src/' "$list" >"$apt/parts/$(basename "$list")"
-    done
-    local options=(-q -o Dir::Etc::sourcelist=/dev/null -o "Dir::Etc::sourceparts=$apt/parts"
+    local apt=$1 own archive
+    local options=(-q -o "Dir::Etc::sourcelist=$apt/sources.list" -o Dir::Etc::sourceparts=-
         -o "Dir::State::lists=$apt/lists" -o "Dir::Cache=$apt")
-    (cd "$apt/source" && apt-get "${options[@]}" update && apt-get "${options[@]}" source --download-only redis)
+    own=$(sed -n 's/^VERSION_CODENAME=//p' /etc/os-release)
+    rm -rf "$apt/source"
+    mkdir -p "$apt/lists/partial" "$apt/archives/partial" "$apt/source"
+    # shellcheck disable=SC2016 # apt expands the format.
+    for archive in $(apt-get indextargets --no-release-info --format '$(REPO_URI)' "Release: $own" "Component: main" | sort -u); do
+        echo "deb-src $archive ${2:-$own} main" >"$apt/sources.list"
+        (cd "$apt/source" && apt-get "${options[@]}" update && apt-get "${options[@]}" source --download-only redis) && return
+    done
+    echo "no archive that apt knows for $own has the source package redis in ${2:-$own}"
+    return 1
 }
 
 need_redis_source() {
-    quietly locked once "$CACHE/apt" download_redis_source
+    quietly locked once "$CACHE/apt" download_redis_source "$CACHE/apt"
 }
 
 # unpack_redis_source FOLDER [TAR OPTION...]: Debian's source package of redis.
