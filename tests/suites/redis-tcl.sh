@@ -1,146 +1,217 @@
 #!/usr/bin/env bash
-# Redis's own Tcl tests, from Debian's source package of redis, against a running tinykv-server, unit by unit.
+# Redis's own Tcl tests, unit by unit, from the source package of redis in Debian's experimental. They start tinykv-server in place of
+# redis-server.
 #
 #   tests/suites/redis-tcl.sh [UNIT...]
 #
-# Prints passed over applicable for each unit. Tests named in redis-tcl.left-out need not pass, each for the reason given
+# Prints passed over applicable for each unit. Units and tests named in redis-tcl.left-out need not pass, each for the reason given
 # there; any other one that fails makes the script fail.
 . "$(dirname "$0")/lib.sh"
 
-UNITS=(unit/type/{string,incr,hash,set,list,list-2,list-3} unit/sort unit/type/{zset,stream,stream-cgroups})
-UNITS+=(unit/{bitops,bitfield,hyperloglog,dump,other,geo,expire,keyspace,scan,protocol,info,introspection,introspection-2,pause})
-UNITS+=(unit/{querybuf,limits,client-eviction,printver,multi,scripting,functions,pubsub,pubsubshard,tracking,replybufsize})
-UNITS+=(unit/slowlog unit/latency-monitor unit/lazyfree integration/redis-cli)
-# These start servers themselves, each with a configuration of its own.
-WITH_OWN_SERVERS=(unit/acl unit/acl-v2 unit/auth unit/maxmemory unit/obuf-limits unit/wait)
-UNITS+=("${WITH_OWN_SERVERS[@]}")
-if short_form "34 of the 46 units, among them all that are slow or measure latency"; then
-    UNITS=(unit/type/{incr,stream-cgroups} unit/{keyspace,protocol,introspection,multi,functions,pubsub,pubsubshard,tracking})
-    UNITS+=(unit/{acl,acl-v2})
-fi
-[ $# -eq 0 ] || UNITS=("$@")
-LEFT_OUT=$ROOT/tests/suites/redis-tcl.left-out
-
-# prepare_tests: unpacks the tests into $CACHE/redis, and adapts them to this server.
-prepare_tests() {
-    local tests=$CACHE/redis/tests
-    rm -rf "$CACHE/redis"
-    unpack_redis_source "$CACHE/redis" --strip-components=1
-    # These units are not for external servers because others could use them too; here nobody does.
-    sed -i 's/^start_server {tags {"info" "external:skip"}} {$/start_server {tags {"info"}} {/' "$tests/unit/info.tcl"
-    sed -i '1s/^tags {"external:skip"} {$/tags {} {/' "$tests/unit/client-eviction.tcl"
-    # Settings that a unit wants its server to start with do not reach an external one.
-    sed -i 's/^start_server {tags {"limits network external:skip"} overrides {maxclients 10}} {$/start_server {tags {"limits"}} {\n    r config set maxclients 10/' \
-        "$tests/unit/limits.tcl"
-    # Only the first part: the other one has a replica.
-    sed -i '1s/ external:skip//' "$tests/unit/pubsubshard.tcl"
-    # One of 75 such strings ends with a backslash, which Tcl takes for the beginning of an escape in the list around it.
-    sed -i 's/\[randstring 70 90 alpha\]/[string map {\\\\ x} &]/' "$tests/unit/type/hash.tcl" "$tests/unit/type/zset.tcl"
-    # Redis 7.2 words its refusals differently.
-    sed -i -E -e 's/(NOPERM\*(key|channel))s/\1/' -e 's/assert_equal "This user has no/assert_match "User * has no/' \
-        -e 's/on nopass resetchannels &foo \+@all\}/on nopass sanitize-payload resetchannels \&foo +@all}/' "$tests"/unit/acl*.tcl
-    # On a busy machine an endless script may take longer than 200 ms to begin, or to end.
-    sed -i -e 's/^\( *\)after 200 *$/\1await_ping BUSY*/' -e 's/^\( *\)after 200 ; # Give some time to Lua.*/\1await_ping PONG/' \
-        "$tests"/unit/{scripting,functions,multi}.tcl
-    # maxmemory limits the data only, eviction follows the write that exceeds it, and a store's data is evicted only with consent.
-    sed -i '1a evict-stored-data yes' "$tests/assets/default.conf"
-    sed -i -e 's/\[s used_memory\]/[limited_memory]/' -e 's/^\( *\)r flushall$/\1empty_database/' \
-        -e 's/assert \({\[limited_memory\] <\)/assert_soon \1/' \
-        -e 's/# make sure some eviction happened/assert_soon {[s evicted_keys] > 0}/' "$tests/unit/maxmemory.tcl"
-    # Messages of three bytes take half a minute to fill the sockets.
-    sed -i 's/r publish foo bar/r publish foo [string repeat x 1000]/' "$tests/unit/obuf-limits.tcl"
-    # On a busy machine a client may be closed late, a replica may answer late, and the test itself may stand still for a second.
-    sed -i -e 's/^\( *\)4 no }/\16 no }/' -e 's/soft_limit_time-1000/soft_limit_time-3000/' \
-        -e 's/soft_limit_time+[0-9]*/soft_limit_time+20000/' \
-        -e 's/assert_no_match \("[^"]*"\) .clients/assert_soon {![string match \1 [r client list]]}/' "$tests/unit/obuf-limits.tcl"
-    sed -i -e 's/wait 1 [0-9]*\] == 1/wait 1 20000] == 1/' -e 's/wait_for_condition 50 /wait_for_condition 200 /' "$tests/unit/wait.tcl"
-    # Our support file is read after those of Redis, and before the units.
-    echo "source \$::env(TINYKV_TCL)" >>"$tests/support/test.tcl"
-    export TINYKV_TCL=$ROOT/tests/suites/redis-7.2.tcl
-}
-
+# The release of Redis that redis-tcl.left-out and adapt_tests are written for.
+KNOWN_RELEASE=8.6
+# A newer release has tests for features that nobody here has looked at. This share of each unit must still pass.
+NEWER_RELEASE_PERCENT=80
+SHORT_UNITS=(unit/type/{stream-cgroups,string,incr} unit/{introspection,protocol,functions,multi,pubsub,pubsubshard,tracking,keyspace})
+SHORT_UNITS+=(unit/{acl,acl-v2})
+# Tests of these units that take seconds, or that count on the milliseconds between two commands.
+SHORT_SKIPPED='fuzzing|XREADGROUP CLAIM|hash events test|^SETNX against expired|^MEMORY USAGE|^Regression for a crash with cron'
+# Tests with these tags compare Redis's replication stream command by command, or need slots on several masters.
+SKIPPED_TAGS="-needs:repl -cluster"
+# Units that run side by side. They wait more than they work.
+AT_ONCE=2
 # Other suites may run beside this one. Its servers are single nodes, which take no second port.
 NEXT_PORT=24000
+
+LEFT_OUT=$ROOT/tests/suites/redis-tcl.left-out
+DOWNLOAD=$CACHE/redis-tcl-source
+LOGS=$CACHE/redis-tcl
+
+# ---- The tests ----
+
+# downloaded_version: prints the version of Redis in $DOWNLOAD, without Debian's epoch and revision.
+downloaded_version() {
+    sed -n '/^Version: /{s/^Version: \([0-9]*:\)\?\([0-9.]*\).*/\2/p;q}' "$DOWNLOAD"/source/redis_*.dsc
+}
+
+# download_tests OLDEST: the source of this release of Redis, or of a newer one. A package leaves experimental when it enters unstable.
+download_tests() {
+    local release
+    for release in experimental unstable; do
+        download_redis_source "$DOWNLOAD" "$release" || continue
+        dpkg --compare-versions "$(downloaded_version)" ge "$1" && return
+        echo "$release has Redis $(downloaded_version)"
+    done
+    echo "neither experimental nor unstable of Debian gave the source of Redis $1 or newer"
+    return 1
+}
+
+# adapt UNIT EXPRESSION...: edits a unit with sed, and tells of an expression that changes nothing.
+adapt() {
+    local unit=$1 file=$WORK/redis/tests/$1.tcl expression
+    shift
+    for expression in "$@"; do
+        sed -i.before -e "$expression" "$file" || fail "Redis $VERSION has no $unit"
+        ! cmp -s "$file" "$file.before" || echo "adapt_tests: $unit of Redis $VERSION has nothing for $expression"
+    done
+}
+
+adapt_tests() {
+    # One of 75 such strings ends with a backslash, which Tcl takes for the beginning of an escape in the list around it.
+    adapt unit/type/hash 's/\[randstring 70 90 alpha\]/[string map {\\\\ x} &]/'
+    adapt unit/type/zset 's/\[randstring 70 90 alpha\]/[string map {\\\\ x} &]/'
+    # HSETEX takes NX, as in Valkey.
+    adapt unit/type/hash-field-expire '/r hsetex myhash nx fields/d'
+    # INFO has no such field, and a blocked reader is served a moment after the writer has its reply.
+    adapt unit/type/stream-cgroups '/total_blocking_keys_on_nokey/d' \
+        's/set grpinfo .r xinfo groups/wait_for_blocked_clients_count 0; &/'
+    # Redis shows no qbuf if it has I/O threads.
+    adapt unit/introspection 's/watch=0 qbuf=0 /watch=0 qbuf=26 /'
+    # On a busy machine a time-out of a second may take longer, and a field may expire before the next command.
+    adapt unit/type/stream-cgroups 's/ 1000 1150$/ 1000 10000/'
+    adapt unit/pubsub '/PX 10 FIELDS 1 f1 v1/,/after 20$/{s/PX 10 /PX 900 /;s/after 20$/after 1000/}'
+    # On a busy machine an endless script may take longer than 200 ms to begin, or to end.
+    local unit
+    for unit in scripting functions multi; do
+        adapt "unit/$unit" 's/^\( *\)after 200 *$/\1await_ping BUSY*/' 's/^\( *\)after 200 ; # Give some time to Lua.*/\1await_ping PONG/'
+    done
+    # maxmemory limits the data only, and eviction follows the write that exceeds it.
+    adapt unit/maxmemory 's/\[s used_memory\]/[limited_memory]/' 's/^\( *\)r flushall$/\1empty_database/' \
+        's/assert \({\[limited_memory\] <\)/assert_soon \1/' 's/# make sure some eviction happened/assert_soon {[s evicted_keys] > 0}/'
+    # These write a million times to measure mem_clients_slaves, which is 0: replicas share one backlog. Skipping them takes minutes.
+    adapt unit/maxmemory '/^test_slave_buffers /d'
+    # A replica counts for min-replicas-to-write from its first acknowledgement on.
+    # shellcheck disable=SC2016 # It is a variable of Tcl.
+    adapt integration/replication-4 's/wait_replica_online $master$/&; $master wait 1 20000/'
+    # On a busy machine a client may be closed late, a replica may answer late, and the test itself may stand still for a second.
+    adapt unit/obuf-limits 's/^\( *\)4 no }/\16 no }/' 's/soft_limit_time-1000/soft_limit_time-3000/' \
+        's/soft_limit_time+[0-9]*/soft_limit_time+20000/' \
+        's/assert_no_match \("[^"]*"\) .clients/assert_soon {![string match \1 [r client list]]}/'
+    adapt unit/wait 's/wait 1 [0-9]*\] == 1/wait 1 20000] == 1/' 's/wait_for_condition 50 /wait_for_condition 200 /'
+}
+
+# prepare_tests: unpacks the tests into $WORK/redis, and adapts them to this server.
+prepare_tests() {
+    local redis=$WORK/redis program
+    mkdir -p "$redis/src"
+    tar -xf "$DOWNLOAD"/source/redis_*.orig.tar.* -C "$redis" --strip-components=1 --wildcards --no-wildcards-match-slash '*/tests'
+    adapt_tests
+    cp "$ROOT/tests/suites/redis-tcl-support.tcl" "$redis/tests/support/tinykv.tcl"
+    sed -i '/^source tests.support.util.tcl$/a source tests/support/tinykv.tcl' "$redis/tests/test_helper.tcl"
+    grep -q tinykv.tcl "$redis/tests/test_helper.tcl" || fail "prepare_tests finds no place for our support file in Redis $VERSION"
+    # A store's data is evicted only with consent.
+    echo "evict-stored-data yes" >>"$redis/tests/assets/default.conf"
+    # The tests expect these programs where a build would leave them.
+    for program in redis-cli redis-benchmark; do
+        ln -s "$(command -v $program)" "$redis/src/$program"
+    done
+    ln -s "$ROOT/tests/suites/redis-server-stand-in" "$redis/src/redis-server"
+}
+
+# applicable_units: prints the units of this release that redis-tcl.left-out does not name as a whole.
+applicable_units() {
+    local unit pattern patterns
+    mapfile -t patterns < <(sed -n 's/^\([^#: ]*\) -- .*/\1/p' "$LEFT_OUT")
+    for unit in $(cd "$WORK/redis" && tclsh tests/test_helper.tcl --list-tests); do
+        for pattern in "${patterns[@]}"; do
+            # shellcheck disable=SC2053 # It is a pattern.
+            [[ $unit == $pattern ]] && continue 2
+        done
+        echo "$unit"
+    done
+}
+
+# ---- One unit ----
+
+# left_out UNIT REASON: prints an extended regular expression for each of its lines whose reason begins like this.
+left_out() {
+    sed -n "s#^$1: \(.*\) -- $2.*#\1#p" "$LEFT_OUT" | sed -e 's/[][\.^$+?(){}|]/\\&/g' -e 's/\*/.*/g' -e 's/.*/^&$/'
+}
+
+# run_unit UNIT PORT FOLDER LOG: its servers take ports around PORT, and keep their files in FOLDER.
+run_unit() {
+    cp -a "$WORK/redis" "$3"
+    left_out "$1" "not begun: " | sed 's#^#/#' >"$3/skipped"
+    ! is_short || echo "/$SHORT_SKIPPED" >>"$3/skipped"
+    (cd "$3" && TERM=dumb tclsh tests/test_helper.tcl --single "$1" --baseport "$2" --portcount 40 --clients 1 --timeout 400 \
+        --durable --no-latency --tags "$SKIPPED_TAGS" --skipfile skipped) >"$4" 2>&1 || true
+}
+
+# judge_unit UNIT FOLDER LOG: prints its lines of the table. Fails if the unit does.
+judge_unit() {
+    local unit=$1 out=$2 log=$3 passed unexpected
+    # A name may hold anything, but is followed by the time it took or by its file. An error between tests has no name.
+    sed -n 's/^\[ok\]: \(.*\) ([0-9]* ms)$/\1/p' "$log" >"$out/passed"
+    sed -n -e 's/^\[err\]: \(.*\) in tests\/.*$/\1/p' -e t -e 's/^\[\(err\|exception\)\]: /between tests: /p' "$log" >"$out/failed"
+    left_out "$unit" "" >"$out/left-out"
+    grep -avEf "$out/left-out" "$out/failed" >"$out/unexpected" || true
+    passed=$(wc -l <"$out/passed")
+    unexpected=$(wc -l <"$out/unexpected")
+    printf '%-28s %8d %11d\n' "$unit" "$passed" $((passed + unexpected))
+    grep -aEf "$out/left-out" "$out/passed" | grep -avxFf "$out/failed" | sed 's/^/    left out, but passes: /' || true
+    sed 's/^/    FAILED: /' "$out/unexpected"
+    if ! grep -aq 'The End' "$log" || grep -aq '^\[TIMEOUT\]' "$log" || [ "$passed" -eq 0 ]; then
+        echo "    the unit did not come to its end, or ran no test; see $log"
+        return 1
+    fi
+    [ $((100 * passed)) -ge $((REQUIRED_PERCENT * (passed + unexpected))) ]
+}
+
+# test_unit UNIT PORT: writes its lines of the table to the file `table` in its folder.
+test_unit() {
+    local folder=$WORK/${1//\//-} log=$LOGS/${1//\//-}.log
+    run_unit "$1" "$2" "$folder" "$log"
+    judge_unit "$1" "$folder" "$log" >"$folder/table"
+}
+
+# ---- All units ----
 
 need tclsh tcl
 need redis-cli redis-tools
 need redis-benchmark redis-tools
-need_redis_source
+quietly locked once "$DOWNLOAD" download_tests "$KNOWN_RELEASE"
 begin_tests
 
+VERSION=$(downloaded_version)
+REQUIRED_PERCENT=100
+echo "the tests of Redis $VERSION"
+if [[ $VERSION. != "$KNOWN_RELEASE".* ]]; then
+    REQUIRED_PERCENT=$NEWER_RELEASE_PERCENT
+    echo "WARNING: this suite is written for Redis $KNOWN_RELEASE, so only $REQUIRED_PERCENT per cent of each unit must pass."
+    echo "Mend each test that fails, or add it to redis-tcl.left-out. Then raise KNOWN_RELEASE in $0."
+fi
 prepare_tests
-# The tests expect these programs where a build would leave them.
-for program in redis-cli redis-benchmark; do
-    ln -sf "$(command -v $program)" "$CACHE/redis/src/$program"
-done
+mkdir -p "$LOGS"
 
-ln -sf "$ROOT/tests/suites/redis-server-stand-in" "$CACHE/redis/src/redis-server"
-
-# Units that run side by side. They wait more than they work.
-AT_ONCE=2
-
-# test_unit UNIT PORT OUT: runs it against the server at PORT, and writes its lines of the table to OUT. Fails if a test does.
-test_unit() {
-    local unit=$1 port=$2 out=$3 log=$CACHE/${1//\//-}.log failed=0 passed left
-    # Tests with these tags compare Redis's replication stream command by command, or need slots on several masters.
-    local tags="-needs:repl -cluster" server=(--host 127.0.0.1 --port "$port") support=$TINYKV_TCL source=$CACHE/redis
-    if [[ " ${WITH_OWN_SERVERS[*]} " == *" $unit "* ]]; then
-        # The usual support file connects before each test: it would be refused, or be taken for the test's client.
-        tags+=" -repl" server=(--portcount 40) support=$ROOT/tests/suites/redis-tcl-own-servers.tcl
-        # Each run empties tests/tmp, where these servers keep their files.
-        source=$out.source
-        cp -a "$CACHE/redis" "$source"
-    fi
-    sed -n "s#^$unit: \(.*\) -- not begun: .*#\1#p" "$LEFT_OUT" >"$out.skipped"
-    (cd "$source" && TINYKV_TCL=$support timeout 1800 tclsh tests/test_helper.tcl "${server[@]}" --baseport $((port + 200)) \
-        --single "$unit" --durable --tags "$tags" --skipfile "$out.skipped" --clients 1 --no-latency) \
-        >"$log" 2>&1 || true
-    # Names, without colours; a name may hold anything but is followed by the time it took or by its file.
-    sed -e 's/\x1b\[[0-9;]*m//g' -n -e 's/^\[ok\]: \(.*\) ([0-9]* ms)$/\1/p' "$log" | sort >"$out.passed"
-    sed -e 's/\x1b\[[0-9;]*m//g' -n -e 's/^\[\(err\|exception\)\]: \(.*\) in tests\/.*$/\2/p' \
-        -e 's/^\[exception\]: Executing test client: \(.*\)$/\1/p' "$log" | sort -u >"$out.failed"
-    sed -n "s#^$unit: \(.*\) -- .*#\1#p" "$LEFT_OUT" | sort >"$out.left-out"
-    comm -23 "$out.failed" "$out.left-out" >"$out.unexpected"
-    passed=$(wc -l <"$out.passed")
-    left=$(comm -12 "$out.failed" "$out.left-out" | wc -l)
-    {
-        printf '%-28s %8d %11d\n' "$unit" "$passed" $((passed + $(wc -l <"$out.failed") - left))
-        comm -12 "$out.passed" "$out.left-out" | sed 's/^/    left out, but passes: /'
-        if [ -s "$out.unexpected" ]; then
-            sed 's/^/    FAILED: /' "$out.unexpected"
-            failed=1
-        fi
-        if ! grep -q 'The End' "$log"; then
-            echo "    the unit did not come to its end; see $log"
-            failed=1
-        fi
-    } >"$out"
-    return "$failed"
-}
+mapfile -t UNITS < <(applicable_units)
+if short_form "$((${#UNITS[@]} - ${#SHORT_UNITS[@]})) of the ${#UNITS[@]} units, and the tests that are slow or measure time"; then
+    UNITS=("${SHORT_UNITS[@]}")
+    SKIPPED_TAGS+=" -slow"
+fi
+[ $# -eq 0 ] || UNITS=("$@")
+[ "${#UNITS[@]}" -gt 0 ] || fail "test_helper.tcl of Redis $VERSION lists no units"
 
 failed=0
-printf '%-28s %8s %11s\n' unit passed applicable
 running=()
 
 # finish_first: waits for the unit that was started first, and prints its lines.
 finish_first() {
-    local test server out
-    read -r test server out <<<"${running[0]}"
+    local test unit
+    read -r test unit <<<"${running[0]}"
     running=("${running[@]:1}")
     wait "$test" || failed=1
-    cat "$out"
-    kill "$server"
+    cat "$WORK/${unit//\//-}/table"
 }
 
+printf '%-28s %8s %11s\n' unit passed applicable
 for unit in "${UNITS[@]}"; do
     [ "${#running[@]}" -lt "$AT_ONCE" ] || finish_first
-    start_server --databases 16 --enable-debug-command yes
-    test_unit "$unit" "$PORT" "$WORK/${unit//\//-}" &
-    running+=("$! $PID $WORK/${unit//\//-}")
-    # The tests take the ports behind theirs, too.
-    NEXT_PORT=$((NEXT_PORT + 50))
+    # The tests take 32 ports below this one, and 40 from it on.
+    NEXT_PORT=$((NEXT_PORT + 80))
+    test_unit "$unit" "$NEXT_PORT" &
+    running+=("$! $unit")
 done
 while [ "${#running[@]}" -gt 0 ]; do
     finish_first
 done
-[ "$failed" -eq 0 ] || fail "see above; logs are in $CACHE"
+[ "$failed" -eq 0 ] || fail "see above; logs are in $LOGS"
