@@ -98,6 +98,7 @@ fn scripts_answer_as_redis_does() {
         let script = std::fs::read_to_string(&path).unwrap();
         if name(&path).starts_with("memory_")
             || name(&path).starts_with("bloom_")
+            || name(&path).starts_with("json_")
             || name(&path).ends_with("_of_7_4")
             || script.contains("\nadvance")
             || script.contains("\nclock")

@@ -644,10 +644,11 @@ fn tame(command: &mut Command) {
         }
         // The ids of this stream are in the future, so `*` does not depend on the clock, and no message expires.
         b"XADD" if command.get(1).is_some_and(|key| key == b"LATER") => {
-            if !has_word(command.get(2..3).unwrap_or_default(), "NOMKSTREAM") {
-                let first = ["XADD", "LATER", "9000000000000-*", "f", "v"];
-                *command = first.map(Vec::from).to_vec();
+            if has_word(command.get(2..3).unwrap_or_default(), "NOMKSTREAM") {
+                return;
             }
+            let first = ["XADD", "LATER", "9000000000000-*", "f", "v"];
+            *command = first.map(Vec::from).to_vec();
         }
         b"XADD" => {
             for argument in command.iter_mut().skip(2) {
