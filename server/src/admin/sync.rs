@@ -20,7 +20,7 @@ use crate::cluster::identity::random_hex;
 use crate::machine::backlog::{BacklogReader, Replica};
 use crate::services::{AdminCall, AdminCommand, Shared};
 use crate::session::Client;
-use crate::transfer::replicaof::own_capability;
+use crate::transfer::replicaof::{READS_REDIS_8, own_capability};
 use commands::args::Args;
 use commands::error::{CommandError, CommandResult};
 use commands::number::parse_i64;
@@ -60,8 +60,9 @@ fn replconf(call: &AdminCall, args: &mut Args<'_>, out: &mut Writer<'_>) -> Comm
             (b"capa", _) if value == own_capability(&call.shared).as_bytes() => {
                 return Err(CommandError::reply("ERR a cluster cannot copy itself"));
             }
+            (b"capa", _) if value == READS_REDIS_8.as_bytes() => wishes.dialect = Dialect::Redis,
             (b"capa", _) | (b"rdb-filter-only", b"") => {}
-            // Only Valkey tells its version.
+            // Valkey tells its version, and so does TinyKV. Redis does not.
             (b"version", _) => wishes.dialect = Dialect::Valkey,
             (b"rdb-only", b"0" | b"1") => wishes.file_only = value == b"1",
             (b"rdb-filter-only", _) if value.eq_ignore_ascii_case(b"functions") => {

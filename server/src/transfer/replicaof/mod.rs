@@ -28,6 +28,7 @@ use std::thread::JoinHandle;
 use std::time::{Duration, Instant};
 
 use anyhow::{Context, bail, ensure};
+use storage::level::REDIS_8;
 use storage::proto::store::{Primary, StreamPosition};
 
 use crate::os::outbound::Outbound;
@@ -61,6 +62,9 @@ impl Stuck {
         Self(format!("{cause:#}").replace(char::is_control, " "))
     }
 }
+
+/// Tells a primary of TinyKV that this link reads the newest formats of Redis, though it has named a version as Valkey does.
+pub(crate) const READS_REDIS_8: &str = "tinykv-redis-8";
 
 /// What the link adds to `REPLCONF capa`, so that a node can refuse its own cluster. Redis ignores it.
 pub(crate) fn own_capability(shared: &Shared) -> String {
@@ -249,7 +253,11 @@ fn introduce(shared: &Shared, server: &mut Outbound<'_>) -> anyhow::Result<Sign>
     // Only Valkey knows of versions: it sends fields that expire to those from 9.0 on.
     let _refused_or_not = server.call(&["REPLCONF", "version", "9.0.0"])?;
     let own = own_capability(shared);
-    match server.call(&["REPLCONF", "capa", "eof", "capa", "psync2", "capa", &own])? {
+    let mut capabilities = vec!["REPLCONF", "capa", "eof", "capa", "psync2", "capa", &own];
+    if shared.regions.root().level() >= REDIS_8 {
+        capabilities.extend(["capa", READS_REDIS_8]);
+    }
+    match server.call(&capabilities)? {
         Err(error) if error.contains("cannot copy itself") => bail!("REPLCONF is refused: {error}"),
         _ => Ok(sign),
     }

@@ -1,7 +1,7 @@
 //! The forms in which Redis 8.8 passes on writes of streams.
 
 use super::primary::Primary;
-use super::{follow, node, say};
+use super::{becomes, follow, node, say};
 
 #[test]
 fn the_primary_decides_which_messages_are_new() {
@@ -18,4 +18,17 @@ fn the_primary_decides_which_messages_are_new() {
     assert_eq!(say(copy, "REPLICAOF NO ONE"), "OK");
     assert_eq!(say(copy, "XADD s IDMP p 1 * f v"), "9000000000000-1");
     assert!(say(copy, "XADD s IDMP p 2 9000000000000-2 f v").contains("auto-generated"));
+}
+
+#[test]
+fn a_copy_of_another_tinykv_remembers_its_messages() {
+    let ((source, _source_dir), (node, _dir)) = (node(), node());
+    let add = "XADD s IDMP p 1 * f v";
+    let id = say(&mut source.client(), add);
+    let copy = &mut node.client();
+    let follow = format!("REPLICAOF 127.0.0.1 {}", source.port());
+    assert_eq!(say(copy, &follow), "OK");
+    becomes(copy, "INFO replication", "master_link_status:up");
+    assert_eq!(say(copy, "REPLICAOF NO ONE"), "OK");
+    assert_eq!(say(copy, add), id);
 }
