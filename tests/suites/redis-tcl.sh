@@ -60,7 +60,8 @@ adapt_tests() {
     # One of 75 such strings ends with a backslash, which Tcl takes for the beginning of an escape in the list around it.
     adapt unit/type/hash 's/\[randstring 70 90 alpha\]/[string map {\\\\ x} &]/'
     adapt unit/type/zset 's/\[randstring 70 90 alpha\]/[string map {\\\\ x} &]/'
-    # HSETEX takes NX, as in Valkey.
+    # As in Valkey, BITCOUNT takes a start without an end, and HSETEX takes NX.
+    adapt unit/bitops '/syntax.* {r bitcount s 0}$/d'
     adapt unit/type/hash-field-expire '/r hsetex myhash nx fields/d'
     # INFO has no such field, and a blocked reader is served a moment after the writer has its reply.
     adapt unit/type/stream-cgroups '/total_blocking_keys_on_nokey/d' \
