@@ -74,8 +74,8 @@ pub(super) fn arrpop(
             array.child(at).map(json::text),
         ))
     })?;
-    // Here a path in the older form gets the first result.
-    if results.is_legacy {
+    // The older form gets the last result, and Redis goes through the elements of an array backwards here.
+    if results.is_legacy && results.part_in_array {
         results.each.reverse();
     }
     results.write(NOT_AN_ARRAY, out, |popped, out| match popped {

@@ -4,7 +4,7 @@ use std::ops::Range;
 
 use resp::Writer;
 use smallvec::SmallVec;
-use storage::types::json::{Json, JsonValue};
+use storage::types::json::{Json, JsonValue, Shape};
 
 use super::path::{self, Path};
 use super::{NO_KEY, check_room, edit};
@@ -42,6 +42,8 @@ pub(super) type Plan<'v, R> = CommandResult<Option<(Change<'v>, R)>>;
 pub(super) struct Results<R> {
     pub(super) each: SmallVec<[Option<R>; 1]>,
     pub(super) is_legacy: bool,
+    /// The ways to the first and the last match part in an array.
+    pub(super) part_in_array: bool,
 }
 
 /// Changes each match as `plan` says. An error for any of them changes none.
@@ -51,9 +53,18 @@ pub(super) fn change_each<'v, R>(
     (key, path): (&[u8], &[u8]),
     plan: impl Fn(Json<'_>) -> Plan<'v, R>,
 ) -> CommandResult<Results<R>> {
+    let mut part_in_array = false;
     let each = edit(ctx, key, event, |document, edit| {
         let root = document.root().ok_or(NO_KEY)?;
         let ways = Path::parse(path)?.ways(root)?;
+        if let [first, .., last] = &ways[..] {
+            let common = first
+                .iter()
+                .zip(last)
+                .take_while(|(one, other)| one == other);
+            part_in_array =
+                root.at(&first[..common.count()]).map(Json::shape) == Some(Shape::Array);
+        }
         let (mut only_plan, mut added_bytes) = (None, 0);
         for way in &ways {
             let value = root.at(way).expect("a path gives ways to values");
@@ -84,6 +95,7 @@ pub(super) fn change_each<'v, R>(
     Ok(Results {
         each,
         is_legacy: path::is_legacy(path),
+        part_in_array,
     })
 }
 

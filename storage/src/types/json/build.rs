@@ -12,7 +12,7 @@ use super::{MAX_BYTES, MAX_DEPTH};
 /// Why there is no value.
 #[derive(Debug, thiserror::Error)]
 pub enum JsonError {
-    /// The text is no JSON.
+    /// The text is no JSON, or has a number that is out of range. The message tells where.
     #[error("{0}")]
     Syntax(String),
     /// See [`MAX_DEPTH`].
@@ -22,7 +22,7 @@ pub enum JsonError {
     #[error("a JSON document may take at most {} MB", MAX_BYTES >> 20)]
     TooLarge,
     /// A number does not fit the precision that was asked for.
-    #[error("value out of range for {0:?}")]
+    #[error("value out of range for {}", format!("{:?}", .0).to_uppercase())]
     OutOfRange(Precision),
 }
 

@@ -43,33 +43,42 @@ pub(super) struct Branch {
     pub(super) container: Container,
     /// None of them is empty.
     pub(super) pages: Vec<PageRef>,
-    /// The number of children.
-    pub(super) len: usize,
 }
 
 /// A page of a branch.
 #[derive(Clone, Copy, Debug)]
 pub(super) struct PageRef {
     pub(super) id: u64,
+    /// The position of its first child in the branch: see [`Branch::number_from`].
+    pub(super) start: usize,
     /// The number of children.
     pub(super) len: usize,
 }
 
 impl Branch {
+    /// The number of children.
+    pub(super) fn len(&self) -> usize {
+        self.pages.last().map_or(0, |page| page.start + page.len)
+    }
+
     /// Which page has the child at a position, and which child it is there. The last page stands for all later positions.
-    pub(super) fn locate(&self, mut position: usize) -> (usize, usize) {
-        let last = self.pages.len().saturating_sub(1);
-        let last_start = self.len - self.pages.last().map_or(0, |page| page.len);
-        if position >= last_start {
-            return (last, position - last_start);
+    pub(super) fn locate(&self, position: usize) -> (usize, usize) {
+        let nth = self.pages.partition_point(|page| page.start <= position);
+        let nth = nth.saturating_sub(1);
+        (
+            nth,
+            position - self.pages.get(nth).map_or(0, |page| page.start),
+        )
+    }
+
+    /// Sets where the pages start, after a change of the page at `nth` or of later ones.
+    pub(super) fn number_from(&mut self, nth: usize) {
+        let before = nth.checked_sub(1).and_then(|nth| self.pages.get(nth));
+        let mut start = before.map_or(0, |page| page.start + page.len);
+        for page in self.pages.iter_mut().skip(nth) {
+            page.start = start;
+            start += page.len;
         }
-        for (nth, page) in self.pages.iter().enumerate() {
-            if position < page.len {
-                return (nth, position);
-            }
-            position -= page.len;
-        }
-        (last, position)
     }
 }
 
@@ -143,10 +152,9 @@ impl Paged {
     pub(super) fn member(&self, id: u64, name: &[u8]) -> Option<(usize, &[u8])> {
         let branch = self.branch(id)?;
         self.names.pages(id, name).find_map(|page| {
-            let nth = branch.pages.iter().position(|own| own.id == page)?;
+            let start = branch.pages.iter().find(|own| own.id == page)?.start;
             let (at, value) = find_member(branch.container.children(self.page(page)), name)?;
-            let before = branch.pages.iter().take(nth).map(|page| page.len);
-            Some((before.sum::<usize>() + at, value))
+            Some((start + at, value))
         })
     }
 
@@ -200,8 +208,8 @@ impl Paged {
         let count = container.children(new).count();
         let page = branch.pages.get_mut(nth)?;
         page.len += count;
-        branch.len += count;
         let page = page.id;
+        branch.number_from(nth);
         self.names.add(id, page, container.children(new));
         self.edit_page(page, |page| {
             let span = container.span(page, at..at);
@@ -221,8 +229,7 @@ impl Paged {
         let (container, (first, mut at)) = (branch.container, branch.locate(positions.start));
         let mut left = positions
             .len()
-            .min(branch.len.saturating_sub(positions.start));
-        branch.len -= left;
+            .min(branch.len().saturating_sub(positions.start));
         // For each page: which of its children go.
         let mut losses = Vec::new();
         for page in branch.pages.iter_mut().skip(first) {
@@ -237,6 +244,7 @@ impl Paged {
             branch.pages.retain(|page| page.len > 0);
             self.unwritten.insert(id);
         }
+        branch.number_from(first);
         for (page, positions, is_emptied) in losses {
             let removed = match is_emptied {
                 true => self.remove_page(page),
@@ -266,7 +274,9 @@ impl Paged {
         let bytes = self.remove_page(page.id);
         self.names.remove(id, page.id, container.children(&bytes));
         let pages = self.add_pages(id, container.children(&bytes));
-        self.branches.get_mut(&id)?.pages.splice(nth..=nth, pages);
+        let branch = self.branches.get_mut(&id)?;
+        branch.pages.splice(nth..=nth, pages);
+        branch.number_from(nth);
         self.unwritten.insert(id);
         Some(())
     }
@@ -281,12 +291,8 @@ impl Paged {
     fn add_branch(&mut self, children: Children<'_>) -> Link {
         let (id, container) = (self.new_id(), children.container);
         let pages = self.add_pages(id, children);
-        let len = pages.iter().map(|page| page.len).sum();
-        let branch = Branch {
-            container,
-            pages,
-            len,
-        };
+        let mut branch = Branch { container, pages };
+        branch.number_from(0);
         self.branches.insert(id, branch);
         packed::link(id)
     }
@@ -322,7 +328,7 @@ impl Paged {
         let id = self.new_id();
         self.bytes += bytes.len();
         self.pages.insert(id, bytes);
-        PageRef { id, len }
+        PageRef { id, start: 0, len }
     }
 
     fn remove_page(&mut self, id: u64) -> Vec<u8> {

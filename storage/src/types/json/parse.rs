@@ -22,9 +22,10 @@ impl JsonValue {
         input.disable_recursion_limit();
         match parser.deserialize(&mut input).and_then(|()| input.end()) {
             Ok(()) => Ok(parser.builder.finish()),
-            Err(error) => Err(parser
-                .refusal
-                .unwrap_or_else(|| JsonError::Syntax(error.to_string()))),
+            Err(error) => Err(match parser.refusal {
+                Some(limit @ (JsonError::TooDeep | JsonError::TooLarge)) => limit,
+                _ => JsonError::Syntax(error.to_string()),
+            }),
         }
     }
 }

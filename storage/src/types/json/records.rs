@@ -83,7 +83,7 @@ impl Paged {
                 }
                 self.bytes += bytes.len();
             }
-            branch.len = branch.pages.iter().map(|page| page.len).sum();
+            branch.number_from(0);
             pages += branch.pages.len();
         }
         match (pages, links) == (self.pages.len(), self.branches.len()) {
@@ -147,8 +147,13 @@ impl Large for Paged {
                         ARRAY => Container::Array,
                         _ => Container::Object,
                     },
-                    pages: numbers(ids).map(|id| PageRef { id, len: 0 }).collect(),
-                    len: 0,
+                    pages: numbers(ids)
+                        .map(|id| PageRef {
+                            id,
+                            start: 0,
+                            len: 0,
+                        })
+                        .collect(),
                 };
                 self.branches.insert(id, branch);
             }

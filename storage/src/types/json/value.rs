@@ -118,7 +118,7 @@ impl<'a> Json<'a> {
     /// The number of its children.
     pub fn len(self) -> usize {
         match self.branch() {
-            Some(branch) => branch.len,
+            Some(branch) => branch.len(),
             None => self.children().count(),
         }
     }
