@@ -13,6 +13,9 @@ CLIENTS = 50
 
 TIMEOUT_SECONDS = 600
 
+# The columns of --csv behind the first.
+FIGURES = 7
+
 
 @dataclass(frozen=True)
 class Sample:
@@ -48,7 +51,9 @@ class Benchmark:
         ran = subprocess.run(command, check=False, capture_output=True, text=True, timeout=TIMEOUT_SECONDS)
         server.check()
         cpu_us = (server.cpu_seconds() - before) * 1e6 / self.requests
-        results = list(csv.DictReader(line for line in ran.stdout.splitlines() if line.startswith('"')))
+        # The first column repeats the command, and does not escape its quotes.
+        lines = [line.rsplit(",", FIGURES)[1:] for line in ran.stdout.splitlines() if line.startswith('"')]
+        results = list(csv.DictReader(map(",".join, lines)))
         if ran.returncode != 0 or len(results) != 1:
             raise RuntimeError(f"redis-benchmark {' '.join(self.sends)} failed on {server.contender.name}:\n{ran.stdout}{ran.stderr}")
         rps, p50_ms, p99_ms, max_ms = (float(results[0][name]) for name in ("rps", "p50_latency_ms", "p99_latency_ms", "max_latency_ms"))
