@@ -38,7 +38,10 @@ def uses_server(item: pytest.Function) -> bool:
     return connects or not SERVER_FIXTURES.isdisjoint(item.fixturenames)
 
 
-def needs_other_modules(item: pytest.Function) -> bool:
+def needs_other_types(item: pytest.Function) -> bool:
+    """Arrays, and the types of modules besides JSON and Bloom filters."""
+    if "::TestRedisCommands::test_ar" in item.nodeid or "_array_commands.py::" in item.nodeid:
+        return True
     needs_modules = item.get_closest_marker("redismod") or item.nodeid.partition("::")[0] in OF_MODULES[JOB["library"]]
     return bool(needs_modules) and not is_of_modules(JOB["library"], item.nodeid)
 
@@ -48,7 +51,7 @@ def pytest_collection_modifyitems(items: list[pytest.Function]) -> None:
     left_out = LeftOut(JOB["library"])
     selected = []
     for item in filter(uses_server, items):
-        if left_out.isolates(item.nodeid) != JOB["alone"] or needs_other_modules(item):
+        if left_out.isolates(item.nodeid) != JOB["alone"] or needs_other_types(item):
             continue
         if left_out.forbids(item.nodeid):
             save(item.nodeid, "not begun")

@@ -352,7 +352,7 @@ fn what_cannot_be_executed_is_not_passed_over() {
     let dir = tempfile::tempdir().expect("a directory");
     let data = dir.path().join("data");
     for (command, advice) in [
-        ("JSON.SET a $ 1", "a module"),
+        ("TS.ADD a 1 1", "a module"),
         ("INCR list", "WRONGTYPE"),
         ("SELECT 16", "there are 16"),
     ] {

@@ -67,7 +67,7 @@ fn assert_holds(client: &mut Client, key: &str, ours: &Value) {
 
 #[test]
 fn documents_that_do_not_fit_in_memory_outlast_the_leader() {
-    let mut cluster = Cluster::start(&["--maxmemory", "1mb", "--checkpoint-size", "256kb"]);
+    let mut cluster = Cluster::start(&["--maxmemory", "1mb", "--checkpoint-size", "1mb"]);
     let (mut documents, mut random): (Vec<_>, _) = (
         (0..DOCUMENTS).map(document).collect(),
         ChaCha8Rng::seed_from_u64(1),

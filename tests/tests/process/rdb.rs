@@ -128,13 +128,14 @@ fn everything(client: &mut Client) -> Vec<String> {
         for key in ["string", "number", "long", "sparse", "dense", "bits"] {
             all.push(run(client, &["GET", key]));
         }
-        all.push(run(client, &["GEOPOS", "places", "Palermo"]));
+        all.push(run(client, &["GEOHASH", "places", "Palermo"]));
         all.push(run(client, &["XRANGE", "stream", "-", "+"]));
         all.push(run(client, &["XINFO", "GROUPS", "stream"]));
         all.push(run(client, &["XPENDING", "stream", "readers"]));
-        let stream = run(client, &["XINFO", "STREAM", "stream"]);
-        // How many nodes there are is the server's own business.
-        all.push(stream.split("last-generated-id").skip(1).collect());
+        let stream = client.call(&["XINFO", "STREAM", "stream"]);
+        let stream = stream.expect("a reply");
+        // The fields before these count nodes, which are the server's own business. Redis 7.0 has none behind them.
+        all.push(format!("{:?}", &stream.as_slice().expect("fields")[6..20]));
         for key in ["list", "large list"] {
             all.push(run(client, &["LRANGE", key, "0", "-1"]));
         }
