@@ -115,6 +115,8 @@ fn scripts_answer_as_redis_does() {
                 "---" => output = true,
                 "" => output = false,
                 _ if !output => {}
+                // Redis 7.0 shares small integers.
+                _ if line.starts_with("OBJECT REFCOUNT i") => {}
                 line => differences.extend(
                     compare(&mut redis, line)
                         .map(|difference| format!("{}: {difference}", name(&path))),

@@ -18,7 +18,7 @@ const READS: &[(&str, &[&str])] = &[
         &[
             "GET k", "GETRANGE k 0 1", "SUBSTR k 0 1", "STRLEN k", "MGET none k", "LCS none k", "DUMP k", "EXISTS none k", "TOUCH k",
             "TYPE k", "TTL k", "PTTL k", "EXPIRETIME k", "PEXPIRETIME k", "OBJECT ENCODING k", "OBJECT FREQ k", "OBJECT IDLETIME k",
-            "OBJECT REFCOUNT k", "MEMORY USAGE k", "GETBIT k 0", "BITCOUNT k", "BITPOS k 1", "BITFIELD_RO k GET u8 0",
+            "OBJECT REFCOUNT k", "MEMORY USAGE k", "GETBIT k 0", "BITCOUNT k", "BITPOS k 1", "BITFIELD_RO k GET u8 0", "DIGEST k",
         ],
     ),
     // The first PFCOUNT of one key writes its estimate, and the next one only reads it.
@@ -61,6 +61,14 @@ const READS: &[(&str, &[&str])] = &[
             "XREAD STREAMS k 0",
         ],
     ),
+    (
+        "JSON.SET k $ [1]",
+        &[
+            "JSON.GET k", "JSON.MGET none k $", "JSON.RESP k", "JSON.TYPE k", "JSON.STRLEN k $", "JSON.ARRLEN k", "JSON.ARRINDEX k $ 1",
+            "JSON.OBJLEN k $", "JSON.OBJKEYS k $", "JSON.DEBUG MEMORY k",
+        ],
+    ),
+    ("BF.ADD k a", &["BF.EXISTS k a", "BF.MEXISTS k a b", "BF.CARD k", "BF.INFO k", "BF.DEBUG k", "BF.SCANDUMP k 0"]),
 ];
 
 /// Pipelines in which `{}` reads: beside the log, and in it.

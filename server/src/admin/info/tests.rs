@@ -131,10 +131,9 @@ fn parse(text: &str) -> BTreeMap<String, BTreeMap<String, String>> {
         } else if !line.is_empty() {
             let (name, value) = line.split_once(':').expect("name:value");
             let fields = section.as_mut().expect("a section before its fields");
-            assert!(
-                fields.insert(name.to_owned(), value.to_owned()).is_none(),
-                "{name} twice"
-            );
+            // Each module has such a line.
+            let is_new = fields.insert(name.to_owned(), value.to_owned()).is_none();
+            assert!(is_new || name == "module", "{name} twice");
         }
     }
     sections

@@ -135,11 +135,10 @@ impl Large for Paged {
     fn set_record(&mut self, key: &[u8], record: Option<&[u8]>) -> Result<()> {
         let id = id_of(key)?;
         self.is_stale = true;
+        self.pages.remove(&id);
+        self.branches.remove(&id);
         match record {
-            None => {
-                self.pages.remove(&id);
-                self.branches.remove(&id);
-            }
+            None => {}
             Some([PAGE, bytes @ ..]) => drop(self.pages.insert(id, bytes.to_vec())),
             Some([tag @ (ARRAY | OBJECT), ids @ ..]) => {
                 let branch = Branch {
