@@ -208,9 +208,10 @@ def join_idle(arguments, nodes):
             break
     disk = disk_speed(arguments.work, arguments.data_mb)
     nodes.append(Node(arguments, arguments.ports[5], "--join", f"127.0.0.1:{leader.port}"))
-    until("the snapshot begins", lambda: "raft_snapshot_sent0" in leader.raft(), 60)
+    # Another node may lead by now.
+    sender = until("the snapshot begins", lambda: next((node for node in nodes if "raft_snapshot_sent0" in node.raft()), None), 60)
     began = time.monotonic()
-    until("the snapshot has left", lambda: leader.raft().get("raft_snapshot_sent0", {}).get("percent", 100) == 100, patience)
+    until("the snapshot has left", lambda: sender.raft().get("raft_snapshot_sent0", {}).get("percent", 100) == 100, patience)
     speed = arguments.data_mb / (time.monotonic() - began)
     until("it votes", lambda: leader_of(nodes).raft().get("raft_num_voting_nodes") == 5, patience)
     took = time.monotonic() - began
