@@ -9,9 +9,9 @@ use super::error::{CommandError, CommandResult};
 /// until enough are different.
 const WALK_FROM_ONE_IN: usize = 3;
 
-/// The longest reply of elements drawn with repetition. Redis draws any number, until its memory is used up or its client is
-/// disconnected.
-const MAX_REPLY_BYTES: usize = 512 << 20;
+/// The longest reply that repeats data: drawn elements, or the matches of JSON paths. Redis goes on until its memory is used up
+/// or its client is disconnected.
+pub(crate) const MAX_REPLY_BYTES: usize = 512 << 20;
 
 /// Elements that are at least as many bytes as that.
 const MAX_REPEATED: usize = MAX_REPLY_BYTES / b"$0\r\n\r\n".len();

@@ -33,6 +33,7 @@ use super::effects::rules;
 use super::error::{CommandError, CommandResult};
 use super::key_specs::{DELETE, KeySpec, MODIFY, READ, TAKE, UPDATE};
 use super::number::parse_i64;
+use super::sample::MAX_REPLY_BYTES;
 use super::spec::{DataCommand, Group, ReadFn, WriteFn};
 use super::traits::Time;
 
@@ -151,9 +152,6 @@ fn may_write_long(args: &[&[u8]]) -> bool {
 
 /// The path of a command that was given none.
 const ROOT: &[u8] = b".";
-
-/// A longer reply is refused.
-const MAX_REPLY_BYTES: usize = 512 << 20;
 
 const WRONG_TYPE: CommandError = CommandError::of_text("Existing key has wrong Redis type");
 const NO_KEY: CommandError =
