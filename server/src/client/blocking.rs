@@ -136,7 +136,7 @@ impl WaitingConnection<'_> {
     /// Waits for the outcome, and looks after the connection meanwhile. If that ends, the client leaves the queue, and the outcome is
     /// still waited for: something may be on its way.
     async fn wait_beside(&self, stream: &mut dyn ClientStream, first: &Passed<'_, '_>) -> Outcome {
-        let (client, users) = (&self.session.client, &self.shared.store.users);
+        let client = &self.session.client;
         let mut outcome = pin!(self.wait(first));
         let ending = loop {
             tokio::select! {
@@ -146,7 +146,7 @@ impl WaitingConnection<'_> {
                     break if gently { Ending::Gently } else { Ending::Abruptly };
                 }
                 ending = self.read_to_end(stream) => break ending,
-                () = until(|| self.session.is_to_close(users)) => break Ending::Abruptly,
+                () = until(|| !self.follow_users(first)) => break Ending::Abruptly,
                 () = self.session.subscriptions.arrived() => tokio::select! {
                     biased;
                     delivered = self.deliver(stream) => if delivered.is_err() {
@@ -162,6 +162,18 @@ impl WaitingConnection<'_> {
             let _ = SockRef::from(&stream.socket()).shutdown(Shutdown::Both);
         }
         outcome.await
+    }
+
+    /// False if the newest users end the connection. A change of users waits until the client has left the queue, or notes here that it
+    /// may stay.
+    fn follow_users(&self, first: &Passed<'_, '_>) -> bool {
+        let users = &self.shared.store.users;
+        let version = users.version();
+        let stays_open = !self.session.is_to_close(users);
+        if stays_open && revoked(self.shared, self.session, first).is_none() {
+            self.session.client.set_users_version(version);
+        }
+        stays_open
     }
 
     /// Keeps what the client sends behind its command, until it hangs up or has sent too much.

@@ -145,6 +145,33 @@ fn connections_lose_their_rights_while_they_wait() {
 }
 
 #[test]
+fn a_blocked_client_gets_nothing_that_is_written_after_it_has_lost_its_rights() {
+    let cluster = Cluster::start(&[]);
+    let mut operator = cluster.nodes[cluster.leader(None)].client();
+    // It takes a while until all of them have left the queue.
+    const WAITERS: usize = 40;
+    for node in cluster.nodes.iter().cycle().take(12) {
+        expect(&mut operator, "ACL SETUSER app on >secret ~* +@all", "OK");
+        let mut waiters = [(); WAITERS].map(|()| login(node, "app"));
+        for waiter in &mut waiters {
+            waiter.send(b"BLPOP jobs 0\r\n").expect("sent");
+        }
+        until("all wait", || {
+            (node.client().info("clients", "blocked_clients") == WAITERS.to_string()).then_some(())
+        });
+        operator
+            .send(b"ACL SETUSER app resetkeys\r\nLPUSH jobs secret\r\n")
+            .expect("sent");
+        assert!(operator.reply().is_ok() && operator.reply().is_ok());
+        for waiter in &mut waiters {
+            let reply = format!("{:?}", waiter.reply());
+            assert!(reply.contains("NOPERM"), "{reply}");
+        }
+        expect(&mut operator, "DEL jobs", "1");
+    }
+}
+
+#[test]
 fn scripts_have_the_permissions_of_their_user_on_every_replica() {
     let cluster = Cluster::start(&[]);
     let mut operator = cluster.nodes[0].client();

@@ -221,14 +221,20 @@ pub(super) async fn announce(shared: &Shared, news: &Request) {
     }
 }
 
-/// Gives idle connections the time to close, so that CLIENT LIST and PUBSUB no longer count them when a change is acknowledged.
-/// Permissions do not depend on this: a connection checks its user before each command and message.
+/// Waits for the connections that a change concerns without their next command. Blocked clients leave the leader's queue if they have
+/// lost their rights, so that a later write gives them nothing. Idle ones close, so that CLIENT LIST and PUBSUB no longer count them.
 async fn until_connections_follow(shared: &Shared) {
-    let version = shared.store.users.version();
-    let is_behind = |client: &Arc<Client>| !client.is_busy() && client.users_version() < version;
+    let (version, begun) = (shared.store.users.version(), Instant::now());
     // A client that does not read its replies can stay behind for good.
-    let deadline = Instant::now() + PATIENCE;
-    while shared.clients.all().iter().any(is_behind) && Instant::now() < deadline {
+    let patience = |client: &Client| match (client.blocked.is(), client.is_busy()) {
+        (true, _) => LEASE_END,
+        (false, false) => PATIENCE,
+        (false, true) => Duration::ZERO,
+    };
+    let is_awaited = |client: &Arc<Client>| {
+        client.users_version() < version && begun.elapsed() < patience(client)
+    };
+    while shared.clients.all().iter().any(is_awaited) {
         sleep(FOLLOW_INTERVAL).await;
     }
 }
