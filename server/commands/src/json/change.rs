@@ -6,7 +6,7 @@ use resp::Writer;
 use smallvec::SmallVec;
 use storage::types::json::{Json, JsonValue, Shape};
 
-use super::path::{self, Path};
+use super::path::{self, Path, Way};
 use super::{NO_KEY, check_room, edit};
 use crate::context::WriteContext;
 use crate::error::{CommandError, CommandResult};
@@ -56,7 +56,11 @@ pub(super) fn change_each<'v, R>(
     let mut part_in_array = false;
     let each = edit(ctx, key, event, |document, edit| {
         let root = document.root().ok_or(NO_KEY)?;
-        let ways = Path::parse(path)?.ways(root)?;
+        let (mut ways, mut values) = (SmallVec::<[Way; 1]>::new(), SmallVec::<[_; 1]>::new());
+        Path::parse(path)?.select(root, &mut |value, way| {
+            ways.push(Way::from_slice(way));
+            values.push(value);
+        })?;
         if let [first, .., last] = &ways[..] {
             let common = first
                 .iter()
@@ -66,8 +70,7 @@ pub(super) fn change_each<'v, R>(
                 root.at(&first[..common.count()]).map(Json::shape) == Some(Shape::Array);
         }
         let (mut only_plan, mut added_bytes) = (None, 0);
-        for way in &ways {
-            let value = root.at(way).expect("a path gives ways to values");
+        for (way, value) in ways.iter().zip(values) {
             let planned = plan(value)?;
             if let Some((change, _)) = &planned {
                 let (depth, bytes) = change.size(value);
@@ -84,8 +87,7 @@ pub(super) fn change_each<'v, R>(
                 Change::Set(value) => document.set(way, value.json(), edit),
                 Change::Splice(positions, new) => document.splice(way, positions, new, edit),
                 Change::Keep(kept, len) => {
-                    document.splice(way, kept.end..len, &[], edit);
-                    document.splice(way, 0..kept.start, &[], edit);
+                    document.remove_elements(way, &[kept.end..len, 0..kept.start], edit);
                 }
             }
             Some(result)

@@ -1,6 +1,7 @@
 //! Removing values: JSON.DEL JSON.FORGET JSON.CLEAR.
 
 use std::cmp::Reverse;
+use std::collections::BTreeSet;
 
 use resp::Writer;
 use storage::types::Edit;
@@ -11,15 +12,6 @@ use super::{NO_KEY, NumberArrays, edit, outermost, path_or_root};
 use crate::args::Args;
 use crate::context::WriteContext;
 use crate::error::CommandResult;
-
-/// A child that is to go. The order is that of removal, in which Redis's members end up.
-#[derive(PartialEq, Eq, PartialOrd, Ord)]
-enum Doomed {
-    /// From the last one on, so that the positions of the others hold.
-    Element(Reverse<usize>),
-    /// By name, since a removal moves another member.
-    Member(Vec<u8>),
-}
 
 /// JSON.DEL key [path], and JSON.FORGET
 pub(super) fn del(
@@ -37,20 +29,12 @@ pub(super) fn del(
             return Ok(1);
         }
         let mut ways = outermost(Path::parse(path)?.ways(root)?);
-        // As in Redis, a position that is matched twice is removed twice.
-        let is_in_array = |way: &[u32]| {
-            way.split_last()
-                .and_then(|(_, parent)| root.at(parent))
-                .map(Json::shape)
-                == Some(Shape::Array)
-        };
-        ways.dedup_by(|way, same| way == same && !is_in_array(way));
-        let mut doomed: Vec<_> = ways.into_iter().filter_map(|way| doom(root, way)).collect();
-        doomed.sort_unstable();
-        let remove = |(_, parent, child): &&(_, Way, Doomed)| {
-            remove(document, parent, child, edit).is_some()
-        };
-        let removed = doomed.iter().filter(remove).count();
+        // The deepest ones come first: a removal changes only the ways that lead through its parent.
+        ways.sort_by_key(|way| Reverse(way.len()));
+        let families = ways.chunk_by(|one, next| parent(one) == parent(next));
+        let removed: usize = families
+            .map(|siblings| remove(document, siblings, edit))
+            .sum();
         if removed > 0 && document.root().is_some_and(Json::is_empty) {
             document.remove_root(edit);
         }
@@ -60,28 +44,32 @@ pub(super) fn del(
     Ok(())
 }
 
-/// The deepest ones come first: a removal changes only the ways that lead through its parent.
-fn doom(root: Json<'_>, mut way: Way) -> Option<(Reverse<usize>, Way, Doomed)> {
-    let nth = way.pop()? as usize;
-    let parent = root.at(&way)?;
-    let child = match parent.shape() {
-        Shape::Array => Doomed::Element(Reverse(nth)),
-        _ => Doomed::Member(parent.children_from(nth).next()?.0.to_vec()),
-    };
-    Some((Reverse(way.len()), way, child))
+fn parent(way: &[u32]) -> Option<&[u32]> {
+    way.split_last().map(|(_, parent)| parent)
 }
 
-/// `None` if the child is gone already.
-fn remove(document: &mut Document, way: &[u32], child: &Doomed, edit: &mut Edit<'_>) -> Option<()> {
-    let parent = document.at(way)?;
-    match child {
-        &Doomed::Element(Reverse(nth)) => {
-            parent.child(nth)?;
-            document.splice(way, nth..nth + 1, &[], edit);
+/// Removes the values at sorted ways that have one parent, and returns their number.
+fn remove(document: &mut Document, siblings: &[Way], edit: &mut Edit<'_>) -> usize {
+    let found = parent(&siblings[0]).and_then(|way| Some((way, document.at(way)?)));
+    let Some((way, container)) = found else {
+        return 0;
+    };
+    let (len, position) = (container.len(), |child: &Way| child[way.len()] as usize);
+    if container.shape() == Shape::Array {
+        // As in Redis, a position that is matched twice is removed twice.
+        let runs = siblings.chunk_by(|one, next| position(one) + 1 == position(next));
+        let ranges = runs.map(|run| position(&run[0])..position(&run[0]) + run.len());
+        document.remove_elements(way, &ranges.rev().collect::<Vec<_>>(), edit);
+    } else {
+        // Redis removes members in the order of their names, which decides where the others end up.
+        let name = |child| Some(container.children_from(position(child)).next()?.0.to_vec());
+        for name in siblings.iter().filter_map(name).collect::<BTreeSet<_>>() {
+            if let Some((nth, _)) = document.at(way).and_then(|object| object.member(&name)) {
+                document.remove_member(way, nth, edit);
+            }
         }
-        Doomed::Member(name) => document.remove_member(way, parent.member(name)?.0, edit),
     }
-    Some(())
+    len - document.at(way).map_or(0, Json::len)
 }
 
 /// JSON.CLEAR key [path]

@@ -7,12 +7,13 @@
 //! | module | what it holds |
 //! |---|---|
 //! | `packed`, `value` | the bytes of a value; reading it |
-//! | `paged`, `records` | large documents, in memory and on disk |
+//! | `paged`, `names`, `records` | large documents: in memory, the index of their members, on disk |
 //! | `build`, `parse`, `cbor`, `precision` | values from text, and from Redis's CBOR |
 //! | `print`, `rdb` | values as text; in DUMP and RDB files |
 
 mod build;
 mod cbor;
+mod names;
 mod packed;
 mod paged;
 mod parse;
@@ -135,20 +136,14 @@ impl Document {
 
     /// Removes a member of an object. As in Redis, the last member takes its place.
     pub fn remove_member(&mut self, way: &[u32], nth: usize, edit: &mut Edit<'_>) {
-        let object = self.at(way);
-        let last = object.map_or(0, Json::len).saturating_sub(1);
-        let moved = object.and_then(|object| object.children_from(last).next());
-        let moved = moved
-            .filter(|_| nth < last)
-            .map(|(name, value)| member(name, value));
-        if moved.is_some() {
-            self.change(way, &Change::Lift(last), edit);
+        self.change(way, &Change::SwapRemove(nth), edit);
+    }
+
+    /// Removes ranges of elements from an array, one after the other. No range may begin behind the start of an earlier one.
+    pub fn remove_elements(&mut self, way: &[u32], ranges: &[Range<usize>], edit: &mut Edit<'_>) {
+        if ranges.iter().any(|positions| !positions.is_empty()) {
+            self.change(way, &Change::Remove(ranges), edit);
         }
-        self.change(
-            way,
-            &Change::Splice(nth..nth + 1, &moved.unwrap_or_default()),
-            edit,
-        );
     }
 
     fn change(&mut self, mut way: &[u32], change: &Change<'_>, edit: &mut Edit<'_>) {

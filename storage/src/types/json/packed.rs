@@ -8,7 +8,7 @@
 //! | 6, 7 | a length of four bytes, and the children of an array or object. Each child of an object is a string and a value |
 //! | 8 | eight bytes: a *link*, the id of an array or object that is kept in [pages](super::paged) |
 //! | 0x10 + n | an integer of n bytes |
-//! | 0x80 + n | a string of n bytes |
+//! | 0x80 + n | a string of n bytes, none of which needs an escape in JSON text |
 //!
 //! Numbers are little endian. A value tells its size, so a search skips it without reading it.
 
@@ -131,6 +131,23 @@ pub(super) fn string(value: &[u8]) -> &[u8] {
     }
 }
 
+/// The same if it is known to need no escape.
+#[inline]
+pub(super) fn plain_string(value: &[u8]) -> Option<&[u8]> {
+    match value {
+        [SHORT_STRING..=u8::MAX, text @ ..] => Some(text),
+        _ => None,
+    }
+}
+
+/// Whether a byte of the string needs an escape in JSON text.
+#[inline]
+pub(super) fn needs_escape(text: &[u8]) -> bool {
+    let is_special = |byte: u8| (byte < b' ') | (byte == b'"') | (byte == b'\\');
+    // Without an early exit, the compiler checks many bytes at once.
+    text.iter().fold(false, |any, byte| any | is_special(*byte))
+}
+
 /// What a value is; `None` of a link.
 #[inline]
 pub(super) fn shape(value: &[u8]) -> Option<Shape<'_>> {
@@ -187,7 +204,7 @@ pub(super) fn push(out: &mut Vec<u8>, shape: Shape<'_>) {
             tagged(INTEGER + len as u8, &number.to_le_bytes());
             out.truncate(out.len() - (8 - len as usize));
         }
-        Shape::String(text) if text.len() < usize::from(SHORT_STRING) => {
+        Shape::String(text) if text.len() < usize::from(SHORT_STRING) && !needs_escape(text) => {
             tagged(SHORT_STRING + text.len() as u8, text);
         }
         Shape::String(text) => {
@@ -219,19 +236,10 @@ pub(super) enum Change<'a> {
     Replace(&'a [u8]),
     /// Other children take the place of those at these positions.
     Splice(Range<usize>, &'a [u8]),
-    /// The child at this position leaves, and comes back with the next change. So the pages to which it links stay.
-    Lift(usize),
-}
-
-impl<'a> Change<'a> {
-    /// The positions of the children that go, and the children that come. `None` if the whole value is replaced.
-    pub(super) fn of_children(&self) -> Option<(Range<usize>, &'a [u8])> {
-        match self {
-            Self::Replace(_) => None,
-            Self::Splice(positions, children) => Some((positions.clone(), children)),
-            Self::Lift(nth) => Some((*nth..nth + 1, &[])),
-        }
-    }
+    /// The children at these positions go, one range after the other. The ranges descend.
+    Remove(&'a [Range<usize>]),
+    /// The member at this position goes, and the last member takes its place.
+    SwapRemove(usize),
 }
 
 /// Where a value is in a buffer.
@@ -263,28 +271,49 @@ impl Spot {
 
     /// Changes the value. `None` if the change is about children, and it can have none.
     pub(super) fn change(mut self, buffer: &mut Vec<u8>, change: &Change<'_>) -> Option<()> {
-        let (span, new) = match change {
-            Change::Replace(value) => (self.span, *value),
-            Change::Splice(..) | Change::Lift(_) => {
-                let (positions, new) = change.of_children()?;
-                let Children { container, rest } = children(buffer.get(self.span.clone())?)?;
-                let (span, body_start) = (
-                    container.span(rest, positions),
-                    self.span.start + HEADER_BYTES,
-                );
-                self.around.push(self.span.start);
-                (body_start + span.start..body_start + span.end, new)
+        match change {
+            Change::Replace(value) => self.replace(buffer, self.span.clone(), value),
+            Change::Splice(positions, new) => self.splice(buffer, positions.clone(), new)?,
+            Change::Remove(ranges) => {
+                for positions in *ranges {
+                    self.splice(buffer, positions.clone(), &[])?;
+                }
             }
-        };
-        for start in self.around {
-            grow(
-                buffer,
-                start,
-                new.len().cast_signed() - span.len().cast_signed(),
-            );
+            &Change::SwapRemove(nth) => {
+                let members = children(buffer.get(self.span.clone())?)?;
+                let (last, (name, value)) = members.enumerate().last()?;
+                let moved = [name, value].concat();
+                self.splice(buffer, nth..nth + 1, &moved)?;
+                self.splice(buffer, last..last + 1, &[])?;
+            }
         }
-        splice(buffer, span, new);
         Some(())
+    }
+
+    /// Replaces some of the value's children.
+    fn splice(&mut self, buffer: &mut Vec<u8>, positions: Range<usize>, new: &[u8]) -> Option<()> {
+        let Children { container, rest } = children(buffer.get(self.span.clone())?)?;
+        let (span, body) = (
+            container.span(rest, positions),
+            self.span.start + HEADER_BYTES,
+        );
+        grow(
+            buffer,
+            self.span.start,
+            new.len().cast_signed() - span.len().cast_signed(),
+        );
+        self.replace(buffer, body + span.start..body + span.end, new);
+        Some(())
+    }
+
+    /// Replaces bytes within the value, or all of it.
+    fn replace(&mut self, buffer: &mut Vec<u8>, span: Range<usize>, new: &[u8]) {
+        let growth = new.len().cast_signed() - span.len().cast_signed();
+        for start in &self.around {
+            grow(buffer, *start, growth);
+        }
+        self.span.end = self.span.end.wrapping_add_signed(growth);
+        splice(buffer, span, new);
     }
 }
 

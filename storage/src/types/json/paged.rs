@@ -4,14 +4,12 @@
 //! [packed](super::packed), and a link for each child that is a branch itself. Each page and each branch is one record. So a change
 //! writes one page, and the list of pages only if a page splits or goes.
 
-use std::collections::btree_map::Entry;
 use std::collections::{BTreeMap, BTreeSet};
 use std::ops::Range;
 
-use siphasher::sip::SipHasher13;
-
+use super::names::Names;
 use super::packed::{self, Change, Children, Container, Link, Spot};
-use super::value::{Json, find_member};
+use super::value::Json;
 
 /// A page beyond this is split. Only a page with one long string or name stays larger.
 const PAGE_MAX_BYTES: usize = 2048;
@@ -72,56 +70,13 @@ impl Branch {
     }
 
     /// Sets where the pages start, after a change of the page at `nth` or of later ones.
-    pub(super) fn number_from(&mut self, nth: usize) {
+    fn number_from(&mut self, nth: usize) {
         let before = nth.checked_sub(1).and_then(|nth| self.pages.get(nth));
         let mut start = before.map_or(0, |page| page.start + page.len);
         for page in self.pages.iter_mut().skip(nth) {
             page.start = start;
             start += page.len;
         }
-    }
-}
-
-/// Tells which page has a member of a large object. It counts the names of each page by their hash. It has no records.
-#[derive(Clone, Debug, Default)]
-pub(super) struct Names(BTreeMap<(u32, u64), u32>);
-
-impl Names {
-    pub(super) fn len(&self) -> usize {
-        self.0.len()
-    }
-
-    fn hash(branch: u64, name: &[u8]) -> u32 {
-        SipHasher13::new_with_keys(branch, 0).hash(name) as u32
-    }
-
-    fn keys(branch: u64, page: u64, children: Children<'_>) -> impl Iterator<Item = (u32, u64)> {
-        let members = (children.container == Container::Object).then_some(children);
-        let members = members.into_iter().flatten();
-        members.map(move |(name, _)| (Self::hash(branch, packed::string(name)), page))
-    }
-
-    pub(super) fn add(&mut self, branch: u64, page: u64, children: Children<'_>) {
-        for key in Self::keys(branch, page, children) {
-            *self.0.entry(key).or_default() += 1;
-        }
-    }
-
-    fn remove(&mut self, branch: u64, page: u64, children: Children<'_>) {
-        for key in Self::keys(branch, page, children) {
-            match self.0.entry(key) {
-                Entry::Occupied(mut count) if *count.get() > 1 => *count.get_mut() -= 1,
-                Entry::Occupied(count) => drop(count.remove()),
-                Entry::Vacant(_) => debug_assert!(false, "every name is counted"),
-            }
-        }
-    }
-
-    /// The pages that may have the name.
-    fn pages(&self, branch: u64, name: &[u8]) -> impl Iterator<Item = u64> {
-        let hash = Self::hash(branch, name);
-        let found = self.0.range((hash, 0)..=(hash, u64::MAX));
-        found.map(|((_, page), _)| *page)
     }
 }
 
@@ -150,12 +105,18 @@ impl Paged {
 
     /// The position and the packed value of a member of a branch.
     pub(super) fn member(&self, id: u64, name: &[u8]) -> Option<(usize, &[u8])> {
-        let branch = self.branch(id)?;
-        self.names.pages(id, name).find_map(|page| {
-            let start = branch.pages.iter().find(|own| own.id == page)?.start;
-            let (at, value) = find_member(branch.container.children(self.page(page)), name)?;
-            Some((start + at, value))
+        self.names.positions(id, name).find_map(|position| {
+            let (own, value) = self.child(id, position)?;
+            (packed::string(own) == name).then_some((position, value))
         })
+    }
+
+    /// The packed name and value of a child of a branch.
+    fn child(&self, id: u64, position: usize) -> Option<(&[u8], &[u8])> {
+        let branch = self.branch(id)?;
+        let (nth, at) = branch.locate(position);
+        let page = self.page(branch.pages.get(nth)?.id);
+        branch.container.children(page).nth(at)
     }
 
     /// Changes the value at the end of a way. `None` if there is no such value. The root cannot be replaced here.
@@ -169,7 +130,9 @@ impl Paged {
             let page = self.page(page_id);
             let spot = Spot::find(page, branch.container.value_span(page, at)?, &mut way)?;
             match packed::linked(page.get(spot.span.clone())?) {
-                Some(inner) if !way.is_empty() || change.of_children().is_some() => id = inner,
+                Some(inner) if !way.is_empty() || !matches!(change, Change::Replace(_)) => {
+                    id = inner
+                }
                 replaced => {
                     self.edit_page(page_id, |page| spot.change(page, change))??;
                     if let Some(replaced) = replaced {
@@ -179,9 +142,56 @@ impl Paged {
                 }
             }
         }
-        let (positions, new) = change.of_children()?;
-        self.remove_children(id, positions.clone(), matches!(change, Change::Lift(_)))?;
-        self.insert_children(id, positions.start, new)
+        match change {
+            Change::Replace(_) => None,
+            Change::Splice(positions, new) => {
+                self.remove_children(id, std::slice::from_ref(positions))?;
+                self.insert_children(id, positions.start, new)
+            }
+            Change::Remove(ranges) => self.remove_children(id, ranges),
+            &Change::SwapRemove(position) => self.swap_remove(id, position),
+        }
+    }
+
+    /// Removes a member. It changes places with the last one first, so no other position changes.
+    fn swap_remove(&mut self, id: u64, position: usize) -> Option<()> {
+        let last = self.branch(id)?.len().checked_sub(1)?;
+        if position < last {
+            let (name, value) = self.child(id, last)?;
+            let removed = self.replace_member(id, position, &[name, value].concat())?;
+            self.replace_member(id, last, &removed)?;
+        }
+        self.remove_children(id, std::slice::from_ref(&(last..last + 1)))?;
+        match position < last {
+            true => self.split_if_full(id, self.branch(id)?.locate(position).0),
+            false => Some(()),
+        }
+    }
+
+    /// Returns the old member. The branch to which it may link stays.
+    fn replace_member(&mut self, id: u64, position: usize, new: &[u8]) -> Option<Vec<u8>> {
+        let (branch, object) = (self.branch(id)?, Container::Object);
+        let (nth, at) = branch.locate(position);
+        let old = self.splice_page(branch.pages.get(nth)?.id, object, at..at + 1, new)?;
+        self.names.remove(id, position, object.children(&old));
+        self.names.add(id, position, object.children(new));
+        Some(old)
+    }
+
+    /// Replaces children of a page, and returns the old ones.
+    fn splice_page(
+        &mut self,
+        page: u64,
+        container: Container,
+        children: Range<usize>,
+        new: &[u8],
+    ) -> Option<Vec<u8>> {
+        self.edit_page(page, |page| {
+            let span = container.span(page, children);
+            let old = page.get(span.clone()).unwrap_or_default().to_vec();
+            packed::splice(page, span, new);
+            old
+        })
     }
 
     fn edit_page<R>(&mut self, id: u64, edit: impl FnOnce(&mut Vec<u8>) -> R) -> Option<R> {
@@ -210,54 +220,49 @@ impl Paged {
         page.len += count;
         let page = page.id;
         branch.number_from(nth);
-        self.names.add(id, page, container.children(new));
-        self.edit_page(page, |page| {
-            let span = container.span(page, at..at);
-            packed::splice(page, span, new);
-        })?;
+        self.names.add(id, position, container.children(new));
+        self.splice_page(page, container, at..at, new)?;
         self.split_if_full(id, nth)
     }
 
-    /// With `keeps_branches`, the branches to which the children link stay.
-    fn remove_children(
-        &mut self,
-        id: u64,
-        positions: Range<usize>,
-        keeps_branches: bool,
-    ) -> Option<()> {
-        let branch = self.branches.get_mut(&id)?;
-        let (container, (first, mut at)) = (branch.container, branch.locate(positions.start));
-        let mut left = positions
-            .len()
-            .min(branch.len().saturating_sub(positions.start));
-        // For each page: which of its children go.
-        let mut losses = Vec::new();
-        for page in branch.pages.iter_mut().skip(first) {
-            if left == 0 {
-                break;
+    /// The ranges descend, so the start of a page holds for as long as it is needed, and the pages are numbered only once.
+    fn remove_children(&mut self, id: u64, ranges: &[Range<usize>]) -> Option<()> {
+        let mut first_changed = None;
+        for positions in ranges.iter().filter(|positions| !positions.is_empty()) {
+            let (mut nth, mut at) = self.branch(id)?.locate(positions.start);
+            first_changed = Some(nth);
+            let mut left = positions.len();
+            while left > 0
+                && let Some(count) = self.remove_from_page(id, nth, at..at + left)
+            {
+                (nth, at, left) = (nth + 1, 0, left - count);
             }
-            let count = left.min(page.len - at);
-            losses.push((page.id, at..at + count, count == page.len));
-            (page.len, left, at) = (page.len - count, left - count, 0);
         }
-        if losses.iter().any(|(_, _, is_emptied)| *is_emptied) {
-            branch.pages.retain(|page| page.len > 0);
-            self.unwritten.insert(id);
-        }
-        branch.number_from(first);
-        for (page, positions, is_emptied) in losses {
-            let removed = match is_emptied {
-                true => self.remove_page(page),
-                false => self.edit_page(page, |page| {
-                    page.drain(container.span(page, positions)).collect()
-                })?,
-            };
-            self.names.remove(id, page, container.children(&removed));
-            if !keeps_branches {
-                self.remove_branches_of(container.children(&removed));
+        if let Some(first) = first_changed {
+            let branch = self.branches.get_mut(&id)?;
+            let emptied = branch.pages.extract_if(first.., |page| page.len == 0);
+            let emptied: Vec<_> = emptied.collect();
+            branch.number_from(first);
+            for page in emptied {
+                self.remove_page(page.id);
+                self.unwritten.insert(id);
             }
         }
         Some(())
+    }
+
+    /// Removes those of the children that the page at `nth` has, and returns their number. `None` behind the last page.
+    fn remove_from_page(&mut self, id: u64, nth: usize, children: Range<usize>) -> Option<usize> {
+        let branch = self.branches.get_mut(&id)?;
+        let (container, page) = (branch.container, branch.pages.get_mut(nth)?);
+        let count = children.end.min(page.len).saturating_sub(children.start);
+        page.len -= count;
+        let (page, position) = (page.id, page.start + children.start);
+        if count > 0 {
+            let removed = self.splice_page(page, container, children, &[])?;
+            self.forget_children(id, position, container.children(&removed));
+        }
+        Some(count)
     }
 
     /// Replaces a page that has grown too large by several. Large children become branches.
@@ -272,8 +277,7 @@ impl Paged {
             return Some(());
         }
         let bytes = self.remove_page(page.id);
-        self.names.remove(id, page.id, container.children(&bytes));
-        let pages = self.add_pages(id, container.children(&bytes));
+        let pages = self.add_pages(container.children(&bytes));
         let branch = self.branches.get_mut(&id)?;
         branch.pages.splice(nth..=nth, pages);
         branch.number_from(nth);
@@ -290,7 +294,8 @@ impl Paged {
 
     fn add_branch(&mut self, children: Children<'_>) -> Link {
         let (id, container) = (self.new_id(), children.container);
-        let pages = self.add_pages(id, children);
+        self.names.add(id, 0, children.clone());
+        let pages = self.add_pages(children);
         let mut branch = Branch { container, pages };
         branch.number_from(0);
         self.branches.insert(id, branch);
@@ -298,12 +303,10 @@ impl Paged {
     }
 
     /// Fills new pages of a branch with these children.
-    fn add_pages(&mut self, branch: u64, children: Children<'_>) -> Vec<PageRef> {
-        let container = children.container;
+    fn add_pages(&mut self, children: Children<'_>) -> Vec<PageRef> {
         let (mut pages, mut bytes, mut len) = (Vec::new(), Vec::new(), 0);
         let mut end_page = |paged: &mut Self, bytes: &mut Vec<u8>, len: &mut usize| {
             let page = paged.add_page(bytes.clone(), std::mem::take(len));
-            paged.names.add(branch, page.id, container.children(bytes));
             bytes.clear();
             pages.push(page);
         };
@@ -349,12 +352,13 @@ impl Paged {
         self.unwritten.insert(id);
         for page in pages {
             let bytes = self.remove_page(page.id);
-            self.names.remove(id, page.id, container.children(&bytes));
-            self.remove_branches_of(container.children(&bytes));
+            self.forget_children(id, page.start, container.children(&bytes));
         }
     }
 
-    fn remove_branches_of(&mut self, children: Children<'_>) {
+    /// Drops the names and branches of children that a branch had from the position `first` on.
+    fn forget_children(&mut self, id: u64, first: usize, children: Children<'_>) {
+        self.names.remove(id, first, children.clone());
         for id in children.filter_map(|(_, value)| packed::linked(value)) {
             self.remove_branch(id);
         }

@@ -1,5 +1,6 @@
 //! JSON values as text.
 
+use super::packed;
 use super::value::{Json, Number, Shape};
 
 /// White space. By default there is none.
@@ -57,17 +58,38 @@ impl<'a> Printer<'a> {
         self.child(value);
     }
 
-    #[inline]
+    /// Most values, and nearly all names, are plain strings.
+    #[inline(always)]
     fn child(&mut self, value: Json<'_>) {
+        match packed::plain_string(value.packed) {
+            Some(text) => self.plain_string(text),
+            None => self.any_child(value),
+        }
+    }
+
+    fn any_child(&mut self, value: Json<'_>) {
         match value.shape() {
             Shape::Null => self.out.extend_from_slice(b"null"),
             Shape::Boolean(true) => self.out.extend_from_slice(b"true"),
             Shape::Boolean(false) => self.out.extend_from_slice(b"false"),
             Shape::Number(number) => self.number(number),
             Shape::String(text) => self.string(text),
-            Shape::Array => self.array(value.children().map(|(_, child)| child), Self::child),
-            Shape::Object => self.object(value.children(), Self::child),
+            Shape::Array => self.children(*b"[]", value),
+            Shape::Object => self.children(*b"{}", value),
         }
+    }
+
+    #[inline(never)]
+    fn children(&mut self, brackets: [u8; 2], value: Json<'_>) {
+        let mut children = value.children();
+        let children = std::iter::from_fn(move || children.next_packed());
+        self.enclose(brackets, children, |printer, (name, value)| {
+            if !name.is_empty() {
+                printer.child(Json::flat(name));
+                printer.colon();
+            }
+            printer.child(value);
+        });
     }
 
     /// Writes an array. `write` writes each of its children.
@@ -83,14 +105,20 @@ impl<'a> Printer<'a> {
     ) {
         self.enclose(*b"{}", members, |printer, (name, value)| {
             printer.string(name);
-            printer.out.push(b':');
-            if let Some(style) = printer.style {
-                printer.out.extend_from_slice(style.space);
-            }
+            printer.colon();
             write(printer, value);
         });
     }
 
+    #[inline]
+    fn colon(&mut self) {
+        self.out.push(b':');
+        if let Some(style) = self.style {
+            self.out.extend_from_slice(style.space);
+        }
+    }
+
+    #[inline]
     fn enclose<T>(
         &mut self,
         [open, close]: [u8; 2],
@@ -119,9 +147,13 @@ impl<'a> Printer<'a> {
 
     #[inline]
     fn new_line(&mut self) {
-        let Some(style) = self.style else {
-            return;
-        };
+        if let Some(style) = self.style {
+            self.indent(style);
+        }
+    }
+
+    #[cold]
+    fn indent(&mut self, style: Style<'_>) {
         for part in
             std::iter::once(style.newline).chain(std::iter::repeat_n(style.indent, self.depth))
         {
@@ -142,18 +174,19 @@ impl<'a> Printer<'a> {
         self.out.extend_from_slice(digits.as_bytes());
     }
 
-    #[inline]
-    fn string(&mut self, text: &[u8]) {
+    #[inline(always)]
+    fn plain_string(&mut self, text: &[u8]) {
         self.out.push(b'"');
-        // Without an early exit, the compiler checks many bytes at once.
-        match text.iter().fold(false, |any, byte| any | is_special(*byte)) {
-            true => self.escaped(text),
-            false => self.out.extend_from_slice(text),
-        }
+        self.out.extend_from_slice(text);
         self.out.push(b'"');
     }
 
-    fn escaped(&mut self, text: &[u8]) {
+    #[inline(never)]
+    fn string(&mut self, text: &[u8]) {
+        if !packed::needs_escape(text) {
+            return self.plain_string(text);
+        }
+        self.out.push(b'"');
         for &byte in text {
             match byte {
                 b'"' | b'\\' => self.out.extend([b'\\', byte]),
@@ -166,10 +199,6 @@ impl<'a> Printer<'a> {
                 _ => self.out.push(byte),
             }
         }
+        self.out.push(b'"');
     }
-}
-
-#[inline]
-fn is_special(byte: u8) -> bool {
-    (byte < b' ') | (byte == b'"') | (byte == b'\\')
 }

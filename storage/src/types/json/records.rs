@@ -8,8 +8,9 @@
 //!
 //! Numbers in values have eight bytes, little endian.
 
+use super::names::Names;
 use super::packed::{self, Container};
-use super::paged::{Branch, Names, PageRef, Paged};
+use super::paged::{Branch, PageRef, Paged};
 use super::{ELEMENT_BYTES, print};
 use crate::types::{Edit, Elements, Encoding, Large, Missing, digest, split_key};
 use crate::{Error, Result};
@@ -20,7 +21,7 @@ const OBJECT: u8 = 2;
 
 /// What a page or a branch takes in memory besides its content, and what the name of a member takes in [`Names`].
 const RECORD_OVERHEAD_BYTES: usize = 96;
-const NAME_BYTES: usize = 32;
+const NAME_BYTES: usize = 20;
 
 fn corrupt(why: impl Into<String>) -> Error {
     Error::corrupt("JSON document", why.into())
@@ -71,19 +72,20 @@ impl Paged {
         (self.names, self.bytes) = (Names::default(), 0);
         let (mut pages, mut links) = (0, 1);
         for (id, branch) in &mut self.branches {
+            let mut start = 0;
             for page in &mut branch.pages {
                 let bytes = self.pages.get(&page.id);
                 let bytes = bytes.ok_or_else(|| corrupt(format!("page {} is missing", page.id)))?;
                 let children = branch.container.children(bytes);
-                self.names.add(*id, page.id, children.clone());
-                page.len = 0;
+                self.names.add(*id, start, children.clone());
+                (page.start, page.len) = (start, 0);
                 for (_, value) in children {
                     page.len += 1;
                     links += usize::from(packed::linked(value).is_some());
                 }
                 self.bytes += bytes.len();
+                start += page.len;
             }
-            branch.number_from(0);
             pages += branch.pages.len();
         }
         match (pages, links) == (self.pages.len(), self.branches.len()) {

@@ -75,6 +75,7 @@ fn models() -> impl Strategy<Value = Model> {
     let string = |len: usize| format!("\"{}\"", "x".repeat(len));
     let scalars = prop_oneof![
         2 => Just("null".to_owned()),
+        1 => Just(r#""a\"b\n""#.to_owned()),
         4 => (any::<i64>(), 0..64u32).prop_map(|(number, shift)| (number >> shift).to_string()),
         12 => (0..300usize).prop_map(string),
         1 => (1000..5000usize).prop_map(string),
@@ -98,6 +99,15 @@ fn change(
 ) {
     let value = new.value();
     match model {
+        Model::Array(all) if pick % 8 > 5 => {
+            // Ranges may overlap, and may end behind the array.
+            let starts = (0..all.len()).rev().step_by(1 + pick / 8 % 5);
+            let ranges: Vec<_> = starts.map(|at| at..at + (pick >> (at % 60)) % 4).collect();
+            document.remove_elements(way, &ranges, edit);
+            for positions in ranges {
+                all.drain(positions.start..positions.end.min(all.len()));
+            }
+        }
         Model::Array(all) if pick % 8 > 0 => {
             let start = pick / 8 % (all.len() + 1);
             let positions = start..all.len().min(start + pick / 256 % 4 * (pick / 1024 % 5));

@@ -7,10 +7,8 @@ use super::paged::{Branch, PageRef, Paged};
 
 /// Searching through this many packed bytes is one step of work.
 const BYTES_PER_STEP: usize = 32;
-/// The same for the pages of a branch.
-const PAGES_PER_STEP: usize = 8;
-/// The steps for searching in one page.
-const STEPS_OF_PAGE: usize = 32;
+/// The steps for finding a page, and for searching in it.
+const STEPS_OF_PAGE: usize = 64;
 
 /// A number. Integers and floats stay apart: `1` is not `1.0`.
 #[derive(Clone, Copy, Debug, PartialEq)]
@@ -180,11 +178,9 @@ impl<'a> Json<'a> {
     /// The work of [`Self::child`], [`Self::member`] and [`Self::len`], in steps of about 10 ns. It is equal on all replicas.
     #[inline]
     pub fn search_steps(self) -> usize {
-        match self.branch() {
-            Some(branch) => STEPS_OF_PAGE + branch.pages.len() / PAGES_PER_STEP,
-            None if packed::children(self.packed).is_some() => {
-                1 + self.packed.len() / BYTES_PER_STEP
-            }
+        match packed::children(self.packed) {
+            Some(_) => 1 + self.packed.len() / BYTES_PER_STEP,
+            None if self.is_paged() => STEPS_OF_PAGE,
             None => 1,
         }
     }
@@ -192,10 +188,7 @@ impl<'a> Json<'a> {
 
 /// The position and the packed value of a member.
 #[inline]
-pub(super) fn find_member<'a>(
-    children: packed::Children<'a>,
-    name: &[u8],
-) -> Option<(usize, &'a [u8])> {
+fn find_member<'a>(children: packed::Children<'a>, name: &[u8]) -> Option<(usize, &'a [u8])> {
     if children.container != Container::Object {
         return None;
     }
@@ -230,16 +223,25 @@ pub struct Children<'a> {
     paged: Option<&'a Paged>,
 }
 
-impl<'a> Iterator for Children<'a> {
-    type Item = (&'a [u8], Json<'a>);
-
-    #[inline]
-    fn next(&mut self) -> Option<Self::Item> {
+impl<'a> Children<'a> {
+    /// The next child, with its name as it is packed.
+    #[inline(always)]
+    pub(super) fn next_packed(&mut self) -> Option<(&'a [u8], Json<'a>)> {
         if self.in_page.rest.is_empty() {
             self.in_page.rest = self.paged?.page(self.later_pages.split_off_first()?.id);
         }
         let (name, packed) = self.in_page.next()?;
         let paged = self.paged;
-        Some((packed::string(name), Json { packed, paged }))
+        Some((name, Json { packed, paged }))
+    }
+}
+
+impl<'a> Iterator for Children<'a> {
+    type Item = (&'a [u8], Json<'a>);
+
+    #[inline]
+    fn next(&mut self) -> Option<Self::Item> {
+        let (name, value) = self.next_packed()?;
+        Some((packed::string(name), value))
     }
 }
