@@ -289,6 +289,14 @@ impl Records for ElementRecords<'_> {
         }
     }
 
+    fn warm(&self, hashes: &[u32]) {
+        if let Some(place) = self.place {
+            let key = |hash: &u32| RecordKey::element(self.hasher, place, *hash, &[]);
+            self.write_set
+                .warm(hashes.iter().map(|hash| key(hash).position.hash));
+        }
+    }
+
     fn put_shared(&mut self, hash: u32, value: &Arc<Vec<u8>>) {
         if let Some(place) = self.place {
             let key = RecordKey::element(self.hasher, place, hash, &[]);

@@ -21,7 +21,9 @@ pub(crate) trait Records {
     fn begin(&mut self);
     /// An element's record. Its engine key is the incarnation, `hash` (big endian), `rest`.
     fn put(&mut self, hash: u32, rest: &[u8], value: &[&[u8]]);
-    /// The same of bytes that are shared instead of copied: `rest` is empty.
+    /// See [`Edit::warm`].
+    fn warm(&self, _hashes: &[u32]) {}
+    /// As [`Self::put`], of bytes that are shared instead of copied: `rest` is empty.
     fn put_shared(&mut self, hash: u32, value: &Arc<Vec<u8>>);
     /// The element is gone.
     fn delete(&mut self, hash: u32, rest: &[u8]);
@@ -107,6 +109,12 @@ impl<'e> Edit<'e> {
     pub(crate) fn put_shared(&mut self, hash: u32, value: &Arc<Vec<u8>>) {
         self.changed = true;
         self.records.put_shared(hash, value);
+    }
+
+    /// Prefetches the records that are about to be put with these hashes and an empty `rest`.
+    #[inline]
+    pub(crate) fn warm(&self, hashes: &[u32]) {
+        self.records.warm(hashes);
     }
 
     /// The record of an element goes.

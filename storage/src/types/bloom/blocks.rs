@@ -6,9 +6,12 @@
 use std::collections::BTreeMap;
 use std::ops::Range;
 
+use smallvec::SmallVec;
+
 use super::MAX_BYTES;
 use super::header::Header;
 use super::probes::Bit;
+use crate::prefetch::{self, WARM_KEYS};
 use crate::types::{Edit, Elements, Encoding, Large, Missing, digest, split_key};
 use crate::{Error, Result};
 
@@ -112,8 +115,23 @@ impl Blocks {
         bytes
     }
 
+    /// Sets the bits of an item. Their blocks and records are far apart in memory, so all are asked for before the first is needed.
     #[inline]
-    pub(super) fn set(&mut self, bit: Bit, edit: &mut Edit<'_>) {
+    pub(super) fn set_all(&mut self, bits: impl Iterator<Item = Bit>, edit: &mut Edit<'_>) {
+        let bits: SmallVec<[Bit; WARM_KEYS]> = bits.collect();
+        for bits in bits.chunks(WARM_KEYS) {
+            let numbers = bits.iter().map(|bit| (bit.at / BLOCK_BYTES) as u32);
+            let numbers: SmallVec<[u32; WARM_KEYS]> = numbers.collect();
+            for number in &numbers {
+                prefetch::object(self.block(*number as usize));
+            }
+            edit.warm(&numbers);
+            bits.iter().for_each(|bit| self.set(*bit, edit));
+        }
+    }
+
+    #[inline]
+    fn set(&mut self, bit: Bit, edit: &mut Edit<'_>) {
         let number = bit.at / BLOCK_BYTES;
         if self.byte(bit.at) & bit.mask == 0
             && let Some(block) = self.block_mut(number)

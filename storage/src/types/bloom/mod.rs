@@ -137,7 +137,7 @@ impl Bloom {
                 header::count_item(header);
             }
             Self::Blocks(large) => {
-                bits.for_each(|bit| large.blocks.set(bit, edit));
+                large.blocks.set_all(bits, edit);
                 header::count_item(&mut large.header);
             }
         }
