@@ -345,3 +345,12 @@ fn a_directory_with_data_and_no_version_is_not_taken_for_a_new_one() {
     fs::write(dir.path().join("version"), version).unwrap();
     assert_eq!(all(&open(dir.path())).len(), 1);
 }
+
+#[test]
+fn a_small_record_does_not_keep_its_block_in_memory() {
+    let dir = TempDir::new().unwrap();
+    let engine = open_as(dir.path(), true);
+    ingest(&engine, &[("a", Some("one")), ("b", Some("other"))]);
+    let records = [b"a", b"b"].map(|key| engine.get(key).unwrap().unwrap());
+    assert!(records.iter().all(Bytes::is_unique));
+}

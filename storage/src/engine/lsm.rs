@@ -347,11 +347,7 @@ impl Drop for LsmEngine {
 
 impl Reader for LsmEngine {
     fn get(&self, key: &[u8]) -> Result<Option<Bytes>> {
-        Ok(self
-            .keyspace
-            .get(key)
-            .map_err(engine_error)?
-            .map(Into::into))
+        Ok(self.keyspace.get(key).map_err(engine_error)?.map(detached))
     }
 
     fn scan(&self, start: &[u8], end: &[u8]) -> Scan<'_> {
@@ -474,6 +470,15 @@ impl LsmView {
     }
 }
 
+/// A record shares the buffer of its whole block. Whoever holds many small ones, read one by one, would hold a block for each.
+fn detached(record: fjall::Slice) -> Bytes {
+    const COPIED_MAX_BYTES: usize = 4096;
+    match record.len() <= COPIED_MAX_BYTES {
+        true => Bytes::copy_from_slice(&record),
+        false => record.into(),
+    }
+}
+
 fn read_pair(pair: fjall::Guard) -> Result<(Bytes, Bytes)> {
     let (key, value) = pair.into_inner().map_err(engine_error)?;
     Ok((key.into(), value.into()))
@@ -485,7 +490,7 @@ impl Reader for LsmView {
             .snapshot
             .get(&self.keyspace, key)
             .map_err(engine_error)?
-            .map(Into::into))
+            .map(detached))
     }
 
     fn scan(&self, start: &[u8], end: &[u8]) -> Scan<'_> {
