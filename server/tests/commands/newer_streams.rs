@@ -72,6 +72,7 @@ fn changed_replies_wait_for_the_level() {
     let trimmed = "redis.call('XTRIM', 's', 'MAXLEN', 1)";
     let read = "redis.call('XREADGROUP', 'GROUP', 'g', 'c', 'STREAMS', 's', '>')";
     let set = "redis.call('XGROUP', 'SETID', 's', 'g', 0, 'ENTRIESREAD', 9)";
+    let emptied = "redis.call('XDEL', 's', 3) and redis.call('XTRIM', 's', 'MINID', 3)";
     let most = "redis.call('XCLAIM', 's', 'g', 'c', 0, 1, 'RETRYCOUNT', '9223372036854775807')";
     let count = "redis.call('XCLAIM', 's', 'g', 'c', 0, 1) and redis.call('XPENDING', 's', 'g', '-', '+', 1)[1][4]";
     for (expression, old, new) in [
@@ -84,6 +85,11 @@ fn changed_replies_wait_for_the_level() {
         ),
         (&format!("{trimmed} and {group}[12]"), "2", "1"),
         (&format!("{trimmed} and {read} and {group}[10]"), "2", "3"),
+        (
+            &format!("{emptied} and redis.call('XINFO', 'STREAM', 's')[4]"),
+            "1",
+            "0",
+        ),
         (&format!("{set} and {group}[10]"), "9", "3"),
         (&format!("{most} and {count} > 0 and 1 or 0"), "0", "1"),
         (
@@ -102,6 +108,24 @@ fn changed_replies_wait_for_the_level() {
             [SAFEGUARDS, REDIS_8].map(|level| replica(level).apply(&["EVAL", &script, "0"]));
         assert_eq!(replies, [old, new], "{expression}");
     }
+}
+
+/// A later entry would stand behind a trimmed one with a greater id, in the same node.
+#[test]
+fn the_last_id_stays_behind_what_acked_has_trimmed_from_the_last_node() {
+    let replica = replica(REDIS_8);
+    for command in [
+        "XREADGROUP GROUP g c NOACK STREAMS s >",
+        "XTRIM s MAXLEN 0 ACKED",
+    ] {
+        assert_eq!(in_script(&replica, command), "fine");
+    }
+    assert_eq!(
+        replica.apply(&["EVAL", "return redis.call('XLEN', 's')", "0"]),
+        "1"
+    );
+    assert!(in_script(&replica, "XSETID s 2").ends_with("target stream top item"));
+    assert_eq!(in_script(&replica, "XSETID s 3"), "fine");
 }
 
 /// Older members look for the keys of a blocked XREADGROUP in the wrong place, and an entry must serve it alike on all.

@@ -37,6 +37,8 @@ pub struct Limits {
     pub string_max_flat_bytes: usize,
     /// Whether entries of a stream that are delivered in one millisecond keep their order. It follows from the level too.
     pub stream_has_turns: bool,
+    /// A trim removes a node that it leaves without entries. Redis 8 refuses a payload with such a node.
+    pub stream_drops_empty_nodes: bool,
 }
 
 impl Default for Limits {
@@ -58,6 +60,7 @@ impl Default for Limits {
             script_max_work_ms: 10_000,
             string_max_flat_bytes: 1 << 20,
             stream_has_turns: true,
+            stream_drops_empty_nodes: true,
         }
     }
 }

@@ -208,12 +208,14 @@ pub(super) fn xsetid(
             return Err(CommandError::SYNTAX);
         }
     }
+    let level = ctx.txn.level();
     let known = look(ctx, key, |stream| {
-        (
-            stream.max_deleted_id(),
-            stream.last_entry_id(),
-            stream.len(),
-        )
+        // ACKED may have trimmed the end of the last node, whose ids must still ascend.
+        let last = match level >= REDIS_8 {
+            true => stream.last_stored_id(),
+            false => stream.last_entry_id(),
+        };
+        (stream.max_deleted_id(), last, stream.len())
     })?;
     let (max_deleted, last, len) = known.ok_or(CommandError::NO_SUCH_KEY)?;
     if id < max_deleted {

@@ -103,18 +103,10 @@ pub(super) fn trimmed(write: &Write<'_>, txn: &mut Txn<'_>, effects: &mut Effect
     let len = tell(txn, key, |stream| stream.len())?;
     let in_order = (len + trimmed.out_of_order.len()).to_string();
     effects.push(db, &[b"XTRIM", key, b"MAXLEN", in_order.as_bytes()]);
-    if !trimmed.out_of_order.is_empty() {
+    if let Some(&last) = trimmed.out_of_order.last() {
         // XDEL moves `max-deleted-entry-id`. So it is left only what a replica without ACKED has not trimmed.
-        effects.push(
-            db,
-            &[
-                b"XTRIM",
-                key,
-                b"MAXLEN",
-                len.to_string().as_bytes(),
-                b"ACKED",
-            ],
-        );
+        let kept = last.next().unwrap_or(last).to_string();
+        effects.push(db, &[b"XTRIM", key, b"MINID", kept.as_bytes(), b"ACKED"]);
         with_ids(&[b"XDEL", key], &trimmed.out_of_order, txn, effects);
     }
     unreferenced(key, &trimmed.were_pending, txn, effects)

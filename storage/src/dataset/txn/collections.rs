@@ -73,6 +73,7 @@ impl Txn<'_> {
         if self.level() < level::REDIS_8 {
             self.limits.stream_idmp = Window::default();
             self.limits.stream_has_turns = false;
+            self.limits.stream_drops_empty_nodes = false;
         }
     }
 

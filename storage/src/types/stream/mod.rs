@@ -216,6 +216,9 @@ impl Stream {
                     goes.then_some(true)
                 });
             });
+            if deleted == live && edit.limits().stream_drops_empty_nodes {
+                log.remove_node(first, edit);
+            }
             log.len -= deleted;
             removed += deleted;
             break;
@@ -388,6 +391,11 @@ impl<'a> StreamRef<'a> {
     pub fn last_entry_id(self) -> Option<StreamId> {
         let mut entries = self.entries_back(StreamId::MIN..=StreamId::MAX);
         entries.next().map(|entry| entry.id)
+    }
+
+    /// The last id in the last node, of an entry that is there or not.
+    pub fn last_stored_id(self) -> Option<StreamId> {
+        self.0.nodes.values().next_back().map(Node::last)
     }
 
     /// The entries with these ids, in order.

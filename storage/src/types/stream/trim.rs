@@ -60,7 +60,7 @@ impl Stream {
                 }
             }
             self.0.len -= ids.len();
-            if goes_on && ids.len() == live {
+            if ids.len() == live {
                 self.0.remove_node(first, edit);
             } else if !ids.is_empty() {
                 self.0.change_node(first, edit, |node| {
