@@ -80,6 +80,11 @@ impl Programs {
         (self.scripts.len(), sources.map(Bytes::len).sum())
     }
 
+    /// Whether there is a library of this name.
+    pub fn has_library(&self, name: &[u8]) -> bool {
+        self.libraries.contains_key(name)
+    }
+
     /// All libraries by name.
     pub fn libraries(&self) -> impl Iterator<Item = (&[u8], &Arc<Program>)> {
         self.libraries

@@ -76,21 +76,15 @@ struct Loaded<'a> {
 }
 
 impl<'a> Loaded<'a> {
-    /// Loads a source beside `others`, which have no function of its names.
-    fn new<'p>(
+    /// Loads a source, unless the name of one of its functions is taken.
+    fn new(
         source: &'a [u8],
         edition: Edition,
-        others: impl Iterator<Item = (&'p [u8], &'p Library)>,
+        is_taken: impl Fn(&str) -> bool,
     ) -> CommandResult<Self> {
         let name = name(source)?;
         let library = compile(source, edition)?;
-        let known: BTreeSet<String> = others
-            .flat_map(|(_, other)| other.functions())
-            .map(|function| function.name.to_ascii_lowercase())
-            .collect();
-        let is_taken =
-            |function: &&lua::Function| known.contains(&function.name.to_ascii_lowercase());
-        if let Some(taken) = library.functions().iter().find(is_taken) {
+        if let Some(taken) = library.functions().iter().find(|it| is_taken(&it.name)) {
             let text = format!("ERR Function {} already exists", taken.name);
             return Err(CommandError::reply(text));
         }
@@ -107,10 +101,17 @@ impl<'a> Loaded<'a> {
     }
 }
 
-fn all(programs: &Programs, edition: Edition) -> impl Iterator<Item = (&[u8], &Library)> {
+/// The names of the functions of the libraries that stay.
+fn function_names(
+    programs: &Programs,
+    edition: Edition,
+    stays: impl Fn(&[u8]) -> bool,
+) -> impl Iterator<Item = &str> {
     programs
         .libraries()
-        .map(move |(name, program)| (name, library(program, edition)))
+        .filter(move |(name, _)| stays(name))
+        .flat_map(move |(_, program)| library(program, edition).functions())
+        .map(|function| &*function.name)
 }
 
 /// The name in the first line: `#!lua name=mylib`.
@@ -176,7 +177,7 @@ fn load(
     let source = args.bytes()?;
     let name = name(source)?;
     let programs = ctx.txn.dataset().programs();
-    if !replaces && programs.libraries().any(|(known, _)| known == name) {
+    if !replaces && programs.has_library(name) {
         return Err(CommandError::quoting([
             b"ERR Library '",
             name,
@@ -184,8 +185,9 @@ fn load(
         ]));
     }
     let edition = edition(ctx.txn.level());
-    let others = all(programs, edition).filter(|(known, _)| *known != name);
-    Loaded::new(source, edition, others)?.keep(ctx);
+    let of_others = || function_names(programs, edition, |other| other != name);
+    let is_taken = |new: &str| of_others().any(|known| known.eq_ignore_ascii_case(new));
+    Loaded::new(source, edition, is_taken)?.keep(ctx);
     out.bulk(name);
     Ok(())
 }
@@ -314,12 +316,14 @@ fn restore(
     let sources = sources.map_err(|error| CommandError::reply(error.to_string()))?;
     let edition = edition(ctx.txn.level());
     let mut restored: Vec<Loaded<'_>> = Vec::new();
+    let programs = ctx.txn.dataset().programs();
+    let mut to_come: BTreeSet<&[u8]> = sources.iter().filter_map(|it| name(it).ok()).collect();
+    let known = function_names(programs, edition, |it| !flushes && !to_come.contains(it));
+    let mut known: BTreeSet<_> = known.map(str::to_ascii_lowercase).collect();
     for source in &sources {
         let new = name(source)?;
-        let programs = ctx.txn.dataset().programs();
-        let is_known = |known: &[u8]| known == new;
-        let in_payload = restored.iter().any(|loaded| is_known(loaded.name));
-        let is_kept = !flushes && programs.libraries().any(|(known, _)| is_known(known));
+        let in_payload = !to_come.remove(new);
+        let is_kept = !flushes && programs.has_library(new);
         if in_payload || (is_kept && !replaces) {
             return Err(CommandError::quoting([
                 b"ERR Library ",
@@ -327,12 +331,11 @@ fn restore(
                 b" already exists",
             ]));
         }
-        let stay = all(programs, edition).filter(|(known, _)| {
-            let is_replaced = |source: &Vec<u8>| name(source).is_ok_and(|new| new == *known);
-            !flushes && !sources.iter().any(is_replaced)
-        });
-        let others = restored.iter().map(|loaded| (loaded.name, &loaded.library));
-        let loaded = Loaded::new(source, edition, stay.chain(others))?;
+        let loaded = Loaded::new(source, edition, |new| {
+            known.contains(&new.to_ascii_lowercase())
+        })?;
+        let functions = loaded.library.functions().iter();
+        known.extend(functions.map(|function| function.name.to_ascii_lowercase()));
         restored.push(loaded);
     }
     if flushes {
