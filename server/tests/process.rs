@@ -221,3 +221,12 @@ fn sigterm_stops_cleanly() {
     assert!(stopped.expect("kill is there").success());
     assert!(server.wait().success());
 }
+
+#[test]
+fn the_first_client_of_a_new_node_is_told_the_newest_version() {
+    let dir = tempfile::tempdir().expect("a directory");
+    let mut server = Server::start(dir.path(), &[]);
+    let info = server.connect().text("INFO");
+    assert!(info.contains("redis_version:8.8.0"), "{info}");
+    assert!(info.contains("name=ReJSON"), "{info}");
+}

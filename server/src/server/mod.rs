@@ -15,6 +15,7 @@ use std::time::{Duration, Instant};
 use anyhow::Context;
 use parking_lot::RwLock;
 use storage::dataset::Obsolete;
+use storage::level;
 use tokio::runtime::Runtime;
 use tokio::sync::watch;
 
@@ -228,7 +229,10 @@ async fn serve(
     let imports = !settings.import.is_empty() && !import::unfinished::is_done(settings);
     shared.imports.hold_clients(imports);
     let mut stop = shared.store.stop.subscribe();
-    let accept = io_threads.accept(shared, listeners);
+    let accept = async {
+        until_level_is_in_force(shared).await;
+        io_threads.accept(shared, listeners).await
+    };
     // A proposal is handed over by a task of its thread.
     let seeding = tokio::task::LocalSet::new();
     seeding.spawn_local(users::seed(Arc::clone(shared)));
@@ -267,6 +271,19 @@ async fn serve(
     } else {
         End::Stopped
     })
+}
+
+/// A single node raises its level a tick after its first start. Clients wait for that in the listeners' queues, because libraries ask
+/// once for `redis_version` and the modules, and keep the answer.
+async fn until_level_is_in_force(shared: &Shared) {
+    /// A full disk, or a long log to replay, keeps clients out no longer than this.
+    const LIMIT: Duration = Duration::from_secs(3);
+    let raised = async {
+        while shared.store.transport().is_none() && shared.regions.root().level() < level::NEWEST {
+            tokio::time::sleep(Duration::from_millis(1)).await;
+        }
+    };
+    let _ = tokio::time::timeout(LIMIT, raised).await;
 }
 
 /// Imports what was asked for, while clients are told to wait, and says that the node is ready. Never ends without an error.

@@ -10,7 +10,7 @@ from typing import get_args
 from results import LeftOut, Outcome, Result, is_of_modules, saved, without_parameters
 
 # A little under the usual counts. With fewer, the setup is broken.
-MIN_PASSED = {"redis-py": 2400, "fakeredis": 1800, "redis-rs": 430}
+MIN_PASSED = {"redis-py": 2400, "fakeredis": 1800, "redis-rs": 550}
 MIN_PASSED_IN_SAMPLE = 520
 # The end of a failed test's output is printed; results.jsonl has all of it.
 DETAIL_CHARS = 800
