@@ -66,6 +66,8 @@ adapt_tests() {
     # INFO has no such field, and a blocked reader is served a moment after the writer has its reply.
     adapt unit/type/stream-cgroups '/total_blocking_keys_on_nokey/d' \
         's/set grpinfo .r xinfo groups/wait_for_blocked_clients_count 0; &/'
+    # FLUSHALL answers before its keys are freed.
+    adapt unit/lazyfree 's/assert_equal \(.s lazyfreed_objects.\) \(2\|.num_keys\)$/assert_soon {\1 == \2}/'
     # Redis shows no qbuf if it has I/O threads.
     adapt unit/introspection 's/watch=0 qbuf=0 /watch=0 qbuf=26 /'
     # On a busy machine a time-out of a second may take longer, and a field may expire before the next command.
