@@ -149,7 +149,7 @@ pub(super) fn needs_escape(text: &[u8]) -> bool {
 }
 
 /// What a value is; `None` of a link.
-#[inline]
+#[inline(always)]
 pub(super) fn shape(value: &[u8]) -> Option<Shape<'_>> {
     let (&tag, rest) = value.split_first()?;
     let word = || rest.first_chunk().copied().unwrap_or_default();

@@ -165,13 +165,19 @@ impl<'a> Printer<'a> {
 
     /// Scripts see these digits, so another format needs a new level.
     fn number(&mut self, number: Number) {
-        let (mut integer, mut float) = (itoa::Buffer::new(), ryu::Buffer::new());
+        let (mut integer, mut float) = (itoa::Buffer::new(), zmij::Buffer::new());
         let digits = match number {
             Number::Integer(number) => integer.format(number),
             Number::Unsigned(number) => integer.format(number),
             Number::Float(number) => float.format_finite(number),
         };
-        self.out.extend_from_slice(digits.as_bytes());
+        match digits.as_bytes() {
+            // Redis writes no plus in an exponent, which has two or three digits then.
+            [.., b'+', _, _] | [.., b'+', _, _, _] => {
+                self.out.extend(digits.bytes().filter(|byte| *byte != b'+'))
+            }
+            digits => self.out.extend_from_slice(digits),
+        }
     }
 
     #[inline(always)]

@@ -182,6 +182,23 @@ proptest! {
     }
 }
 
+/// Redis's module writes them with ryu.
+#[test]
+fn floats_have_the_digits_that_redis_writes() {
+    let mut seed = 1;
+    let any = (0..20_000).map(|_| f64::from_bits(crate::random::next(&mut seed)));
+    let short = (-325..=308).flat_map(|power| [0, 1, -15, 475].map(|it| format!("{it}e{power}")));
+    let numbers = any.chain(short.map(|it| it.parse().unwrap()));
+    for number in numbers.filter(|number| number.is_finite()) {
+        let value = JsonValue::of(Shape::Number(Number::Float(number)));
+        assert_eq!(
+            text(value.json()),
+            ryu::Buffer::new().format(number).as_bytes(),
+            "{number:e}"
+        );
+    }
+}
+
 #[test]
 fn a_change_in_a_large_document_writes_one_page() {
     let members: Vec<_> = (0..50_000)

@@ -88,7 +88,7 @@ impl<'a> Json<'a> {
     }
 
     /// What it is.
-    #[inline]
+    #[inline(always)]
     pub fn shape(self) -> Shape<'a> {
         packed::shape(self.packed).unwrap_or_else(|| match self.branch().map(|it| it.container) {
             Some(Container::Array) => Shape::Array,
@@ -129,7 +129,14 @@ impl<'a> Json<'a> {
     /// Its children, with their names. Those of an array have empty names.
     #[inline]
     pub fn children(self) -> Children<'a> {
-        self.children_from(0)
+        match packed::children(self.packed) {
+            Some(in_page) => Children {
+                in_page,
+                later_pages: &[],
+                paged: self.paged,
+            },
+            None => self.children_from(0),
+        }
     }
 
     /// The same, from a position on.
