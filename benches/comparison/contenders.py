@@ -20,6 +20,8 @@ class Contender:
     name: str
     # The output of `--version`.
     version_line: str
+    # A command that runs the program in its own process, such as valgrind with its options.
+    wrapper: tuple[str, ...] = ()
 
     @property
     def is_tinykv(self) -> bool:

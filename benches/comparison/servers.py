@@ -73,6 +73,7 @@ class Server:
         self.data = directory / "data"
         self.data.mkdir(exist_ok=True)
         self._command = [str(contender.program), "--port", str(port), "--bind", "127.0.0.1", "--dir", str(self.data), *options]
+        self._command[:0] = contender.wrapper
         if low_priority:
             self._command = ["chrt", "--idle", "0", *self._command]
         self.start()

@@ -75,7 +75,7 @@ class Client:
         end = os.urandom(8).hex().encode()
         self._socket.sendall(encode(*words) + encode("ECHO", end))
         if self._replies.peek(1).startswith(b"-"):
-            self._reply()
+            self.reply()
         tail = b""
         while not tail.endswith(end + b"\r\n"):
             received = self._replies.read1(1 << 20)
@@ -86,7 +86,7 @@ class Client:
     def pipeline(self, commands: Sequence[bytes]) -> list[Reply]:
         """Sends encoded commands together and returns their replies."""
         self._socket.sendall(b"".join(commands))
-        return [self._reply() for _ in commands]
+        return [self.reply() for _ in commands]
 
     def send_all(self, commands: Iterable[bytes]) -> None:
         """Sends any number of encoded commands in pipelines."""
@@ -100,7 +100,12 @@ class Client:
                 batch, size = [], 0
         self.pipeline(batch)
 
-    def _reply(self) -> Reply:
+    def send(self, commands: bytes) -> None:
+        """Sends encoded commands, and does not wait for their replies."""
+        self._socket.sendall(commands)
+
+    def reply(self) -> Reply:
+        """Waits for the next reply."""
         line = self._replies.readline()
         if not line.endswith(b"\r\n"):
             raise ConnectionError("the server closed the connection")
@@ -114,5 +119,5 @@ class Client:
         if kind == b"$":
             return None if rest == b"-1" else self._replies.read(int(rest) + 2)[:-2]
         if kind == b"*":
-            return None if rest == b"-1" else [self._reply() for _ in range(int(rest))]
+            return None if rest == b"-1" else [self.reply() for _ in range(int(rest))]
         raise ConnectionError(f"not a reply: {line!r}")

@@ -1,0 +1,110 @@
+#!/usr/bin/env python3
+"""What one command costs in user space, as callgrind counts it: instructions, atomic operations, allocations and more.
+
+Unlike times, these counts hardly depend on the machine's load. Fifty clients send together, and then wait for all replies.
+"""
+
+import re
+import signal
+import subprocess
+from collections import Counter
+from collections.abc import Sequence
+from contextlib import ExitStack
+from dataclasses import replace
+from pathlib import Path
+
+from comparison.contenders import Contender, find_program
+from comparison.data import VALUE_BYTES
+from comparison.redis_benchmark import CLIENTS
+from comparison.servers import Server
+from comparison.session import Session, arguments, positive, start
+from comparison.tables import print_head, print_row
+from comparison.wire import Client, encode
+
+KEYS = 1_000
+VALUE = "x" * VALUE_BYTES
+
+# `{}` stands for a number. GET finds what SET has written.
+COMMANDS = (("SET", "key:{}", VALUE), ("GET", "key:{}"), ("HSET", "hash", "field:{}", VALUE))
+
+# The columns that are events of callgrind, and those that count the calls of functions with such names.
+EVENTS = {"instructions": "Ir", "atomic operations": "Ge", "system calls": "sysCount"}
+CALLS = {
+    "allocations": r"^mi_(malloc|zalloc|realloc)(_aligned)?$",
+    "clock reads": r"^clock_gettime|^__gettimeofday|clock_gettime_via_syscall$",
+    "polls": r"^tokio::runtime::task::raw::poll$",
+    "wake-ups": r"^tokio::runtime::task::waker::wake_by_(val|ref)$",
+}
+# Redis has no tasks, and its allocator is inlined.
+ONLY_OF_TINYKV = ("allocations", "polls", "wake-ups")
+
+
+def read_profile(path: Path) -> Counter[str]:
+    """The totals of one dump, by column."""
+    text = path.read_text()
+    header = dict(re.findall(r"^(events|totals): (.*)$", text, re.MULTILINE))
+    totals = dict(zip(header["events"].split(), map(int, header["totals"].split()), strict=False))
+    counts = Counter({column: totals.get(event, 0) for column, event in EVENTS.items()})
+    for function, calls in re.findall(r"^cfn=(.*)\ncalls=(\d+)", text, re.MULTILINE):
+        counts.update({column: int(calls) for column, names in CALLS.items() if re.search(names, function)})
+    # Only under callgrind does reading a clock enter the kernel.
+    counts["system calls"] -= counts["clock reads"]
+    return counts
+
+
+def send(server: Server, clients: Sequence[Client], command: Sequence[str], depth: int, laps: int) -> None:
+    """Each client sends one pipeline in each lap. The server stands still meanwhile, so it finds all of them at once."""
+    for lap in range(laps):
+        server.process.send_signal(signal.SIGSTOP)
+        for nth, client in enumerate(clients, lap * len(clients)):
+            numbers = (f"{number % KEYS:012}" for number in range(nth * depth, (nth + 1) * depth))
+            client.send(b"".join(encode(*(word.format(number) for word in command)) for number in numbers))
+        server.process.send_signal(signal.SIGCONT)
+        for client in clients:
+            for _ in range(depth):
+                client.reply()
+
+
+def control(server: Server, order: str) -> None:
+    """Gives callgrind an order, and waits until it is carried out."""
+    subprocess.run([find_program("callgrind_control"), order, str(server.process.pid)], check=True, capture_output=True)
+
+
+def print_counts(session: Session, contender: Contender, profiles: Path, depth: int, laps: int) -> None:
+    """Prints a row for each command."""
+    profile = profiles / contender.name.replace(" ", "-")
+    options = ("--tool=callgrind", "--collect-bus=yes", "--collect-systime=yes", "--compress-strings=no", "--separate-recs=1")
+    wrapper = (str(find_program("valgrind")), *options, f"--callgrind-out-file={profile}")
+    # Under callgrind every command would be slow enough for the slow log.
+    launched = session.launcher.single(replace(contender, wrapper=wrapper), "--slowlog-log-slower-than", "100000000")
+    with launched as group, ExitStack() as stack:
+        clients = [stack.enter_context(group.leader.connect()) for _ in range(CLIENTS)]
+        for dump, command in enumerate(COMMANDS, 1):
+            send(group.leader, clients, command, depth, KEYS // CLIENTS)
+            control(group.leader, "--zero")
+            send(group.leader, clients, command, depth, laps)
+            control(group.leader, "--dump")
+            counts = read_profile(Path(f"{profile}.{dump}"))
+            cells = {column: f"{counts[column] / (laps * CLIENTS * depth):,.1f}" for column in (*EVENTS, *CALLS)}
+            if not contender.is_tinykv:
+                cells |= dict.fromkeys(ONLY_OF_TINYKV, "")
+            print_row(f"{command[0]}, {contender.name}", *cells.values())
+
+
+def main() -> None:
+    """Prints the table."""
+    parser = arguments(__doc__)
+    parser.add_argument("--depth", type=positive, default=1, help="the commands of a pipeline (%(default)s)")
+    parser.add_argument("--laps", type=positive, default=400, help="the pipelines that each client sends (%(default)s)")
+    parser.add_argument("--profiles", type=Path, metavar="DIR", help="keeps the profiles in this directory, for callgrind_annotate")
+    given = parser.parse_args()
+    with start(given) as session:
+        profiles = (given.profiles or session.launcher.directory()).absolute()
+        profiles.mkdir(parents=True, exist_ok=True)
+        print_head(f"per command at -P {given.depth}", *EVENTS, *CALLS)
+        for contender in session.contenders:
+            print_counts(session, contender, profiles, given.depth, given.laps)
+
+
+if __name__ == "__main__":
+    main()
