@@ -4,11 +4,10 @@ use std::convert::Infallible;
 use std::sync::atomic::Ordering;
 use std::time::{Duration, Instant};
 
-use tokio::time::{MissedTickBehavior, interval};
-
 use super::info::gather::sample_rates;
 use crate::client::closing;
 use crate::os::allocator::{self, resident};
+use crate::os::beat;
 use crate::services::{Shared, good_replicas};
 
 const TICKS_PER_SECOND: u32 = 10;
@@ -17,12 +16,10 @@ const TICKS_PER_TIDYING: u32 = 5;
 /// Runs for as long as it is polled.
 pub async fn run(shared: &Shared) -> Infallible {
     let insight = &shared.store.insight;
-    let mut ticks = interval(Duration::from_secs(1) / TICKS_PER_SECOND);
-    ticks.set_missed_tick_behavior(MissedTickBehavior::Skip);
     let mut dataset_bytes = 0;
     loop {
         for tick in 1..=TICKS_PER_SECOND {
-            ticks.tick().await;
+            beat::next(Duration::from_secs(1) / TICKS_PER_SECOND).await;
             if tick.is_multiple_of(TICKS_PER_TIDYING) {
                 allocator::ask_for_freed();
                 closing::look(shared);

@@ -1,6 +1,7 @@
 //! What the process has to do with its operating system: memory, files, signals, the log, systemd and TLS.
 
 pub mod allocator;
+pub mod beat;
 pub mod bootstrap;
 pub mod logging;
 pub mod open_files;

@@ -12,9 +12,10 @@ use std::time::{Duration, Instant};
 use storage::dataset::{SweepCursor, UnreadKey};
 
 use super::Region;
+use crate::os::beat;
 use crate::store::unreadable;
 
-/// Between two slices.
+/// How often a slice begins.
 const INTERVAL: Duration = Duration::from_millis(100);
 
 /// Longest slice: it reads from the disk all that time.
@@ -34,7 +35,7 @@ const WORTH_ONE_IN: usize = 10;
 pub async fn sweep(region: &Arc<Region>) -> Infallible {
     let mut from = SweepCursor::default();
     loop {
-        tokio::time::sleep(INTERVAL).await;
+        beat::next(INTERVAL).await;
         let leads = region.has_lease();
         if !leads || !region.store.active_expire.load(Ordering::Relaxed) {
             continue;

@@ -23,6 +23,7 @@ use super::Shared;
 use crate::config::directives::{self, Directive};
 use crate::config::key_events;
 use crate::machine::batch;
+use crate::os::beat;
 use crate::region::outcome::Failure;
 use crate::store::others::{self, NoAnswer};
 use crate::transport::ForwardReply;
@@ -140,7 +141,7 @@ pub async fn compare(shared: Arc<Shared>) {
         let round = ask(&shared, version).await;
         *shared.settings.last.lock() = round;
         tokio::select! {
-            () = sleep(COMPARE_INTERVAL) => {}
+            () = beat::next(COMPARE_INTERVAL) => {}
             Ok(()) = adopted.changed() => {}
             Ok(()) = leaders.changed() => {}
         }

@@ -8,6 +8,7 @@ use std::time::{Duration, SystemTime};
 use super::{Tls, material};
 use crate::config::Config;
 use crate::config::tls::TlsSettings;
+use crate::os::beat;
 
 /// Between two looks.
 const INTERVAL: Duration = Duration::from_secs(1);
@@ -40,7 +41,7 @@ pub async fn keep_current(tls: &Tls, config: &Config) -> Infallible {
     let mut settings = config.load().tls.clone();
     let mut seen = stamps(&settings);
     loop {
-        tokio::time::sleep(INTERVAL).await;
+        beat::next(INTERVAL).await;
         let current = config.load().tls.clone();
         let now = stamps(&current);
         if now == seen {

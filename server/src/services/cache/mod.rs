@@ -15,6 +15,7 @@ use storage::proto::command::SettingChange;
 use super::{Shared, settings};
 use crate::config::Settings;
 use crate::config::kind::{Choice, format_memory};
+use crate::os::beat;
 use crate::region::eviction::{Evictor, Stand};
 use vote::Vote;
 
@@ -39,8 +40,10 @@ pub async fn keep_room(shared: &Shared) -> Infallible {
                 true => SETTLED_INTERVAL,
                 false => INTERVAL,
             };
-            // Either is a reason to look again.
-            let _ = tokio::time::timeout(interval, region.until_eviction_is_due()).await;
+            tokio::select! {
+                () = beat::next(interval) => {}
+                () = region.until_eviction_is_due() => {}
+            }
         }
     }
 }

@@ -31,6 +31,7 @@ use anyhow::{Context, bail, ensure};
 use storage::level::REDIS_8;
 use storage::proto::store::{Primary, StreamPosition};
 
+use crate::os::beat;
 use crate::os::outbound::Outbound;
 use crate::services::Shared;
 use crate::store::Stop;
@@ -39,6 +40,9 @@ use stream::Sign;
 
 /// Between two looks whether this Store is to have the link.
 const LOOK_INTERVAL: Duration = Duration::from_millis(50);
+
+/// The same without a primary.
+const IDLE_INTERVAL: Duration = Duration::from_millis(100);
 
 /// Between the starts of two connections.
 const RETRY_INTERVAL: Duration = Duration::from_secs(1);
@@ -78,7 +82,13 @@ pub(crate) fn own_capability(shared: &Shared) -> String {
 pub(crate) async fn keep_link(shared: &Arc<Shared>) -> Infallible {
     let (mut link, mut repair) = (None, None);
     loop {
-        tokio::time::sleep(LOOK_INTERVAL).await;
+        let has_primary = shared.regions.all().has_primary();
+        beat::next(if has_primary {
+            LOOK_INTERVAL
+        } else {
+            IDLE_INTERVAL
+        })
+        .await;
         shared.link.look(shared.regions.all());
         let Some(seen) = shared.link.seen().filter(|_| leads(shared)) else {
             continue;
