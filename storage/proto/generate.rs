@@ -19,6 +19,9 @@ fn main() -> anyhow::Result<()> {
         .bytes(["."])
         .btree_map(["."])
         // What few requests have: a request is moved several times on its way into an entry.
+        .boxed(".tinykv.command.Request.membership")
+        .boxed(".tinykv.command.Request.transaction")
+        .boxed(".tinykv.command.Request.pause_change")
         .boxed(".tinykv.command.Request.made_for")
         .boxed(".tinykv.command.Request.origin")
         .boxed(".tinykv.command.Request.users")

@@ -12,7 +12,7 @@ use resp::{Frame, FrameDecoder};
 use storage::dataset::Watch;
 use storage::ids::LogIndex;
 use storage::level::TRANSACTIONS;
-use storage::proto::command::{Request, Transaction};
+use storage::proto::command::Request;
 
 use super::answer::encode;
 use crate::machine::batch;
@@ -258,7 +258,7 @@ async fn execute(
         db: call.db.get().into(),
         commands: commands.freeze(),
         takes_long: true,
-        transaction: Some(Transaction::default()),
+        transaction: Some(Box::default()),
         ..Request::default()
     };
     let segment = Segment::own(request);

@@ -108,7 +108,8 @@ fn sync(call: &AdminCall, args: &mut Args<'_>, _: &mut Writer<'_>) -> CommandRes
     if wishes.functions_only && !wishes.file_only {
         return Err(CommandError::reply("ERR Filtered replica must be rdb-only"));
     }
-    (wishes.resumes, wishes.is_served) = (resumes, true);
+    wishes.resumes = resumes;
+    client.is_replica.store(true, Ordering::Relaxed);
     Ok(())
 }
 

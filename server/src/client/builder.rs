@@ -1,5 +1,6 @@
 //! Gathers consecutive data commands of a pipeline into a segment.
 
+use std::cell::RefCell;
 use std::time::Duration;
 
 use bytes::BytesMut;
@@ -20,6 +21,28 @@ const ROOM_BYTES: usize = 16 << 10;
 
 /// Scripts that a Store which is alone executes without a change of thread. More of them are executed beside the thread that parses.
 const QUICK_SCRIPTS: usize = 4;
+
+/// The short segments of a thread share buffers of this size. A blocked client keeps the whole of one alive.
+const SHARED_BYTES: usize = 2 << 10;
+
+thread_local! {
+    /// What is left of the newest shared buffer.
+    static SPARE: RefCell<BytesMut> = RefCell::default();
+}
+
+/// An empty buffer for a segment of about this size.
+fn room(bytes: usize) -> BytesMut {
+    if bytes > SHARED_BYTES / 4 {
+        return BytesMut::with_capacity(bytes);
+    }
+    SPARE.with_borrow_mut(|spare| {
+        if spare.capacity() < bytes {
+            *spare = BytesMut::with_capacity(SHARED_BYTES);
+        }
+        let rest = spare.split_off(bytes);
+        std::mem::replace(spare, rest)
+    })
+}
 
 /// Gathers a segment.
 pub(super) struct Builder {
@@ -72,7 +95,7 @@ impl Builder {
         let Call { command, args, .. } = call;
         if self.facts.commands == 0 {
             let bytes = self.expected * batch::size_bytes(args);
-            self.framed.reserve(bytes.min(ROOM_BYTES));
+            self.framed = room(bytes.min(ROOM_BYTES));
         }
         batch::push(&mut self.framed, args);
         self.facts.add(call);

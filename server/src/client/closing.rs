@@ -15,7 +15,7 @@ const REST_SECONDS: u64 = 2;
 pub fn look(shared: &Shared) {
     let settings = shared.store.config.load();
     for client in shared.clients.all() {
-        if !client.is_busy() && !client.replica.lock().is_served {
+        if !client.is_busy() && !client.is_replica() {
             look_at_idle(shared, &client, settings.timeout_seconds);
         }
     }

@@ -132,7 +132,7 @@ impl Pipeline {
             (0, 0),
             "the last round is finished"
         );
-        while self.count < most.min(MAX_REQUESTS_PER_ROUND) {
+        while self.count < most.min(MAX_REQUESTS_PER_ROUND) && self.consumed < self.buffer.len() {
             if self.count == self.requests.len() {
                 self.requests.push((0, Request::new()));
             }
@@ -163,13 +163,17 @@ impl Pipeline {
     /// Forgets the requests of this round; true if more bytes wait.
     pub(crate) fn finish(&mut self) -> bool {
         let parsed = self.count > 0 || self.consumed > 0;
-        self.buffer.advance(self.consumed);
+        match self.consumed == self.buffer.len() {
+            // The next read then finds all its room, and need not reclaim it.
+            true => self.buffer.clear(),
+            false => self.buffer.advance(self.consumed),
+        }
         if self.consumed > GIANT_BYTES {
             // An idle connection does not keep what its largest request took.
             let done = self.requests.iter_mut().take(self.count);
             done.for_each(|(_, request)| request.clear());
         }
-        if self.count < self.requests.len() {
+        if !self.buffer.is_empty() && self.count < self.requests.len() {
             // Of a request whose rest has not arrived the parser has already put arguments here; it goes on with it first.
             self.requests.swap(0, self.count);
         }

@@ -71,7 +71,7 @@ pub(super) fn plan(
         }
     }
     let mut segment = builder.finish(session);
-    segment.request.transaction = Some(transaction);
+    segment.request.transaction = Some(Box::new(transaction));
     segment.request.needs_level = segment.request.needs_level.max(TRANSACTIONS.0);
     if publishes {
         segment.facts.writes = true;

@@ -9,6 +9,7 @@ use storage::ids::{FIRST_REGION, StoreId};
 use storage::proto::command::{MemberAction, MemberStep, MembershipChange, RaftMessage, Request};
 use storage::proto::store::{Peer, StoreAddress};
 
+use crate::os::beat;
 use crate::services::Shared;
 
 /// Between two looks.
@@ -17,7 +18,7 @@ const INTERVAL: Duration = Duration::from_secs(1);
 /// Looks again and again, because the leader may be unreachable and the change be lost.
 pub async fn keep_address(shared: &Arc<Shared>) -> Infallible {
     loop {
-        tokio::time::sleep(INTERVAL).await;
+        beat::next(INTERVAL).await;
         if shared.regions.root().leader().is_none() {
             introduce(shared);
             continue;
@@ -74,7 +75,7 @@ async fn tell(shared: &Arc<Shared>, address: StoreAddress) {
         store: Some(address),
     };
     let request = Request {
-        membership: Some(MembershipChange { steps: vec![step] }),
+        membership: Some(Box::new(MembershipChange { steps: vec![step] })),
         ..Request::default()
     };
     if let Err(failure) = shared

@@ -373,16 +373,20 @@ impl Machine {
                 effects: effects.as_ref(),
             },
             txn,
-            replies: BytesMut::new(),
+            replies: BytesMut::with_capacity(REPLIES_BYTES),
             still_waits: false,
             standby: Standby::default(),
             pause: None,
             executed: 0,
             answers: Answers {
+                waiting: Vec::with_capacity(
+                    answer
+                        .as_ref()
+                        .map_or(0, |_| entry.requests.len().min(COMMANDS_PER_ANSWER)),
+                ),
                 answer: answer.map(|answer| answer as &mut dyn FnMut(_)),
                 outstanding: &self.outstanding,
                 recognised,
-                waiting: Vec::new(),
                 done: 0,
             },
         }
@@ -400,6 +404,9 @@ impl Machine {
 
 /// Bytes of a small request in an entry.
 const REQUEST_BYTES: usize = 48;
+
+/// Short replies share buffers of this size.
+const REPLIES_BYTES: usize = 1 << 10;
 
 /// Requests of an entry for which room is made before they are counted.
 const MOST_ROOM: usize = 64;

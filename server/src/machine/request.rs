@@ -95,7 +95,7 @@ impl<'r> RequestKind<'r> {
         if let Some(waiting) = waiting {
             Self::Waiting(*waiting)
         } else if let Some(change) = pause_change {
-            Self::Pause(*change)
+            Self::Pause(**change)
         } else if !settings.is_empty() {
             Self::Settings(settings)
         } else if let Some(transaction) = transaction {

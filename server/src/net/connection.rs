@@ -23,7 +23,7 @@ use crate::config::settings::Limit;
 use crate::notify::pubsub::is_over;
 use crate::os::allocator;
 use crate::services::{Shared, users};
-use crate::session::{ReplyMode, Session};
+use crate::session::{Client, ReplyMode, Session};
 use crate::store::Stop;
 
 /// A buffer of replies larger than this is given back when it has been sent.
@@ -134,7 +134,7 @@ impl<S: Socket> Connection<S> {
             loop {
                 let parsed = self.parse();
                 self.note_buffers()?;
-                self.run_requests().await?;
+                self.run_requests(&client).await?;
                 if self.session.closing {
                     return Ok(End::ByServer);
                 }
@@ -183,10 +183,9 @@ impl<S: Socket> Connection<S> {
     }
 
     /// Runs the parsed requests and sends their replies.
-    async fn run_requests(&mut self) -> io::Result<()> {
+    async fn run_requests(&mut self, client: &Client) -> io::Result<()> {
         let mut at = 0;
         while at < self.pipeline.len() && !self.session.closing {
-            let client = Arc::clone(&self.session.client);
             let mut round = Round {
                 shared: &self.shared,
                 session: &mut self.session,
@@ -204,7 +203,7 @@ impl<S: Socket> Connection<S> {
             };
             client.note_busy(false);
             self.flush().await?;
-            if client.replica.lock().is_served {
+            if client.is_replica() {
                 Box::pin(self.serve_replica()).await?;
                 self.session.closing = true;
             }

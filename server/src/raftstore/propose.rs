@@ -326,14 +326,10 @@ impl Peer {
             self.propose_large(context, &data, bytes)
         } else {
             let mut encoded = Vec::with_capacity(HEADER_BYTES + bytes);
-            match data.encode(&mut encoded) {
-                Ok(()) => self
-                    .raw
-                    .propose(context, encoded)
-                    .map_err(|_| Error::ProposalDropped),
-                // Encoding into a Vec fails only when the message does not fit the address space.
-                Err(_) => Err(Error::Busy),
-            }
+            // `encode` would count the bytes again.
+            data.encode_raw(&mut encoded);
+            let proposed = self.raw.propose(context, encoded);
+            proposed.map_err(|_| Error::ProposalDropped)
         };
         if let Err(error) = outcome {
             for callback in coalesced.callbacks {

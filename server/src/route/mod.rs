@@ -21,7 +21,7 @@ use bytes::{Bytes, BytesMut};
 use resp::Writer;
 use storage::ids::{Slot, StoreId};
 use storage::level::Level;
-use storage::proto::command::{RaftCmdResponse, Request, Transaction};
+use storage::proto::command::{RaftCmdResponse, Request};
 
 use crate::machine::{self, Claim, Verdict, batch};
 use crate::raftstore::clock::monotonic_ns;
@@ -136,7 +136,7 @@ impl Regions {
         // An empty one: the leader lets it into its log, or says why not.
         let request = Request {
             needs_level: level.0,
-            transaction: Some(Transaction::default()),
+            transaction: Some(Box::default()),
             ..Request::default()
         };
         self.log(request).await?;

@@ -82,7 +82,7 @@ async fn ask_leader(
         ..Transaction::default()
     };
     let segment = Segment::own(Request {
-        transaction: Some(asked),
+        transaction: Some(Box::new(asked)),
         ..Request::default()
     });
     let told = regions.run(&segment, Reads::Leader).await?.replies;

@@ -17,6 +17,7 @@ use std::time::Instant;
 
 use parking_lot::{Mutex, RwLock};
 use resp::Protocol;
+use rustix::time::{ClockId, clock_gettime};
 use storage::dataset::Watch;
 use storage::ids::{DbIndex, StoreId};
 
@@ -91,6 +92,8 @@ pub struct Client {
     pub listens: AtomicBool,
     /// Its command waits, and CLIENT UNBLOCK cannot release it: for the end of CLIENT PAUSE, or as WAIT does.
     pub is_held: AtomicBool,
+    /// It has sent SYNC or PSYNC, and is no ordinary client any more.
+    pub is_replica: AtomicBool,
     /// What it has asked for as a replica.
     pub replica: Mutex<ReplicaWishes>,
     /// What it has subscribed to.
@@ -107,7 +110,7 @@ pub struct Client {
     db: AtomicU8,
     protocol: AtomicU8,
     last_command: AtomicUsize,
-    /// Milliseconds after `connected`.
+    /// By the monotonic clock.
     last_active_ms: AtomicU64,
     query_bytes: AtomicUsize,
     query_capacity: AtomicUsize,
@@ -139,6 +142,13 @@ pub struct Client {
     trimming: AtomicBool,
     /// The connection's task, which looks at these three whenever it waits.
     task: Mutex<Option<Waker>>,
+    /// Tells that task from others without the lock.
+    task_address: AtomicUsize,
+}
+
+fn clock_ms(clock: ClockId) -> u64 {
+    let now = clock_gettime(clock);
+    now.tv_sec as u64 * 1000 + now.tv_nsec as u64 / 1_000_000
 }
 
 /// As the number of commands that wait for EXEC: the connection sent no MULTI.
@@ -176,8 +186,6 @@ pub struct ReplicaWishes {
     pub dialect: storage::rdb::Dialect,
     /// The arguments of PSYNC: a stream's id, and the number of the first byte that it lacks.
     pub resumes: Option<(Vec<u8>, i64)>,
-    /// It has sent SYNC or PSYNC, and is no ordinary client any more.
-    pub is_served: bool,
 }
 
 /// Names that a client gave itself.
@@ -219,6 +227,8 @@ impl Client {
             redirects: AtomicBool::new(false),
             io_thread: AtomicUsize::new(0),
             traffic: Traffic::default(),
+            is_replica: AtomicBool::new(false),
+            task_address: AtomicUsize::new(0),
             users_version: AtomicU64::new(0),
             replica: Mutex::default(),
             subscribed: pubsub::Counts::default(),
@@ -226,7 +236,7 @@ impl Client {
             db: AtomicU8::new(0),
             protocol: AtomicU8::new(2),
             last_command: AtomicUsize::new(usize::MAX),
-            last_active_ms: AtomicU64::new(0),
+            last_active_ms: AtomicU64::new(clock_ms(ClockId::MonotonicCoarse)),
             query_bytes: AtomicUsize::new(0),
             query_capacity: AtomicUsize::new(0),
             backlog_bytes: AtomicUsize::new(0),
@@ -296,15 +306,19 @@ impl Client {
 
     /// Notes that something was received or sent.
     pub fn note_activity(&self) {
-        self.last_active_ms.store(
-            self.connected.elapsed().as_millis() as u64,
-            Ordering::Relaxed,
-        );
+        // The coarse clock is a few milliseconds behind, and much cheaper to read.
+        self.last_active_ms
+            .store(clock_ms(ClockId::MonotonicCoarse), Ordering::Relaxed);
     }
 
     /// Notes whether it executes something: until that ends, it is not idle.
     pub fn note_busy(&self, busy: bool) {
         self.busy.store(busy, Ordering::Relaxed);
+    }
+
+    /// Whether it has sent SYNC or PSYNC.
+    pub fn is_replica(&self) -> bool {
+        self.is_replica.load(Ordering::Relaxed)
     }
 
     /// Whether it executes something.
@@ -444,7 +458,7 @@ impl Client {
 
     /// Seconds since its last command.
     pub fn idle_seconds(&self) -> u64 {
-        let now_ms = self.connected.elapsed().as_millis() as u64;
+        let now_ms = clock_ms(ClockId::Monotonic);
         now_ms.saturating_sub(self.last_active_ms.load(Ordering::Relaxed)) / 1_000
     }
 
@@ -484,7 +498,8 @@ impl Client {
     /// Ready, once, after `trim_buffers`. To be polled behind [`Self::until_done`], which has the task woken.
     pub async fn until_trim(&self) {
         poll_fn(|_| {
-            if self.trimming.swap(false, Ordering::AcqRel) {
+            if self.trimming.load(Ordering::Acquire) {
+                self.trimming.store(false, Ordering::Relaxed);
                 Poll::Ready(())
             } else {
                 Poll::Pending
@@ -502,10 +517,10 @@ impl Client {
 
     /// Has `task` woken when the connection is to end. What it looks at afterwards is not missed.
     fn wakes(&self, task: &Waker) {
-        let mut known = self.task.lock();
-        match &mut *known {
-            Some(known) => known.clone_from(task),
-            None => *known = Some(task.clone()),
+        let address = task.data().addr();
+        if self.task_address.load(Ordering::Relaxed) != address {
+            *self.task.lock() = Some(task.clone());
+            self.task_address.store(address, Ordering::Relaxed);
         }
     }
 

@@ -79,8 +79,8 @@ pub struct Request {
     #[prost(message, repeated, tag = "6")]
     pub evicted: ::prost::alloc::vec::Vec<EvictedKey>,
     /// then nothing else is in it, and it becomes an entry of its own
-    #[prost(message, optional, tag = "7")]
-    pub membership: ::core::option::Option<MembershipChange>,
+    #[prost(message, optional, boxed, tag = "7")]
+    pub membership: ::core::option::Option<::prost::alloc::boxed::Box<MembershipChange>>,
     /// its commands may take much longer than they are long
     #[prost(bool, tag = "9")]
     pub takes_long: bool,
@@ -94,8 +94,8 @@ pub struct Request {
     #[prost(uint32, tag = "16")]
     pub needs_level: u32,
     /// then all commands are executed as one step, or none
-    #[prost(message, optional, tag = "17")]
-    pub transaction: ::core::option::Option<Transaction>,
+    #[prost(message, optional, boxed, tag = "17")]
+    pub transaction: ::core::option::Option<::prost::alloc::boxed::Box<Transaction>>,
     /// what the leader had none of: scripts may not begin to write what needs more
     #[prost(enumeration = "Lack", tag = "18")]
     pub lack: i32,
@@ -124,8 +124,8 @@ pub struct Request {
     #[prost(bool, tag = "34")]
     pub about_uses: bool,
     /// then it has no commands
-    #[prost(message, optional, tag = "35")]
-    pub pause_change: ::core::option::Option<PauseChange>,
+    #[prost(message, optional, boxed, tag = "35")]
+    pub pause_change: ::core::option::Option<::prost::alloc::boxed::Box<PauseChange>>,
     /// it is not executed if it writes during a pause. Routing sets it where it is absent
     #[prost(bool, optional, tag = "36")]
     pub heeds_pause: ::core::option::Option<bool>,

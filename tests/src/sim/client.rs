@@ -278,7 +278,7 @@ pub(super) fn request(id: u64, key: u8, action: Client) -> Request {
         protocol: 2,
         commands: commands.freeze(),
         needs_level: needs_level.0,
-        transaction,
+        transaction: transaction.map(Box::new),
         ..Request::default()
     }
 }

@@ -77,7 +77,9 @@ impl World {
         let store = StoreId(store);
         let mut request = request(id, key, action);
         match self.prepare(store, action) {
-            Ok(transaction) => request.transaction = transaction.or(request.transaction),
+            Ok(transaction) => {
+                request.transaction = transaction.map(Box::new).or(request.transaction)
+            }
             Err(outcome) => {
                 self.finish(id, outcome);
                 return id;

@@ -44,9 +44,9 @@ impl World {
             }),
         };
         let request = Request {
-            membership: Some(MembershipChange {
+            membership: Some(Box::new(MembershipChange {
                 steps: steps.iter().map(step).collect(),
-            }),
+            })),
             ..Request::default()
         };
         let proposal = Proposal {

@@ -322,7 +322,7 @@ pub(super) fn cluster(call: AdminCall) -> AdminFuture {
 /// Lets the leader propose a change of members; answers the Store of its first step when it is in force.
 async fn change_members(shared: &Shared, change: MembershipChange) -> Result<StoreId, Failure> {
     let request = Request {
-        membership: Some(change),
+        membership: Some(Box::new(change)),
         ..Request::default()
     };
     Ok(StoreId(shared.regions.log(request).await?.store_id))

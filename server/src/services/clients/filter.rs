@@ -295,7 +295,7 @@ enum Class {
 impl Class {
     fn of(client: &Client) -> Self {
         match client.subscribed.is_any() {
-            _ if client.replica.lock().is_served => Self::Replica,
+            _ if client.is_replica() => Self::Replica,
             true => Self::PubSub,
             false => Self::Normal,
         }

@@ -84,7 +84,7 @@ pub(super) fn flags(client: &Client, shared: &Shared) -> String {
     let mode = wishes.map(|wishes| wishes.mode);
     let set = [
         (client.is_monitor.load(Ordering::Relaxed), 'O'),
-        (client.replica.lock().is_served, 'S'),
+        (client.is_replica(), 'S'),
         (client.subscribed.is_any(), 'P'),
         (client.queued().is_some(), 'x'),
         (client.waits(), 'b'),

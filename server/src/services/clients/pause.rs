@@ -120,7 +120,7 @@ pub async fn unpause(asked: ClientsCommand<'_>) -> CommandResult {
 /// Sends a change through the log, and learns the result.
 async fn log(shared: &Shared, change: PauseChange) -> Result<(), NotLogged> {
     let request = Request {
-        pause_change: Some(change),
+        pause_change: Some(Box::new(change)),
         needs_level: PAUSES.0,
         ..Request::default()
     };

@@ -49,7 +49,7 @@ impl Scratch {
             db,
             protocol: 2,
             commands,
-            transaction: Some(transaction),
+            transaction: Some(Box::new(transaction)),
             ..Request::default()
         };
         let reply = self.apply(RaftCmdRequest {

@@ -196,7 +196,8 @@ fn fill_hole(file: &File, most: usize) -> io::Result<usize> {
     let bytes = usize::try_from(end.saturating_sub(start)).map_or(most, |left| left.min(most));
     let mut content = vec![0; bytes];
     file.read_exact_at(&mut content, start)?;
-    if content.iter().any(|byte| *byte != 0) {
+    // Without an early exit, the compiler checks many bytes at once.
+    if content.iter().fold(0, |bits, byte| bits | byte) != 0 {
         return Err(io::Error::other(format!(
             "the file system calls a hole at {start} what is not one"
         )));
