@@ -43,7 +43,7 @@ pub enum Channel {
     SubkeyspaceEvent = b'V',
 }
 
-/// One bit for each of [`LETTERS`].
+/// One bit for each of `LETTERS`.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub struct KeyEvents(u32);
 
