@@ -19,6 +19,7 @@
 //! | 7 | blocked clients are served between the commands of a pipeline; an entry tells how much work its scripts may do, and commands count; the second edition of Lua, with the global `server`; a transaction names its killed scripts; BITCOUNT and BITPOS in scripts check the range of a missing key; transactions pin watched keys; CLIENT PAUSE; PUBLISH in transactions |
 //! | 8 | settings of the cluster; a failed write of a Redis primary stops its link; RAFT.SWITCH; safeguards in scripts and rules of users |
 //! | 9 | the commands, options and replies of Redis 8 and Valkey 9; JSON documents and Bloom filters |
+//! | 10 | HSCAN, SSCAN and ZSCAN give a script the same cursor on all replicas |
 
 use std::fmt;
 
@@ -30,7 +31,7 @@ pub struct Level(pub u32);
 pub const FIRST: Level = Level(0);
 
 /// The greatest level that this version executes.
-pub const NEWEST: Level = Level(9);
+pub const NEWEST: Level = Level(10);
 
 /// From here on entries hold transactions, and checkpoints what decides them.
 pub const TRANSACTIONS: Level = Level(2);
@@ -122,6 +123,9 @@ pub const REDIS_8: Level = Level(9);
 
 /// From here on keys may hold JSON documents and Bloom filters.
 pub const MODULES: Level = Level(9);
+
+/// From here on the cursors that a script gets of a large collection do not depend on the segments of its table.
+pub const COMMON_CURSORS: Level = Level(10);
 
 impl fmt::Display for Level {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {

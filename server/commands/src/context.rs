@@ -3,9 +3,10 @@
 use std::cell::Cell;
 
 use storage::dataset::{Object, Txn, View};
-use storage::level::Level;
+use storage::level::{COMMON_CURSORS, Level};
 use storage::random;
 use storage::skew::ClockSkew;
+use storage::types::table::Cursors;
 
 /// A read: one database at one logical time. Runs on a connection's thread under the shared lock, or inside an entry.
 pub struct ReadContext<'a> {
@@ -37,6 +38,14 @@ impl<'a> ReadContext<'a> {
     /// Whether a reply may be as it is from `level` on. Only a script needs the same reply from all versions.
     pub fn may_answer_as(&self, level: Level) -> bool {
         !self.in_script || self.view.dataset().level() >= level
+    }
+
+    /// The cursors of HSCAN, SSCAN and ZSCAN.
+    pub fn cursors(&self) -> Cursors {
+        match self.may_answer_as(COMMON_CURSORS) {
+            true => Cursors::Common,
+            false => Cursors::BySegment,
+        }
     }
 
     /// A handler asks this before it goes through many elements, with their [work](Object::work). If true, it returns at once: its reply

@@ -216,3 +216,29 @@ fn scripts_and_hyperloglogs_change_with_level_four() {
     assert_eq!(replies_at(3), ":0:0:0:0:0:0:0:0");
     assert_eq!(replies_at(4), ":1:1:1:1:1:1:1:0");
 }
+
+/// A replica that has restarted holds the same elements in another table.
+#[test]
+fn from_level_ten_on_a_scripts_cursors_do_not_depend_on_deleted_elements() {
+    const SCRIPT: &str = "
+        for n = 1, ARGV[1] do redis.call('sadd', 's', 'm' .. n) redis.call('hset', 'h', n, n) redis.call('zadd', 'z', n, n) end
+        for n = 601, ARGV[1] do redis.call('srem', 's', 'm' .. n) redis.call('hdel', 'h', n) redis.call('zrem', 'z', n) end
+        local cursors = {'0'}
+        repeat table.insert(cursors, redis.call(ARGV[2] .. 'scan', ARGV[2], cursors[#cursors])[1]) until cursors[#cursors] == '0'
+        return cursors";
+    let cursors = |level: u32, once_held: &[u8], key: &[u8]| {
+        let entry = RaftCmdRequest {
+            raise_level: level,
+            requests: vec![request(
+                0,
+                &[&[b"EVAL", SCRIPT.as_bytes(), b"0", once_held, key]],
+            )],
+            ..RaftCmdRequest::default()
+        };
+        apply(&machine(), 1, &entry.encode_to_vec().into()).unwrap()
+    };
+    for key in [b"s", b"h", b"z"] {
+        assert_ne!(cursors(9, b"600", key), cursors(9, b"3000", key));
+        assert_eq!(cursors(10, b"600", key), cursors(10, b"3000", key));
+    }
+}

@@ -39,6 +39,8 @@ pub struct Limits {
     pub stream_has_turns: bool,
     /// A trim removes a node that it leaves without entries. Redis 8 refuses a payload with such a node.
     pub stream_drops_empty_nodes: bool,
+    /// The table of a shrinking collection merges its segments. That changes [`super::table::Cursors::BySegment`].
+    pub tables_merge: bool,
 }
 
 impl Default for Limits {
@@ -61,6 +63,7 @@ impl Default for Limits {
             string_max_flat_bytes: 1 << 20,
             stream_has_turns: true,
             stream_drops_empty_nodes: true,
+            tables_merge: true,
         }
     }
 }

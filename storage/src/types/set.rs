@@ -7,7 +7,7 @@ use super::intset::{Intset, IntsetRef};
 use super::item::Item;
 use super::kind::{Encoding, parse_int};
 use super::listpack::{self, Listpack, ListpackRef};
-use super::table::{HashRange, Keyed, Order, Step, Table};
+use super::table::{Cursors, HashRange, Keyed, Order, Step, Table};
 use super::{
     Collection, DigestFn, Draw, Drawn, Elements, Large, Layout, Missing, Parts, ValueDigest,
     check_len, count_absent, digest, mean_bytes, split_key, unordered,
@@ -299,14 +299,14 @@ impl<'a> SetRef<'a> {
 
     /// Walks on from a cursor (0: from the start) over about `count` members; answers the next cursor, 0 at the end. A
     /// flat set is given whole.
-    pub fn scan(self, cursor: u64, count: usize) -> (u64, Vec<Item<'a>>) {
+    pub fn scan(self, cursor: u64, count: usize, cursors: Cursors) -> (u64, Vec<Item<'a>>) {
         match self {
             Self::Intset(_) | Self::Listpack(_) => (0, self.iter().collect()),
             Self::Table(table, _) => {
                 let Ok(from) = u32::try_from(cursor) else {
                     return (0, Vec::new());
                 };
-                let (next, members) = table.members.scan(from, count);
+                let (next, members) = table.members.scan(from, count, cursors);
                 let items = members.into_iter().map(|member| Item::Bytes(&member.0));
                 (next.map_or(0, u64::from), items.collect())
             }
@@ -377,6 +377,11 @@ impl SetTable {
         let was_there = self.forget(hash, member);
         if was_there {
             edit.delete(hash, member);
+            if edit.limits().tables_merge {
+                self.bytes = self
+                    .bytes
+                    .wrapping_add_signed(self.members.merge_around(hash));
+            }
         }
         was_there
     }

@@ -7,6 +7,7 @@
 //! table in hash order, which SCAN and related commands follow.
 
 mod draw;
+mod merge;
 
 use std::cmp::Ordering;
 
@@ -31,6 +32,16 @@ pub enum Order {
     Any,
     /// The same on all replicas: by hash.
     Common,
+}
+
+/// Where a scan goes on.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum Cursors {
+    /// At the hash of the next entry: the same on all replicas.
+    Common,
+    /// The same, except at the end of a segment: there, right behind the last entry. For scripts before
+    /// [`crate::level::COMMON_CURSORS`].
+    BySegment,
 }
 
 /// What a lookup reads one after the other. Of several keys each step can be waited for together.
@@ -86,6 +97,8 @@ pub struct Directory<T> {
     depth: u32,
     by_prefix: Vec<u32>,
     segments: Vec<Segment<T>>,
+    /// Segments that were merged into others, and that no prefix names.
+    unused: usize,
 }
 
 /// Entries in no order. The hash of an entry stands at its place in the other array: nearly always only the entry that is
@@ -160,19 +173,21 @@ impl<T> Segment<T> {
     #[inline]
     fn next_place(&self, hash: u32, from: usize) -> Option<usize> {
         let hashes = self.hashes.get(from..)?;
-        let (blocks, rest) = hashes.as_chunks::<HASHES_AT_ONCE>();
-        for (number, block) in blocks.iter().enumerate() {
+        let Some(last_start) = hashes.len().checked_sub(HASHES_AT_ONCE) else {
+            return Some(from + hashes.iter().position(|&other| other == hash)?);
+        };
+        // The last block overlaps the one before it.
+        let mut starts = (0..hashes.len())
+            .step_by(HASHES_AT_ONCE)
+            .map(|start| start.min(last_start));
+        starts.find_map(|start| {
+            let block: &[u32; HASHES_AT_ONCE] = hashes.get(start..)?.first_chunk()?;
             // Without an early end, so that the whole block is compared at once.
-            if block
-                .iter()
-                .fold(false, |found, &other| found | (other == hash))
-            {
-                let within = block.iter().position(|&other| other == hash)?;
-                return Some(from + number * HASHES_AT_ONCE + within);
-            }
-        }
-        let within = rest.iter().position(|&other| other == hash)?;
-        Some(from + blocks.len() * HASHES_AT_ONCE + within)
+            let equal = (0..).zip(block).fold(0_u32, |bits, (nth, &other)| {
+                bits | u32::from(other == hash) << nth
+            });
+            (equal != 0).then(|| from + start + equal.trailing_zeros() as usize)
+        })
     }
 
     #[inline]
@@ -365,11 +380,12 @@ impl<T> Table<T> {
 
     /// The entries whose keys have this hash: one, as good as always.
     pub fn with_hash(&self, hash: u32) -> impl Iterator<Item = &T> {
-        let segment = self.segment(hash).into_iter();
-        segment
-            .flat_map(Segment::hashed)
-            .filter(move |(other, _)| *other == hash)
-            .map(|(_, entry)| entry)
+        let (segment, mut from) = (self.segment(hash), 0);
+        std::iter::from_fn(move || {
+            let place = segment?.next_place(hash, from)?;
+            from = place + 1;
+            segment?.entries.get(place)
+        })
     }
 
     /// Adds an entry whose key is not there. Answers by how much the segments' bytes changed.
@@ -399,6 +415,7 @@ impl<T> Table<T> {
                 depth: 0,
                 by_prefix: vec![0],
                 segments: vec![first],
+                unused: 0,
             }));
         }
         match self {
@@ -472,16 +489,15 @@ impl<T> Table<T> {
 
     /// The entries from hash `from` on in ascending order of hashes, those of one hash in order of their keys; all of a
     /// hash, or none, and about `count`. Answers the hash to go on from, none at the end.
-    pub fn scan(&self, from: u32, count: usize) -> (Option<u32>, Vec<&T>)
+    pub fn scan(&self, from: u32, count: usize, cursors: Cursors) -> (Option<u32>, Vec<&T>)
     where
         T: Keyed,
     {
-        let mut found = Vec::new();
+        let (mut found, mut last) = (Vec::new(), None);
         for segment in self.segments_from(from) {
             let mut entries: Vec<(u32, &T)> =
                 segment.hashed().filter(|(hash, _)| *hash >= from).collect();
             entries.sort_unstable_by(by_hash);
-            let mut last = None;
             for (hash, entry) in entries {
                 if found.len() >= count && last.is_some_and(|last| last != hash) {
                     return (Some(hash), found);
@@ -489,7 +505,9 @@ impl<T> Table<T> {
                 last = Some(hash);
                 found.push(entry);
             }
-            if let Some(last) = last.filter(|_| found.len() >= count) {
+            if let Some(last) =
+                last.filter(|_| cursors == Cursors::BySegment && found.len() >= count)
+            {
                 return (last.checked_add(1), found);
             }
         }
@@ -611,12 +629,16 @@ impl<T> Directory<T> {
                 .collect();
             self.depth = depth;
         }
-        let added = self.segments.len() as u32;
+        self.assign(hash, depth, self.segments.len() as u32);
         self.segments.push(segment);
+    }
+
+    /// Lets the prefix of `hash` at `depth` name the segment of this number.
+    fn assign(&mut self, hash: u32, depth: u32, number: u32) {
         let run = 1 << (self.depth - depth);
         let start = Self::prefix(hash, depth) * run;
         if let Some(prefixes) = self.by_prefix.get_mut(start..start + run) {
-            prefixes.fill(added);
+            prefixes.fill(number);
         }
     }
 }
@@ -727,6 +749,28 @@ mod tests {
     }
 
     #[test]
+    fn only_common_cursors_are_the_same_whatever_a_table_once_held() {
+        let hasher = KeyHasher::new(&[7; 16]);
+        let walk = |once: u32, cursors| {
+            let mut table = Table::default();
+            for key in (0..once).map(u32::to_le_bytes) {
+                table.insert(hasher.hash(&key), entry(&key));
+            }
+            for key in (1000..once).map(u32::to_le_bytes) {
+                table.remove(hasher.hash(&key), &key);
+            }
+            std::iter::successors(Some(0), |&from| table.scan(from, 10, cursors).0)
+                .collect::<Vec<_>>()
+        };
+        assert_eq!(walk(1000, Cursors::Common).len(), 100);
+        assert_eq!(walk(1000, Cursors::Common), walk(9000, Cursors::Common));
+        assert_ne!(
+            walk(1000, Cursors::BySegment),
+            walk(9000, Cursors::BySegment)
+        );
+    }
+
+    #[test]
     fn a_scan_gives_everything_once_in_order() {
         let hasher = KeyHasher::new(&[7; 16]);
         let mut table = Table::default();
@@ -737,7 +781,7 @@ mod tests {
         for count in [1, 10, 1000, 10_000] {
             let (mut from, mut keys) = (0, Vec::new());
             loop {
-                let (next, found) = table.scan(from, count);
+                let (next, found) = table.scan(from, count, Cursors::Common);
                 keys.extend(found.iter().map(|entry| entry.key().to_vec()));
                 match next {
                     Some(next) => from = next,

@@ -12,7 +12,7 @@ use super::item::Item;
 use super::kind::Encoding;
 use super::listpack::{self, Listpack, ListpackRef};
 use super::ranked::{self, Ranked, order};
-use super::table::{Keyed, Order};
+use super::table::{Cursors, Keyed, Order};
 use super::{
     Collection, DigestFn, Large, Layout, Parts, ValueDigest, mean_bytes, score, unordered,
 };
@@ -349,14 +349,14 @@ impl<'a> SortedSetRef<'a> {
 
     /// Walks on from a cursor (0: from the start) over about `count` members; answers the next cursor, 0 at the end. A flat
     /// sorted set is given whole.
-    pub fn scan(self, cursor: u64, count: usize) -> (u64, Vec<(Item<'a>, f64)>) {
+    pub fn scan(self, cursor: u64, count: usize, cursors: Cursors) -> (u64, Vec<(Item<'a>, f64)>) {
         match self {
             Self::Listpack(_) => (0, self.iter().collect()),
             Self::Tree(tree) => {
                 let Ok(from) = u32::try_from(cursor) else {
                     return (0, Vec::new());
                 };
-                let (next, members) = tree.members.scan(from, count);
+                let (next, members) = tree.members.scan(from, count, cursors);
                 let pairs = members.into_iter().map(pair);
                 (next.map_or(0, u64::from), pairs.collect())
             }

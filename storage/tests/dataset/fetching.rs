@@ -3,6 +3,7 @@
 use std::collections::BTreeSet;
 
 use storage::dataset::{ElementNames, Fetched, KeyNeed, LongSelection, Selection, UnreadKey};
+use storage::types::table::Cursors;
 
 use super::support::Bench;
 
@@ -51,7 +52,7 @@ fn step(
         Some(key) => Err(key),
         None => {
             let object = found.unwrap();
-            let (next, fields) = object.hash().unwrap().scan(cursor, count);
+            let (next, fields) = object.hash().unwrap().scan(cursor, count, Cursors::Common);
             let names = fields.into_iter().map(|(name, _)| name.to_vec());
             Ok((next, names.collect()))
         }

@@ -4,6 +4,7 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use storage::dataset::{Expiry, KeyNeed, Selection};
 use storage::ids::Slot;
+use storage::types::table::Cursors;
 
 use super::support::Bench;
 
@@ -277,20 +278,20 @@ fn step(bench: &Bench, key: &[u8], cursor: u64, count: usize) -> (u64, Vec<Vec<u
     match key {
         b"hash" => {
             let hash = object.hash().unwrap();
-            let (next, found) = hash.scan(cursor, count);
+            let (next, found) = hash.scan(cursor, count, Cursors::Common);
             let found = found.into_iter();
             let pairs = found.map(|(field, value)| [field.to_vec(), value.to_vec()].concat());
             (next, pairs.collect(), hash.iter().count())
         }
         b"set" => {
             let set = object.set().unwrap();
-            let (next, found) = set.scan(cursor, count);
+            let (next, found) = set.scan(cursor, count, Cursors::Common);
             let found = found.into_iter().map(|member| member.to_vec());
             (next, found.collect(), set.iter().count())
         }
         _ => {
             let zset = object.zset().unwrap();
-            let (next, found) = zset.scan(cursor, count);
+            let (next, found) = zset.scan(cursor, count, Cursors::Common);
             let found = found.into_iter();
             let pairs = found
                 .map(|(member, score)| [member.to_vec(), score.to_string().into_bytes()].concat());

@@ -167,7 +167,7 @@ pub(super) fn hscan(
     if ctx.defers(object.work(options.count)) {
         return Ok(());
     }
-    let (next, mut pairs) = hash.scan(cursor, options.count);
+    let (next, mut pairs) = hash.scan(cursor, options.count, ctx.cursors());
     pairs.retain(|(field, _)| options.admit(field.bytes(&mut itoa::Buffer::new())));
     out.bulk_integer(next as i64);
     out.array(pairs.len() * if options.names_only { 1 } else { 2 });

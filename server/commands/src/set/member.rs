@@ -93,7 +93,7 @@ pub(super) fn sscan(
     if ctx.defers(object.work(options.count)) {
         return Ok(());
     }
-    let (next, mut members) = set.scan(cursor, options.count);
+    let (next, mut members) = set.scan(cursor, options.count, ctx.cursors());
     members.retain(|member| options.admit(member.bytes(&mut itoa::Buffer::new())));
     out.bulk_integer(next as i64);
     out.array(members.len());

@@ -170,7 +170,7 @@ pub(super) fn zscan(
     if ctx.defers(object.work(options.count)) {
         return Ok(());
     }
-    let (next, mut members) = set.scan(cursor, options.count);
+    let (next, mut members) = set.scan(cursor, options.count, ctx.cursors());
     members.retain(|(member, _)| options.admit(member.bytes(&mut itoa::Buffer::new())));
     out.array(2);
     out.bulk_integer(next as i64);

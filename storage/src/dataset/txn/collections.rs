@@ -67,6 +67,7 @@ impl Txn<'_> {
     /// Sets [`Self::limits`], which are Redis's defaults at first.
     pub fn set_limits(&mut self, limits: Limits) {
         self.limits = limits;
+        self.limits.tables_merge = self.level() >= level::COMMON_CURSORS;
         if self.level() < level::STRINGS_IN_PIECES {
             self.limits.string_max_flat_bytes = usize::MAX;
         }

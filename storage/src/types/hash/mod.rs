@@ -17,7 +17,7 @@ use super::edit::Edit;
 use super::item::Item;
 use super::kind::Encoding;
 use super::listpack::{self, Listpack, ListpackRef};
-use super::table::Order;
+use super::table::{Cursors, Order};
 use super::{Collection, DigestFn, Large, Layout, Parts, ValueDigest, unordered};
 use crate::level::Level;
 use flat::Triples;
@@ -378,14 +378,19 @@ impl<'a> HashRef<'a> {
 
     /// Walks on from a cursor (0: from the start) over about `count` fields; answers the next cursor, 0 at the end. A flat
     /// hash is given whole.
-    pub fn scan(self, cursor: u64, count: usize) -> (u64, Vec<(Item<'a>, Item<'a>)>) {
+    pub fn scan(
+        self,
+        cursor: u64,
+        count: usize,
+        cursors: Cursors,
+    ) -> (u64, Vec<(Item<'a>, Item<'a>)>) {
         let Source::Table(table) = self.source else {
             return (0, self.iter().collect());
         };
         let Ok(from) = u32::try_from(cursor) else {
             return (0, Vec::new());
         };
-        let (next, fields) = table.fields.scan(from, count);
+        let (next, fields) = table.fields.scan(from, count, cursors);
         let fields = fields.into_iter().map(Field::parts);
         let there = fields.filter(|(_, _, expire_at_ms)| !is_over(*expire_at_ms, self.now_ms));
         let items = there.map(|(field, value, _)| (Item::Bytes(field), Item::Bytes(value)));

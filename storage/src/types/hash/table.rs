@@ -286,6 +286,11 @@ impl HashTable {
         let expire_at_ms = removed.parts().2;
         edit.delete(hash, field);
         edit.expire(hash, field, expire_at_ms, None);
+        if edit.limits().tables_merge {
+            self.bytes = self
+                .bytes
+                .wrapping_add_signed(self.fields.merge_around(hash));
+        }
         !is_over(expire_at_ms, edit.expiry_ms())
     }
 

@@ -2,7 +2,7 @@
 
 use smallvec::SmallVec;
 
-use super::{Keyed, Segment, Step, Table};
+use super::{Cursors, Keyed, Segment, Step, Table};
 use crate::{prefetch, random};
 
 /// A window of the hash space from which a random entry is drawn holds so many entries on average, at most, and half as many at least.
@@ -31,6 +31,11 @@ impl HashRange {
         last: u32::MAX,
     };
 
+    #[inline]
+    fn contains(self, hash: u32) -> bool {
+        hash.wrapping_sub(self.first) <= self.last - self.first
+    }
+
     /// Whether it has all hashes of another one.
     pub fn covers(self, other: Self) -> bool {
         self.first <= other.first && other.last <= self.last
@@ -50,8 +55,8 @@ fn windows(len: usize) -> u64 {
 
 /// The one of so many windows that a number draws.
 fn window(drawn: u64, windows: u64) -> HashRange {
-    let width = (u64::from(u32::MAX) + 1) / windows;
-    let first = (drawn >> 32) % windows * width;
+    let width = (1 << u32::BITS) >> windows.trailing_zeros();
+    let first = ((drawn >> 32) & (windows - 1)) * width;
     HashRange {
         first: first as u32,
         last: (first + width - 1) as u32,
@@ -89,21 +94,20 @@ impl<T> Table<T> {
         let is_here = |hashes| absent == 0 || complete.iter().any(|range| range.covers(hashes));
         let windows = windows(len);
         for attempt in 1..=WINDOW_TRIES {
-            // Two at once, because looking at one is mostly waiting for memory.
+            // Numbers are taken in pairs. That decides what later draws get, so all versions must do it.
             let drawn = [random(), random()].map(|drawn| (drawn, window(drawn, windows)));
             if let Some((_, window)) = drawn.iter().find(|(_, window)| !is_here(*window)) {
                 return Err(*window);
             }
-            let looked = drawn.map(|(drawn, HashRange { first, last })| {
+            for (drawn, window) in drawn {
                 let (chance, salt) = (
                     drawn as u32 as usize % WINDOW_MAX_ENTRIES,
                     drawn as u32 / WINDOW_MAX_ENTRIES as u32,
                 );
-                (chance, self.pick_between(first, last, salt))
-            });
-            for (chance, (count, hash)) in looked {
+                let count = self.count_in(window);
                 let accepted = windows == 1 || chance < count;
                 if count > 0 && (accepted || attempt == WINDOW_TRIES) {
+                    let hash = self.pick_in(window, salt);
                     let mut same: SmallVec<[&T; 1]> = self.with_hash(hash).collect();
                     same.sort_unstable_by_key(|entry| entry.key());
                     let nth = chance.checked_rem(same.len()).unwrap_or(0);
@@ -117,7 +121,7 @@ impl<T> Table<T> {
         }
         let from = random() as u32;
         let found = [from, 0].into_iter().find_map(|from| {
-            let (_, found) = self.scan(from, 1);
+            let (_, found) = self.scan(from, 1, Cursors::Common);
             found.first().copied()
         });
         let mut entries = self.segments_from(0).flat_map(Segment::hashed);
@@ -137,10 +141,11 @@ impl<T> Table<T> {
     {
         let windows = windows(self.len() + absent);
         let first_two = |&(mut seed): &u64| [random::next(&mut seed), random::next(&mut seed)];
-        let hashes: SmallVec<[u32; 2 * USUAL_SEEDS]> = seeds
+        let hashes: SmallVec<[u32; 4 * USUAL_SEEDS]> = seeds
             .iter()
             .flat_map(first_two)
-            .map(|drawn| window(drawn, windows).first)
+            .map(|drawn| window(drawn, windows))
+            .flat_map(|window| [window.first, window.last])
             .collect();
         for step in Step::TO_HASHES {
             hashes.iter().for_each(|&hash| self.prefetch(step, hash));
@@ -155,18 +160,31 @@ impl<T> Table<T> {
         drawn
     }
 
-    /// How many entries have these hashes, and one of the hashes, which `salt` decides.
-    fn pick_between(&self, first: u32, last: u32, salt: u32) -> (usize, u32) {
-        let (mut count, mut least) = (0, u32::MAX);
-        for segment in self.segments_between(first, last) {
+    /// How many entries have these hashes.
+    fn count_in(&self, window: HashRange) -> usize {
+        let count = |segment: &Segment<T>| {
+            segment
+                .hashes
+                .iter()
+                .map(|&hash| u32::from(window.contains(hash)))
+                .sum::<u32>() as usize
+        };
+        self.segments_between(window.first, window.last)
+            .map(count)
+            .sum()
+    }
+
+    /// The hash of one of these entries, which `salt` decides.
+    fn pick_in(&self, window: HashRange, salt: u32) -> u32 {
+        let mut least = u32::MAX;
+        for segment in self.segments_between(window.first, window.last) {
             // Without a branch, so that the compiler turns it into vector instructions.
             for &hash in &segment.hashes {
-                let within = hash.wrapping_sub(first) <= last - first;
-                count += u32::from(within);
-                least = least.min(scrambled(hash ^ salt) | if within { 0 } else { u32::MAX });
+                least = least
+                    .min(scrambled(hash ^ salt) | if window.contains(hash) { 0 } else { u32::MAX });
             }
         }
-        (count as usize, unscrambled(least) ^ salt)
+        unscrambled(least) ^ salt
     }
 }
 

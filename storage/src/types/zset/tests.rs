@@ -61,7 +61,7 @@ fn check_reads(set: SortedSetRef<'_>, model: &Model, recorder: &Recorder) {
     }
     let (mut cursor, mut scanned) = (0, Vec::new());
     loop {
-        let (next, found) = set.scan(cursor, 3);
+        let (next, found) = set.scan(cursor, 3, crate::types::table::Cursors::Common);
         scanned.extend(
             found
                 .iter()

@@ -121,6 +121,11 @@ impl ZSetTree {
         let hash = edit.hash(member);
         let score = self.drop_member(hash, member)?;
         edit.delete_score(hash, member, score);
+        if edit.limits().tables_merge {
+            self.bytes = self
+                .bytes
+                .wrapping_add_signed(self.members.merge_around(hash));
+        }
         Some(score)
     }
 
