@@ -12,6 +12,7 @@ use super::system;
 use super::write_set::{FrozenSet, Pending, WriteSet, rank_records};
 use crate::engine::Engine;
 use crate::ids::{ALL_DB_COUNT, LogIndex};
+use crate::prefetch::WARM_KEYS;
 use crate::proto::store::{PeerState, RegionLocalState};
 use crate::{Result, keys};
 
@@ -76,16 +77,19 @@ impl Checkpoint {
     pub fn run(&self, engine: &dyn Engine) -> Result<CheckpointDone> {
         engine.check_room(self.frozen.disk_bytes() as u64)?;
         let sets = &self.frozen.sets;
-        let mut order: Vec<_> = sets
-            .iter()
-            .flat_map(|set| set.records().map(move |record| (record, set)))
-            .collect();
+        let mut order = Vec::with_capacity(self.records());
+        for set in sets {
+            order.extend(set.records().map(|record| (record, set)));
+        }
         order.sort_unstable_by(|(a, a_set), (b, b_set)| {
             a.order()
                 .cmp(&b.order())
                 .then_with(|| a_set.key(*a).cmp(b_set.key(*b)))
         });
-        let data = order.into_iter().map(|(record, set)| set.record(record));
+        let data = order.chunks(WARM_KEYS).flat_map(|next| {
+            next.iter().for_each(|&(record, set)| set.prefetch(record));
+            next.iter().map(|&(record, set)| set.record(record))
+        });
         let ranks = rank_records(sets);
         let mut copies: Vec<_> = sets.iter().flat_map(|set| set.copies.iter()).collect();
         copies.sort_unstable_by_key(|copy| copy.place);
@@ -168,16 +172,19 @@ impl Dataset {
                 Some(Bytes::from(state.encode_to_vec())),
             ));
         }
-        system.extend(system::records(self));
-        system.sort_unstable();
         let hasher = &self.hasher;
         let freeze = |database: &mut super::database::Database| {
             let mut fresh = WriteSet::with_capacity(database.write_set.len());
             fresh.follow(database.write_set.take_followed());
             let set = std::mem::replace(&mut database.write_set, fresh);
-            set.freeze(|key| database.large_value(hasher.position(key), key, index))
+            set.freeze(&database.dead, |key| {
+                database.large_value(hasher.position(key), key, index)
+            })
         };
         let sets = self.databases.iter_mut().map(freeze).collect();
+        // Only now, because it takes the dead collections.
+        system.extend(system::records(self));
+        system.sort_unstable();
         let flushed_at = self
             .databases
             .each_ref()

@@ -3,6 +3,8 @@
 //! A command only notes the dead incarnation. The cleanup starts when that note is durable. The note is a system record, so the cleanup
 //! goes on after a restart, and on the receiver of a snapshot. No reader sees the dead records, because no key names their incarnation.
 
+use std::collections::BTreeMap;
+
 use bytes::Bytes;
 
 use super::Dataset;
@@ -27,6 +29,8 @@ pub(super) struct Cleaning {
     /// Noted on disk.
     durable: Vec<ElementPlace>,
     running: bool,
+    /// The last deleted key of each collection that takes several runs. From its start, each run would read all earlier deletions again.
+    deleted_up_to: BTreeMap<ElementPlace, Bytes>,
 }
 
 impl Cleaning {
@@ -69,24 +73,31 @@ fn parse_name(name: &[u8]) -> Option<ElementPlace> {
 pub struct Cleanup {
     region: RegionId,
     places: Vec<ElementPlace>,
+    deleted_up_to: BTreeMap<ElementPlace, Bytes>,
 }
 
 /// What a [`Cleanup`] did, for [`Dataset::cleanup_done`].
 pub struct CleanupDone {
     finished: Vec<ElementPlace>,
+    deleted_up_to: BTreeMap<ElementPlace, Bytes>,
 }
 
 impl Cleanup {
     /// Deletes a bounded number of records by one ingestion into the kv engine.
     pub fn run(&self, engine: &dyn Engine) -> Result<CleanupDone> {
         let (mut deleted, mut finished) = (Vec::new(), Vec::new());
+        let mut deleted_up_to = self.deleted_up_to.clone();
         for &place in &self.places {
             let room = RECORDS_PER_RUN - deleted.len();
             let before = deleted.len();
-            for pair in engine.scan(&place.prefix(), &place.end_of_all()).take(room) {
+            let start = deleted_up_to
+                .remove(&place)
+                .unwrap_or_else(|| Bytes::copy_from_slice(&place.prefix()));
+            for pair in engine.scan(&start, &place.end_of_all()).take(room) {
                 deleted.push((pair?.0, None));
             }
             if deleted.len() - before == room {
+                deleted_up_to.extend(deleted.last().map(|(key, _)| (place, key.clone())));
                 break;
             }
             finished.push(place);
@@ -98,7 +109,10 @@ impl Cleanup {
         let mut records: Vec<(Bytes, Option<Bytes>)> = notes.chain(deleted).collect();
         records.sort_unstable_by(|(a, _), (b, _)| a.cmp(b));
         engine.ingest(&mut records.into_iter())?;
-        Ok(CleanupDone { finished })
+        Ok(CleanupDone {
+            finished,
+            deleted_up_to,
+        })
     }
 }
 
@@ -115,12 +129,14 @@ impl Dataset {
         Some(Cleanup {
             region: self.region,
             places,
+            deleted_up_to: std::mem::take(&mut self.cleaning.deleted_up_to),
         })
     }
 
     /// Takes note of what a cleanup did. Answers whether nothing is left to be deleted.
     pub fn cleanup_done(&mut self, done: CleanupDone) -> bool {
         self.cleaning.running = false;
+        self.cleaning.deleted_up_to = done.deleted_up_to;
         let finished = done.finished;
         self.cleaning
             .durable

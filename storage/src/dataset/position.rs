@@ -74,13 +74,6 @@ impl KeyHasher {
     }
 }
 
-/// What a hash table gets of a position's hash: the tag is taken from the top bits and the bucket from the bottom, and
-/// both must differ within a segment, whose entries share the hash's upper bits.
-#[inline]
-pub(super) fn spread(hash: u32) -> u64 {
-    u64::from(hash).wrapping_mul(0x9e37_79b9_7f4a_7c15)
-}
-
 #[cfg(test)]
 mod tests {
     use super::*;

@@ -62,6 +62,9 @@ impl Database {
             if let Some(slot) = self.slot(position.slot) {
                 prefetch::object(slot);
             }
+            if writes {
+                self.write_set.prefetch_place(position.hash);
+            }
         }
         let mut at: SmallVec<[_; WARM_KEYS]> = SmallVec::new();
         let slots = positions
@@ -71,6 +74,11 @@ impl Database {
         for step in Step::TO_HASHES {
             at.iter()
                 .for_each(|&(slot, position, _)| slot.prefetch(step, position.hash));
+        }
+        if writes {
+            positions
+                .iter()
+                .for_each(|(at, _)| self.write_set.prefetch_record(at.hash));
         }
         let mut places: SmallVec<[_; WARM_KEYS]> = SmallVec::new();
         for &(slot, position, args) in &at {
@@ -101,10 +109,6 @@ impl Database {
         }
         if !elements.is_empty() {
             self.warm_elements(hasher, &elements, writes);
-        }
-        if writes {
-            let hashes = positions.iter().map(|(at, _)| at.hash);
-            self.write_set.warm(hashes);
         }
     }
 

@@ -4,6 +4,7 @@ use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};
 
 use bytes::Bytes;
+use parking_lot::Mutex;
 use storage::dataset::{Dataset, Expiry, KeyNeed, Obsolete, SweepCursor};
 use storage::engine::memory::MemoryEngine;
 use storage::engine::{Durability, Engine, FallibleRecords, Reader, Scan, WriteBatch};
@@ -15,6 +16,7 @@ use super::support::Bench;
 struct Counting {
     inner: Arc<MemoryEngine>,
     gets: AtomicU64,
+    scan_starts: Mutex<Vec<Vec<u8>>>,
 }
 
 impl Reader for Counting {
@@ -24,6 +26,7 @@ impl Reader for Counting {
     }
 
     fn scan(&self, start: &[u8], end: &[u8]) -> Scan<'_> {
+        self.scan_starts.lock().push(start.to_vec());
         self.inner.scan(start, end)
     }
 
@@ -66,6 +69,7 @@ fn counting() -> (Bench, Arc<Counting>) {
     let engine = Arc::new(Counting {
         inner: MemoryEngine::new(),
         gets: AtomicU64::new(0),
+        scan_starts: Mutex::default(),
     });
     let mut bench = Bench::memory();
     bench.engine = Arc::clone(&engine) as Arc<dyn Engine>;
@@ -75,6 +79,40 @@ fn counting() -> (Bench, Arc<Counting>) {
 
 fn key(n: usize) -> Vec<u8> {
     format!("key:{n}").into_bytes()
+}
+
+fn add_scores(bench: &mut Bench, name: &[u8], members: usize) {
+    let added = bench.entry(0, |txn| {
+        txn.edit_zset(name, |set, edit| {
+            for n in 0..members {
+                set.insert(&key(n), n as f64, edit);
+            }
+        })
+    });
+    added.unwrap();
+}
+
+#[test]
+fn a_collection_that_is_gone_before_the_checkpoint_is_not_written() {
+    let mut bench = Bench::memory();
+    add_scores(&mut bench, b"z", 500);
+    bench.entry(0, |txn| txn.remove(b"z")).unwrap();
+    add_scores(&mut bench, b"z", 200);
+    bench.checkpoint();
+    assert_eq!(bench.engine.scan(&[1], &[2]).count(), 1 + 2 * 200);
+}
+
+#[test]
+fn a_cleanup_goes_on_behind_what_it_has_deleted() {
+    let (mut bench, engine) = counting();
+    add_scores(&mut bench, b"z", 30_000);
+    bench.checkpoint();
+    bench.entry(0, |txn| txn.remove(b"z")).unwrap();
+    bench.checkpoint();
+    engine.scan_starts.lock().clear();
+    assert!(bench.live_records().iter().all(|(key, _)| key[0] != 1));
+    let starts = engine.scan_starts.lock();
+    assert!(starts[0] < starts[1], "{starts:?}");
 }
 
 #[test]

@@ -27,8 +27,9 @@ use std::borrow::Cow;
 
 use bytes::Bytes;
 use smallvec::SmallVec;
+use xxhash_rust::xxh3::xxh3_64_with_seed;
 
-use super::position::{Position, spread};
+use super::position::Position;
 use crate::ids::LogIndex;
 use crate::types::{Encoding, KeyHasher, Kind};
 use crate::{Error, Result};
@@ -177,14 +178,7 @@ impl<'a> RecordKey<'a> {
         let [a, b, c, d, e, f, g, h, i, j, k, l, m] = place.prefix();
         let [n, o, p, q] = hash.to_be_bytes();
         // Members differ in the hash already; nodes of lists and records of streams differ in the rest.
-        let mut mixed = place.incarnation.0 ^ u64::from(hash).rotate_left(32);
-        for part in rest.chunks(size_of::<u64>()).take(4) {
-            let word = part
-                .iter()
-                .fold(0, |word, &byte| word << 8 | u64::from(byte));
-            mixed = spread((mixed >> 32) as u32 ^ mixed as u32) ^ word;
-        }
-        let mixed = spread((mixed >> 32) as u32 ^ mixed as u32) >> 32;
+        let mixed = xxh3_64_with_seed(&rest, place.incarnation.0 ^ u64::from(hash).rotate_left(32));
         Self {
             head: [a, b, c, d, e, f, g, h, i, j, k, l, m, n, o, p, q],
             head_bytes: ELEMENT_HEAD_BYTES as u8,

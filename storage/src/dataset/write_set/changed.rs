@@ -168,10 +168,10 @@ impl Collections {
         *self.by_score.get_mut() -= usize::from(by_score.is_some());
     }
 
-    /// Where the records of members with scores are, in no particular order.
-    pub(super) fn places_with_scores(&self) -> impl Iterator<Item = RecordPlace> {
+    /// The sorted sets, and where the records of their members are.
+    pub(super) fn with_scores(&self) -> impl Iterator<Item = (&ElementsPrefix, &[RecordPlace])> {
         let sorted_sets = self.table.iter().filter(|changed| changed.has_scores);
-        sorted_sets.flat_map(|changed| changed.places.iter().copied())
+        sorted_sets.map(|changed| (&changed.prefix, &changed.places[..]))
     }
 
     /// Bytes allocated, about.

@@ -1,6 +1,6 @@
 //! A write set that no longer changes. A checkpoint writes it, and readers use it until then.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 
 use bytes::Bytes;
 
@@ -18,6 +18,8 @@ pub(in crate::dataset) struct FrozenSet {
     pub(super) large: BTreeMap<RecordPlace, SharedValue>,
     pub(super) size_bytes: usize,
     pub(in crate::dataset) copies: PendingCopies,
+    /// Collections that are gone. Their records are not written: the cleanup would only have to delete them again.
+    pub(super) dead: BTreeSet<ElementsPrefix>,
 }
 
 /// Where a frozen record is, and the part of its engine key that tells nearly all apart.
@@ -66,7 +68,12 @@ impl FrozenSet {
 
     /// The records of all sorted sets' members, in no particular order.
     pub(in crate::dataset) fn score_changes(&self) -> impl Iterator<Item = ScoreChange<'_>> {
-        let places = self.records.collections.places_with_scores();
+        let sorted_sets = self
+            .records
+            .collections
+            .with_scores()
+            .filter(|(prefix, _)| !self.dead.contains(*prefix));
+        let places = sorted_sets.flat_map(|(_, places)| places.iter().copied());
         places.filter_map(|place| self.records.score_change_at(place))
     }
 
@@ -82,15 +89,26 @@ impl FrozenSet {
         self.size_bytes
     }
 
-    /// All records, in no particular order.
+    /// The records to be written, in no particular order.
     pub(in crate::dataset) fn records(&self) -> impl Iterator<Item = FrozenRecord> {
-        self.records.index.iter().map(|at| {
-            let key = self.records.key(at.place).unwrap_or_default();
-            FrozenRecord {
+        let mut places: Vec<_> = self.records.index.places().collect();
+        // In the order of the index, each record would be a cache miss.
+        places.sort_unstable_by_key(|place| u64::from(place.chunk) << 32 | u64::from(place.offset));
+        places.into_iter().filter_map(|place| {
+            let key = self.records.key(place)?;
+            let is_dead = key
+                .first_chunk()
+                .is_some_and(|prefix: &ElementsPrefix| self.dead.contains(prefix));
+            (!is_dead).then(|| FrozenRecord {
                 order: sort_prefix(key),
-                place: at.place,
-            }
+                place,
+            })
         })
+    }
+
+    /// Asks for the memory of one of [`Self::records`].
+    pub(in crate::dataset) fn prefetch(&self, record: FrozenRecord) {
+        self.records.prefetch(record.place);
     }
 
     /// The engine key of one of [`Self::records`].

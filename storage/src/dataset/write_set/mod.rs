@@ -9,6 +9,7 @@ mod chunk;
 mod export;
 mod followed;
 mod frozen;
+mod index;
 #[cfg(test)]
 mod tests;
 
@@ -17,19 +18,17 @@ use std::ops::Bound;
 use std::sync::Arc;
 
 use bytes::Bytes;
-use hashbrown::HashTable;
-use hashbrown::hash_table::Entry as TableEntry;
 use smallvec::SmallVec;
 
 use self::changed::Collections;
 use self::chunk::Chunk;
 pub(super) use self::followed::Followed;
 pub(super) use self::frozen::{FrozenSet, rank_records};
+use self::index::{BUCKET_BYTES, Index};
 use super::copies::PendingCopies;
-use super::position::spread;
 use super::record::order::ScoreChange;
-use super::record::{ElementsPrefix, RecordKey};
-use crate::prefetch::{self, WARM_KEYS};
+use super::record::{ElementPlace, ElementsPrefix, RecordKey};
+use crate::prefetch;
 
 /// Values above this are marked instead of copied at every write.
 pub(super) const LARGE_BYTES: usize = 4096;
@@ -62,15 +61,9 @@ struct RecordPlace {
     offset: u32,
 }
 
-#[derive(Clone, Copy)]
-struct Indexed {
-    hash: u32,
-    place: RecordPlace,
-}
-
 /// Records in chunks, found by engine key. `C` holds a chunk's bytes.
 struct Records<C> {
-    index: HashTable<Indexed>,
+    index: Index,
     chunks: Vec<C>,
     /// Where the records of elements are, by collection.
     collections: Collections,
@@ -120,11 +113,16 @@ impl<C: AsRef<[u8]>> Records<C> {
     }
 
     fn find(&self, key: &RecordKey<'_>) -> Option<RecordPlace> {
-        let hash = key.position.hash;
-        let found = self.index.find(spread(hash), |at| {
-            at.hash == hash && self.holds(at.place, key)
-        })?;
-        Some(found.place)
+        self.index
+            .find(key.position.hash, |place| self.holds(place, key))
+    }
+
+    #[inline]
+    fn prefetch(&self, place: RecordPlace) {
+        let chunk = self.chunks.get(place.chunk as usize);
+        if let Some(record) = chunk.and_then(|chunk| chunk.as_ref().get(place.offset as usize..)) {
+            prefetch::object(record.get(..USUAL_BYTES).unwrap_or(record));
+        }
     }
 
     fn pending(&self, key: &RecordKey<'_>) -> Option<Pending> {
@@ -236,7 +234,7 @@ pub(super) struct WriteSet {
 impl Default for WriteSet {
     fn default() -> Self {
         let records = Records {
-            index: HashTable::new(),
+            index: Index::default(),
             chunks: Vec::new(),
             collections: Collections::default(),
             shared: BTreeMap::new(),
@@ -257,9 +255,7 @@ impl WriteSet {
     /// An empty set with an index for so many records: it need not grow under the writers.
     pub(super) fn with_capacity(records: usize) -> Self {
         let mut set = Self::default();
-        set.records
-            .index
-            .reserve(records, |at: &Indexed| spread(at.hash));
+        set.records.index = Index::with_capacity(records);
         set
     }
 
@@ -292,33 +288,38 @@ impl WriteSet {
 
     /// Bytes held, the large values that are only marked included.
     pub(super) fn size_bytes(&self) -> usize {
-        self.arena_bytes + self.large_bytes + self.len() * size_of::<Indexed>()
+        self.arena_bytes + self.large_bytes + self.len() * BUCKET_BYTES
     }
 
     /// Bytes allocated here.
     pub(super) fn memory_bytes(&self) -> usize {
         let chunks: usize = self.records.chunks.iter().map(Chunk::memory_bytes).sum();
         chunks
-            + self.records.index.allocation_size()
+            + self.records.index.memory_bytes()
             + self.records.collections.memory_bytes()
             + self.copies.memory_bytes()
     }
 
-    /// Asks for the records of the keys with these hashes, at most [`WARM_KEYS`]: for their places first, so that the records
-    /// are waited for together.
+    /// Asks for the place in the index of the key with this hash.
+    #[inline]
+    pub(super) fn prefetch_place(&self, hash: u32) {
+        self.records.index.prefetch(hash);
+    }
+
+    /// Asks for its record, once that place has arrived.
+    #[inline]
+    pub(super) fn prefetch_record(&self, hash: u32) {
+        if let Some(place) = self.records.index.find(hash, |_| true) {
+            self.records.prefetch(place);
+        }
+    }
+
+    /// Both for several keys, which are waited for together.
     #[inline]
     pub(super) fn warm(&self, hashes: impl Iterator<Item = u32>) {
-        let index = &self.records.index;
-        let indexed: SmallVec<[&Indexed; WARM_KEYS]> = hashes
-            .filter_map(|hash| index.iter_hash(spread(hash)).next())
-            .collect();
-        for at in indexed {
-            let chunk = self.records.chunks.get(at.place.chunk as usize);
-            let record = chunk.and_then(|chunk| chunk.as_ref().get(at.place.offset as usize..));
-            if let Some(record) = record {
-                prefetch::object(record.get(..USUAL_BYTES).unwrap_or(record));
-            }
-        }
+        let hashes: SmallVec<[u32; prefetch::WARM_KEYS]> = hashes.collect();
+        hashes.iter().for_each(|&hash| self.prefetch_place(hash));
+        hashes.iter().for_each(|&hash| self.prefetch_record(hash));
     }
 
     /// The last write of a key; none: not since the last freeze.
@@ -419,10 +420,7 @@ impl WriteSet {
         let place = self.append(key, length + SCORE_BYTES);
         let was = old.unwrap_or(f64::NAN).to_le_bytes();
         self.write_room(place, key.len() + length, &was);
-        let hash = key.position.hash;
-        self.records
-            .index
-            .insert_unique(spread(hash), Indexed { hash, place }, |at| spread(at.hash));
+        self.records.index.insert(key.position.hash, place);
         self.note_element(key, place, true);
         self.ranks_bytes += 2 * (LENGTHS_BYTES + key.len() + length);
         place
@@ -508,9 +506,7 @@ impl WriteSet {
         let hash = key.position.hash;
         let Some(old) = self.records.find(key) else {
             let place = self.append(key, length + SPARE_BYTES);
-            self.records
-                .index
-                .insert_unique(spread(hash), Indexed { hash, place }, |at| spread(at.hash));
+            self.records.index.insert(hash, place);
             self.note_element(key, place, false);
             return (place, 0);
         };
@@ -524,13 +520,7 @@ impl WriteSet {
         self.unmark(old, was.1);
         // What has grown is likely to grow again: the copies that are left behind are no more than the last one.
         let place = self.append(key, (2 * length).min(length.max(LARGE_BYTES)) + SPARE_BYTES);
-        if let TableEntry::Occupied(mut found) =
-            self.records
-                .index
-                .entry(spread(hash), |at| at.place == old, |at| spread(at.hash))
-        {
-            found.get_mut().place = place;
-        }
+        self.records.index.replace(hash, old, place);
         self.note_element(key, place, false);
         (place, 0)
     }
@@ -614,9 +604,10 @@ impl WriteSet {
         }
     }
 
-    /// What changed, for good. `value_of` gives a large value's head and bytes by its key.
+    /// What changed, for good. `value_of` gives a large value's head and bytes by its key. The collections of `dead` are gone.
     pub(super) fn freeze(
         self,
+        dead: &[ElementPlace],
         mut value_of: impl FnMut(&[u8]) -> Option<SharedValue>,
     ) -> FrozenSet {
         let large = self.large.into_iter();
@@ -639,6 +630,10 @@ impl WriteSet {
             large,
             size_bytes: self.arena_bytes + self.large_bytes + self.ranks_bytes,
             copies: self.copies,
+            dead: dead
+                .iter()
+                .flat_map(|place| [place.prefix(), place.expiries().prefix()])
+                .collect(),
         }
     }
 }

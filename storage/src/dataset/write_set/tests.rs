@@ -70,7 +70,7 @@ fn the_last_write_of_a_key_counts() {
         .filter(|value| value.starts_with(b"H"))
         .count();
     assert_eq!((set.large.len(), set.large_bytes), (marked, marked * 9000));
-    let frozen = set.freeze(|key| {
+    let frozen = set.freeze(&[], |key| {
         Some(SharedValue {
             head: SmallVec::from_slice(b"H"),
             bytes: Arc::new(key.to_vec()),
@@ -108,7 +108,7 @@ fn a_key_larger_than_a_chunk_is_kept() {
     let mut set = WriteSet::default();
     set.put(&key, &[b"h", b"value"]);
     assert_eq!(
-        contents(&set.freeze(|_| None))[&long],
+        contents(&set.freeze(&[], |_| None))[&long],
         Some(b"hvalue".to_vec())
     );
 }
@@ -194,7 +194,7 @@ fn the_order_of_scores_is_what_a_checkpoint_writes() {
     let expected = by_score(&early);
     assert!(expected.len() > 40, "{}", expected.len());
     assert_eq!(by_score(&late), expected);
-    let frozen = late.freeze(|_| None);
+    let frozen = late.freeze(&[], |_| None);
     let written: RecordList = super::rank_records(&[frozen]).range(&[], &[]).collect();
     assert_eq!(written, expected);
 }

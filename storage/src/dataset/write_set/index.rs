@@ -1,0 +1,159 @@
+//! Finds the records of a write set by hash: linear probing, without removal.
+//!
+//! A lookup reads one place in memory, and that place can be prefetched. hashbrown reads two, and does not tell where they are.
+
+use std::num::NonZeroU32;
+
+use super::RecordPlace;
+use crate::prefetch;
+
+/// The fewest buckets of an index that has any.
+const MIN_BUCKETS: usize = 16;
+
+/// What one record takes of the index, at least.
+pub(super) const BUCKET_BYTES: usize = size_of::<Bucket>();
+
+type Bucket = Option<(Tag, RecordPlace)>;
+
+/// A hash, mixed again: the keys of a scan come in order of their hashes, and would all land in the same few buckets.
+#[derive(Clone, Copy, PartialEq, Eq)]
+struct Tag(NonZeroU32);
+
+impl Tag {
+    #[inline]
+    fn of(hash: u32) -> Self {
+        Self(NonZeroU32::MIN | hash.wrapping_mul(0x9e37_79b1))
+    }
+}
+
+/// At most three quarters of the buckets are used, so every search meets an empty one soon.
+#[derive(Default)]
+pub(super) struct Index {
+    buckets: Vec<Bucket>,
+    len: usize,
+}
+
+impl Index {
+    /// It takes this many records, and a few more, before it grows.
+    pub(super) fn with_capacity(records: usize) -> Self {
+        Self {
+            buckets: vec![None; records + records / 2],
+            len: 0,
+        }
+    }
+
+    pub(super) fn len(&self) -> usize {
+        self.len
+    }
+
+    pub(super) fn memory_bytes(&self) -> usize {
+        self.buckets.len() * BUCKET_BYTES
+    }
+
+    /// In no particular order.
+    pub(super) fn places(&self) -> impl Iterator<Item = RecordPlace> {
+        self.buckets.iter().flatten().map(|&(_, place)| place)
+    }
+
+    /// Asks for the memory that a lookup of this hash reads.
+    #[inline]
+    pub(super) fn prefetch(&self, hash: u32) {
+        let from_home = self.buckets.get(self.home(Tag::of(hash))..);
+        if let Some(buckets) = from_home.and_then(<[Bucket]>::first_chunk::<4>) {
+            prefetch::object(buckets);
+        }
+    }
+
+    /// The first record with this hash that passes the test. Some records with other hashes may be tested too.
+    #[inline]
+    pub(super) fn find(
+        &self,
+        hash: u32,
+        is_it: impl Fn(RecordPlace) -> bool,
+    ) -> Option<RecordPlace> {
+        let (_, place) = (*self.buckets.get(self.search(Tag::of(hash), is_it))?)?;
+        Some(place)
+    }
+
+    /// Adds a record whose key has none.
+    #[inline]
+    pub(super) fn insert(&mut self, hash: u32, place: RecordPlace) {
+        self.len += 1;
+        if self.len * 4 > self.buckets.len() * 3 {
+            self.grow();
+        }
+        self.put(Tag::of(hash), None, place);
+    }
+
+    /// A record has moved.
+    pub(super) fn replace(&mut self, hash: u32, old: RecordPlace, new: RecordPlace) {
+        self.put(Tag::of(hash), Some(old), new);
+    }
+
+    #[inline]
+    fn put(&mut self, tag: Tag, old: Option<RecordPlace>, new: RecordPlace) {
+        let at = self.search(tag, |place| Some(place) == old);
+        if let Some(bucket) = self.buckets.get_mut(at) {
+            debug_assert_eq!(bucket.map(|(_, place)| place), old);
+            *bucket = Some((tag, new));
+        }
+    }
+
+    /// The bucket of the record that passes the test, or else the empty one where it would go.
+    #[inline]
+    fn search(&self, tag: Tag, is_it: impl Fn(RecordPlace) -> bool) -> usize {
+        let mut at = self.home(tag);
+        while let Some(&Some((other, place))) = self.buckets.get(at)
+            && !(other == tag && is_it(place))
+        {
+            at = if at + 1 < self.buckets.len() {
+                at + 1
+            } else {
+                0
+            };
+        }
+        at
+    }
+
+    /// It rises with the tag, so growing reads and writes memory in order.
+    #[inline]
+    fn home(&self, tag: Tag) -> usize {
+        ((u64::from(tag.0.get()) * self.buckets.len() as u64) >> 32) as usize
+    }
+
+    #[cold]
+    fn grow(&mut self) {
+        let larger = vec![None; MIN_BUCKETS.max(2 * self.buckets.len())];
+        for (tag, place) in std::mem::replace(&mut self.buckets, larger)
+            .into_iter()
+            .flatten()
+        {
+            self.put(tag, None, place);
+        }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn records_that_share_hashes_are_found_through_growth_and_moves() {
+        let place = |chunk, offset| RecordPlace { chunk, offset };
+        for capacity in [0, 1, 2, 3, 700] {
+            let mut index = Index::with_capacity(capacity);
+            for n in 0..1000 {
+                assert_eq!(index.find(n / 7, |at| at.offset == n), None);
+                index.insert(n / 7, place(0, n));
+                index.replace(n / 7, place(0, n), place(n % 2, n));
+            }
+            for n in 0..1000 {
+                assert_eq!(
+                    index.find(n / 7, |at| at.offset == n),
+                    Some(place(n % 2, n))
+                );
+            }
+            assert_eq!((index.len(), index.places().count()), (1000, 1000));
+        }
+    }
+}
