@@ -1,10 +1,10 @@
 //! Inline commands: a line of arguments, with quotes as in `redis-cli`.
 
 use crate::error::Violation;
-use crate::request::Span;
+use crate::request::{Span, Spans};
 
 /// Splits a line without quotes into spans of the buffer; `base` is the line's place in it.
-pub(crate) fn split_plain(line: &[u8], base: usize, spans: &mut Vec<Span>) {
+pub(crate) fn split_plain(line: &[u8], base: usize, spans: &mut Spans) {
     let mut start = None;
     for (at, &byte) in line.iter().enumerate() {
         match start {
@@ -35,7 +35,7 @@ pub(crate) fn split_plain(line: &[u8], base: usize, spans: &mut Vec<Span>) {
 pub(crate) fn split_quoted(
     line: &[u8],
     scratch: &mut Vec<u8>,
-    spans: &mut Vec<Span>,
+    spans: &mut Spans,
 ) -> Result<(), Violation> {
     let mut rest = line;
     loop {

@@ -52,13 +52,16 @@ pub(crate) struct Span {
     pub(crate) len: usize,
 }
 
+/// Those of most requests lie in the request itself, so a pipeline's requests are one piece of memory.
+pub(crate) type Spans = SmallVec<[Span; 4]>;
+
 /// The arguments of one request, the command's name first, as spans of the buffer they were parsed from.
 ///
 /// Reused from request to request. The accessors take the buffer, beginning at the same byte as when it was parsed; after the request's bytes
 /// have been dropped from it, the spans mean nothing.
 #[derive(Debug, Default)]
 pub struct Request {
-    spans: Vec<Span>,
+    spans: Spans,
     /// Unescaped arguments of an inline request with quotes: these do not stand in the read buffer as they are.
     scratch: Vec<u8>,
     in_scratch: bool,
@@ -107,7 +110,7 @@ impl Request {
     /// Forgets the arguments, and gives memory back that a giant request took.
     pub fn clear(&mut self) {
         if self.spans.capacity() > KEPT_SPANS {
-            self.spans = Vec::new();
+            self.spans = Spans::new();
         }
         if self.scratch.capacity() > KEPT_SCRATCH_BYTES {
             self.scratch = Vec::new();

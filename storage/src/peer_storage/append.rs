@@ -22,16 +22,18 @@ impl PeerStorage {
             return Ok(());
         };
         self.assert_appendable(LogIndex(first.index), entries);
+        let mut stale_bytes = 0;
         for entry in entries {
-            batch.put(
-                keys::log_entry(self.region_id, LogIndex(entry.index)),
-                self.value_of(entry)?,
-            );
+            let (index, value) = (LogIndex(entry.index), self.value_of(entry)?);
+            // The cache shares the value's memory with the engine, so the entry's own buffer is soon free for the next one.
+            stale_bytes +=
+                self.cache
+                    .append(&[super::entry::decode(index, value.clone())?]) as u64;
+            batch.put(keys::log_entry(self.region_id, index), value);
         }
         for stale in last.index + 1..=self.stored_last_index.get() {
             batch.delete(keys::log_entry(self.region_id, LogIndex(stale)));
         }
-        let stale_bytes = self.cache.append(entries) as u64;
         let bytes: usize = entries.iter().map(entry_approximate_size).sum();
         self.sizes.cut(LogIndex(first.index), stale_bytes);
         self.sizes.append(LogIndex(last.index), bytes as u64);
