@@ -5,12 +5,20 @@ use std::time::Duration;
 
 use tokio::time::{Instant, sleep_until};
 
+/// The period of a task that has nothing to do, and does not expect to.
+pub const SLOW: Duration = Duration::from_millis(500);
+
 static ORIGIN: LazyLock<Instant> = LazyLock::new(Instant::now);
 
 /// Sleeps until the next whole multiple of `period`, which is at most `period` away.
 pub async fn next(period: Duration) {
+    sleep_until(next_time(period)).await;
+}
+
+/// That moment.
+pub fn next_time(period: Duration) -> Instant {
     let (origin, now) = (*ORIGIN, Instant::now());
-    sleep_until(now + left(now - origin, period)).await;
+    now + left(now - origin, period)
 }
 
 fn left(elapsed: Duration, period: Duration) -> Duration {

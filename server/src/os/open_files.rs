@@ -6,8 +6,8 @@
 
 use crate::config::{Config, Settings};
 
-/// What is open besides clients and tables: connections to the peer port that have proved nothing yet (64), scrapers (16), six
-/// links to each of ten nodes, and journals, locks, listeners, the log, files that are imported, written or sent (52).
+/// What is open besides clients and tables: connections to the peer port that have proved nothing yet (64), scrapers (16), seven
+/// for the links to each of ten nodes, and journals, locks, listeners, the log, files that are imported, written or sent (42).
 const OTHERS: u64 = 192;
 
 /// What the runtime of an I/O thread opens.

@@ -2,6 +2,7 @@
 
 use std::future::poll_fn;
 use std::io;
+use std::os::fd::AsFd;
 use std::pin::{Pin, pin};
 use std::sync::Arc;
 use std::task::{Context, Poll};
@@ -11,7 +12,7 @@ use storage::ids::StoreId;
 use thiserror::Error;
 use tokio::io::{AsyncReadExt, AsyncWrite as _, AsyncWriteExt};
 use tokio::sync::Notify;
-use tokio::time::{Duration, Instant, Interval, MissedTickBehavior, interval, timeout};
+use tokio::time::{Duration, Instant, Interval, MissedTickBehavior, interval_at, timeout};
 
 use super::auth::{Process, Purpose, Role};
 use super::counters::ByteCounters;
@@ -19,6 +20,7 @@ use super::frame::{Frame, FrameError, FrameReader, Kind};
 use super::outbox::Outbox;
 use super::pulse::Pulse;
 use super::socket::LinkSocket;
+use crate::os::beat;
 
 /// Why an open link ended.
 #[derive(Debug, Error)]
@@ -153,9 +155,11 @@ impl Connection {
         liveness: Liveness,
     ) -> Self {
         let now = Instant::now();
-        let mut tick = interval(liveness.ping_interval);
-        tick.set_missed_tick_behavior(MissedTickBehavior::Delay);
-        tick.reset();
+        let mut tick = interval_at(
+            beat::next_time(liveness.ping_interval),
+            liveness.ping_interval,
+        );
+        tick.set_missed_tick_behavior(MissedTickBehavior::Skip);
         Self {
             peer,
             out: Outbox::default(),
@@ -213,6 +217,14 @@ impl Connection {
             },
             () = wake.notified() => Ok(Step::Woken),
             _ = tick.tick() => self.on_tick(may_read).map(|()| Step::Tick),
+        }
+    }
+
+    /// A second handle of the socket. `None` with TLS, or if the process has no descriptor left.
+    pub(super) fn plain_socket(&self) -> Option<std::net::TcpStream> {
+        match &self.wire.socket {
+            LinkSocket::Plain(stream) => stream.as_fd().try_clone_to_owned().ok().map(Into::into),
+            LinkSocket::Tls(_) => None,
         }
     }
 

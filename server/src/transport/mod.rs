@@ -95,6 +95,7 @@ mod progress;
 mod pulse;
 mod raft_link;
 mod secrets;
+mod shortcut;
 mod snapshot_pace;
 mod snapshot_receive;
 mod snapshot_send;

@@ -29,9 +29,7 @@ impl Outbox {
     /// A frame with a prost message as its payload. Its large fields are not copied.
     pub(super) fn push_message(&mut self, kind: Kind, message: &impl Message) {
         if message.encoded_len() < OWN_SEGMENT_BYTES {
-            return self.push_with(kind, Bytes::new(), |out| {
-                message.encode(out).expect("a BytesMut has no end")
-            });
+            return self.push_copy(kind, message);
         }
         let mut payload = Payload::default();
         message.encode(&mut payload).expect("it has no end");
@@ -43,6 +41,20 @@ impl Outbox {
         self.segments.extend(payload.parts);
         self.remaining += bytes;
         self.pushed += bytes as u64;
+    }
+
+    /// The same in one piece.
+    pub(super) fn push_copy(&mut self, kind: Kind, message: &impl Message) {
+        self.push_with(kind, Bytes::new(), |out| message.encode_raw(out));
+    }
+
+    /// Puts the rest of a frame that another writer has begun before all others. None of those may be begun.
+    pub(super) fn put_first(&mut self, rest: Bytes) {
+        if !rest.is_empty() {
+            self.remaining += rest.len();
+            self.pushed += rest.len() as u64;
+            self.segments.push_front(rest);
+        }
     }
 
     /// A frame whose payload is what `head` writes, then `body`. A large body is not copied.

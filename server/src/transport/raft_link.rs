@@ -17,6 +17,10 @@ use super::connection::{Connection, LinkError, Step};
 use super::counters::MessageCounters;
 use super::frame::{FrameError, Kind};
 use super::link::{Context, Driver, FINISH_LIMIT};
+use super::shortcut::Shortcut;
+
+/// A larger message is left to the link's task, which sends it while the store thread writes the log.
+const SHORTCUT_MAX_BYTES: usize = 64 * 1024;
 
 /// Encoded but unwritten bytes up to which more messages are encoded: one system call writes about this much.
 const BATCH_BYTES: usize = 256 * 1024;
@@ -42,6 +46,16 @@ struct Queue {
     /// A message was dropped because the queue was full, and nobody has been told yet.
     overflowed: bool,
     closed: bool,
+    shortcut: Option<Shortcut>,
+}
+
+/// Ends the shortcut together with its connection, however that ends.
+struct ShortcutGuard<'l>(&'l RaftLink);
+
+impl Drop for ShortcutGuard<'_> {
+    fn drop(&mut self) {
+        self.0.queue.lock().shortcut = None;
+    }
 }
 
 impl RaftLink {
@@ -72,6 +86,16 @@ impl RaftLink {
             return;
         }
         let was_empty = queue.messages.is_empty();
+        if was_empty
+            && bytes <= SHORTCUT_MAX_BYTES
+            && let Some(shortcut) = queue.shortcut.as_mut().filter(|it| it.is_open())
+        {
+            self.counters.sent.increment(1);
+            if !shortcut.write(&message) {
+                self.wake.notify_one();
+            }
+            return;
+        }
         let counted = bytes.min(self.max_bytes / LARGEST_PARTS);
         if queue.messages.len() >= self.max_messages || queue.bytes + counted > self.max_bytes {
             self.counters.dropped.increment(1);
@@ -106,6 +130,9 @@ impl RaftLink {
         taken: &mut VecDeque<RaftMessage>,
         connection: &mut Connection,
     ) {
+        if let Some(shortcut) = &mut self.queue.lock().shortcut {
+            connection.out.put_first(shortcut.close());
+        }
         if self.take(taken) {
             warn!(
                 "node {} takes raft messages too slowly, some are dropped",
@@ -128,10 +155,18 @@ impl Driver for RaftLink {
     const PURPOSE: Purpose = Purpose::Raft;
 
     async fn drive(&self, context: &Context, connection: &mut Connection) -> LinkError {
+        self.queue.lock().shortcut = connection.plain_socket().map(Shortcut::new);
+        let _guard = ShortcutGuard(self);
         let mut taken = VecDeque::new();
         let run = async {
             loop {
                 self.fill(context, &mut taken, connection);
+                if !connection.out.has_remaining()
+                    && let Some(shortcut) = &mut self.queue.lock().shortcut
+                {
+                    // A step that adds a ping does not write it yet.
+                    shortcut.open();
+                }
                 if connection.step(&self.wake, true).await? == Step::Read {
                     connection.next(&[Kind::Pong])?;
                 }

@@ -33,6 +33,18 @@ async fn two_stores_exchange_messages_of_any_size_in_order() {
     }
 }
 
+/// On one thread nobody reads during a burst, so the sender's own writes fill the socket and end within a frame.
+#[tokio::test]
+async fn small_messages_stay_whole_and_in_order_when_the_socket_is_full() {
+    const BURST: u64 = 900;
+    let (one, two) = pair(|_| ()).await;
+    for end in [BURST, 2 * BURST] {
+        (end - BURST..end).for_each(|number| one.send(&two, number, &[7; 15_001]));
+        until("all messages", || two.seen.raft.lock().len() as u64 == end).await;
+    }
+    assert_eq!(two.seen.numbers(), (0..2 * BURST).collect::<Vec<_>>());
+}
+
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn three_stores_reach_each_other() {
     let mut ports = Ports::bind(3).await;
