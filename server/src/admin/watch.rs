@@ -1,5 +1,6 @@
 //! What is measured or tidied at intervals: the peak of memory, rates, the history, idle clients and freed buffers.
 
+use std::cell::Cell;
 use std::convert::Infallible;
 use std::sync::atomic::Ordering;
 use std::time::{Duration, Instant};
@@ -10,33 +11,54 @@ use crate::os::allocator::{self, resident};
 use crate::os::beat;
 use crate::services::{Shared, good_replicas};
 
-const TICKS_PER_SECOND: u32 = 10;
-const TICKS_PER_TIDYING: u32 = 5;
+/// Between two looks at what changes quickly. An idle node looks only at each [`beat::SLOW`].
+const INTERVAL: Duration = Duration::from_millis(100);
 
 /// Runs for as long as it is polled.
 pub async fn run(shared: &Shared) -> Infallible {
-    let insight = &shared.store.insight;
-    let mut dataset_bytes = 0;
+    let dataset_bytes = Cell::new(0);
+    tokio::select! {
+        biased;
+        never = look_often(shared, &dataset_bytes) => never,
+        never = tidy(shared) => never,
+        never = look_each_second(shared, &dataset_bytes) => never,
+    }
+}
+
+async fn look_often(shared: &Shared, dataset_bytes: &Cell<u64>) -> Infallible {
+    let (insight, stats) = (&shared.store.insight, &shared.store.stats);
     loop {
-        for tick in 1..=TICKS_PER_SECOND {
-            beat::next(Duration::from_secs(1) / TICKS_PER_SECOND).await;
-            if tick.is_multiple_of(TICKS_PER_TIDYING) {
-                allocator::ask_for_freed();
-                closing::look(shared);
-            }
-            insight.recorder.stop_if_due();
-            good_replicas::count(shared);
-            // While a writer holds the lock, the last figure will do.
-            if let Some(dataset) = shared.regions.all().try_memory(Duration::ZERO) {
-                dataset_bytes = dataset.memory_used();
-                let used_bytes = dataset_bytes + shared.clients.memory_bytes();
-                shared
-                    .store
-                    .stats
-                    .memory_peak_bytes
-                    .fetch_max(used_bytes, Ordering::Relaxed);
-            }
+        insight.recorder.stop_if_due();
+        let mut is_idle = good_replicas::count(shared).is_none() && !insight.recorder.is_active();
+        // While a writer holds the lock, the last figure will do.
+        let memory = shared
+            .regions
+            .all()
+            .try_memory(Duration::ZERO)
+            .map(|dataset| dataset.memory_used());
+        is_idle &= memory == Some(dataset_bytes.get());
+        if let Some(bytes) = memory {
+            dataset_bytes.set(bytes);
+            stats
+                .memory_peak_bytes
+                .fetch_max(bytes + shared.clients.memory_bytes(), Ordering::Relaxed);
         }
+        beat::next(if is_idle { beat::SLOW } else { INTERVAL }).await;
+    }
+}
+
+async fn tidy(shared: &Shared) -> Infallible {
+    loop {
+        beat::next(beat::SLOW).await;
+        allocator::ask_for_freed();
+        closing::look(shared);
+    }
+}
+
+async fn look_each_second(shared: &Shared, dataset_bytes: &Cell<u64>) -> Infallible {
+    let insight = &shared.store.insight;
+    loop {
+        beat::next(Duration::from_secs(1)).await;
         let has_leader = shared.regions.all().leader().is_some();
         shared.regions.all().backlog().tick(
             shared.store.config.snapshot(),
@@ -45,7 +67,7 @@ pub async fn run(shared: &Shared) -> Infallible {
         );
         insight.hot.advance(Instant::now());
         sample_rates(shared);
-        let used_bytes = dataset_bytes + shared.clients.memory_bytes();
+        let used_bytes = dataset_bytes.get() + shared.clients.memory_bytes();
         insight.history.add(
             insight.counts.latencies(),
             used_bytes,

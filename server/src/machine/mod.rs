@@ -49,7 +49,7 @@ use storage::proto::command::{
 };
 use storage::proto::store::{ClusterSettings, Pause};
 use storage::skew::ClockSkew;
-use tokio::sync::watch;
+use tokio::sync::{Notify, watch};
 
 use crate::acl::Directory;
 use crate::acl::databases::DbCount;
@@ -100,6 +100,7 @@ pub struct Machine {
     settings: Arc<watch::Sender<Arc<ClusterSettings>>>,
     insight: Arc<Insight>,
     has_primary: Arc<AtomicBool>,
+    primary_changed: Arc<Notify>,
     backlog: Arc<Backlog>,
 }
 
@@ -116,6 +117,7 @@ impl Machine {
         Self {
             dataset,
             has_primary: Arc::new(has_primary.into()),
+            primary_changed: Arc::default(),
             backlog: Arc::default(),
             cold: Arc::new(AtomicBool::new(true)),
             large_slots,
@@ -279,9 +281,17 @@ impl Machine {
         self.has_primary.load(Ordering::Relaxed)
     }
 
+    /// Ready when it does. For one task only.
+    pub async fn until_primary(&self) {
+        while !self.has_primary() {
+            self.primary_changed.notified().await;
+        }
+    }
+
     fn note_primary(&self, dataset: &Dataset) {
         self.has_primary
             .store(dataset.primary().is_some(), Ordering::Relaxed);
+        self.primary_changed.notify_one();
     }
 
     /// The stream for replicas of Redis.

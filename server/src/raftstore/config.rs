@@ -37,7 +37,7 @@ pub struct PeerConfig {
     pub peer: PeerId,
     /// The Store that it lives on.
     pub store: StoreId,
-    /// Length of one tick; `tick` is called at most once in this time, never in a burst.
+    /// Length of one tick; `tick` is called at most once for each such time.
     pub tick_ms: u64,
     /// Ticks between heartbeats, at most.
     pub heartbeat_ticks: usize,

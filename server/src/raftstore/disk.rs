@@ -172,7 +172,7 @@ impl Peer {
             return DiskRoom::None;
         }
         let own = self.disks.own_room();
-        if self.is_alone() {
+        if !self.disks.told.values().any(|told| told.low) {
             return own;
         }
         let voters = self.voters();

@@ -25,6 +25,7 @@ use super::propose::{Proposal, Upkeep};
 use super::ready::Outbox;
 use super::router::RaftRouter;
 use super::store::{StoreOptions, StoreTransport, fatal, refuse_to_serve, spawn};
+use super::timers::{MAX_SLEEP, Timers};
 use crate::insight::{Event, Insight};
 use crate::machine::Machine;
 use crate::os::allocator;
@@ -97,7 +98,8 @@ impl Outbox for Output {
 
 /// The state of who drives.
 pub(super) struct Driver {
-    pub(super) tick: Duration,
+    /// The store thread sleeps for long: see [`super::timers`].
+    pub(super) is_calm: bool,
     pub(super) peer: Peer,
     pub(super) options: StoreOptions,
     pub(super) router: RaftRouter,
@@ -114,29 +116,9 @@ pub(super) struct Driver {
     pub(super) output: Output,
 }
 
-/// Ticks for which a Store without others sleeps when nothing happens: nobody waits for its heartbeats, nor it for theirs.
-const TICKS_ALONE: u32 = 5;
-
-/// When the periodic duties are due next.
-struct Timers {
-    /// When the thread wakes although nothing has arrived.
-    wake: Instant,
-    tick: Instant,
-    expiry: ExpiryPace,
-    disk: Instant,
-    sync: Instant,
-}
-
 /// The store thread: drives whatever nobody else has driven, until it is told to stop.
 pub(super) fn run(router: &RaftRouter, tick: Duration) {
-    let start = Instant::now();
-    let mut timers = Timers {
-        wake: start + tick,
-        tick: start + tick,
-        expiry: ExpiryPace::new(start),
-        disk: start,
-        sync: start,
-    };
+    let mut timers = Timers::new(tick, Instant::now());
     let mut messages = Vec::new();
     loop {
         allocator::collect_if_asked();
@@ -152,7 +134,11 @@ pub(super) fn run(router: &RaftRouter, tick: Duration) {
             .executor
             .driven_by(Drives::StoreThread, has_others);
         router.inbox.take(&mut messages);
-        let now = Now::read();
+        // After the messages are taken: no tick from before their arrival may be counted behind them.
+        let (now, instant) = (Now::read(), Instant::now());
+        while timers.ticks.take_deferred(instant) {
+            driver.tick(now);
+        }
         if !driver.dispatch(&mut messages, now) {
             driver.stop();
             *driver_lock = None;
@@ -160,6 +146,10 @@ pub(super) fn run(router: &RaftRouter, tick: Duration) {
         }
         driver.on_time(&mut timers, now);
         driver.settle();
+        driver.is_calm = timers.plan_sleep(&driver.peer, Instant::now());
+        if driver.is_calm {
+            driver.publish_status();
+        }
     }
 }
 
@@ -192,6 +182,9 @@ impl DriverLock {
                 driver.follow_disk();
                 driver.peer.propose_raft_command(proposals, Now::read());
                 driver.settle();
+                if std::mem::take(&mut driver.is_calm) {
+                    driver.router.inbox.push(StoreMessage::Wake);
+                }
                 Ok(())
             }
             _ => Err(proposals),
@@ -204,7 +197,7 @@ impl Driver {
     fn settle(&mut self) {
         // Before reads are answered: a client that has waited for the leader's word gets the roster that came with it.
         if self.peer.take_roster_change() {
-            *self.router.status.write() = self.peer.status();
+            self.publish_status();
         }
         self.peer.flush_reads();
         self.handle_readies();
@@ -278,6 +271,7 @@ impl Driver {
                     self.peer.note_disk_ns(ns);
                     self.output.note_fsync(ns);
                 }
+                StoreMessage::Wake => {}
                 StoreMessage::Stopping => self.peer.begin_to_stop(),
                 StoreMessage::Stop => return false,
             }
@@ -289,14 +283,9 @@ impl Driver {
 
     fn on_time(&mut self, timers: &mut Timers, now: Now) {
         let instant = Instant::now();
-        if instant >= timers.tick {
-            // Not `+=`: ticks missed in a pause are not made up for.
-            timers.tick = instant + self.tick;
-            self.peer.note_listeners(self.machine.has_listeners());
-            self.peer.note_arriving(self.output.transport.arrival());
-            self.peer.tick(now);
-            self.publish_room();
-            *self.router.status.write() = self.peer.status();
+        if timers.ticks.take(instant) {
+            self.tick(now);
+            self.publish_status();
         }
         if timers.expiry.is_due(self.peer.applied(), instant) {
             self.propose_expired(&mut timers.expiry, now, instant);
@@ -306,18 +295,20 @@ impl Driver {
             self.watch_disk();
         }
         if let Some(interval) = self.options.sync_interval
-            && instant >= timers.sync
+            && timers.sync.is_none_or(|due| instant >= due)
         {
-            timers.sync = instant + interval;
+            timers.sync = Some(instant + interval);
             self.sync_log(now);
         } else if self.peer.needs_sync() {
             self.sync_log(now);
         }
-        timers.wake = timers.tick;
-        if self.peer.is_only_member() {
-            let latest = instant + self.tick * TICKS_ALONE;
-            timers.wake = timers.expiry.due().clamp(timers.tick, latest);
-        }
+    }
+
+    fn tick(&mut self, now: Now) {
+        self.peer.note_listeners(self.machine.has_listeners());
+        self.peer.note_arriving(self.output.transport.arrival());
+        self.peer.tick(now);
+        self.publish_room();
     }
 
     /// What `everysec` does, and what somebody wants. Off this thread, as in Redis: the disk must not stall the log's appends. Not
@@ -348,6 +339,8 @@ impl Driver {
     fn propose_expired(&mut self, pace: &mut ExpiryPace, now: Now, instant: Instant) {
         if !self.peer.is_leader() || !self.options.active_expire.load(Ordering::Relaxed) {
             pace.found(&[], instant);
+            // A leader may be told to look again at any time.
+            pace.set_near(self.peer.is_leader());
             return;
         }
         let Some(dataset) = pace.lock(self.machine.dataset(), instant) else {
@@ -355,6 +348,11 @@ impl Driver {
         };
         let now_ms = self.router.time.at(now).max(dataset.now_ms());
         let keys = dataset.expired(now_ms, MAX_EXPIRED_KEYS);
+        pace.set_near(
+            !dataset
+                .expired(now_ms + 2 * MAX_SLEEP.as_millis() as u64, 1)
+                .is_empty(),
+        );
         drop(dataset);
         pace.found(&keys, instant);
         if !keys.is_empty() {
@@ -362,11 +360,15 @@ impl Driver {
         }
     }
 
+    fn publish_status(&self) {
+        *self.router.status.write() = self.peer.status();
+    }
+
     fn publish_members(&mut self) {
         let version = self.peer.conf_ver();
         if self.published != Some(version) {
             self.published = Some(version);
-            *self.router.status.write() = self.peer.status();
+            self.publish_status();
             self.output.transport.set_members(self.peer.members());
         }
     }
@@ -378,7 +380,7 @@ impl Driver {
                 Some(store) => tracing::info!("node {store} leads, in term {}", self.peer.term()),
                 None => tracing::info!("no node leads: commands wait for an election"),
             }
-            *self.router.status.write() = self.peer.status();
+            self.publish_status();
             self.leader_tx.send_replace(leader);
             let lost = std::mem::replace(
                 &mut self.leaderless_since,

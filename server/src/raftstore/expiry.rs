@@ -33,6 +33,7 @@ pub(super) struct ExpiryPace {
     /// The entry that removes what was found last. Before it is executed the same would be found again.
     removal: Option<LogIndex>,
     missed: u32,
+    is_near: bool,
 }
 
 impl ExpiryPace {
@@ -41,12 +42,23 @@ impl ExpiryPace {
             due: now,
             removal: None,
             missed: 0,
+            is_near: true,
         }
     }
 
     /// When it is time to look, at the earliest.
     pub(super) fn due(&self) -> Instant {
         self.due
+    }
+
+    /// Whether something may expire before a calm Store looks again.
+    pub(super) fn is_near(&self) -> bool {
+        self.is_near
+    }
+
+    /// See [`Self::is_near`].
+    pub(super) fn set_near(&mut self, is_near: bool) {
+        self.is_near = is_near;
     }
 
     /// Whether it is time to look, when everything up to `applied` is executed.
@@ -74,6 +86,7 @@ impl ExpiryPace {
 
     fn locked_out(&mut self, now: Instant) {
         self.missed += 1;
+        self.is_near = true;
         self.due = now + BUSY_INTERVAL;
     }
 

@@ -39,6 +39,8 @@ pub(super) enum StoreMessage {
     WantSynced(LogIndex),
     /// The log was made durable in the background, which took so many nanoseconds.
     Synced(u64),
+    /// Another thread has driven the Peer, so the Store is calm no more.
+    Wake,
     /// This Store takes no new clients any more.
     Stopping,
     Stop,

@@ -85,6 +85,7 @@ mod store;
 mod synced;
 mod time;
 mod timeline;
+mod timers;
 mod transfer;
 
 pub use apply::{Applied, ApplyTask, Callback, CommittedEntry, OpenDataset, ReadCallback};

@@ -31,6 +31,10 @@ pub(super) struct PendingReads {
 }
 
 impl PendingReads {
+    pub(super) fn is_empty(&self) -> bool {
+        self.waiting.is_empty() && self.rounds.is_empty() && self.confirmed.is_empty()
+    }
+
     /// `first_round` is drawn anew by every process.
     pub(super) fn new(first_round: u64) -> Self {
         Self {

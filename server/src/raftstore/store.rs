@@ -170,7 +170,7 @@ impl StoreThreads {
         ];
         let tick = Duration::from_millis(config.tick_ms);
         router.driver_lock.occupy(Driver {
-            tick,
+            is_calm: false,
             peer,
             options,
             router: router.clone(),

@@ -35,7 +35,12 @@ const WORTH_ONE_IN: usize = 10;
 pub async fn sweep(region: &Arc<Region>) -> Infallible {
     let mut from = SweepCursor::default();
     loop {
-        beat::next(INTERVAL).await;
+        beat::next(if region.machine.may_be_cold() {
+            INTERVAL
+        } else {
+            beat::SLOW
+        })
+        .await;
         let leads = region.has_lease();
         if !leads || !region.store.active_expire.load(Ordering::Relaxed) {
             continue;

@@ -88,6 +88,11 @@ impl Region {
         self.machine.has_primary()
     }
 
+    /// Ready when it does. For one task only.
+    pub async fn until_primary(&self) {
+        self.machine.until_primary().await;
+    }
+
     /// That server. It does not queue behind a writer, which may be waiting for a long script.
     pub fn primary(&self) -> Option<Primary> {
         let read = || self.machine.dataset().read_recursive().primary().cloned();

@@ -37,6 +37,7 @@ pub async fn keep_room(shared: &Shared) -> Infallible {
         }
         if !leads || !is_known || !evictor.make_room(region).await {
             let interval = match keeper.is_settled && !evictor.is_over() {
+                true if keeper.is_plain_store => beat::SLOW,
                 true => SETTLED_INTERVAL,
                 false => INTERVAL,
             };
@@ -53,6 +54,8 @@ pub async fn keep_room(shared: &Shared) -> Infallible {
 struct Keeper {
     /// Either no key is ever deleted, or this Store chooses which.
     is_settled: bool,
+    /// Neither this Store nor the log speaks of a cache.
+    is_plain_store: bool,
     /// What the mark in the directory says.
     marked: Option<bool>,
 }
@@ -70,6 +73,8 @@ impl Keeper {
             return vote.is_declared || is_disputed == Some(false);
         };
         self.is_settled = !stand.is_meant_as_cache || (leads && stand.is_cache);
+        self.is_plain_store =
+            !vote.is_declared && !shared.store.config.load().maxmemory_policy.evicts();
         if self.marked != Some(stand.is_cache) {
             self.marked = Some(stand.is_cache);
             set_mark(shared, stand.is_cache).await;

@@ -41,9 +41,6 @@ use stream::Sign;
 /// Between two looks whether this Store is to have the link.
 const LOOK_INTERVAL: Duration = Duration::from_millis(50);
 
-/// The same without a primary.
-const IDLE_INTERVAL: Duration = Duration::from_millis(100);
-
 /// Between the starts of two connections.
 const RETRY_INTERVAL: Duration = Duration::from_secs(1);
 
@@ -82,13 +79,10 @@ pub(crate) fn own_capability(shared: &Shared) -> String {
 pub(crate) async fn keep_link(shared: &Arc<Shared>) -> Infallible {
     let (mut link, mut repair) = (None, None);
     loop {
-        let has_primary = shared.regions.all().has_primary();
-        beat::next(if has_primary {
-            LOOK_INTERVAL
-        } else {
-            IDLE_INTERVAL
-        })
-        .await;
+        if shared.link.seen().is_none() {
+            shared.regions.all().until_primary().await;
+        }
+        beat::next(LOOK_INTERVAL).await;
         shared.link.look(shared.regions.all());
         let Some(seen) = shared.link.seen().filter(|_| leads(shared)) else {
             continue;
