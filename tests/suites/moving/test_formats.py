@@ -1,5 +1,6 @@
-"""The way back with hash fields that expire. It needs Redis 7.4 or Valkey 9 as REDIS_SERVER."""
+"""The way back with hash fields that expire."""
 
+import os
 import shutil
 from typing import Any
 
@@ -10,12 +11,9 @@ from servers import Server, Servers, until
 LIBRARY = "#!lua name=shop\nredis.register_function('one', function() return 1 end)"
 
 
-@pytest.fixture
-def other(servers: Servers) -> Server:
-    server = servers.redis()
-    if server.call("COMMAND INFO HPEXPIREAT") == [None]:
-        pytest.skip("this server has no fields that expire")
-    return server
+@pytest.fixture(params=["REDIS8", "VALKEY9"])
+def other(servers: Servers, request: pytest.FixtureRequest) -> Server:
+    return servers.redis(program=os.environ[request.param])
 
 
 def fill(server: Server) -> None:
