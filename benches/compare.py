@@ -17,6 +17,8 @@ PARTS: dict[str, Callable[[Session, Plan], Mapping[str, object]]] = {
     "large": speed.large,
     "many": speed.many,
     "cluster": cluster.replicated,
+    "follower": cluster.follower,
+    "idle": cluster.idle,
     "minority": cluster.minority,
     "delay": cluster.delay,
     "joining": cluster.joining,
@@ -35,6 +37,8 @@ def parse_arguments() -> argparse.Namespace:
     parts.add_argument("--nodes", type=int, choices=(1, 3), help="one node, or three beside a primary with two replicas")
     parts.add_argument("--large", action="store_true", help="one large collection of each type")
     parts.add_argument("--many", action="store_true", help="SET and GET with few keys and with many")
+    parts.add_argument("--follower", action="store_true", help="three nodes, with the clients at the leader and at a follower")
+    parts.add_argument("--idle", action="store_true", help="the CPU time of one node and of three without clients")
     parts.add_argument("--minority", action="store_true", help="three nodes, and the same without one follower")
     parts.add_argument("--delay", action="store_true", help="three nodes that are a millisecond apart")
     parts.add_argument("--joining", action="store_true", help="the leader's latencies while a node joins")

@@ -2,19 +2,20 @@
 
 import time
 from collections.abc import Callable
+from contextlib import ExitStack
 from dataclasses import replace
 from statistics import median
 
 from .cases import GET, SET, SET_AND_GET_ROWS, Row, select
 from .contenders import Contender
-from .data import NUMBER, numbered, random_text
+from .data import NUMBER, numbered, random_text, strings_in_bulk
 from .launcher import NODES
 from .plan import Plan
 from .redis_benchmark import Benchmark, Sample
-from .servers import Group, until
+from .servers import Group, Server, until
 from .session import Session
 from .speed import describe_load, measure_row, print_samples
-from .tables import NOTHING, print_head, print_row, print_title, ratio, say
+from .tables import NOTHING, print_comparison, print_head, print_row, print_title, ratio, say
 from .turns import Results, by_turns
 
 # From one node to another, one way.
@@ -29,11 +30,10 @@ PROBE_CLIENTS = 4
 
 def replicated(session: Session, plan: Plan) -> Results[Sample]:
     """A cluster of TinyKV beside a primary with two replicas."""
-    launcher = session.launcher
     leader_changes = []
 
     def measure(contender: Contender, row: Row) -> dict[str, Sample]:
-        with launcher.cluster(contender) if contender.is_tinykv else launcher.replicas(contender) as group:
+        with session.launcher.three(contender) as group:
             sample = measure_row(group, row, plan)
             if group.find_leader():
                 leader_changes.append(row.name)
@@ -72,6 +72,44 @@ def minority(session: Session, plan: Plan) -> Results[Sample]:
 
     print_title("A follower lost", describe_load(plan))
     return _compare_states(plan, ("three nodes", "two nodes"), measure)
+
+
+def follower(session: Session, plan: Plan) -> Results[Sample]:
+    """Clients of the leader, and clients of a follower of the same cluster."""
+
+    def measure(row: Row) -> tuple[Sample, Sample]:
+        with session.launcher.cluster(session.tinykv) as group:
+            direct = measure_row(group, row, plan)
+            group.find_leader()
+            return direct, row.benchmark(plan.requests, plan.random_keys).run_to_rest(group, group.servers[1])
+
+    print_title("Through a follower", describe_load(plan))
+    return _compare_states(plan, ("at the leader", "at a follower"), measure)
+
+
+def idle(session: Session, plan: Plan) -> Results[float]:
+    """The CPU time of servers that hold keys and have no clients. They all run side by side."""
+    launcher = session.launcher
+    with ExitStack() as stack:
+        servers: dict[tuple[str, str], Server] = {}
+        for contender in session.contenders:
+            one, three = stack.enter_context(launcher.single(contender)), stack.enter_context(launcher.three(contender))
+            for group in (one, three):
+                group.leader.load(strings_in_bulk(plan.keys))
+                group.settle(plan.idle_seconds)
+            roles = {"a single node": one.leader, "a leader": three.leader, "a follower": three.servers[1]}
+            servers |= {(role, contender.name): server for role, server in roles.items()}
+        results: Results[float] = {}
+        for number in range(1, plan.rounds + 1):
+            say(f"round {number} of {plan.rounds}: idle")
+            before = {key: server.cpu_seconds() for key, server in servers.items()}
+            time.sleep(plan.watched_seconds)
+            for (role, name), server in servers.items():
+                share = (server.cpu_seconds() - before[role, name]) / plan.watched_seconds
+                results.setdefault(role, {}).setdefault(name, []).append(100 * share)
+    print_title("Idle", f"{plan.keys:,} keys, no clients. Rounds: {plan.rounds}.")
+    print_comparison("per cent of a core", results, ".2f")
+    return results
 
 
 def delay(session: Session, plan: Plan) -> Results[Sample]:

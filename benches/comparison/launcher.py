@@ -5,7 +5,7 @@ import shutil
 import socket
 import tempfile
 from collections.abc import Iterator, Sequence
-from contextlib import contextmanager
+from contextlib import AbstractContextManager, contextmanager
 from dataclasses import dataclass
 from functools import partial
 from pathlib import Path
@@ -101,6 +101,10 @@ class Launcher:
                 self._add(group, tinykv, options, port)
             group.find_leader()
             yield group
+
+    def three(self, contender: Contender) -> AbstractContextManager[Group]:
+        """Three servers, replicated in their own way."""
+        return self.cluster(contender) if contender.is_tinykv else self.replicas(contender)
 
     def join(self, cluster: Group, in_memory: bool) -> Server:
         """Adds a node and does not wait for it. It gets only the CPU time that the others leave, as if it had its own machine."""

@@ -23,6 +23,13 @@ class Plan:
     start_keys: int = 1_000_000
     # How long a server must be idle before its memory is read. TinyKV gives memory back after two pauses of a second.
     idle_seconds: float = 2.5
+    # How long the CPU time of idle servers is watched in each round.
+    watched_seconds: float = 5
+
+    @property
+    def random_keys(self) -> int | None:
+        """redis-benchmark's -r, if it gets one."""
+        return None if self.literal else self.keys
 
 
 SMOKE = Plan(
@@ -38,4 +45,5 @@ SMOKE = Plan(
     collections=2000,
     start_keys=2000,
     idle_seconds=0,
+    watched_seconds=0.1,
 )

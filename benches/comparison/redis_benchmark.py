@@ -59,10 +59,10 @@ class Benchmark:
         rps, p50_ms, p99_ms, max_ms = (float(results[0][name]) for name in ("rps", "p50_latency_ms", "p99_latency_ms", "max_latency_ms"))
         return Sample(rps, p50_ms, p99_ms, max_ms, cpu_us)
 
-    def run_to_rest(self, group: Group) -> Sample:
-        """Sends the load to the leader. The CPU time is that of all servers until they are at rest: deferred work counts too."""
+    def run_to_rest(self, group: Group, to: Server | None = None) -> Sample:
+        """Sends the load, by default to the leader. The CPU time is that of all servers until they are at rest: deferred work counts too."""
         before = group.cpu_seconds()
-        sample = self.run(group.leader)
+        sample = self.run(to or group.leader)
         group.settle()
         for server in group.servers:
             server.check()

@@ -33,7 +33,7 @@ def measure_row(group: Group, row: Row, plan: Plan) -> Sample:
     """Loads the data of a row, waits for rest, and runs the row."""
     group.leader.load(row.data(plan.requests, plan.keys))
     group.settle()
-    return row.benchmark(plan.requests, None if plan.literal else plan.keys).run_to_rest(group)
+    return row.benchmark(plan.requests, plan.random_keys).run_to_rest(group)
 
 
 def print_samples(results: Results[Sample]) -> None:
