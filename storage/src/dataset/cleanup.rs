@@ -83,10 +83,16 @@ pub struct CleanupDone {
 }
 
 impl Cleanup {
-    /// Deletes a bounded number of records by one ingestion into the kv engine.
+    /// Deletes a bounded number of records by one ingestion into the kv engine. None while that is congested: checkpoints come first.
     pub fn run(&self, engine: &dyn Engine) -> Result<CleanupDone> {
         let (mut deleted, mut finished) = (Vec::new(), Vec::new());
         let mut deleted_up_to = self.deleted_up_to.clone();
+        if engine.is_congested() {
+            return Ok(CleanupDone {
+                finished,
+                deleted_up_to,
+            });
+        }
         for &place in &self.places {
             let room = RECORDS_PER_RUN - deleted.len();
             let before = deleted.len();

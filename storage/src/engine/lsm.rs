@@ -415,6 +415,12 @@ impl Engine for LsmEngine {
         }
     }
 
+    fn is_congested(&self) -> bool {
+        self.compactor
+            .as_ref()
+            .is_some_and(|compactor| compactor.state.is_congested(&self.keyspace))
+    }
+
     fn check_room(&self, bytes: u64) -> Result<()> {
         self.space.claim(Claim::Checkpoint, bytes)
     }

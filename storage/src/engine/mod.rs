@@ -128,6 +128,10 @@ pub trait Engine: Reader + 'static {
     fn check(&self) -> Result<()> {
         Ok(())
     }
+    /// Whether many ingestions wait for a compaction that is under way. One that can wait should not add to them.
+    fn is_congested(&self) -> bool {
+        false
+    }
     /// [`crate::Error::Full`] when the disk has no room for an ingestion of so many bytes.
     fn check_room(&self, bytes: u64) -> Result<()>;
     /// The pairs with `start <= key < end` will never be read again: the engine may drop them whenever it likes, without

@@ -56,6 +56,7 @@ pub(super) struct State {
     failures: AtomicU32,
     /// They fail, and much waits for them.
     is_behind: AtomicBool,
+    is_compacting: AtomicBool,
 }
 
 impl State {
@@ -77,6 +78,11 @@ impl State {
             true => Err(Error::Full),
             false => Ok(()),
         }
+    }
+
+    /// See [`crate::engine::Engine::is_congested`].
+    pub(super) fn is_congested(&self, keyspace: &Keyspace) -> bool {
+        self.is_compacting.load(Ordering::Relaxed) && keyspace.tree.l0_run_count() >= MANY_RUNS
     }
 
     /// Something that has failed began to make tables at this number. Whoever makes others now does not lose them.
@@ -314,7 +320,10 @@ impl Worker {
         compaction: impl FnOnce(u64) -> Result<(), fjall::LsmError>,
     ) -> fjall::Result<()> {
         let first = self.keyspace.tree.get_next_table_id();
-        compaction(self.seqno()).map_err(|error| {
+        self.state.is_compacting.store(true, Ordering::Relaxed);
+        let done = compaction(self.seqno());
+        self.state.is_compacting.store(false, Ordering::Relaxed);
+        done.map_err(|error| {
             self.state.abandon(&self.keyspace, first);
             error.into()
         })
@@ -394,6 +403,29 @@ mod tests {
 
     fn runs(engine: &LsmEngine) -> usize {
         engine.keyspace.tree.l0_run_count()
+    }
+
+    #[test]
+    fn many_runs_behind_a_slow_compaction_are_a_congestion_until_it_ends() {
+        let dir = tempfile::tempdir().unwrap();
+        let gate = Arc::new(std::sync::Mutex::new(()));
+        let of_filter = Arc::clone(&gate);
+        let options = LsmOptions {
+            obsolete: Some(Arc::new(move |_, _| of_filter.lock().is_err())),
+            ..LsmOptions::kv()
+        };
+        let engine = LsmEngine::open(dir.path(), options).unwrap();
+        let closed = gate.lock().unwrap();
+        for number in 0..MOST_RUNS as u32 {
+            if runs(&engine) >= MANY_RUNS {
+                break;
+            }
+            assert!(!engine.is_congested());
+            ingest(&engine, number).unwrap();
+        }
+        assert!(comes(|| engine.is_congested()));
+        drop(closed);
+        assert!(comes(|| !engine.is_congested()));
     }
 
     #[test]
