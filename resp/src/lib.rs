@@ -58,5 +58,5 @@ pub use command::encode_command;
 pub use double::DoubleBuffer;
 pub use error::ProtocolError;
 pub use frame::{Frame, FrameDecoder, FrameError};
-pub use request::{Limits, Request, RequestParser};
+pub use request::{Arguments, Limits, Request, RequestParser};
 pub use writer::{Mark, Protocol, Writer};

@@ -45,6 +45,9 @@ impl Default for Limits {
     }
 }
 
+/// The arguments of a command, its name first. With room for more than six, each move would be a call of `memcpy`.
+pub type Arguments<'a> = SmallVec<[&'a [u8]; 6]>;
+
 /// The place of an argument, in the read buffer or in [`Request::scratch`].
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) struct Span {
@@ -90,7 +93,8 @@ impl Request {
     }
 
     /// All arguments in order.
-    pub fn args<'a>(&'a self, buf: &'a [u8]) -> SmallVec<[&'a [u8]; 8]> {
+    #[inline]
+    pub fn args<'a>(&'a self, buf: &'a [u8]) -> Arguments<'a> {
         self.iter(buf).collect()
     }
 

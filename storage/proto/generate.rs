@@ -27,6 +27,7 @@ fn main() -> anyhow::Result<()> {
         .boxed(".tinykv.command.Request.users")
         .boxed(".tinykv.command.Request.upload")
         .boxed(".tinykv.command.Request.primary")
+        .boxed(".tinykv.command.RaftCmdResponse.pause")
         .compile_fds(files)?;
     for name in PACKAGES {
         let generated = fs::read_to_string(out.path().join(format!("tinykv.{name}.rs")))?;

@@ -34,7 +34,7 @@ const SPAN_BYTES: usize = 2 * size_of::<usize>();
 const KEEP_BYTES: usize = 64 << 10;
 
 /// The arguments of one request, in the buffer that they arrived in.
-pub(crate) type RequestArgs<'p> = smallvec::SmallVec<[&'p [u8]; 8]>;
+pub(crate) type RequestArgs<'p> = resp::Arguments<'p>;
 
 /// Received bytes and the requests found in them.
 pub(crate) struct Pipeline {

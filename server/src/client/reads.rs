@@ -7,15 +7,15 @@ use storage::dataset::{UnreadKey, WARM_KEYS};
 
 use super::round::{FLUSH_BYTES, Next, Passed, Round, Row, gate};
 use crate::insight::BatchKind;
-use crate::machine::{self, Caller, Ran};
+use crate::machine::{Caller, Ran};
 use crate::notify::tracking::Keeper;
-use crate::region::{OnDisk, READS_PER_LOCK, Reader};
+use crate::region::{OnDisk, Reader};
 use crate::services::Shared;
 use crate::session::ReplyMode;
 use crate::store::unreadable;
 
-/// Reads from which on it is worth it to touch their keys together first.
-const WARM_FROM: usize = 4;
+/// Commands that run under one acquisition of the shared lock.
+const READS_PER_LOCK: usize = 32;
 
 /// How far [`Round::run_reads`] has come.
 pub(super) struct Done<'r, 'p> {
@@ -133,11 +133,8 @@ impl<'c> Round<'c> {
         let dataset = shared.regions.all().memory();
         let mut ran = RanReads::default();
         for (nth, read) in reads.iter().enumerate() {
-            if nth % WARM_KEYS == 0 && reads.len() - nth >= WARM_FROM {
-                let ahead = reads[nth..].iter().take(WARM_KEYS);
-                dataset
-                    .view(reader.db, reader.now_ms)
-                    .warm_commands(ahead.filter_map(|read| machine::ahead(&read.args)));
+            if nth % WARM_KEYS == 0 {
+                reader.warm(&dataset, reads[nth..].iter().map(|read| &read.args[..]));
             }
             let before = self.out.len();
             if before >= FLUSH_BYTES {

@@ -7,7 +7,7 @@ use std::time::Duration;
 
 use bytes::{Bytes, BytesMut};
 use resp::Writer;
-use smallvec::{SmallVec, smallvec};
+use smallvec::SmallVec;
 use storage::dataset::WARM_KEYS;
 use storage::proto::command::RaftCmdResponse;
 use tokio::time::sleep;
@@ -177,8 +177,10 @@ impl<'c> Round<'c> {
                     }
                     Box::pin(self.run_blocking(shared, at, first)).await;
                 }
-                Next::Data(first) if first.must_write() || self.skips_probe(&first, at) => {
-                    at = self.run_segment(shared, at, smallvec![first]).await;
+                Next::Data(ref first) if first.must_write() || self.skips_probe(first, at) => {
+                    at = self
+                        .run_segment(shared, at, std::slice::from_ref(first))
+                        .await;
                     continue;
                 }
                 Next::Data(first) => {
@@ -205,7 +207,7 @@ impl<'c> Round<'c> {
                     } else if takes_long {
                         at = Box::pin(self.run_long(shared, at, rest)).await;
                     } else if !rest.is_empty() {
-                        at = self.run_segment(shared, at, rest).await;
+                        at = self.run_segment(shared, at, &rest).await;
                     }
                     continue;
                 }
@@ -238,10 +240,11 @@ impl<'c> Round<'c> {
                     self.settle_reply(mark);
                     continue;
                 }
-                Next::Admin(entry, command, args) => self.run_admin(entry, command, &args).await,
+                Next::Admin(entry, command, args) => {
+                    Box::pin(self.run_admin(entry, command, &args)).await
+                }
                 Next::Transaction(entry, command, args) => {
-                    self.run_transaction(entry, command.handler, &args, at)
-                        .await;
+                    Box::pin(self.run_transaction(entry, command.handler, &args, at)).await;
                 }
                 Next::Refused(error, args) => self.refuse_at_gate(&args, error),
                 // It has waited above.
@@ -297,11 +300,17 @@ impl<'c> Round<'c> {
 
     /// Sends consecutive data commands as one segment, wherever it must run; answers where to go on. The first of them have
     /// passed the gates already.
-    async fn run_segment(&mut self, shared: &Shared, from: usize, passed: Row<'_, 'c>) -> usize {
+    async fn run_segment(
+        &mut self,
+        shared: &Shared,
+        from: usize,
+        passed: &[Passed<'_, 'c>],
+    ) -> usize {
         if let Some(value) = upload::position(shared, passed[0].call()) {
             return Box::pin(self.run_upload(from, &passed[0], value)).await;
         }
-        let (segment, ids) = self.segment(shared, from, passed);
+        let mut ids = SmallVec::new();
+        let segment = self.segment(shared, from, passed, &mut ids);
         let next = from + ids.len();
         if !segment.reads_only() && !self.begin_write(from..next) {
             return from;
@@ -406,7 +415,7 @@ impl<'c> Round<'c> {
             .await
         else {
             // It has something to write; or this Store leads no more.
-            return self.run_segment(shared, at, passed).await;
+            return self.run_segment(shared, at, &passed).await;
         };
         self.show_requests(at..at + 1);
         self.out.extend_from_slice(&reply);
@@ -417,26 +426,27 @@ impl<'c> Round<'c> {
         at + 1
     }
 
-    /// The commands from `from` on that go into one segment, and their ids.
+    /// The commands from `from` on that go into one segment. Their ids are added to `ids`.
     fn segment(
         &self,
         shared: &Shared,
         from: usize,
-        passed: Row<'_, 'c>,
-    ) -> (Segment, SmallVec<[usize; WARM_KEYS]>) {
+        passed: &[Passed<'_, 'c>],
+        ids: &mut SmallVec<[usize; WARM_KEYS]>,
+    ) -> Segment {
         let mut builder = Builder::on(shared, self.pipeline.len() - from);
-        let mut ids = SmallVec::new();
         // SCRIPT and FUNCTION decide what the scripts behind them are.
         let mut names_change = false;
         let mut long = LongFinder::new(shared.regions.all(), self.pipeline.len() - from);
-        let mut passed = passed.into_iter();
         for at in from..self.pipeline.len() {
-            let next = match passed.next() {
+            let gated;
+            let next = match passed.get(at - from) {
                 Some(next) => next,
-                None => match gate(shared, self.session, self.pipeline.args(at)) {
-                    Next::Data(next) => next,
-                    _ => break,
-                },
+                None => {
+                    gated = gate(shared, self.session, self.pipeline.args(at));
+                    let Next::Data(next) = &gated else { break };
+                    next
+                }
             };
             // A reply that is not sent must be told apart from the next one's.
             let mut alone = self.session.reply == ReplyMode::Skip && at > from;
@@ -445,7 +455,7 @@ impl<'c> Round<'c> {
             // One that never ends must not go into the log with others.
             alone |= next.call().runs_script()
                 && at > from
-                && (names_change || !self.is_quick(shared, &next));
+                && (names_change || !self.is_quick(shared, next));
             // A command before it may make the room that it needs.
             alone |=
                 at > from && next.call().runs_script() && shared.regions.all().is_out_of_memory();
@@ -473,8 +483,7 @@ impl<'c> Round<'c> {
                 break;
             }
         }
-        let segment = builder.finish(self.session);
-        (segment, ids)
+        builder.finish(self.session)
     }
 
     pub(crate) fn run_session(

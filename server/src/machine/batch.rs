@@ -2,7 +2,6 @@
 //! bytes, all little endian. Made for one pass without allocation; the entry's checksum is the engine's.
 
 use bytes::{BufMut, BytesMut};
-use smallvec::SmallVec;
 
 /// The longest request, in bytes. Its entry has to fit a frame between Stores, a gigabyte with everything around it, on those of
 /// older versions too: one that does not could never leave the leader, and the cluster would stand still. It also keeps each
@@ -14,7 +13,7 @@ pub const MAX_BYTES: usize = (1 << 30) - (1 << 20);
 pub const MAX_COLD_ARGUMENTS: usize = 512;
 
 /// The arguments of one command, the name first, as slices of the batch.
-pub type Arguments<'a> = SmallVec<[&'a [u8]; 8]>;
+pub type Arguments<'a> = resp::Arguments<'a>;
 
 /// Bytes that a command of these arguments takes.
 pub fn size_bytes(args: &[&[u8]]) -> usize {
@@ -55,7 +54,8 @@ impl<'a> Batch<'a> {
 
     fn command(&mut self) -> Option<Arguments<'a>> {
         let count = self.number()?;
-        let mut args = Arguments::new();
+        // Each argument takes four bytes or more, so a damaged count reserves little.
+        let mut args = Arguments::with_capacity(count.min(self.rest.len() / 4));
         for _ in 0..count {
             let len = self.number()?;
             let (arg, rest) = self.rest.split_at_checked(len)?;

@@ -77,7 +77,7 @@ pub use script::{Patience, most_steps};
 pub use waits::Waits;
 
 /// Commands from which on it is worth it to touch their keys together first.
-const WARM_FROM: usize = 4;
+pub const WARM_FROM: usize = 4;
 
 /// Executes entries on a Region's memory. Clones share it.
 #[derive(Clone)]
@@ -555,16 +555,17 @@ impl Execution<'_, '_> {
             }
         }
         self.executed += window.len();
-        for (number, args) in window.drain(..) {
+        for &(number, ref args) in window.iter() {
             while *current < number {
                 self.respond(&requests[*current]);
                 *current += 1;
             }
             let request = &requests[number];
-            self.command(request, request.db, &args)?;
+            self.command(request, request.db, args)?;
             self.end_step();
             self.serve_readers()?;
         }
+        window.clear();
         if self.executed >= COMMANDS_PER_ANSWER {
             self.executed = 0;
             self.send_answers();
@@ -593,7 +594,7 @@ impl Execution<'_, '_> {
                 db: request.db,
                 still_waits: std::mem::take(&mut self.still_waits),
                 notices_index: self.around.notices.newest().get(),
-                pause: self.pause.take(),
+                pause: self.pause.take().map(Box::new),
                 ..RaftCmdResponse::default()
             });
         } else {

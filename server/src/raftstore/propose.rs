@@ -29,6 +29,9 @@ const TAKES_LONG: &[u8] = b"takes long";
 /// Bytes of an entry besides its requests: more than the header ever takes.
 const HEADER_BYTES: usize = 128;
 
+/// Bytes of a usual request besides its commands, at most.
+const REQUEST_BYTES: usize = 48;
+
 /// One connection's batch, waiting to be proposed.
 pub struct Proposal {
     /// For which Region, epoch and term it was made, if that matters; fields that are 0 or absent are not checked, those of the
@@ -320,14 +323,17 @@ impl Peer {
         }
         data.header = Some(header);
         data.requests = coalesced.requests;
-        let bytes = data.encoded_len();
-        self.announce_large(index, bytes);
-        let outcome = if bytes >= LARGE_ENTRY_BYTES {
+        let outcome = if coalesced.bytes >= LARGE_ENTRY_BYTES {
+            let bytes = data.encoded_len();
+            self.announce_large(index, bytes);
             self.propose_large(context, &data, bytes)
         } else {
-            let mut encoded = Vec::with_capacity(HEADER_BYTES + bytes);
-            // `encode` would count the bytes again.
+            // Counting the bytes first, as `encode` does, takes as long as encoding them.
+            let mut encoded = Vec::with_capacity(
+                HEADER_BYTES + coalesced.bytes + data.requests.len() * REQUEST_BYTES,
+            );
             data.encode_raw(&mut encoded);
+            self.announce_large(index, encoded.len());
             let proposed = self.raw.propose(context, encoded);
             proposed.map_err(|_| Error::ProposalDropped)
         };

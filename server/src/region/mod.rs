@@ -54,7 +54,6 @@ use crate::store::{Store, pause};
 
 pub use loading::Loads;
 pub use pending::Pending;
-pub use read::READS_PER_LOCK;
 pub use reader::{OnDisk, Reader};
 pub use wait::{Served, Wait};
 pub use write::header_of;

@@ -9,7 +9,8 @@ use std::time::Duration;
 use bytes::{Bytes, BytesMut};
 use prost::Message;
 use resp::Writer;
-use storage::dataset::{Dataset, UnreadKey};
+use smallvec::SmallVec;
+use storage::dataset::{Dataset, UnreadKey, WARM_KEYS};
 use storage::ids::LogIndex;
 use storage::proto::command::{Request, Transaction, WatchedKey};
 
@@ -19,9 +20,6 @@ use super::{Loads, OnDisk, Pending, Reader, Region, freshness};
 use crate::machine::{self, Call, Ran, batch, transaction};
 use crate::raftstore::{Error, Result};
 use crate::store::unreadable;
-
-/// Commands that run under one acquisition of the shared lock.
-pub const READS_PER_LOCK: usize = 32;
 
 /// How often stale reads are tried whose memory has become too old while they ran.
 const STALE_TRIES: usize = 3;
@@ -205,9 +203,14 @@ pub(super) fn run<D: Deref<Target = Dataset>>(
         let Some(dataset) = lock() else {
             return Ok(None);
         };
-        for args in commands.by_ref().take(READS_PER_LOCK) {
+        let mut window: SmallVec<[_; WARM_KEYS]> = SmallVec::new();
+        for args in commands.by_ref().take(WARM_KEYS) {
+            window.push(args?);
+        }
+        reader.warm(&dataset, window.iter().map(|args| &args[..]));
+        for args in &window {
             let mut out = Writer::new(&mut replies, machine::protocol(request.protocol));
-            if let Some(why) = run_one(&mut reader, &dataset, &args?, &mut out)? {
+            if let Some(why) = run_one(&mut reader, &dataset, args, &mut out)? {
                 return Ok(Some(Err(why)));
             }
         }

@@ -8,7 +8,7 @@ use storage::skew::ClockSkew;
 
 use super::Region;
 use crate::acl::databases::DbCount;
-use crate::machine::{Call, Caller, Patience, Ran, ReadEffects};
+use crate::machine::{self, Call, Caller, Patience, Ran, ReadEffects, WARM_FROM};
 use crate::notify::tracking::Keeper;
 
 /// How reads deal with large collections that are only on disk.
@@ -92,6 +92,20 @@ impl<'l> Reader<'l> {
         match self.no_touch {
             true => view.without_touching(),
             false => view,
+        }
+    }
+
+    /// Prefetches for the first of these commands, if there are enough of them.
+    #[inline]
+    pub fn warm<'a>(
+        &self,
+        dataset: &Dataset,
+        commands: impl ExactSizeIterator<Item = &'a [&'a [u8]]>,
+    ) {
+        if commands.len() >= WARM_FROM {
+            dataset
+                .view(self.db, self.now_ms)
+                .warm_commands(commands.filter_map(machine::ahead));
         }
     }
 

@@ -24,19 +24,32 @@ enum Admitted {
 impl Region {
     /// Executes a write of a client of this thread. It shares an entry with others of the thread.
     pub async fn write(self: &Arc<Self>, segment: &Segment) -> Result<RaftCmdResponse> {
-        let (mut request, mut header, facts) = (segment.request.clone(), None, segment.facts);
-        request.heeds_pause.get_or_insert(true);
-        let mut _preparations = None;
-        if self.may_delay(facts, &request) {
-            match Box::pin(self.admit(facts, &mut request, &mut header)).await? {
-                Admitted::Ready(preparations) => _preparations = preparations,
-                Admitted::Answered(replies) => return Ok(response_of(replies)),
-            }
+        if self.may_delay(segment.facts, &segment.request) {
+            return Box::pin(self.write_admitted(segment)).await;
         }
+        self.gather(segment.facts, None, of_client(segment)).await
+    }
+
+    async fn write_admitted(self: &Arc<Self>, segment: &Segment) -> Result<RaftCmdResponse> {
+        let (mut request, mut header) = (of_client(segment), None);
+        match self.admit(segment.facts, &mut request, &mut header).await? {
+            Admitted::Ready(_preparations) => self.gather(segment.facts, header, request).await,
+            Admitted::Answered(replies) => Ok(response_of(replies)),
+        }
+    }
+
+    /// Not `async`, so that the request is not copied into the connection's future.
+    #[inline]
+    fn gather(
+        &self,
+        facts: Facts,
+        header: Option<Box<RequestHeader>>,
+        mut request: Request,
+    ) -> mailbox::Expected {
         self.note_lack(facts, &mut request);
         let (callback, answer) = mailbox::expect();
         gather::propose(&self.router, Proposal::new(header, request, callback));
-        answer.await
+        answer
     }
 
     /// The same from any thread, without waiting. The callback is told the outcome, even if the client has gone.
@@ -123,6 +136,14 @@ impl Region {
             request.set_lack(Lack::Disk);
         }
     }
+}
+
+/// The segment keeps its own request, for another attempt.
+#[inline]
+fn of_client(segment: &Segment) -> Request {
+    let mut request = segment.request.clone();
+    request.heeds_pause.get_or_insert(true);
+    request
 }
 
 /// Takes the Region, epoch and term that a forwarded request is bound to. In any other it is refused, and sent again. So its origin

@@ -90,7 +90,7 @@ impl Regions {
         if let Reads::Stale(bound) = reads
             && !self.all().has_lease()
         {
-            let replies = self.all().read_stale(&segment.request, bound).await;
+            let replies = Box::pin(self.all().read_stale(&segment.request, bound)).await;
             return replies
                 .map(response_of)
                 .ok_or(Failure::Refused(Refusal::TooStale(bound)));
@@ -98,7 +98,7 @@ impl Regions {
         match self.run_whole(segment, reads).await {
             // The leader has refused the whole segment. Its commands are sent singly, because some may fit.
             Err(Failure::Refused(refusal)) if is_of_some_commands(&refusal, segment) => {
-                Ok(response_of(self.run_each(segment).await))
+                Ok(response_of(Box::pin(self.run_each(segment)).await))
             }
             outcome => outcome,
         }
@@ -174,7 +174,9 @@ impl Regions {
 
     async fn run_whole(&self, segment: &Segment, reads: Reads) -> Answer {
         let attempt = async |leader| match Place::of(self.store.id, leader, reads)? {
-            Place::Here if segment.reads_only() => Ok(response_of(self.all().read(segment).await?)),
+            Place::Here if segment.reads_only() => {
+                Ok(response_of(Box::pin(self.all().read(segment)).await?))
+            }
             Place::Here => Ok(self.all().write(segment).await?),
             Place::There(leader) => self.forward(leader, segment).await,
         };

@@ -1,6 +1,5 @@
 //! The commands that a connection has sent since MULTI.
 
-use smallvec::SmallVec;
 use storage::ids::DbIndex;
 
 use crate::acl::Denial;
@@ -35,7 +34,7 @@ pub struct Queued<'q> {
     /// Why its user may no longer run it.
     pub denial: Option<Denial>,
     /// The name first.
-    pub args: SmallVec<[&'q [u8]; 8]>,
+    pub args: resp::Arguments<'q>,
 }
 
 impl Queue {

@@ -400,8 +400,8 @@ pub struct RaftCmdResponse {
     #[prost(uint64, tag = "8")]
     pub notices_index: u64,
     /// answers a PauseChange, a Fetch of users, and a request that a pause has kept from being executed
-    #[prost(message, optional, tag = "9")]
-    pub pause: ::core::option::Option<super::store::Pause>,
+    #[prost(message, optional, boxed, tag = "9")]
+    pub pause: ::core::option::Option<::prost::alloc::boxed::Box<super::store::Pause>>,
 }
 /// The wall clock of a member is ahead of the leader's by so much, negative if it is behind; that may be wrong by `error_ms`.
 #[derive(Clone, Copy, PartialEq, Eq, Hash, ::prost::Message)]

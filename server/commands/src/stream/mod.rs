@@ -17,7 +17,6 @@ mod read;
 mod release;
 
 use resp::Writer;
-use smallvec::SmallVec;
 use storage::dataset::Object;
 use storage::level::{Level, REDIS_8};
 use storage::types::stream::{Entry, Group as ConsumerGroup, StreamId, StreamRef};
@@ -309,7 +308,7 @@ fn busy_consumers(group: &ConsumerGroup) -> impl Iterator<Item = (&[u8], usize)>
 }
 
 /// Makes an XADD or XTRIM that Redis has propagated one that clients may send. Redis turns `~` into `=`, and leaves LIMIT standing.
-pub fn drop_propagated_limit(args: &mut SmallVec<[&[u8]; 8]>) {
+pub fn drop_propagated_limit(args: &mut resp::Arguments<'_>) {
     let is = |at: usize, word: &str| {
         args.get(at)
             .is_some_and(|arg| arg.eq_ignore_ascii_case(word.as_bytes()))

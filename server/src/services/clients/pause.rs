@@ -146,7 +146,7 @@ async fn log(shared: &Shared, change: PauseChange) -> Result<(), NotLogged> {
     let late = |_| NotLogged::Failed("no majority answers".to_owned());
     let response = timeout(LOG_PATIENCE, tries).await.map_err(late)??;
     // A leader of the first release has run it as a segment without commands.
-    pause::learn(&shared.store, &response.pause.ok_or(NotLogged::Older)?);
+    pause::learn(&shared.store, &*response.pause.ok_or(NotLogged::Older)?);
     Ok(())
 }
 

@@ -164,7 +164,7 @@ pub fn arrived(shared: &Arc<Shared>, message: UsersMessage, reply: ForwardReply)
     shared.store.background.spawn(async move {
         let answer = answer(&own, message).await;
         let respond = |answer| RaftCmdResponse {
-            pause: Some(own.store.pause.known()),
+            pause: Some(Box::new(own.store.pause.known())),
             ..others::respond(answer)
         };
         reply(answer.map(respond).map_err(Into::into));
