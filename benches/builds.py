@@ -10,11 +10,11 @@ from dataclasses import replace
 from pathlib import Path
 from statistics import median, quantiles
 
-from comparison.contenders import Contender, find_program, identify
+from comparison.contenders import find_program, identify
 from comparison.data import NUMBER
 from comparison.redis_benchmark import Benchmark
-from comparison.servers import Server
-from comparison.session import Session, arguments, positive, start
+from comparison.servers import Group
+from comparison.session import arguments, positive, start
 from comparison.tables import print_head, print_row, ratios_by_round
 from comparison.turns import rotations
 
@@ -26,6 +26,8 @@ ROWS = (
     ("GET", "-t get", 16, 400_000),
     ("SET", "-t set", 1, 30_000),
     ("SET", "-t set", 16, 200_000),
+    ("MSET", "-t mset", 16, 40_000),
+    ("HSET", "-t hset", 16, 200_000),
     ("ZREMRANGEBYSCORE of nothing", "zremrangebyscore large -2 -1", 16, 100_000),
 )
 
@@ -35,24 +37,25 @@ RULES = ("on", ">pw", "~key:*", "~large", "+@read", "+@write", "-@dangerous", "+
 LOGIN = ("--user", "app", "-a", "pw")
 
 
-def prepared(session: Session, stack: ExitStack, contender: Contender, turn: Benchmark, divisor: int) -> Server:
-    """A server at rest with the data of a row."""
-    group = stack.enter_context(session.launcher.single(contender))
+def prepared(group: Group, turn: Benchmark, divisor: int) -> Group:
+    """The same servers at rest with the data of a row."""
     fills = [("-t", "set")] + ([("zadd", "large", NUMBER, f"member:{NUMBER}")] if "large" in turn.sends else [])
     for sends in fills:
         Benchmark(sends, 16, max(FILL_REQUESTS // divisor, 1), KEYS).run(group.leader)
     group.settle()
-    return group.leader
+    return group
 
 
-def costs_ns(turns: dict[Server, Benchmark], rounds: int) -> list[list[float]]:
-    """The CPU time per command of each server in each round. The first two servers change places every round."""
-    before, after, *rivals = turns
-    costs: dict[Server, list[float]] = {server: [] for server in turns}
-    for builds in rotations([before, after], rounds):
-        for server in [*builds, *rivals]:
-            costs[server].append(turns[server].run(server).cpu_us * 1000)
-    return list(costs.values())
+def costs_ns(turns: list[tuple[Group, Benchmark]], rounds: int) -> list[list[float]]:
+    """The CPU time per command of each group in each round. The first two change places every round."""
+    costs: list[list[float]] = [[] for _ in turns]
+    for builds in rotations([0, 1], rounds):
+        for nth in [*builds, *range(2, len(turns))]:
+            group, turn = turns[nth]
+            before = group.cpu_seconds()
+            turn.run(group.leader)
+            costs[nth].append((group.cpu_seconds() - before) * 1e9 / turn.requests)
+    return costs
 
 
 def main() -> None:
@@ -60,22 +63,24 @@ def main() -> None:
     parser = arguments(__doc__, rounds=20, binary=False)
     parser.add_argument("before", type=Path, help="a tinykv-server")
     parser.add_argument("binary", metavar="after", type=Path, help="another one")
+    parser.add_argument("--nodes", type=int, choices=(1, 3), default=1, help="with three, the CPU time is their sum (%(default)s)")
     parser.add_argument("--restricted", action="store_true", help="clients of the second build log in as a user with ACL rules")
     parser.add_argument("--shorter", type=positive, default=1, metavar="N", help="divides all numbers of requests by N")
     given = parser.parse_args()
     before = identify(find_program(given.before.absolute()))
     print(f"- before: {before.version_line}")
     with start(given) as session:
+        launch = session.launcher.single if given.nodes == 1 else session.launcher.three
         print_head("CPU per command, ns", "before", "after", *(rival.name for rival in session.rivals), "after / before", "quartiles")
         for name, sends, depth, requests in ROWS:
             turn = Benchmark(sends.split(), depth, max(requests // given.shorter, 1), KEYS)
             with ExitStack() as stack:
-                servers = [prepared(session, stack, each, turn, given.shorter) for each in (before, session.tinykv, *session.rivals)]
-                turns = dict.fromkeys(servers, turn)
+                groups = [stack.enter_context(launch(each)) for each in (before, session.tinykv, *session.rivals)]
+                turns = [(prepared(group, turn, given.shorter), turn) for group in groups]
                 if given.restricted:
-                    with servers[1].connect() as client:
+                    with groups[1].leader.connect() as client:
                         client.call("ACL", "SETUSER", "app", *RULES)
-                    turns[servers[1]] = replace(turn, sends=[*LOGIN, *turn.sends])
+                    turns[1] = groups[1], replace(turn, sends=[*LOGIN, *turn.sends])
                 costs = costs_ns(turns, given.rounds)
             ratios = ratios_by_round(costs[1], costs[0])
             low, middle, high = quantiles(ratios) if len(ratios) > 1 else ratios * 3

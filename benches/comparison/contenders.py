@@ -47,7 +47,7 @@ def identify(program: Path) -> Contender:
 
 
 def build() -> Path:
-    """Builds tinykv-server as the packages do, and returns its path."""
+    """Builds tinykv-server without profile-guided optimisation, and returns its path."""
     command = ["cargo", "build", "--profile", "dist", "-p", "tinykv-server", "--message-format=json-render-diagnostics"]
     built = subprocess.run(command, cwd=ROOT, stdout=subprocess.PIPE, check=True, text=True)
     messages = [json.loads(line) for line in built.stdout.splitlines() if line.startswith("{")]

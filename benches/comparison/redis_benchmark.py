@@ -60,7 +60,7 @@ class Benchmark:
         return Sample(rps, p50_ms, p99_ms, max_ms, cpu_us)
 
     def run_to_rest(self, group: Group, to: Server | None = None) -> Sample:
-        """Sends the load, by default to the leader. The CPU time is that of all servers until they are at rest: deferred work counts too."""
+        """Sends the load, by default to the leader. The CPU time is that of all servers until they rest, so deferred work counts."""
         before = group.cpu_seconds()
         sample = self.run(to or group.leader)
         group.settle()
