@@ -9,8 +9,8 @@
 //! | forward | one per peer, kept standing | requests with an id | answers, in any order | [`ForwardError::NotSent`] |
 //! | snapshot | one per snapshot, dialed again after a break | the MsgSnapshot, paced chunks | where to go on; one acknowledgement | [`Handler::snapshot_sent`] with false |
 //!
-//! A message from the store thread goes straight into a queue and wakes the link's task. The task encodes all queued messages and writes
-//! them with one system call. The task that reads an incoming message passes it to the [`Handler`].
+//! The store thread writes a small message itself if the link is idle (`shortcut`). Any other goes into a queue and wakes the link's task,
+//! which writes all queued messages with one system call. The task that reads an incoming message passes it to the [`Handler`].
 //!
 //! # The wire
 //!
