@@ -244,7 +244,8 @@ impl<'c> Round<'c> {
                     Box::pin(self.run_admin(entry, command, &args)).await
                 }
                 Next::Transaction(entry, command, args) => {
-                    Box::pin(self.run_transaction(entry, command.handler, &args, at)).await;
+                    self.run_transaction(entry, command.handler, &args, at)
+                        .await;
                 }
                 Next::Refused(error, args) => self.refuse_at_gate(&args, error),
                 // It has waited above.

@@ -294,8 +294,8 @@ impl Peer {
         self.reads.fail_all(&Error::Stopped);
     }
 
-    /// One tick of Raft's logical clock. Called at most once for each `tick_ms` that has passed. After a stall ticks are not made up for, or a
-    /// follower would campaign while messages of a healthy leader wait in its inbox.
+    /// One tick of Raft's logical clock. Called at most once for each `tick_ms` that has passed. After a stall ticks are not made up for,
+    /// or a follower would campaign while messages of a healthy leader wait in its inbox.
     pub fn tick(&mut self, now: Now) {
         self.last_tick_ns = now.monotonic_ns;
         self.mind_clocks(now);

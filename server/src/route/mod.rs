@@ -90,7 +90,7 @@ impl Regions {
         if let Reads::Stale(bound) = reads
             && !self.all().has_lease()
         {
-            let replies = Box::pin(self.all().read_stale(&segment.request, bound)).await;
+            let replies = self.all().read_stale(&segment.request, bound).await;
             return replies
                 .map(response_of)
                 .ok_or(Failure::Refused(Refusal::TooStale(bound)));
@@ -174,9 +174,7 @@ impl Regions {
 
     async fn run_whole(&self, segment: &Segment, reads: Reads) -> Answer {
         let attempt = async |leader| match Place::of(self.store.id, leader, reads)? {
-            Place::Here if segment.reads_only() => {
-                Ok(response_of(Box::pin(self.all().read(segment)).await?))
-            }
+            Place::Here if segment.reads_only() => Ok(response_of(self.all().read(segment).await?)),
             Place::Here => Ok(self.all().write(segment).await?),
             Place::There(leader) => self.forward(leader, segment).await,
         };
