@@ -13,7 +13,15 @@ const MIN_BUCKETS: usize = 16;
 /// What one record takes of the index, at least.
 pub(super) const BUCKET_BYTES: usize = size_of::<Bucket>();
 
-type Bucket = Option<(Tag, RecordPlace)>;
+/// Tag, chunk and offset; all zero if it is empty. So a large index is fresh memory from the system, and a freeze need not fill it.
+type Bucket = [u32; 3];
+
+const EMPTY: Bucket = [0; 3];
+
+#[inline]
+fn content(&[tag, chunk, offset]: &Bucket) -> Option<(Tag, RecordPlace)> {
+    Some((Tag(NonZeroU32::new(tag)?), RecordPlace { chunk, offset }))
+}
 
 /// A hash, mixed again: the keys of a scan come in order of their hashes, and would all land in the same few buckets.
 #[derive(Clone, Copy, PartialEq, Eq)]
@@ -37,7 +45,7 @@ impl Index {
     /// It takes this many records, and a few more, before it grows.
     pub(super) fn with_capacity(records: usize) -> Self {
         Self {
-            buckets: vec![None; records + records / 2],
+            buckets: vec![EMPTY; records + records / 2],
             len: 0,
         }
     }
@@ -52,7 +60,10 @@ impl Index {
 
     /// In no particular order.
     pub(super) fn places(&self) -> impl Iterator<Item = RecordPlace> {
-        self.buckets.iter().flatten().map(|&(_, place)| place)
+        self.buckets
+            .iter()
+            .filter_map(content)
+            .map(|(_, place)| place)
     }
 
     /// Asks for the memory that a lookup of this hash reads.
@@ -71,7 +82,7 @@ impl Index {
         hash: u32,
         is_it: impl Fn(RecordPlace) -> bool,
     ) -> Option<RecordPlace> {
-        let (_, place) = (*self.buckets.get(self.search(Tag::of(hash), is_it))?)?;
+        let (_, place) = content(self.buckets.get(self.search(Tag::of(hash), is_it))?)?;
         Some(place)
     }
 
@@ -94,8 +105,8 @@ impl Index {
     fn put(&mut self, tag: Tag, old: Option<RecordPlace>, new: RecordPlace) {
         let at = self.search(tag, |place| Some(place) == old);
         if let Some(bucket) = self.buckets.get_mut(at) {
-            debug_assert_eq!(bucket.map(|(_, place)| place), old);
-            *bucket = Some((tag, new));
+            debug_assert_eq!(content(bucket).map(|(_, place)| place), old);
+            *bucket = [tag.0.get(), new.chunk, new.offset];
         }
     }
 
@@ -103,7 +114,7 @@ impl Index {
     #[inline]
     fn search(&self, tag: Tag, is_it: impl Fn(RecordPlace) -> bool) -> usize {
         let mut at = self.home(tag);
-        while let Some(&Some((other, place))) = self.buckets.get(at)
+        while let Some((other, place)) = self.buckets.get(at).and_then(content)
             && !(other == tag && is_it(place))
         {
             at = if at + 1 < self.buckets.len() {
@@ -123,10 +134,10 @@ impl Index {
 
     #[cold]
     fn grow(&mut self) {
-        let larger = vec![None; MIN_BUCKETS.max(2 * self.buckets.len())];
+        let larger = vec![EMPTY; MIN_BUCKETS.max(2 * self.buckets.len())];
         for (tag, place) in std::mem::replace(&mut self.buckets, larger)
-            .into_iter()
-            .flatten()
+            .iter()
+            .filter_map(content)
         {
             self.put(tag, None, place);
         }
