@@ -33,7 +33,7 @@ ROWS = (
 
 FILL_REQUESTS = 300_000
 
-RULES = ("on", ">pw", "~key:*", "~large", "+@read", "+@write", "-@dangerous", "+config|get")
+RULES = ("on", ">pw", "~key:*", "~large", "~myhash", "+@read", "+@write", "-@dangerous", "+config|get")
 LOGIN = ("--user", "app", "-a", "pw")
 
 
