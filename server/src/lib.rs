@@ -19,6 +19,7 @@ pub mod route;
 pub mod server;
 pub mod services;
 pub mod session;
+pub mod sharding;
 pub mod store;
 pub mod transfer;
 pub mod transport;

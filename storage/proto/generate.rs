@@ -7,7 +7,7 @@ use std::path::Path;
 use anyhow::{Context, ensure};
 
 /// The package of each file is its name below `tinykv`.
-const PACKAGES: [&str; 5] = ["backup", "command", "insight", "store", "raft"];
+const PACKAGES: [&str; 6] = ["backup", "command", "insight", "shard", "store", "raft"];
 
 fn main() -> anyhow::Result<()> {
     let check = std::env::args().any(|arg| arg == "--check");
@@ -27,6 +27,8 @@ fn main() -> anyhow::Result<()> {
         .boxed(".tinykv.command.Request.users")
         .boxed(".tinykv.command.Request.upload")
         .boxed(".tinykv.command.Request.primary")
+        .boxed(".tinykv.command.Request.step")
+        .boxed(".tinykv.command.RaftCmdResponse.elsewhere")
         .boxed(".tinykv.command.RaftCmdResponse.pause")
         .compile_fds(files)?;
     for name in PACKAGES {

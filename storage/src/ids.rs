@@ -24,7 +24,7 @@ macro_rules! id {
 }
 
 id!(
-    /// A Region: one Raft group over a contiguous range of slots. Never 0.
+    /// A Region: one Raft group that serves a set of slots. Never 0.
     RegionId, u64
 );
 id!(
@@ -73,7 +73,7 @@ impl DbIndex {
     }
 }
 
-/// The one Region of today.
+/// The Root: the Region that a cluster begins with, and that knows its members and its other Regions.
 pub const FIRST_REGION: RegionId = RegionId(1);
 
 impl LogIndex {

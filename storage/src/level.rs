@@ -20,6 +20,7 @@
 //! | 8 | settings of the cluster; a failed write of a Redis primary stops its link; RAFT.SWITCH; safeguards in scripts and rules of users |
 //! | 9 | the commands, options and replies of Redis 8 and Valkey 9; JSON documents and Bloom filters |
 //! | 10 | HSCAN, SSCAN and ZSCAN give a script the same cursor on all replicas |
+//! | 11 | sharding |
 
 use std::fmt;
 
@@ -31,7 +32,7 @@ pub struct Level(pub u32);
 pub const FIRST: Level = Level(0);
 
 /// The greatest level that this version executes.
-pub const NEWEST: Level = Level(10);
+pub const NEWEST: Level = Level(11);
 
 /// From here on entries hold transactions, and checkpoints what decides them.
 pub const TRANSACTIONS: Level = Level(2);
@@ -126,6 +127,9 @@ pub const MODULES: Level = Level(9);
 
 /// From here on the cursors that a script gets of a large collection do not depend on the segments of its table.
 pub const COMMON_CURSORS: Level = Level(10);
+
+/// From here on the slots may be spread over several Regions.
+pub const SHARDING: Level = Level(11);
 
 impl fmt::Display for Level {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {

@@ -11,6 +11,7 @@
 //! | [`keys`] | the layout of every key in the two engines |
 //! | [`level`] | what the members of a cluster can execute, while they are upgraded one by one |
 //! | [`peer_storage`] | the Raft log and state of one Peer: `append`, `save_ready_state`, compaction, invariants |
+//! | [`shard`] | which Region serves which slots, and the steps that change it |
 //! | [`skew`] | the Region's time and Unix time |
 //! | [`dirs`], [`paced`] | directories whose names are durable, large files that reach the disk as they are written |
 //! | [`snapshot`] | a checkpoint of a Region as a stream of checksummed chunks, and its installation |
@@ -38,6 +39,7 @@ mod prefetch;
 pub mod proto;
 pub mod random;
 pub mod rdb;
+pub mod shard;
 pub mod skew;
 pub mod snapshot;
 pub mod types;

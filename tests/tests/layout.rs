@@ -42,7 +42,7 @@ const MARKS: &[(&str, &str)] = &[
 const MAY_USE: &[(&str, &str)] = &[
     (
         "server",
-        "net admin client transfer cluster services route region store raftstore transport machine os config acl insight",
+        "net admin client transfer sharding cluster services route region store raftstore transport machine os config acl insight",
     ),
     (
         "net",
@@ -50,7 +50,7 @@ const MAY_USE: &[(&str, &str)] = &[
     ),
     (
         "admin",
-        "client transfer cluster health services route region store raftstore transport machine session notify os config acl insight",
+        "client transfer sharding cluster health services route region store raftstore transport machine session notify os config acl insight",
     ),
     (
         "client",
@@ -59,6 +59,10 @@ const MAY_USE: &[(&str, &str)] = &[
     (
         "transfer",
         "cluster health services region store raftstore machine os config acl",
+    ),
+    (
+        "sharding",
+        "services route region store raftstore machine os config",
     ),
     (
         "cluster",

@@ -21,6 +21,7 @@ pub mod sample;
 pub mod scan;
 pub mod secrets;
 pub mod spec;
+pub mod spread;
 pub mod table;
 mod take;
 pub mod traits;

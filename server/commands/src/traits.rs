@@ -8,6 +8,7 @@ use storage::types::Limits;
 use super::cost::Cost;
 use super::needs::{KeyNeeds, PointsFn};
 use super::spec::{Command, DataCommand, Flags, Group};
+use super::spread::Spread;
 use super::unchanged::Probe;
 use super::waiting::{Blocking, CountFn};
 use super::work::{StepsFn, Work};
@@ -76,6 +77,8 @@ pub struct Traits {
     pub follows_elements: bool,
     /// It counts keys: those that have expired must be gone before.
     pub counts_keys: bool,
+    /// What it needs in a sharded cluster.
+    pub spread: Spread,
     /// It selects a database.
     pub selects: bool,
     /// It runs at once where others wait for EXEC.
@@ -128,6 +131,7 @@ impl Traits {
         takes: None,
         follows_elements: false,
         counts_keys: false,
+        spread: Spread::OneSlot,
         selects: false,
         never_waits: false,
         while_subscribed: false,
@@ -198,6 +202,12 @@ impl<H: Copy> Command<H> {
     /// See [`Traits::follows_elements`].
     pub const fn follows_elements(mut self) -> Self {
         self.traits.follows_elements = true;
+        self
+    }
+
+    /// See [`Traits::spread`].
+    pub const fn spread(mut self, spread: Spread) -> Self {
+        self.traits.spread = spread;
         self
     }
 

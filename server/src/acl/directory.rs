@@ -1,14 +1,12 @@
 //! The users that this Store knows now.
 //!
-//! There are two sets. Scripts in an entry get the *applied* users, which are the same on all replicas at that entry. Connections get the
-//! *newest* users, which may come from the leader before this Store has applied them.
+//! Connections get the newest users, which may come from the leader before this Store has applied them. Scripts in an entry get those
+//! of their Region at that entry.
 
 use std::collections::BTreeMap;
 use std::sync::atomic::{AtomicU64, Ordering};
 use std::sync::{Arc, OnceLock};
 
-use arc_swap::ArcSwap;
-use storage::dataset::StoredUsers;
 use storage::level::{Level, NEWEST, SAFEGUARDS};
 use tokio::sync::watch;
 
@@ -20,7 +18,6 @@ use commands::docs;
 /// See the module's page.
 #[derive(Debug, Default)]
 pub struct Directory {
-    applied: ArcSwap<Users>,
     newest: watch::Sender<Arc<Users>>,
     /// Of `newest`, for connections that ask before every command.
     version: AtomicU64,
@@ -45,14 +42,6 @@ impl Directory {
         }
     }
 
-    /// Takes the users of the Region's memory, after an entry or a snapshot has changed them.
-    pub fn apply(&self, stored: &StoredUsers) -> storage::Result<()> {
-        let users = Arc::new(Users::decode(stored)?);
-        self.applied.store(Arc::clone(&users));
-        self.learn(users);
-        Ok(())
-    }
-
     /// Takes committed users, unless newer ones are known.
     pub fn learn(&self, users: Arc<Users>) {
         self.newest.send_if_modified(|known| {
@@ -63,11 +52,6 @@ impl Directory {
             }
             is_newer
         });
-    }
-
-    /// As of the last entry executed.
-    pub fn applied(&self) -> Arc<Users> {
-        self.applied.load_full()
     }
 
     /// The users for connections.

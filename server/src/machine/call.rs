@@ -3,6 +3,7 @@
 use std::cell::RefCell;
 use std::sync::Arc;
 
+use arc_swap::ArcSwap;
 use resp::Writer;
 use storage::dataset::{Event, MISSED, Txn, UnreadKey, View};
 use storage::ids::DbIndex;
@@ -18,8 +19,8 @@ use super::notices::Notices;
 use super::overwrites::Overwrites;
 use super::script::{self, Patience};
 use super::told::Told;
-use crate::acl::Directory;
 use crate::acl::databases::DbCount;
+use crate::acl::{Directory, Users};
 use crate::notify::tracking::Keeper;
 use commands::args::Args;
 use commands::context::{ReadContext, WriteContext};
@@ -61,6 +62,8 @@ pub struct ApplyContext<'r> {
     pub told: Told<'r>,
     /// The users.
     pub users: &'r Arc<Directory>,
+    /// The users as of this entry, which are the same on all replicas.
+    pub applied_users: &'r ArcSwap<Users>,
     /// The name of the request's user; empty for `default`.
     pub user: &'r [u8],
     /// A script calls the command.

@@ -23,11 +23,13 @@ mod overwrites;
 mod pause;
 mod pressure;
 mod primary;
+mod reach;
 mod request;
 mod runnable;
 mod script;
 mod script_cost;
 mod settings;
+mod shard;
 mod takers;
 mod told;
 
@@ -36,6 +38,7 @@ use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, AtomicU32, Ordering};
 use std::time::Duration;
 
+use arc_swap::ArcSwap;
 use bytes::{Bytes, BytesMut};
 use parking_lot::{RwLock, RwLockWriteGuard};
 use prost::Message;
@@ -47,12 +50,13 @@ use storage::level::{self, Level};
 use storage::proto::command::{
     ExpiredKey, Lack, RaftCmdRequest, RaftCmdResponse, Request, Upload, UsersMessage,
 };
+use storage::proto::shard::Elsewhere;
 use storage::proto::store::{ClusterSettings, Pause};
 use storage::skew::ClockSkew;
 use tokio::sync::{Notify, watch};
 
-use crate::acl::Directory;
 use crate::acl::databases::DbCount;
+use crate::acl::{Directory, Users};
 use crate::insight::Insight;
 use crate::notify::tracking::Tracking;
 use backlog::Backlog;
@@ -71,6 +75,7 @@ pub use outstanding::{Claim, Outstanding, Verdict};
 pub use pause::counts_as_write;
 pub use pressure::Pressure;
 pub use primary::Replicated;
+pub use reach::{CROSS_SLOT, Reach};
 pub use request::{Question, RequestKind};
 pub use runnable::{declares_no_writes, shuns_cluster};
 pub use script::{Patience, most_steps};
@@ -97,6 +102,8 @@ pub struct Machine {
     pause_hook: Arc<pause::PauseHook>,
     tracking: Arc<Tracking>,
     users: Arc<Directory>,
+    applied_users: Arc<ArcSwap<Users>>,
+    shard: Arc<shard::Published>,
     settings: Arc<watch::Sender<Arc<ClusterSettings>>>,
     insight: Arc<Insight>,
     has_primary: Arc<AtomicBool>,
@@ -114,8 +121,10 @@ impl Machine {
         let large_slots = Arc::clone(dataset.read().large_slots());
         let applied = LogIndex(dataset.read().apply_state().applied_index);
         let settings = Arc::new(dataset.read().settings().clone());
+        let shard = Arc::new(shard::Published::of(&dataset.read()));
         Self {
             dataset,
+            shard,
             has_primary: Arc::new(has_primary.into()),
             primary_changed: Arc::default(),
             backlog: Arc::default(),
@@ -131,6 +140,7 @@ impl Machine {
             pause_hook: Arc::default(),
             tracking: Arc::default(),
             users: Arc::default(),
+            applied_users: Arc::default(),
             settings: Arc::new(watch::Sender::new(settings)),
             insight: Arc::default(),
         }
@@ -146,11 +156,25 @@ impl Machine {
 
     /// The same, which keeps `users` up to date with the Region's memory.
     pub fn with_users(self, users: Directory) -> storage::Result<Self> {
-        users.apply(self.dataset.read().users())?;
-        Ok(Self {
+        let machine = Self {
             users: Arc::new(users),
             ..self
-        })
+        };
+        machine.note_users(&machine.dataset.read())?;
+        Ok(machine)
+    }
+
+    /// The machine of another Region of this Store.
+    pub fn beside(&self, dataset: Dataset, outstanding: Outstanding) -> storage::Result<Self> {
+        let machine = Self {
+            called: Arc::clone(&self.called),
+            tracking: Arc::clone(&self.tracking),
+            users: Arc::clone(&self.users),
+            insight: Arc::clone(&self.insight),
+            ..Self::new(Arc::new(RwLock::new(dataset))).recognising(outstanding)
+        };
+        machine.note_users(&machine.dataset.read())?;
+        Ok(machine)
     }
 
     /// The same, which notes its measurements in `insight`.
@@ -304,11 +328,23 @@ impl Machine {
         self.tracking.replaced();
         let applied = dataset.apply_state().applied_index;
         self.notices.skip_to(LogIndex(applied));
-        self.note_pause(dataset);
-        self.note_settings(dataset);
         self.backlog.end();
         self.note_primary(dataset);
-        self.users.apply(dataset.users())
+        self.note_shard(dataset);
+        self.note_catalog(dataset)
+    }
+
+    fn note_catalog(&self, dataset: &Dataset) -> storage::Result<()> {
+        self.note_pause(dataset);
+        self.note_settings(dataset);
+        self.note_users(dataset)
+    }
+
+    fn note_users(&self, dataset: &Dataset) -> storage::Result<()> {
+        let users = Arc::new(Users::decode(dataset.users())?);
+        self.applied_users.store(Arc::clone(&users));
+        self.users.learn(users);
+        Ok(())
     }
 
     /// Executes the entry at `index`. With `answer`, returns one response for each of its requests; a replica that nobody
@@ -376,6 +412,7 @@ impl Machine {
                 notices: &self.notices,
                 told,
                 users: &self.users,
+                applied_users: &self.applied_users,
                 user: &[],
                 in_script: false,
                 has_other_members: header.has_other_members,
@@ -387,6 +424,7 @@ impl Machine {
             still_waits: false,
             standby: Standby::default(),
             pause: None,
+            elsewhere: None,
             executed: 0,
             answers: Answers {
                 waiting: Vec::with_capacity(
@@ -441,6 +479,8 @@ struct Execution<'d, 'a> {
     standby: Standby,
     /// The present request has changed the pause, or has met it.
     pause: Option<Pause>,
+    /// The present request is refused, because of its slots.
+    elsewhere: Option<Box<Elsewhere>>,
     /// Commands since answers left.
     executed: usize,
     answers: Answers<'a>,
@@ -485,8 +525,10 @@ impl Execution<'_, '_> {
             let behind = &requests[number + 1..];
             let has_takers = behind.first().is_some_and(|next| next.waiting.is_some());
             let (kind, meets_pause) = (RequestKind::of(request), self.meets_pause(request));
+            let is_elsewhere = !self.txn.dataset().shard().accepts(request);
             if has_takers
                 || meets_pause
+                || is_elsewhere
                 || !matches!(kind, RequestKind::Commands | RequestKind::Removal)
             {
                 self.execute(requests, &mut window, &mut current)?;
@@ -500,7 +542,11 @@ impl Execution<'_, '_> {
                 match kind {
                     RequestKind::Waiting(_) => self.serve(request)?,
                     RequestKind::Pause(change) => self.answer_with_pause(Some(change)),
+                    _ if is_elsewhere => {
+                        self.elsewhere = Some(self.txn.dataset().shard().refusal(request))
+                    }
                     _ if meets_pause => self.answer_with_pause(None),
+                    RequestKind::Shard(step) => self.shard_step(step)?,
                     RequestKind::Settings(changes) => self.change_settings(changes),
                     RequestKind::Transaction(transaction) => {
                         self.transaction(request, transaction)?
@@ -536,6 +582,10 @@ impl Execution<'_, '_> {
     fn send_answers(&mut self) {
         // First: a client that hears of its deletion may write at once, and must find the room.
         self.machine.pressure.look(self.txn.dataset());
+        if self.machine.is_sharded() {
+            // Commands change it too: those of the catalog, and flushes.
+            self.machine.note_shard(self.txn.dataset());
+        }
         self.answers.leave();
     }
 
@@ -595,6 +645,7 @@ impl Execution<'_, '_> {
                 still_waits: std::mem::take(&mut self.still_waits),
                 notices_index: self.around.notices.newest().get(),
                 pause: self.pause.take().map(Box::new),
+                elsewhere: self.elsewhere.take(),
                 ..RaftCmdResponse::default()
             });
         } else {
@@ -607,7 +658,7 @@ impl Execution<'_, '_> {
         let is_replaced = self.txn.replace_users(change.version, &change.table);
         if is_replaced {
             self.txn.note_reply(&change.table);
-            self.around.users.apply(self.txn.dataset().users())?;
+            self.machine.note_users(self.txn.dataset())?;
         }
         Writer::new(&mut self.replies, Protocol::Resp2).integer(is_replaced.into());
         Ok(())
@@ -692,8 +743,10 @@ fn remove_keys(txn: &mut Txn<'_>, entry: &RaftCmdRequest) -> storage::Result<()>
         delete_expired(txn, expired)?;
     }
     for evicted in entry.requests.iter().flat_map(|request| &request.evicted) {
-        txn.select(database(evicted.db)?);
-        txn.evict(&evicted.key)?;
+        if txn.dataset().shard().serves_key(&evicted.key) {
+            txn.select(database(evicted.db)?);
+            txn.evict(&evicted.key)?;
+        }
     }
     Ok(())
 }
@@ -701,6 +754,9 @@ fn remove_keys(txn: &mut Txn<'_>, entry: &RaftCmdRequest) -> storage::Result<()>
 /// Removes keys whose time has come, unless they were given another time or removed since this was proposed.
 fn delete_expired(txn: &mut Txn<'_>, expired: &[ExpiredKey]) -> storage::Result<()> {
     for key in expired {
+        if !txn.dataset().shard().serves_key(&key.key) {
+            continue;
+        }
         txn.select(database(key.db)?);
         if key.fields {
             txn.remove_expired_fields(&key.key)?;

@@ -141,7 +141,8 @@ impl Execution<'_, '_> {
             step.told.clone().unwrap_or_default(),
             self.txn.dataset().primary(),
         );
-        let counts = counts(step.action(), &told, known, self.txn.level());
+        let counts = !self.txn.dataset().shard().is_sharded()
+            && counts(step.action(), &told, known, self.txn.level());
         if counts {
             let known = known.cloned().unwrap_or_default();
             let primary = self.advance(request, step.action(), told, known)?;

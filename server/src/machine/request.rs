@@ -4,6 +4,7 @@ use storage::proto::command::{
     MembershipChange, PauseChange, PrimaryStep, Request, SettingChange, Transaction, Upload,
     UsersAction, UsersMessage, Waiting,
 };
+use storage::proto::shard::Step;
 
 /// What a request in the log, or from another Store, asks for.
 #[derive(Clone, Copy, Debug)]
@@ -26,6 +27,8 @@ pub enum RequestKind<'r> {
     Settings(&'r [SettingChange]),
     /// A pause begins or ends.
     Pause(PauseChange),
+    /// A step of sharding.
+    Shard(&'r Step),
     /// The members change. It becomes an entry of its own kind.
     Membership(&'r MembershipChange),
     /// For the Store that gets it. It never enters the log.
@@ -49,6 +52,8 @@ pub enum Question<'r> {
     Uses,
     /// About the script that runs.
     Script,
+    /// Where the leader's log ends, for a backup.
+    Cut,
     /// A blocked client waits no more.
     GivesUp,
 }
@@ -67,6 +72,7 @@ impl<'r> RequestKind<'r> {
             upload,
             primary,
             membership,
+            step,
             expired,
             evicted,
             about_settings,
@@ -76,6 +82,8 @@ impl<'r> RequestKind<'r> {
             about_uses,
             about_scripts,
             gives_up,
+            stop_ms,
+            behind: _,
             db: _,
             protocol: _,
             commands: _,
@@ -91,6 +99,9 @@ impl<'r> RequestKind<'r> {
             databases: _,
             user: _,
             began_ms: _,
+            region: _,
+            slots: _,
+            names_all_slots: _,
         } = request;
         if let Some(waiting) = waiting {
             Self::Waiting(*waiting)
@@ -111,6 +122,8 @@ impl<'r> RequestKind<'r> {
             Self::Upload(upload)
         } else if let Some(step) = primary {
             Self::Primary(step)
+        } else if let Some(step) = step {
+            Self::Shard(step)
         } else if let Some(change) = membership {
             Self::Membership(change)
         } else if !expired.is_empty() || !evicted.is_empty() {
@@ -124,6 +137,7 @@ impl<'r> RequestKind<'r> {
                 (about_uses, Question::Uses),
                 (about_scripts, Question::Script),
                 (gives_up, Question::GivesUp),
+                (&stop_ms.is_some(), Question::Cut),
             ];
             let asked = questions.into_iter().find(|(is_asked, _)| **is_asked);
             asked.map_or(Self::Commands, |(_, question)| Self::Question(question))

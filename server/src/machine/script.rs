@@ -26,6 +26,7 @@ use super::called::Called;
 use super::caller::Caller;
 use super::long_run::LongRun;
 use super::notices::Notice;
+use super::reach::Fence;
 use super::runnable::{Runnable, named};
 use super::script_cost::Meter;
 use super::unix_time;
@@ -144,6 +145,8 @@ const OWN: [(&str, i32, Own); 8] = [
 /// What every run of a script has.
 struct Running {
     rights: Rights,
+    /// Only in a sharded cluster.
+    fence: Option<Fence>,
     caller: Caller,
     db: DbIndex,
     databases: DbCount,
@@ -249,6 +252,7 @@ impl Running {
             ));
         }
         self.permit(args)?;
+        self.fence.map_or(Ok(()), |fence| fence.check(call))?;
         if self.rights.reads_only && spec.flags.has(Flags::WRITE) {
             return Err(CommandError::reply(WRITES));
         }
@@ -488,6 +492,11 @@ pub(super) fn read(
     let mut host = Reading {
         running: Running {
             rights,
+            fence: view
+                .dataset()
+                .shard()
+                .is_sharded()
+                .then(|| Fence::around(given.keys)),
             caller: effects.caller.clone(),
             db: view.db(),
             databases: effects.databases,
@@ -637,9 +646,14 @@ pub(super) fn apply(
     let mut host = Applying {
         running: Running {
             rights: Rights::of(program, &found)?,
+            fence: txn
+                .dataset()
+                .shard()
+                .is_sharded()
+                .then(|| Fence::around(given.keys)),
             caller: Caller::new(
                 around.users,
-                &around.users.applied().of_request(around.user),
+                &around.applied_users.load().of_request(around.user),
             ),
             db,
             databases: around.databases,

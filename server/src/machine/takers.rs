@@ -147,6 +147,10 @@ impl Execution<'_, '_> {
         let Some(args) = batch::iter(&taker.commands).next().transpose()? else {
             return Ok(true);
         };
+        if !self.txn.dataset().shard().accepts(taker) {
+            // Its Store takes it to the Region that has its slot.
+            return Ok(false);
+        }
         self.txn.select(database(taker.db)?);
         self.txn.unfocus();
         let context = ReadContext::new(self.txn.view(), 0, ClockSkew::default());

@@ -67,7 +67,13 @@ impl Execution<'_, '_> {
     ) -> storage::Result<()> {
         let mut out = Writer::new(&mut self.replies, protocol(request.protocol));
         let since = LogIndex(transaction.unchanged_up_to);
-        if !self.txn.decide_watch(&transaction.watched, since) {
+        if self
+            .txn
+            .dataset()
+            .shard()
+            .has_moved_watched_key(transaction)
+            || !self.txn.decide_watch(&transaction.watched, since)
+        {
             out.null_array();
             return Ok(());
         }

@@ -23,7 +23,8 @@ pub fn run(shared: &Arc<Shared>, request: Request, reply: ForwardReply) {
         | RequestKind::Users(_)
         | RequestKind::Settings(_)
         | RequestKind::Pause(_)
-        | RequestKind::Membership(_) => {
+        | RequestKind::Membership(_)
+        | RequestKind::Shard(_) => {
             regions.serve_step(request, reply);
         }
         RequestKind::Removal => {
@@ -36,11 +37,16 @@ pub fn run(shared: &Arc<Shared>, request: Request, reply: ForwardReply) {
             Question::Report => report::arrived(shared, reply),
             Question::PubSub => pubsub::arrived(shared, request, reply),
             Question::Clients => clients::arrived(shared, request, reply),
-            Question::Uses => regions.all().count_uses(request, reply),
+            Question::Uses => match regions.named_by(&request) {
+                Some(region) => region.count_uses(request, reply),
+                None => reply(Ok(Default::default())),
+            },
+            Question::Cut => regions.serve_step(request, reply),
             Question::Script => regions.serve_script_question(request, reply),
-            Question::GivesUp => regions
-                .all()
-                .dismiss(*request.origin.unwrap_or_default(), reply),
+            Question::GivesUp => match regions.named_by(&request) {
+                Some(region) => region.dismiss(*request.origin.unwrap_or_default(), reply),
+                None => reply(Ok(Default::default())),
+            },
         },
     }
 }

@@ -18,6 +18,9 @@ pub enum Error {
     /// The request names a Region that has no Peer here.
     #[error("no such Region on this Store")]
     RegionNotFound,
+    /// The Region does not serve all slots of the request now.
+    #[error("a slot has moved, or is moving")]
+    Elsewhere,
     /// The entry was appended, and then this Peer stopped leading and has not seen since what is committed in its place.
     #[error("the outcome is unknown: leadership was lost after the entry was appended")]
     StaleCommand,

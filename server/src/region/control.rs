@@ -1,7 +1,7 @@
 //! What operators, backups and a stopping Store have a Region do.
 
 use storage::dataset::Dataset;
-use storage::ids::{FIRST_REGION, LogIndex, StoreId};
+use storage::ids::{LogIndex, StoreId};
 use storage::peer_storage::read::stored_entries;
 use storage::snapshot::SnapshotSource;
 
@@ -17,7 +17,7 @@ impl Region {
 
     /// The data as of the last checkpoint.
     pub fn snapshot(&self) -> storage::Result<SnapshotSource> {
-        SnapshotSource::new(self.engines.kv.view(), FIRST_REGION)
+        SnapshotSource::new(self.engines.kv.view(), self.id)
     }
 
     /// The entries from `low` up to before `high`, as far as the log has them.
@@ -26,7 +26,7 @@ impl Region {
         low: LogIndex,
         high: LogIndex,
     ) -> impl Iterator<Item = storage::Result<raft::eraftpb::Entry>> {
-        stored_entries(&*self.engines.raft, FIRST_REGION, low, high)
+        stored_entries(&*self.engines.raft, self.id, low, high)
     }
 
     /// Has logs that are not on disks up to `index` synced, here and on the other Stores. [`Self::status`] tells when they are.

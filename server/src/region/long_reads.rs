@@ -84,6 +84,9 @@ fn read(region: &Region, request: &Request) -> storage::Result<Result<Bytes, NoR
         keys.extend(positions.filter_map(|at| args.get(at).copied()));
     }
     let mut dataset = region.machine.change();
+    if !dataset.shard().accepts(request) {
+        return Ok(Err(NoReply::NeedsLock));
+    }
     let mut reader = Reader::of(region, request, OnDisk::REFUSED);
     // Uses of keys in the excerpt do not reach the memory.
     reader.notes_used = true;

@@ -7,6 +7,7 @@
 //! | write | [`Region::write`]; [`Region::submit`] from any thread; [`Region::propose`] for the server itself | `write`: the only admission |
 //! | wait for an element | [`Region::wait`] | `wait` |
 //! | know how it is doing | [`Region::status`] and its kin | `status` |
+//! | know its slots | [`Region::shard`] | `shard` |
 //! | steer it | [`Region::checkpoint`] and its kin | `control` |
 //!
 //! All of these act on this Store. [`crate::route`] finds the Store that has to act.
@@ -38,6 +39,7 @@ mod reader;
 mod script;
 mod script_in_multi;
 pub mod segment;
+mod shard;
 mod status;
 mod uses;
 mod wait;
@@ -47,6 +49,8 @@ use std::sync::Arc;
 use std::sync::atomic::AtomicU64;
 
 use storage::engine::Engines;
+use storage::ids::RegionId;
+use tokio::sync::watch;
 
 use crate::machine::Machine;
 use crate::raftstore::RaftRouter;
@@ -55,11 +59,13 @@ use crate::store::{Store, pause};
 pub use loading::Loads;
 pub use pending::Pending;
 pub use reader::{OnDisk, Reader};
+pub use shard::Progress;
 pub use wait::{Served, Wait};
 pub use write::header_of;
 
 /// See the module's page.
 pub struct Region {
+    id: RegionId,
     store: Arc<Store>,
     router: RaftRouter,
     machine: Machine,
@@ -72,6 +78,8 @@ pub struct Region {
     uses: uses::Uses,
     /// See [`Self::answered_index`].
     answered_index: AtomicU64,
+    outgoing: shard::Outgoing,
+    has_ended: watch::Sender<bool>,
 }
 
 impl Region {
@@ -89,6 +97,9 @@ impl Region {
             }
         });
         let region = Arc::new(Self {
+            id: machine.shard().region(),
+            outgoing: Default::default(),
+            has_ended: watch::Sender::new(false),
             store: Arc::clone(store),
             router,
             machine,
@@ -101,8 +112,12 @@ impl Region {
             uses: Default::default(),
             answered_index: AtomicU64::new(0),
         });
-        store.background.spawn(wait::serve_due(Arc::clone(&region)));
-        store.background.spawn(uses::serve(Arc::clone(&region)));
+        store
+            .background
+            .spawn(Arc::clone(&region).until_ended(wait::serve_due(Arc::clone(&region))));
+        store
+            .background
+            .spawn(Arc::clone(&region).until_ended(uses::serve(Arc::clone(&region))));
         region
     }
 }

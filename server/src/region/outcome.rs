@@ -22,6 +22,8 @@ pub enum Failure {
         /// Who leads, as the refusing Store knows.
         leader: Option<StoreId>,
     },
+    /// Nothing was executed: the Region does not serve all slots now, or does not exist any more. It is to be routed anew.
+    Elsewhere,
     /// Nothing was appended, and sending it again at once will not help.
     Refused(Refusal),
     /// It may have been executed, or may yet be.
@@ -32,12 +34,12 @@ pub enum Failure {
 pub const AGAIN: Failure = Failure::TryAgain { leader: None };
 
 impl Failure {
-    /// Whether a segment that ended so may be run again: nothing of it was done, or it changes nothing.
+    /// Whether a segment that ended so may be run again in the same Region: nothing of it was done, or it changes nothing.
     pub fn may_run_again(&self, reads_only: bool) -> bool {
         match self {
             Self::TryAgain { .. } => true,
             Self::Unknown => reads_only,
-            Self::Refused(_) => false,
+            Self::Refused(_) | Self::Elsewhere => false,
         }
     }
 }
@@ -70,6 +72,8 @@ pub enum Refusal {
     Stopping,
     /// Too much waits.
     Busy,
+    /// A sharded cluster does not allow it: see [`crate::machine::Reach`].
+    Sharded(&'static str),
     /// The other Store gave this reason.
     Remote(String),
 }
@@ -83,6 +87,7 @@ impl From<raftstore::Error> for Failure {
                 Self::TryAgain { leader: None }
             }
             Error::StaleCommand => Self::Unknown,
+            Error::Elsewhere => Self::Elsewhere,
             Error::Full => Self::Refused(Refusal::DiskFull),
             Error::TooLong(bytes) => Self::Refused(Refusal::TooLong(bytes)),
             Error::Stopped => Self::Refused(Refusal::Stopping),
@@ -134,7 +139,7 @@ impl From<raftstore::Error> for ForwardError {
             Error::EpochNotMatch | Error::RegionNotFound | Error::ProposalDropped => {
                 Self::NotLeader { leader: None }
             }
-            Error::Busy => Self::Busy,
+            Error::Busy | Error::Elsewhere => Self::Busy,
             Error::StaleCommand => Self::Unknown,
             Error::Full => Self::Full,
             Error::TooLong(bytes) => Refusal::TooLong(bytes).into(),
@@ -156,6 +161,8 @@ pub fn write(failure: &Failure, commands: usize, out: &mut Writer<'_>) {
 pub fn text(failure: &Failure) -> String {
     match failure {
         Failure::TryAgain { .. } => "TRYAGAIN The leader changed while the command waited; it was not executed".to_owned(),
+        Failure::Elsewhere => "TRYAGAIN A slot of the command is moving, and that takes too long; it was not executed".to_owned(),
+        Failure::Refused(Refusal::Sharded(text)) => (*text).to_owned(),
         Failure::Refused(Refusal::NoLeader(held)) => format!(
             "CLUSTERDOWN The cluster has had no leader for {} ms; the command was not executed",
             held.as_millis()

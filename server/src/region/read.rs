@@ -66,11 +66,11 @@ impl Region {
             self.until_counts_are_exact().await;
         }
         if let Some(replies) = self.read_memory(request, may_be_older, Proof::Lease).await {
-            return Ok(replies);
+            return replies;
         }
         self.barrier().await?;
         let replies = self.read_memory(request, may_be_older, Proof::Given).await;
-        Ok(replies.unwrap_or_default())
+        replies.unwrap_or(Ok(Bytes::new()))
     }
 
     /// The same if that takes only a moment: the reads are quick, what they need is in memory, and nobody changes it now.
@@ -94,7 +94,11 @@ impl Region {
     }
 
     /// Answers reads from a memory that is `bound` old at most. `None` if that could not be shown.
-    pub async fn read_stale(self: &Arc<Self>, request: &Request, bound: Duration) -> Option<Bytes> {
+    pub async fn read_stale(
+        self: &Arc<Self>,
+        request: &Request,
+        bound: Duration,
+    ) -> Option<Result<Bytes>> {
         for _ in 0..STALE_TRIES {
             if !freshness::within(self, bound).await {
                 break;
@@ -120,18 +124,19 @@ impl Region {
         request: &Request,
         may_be_older: bool,
         proof: Proof,
-    ) -> Option<Bytes> {
+    ) -> Option<Result<Bytes>> {
         let (mut loads, mut may_defer) = (Loads::default(), true);
         loop {
             let on_disk = loads.on_disk(may_be_older);
             let reader = || self.deferring(request, on_disk, may_defer && on_disk.refuse);
             let read = || run(|| Some(self.memory()), request, reader(), BytesMut::new());
             match self.with_proof(proof, read)?.unwrap_or_else(unreadable)? {
-                Ok(replies) => return Some(replies),
+                Ok(replies) => return Some(Ok(replies)),
+                Err(Unanswered::Elsewhere) => return Some(Err(Error::Elsewhere)),
                 Err(Unanswered::Needs(key)) => loads.load(self, &key).await,
                 Err(Unanswered::TakesLong) => {
                     match Box::pin(long_reads::run(self, request, proof)).await? {
-                        Ok(replies) => return Some(replies),
+                        Ok(replies) => return Some(Ok(replies)),
                         Err(NoReply::NeedsLock) => may_defer = false,
                         Err(NoReply::NotLoaded) => loads.count_try(),
                     }
@@ -164,6 +169,8 @@ impl Region {
 pub(super) enum Unanswered {
     /// A collection has to be loaded first.
     Needs(Box<UnreadKey>),
+    /// The Region does not serve their slots.
+    Elsewhere,
     /// One of them takes too long for the lock.
     TakesLong,
 }
@@ -203,6 +210,9 @@ pub(super) fn run<D: Deref<Target = Dataset>>(
         let Some(dataset) = lock() else {
             return Ok(None);
         };
+        if !dataset.shard().accepts(request) {
+            return Ok(Some(Err(Unanswered::Elsewhere)));
+        }
         let mut window: SmallVec<[_; WARM_KEYS]> = SmallVec::new();
         for args in commands.by_ref().take(WARM_KEYS) {
             window.push(args?);
@@ -226,12 +236,16 @@ fn run_transaction(
     request: &Request,
     asked: &Transaction,
 ) -> storage::Result<Replies> {
+    if !dataset.shard().accepts(request) {
+        return Ok(Err(Unanswered::Elsewhere));
+    }
     let mut replies = BytesMut::new();
     if asked.begins {
         let look =
             |key: &WatchedKey| dataset.watched(machine::database(key.db)?, &key.key, reader.now_ms);
         let told = Transaction {
             unchanged_up_to: dataset.apply_state().applied_index,
+            last_commit: dataset.shard().last_commit(),
             watched: asked
                 .watched
                 .iter()
@@ -243,7 +257,9 @@ fn run_transaction(
     }
     let protocol = machine::protocol(request.protocol);
     let since = LogIndex(asked.unchanged_up_to);
-    if dataset.may_have_changed(&asked.watched, since, reader.now_ms) {
+    if dataset.shard().has_moved_watched_key(asked)
+        || dataset.may_have_changed(&asked.watched, since, reader.now_ms)
+    {
         Writer::new(&mut replies, protocol).null_array();
         return Ok(Ok(replies.freeze()));
     }

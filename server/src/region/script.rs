@@ -77,6 +77,10 @@ fn run(region: &Region, request: &Request, patience: Option<Patience<'_>>) -> (R
     };
     let _run = patience.map(|it| it.long_run.read(function_name(call), &args));
     let dataset = region.memory();
+    if !dataset.shard().accepts(request) {
+        // It is refused on its way into the log.
+        return (Ran::MustWrite, Bytes::new());
+    }
     let on_disk = patience.map_or(OnDisk::REFUSED, |_| LOADING);
     let (mut reader, mut replies) = (Reader::of(region, request, on_disk), BytesMut::new());
     let mut out = Writer::new(&mut replies, machine::protocol(request.protocol));

@@ -142,7 +142,9 @@ fn run_apart(region: &Region, request: &Request) -> storage::Result<Tried> {
         killed: Vec::new(),
     };
     let since = LogIndex(asked.unchanged_up_to);
-    if dataset.may_have_changed(&asked.watched, since, trial.reader.now_ms) {
+    let has_moved =
+        !dataset.shard().accepts(request) || dataset.shard().has_moved_watched_key(asked);
+    if has_moved || dataset.may_have_changed(&asked.watched, since, trial.reader.now_ms) {
         // The entry runs no script, and may have to pin the keys for the next try.
         return Ok(Tried::MustWrite { killed: Vec::new() });
     }

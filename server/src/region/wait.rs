@@ -74,6 +74,9 @@ impl Region {
         let is_refused = self.machine.level() < WAITS;
         let entered = {
             let dataset = self.memory();
+            if !dataset.shard().accepts(&request) {
+                return Err(Failure::Elsewhere);
+            }
             let ready = waits::ready(&dataset, self.store.time.now_ms(), &request)
                 .unwrap_or_else(unreadable);
             // An error is for who has just come; and what is only read needs no place in the log.
@@ -104,10 +107,15 @@ impl Region {
             self.propose_take(facts, take);
         }
         let deadline = wait.left.map(|left| Instant::now() + left);
-        let (mut released, mut lost) = (
-            pin!(released),
-            pin!(leaders.wait_for(|leader| *leader != Some(self.store.id))),
-        );
+        let lost = async {
+            let mut shards = self.subscribe_shard();
+            tokio::select! {
+                _ = leaders.wait_for(|leader| *leader != Some(self.store.id)) => {}
+                // Its next attempt is told where the slot goes.
+                _ = shards.wait_for(|shard| !shard.accepts(&request)) => {}
+            }
+        };
+        let (mut released, mut lost) = (pin!(released), pin!(lost));
         let (mut is_released, mut is_late, mut is_lost) = (false, false, false);
         loop {
             tokio::select! {
@@ -126,7 +134,7 @@ impl Region {
                     is_late = true;
                     waiting.leave();
                 }
-                _ = &mut lost, if !is_lost => {
+                () = &mut lost, if !is_lost => {
                     is_lost = true;
                     waiting.lose();
                 }

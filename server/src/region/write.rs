@@ -96,6 +96,8 @@ impl Region {
         facts.commands > 0
             && (segment::may_be_too_long(request)
                 || self.may_be_cold()
+                || !self.accepts(request)
+                || self.brake_for(request).is_some()
                 || script_in_multi::applies_to(self, facts, request)
                 || self.machine.pressure().is_high()
                 || long_writes::may_wait(self, request))
@@ -107,6 +109,12 @@ impl Region {
         request: &mut Request,
         header: &mut Option<Box<RequestHeader>>,
     ) -> Result<Admitted> {
+        if let Some(delay) = self.brake_for(request) {
+            tokio::time::sleep(delay).await;
+        }
+        if !self.accepts(request) {
+            return Err(Error::Elsewhere);
+        }
         segment::check_length(request).await?;
         loading::settle(self, request).await;
         if script_in_multi::applies_to(self, facts, request)

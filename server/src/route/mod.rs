@@ -11,6 +11,8 @@
 pub mod attempts;
 mod running_script;
 mod serve;
+mod steps;
+mod table;
 mod wait;
 pub mod watch;
 
@@ -18,8 +20,9 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use bytes::{Bytes, BytesMut};
+use futures_util::future::join_all;
 use resp::Writer;
-use storage::ids::{Slot, StoreId};
+use storage::ids::{FIRST_REGION, StoreId};
 use storage::level::Level;
 use storage::proto::command::{RaftCmdResponse, Request};
 
@@ -32,6 +35,8 @@ use crate::session::Reads;
 use crate::store::{Stop, Store, pause, unreadable};
 use attempts::{Attempts, Place};
 
+pub use steps::step_request;
+
 /// Between two looks at how far this Store has executed the log.
 const APPLY_LOOK_INTERVAL: Duration = Duration::from_millis(100);
 
@@ -41,37 +46,24 @@ const PAUSE_RETRY_INTERVAL: Duration = Duration::from_millis(10);
 /// The response has one reply for each command, in order.
 type Answer = Result<RaftCmdResponse, Failure>;
 
-/// The Regions of a Store. One Region serves all slots. Clones share it.
+/// The Regions of a Store. Clones share them.
 #[derive(Clone)]
 pub struct Regions {
     store: Arc<Store>,
     root: Arc<Region>,
+    table: Arc<table::Table>,
 }
 
 impl Regions {
-    /// Of a Store with this one Region.
+    /// Of a Store that has only the Root so far.
     pub fn new(store: &Arc<Store>, root: Arc<Region>) -> Self {
-        Self {
+        let regions = Self {
             store: Arc::clone(store),
-            root,
-        }
-    }
-
-    /// The Region whose log holds what concerns the whole cluster: members, level, users, settings and the pause.
-    #[inline]
-    pub fn root(&self) -> &Arc<Region> {
-        &self.root
-    }
-
-    /// The Region that serves a slot.
-    pub fn of(&self, _: Slot) -> &Arc<Region> {
-        &self.root
-    }
-
-    /// The Region that serves all slots, for a caller that counts on there being only one.
-    #[inline]
-    pub fn all(&self) -> &Arc<Region> {
-        &self.root
+            root: Arc::clone(&root),
+            table: Arc::default(),
+        };
+        regions.add(root);
+        regions
     }
 
     /// Whether this Store was removed from the cluster, as it knows itself or was told.
@@ -82,20 +74,25 @@ impl Regions {
 
     /// Runs a segment, wherever it can.
     pub async fn run(&self, segment: &Segment, reads: Reads) -> Answer {
+        self.run_in(&self.root, segment, reads).await
+    }
+
+    /// Runs a segment in one Region.
+    async fn run_in(&self, region: &Arc<Region>, segment: &Segment, reads: Reads) -> Answer {
         let reads = if segment.reads_only() {
             reads
         } else {
             Reads::Leader
         };
         if let Reads::Stale(bound) = reads
-            && !self.all().has_lease()
+            && !region.has_lease()
         {
-            let replies = self.all().read_stale(&segment.request, bound).await;
-            return replies
-                .map(response_of)
-                .ok_or(Failure::Refused(Refusal::TooStale(bound)));
+            let replies = region.read_stale(&segment.request, bound).await;
+            return Ok(response_of(
+                replies.ok_or(Failure::Refused(Refusal::TooStale(bound)))??,
+            ));
         }
-        match self.run_whole(segment, reads).await {
+        match self.run_whole(region, segment, reads).await {
             // The leader has refused the whole segment. Its commands are sent singly, because some may fit.
             Err(Failure::Refused(refusal)) if is_of_some_commands(&refusal, segment) => {
                 Ok(response_of(Box::pin(self.run_each(segment)).await))
@@ -104,9 +101,18 @@ impl Regions {
         }
     }
 
-    /// Puts a request without data commands into the log, from any Store.
+    /// Puts a request without data commands into the Root's log, from any Store.
     pub async fn log(&self, request: Request) -> Answer {
-        self.run_whole(&Segment::step(request), Reads::Leader).await
+        self.log_in(&self.root, request).await
+    }
+
+    /// The same for the log of any Region.
+    pub async fn log_in(&self, region: &Arc<Region>, mut request: Request) -> Answer {
+        if region.id() != FIRST_REGION {
+            request.region = region.id().get();
+        }
+        self.run_whole(region, &Segment::step(request), Reads::Leader)
+            .await
     }
 
     /// Tries once to have `leader` propose the server's own request. See [`Region::propose`].
@@ -124,8 +130,43 @@ impl Regions {
 
     /// Ready when this Store's memory reflects everything that was acknowledged anywhere before this call.
     pub async fn catch_up(&self) -> Result<(), Failure> {
-        self.held(true, async |_| Ok(self.all().barrier().await?))
+        self.catch_up_in(&self.root).await?;
+        if !self.is_sharded() {
+            return Ok(());
+        }
+        let others = self.all_listed().await?;
+        let caught_up = join_all(others[1..].iter().map(|region| self.catch_up_in(region))).await;
+        // A Region that has ended has nothing to tell.
+        caught_up
+            .into_iter()
+            .filter(|it| *it != Err(Failure::Elsewhere))
+            .collect()
+    }
+
+    /// The same for one Region.
+    pub async fn catch_up_in(&self, region: &Region) -> Result<(), Failure> {
+        self.held_in(region, true, async |_| Ok(region.barrier().await?))
             .await
+    }
+
+    /// The Regions that the Root lists, once this Store has made them all.
+    pub async fn all_listed(&self) -> Result<Vec<Arc<Region>>, Failure> {
+        let (mut changes, hold) = (self.subscribe(), self.store.election_hold());
+        loop {
+            let listed: Option<Vec<_>> = self
+                .root
+                .shard()
+                .map()
+                .region_ids()
+                .map(|id| self.get(id))
+                .collect();
+            if let Some(regions) = listed {
+                return Ok(regions);
+            }
+            if tokio::time::timeout(hold, changes.changed()).await.is_err() {
+                return Err(Failure::Refused(Refusal::NoLeader(hold)));
+            }
+        }
     }
 
     /// Makes sure that all members execute what needs this level, such as transactions. Refuses it, with the nodes that hold it up, until then.
@@ -140,7 +181,7 @@ impl Regions {
             ..Request::default()
         };
         self.log(request).await?;
-        self.catch_up().await?;
+        self.catch_up_in(&self.root).await?;
         if self.root.level() >= level {
             return Ok(());
         }
@@ -150,13 +191,23 @@ impl Regions {
         ))))
     }
 
-    /// Repeats `attempt` until a leader takes it, for `election-hold-ms` at most.
+    /// Repeats `attempt` until the Root's leader takes it, for `election-hold-ms` at most.
     pub async fn held<T>(
         &self,
         reads_only: bool,
         attempt: impl AsyncFn(Option<StoreId>) -> Result<T, Failure>,
     ) -> Result<T, Failure> {
-        let (region, mut attempts) = (self.all(), Attempts::new(reads_only));
+        self.held_in(&self.root, reads_only, attempt).await
+    }
+
+    /// The same for the leader of any Region.
+    pub async fn held_in<T>(
+        &self,
+        region: &Region,
+        reads_only: bool,
+        attempt: impl AsyncFn(Option<StoreId>) -> Result<T, Failure>,
+    ) -> Result<T, Failure> {
+        let mut attempts = Attempts::new(reads_only);
         loop {
             let leader = region.leader();
             attempts.begin(leader, monotonic_ns());
@@ -164,6 +215,9 @@ impl Regions {
                 Ok(response) => return Ok(response),
                 Err(failure) => failure,
             };
+            if region.has_ended() && (reads_only || failure != Failure::Unknown) {
+                return Err(Failure::Elsewhere);
+            }
             let hold = self.store.election_hold();
             let wait = attempts.fail(failure, monotonic_ns(), hold, self.was_removed())?;
             // Either another leader is announced, or it is time to try again.
@@ -172,14 +226,19 @@ impl Regions {
         }
     }
 
-    async fn run_whole(&self, segment: &Segment, reads: Reads) -> Answer {
+    async fn run_whole(&self, region: &Arc<Region>, segment: &Segment, reads: Reads) -> Answer {
         let attempt = async |leader| match Place::of(self.store.id, leader, reads)? {
-            Place::Here if segment.reads_only() => Ok(response_of(self.all().read(segment).await?)),
-            Place::Here => Ok(self.all().write(segment).await?),
-            Place::There(leader) => self.forward(leader, segment).await,
+            Place::Here if segment.reads_only() => Ok(response_of(region.read(segment).await?)),
+            // Not gathered: the server's own steps come from any thread.
+            Place::Here if segment.request.step.is_some() => {
+                Ok(region.propose(segment.request.clone()).await?)
+            }
+            Place::Here => Ok(region.write(segment).await?),
+            Place::There(leader) => self.forward(region, leader, segment).await,
         };
         loop {
-            let response = self.held(segment.reads_only(), &attempt).await?;
+            let response = self.held_in(region, segment.reads_only(), &attempt).await?;
+            self.heed_refusal(&response)?;
             let Some(met) = response.pause else {
                 return Ok(response);
             };
@@ -187,6 +246,16 @@ impl Regions {
             pause::learn(&self.store, &met);
             Box::pin(self.outwait_pause()).await?;
         }
+    }
+
+    /// An error if a Region has refused the slots of a request.
+    #[inline]
+    fn heed_refusal(&self, response: &RaftCmdResponse) -> Result<(), Failure> {
+        let Some(elsewhere) = &response.elsewhere else {
+            return Ok(());
+        };
+        self.learn(&elsewhere.owners);
+        Err(Failure::Elsewhere)
     }
 
     /// Runs the commands of a segment one after the other; each gets its own outcome.
@@ -198,7 +267,7 @@ impl Regions {
                 true => Reads::Here,
                 false => Reads::Leader,
             };
-            match self.run_whole(&single, reads).await {
+            match Box::pin(self.run(&single, reads)).await {
                 Ok(response) => replies.extend_from_slice(&response.replies),
                 Err(failure) => {
                     let protocol = machine::protocol(segment.request.protocol);
@@ -210,8 +279,8 @@ impl Regions {
     }
 
     /// Forwards a segment to the leader. When that does not say what became of a write, the log does.
-    async fn forward(&self, leader: StoreId, segment: &Segment) -> Answer {
-        let (region, transport) = (self.all(), self.store.transport().ok_or(AGAIN)?);
+    async fn forward(&self, region: &Region, leader: StoreId, segment: &Segment) -> Answer {
+        let transport = self.store.transport().ok_or(AGAIN)?;
         let mut request = segment.request.clone();
         if segment.reads_only() {
             return Ok(transport.forward(leader, request).await?);
@@ -238,20 +307,20 @@ impl Regions {
             }
             Err(error) => {
                 let claim = attempts::ask_log(error, claim, &segment.request, leader)?;
-                outcome::of_verdict(self.verdict(claim).await)
+                outcome::of_verdict(self.verdict(region, claim).await)
             }
         }
     }
 
     /// What the log says of a write within `election-hold-ms`, or when this Store has executed what is committed by then. The write may
     /// be a script that takes longer than a leader's answer is waited for, or stand behind one.
-    async fn verdict(&self, mut claim: Claim) -> Verdict {
+    async fn verdict(&self, region: &Region, mut claim: Claim) -> Verdict {
         let (mut patience, mut committed) = (self.store.election_hold(), None);
         loop {
             if let Ok(verdict) = tokio::time::timeout(patience, claim.next_verdict()).await {
                 return verdict;
             }
-            let status = self.all().status();
+            let status = region.status();
             if status.applied_index >= *committed.get_or_insert(status.commit_index) {
                 return claim.try_verdict().unwrap_or(Verdict::Unknown);
             }

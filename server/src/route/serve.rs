@@ -27,12 +27,23 @@ const HOLD_BACK_LIMIT: Duration = Duration::from_secs(5);
 impl Regions {
     /// Proposes a request without data commands.
     pub fn serve_step(&self, request: Request, reply: ForwardReply) {
-        submit(self.root(), Segment::step(request), monotonic_ns(), reply);
+        match self.named_by(&request) {
+            Some(region) => submit(&region, Segment::step(request), monotonic_ns(), reply),
+            None => reply(Err(ForwardError::NotLeader { leader: None })),
+        }
     }
 
     /// Runs data commands. `reply` is called when that is done, or at once with a refusal.
     pub fn serve(&self, request: Request, reply: ForwardReply) {
-        let (region, arrived_ns, db) = (self.all(), monotonic_ns(), request.db);
+        let Some(region) = &self.named_by(&request) else {
+            // If the Region has ended, the Root knows where its slots are.
+            return reply(Ok(refusal(&self.root, &request)));
+        };
+        // Where a later check refuses it, the other Store is told to try again, and is answered here.
+        if !region.accepts(&request) && region.leads() {
+            return reply(Ok(refusal(region, &request)));
+        }
+        let (arrived_ns, db) = (monotonic_ns(), request.db);
         let mut facts = match Facts::of(&request) {
             Ok(facts) => facts,
             Err(reason) if Level(request.needs_level) <= region.level() => {
@@ -154,7 +165,15 @@ async fn serve_wait(
         }),
         Err(Failure::TryAgain { leader }) => Err(ForwardError::NotLeader { leader }),
         Err(Failure::Unknown) => Err(ForwardError::Unknown),
+        Err(Failure::Elsewhere) => Err(ForwardError::Busy),
         Err(Failure::Refused(refusal)) => Err(refusal.into()),
+    }
+}
+
+fn refusal(region: &Region, request: &Request) -> RaftCmdResponse {
+    RaftCmdResponse {
+        elsewhere: Some(region.shard().refusal(request)),
+        ..RaftCmdResponse::default()
     }
 }
 

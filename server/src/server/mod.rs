@@ -37,7 +37,7 @@ use crate::store::{Stop, Store};
 use crate::transfer::import::unfinished::{self, Left, Trigger};
 use crate::transfer::import::{self, Order};
 use crate::transfer::{backup, dump_file, replicaof};
-use crate::{acl, admin, client};
+use crate::{acl, admin, client, sharding};
 use links::{LinkThread, Links};
 use open::{Live, open_dataset, open_engines, open_reserve, start_store};
 
@@ -241,6 +241,7 @@ async fn serve(
         accepted = accept => return accepted.map(|()| End::Stopped),
         failed = become_ready(shared, settings, &left, addresses) => match failed? {},
         never = admin::watch::run(shared) => match never {},
+        never = sharding::run(shared) => match never {},
         never = replicaof::keep_link(shared) => match never {},
         never = cold_expiry::sweep(shared.regions.all()) => match never {},
         never = cache::keep_room(shared) => match never {},

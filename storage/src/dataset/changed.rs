@@ -3,6 +3,7 @@
 //! Every change of a value or an expiry is listed, and nothing else. [`super::Event`] follows other rules.
 
 use super::Dataset;
+use crate::shard::Slots;
 
 /// What has changed.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -13,6 +14,8 @@ pub enum Changed {
     Expired(Box<[u8]>),
     /// All keys of a database.
     All,
+    /// All keys of these slots: they have moved to another Region, where they may change.
+    Slots(Slots),
 }
 
 impl Dataset {

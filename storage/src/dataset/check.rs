@@ -50,13 +50,7 @@ impl Dataset {
                 if self.used_slots(physical, slot).next() != Some(slot) {
                     continue;
                 }
-                let range = Range {
-                    db: physical,
-                    from: Position { slot, hash: 0 },
-                    last_hash: u32::MAX,
-                    now_ms: 0,
-                    elements: false,
-                };
+                let range = Range::of_names(physical, Position { slot, hash: 0 }, u32::MAX);
                 let _ = walk::walk_slot(self, range, |_, group| {
                     keys += group.len();
                     for found in group.iter() {

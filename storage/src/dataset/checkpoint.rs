@@ -174,9 +174,8 @@ impl Dataset {
         }
         let hasher = &self.hasher;
         let freeze = |database: &mut super::database::Database| {
-            let mut fresh = WriteSet::with_capacity(database.write_set.len());
-            fresh.follow(database.write_set.take_followed());
-            let set = std::mem::replace(&mut database.write_set, fresh);
+            let fresh = WriteSet::with_capacity(database.write_set.len());
+            let set = database.write_set.replace(fresh);
             set.freeze(&database.dead, |key| {
                 database.large_value(hasher.position(key), key, index)
             })

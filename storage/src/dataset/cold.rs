@@ -49,6 +49,11 @@ impl Promotions {
         random::next(&mut state).is_multiple_of(uses)
     }
 
+    /// Adds keys, however many there are.
+    pub(super) fn extend(&mut self, keys: impl IntoIterator<Item = (PhysicalDb, Box<[u8]>)>) {
+        self.keys.get_mut().extend(keys);
+    }
+
     fn push(&self, db: PhysicalDb, key: &[u8]) {
         // Whoever holds the lock notes another key: one less does not matter.
         if let Some(mut keys) = self.keys.try_lock()
@@ -134,8 +139,21 @@ impl Dataset {
         self.read_record(self.layers(db), db, key)
     }
 
-    /// The same through given layers.
+    /// The same through given layers. It finds nothing in a slot of another Region: a collection there may lack elements.
     pub(super) fn read_record(
+        &self,
+        layers: Layers<'_>,
+        db: PhysicalDb,
+        key: &RecordKey<'_>,
+    ) -> Result<Option<Stored>> {
+        match self.owns(key.position.slot) {
+            true => self.read_any_record(layers, db, key),
+            false => Ok(None),
+        }
+    }
+
+    /// The same in any slot.
+    pub(super) fn read_any_record(
         &self,
         layers: Layers<'_>,
         db: PhysicalDb,
@@ -331,6 +349,10 @@ impl Dataset {
             || self.database(db).find(at, key).is_some()
             || self.is_pending(db, &RecordKey::new(&self.hasher, db, at, key))
         {
+            return Ok(());
+        }
+        if !self.owns(at.slot) && !stored.encoding.is_flat() {
+            self.moving.arrived.insert((db, key.into()));
             return Ok(());
         }
         if self.is_loaded_later(db, at.slot, &stored)? {

@@ -306,9 +306,7 @@ impl Database {
     /// A checkpoint is durable: room is given back that was kept for records which did not come, and for keys when there are none.
     pub(super) fn give_back(&mut self) {
         if self.write_set.len() == 0 {
-            let followed = self.write_set.take_followed();
-            self.write_set = WriteSet::default();
-            self.write_set.follow(followed);
+            self.write_set.replace(WriteSet::default());
         }
         if self.counts.total() == 0 && self.resident == 0 {
             self.slots = Vec::new();

@@ -77,6 +77,7 @@ impl Dataset {
         scratch.applied.level = self.applied.level;
         scratch.applied.applied_index = self.applied.applied_index;
         scratch.mapping = self.mapping;
+        scratch.shard = Arc::clone(&self.shard);
         scratch.preload_from_elements = self.preload_from_elements;
         scratch.primary.clone_from(&self.primary);
         scratch.set_eviction_policy(self.eviction_policy());

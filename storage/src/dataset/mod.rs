@@ -32,11 +32,13 @@
 //! | collections on disk, under the lock | `part` |
 //! | collections, without the lock | `loading` (whole), `fetching` (a part for one reader), `snapshot` |
 //! | commands without the lock | `excerpt` (reads), `rehearsal` (writes), `offers` (their results), `large_slots` |
+//! | sharding | `sharded` (which keys count), `export` (of moving slots), `catalog` (what all Regions have) |
 //! | limits of memory | `evict`, `headroom` |
 //! | commands | `view` (reads), `txn` (writes), `object`, `warm` (prefetching), `programs` (scripts), `users`, `settings`, `pause`, `primary` (REPLICAOF) |
 //! | observers | `watch`, `pins`, `changed`, `touches`, `check` (digests), `stats` |
 
 mod access;
+mod catalog;
 mod changed;
 mod check;
 mod checkpoint;
@@ -51,6 +53,7 @@ mod entry;
 mod evict;
 mod excerpt;
 mod expiry;
+mod export;
 mod fetching;
 mod headroom;
 mod large_slots;
@@ -70,6 +73,7 @@ mod record;
 mod rehearsal;
 mod run;
 mod settings;
+mod sharded;
 mod snapshot;
 mod stats;
 mod sweep;
@@ -98,6 +102,7 @@ pub use database::Garbage;
 pub use early_reads::EarlyReads;
 pub use evict::{Chooser, EvictionPolicy, Victim};
 pub use excerpt::Excerpt;
+pub use export::{Export, Exported};
 pub use fetching::{Fetch, Fetched, UnreadKey};
 pub use headroom::Headroom;
 pub use large_slots::LargeSlots;
@@ -125,11 +130,12 @@ pub use watch::{KeyFingerprint, Watch};
 pub use crate::prefetch::WARM_KEYS;
 
 use crate::engine::{Engine, Reader};
-use crate::ids::{ALL_DB_COUNT, DbIndex, LogIndex, RegionId, Term};
+use crate::ids::{ALL_DB_COUNT, DbIndex, LogIndex, RegionId, Slot, Term};
 use crate::level::{self, Level};
 use crate::proto::command::ExpiredKey;
 use crate::proto::raft::ConfState;
 use crate::proto::store::{ClusterSettings, Pause, Primary, RaftApplyState, Region};
+use crate::shard::Shard;
 use crate::types::KeyHasher;
 use crate::{Error, Result, keys};
 
@@ -206,6 +212,8 @@ pub struct Dataset {
     settings: ClusterSettings,
     pause: Pause,
     primary: Option<Primary>,
+    shard: Arc<Shard>,
+    moving: sharded::Moving,
     uploads: uploads::Uploads,
     offers: Arc<offers::Offers>,
     watchers: Arc<watch::Watchers>,
@@ -295,6 +303,8 @@ impl Dataset {
             settings: ClusterSettings::default(),
             pause: Pause::default(),
             primary: None,
+            shard: Arc::new(Shard::new(region)),
+            moving: sharded::Moving::default(),
             uploads: uploads::Uploads::new(),
             offers: Arc::default(),
             watchers: Arc::default(),
@@ -381,7 +391,10 @@ impl Dataset {
         for (db, &physical) in (0u32..).zip(&self.mapping) {
             let database = self.database(physical);
             let mut find = |index: &expiry::ExpiryIndex, fields: bool| {
-                for (expire_at_ms, at) in index.expired(now_ms).take(limit) {
+                let served = index
+                    .expired(now_ms)
+                    .filter(|(_, at)| self.shard.serves(Slot(at.slot)));
+                for (expire_at_ms, at) in served.take(limit) {
                     let slot = database.slot(at.slot).into_iter();
                     let expiring = slot
                         .flat_map(|slot| slot.with_hash(at.hash))

@@ -9,6 +9,7 @@ use std::sync::{Arc, OnceLock};
 use bytes::Bytes;
 
 use super::record::{put_varint, take_varint};
+use crate::proto::shard::CatalogProgram;
 
 /// The SHA-1 of a script's source.
 pub type Digest = [u8; 20];
@@ -153,6 +154,78 @@ impl Programs {
     pub(super) fn remove_library(&mut self, name: &[u8]) -> bool {
         self.changed.insert([&[LIBRARY], name].concat());
         self.libraries.remove(name).is_some()
+    }
+
+    /// The scripts that were only run, the oldest first.
+    pub fn cached(&self) -> impl Iterator<Item = (&Digest, &Bytes)> {
+        self.cached
+            .values()
+            .filter_map(|digest| Some((digest, &self.script(digest)?.source)))
+    }
+
+    pub(super) fn forget_cached(&mut self) {
+        for digest in std::mem::take(&mut self.cached).into_values() {
+            self.scripts.remove(&digest);
+            self.changed.insert(script_name(&digest));
+        }
+        self.cached_bytes = 0;
+    }
+
+    /// The libraries, and the scripts that were loaded.
+    pub(super) fn loaded(&self) -> Vec<CatalogProgram> {
+        let libraries = self
+            .libraries()
+            .map(|(name, program)| ([&[LIBRARY], name].concat(), program));
+        let scripts = self
+            .scripts
+            .iter()
+            .filter(|(_, script)| script.cached.is_none());
+        let all =
+            libraries.chain(scripts.map(|(digest, script)| (script_name(digest), &script.program)));
+        all.map(|(name, program)| CatalogProgram {
+            name: name.into(),
+            source: Some(program.source.clone()),
+        })
+        .collect()
+    }
+
+    /// What [`Self::adopt`] needs so that [`Self::loaded`] gives `wanted`.
+    pub(super) fn changes_to(&self, mut wanted: Vec<CatalogProgram>) -> Vec<CatalogProgram> {
+        let mut own: BTreeMap<_, _> = self
+            .loaded()
+            .into_iter()
+            .map(|it| (it.name, it.source))
+            .collect();
+        wanted.retain(|program| own.remove(&program.name).flatten() != program.source);
+        wanted.extend(
+            own.into_keys()
+                .map(|name| CatalogProgram { name, source: None }),
+        );
+        wanted
+    }
+
+    /// Makes one such change. `None` if it names no program.
+    pub(super) fn adopt(&mut self, program: &CatalogProgram) -> Option<()> {
+        match (program.name.split_first()?, &program.source) {
+            ((&LIBRARY, name), Some(source)) => drop(self.set_library(name, source)),
+            ((&LIBRARY, name), None) => drop(self.remove_library(name)),
+            ((&SCRIPT, digest), Some(source)) => {
+                drop(self.keep_script(digest.try_into().ok()?, source, true))
+            }
+            ((&SCRIPT, digest), None) => {
+                self.scripts.remove(digest);
+                self.changed.insert(program.name.to_vec());
+            }
+            _ => return None,
+        }
+        Some(())
+    }
+
+    /// Whether a script was loaded, and not only run.
+    pub(super) fn is_loaded(&self, digest: &Digest) -> bool {
+        self.scripts
+            .get(digest)
+            .is_some_and(|script| script.cached.is_none())
     }
 
     /// The records that have changed since the last call; none: it is gone.

@@ -102,9 +102,16 @@ impl Dataset {
         let discarded = databases
             .iter()
             .map(|database| database.discarded.len() as u64);
+        let keys = databases.map(|database| self.count_owned(database));
+        let mut expires = databases.map(|database| database.expiring);
+        // These are not counted by slot, so moving keys count at both ends.
+        expires
+            .iter_mut()
+            .zip(keys)
+            .for_each(|(expires, keys)| *expires = keys.min(*expires));
         DatasetStats {
-            keys: databases.map(|database| database.counts.total()),
-            expires: databases.map(|database| database.expiring),
+            keys,
+            expires,
             avg_ttl_ms: databases.map(|database| database.expiry.average_ttl_ms(self.now_ms())),
             hits: self.counters.hits.load(Ordering::Relaxed),
             misses: self.counters.misses.load(Ordering::Relaxed),

@@ -108,7 +108,8 @@ impl Dataset {
         };
         let key = stored.long_key.as_deref().unwrap_or(rest);
         let logical = self.mapping.iter().position(|&physical| physical == db);
-        let is_cold = stored.index >= self.database(db).flushed_at
+        let is_cold = self.owns(at.slot)
+            && stored.index >= self.database(db).flushed_at
             && self.database(db).find(at, key).is_none()
             && !self.is_pending(db, &RecordKey::new(&self.hasher, db, at, key));
         let Some(logical) = logical.filter(|_| is_cold) else {

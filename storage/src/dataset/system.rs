@@ -11,6 +11,7 @@
 //! | `l` name | a library of functions: its source |
 //! | `u` | the users: version:u64, then their table; absent until the first change |
 //! | `c` | ClusterSettings; absent until the first change |
+//! | `m` | ShardState; absent in a cluster that never was sharded |
 //! | `h` | Pause; absent until the first CLIENT PAUSE or UNPAUSE |
 //! | `p` | unfinished uploads, each id:u64 slot:u16 db:u8 incarnation:u64 length:u64 time:u64; absent without any |
 //! | `g` slot:u16 db:u8 incarnation:u64 | a large collection that is gone; its elements are to be deleted |
@@ -28,7 +29,9 @@ use super::uploads;
 use super::users::StoredUsers;
 use super::watch::RecentChanges;
 use crate::ids::{ALL_DB_COUNT, DB_COUNT, LogIndex, RegionId};
+use crate::proto::shard::ShardState;
 use crate::proto::store::{ClusterSettings, Pause, Primary};
+use crate::shard::Shard;
 use crate::{Error, Result, keys, level};
 
 /// The databases of clients, or the staging ones.
@@ -42,6 +45,7 @@ const UPLOADS: &[u8] = b"p";
 const PAUSE: &[u8] = b"h";
 const PRIMARY: &[u8] = b"r";
 const SETTINGS: &[u8] = b"c";
+const SHARD: &[u8] = b"m";
 const USERS: &[u8] = b"u";
 const RECENT: &[u8] = b"w";
 
@@ -72,6 +76,9 @@ pub(super) fn records(dataset: &mut Dataset) -> Vec<(Bytes, Option<Bytes>)> {
             .as_ref()
             .map(|primary| primary.encode_to_vec().into());
         records.push((keys::system_record(region, PRIMARY), primary));
+    }
+    if let Some(shard) = dataset.shard.record() {
+        records.push((keys::system_record(region, SHARD), Some(shard)));
     }
     if dataset.pause.version > 0 {
         let pause = dataset.pause.encode_to_vec();
@@ -148,6 +155,11 @@ pub(super) fn load(dataset: &mut Dataset) -> Result<()> {
                 let settings = ClusterSettings::decode(value)
                     .map_err(|error| Error::corrupt("settings", error.to_string()))?;
                 dataset.set_settings(settings);
+            }
+            Some(SHARD) => {
+                let state = ShardState::decode(value)
+                    .map_err(|error| Error::corrupt("slots", error.to_string()))?;
+                dataset.shard = Shard::of(region, state).into();
             }
             Some(PAUSE) => {
                 dataset.pause = Pause::decode(value)

@@ -1,5 +1,6 @@
 //! Writes: the execution of one log entry.
 
+mod arrival;
 mod collections;
 mod fields;
 mod keyspace;
@@ -8,6 +9,7 @@ mod pause;
 mod primary;
 mod recent;
 mod settings;
+mod shard;
 mod strings;
 mod transfer;
 mod upload;
@@ -312,6 +314,9 @@ impl<'a> Txn<'a> {
 
     /// Keeps a script that was run, in a cache that forgets the oldest, or for good one that was loaded.
     pub fn keep_script(&mut self, digest: Digest, source: &[u8], for_good: bool) -> Arc<Program> {
+        if for_good && !self.dataset.programs.is_loaded(&digest) {
+            self.dataset.count_catalog_change(false);
+        }
         self.dataset.programs.keep_script(digest, source, for_good)
     }
 
@@ -324,21 +329,25 @@ impl<'a> Txn<'a> {
         users.version += 1;
         users.table = table.to_vec().into();
         self.dataset.has_new_users = true;
+        self.dataset.count_catalog_change(false);
         true
     }
 
     /// Forgets all scripts.
     pub fn forget_scripts(&mut self) {
         self.dataset.programs.forget_scripts();
+        self.dataset.count_catalog_change(true);
     }
 
     /// Keeps a library of functions, in place of another of this name.
     pub fn set_library(&mut self, name: &[u8], source: &[u8]) -> Arc<Program> {
+        self.dataset.count_catalog_change(false);
         self.dataset.programs.set_library(name, source)
     }
 
     /// Forgets a library; true if there was one.
     pub fn remove_library(&mut self, name: &[u8]) -> bool {
+        self.dataset.count_catalog_change(false);
         self.dataset.programs.remove_library(name)
     }
 

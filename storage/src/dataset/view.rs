@@ -423,7 +423,8 @@ impl<'a> View<'a> {
 
     /// Number of keys, those included that have expired and are not removed yet, as Redis counts.
     pub fn len(&self) -> u64 {
-        self.dataset.database(self.physical).counts.total()
+        self.dataset
+            .count_owned(self.dataset.database(self.physical))
     }
 
     /// True without keys.
@@ -445,7 +446,7 @@ impl<'a> View<'a> {
         };
         let mut keys = Vec::new();
         let mut visited = 0;
-        for slot in self.dataset.used_slots(self.physical, start.slot) {
+        for slot in self.dataset.owned_slots(self.physical, start.slot) {
             let from = if slot == start.slot {
                 start
             } else {
@@ -475,7 +476,7 @@ impl<'a> View<'a> {
 
     /// Gives `visit` every key with its value, in the order of [`Self::scan`].
     pub fn for_each_key(&self, mut visit: impl FnMut(&[u8], &Object<'a>)) -> Result<()> {
-        for slot in self.dataset.used_slots(self.physical, 0) {
+        for slot in self.dataset.owned_slots(self.physical, 0) {
             self.for_each_in_slot(slot, |key, object| {
                 visit(key, object);
                 ControlFlow::Continue(())
@@ -490,7 +491,7 @@ impl<'a> View<'a> {
         &self,
         mut visit: impl FnMut(&[u8], Option<&Object<'a>>) -> ControlFlow<()>,
     ) -> Result<()> {
-        for slot in self.dataset.used_slots(self.physical, 0) {
+        for slot in self.dataset.owned_slots(self.physical, 0) {
             let mut range = self.range(Position { slot, hash: 0 }, u32::MAX);
             range.elements = true;
             let flow = walk::walk_slot(self.dataset, range, |_, group| {
@@ -569,7 +570,9 @@ impl<'a> View<'a> {
             let Some(slot) = counts.slot_of_nth(nth) else {
                 return Ok(None);
             };
-            if let Some(key) = self.random_in_slot(slot, &mut state)? {
+            if self.dataset.owns(slot)
+                && let Some(key) = self.random_in_slot(slot, &mut state)?
+            {
                 return Ok(Some(key));
             }
         }

@@ -37,6 +37,19 @@ pub(super) struct Range {
     pub(super) elements: bool,
 }
 
+impl Range {
+    /// Without elements, and at a time when nothing has expired.
+    pub(super) fn of_names(db: PhysicalDb, from: Position, last_hash: u32) -> Self {
+        Self {
+            db,
+            from,
+            last_hash,
+            now_ms: 0,
+            elements: false,
+        }
+    }
+}
+
 /// Gives `visit` the keys of one slot in ascending order of hashes, all keys of one hash together, until it breaks.
 /// `visit` may take the keys.
 pub(super) fn walk_slot<'a>(
@@ -205,7 +218,7 @@ pub(super) fn digest(dataset: &Dataset) -> Result<u64> {
     let mut digest = 0u64;
     let mut bytes = Vec::new();
     for (db, &physical) in (0..).map(DbIndex).zip(&dataset.mapping) {
-        for slot in dataset.used_slots(physical, 0) {
+        for slot in dataset.owned_slots(physical, 0) {
             let from = Position { slot, hash: 0 };
             let range = Range {
                 db: physical,

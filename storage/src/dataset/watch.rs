@@ -24,10 +24,11 @@ use smallvec::SmallVec;
 
 use super::Dataset;
 use super::object::{Object, is_expired};
-use super::position::Position;
+use super::position::{Position, slot_of};
 use super::record::{put_varint, take_varint};
-use crate::ids::{DbIndex, LogIndex};
+use crate::ids::{DB_COUNT, DbIndex, LogIndex, RegionId};
 use crate::proto::command::WatchedKey;
+use crate::shard::Slots;
 use crate::{Result, level};
 
 /// Changes that [`RecentChanges`] holds at most, and entries that it reaches back: a leader under full load has fewer between it and the
@@ -278,6 +279,9 @@ impl Watchers {
 
 /// The keys that one client watches, until it is dropped.
 pub struct Watch {
+    region: RegionId,
+    /// The Region's newest move when the first key was watched.
+    pub last_commit: u64,
     watchers: Arc<Watchers>,
     changed: Arc<AtomicBool>,
     /// The earliest entry as of which a key was looked at.
@@ -286,6 +290,11 @@ pub struct Watch {
 }
 
 impl Watch {
+    /// The Region that had the keys.
+    pub fn region(&self) -> RegionId {
+        self.region
+    }
+
     /// The keys, as they were.
     pub fn keys(&self) -> Vec<WatchedKey> {
         self.keys.iter().map(|(_, key)| key.clone()).collect()
@@ -353,6 +362,8 @@ impl Dataset {
     /// them, which can be behind this Store, or ahead of it.
     pub fn watch(&self, keys: Vec<WatchedKey>, since: LogIndex, watch: &mut Option<Watch>) {
         let watch = watch.get_or_insert_with(|| Watch {
+            region: self.region,
+            last_commit: self.shard.last_commit(),
             watchers: Arc::clone(&self.watchers),
             changed: Arc::default(),
             since: LogIndex(u64::MAX),
@@ -489,6 +500,16 @@ impl Dataset {
         let _ = self
             .watchers
             .tell_all(index, db, |_, was_there| Ok(was_there));
+    }
+
+    /// A move has brought these slots. Whoever has looked at one of their keys before has not seen its value.
+    pub(super) fn note_arrival(&self, index: LogIndex, slots: &Slots) {
+        for db in (0..DB_COUNT).map(DbIndex) {
+            // It looks at no value, and so cannot fail.
+            let _ = self
+                .watchers
+                .tell_all(index, db, |key, _| Ok(slots.has(slot_of(key))));
+        }
     }
 
     /// Notes that two databases are about to be exchanged. Who watches a key that is in neither has seen no change.

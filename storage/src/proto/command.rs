@@ -156,6 +156,24 @@ pub struct Request {
     /// the Store that gets it answers with its StoreSettings: never in the log
     #[prost(bool, tag = "41")]
     pub about_settings: bool,
+    /// 0: the Root, from a sender that knows of no sharding
+    #[prost(uint64, tag = "11")]
+    pub region: u64,
+    /// of its keys: a Region that does not serve them all executes nothing
+    #[prost(message, repeated, tag = "12")]
+    pub slots: ::prost::alloc::vec::Vec<super::shard::SlotRange>,
+    /// nor does a Region that has other slots, or expects some
+    #[prost(bool, tag = "13")]
+    pub names_all_slots: bool,
+    /// then it has no commands
+    #[prost(message, optional, boxed, tag = "14")]
+    pub step: ::core::option::Option<::prost::alloc::boxed::Box<super::shard::Step>>,
+    /// Region, index, …: entries whose messages subscribers hear before this request's
+    #[prost(uint64, repeated, tag = "71")]
+    pub behind: ::prost::alloc::vec::Vec<u64>,
+    /// the leader proposes nothing for this long, or goes on if it is 0: never in the log
+    #[prost(uint32, optional, tag = "70")]
+    pub stop_ms: ::core::option::Option<u32>,
 }
 /// Sets a setting of the cluster, or removes it if there is no value.
 #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
@@ -254,6 +272,9 @@ pub struct Transaction {
     /// Its commands find keys and fields whose time has passed. Only for a private data set: it never enters the log.
     #[prost(bool, tag = "8")]
     pub holds_expiry: bool,
+    /// The Region's newest move when the keys were watched. If a later one has moved a key, that counts as changed.
+    #[prost(uint64, tag = "9")]
+    pub last_commit: u64,
 }
 /// A message that is published before the command at this position, or behind the last one.
 #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
@@ -380,7 +401,7 @@ pub struct ResponseHeader {
 /// One per Request: the encoded replies in order, and the database selected at the end.
 /// `store_id` answers a MembershipChange: the Store of its first step.
 /// `still_waits` answers a Waiting that has found nothing, and `at_once` one that has found something when it came.
-#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
+#[derive(Clone, PartialEq, ::prost::Message)]
 pub struct RaftCmdResponse {
     #[prost(message, optional, tag = "1")]
     pub header: ::core::option::Option<ResponseHeader>,
@@ -402,6 +423,11 @@ pub struct RaftCmdResponse {
     /// answers a PauseChange, a Fetch of users, and a request that a pause has kept from being executed
     #[prost(message, optional, boxed, tag = "9")]
     pub pause: ::core::option::Option<::prost::alloc::boxed::Box<super::store::Pause>>,
+    /// then nothing was executed
+    #[prost(message, optional, boxed, tag = "10")]
+    pub elsewhere: ::core::option::Option<
+        ::prost::alloc::boxed::Box<super::shard::Elsewhere>,
+    >,
 }
 /// The wall clock of a member is ahead of the leader's by so much, negative if it is behind; that may be wrong by `error_ms`.
 #[derive(Clone, Copy, PartialEq, Eq, Hash, ::prost::Message)]

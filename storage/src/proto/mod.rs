@@ -19,6 +19,10 @@ pub mod insight;
 #[rustfmt::skip]
 #[allow(missing_docs, unreachable_pub, clippy::all)]
 pub mod raft;
+/// Which Region serves which slots.
+#[rustfmt::skip]
+#[allow(missing_docs, unreachable_pub, clippy::all)]
+pub mod shard;
 /// What a Store keeps besides records.
 #[rustfmt::skip]
 #[allow(missing_docs, unreachable_pub, clippy::all)]

@@ -358,7 +358,7 @@ impl World {
                 self.schedule_own(store, wait.as_nanos() as u64, Happening::RouteAgain(id));
             }
             Err(Failure::Unknown) => self.finish(id, Outcome::Unknown),
-            Err(Failure::TryAgain { .. } | Failure::Refused(_)) => {
+            Err(Failure::TryAgain { .. } | Failure::Elsewhere | Failure::Refused(_)) => {
                 self.finish(id, Outcome::Refused)
             }
         }

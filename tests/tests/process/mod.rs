@@ -46,6 +46,7 @@ mod scripts;
 mod secrets;
 mod sentinel;
 mod settings;
+mod sharding;
 mod single;
 mod source_check;
 mod streams;

@@ -25,6 +25,7 @@ use super::error::{CommandError, CommandResult};
 use super::key_specs::{CREATE, INSPECT, KeySpec, MODIFY, OVERWRITE, READ, REMOVE, TAKE, UPDATE};
 use super::needs;
 use super::spec::{DataCommand, Flags, Group};
+use super::spread::{Cover, Join, Spread};
 use super::traits::{Time, UnixTime};
 use super::unchanged;
 
@@ -39,13 +40,16 @@ pub static COMMANDS: &[DataCommand] = &[
         .effects(rules::same)
         .asks_for_keys()
         .time(Time::Quick)
-        .probe(unchanged::NO_KEYS),
+        .probe(unchanged::NO_KEYS)
+        .spread(Spread::Divided(Join::Sum)),
     DataCommand::write(docs::UNLINK, -2, KEY, &[REMOVE.from(1)], exist::del)
         .effects(rules::same)
         .asks_for_keys()
         .probe(unchanged::NO_KEYS)
+        .spread(Spread::Divided(Join::Sum))
         .fast(),
     DataCommand::read(docs::EXISTS, -2, KEY, &[INSPECT.from(1)], exist::exists)
+        .spread(Spread::Divided(Join::Sum))
         .selecting(needs::keys_themselves)
         .asks_for_keys()
         .fast(),
@@ -54,6 +58,7 @@ pub static COMMANDS: &[DataCommand] = &[
         .asks_for_keys()
         .fast(),
     DataCommand::read(docs::TOUCH, -2, KEY, &[INSPECT.from(1)], exist::touch)
+        .spread(Spread::Divided(Join::Sum))
         .selecting(needs::keys_themselves)
         .asks_for_keys()
         .fast(),
@@ -126,22 +131,32 @@ pub static COMMANDS: &[DataCommand] = &[
         .time(Time::Long)
         .fast()
         .databases(&DbUse::MOVE),
-    DataCommand::read(docs::KEYS, 2, KEY, &[], walk::keys).cost(Cost::Of(cost::keys)),
-    DataCommand::read(docs::SCAN, -2, KEY, &[], walk::scan).cost(Cost::Of(cost::key_scan)),
-    DataCommand::read(docs::RANDOMKEY, 1, KEY, &[], walk::randomkey).cost(cost::RANDOM_KEY),
+    DataCommand::read(docs::KEYS, 2, KEY, &[], walk::keys)
+        .spread(Spread::Everywhere(Cover::Keys))
+        .cost(Cost::Of(cost::keys)),
+    DataCommand::read(docs::SCAN, -2, KEY, &[], walk::scan)
+        .spread(Spread::Everywhere(Cover::Scan))
+        .cost(Cost::Of(cost::key_scan)),
+    DataCommand::read(docs::RANDOMKEY, 1, KEY, &[], walk::randomkey)
+        .spread(Spread::Everywhere(Cover::Random))
+        .cost(cost::RANDOM_KEY),
     DataCommand::read(docs::DBSIZE, 1, SERVER, &[], walk::dbsize)
+        .spread(Spread::Everywhere(Cover::Size))
         .counts_keys()
         .fast(),
     DataCommand::write(docs::FLUSHDB, -1, SERVER, &[], database::flushdb)
         .effects(rules::same)
-        .cost(cost::FLUSH),
+        .cost(cost::FLUSH)
+        .spread(Spread::Everywhere(Cover::Flush)),
     DataCommand::write(docs::FLUSHALL, -1, SERVER, &[], database::flushall)
         .effects(rules::same)
         .cost(cost::FLUSH)
+        .spread(Spread::Everywhere(Cover::Flush))
         .databases(&DbUse::ALL),
     DataCommand::write(docs::SWAPDB, 3, SERVER, &[], database::swapdb)
         .effects(rules::same)
         .cost(cost::SWAP)
+        .spread(Spread::Impossible)
         .fast()
         .databases(&DbUse::SWAP),
     DataCommand::read(docs::DUMP, 2, KEY, &[READ], dump::dump).cost(Cost::Of(cost::dump)),

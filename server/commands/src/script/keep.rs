@@ -12,6 +12,7 @@ use crate::docs::Doc;
 use crate::effects::{NeedsEffects, rules};
 use crate::error::{CommandError, CommandResult};
 use crate::spec::{DataCommand, DataHandler, Flags, Group, WriteFn};
+use crate::spread::Spread;
 
 /// The subcommands.
 pub(super) static SCRIPT: &[DataCommand] = &[
@@ -33,7 +34,7 @@ pub(super) static SCRIPT: &[DataCommand] = &[
 /// A command that changes what the Region keeps, but no key.
 pub(super) const fn unkeyed(doc: &'static Doc, arity: i32, handler: WriteFn) -> NeedsEffects {
     let row = DataCommand::documented(doc, arity, Group::Scripting, DataHandler::Write(handler));
-    NeedsEffects(row.since(SCRIPTS))
+    NeedsEffects(row.since(SCRIPTS).spread(Spread::Catalog))
 }
 
 /// SCRIPT LOAD script

@@ -7,7 +7,8 @@ mod order;
 mod source;
 
 use resp::Writer;
-use storage::dataset::{Object, View};
+use storage::dataset::{Object, View, slot_of};
+use storage::ids::Slot;
 use storage::level::SORT_IN_SCRIPTS;
 use storage::skew::ClockSkew;
 use storage::types::{End, Kind};
@@ -48,6 +49,26 @@ pub fn option_with_lookups(args: &[&[u8]]) -> Option<&'static str> {
         return Some("BY");
     }
     options.get.iter().any(Pattern::names_keys).then_some("GET")
+}
+
+/// Whether BY and GET name only keys of `slot`, whatever the elements are: a hash tag stands before each star.
+pub fn looks_only_into(args: &[&[u8]], slot: Slot) -> bool {
+    let Ok(options) = Options::parse(&mut Args::new(&args[1..]), true) else {
+        return true;
+    };
+    let has_tag = |start: &[u8]| {
+        let mut tag = start.iter().skip_while(|byte| **byte != b'{');
+        tag.position(|byte| *byte == b'}')
+            .is_some_and(|end| end > 1)
+    };
+    options
+        .by
+        .iter()
+        .chain(&options.get)
+        .all(|pattern| match pattern {
+            Pattern::Key { before, .. } => has_tag(before) && slot_of(before) == slot,
+            Pattern::Element | Pattern::Nothing => true,
+        })
 }
 
 /// How many keys a request looks up for each element.

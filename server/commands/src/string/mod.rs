@@ -28,6 +28,7 @@ use super::key_specs::{
 };
 use super::needs::key_itself;
 use super::spec::{DataCommand, Group};
+use super::spread::{Join, Spread};
 use super::traits::{Time, UnixTime};
 use super::unchanged;
 
@@ -45,7 +46,9 @@ pub static COMMANDS: &[DataCommand] = &[
     DataCommand::read(docs::STRLEN, 2, STRING, &[INSPECT], get::strlen)
         .selecting(key_itself)
         .fast(),
-    DataCommand::read(docs::MGET, -2, STRING, &[READ.from(1)], get::mget).fast(),
+    DataCommand::read(docs::MGET, -2, STRING, &[READ.from(1)], get::mget)
+        .spread(Spread::Divided(Join::Values))
+        .fast(),
     DataCommand::read(docs::GETRANGE, 4, STRING, &[READ], range::getrange).selecting(needs::range),
     DataCommand::read(docs::SUBSTR, 4, STRING, &[READ], range::getrange).selecting(needs::range),
     DataCommand::read(docs::LCS, -3, STRING, &[READ.range(1, 2, 1)], lcs::lcs)
@@ -83,6 +86,7 @@ pub static COMMANDS: &[DataCommand] = &[
         .deny_oom(),
     DataCommand::write(docs::MSET, -3, STRING, REPLACED_PAIRS, set::mset)
         .effects(rules::same)
+        .spread(Spread::Divided(Join::Pairs))
         .time(Time::Quick)
         .deny_oom(),
     DataCommand::write(docs::MSETNX, -3, STRING, NEW_PAIRS, set::msetnx)

@@ -133,7 +133,7 @@ fn slot(number: i64) -> Option<Slot> {
 /// CLUSTER COUNTKEYSINSLOT slot
 fn count_keys(call: &AdminCall, args: &mut Args<'_>, out: &mut Writer<'_>) -> CommandResult {
     let slot = slot(args.int()?).ok_or(CommandError::reply("ERR Invalid slot"))?;
-    let dataset = call.shared.regions.of(slot).memory();
+    let dataset = call.shared.regions.all().memory();
     let view = dataset.view(DbIndex(0), call.shared.store.time.now_ms());
     out.integer(view.count_keys_in_slot(slot) as i64);
     Ok(())
@@ -145,7 +145,7 @@ fn get_keys(call: &AdminCall, args: &mut Args<'_>, out: &mut Writer<'_>) -> Comm
     let Some(slot) = slot(number).filter(|_| most >= 0) else {
         return Err(CommandError::reply("ERR Invalid slot or number of keys"));
     };
-    let dataset = call.shared.regions.of(slot).memory();
+    let dataset = call.shared.regions.all().memory();
     let view = dataset.view(DbIndex(0), call.shared.store.time.now_ms());
     let keys = view.keys_in_slot(slot, most.min(MAX_KEYS) as usize)?;
     out.array(keys.len());

@@ -181,7 +181,7 @@ impl Tracking {
             match change {
                 Changed::Key(key) => state.forget_key(key, writer),
                 Changed::Expired(key) => state.forget_key(key, 0),
-                Changed::All => state.forget_all(),
+                Changed::All | Changed::Slots(_) => state.forget_all(),
             }
         }
         if !state.prefixes.is_empty() {
@@ -200,11 +200,11 @@ impl Tracking {
             let begins = |key: &&[u8]| key.starts_with(prefix);
             let expired = changes.iter().filter_map(|change| match change {
                 Changed::Expired(key) => Some(&**key),
-                Changed::Key(_) | Changed::All => None,
+                Changed::Key(_) | Changed::All | Changed::Slots(_) => None,
             });
             let all = changes.iter().filter_map(|change| match change {
                 Changed::Key(key) | Changed::Expired(key) => Some(&**key),
-                Changed::All => None,
+                Changed::All | Changed::Slots(_) => None,
             });
             let all = distinct(all.filter(begins));
             if all.is_empty() {

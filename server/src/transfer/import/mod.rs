@@ -388,7 +388,9 @@ async fn send(shared: &Shared, request: &Request) -> anyhow::Result<Bytes> {
             Err(failure) => failure,
         };
         match &failure {
-            Failure::TryAgain { .. } => tokio::time::sleep(RETRY_INTERVAL).await,
+            Failure::TryAgain { .. } | Failure::Elsewhere => {
+                tokio::time::sleep(RETRY_INTERVAL).await
+            }
             Failure::Refused(_) => bail!(outcome::text(&failure)),
             Failure::Unknown => bail!(
                 "the leader was lost, and some keys may or may not be there: begin again, and ask for replacement"

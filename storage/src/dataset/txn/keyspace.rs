@@ -142,6 +142,7 @@ impl Txn<'_> {
 
     pub(super) fn flush(&mut self, db: PhysicalDb, logical: DbIndex) {
         let index = self.index;
+        self.abort_move_for_flush();
         self.dataset.note_flush(index, logical);
         self.dataset.note_touch_of_all();
         self.dataset

@@ -9,6 +9,7 @@ impl Txn<'_> {
         let before = self.dataset.pause;
         // The entry's time is rounded down, and a pause must not be shorter than it was asked for.
         let until_ms = self.now_ms.saturating_add(length_ms).saturating_add(1);
+        self.dataset.count_catalog_change(false);
         self.dataset.pause = Pause {
             version: before.version + 1,
             all: all || (before.all && self.dataset.is_paused()),
@@ -19,6 +20,7 @@ impl Txn<'_> {
 
     /// Ends the pause. It counts as a change even if there is none.
     pub fn end_pause(&mut self) {
+        self.dataset.count_catalog_change(false);
         self.dataset.pause = Pause {
             version: self.dataset.pause.version + 1,
             ..Pause::default()

@@ -19,5 +19,6 @@ impl Txn<'_> {
             };
         }
         self.dataset.set_settings(settings);
+        self.dataset.count_catalog_change(false);
     }
 }

@@ -313,7 +313,7 @@ impl Txn<'_> {
         place
     }
 
-    fn new_place(&mut self, to: Destination<'_>) -> ElementPlace {
+    pub(super) fn new_place(&mut self, to: Destination<'_>) -> ElementPlace {
         ElementPlace {
             slot: to.at.slot,
             db: to.db,
@@ -379,13 +379,15 @@ impl Txn<'_> {
         database
             .unsaved_cold_keys
             .insert(record_key.to_vec(), self.index);
-        // A cache, and a store without a limit, keep all keys in memory.
-        if self.dataset.process_limit_bytes() == 0 {
+        if !self.dataset.owns(to.at.slot) {
+            self.dataset.moving.arrived.insert((to.db, to.key.into()));
+        } else if self.dataset.process_limit_bytes() == 0 {
+            // A cache, and a store without a limit, keep all keys in memory.
             self.dataset.load_later(to.db, to.key);
         }
     }
 
-    fn count_new(&mut self, to: Destination<'_>, expire_at_ms: Option<u64>) {
+    pub(super) fn count_new(&mut self, to: Destination<'_>, expire_at_ms: Option<u64>) {
         let database = self.dataset.database_mut(to.db);
         database.counts.add(to.at.slot);
         database.count_expiring(None, expire_at_ms);

@@ -6,6 +6,7 @@
 
 mod changed;
 mod chunk;
+mod departures;
 mod export;
 mod followed;
 mod frozen;
@@ -18,10 +19,12 @@ use std::ops::Bound;
 use std::sync::Arc;
 
 use bytes::Bytes;
+use parking_lot::Mutex;
 use smallvec::SmallVec;
 
 use self::changed::Collections;
 use self::chunk::Chunk;
+pub(super) use self::departures::Departures;
 pub(super) use self::followed::Followed;
 pub(super) use self::frozen::{FrozenSet, rank_records};
 use self::index::{BUCKET_BYTES, Index};
@@ -226,6 +229,8 @@ pub(super) struct WriteSet {
     large_bytes: usize,
     /// Notes what changes in one large collection.
     followed: Vec<Followed>,
+    /// Notes what changes in the slots that move away.
+    pub(super) departures: Option<Arc<Mutex<Departures>>>,
     /// What the records of members with scores will take on disk in the order of scores, at most.
     ranks_bytes: usize,
     pub(super) copies: PendingCopies,
@@ -245,6 +250,7 @@ impl Default for WriteSet {
             arena_bytes: 0,
             large_bytes: 0,
             followed: Vec::new(),
+            departures: None,
             ranks_bytes: 0,
             copies: PendingCopies::default(),
         }
@@ -276,9 +282,11 @@ impl WriteSet {
         self.followed.retain(|followed| followed.load() != load);
     }
 
-    /// The set that comes behind this one goes on noting.
-    pub(super) fn take_followed(&mut self) -> Vec<Followed> {
-        std::mem::take(&mut self.followed)
+    /// Puts `next` in its place, which goes on noting. Returns the former set.
+    pub(super) fn replace(&mut self, mut next: Self) -> Self {
+        next.followed = std::mem::take(&mut self.followed);
+        next.departures = self.departures.take();
+        std::mem::replace(self, next)
     }
 
     /// Number of records.
@@ -538,6 +546,9 @@ impl WriteSet {
     fn note_change(&mut self, key: &RecordKey<'_>) {
         for followed in &mut self.followed {
             followed.note(key);
+        }
+        if let Some(departures) = &self.departures {
+            departures.lock().note(key);
         }
     }
 

@@ -1,0 +1,124 @@
+//! A Region's slots, its outgoing move, and its end.
+
+use std::sync::Arc;
+use std::sync::atomic::{AtomicU64, Ordering};
+use std::time::Duration;
+
+use parking_lot::Mutex;
+use storage::ids::RegionId;
+use storage::proto::command::Request;
+use storage::shard::{Shard, Slots};
+use tokio::sync::watch;
+
+use super::Region;
+use crate::machine::Machine;
+
+/// How far a move is, on the Store that copies it.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
+pub struct Progress {
+    /// The move.
+    pub id: u64,
+    /// The keys that were copied once.
+    pub copied_keys: u64,
+    /// The keys of its slots when it began.
+    pub keys: u64,
+    /// All that was sent.
+    pub bytes: u64,
+    /// Writes to its slots wait for this long, because they come faster than the target takes them.
+    pub brake: Duration,
+}
+
+/// The move that this Store copies.
+#[derive(Default)]
+pub(super) struct Outgoing {
+    progress: Mutex<Option<Progress>>,
+    brake_ms: AtomicU64,
+}
+
+impl Region {
+    /// Its id.
+    pub fn id(&self) -> RegionId {
+        self.id
+    }
+
+    /// Whether the rules of a sharded cluster hold, as far as this Store has executed the log.
+    #[inline]
+    pub fn is_sharded(&self) -> bool {
+        self.machine.is_sharded()
+    }
+
+    /// Its slots, as far as this Store has executed the log. Does not take the lock.
+    pub fn shard(&self) -> Arc<Shard> {
+        self.machine.shard()
+    }
+
+    /// Follows their changes. Borrow from it only briefly.
+    pub fn subscribe_shard(&self) -> watch::Receiver<Arc<Shard>> {
+        self.machine.shard_changes()
+    }
+
+    /// Whether it serves the slots of a request. Only the answer under the lock, or in the entry, is binding.
+    #[inline]
+    pub fn accepts(&self, request: &Request) -> bool {
+        !self.is_sharded() || self.shard().accepts(request)
+    }
+
+    /// For the mover, which reads the keys of moving slots.
+    pub fn machine(&self) -> &Machine {
+        &self.machine
+    }
+
+    /// Of its outgoing move, if this Store copies one.
+    pub fn progress(&self) -> Option<Progress> {
+        *self.outgoing.progress.lock()
+    }
+
+    /// See [`Self::progress`].
+    pub fn set_progress(&self, progress: Option<Progress>) {
+        *self.outgoing.progress.lock() = progress;
+        self.outgoing.brake_ms.store(
+            progress.map_or(0, |it| it.brake.as_millis() as u64),
+            Ordering::Relaxed,
+        );
+    }
+
+    /// How long a write has to wait for the outgoing move.
+    #[inline]
+    pub(super) fn brake_for(&self, request: &Request) -> Option<Duration> {
+        let ms = Some(self.outgoing.brake_ms.load(Ordering::Relaxed)).filter(|ms| *ms > 0)?;
+        let moving = Slots::of(&self.shard().outgoing()?.slots);
+        let mut slots = request.slots.iter().flat_map(|range| range.slots());
+        slots
+            .any(|slot| moving.has(slot))
+            .then(|| Duration::from_millis(ms))
+    }
+
+    /// The Region is removed from this Store: its tasks end.
+    pub fn end(&self) {
+        self.has_ended.send_replace(true);
+    }
+
+    /// Whether it was removed.
+    pub fn has_ended(&self) -> bool {
+        *self.has_ended.borrow()
+    }
+
+    /// Ready when it is.
+    pub async fn ended(&self) {
+        // The sender is this one's own.
+        let _ = self
+            .has_ended
+            .subscribe()
+            .wait_for(|has_ended| *has_ended)
+            .await;
+    }
+
+    /// Runs `work` until it is done, or the Region is removed.
+    pub async fn until_ended<T>(self: Arc<Self>, work: impl Future<Output = T>) -> Option<T> {
+        tokio::select! {
+            biased;
+            done = work => Some(done),
+            () = self.ended() => None,
+        }
+    }
+}

@@ -1,0 +1,202 @@
+//! Writes of keys that a move brings, and the deletion of those that it has left behind.
+//!
+//! The Region does not own their slots. So nothing here is an event or a change, and nothing expires.
+
+use std::ops::ControlFlow;
+
+use super::Txn;
+use super::transfer::{Destination, Outline};
+use crate::dataset::cold::DiskPosition;
+use crate::dataset::entry::Flat;
+use crate::dataset::position::Position;
+use crate::dataset::record::{ElementPlace, PhysicalDb, RecordKey, Stored};
+use crate::dataset::walk::{self, Range};
+use crate::ids::{DB_COUNT, DbIndex};
+use crate::proto::shard::{MovedElement, MovedKey};
+use crate::types::{Encoding, Kind};
+use crate::{Error, Result};
+
+fn malformed(what: &str) -> Error {
+    Error::corrupt("piece of a move", what)
+}
+
+impl Txn<'_> {
+    /// Makes a key as the source has it. A large collection gets only records, because it is not whole before the last piece.
+    pub(super) fn arrive(&mut self, moved: &MovedKey) -> Result<()> {
+        let db = u8::try_from(moved.db)
+            .ok()
+            .filter(|db| *db < DB_COUNT)
+            .ok_or_else(|| malformed("no such database"))?;
+        let (db, key) = (self.dataset.physical(DbIndex(db)), &moved.key[..]);
+        let to = Destination {
+            db,
+            at: self.position(key),
+            key,
+        };
+        assert!(
+            !self.dataset.owns(to.at.slot),
+            "a move brings a key of slot {}, which is here already",
+            to.at.slot
+        );
+        if !moved.goes_on {
+            self.erase_unseen(db, to.at, key)?;
+        }
+        let Some(payload) = &moved.payload else {
+            return Ok(());
+        };
+        let kind = Kind::from_code(moved.kind as u8).ok_or_else(|| malformed("no such type"))?;
+        let encoding = Encoding::from_code(kind, moved.encoding as u8)
+            .ok_or_else(|| malformed("no such encoding"))?;
+        let expire_at_ms = moved.expire_at_ms;
+        if encoding.is_flat() {
+            let (parts, record_key) = (
+                Flat {
+                    value: payload,
+                    kind,
+                    encoding,
+                    expire_at_ms,
+                },
+                self.record_key(db, to.at, key),
+            );
+            let database = self.dataset.database_mut(db);
+            database.create_flat(to.at, key, parts, self.now_ms);
+            database.write_flat(&record_key, key, parts, self.index);
+            return Ok(());
+        }
+        let place = self.place_of_arrival(to, moved)?;
+        for element in &moved.elements {
+            self.put_element(place, kind, element)?;
+        }
+        self.write_cold(
+            to,
+            &Outline {
+                kind,
+                encoding,
+                expire_at_ms,
+                place,
+                meta: payload.to_vec(),
+            },
+        );
+        Ok(())
+    }
+
+    /// Counts a large collection, and tells where its elements go.
+    fn place_of_arrival(&mut self, to: Destination<'_>, moved: &MovedKey) -> Result<ElementPlace> {
+        if !moved.goes_on {
+            self.count_new(to, moved.expire_at_ms);
+            return Ok(self.new_place(to));
+        }
+        let before = self
+            .unseen_record(to.db, to.at, to.key)?
+            .ok_or_else(|| malformed("a collection without its start"))?;
+        self.dataset
+            .database_mut(to.db)
+            .count_expiring(before.expire_at_ms, moved.expire_at_ms);
+        Ok(before.elements(to.db, to.at.slot)?.0)
+    }
+
+    fn put_element(
+        &mut self,
+        place: ElementPlace,
+        kind: Kind,
+        element: &MovedElement,
+    ) -> Result<()> {
+        let prefix = if element.is_expiry {
+            place.expiries()
+        } else {
+            place
+        }
+        .prefix();
+        let engine_key = [&prefix[..], &element.key].concat();
+        let key = RecordKey::of_element(&engine_key)
+            .ok_or_else(|| malformed("an element without a hash"))?;
+        let has_score = kind == Kind::ZSet;
+        let old = match has_score && element.is_change {
+            true => self.dataset.layers(place.db).get(&key)?,
+            false => None,
+        };
+        let write_set = &mut self.dataset.database_mut(place.db).write_set;
+        match (
+            element.record.as_deref(),
+            old.as_deref().map(split_score).transpose()?,
+        ) {
+            (Some(record), _) if !has_score => write_set.put(&key, &[record]),
+            (None, _) if !has_score => write_set.delete(&key),
+            (Some(record), old) => {
+                let (head, score) = split_score(record)?;
+                write_set.put_score(&key, head, score, old.map(|(_, score)| score));
+            }
+            (None, Some((head, score))) => write_set.delete_score(&key, head.len(), score),
+            (None, None) => {}
+        }
+        Ok(())
+    }
+
+    /// Deletes about `most` keys that moves have left behind. False if there are none.
+    pub(super) fn purge(&mut self, most: usize) -> Result<bool> {
+        let mut keys = Vec::new();
+        for (db, slot) in self.dataset.leftover_slots() {
+            let (start, purged) = (
+                DiskPosition {
+                    slot,
+                    db: db.0,
+                    hash: 0,
+                },
+                self.dataset.moving.purged,
+            );
+            // From the start, each purge of a large slot would read the records of all earlier ones.
+            let from = if purged.is_with(start) { purged } else { start };
+            let flow = walk::walk_slot(
+                self.dataset,
+                Range::of_names(db, from.position(), u32::MAX),
+                |hash, group| {
+                    keys.extend(
+                        group
+                            .drain(..)
+                            .map(|found| (db, Position { slot, hash }, found.key.into_owned())),
+                    );
+                    if keys.len() < most {
+                        ControlFlow::Continue(())
+                    } else {
+                        ControlFlow::Break(())
+                    }
+                },
+            )?;
+            if flow.is_break() {
+                break;
+            }
+        }
+        for (db, at, key) in &keys {
+            self.erase_unseen(*db, *at, key)?;
+            self.dataset.moving.purged = DiskPosition::of(*db, *at);
+        }
+        Ok(!keys.is_empty())
+    }
+
+    fn erase_unseen(&mut self, db: PhysicalDb, at: Position, key: &[u8]) -> Result<()> {
+        if self.dataset.database(db).find(at, key).is_some() {
+            return self.erase(db, at, key);
+        }
+        match self.unseen_record(db, at, key)? {
+            Some(stored) => self.erase_cold(db, at, key, &stored),
+            None => Ok(()),
+        }
+    }
+
+    /// The record of a key that is not in memory.
+    fn unseen_record(&self, db: PhysicalDb, at: Position, key: &[u8]) -> Result<Option<Stored>> {
+        if self.dataset.database(db).is_complete(at.slot) {
+            return Ok(None);
+        }
+        self.dataset
+            .read_any_record(self.dataset.layers(db), db, &self.record_key(db, at, key))
+    }
+}
+
+/// The record of a sorted set's member ends with its score.
+fn split_score(record: &[u8]) -> Result<(&[u8], f64)> {
+    let (head, score) = record
+        .split_last_chunk()
+        .ok_or_else(|| malformed("a member without a score"))?;
+    Ok((head, f64::from_le_bytes(*score)))
+}

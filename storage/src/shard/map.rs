@@ -1,0 +1,194 @@
+//! The steps that change the cluster's map, in the Root. Each answers whether it counts.
+//!
+//! A move is listed from before it begins until both ends know its decision, and a Region takes part in one at a time. So for a Region
+//! without a listed move, the Root's owners are exact.
+
+use super::Shard;
+use super::owners::overwrite;
+use crate::ids::{FIRST_REGION, RegionId};
+use crate::proto::shard::step::Action;
+use crate::proto::shard::{Decision, Leaving, Map, Move, Owner, SlotRange};
+use crate::proto::store::Region;
+
+impl Map {
+    /// All Regions, the Root first.
+    pub fn region_ids(&self) -> impl Iterator<Item = RegionId> {
+        std::iter::once(FIRST_REGION).chain(self.regions.iter().map(|region| RegionId(region.id)))
+    }
+
+    /// Whether a Region exists, and takes part in no move.
+    pub fn is_free(&self, region: RegionId) -> bool {
+        self.has(region)
+            && !self
+                .moves
+                .iter()
+                .any(|plan| [plan.source, plan.target].contains(&region.get()))
+    }
+
+    fn has(&self, region: RegionId) -> bool {
+        self.region_ids().any(|id| id == region)
+    }
+}
+
+impl Shard {
+    /// Executes a step for the map that was made at `revision`.
+    pub(crate) fn change_map(&mut self, action: &Action, revision: u64, now_ms: u64) -> bool {
+        if !self.is_root() || !(self.is_sharded() || matches!(action, Action::TurnOn(_))) {
+            return false;
+        }
+        let was_at_rest = self.map.is_balanced || !self.is_sharded();
+        let is_current = revision == self.map.revision;
+        let counts = match action {
+            Action::Pin(pin) => self.pin(*pin),
+            Action::AddRegion(region) => is_current && self.add_region(region),
+            Action::RemoveRegion(id) => is_current && self.remove_region(RegionId(*id)),
+            Action::Plan(plan) => is_current && self.add_move(plan, now_ms),
+            Action::Settle(_) => is_current && self.settle(),
+            Action::Finish(decision) => self.finish(decision),
+            order => self.obey(order, now_ms),
+        };
+        self.map.revision += u64::from(counts);
+        if was_at_rest && self.is_sharded() && !self.map.is_balanced {
+            (self.map.since_ms, self.map.moved_slots) = (now_ms, 0);
+        }
+        counts
+    }
+
+    pub(crate) fn forget_stores(&mut self) {
+        self.map.leaving.clear();
+        for region in &mut self.map.regions {
+            region.peers.clear();
+            region.stores.clear();
+        }
+    }
+
+    /// The steps that always count.
+    fn obey(&mut self, order: &Action, now_ms: u64) -> bool {
+        let map = &mut self.map;
+        match *order {
+            Action::TurnOn(regions_per_node) => {
+                (map.is_wanted, map.is_balanced, map.regions_per_node) =
+                    (true, false, regions_per_node);
+                // So every new Region gets a copy.
+                self.state.catalog += 1;
+                self.state.is_sharded = true;
+            }
+            Action::TurnOff(_) => {
+                (map.is_wanted, map.is_balanced) = (false, false);
+                map.pins.clear();
+            }
+            Action::Pause(is_paused) => map.is_paused = is_paused,
+            Action::RestMs(ms) => {
+                map.rest_until_ms = map.rest_until_ms.max(now_ms.saturating_add(ms))
+            }
+            Action::Leaving(Leaving { store, is_over }) => {
+                map.leaving.retain(|other| *other != store);
+                map.leaving.extend((!is_over).then_some(store));
+            }
+            _ => return false,
+        }
+        true
+    }
+
+    fn pin(&mut self, pin: Owner) -> bool {
+        let is_range = pin.first <= pin.last && pin.last <= SlotRange::ALL.last;
+        let counts = self.map.is_wanted
+            && is_range
+            && (pin.region == 0 || self.map.has(RegionId(pin.region)));
+        if counts {
+            overwrite(&mut self.map.pins, Owner { version: 0, ..pin });
+            self.map.pins.retain(|pin| pin.region != 0);
+            self.map.is_balanced = false;
+        }
+        counts
+    }
+
+    fn add_region(&mut self, founded: &Region) -> bool {
+        let map = &mut self.map;
+        // A founder that is gone by then could leave the Region without a majority.
+        let counts = map.is_wanted && map.leaving.is_empty();
+        if counts {
+            map.last_region = map.last_region.max(FIRST_REGION.get()) + 1;
+            map.regions.push(Region {
+                id: map.last_region,
+                ..founded.clone()
+            });
+            map.is_balanced = false;
+        }
+        counts
+    }
+
+    fn remove_region(&mut self, id: RegionId) -> bool {
+        let is_named = self
+            .owners
+            .ranges()
+            .iter()
+            .chain(&self.map.pins)
+            .any(|it| it.region == id.get());
+        let counts = id != FIRST_REGION && self.map.is_free(id) && !is_named;
+        if counts {
+            self.map.regions.retain(|region| region.id != id.get());
+            self.map.failures.remove(&id.get());
+        }
+        counts
+    }
+
+    fn add_move(&mut self, plan: &Move, now_ms: u64) -> bool {
+        let (map, source, target) = (&mut self.map, RegionId(plan.source), RegionId(plan.target));
+        let are_free = source != target && map.is_free(source) && map.is_free(target);
+        let counts = are_free
+            && !map.is_paused
+            && now_ms >= map.rest_until_ms
+            && self.owners.slots_of(source).has_all(&plan.slots);
+        if counts {
+            map.last_move += 1;
+            let failures = map.failures.get(&plan.source).copied().unwrap_or(0);
+            map.moves.push(Move {
+                id: map.last_move,
+                catalog: self.state.catalog,
+                failures,
+                ..plan.clone()
+            });
+            map.is_balanced = false;
+        }
+        counts
+    }
+
+    fn finish(&mut self, decision: &Decision) -> bool {
+        let Some(at) = self
+            .map
+            .moves
+            .iter()
+            .position(|plan| plan.id == decision.id)
+        else {
+            return false;
+        };
+        let plan = self.map.moves.remove(at);
+        if decision.is_committed {
+            self.owners.commit(&plan);
+            assert!(
+                self.owners.slots_of(self.region) == self.owned,
+                "move {} is finished before the Root's part in it",
+                plan.id
+            );
+            self.map.moved_slots += super::Slots::of(&plan.slots).len() as u64;
+            self.map.failures.remove(&plan.source);
+        } else {
+            self.map
+                .failures
+                .insert(plan.source, plan.failures.saturating_add(1));
+        }
+        true
+    }
+
+    fn settle(&mut self) -> bool {
+        let map = &mut self.map;
+        let counts = map.moves.is_empty()
+            && (map.is_wanted || (map.regions.is_empty() && map.leaving.is_empty()));
+        if counts {
+            (map.is_balanced, self.state.is_sharded) = (map.is_wanted, map.is_wanted);
+            map.failures.clear();
+        }
+        counts
+    }
+}

@@ -1,0 +1,218 @@
+//! A Region's part in sharding: which slots it serves, and the entries that change that. `storage/proto/shard.proto` has the fields.
+//!
+//! A Region *owns* a set of slots, as its own log says. It *serves* them, except for those that it *holds* at the end of a move. Keys of
+//! other slots may be there, on their way in or out, and are invisible.
+//!
+//! | file | what it holds |
+//! |---|---|
+//! | `slots`, `owners` | a set of slots; the Region of every slot |
+//! | `map` | steps that only the Root executes: it lists the Regions, and plans the moves |
+//! | `moves` | the steps at both ends of a move |
+//!
+//! Every step may come late, or twice. It names its move or the map's revision, and does nothing when that is stale.
+
+mod map;
+mod moves;
+mod owners;
+mod slots;
+
+use bytes::Bytes;
+use prost::Message;
+
+pub use self::owners::Owners;
+pub use self::slots::Slots;
+use crate::dataset::slot_of;
+use crate::ids::{FIRST_REGION, RegionId, Slot};
+use crate::proto::command::{Request, Transaction};
+use crate::proto::shard::step::Action;
+use crate::proto::shard::{Elsewhere, Map, OpenMove, ShardState, SlotRange};
+
+/// See the module's page.
+#[derive(Clone, Debug, PartialEq)]
+pub struct Shard {
+    region: RegionId,
+    /// Without the owners and the map.
+    state: ShardState,
+    owners: Owners,
+    map: Map,
+    owned: Slots,
+    served: Slots,
+}
+
+impl Shard {
+    /// Of a Region that has executed no step. The Root has all slots, and any other Region none.
+    pub fn new(region: RegionId) -> Self {
+        Self::of(
+            region,
+            ShardState {
+                is_sharded: region != FIRST_REGION,
+                ..ShardState::default()
+            },
+        )
+    }
+
+    /// Of a Region in this state.
+    pub fn of(region: RegionId, mut state: ShardState) -> Self {
+        let mut owners = Owners::default();
+        owners.learn(&std::mem::take(&mut state.owners));
+        let map = state.map.take().unwrap_or_default();
+        let mut shard = Self {
+            region,
+            state,
+            owners,
+            map,
+            owned: Slots::default(),
+            served: Slots::default(),
+        };
+        shard.derive_slots();
+        shard
+    }
+
+    /// As it is saved and sent.
+    pub fn to_state(&self) -> ShardState {
+        ShardState {
+            owners: self.owners.ranges().to_vec(),
+            map: self.is_root().then(|| self.map.clone()),
+            ..self.state.clone()
+        }
+    }
+
+    /// Its system record. `None` in a cluster that never was sharded.
+    pub(crate) fn record(&self) -> Option<Bytes> {
+        (self.is_sharded() || self.map.revision > 0).then(|| self.to_state().encode_to_vec().into())
+    }
+
+    /// The Region.
+    pub fn region(&self) -> RegionId {
+        self.region
+    }
+
+    /// Whether it is the Root.
+    pub fn is_root(&self) -> bool {
+        self.region == FIRST_REGION
+    }
+
+    /// Whether the rules of a sharded cluster hold.
+    #[inline]
+    pub fn is_sharded(&self) -> bool {
+        self.state.is_sharded
+    }
+
+    /// The slots that it owns.
+    pub fn slots(&self) -> &Slots {
+        &self.owned
+    }
+
+    /// Whether it owns a slot, and does not hold it.
+    #[inline]
+    pub fn serves(&self, slot: Slot) -> bool {
+        self.served.has(slot)
+    }
+
+    /// The same for the slot of a key.
+    #[inline]
+    pub fn serves_key(&self, key: &[u8]) -> bool {
+        !self.is_sharded() || self.serves(slot_of(key))
+    }
+
+    /// What it knows of all slots.
+    pub fn owners(&self) -> &Owners {
+        &self.owners
+    }
+
+    /// The cluster's map; empty unless this is the Root.
+    pub fn map(&self) -> &Map {
+        &self.map
+    }
+
+    /// The move in which it takes part.
+    pub fn open(&self) -> Option<&OpenMove> {
+        self.state.open.as_ref()
+    }
+
+    /// The newest move that has brought slots here, or taken some away.
+    pub fn last_commit(&self) -> u64 {
+        self.state.last_commit
+    }
+
+    /// The version of its catalog.
+    pub fn catalog(&self) -> u64 {
+        self.state.catalog
+    }
+
+    /// How often SCRIPT FLUSH was sent, as of that version.
+    pub(crate) fn script_flushes(&self) -> u64 {
+        self.state.script_flushes
+    }
+
+    pub(crate) fn set_catalog(&mut self, version: u64, script_flushes: u64) {
+        (self.state.catalog, self.state.script_flushes) = (version, script_flushes);
+    }
+
+    /// Whether a request may run here now.
+    #[inline]
+    pub fn accepts(&self, request: &Request) -> bool {
+        !self.is_sharded() || self.serves_slots_of(request)
+    }
+
+    fn serves_slots_of(&self, request: &Request) -> bool {
+        if request.region == 0 {
+            // Its sender has not kept to the rules.
+            let watches = request
+                .transaction
+                .as_ref()
+                .is_some_and(|it| !it.watched.is_empty());
+            return request.commands.is_empty() && !watches;
+        }
+        if request.names_all_slots {
+            return self.open().is_none_or(|open| !open.is_held)
+                && Slots::of(&request.slots) == self.owned;
+        }
+        self.served.has_all(&request.slots)
+    }
+
+    /// The answer to a request that it does not accept.
+    pub fn refusal(&self, request: &Request) -> Box<Elsewhere> {
+        let asked = match request.region == 0 || request.names_all_slots {
+            true => &[SlotRange::ALL],
+            false => &request.slots[..],
+        };
+        let mut owners: Vec<_> = asked
+            .iter()
+            .flat_map(|range| self.owners.within(*range))
+            .copied()
+            .collect();
+        owners.sort_unstable_by_key(|owner| owner.first);
+        owners.dedup();
+        Box::new(Elsewhere { owners })
+    }
+
+    /// Whether a watched key has moved since it was watched. Nobody knows then whether it has changed.
+    pub fn has_moved_watched_key(&self, transaction: &Transaction) -> bool {
+        let has_moved = |key: &[u8]| self.owners.of(slot_of(key)).version > transaction.last_commit;
+        self.last_commit() > transaction.last_commit
+            && transaction
+                .watched
+                .iter()
+                .any(|watched| has_moved(&watched.key))
+    }
+
+    fn derive_slots(&mut self) {
+        self.owned = self.owners.slots_of(self.region);
+        let mut served = self.owned.clone();
+        if let Some(plan) = self.outgoing().filter(|_| self.is_held()) {
+            plan.slots.iter().for_each(|range| served.remove(*range));
+        }
+        self.served = served;
+    }
+}
+
+/// Whether another Region acts on the outcome of a request. Then a majority must have it on disk first, in every `appendfsync` mode.
+pub fn must_be_synced(request: &Request) -> bool {
+    match request.step.as_ref().and_then(|step| step.action.as_ref()) {
+        None | Some(Action::Purge(_)) => false,
+        // It brings the earlier ones to the disk too.
+        Some(Action::Piece(piece)) => piece.total_keys.is_some(),
+        Some(_) => true,
+    }
+}

@@ -1,0 +1,110 @@
+//! The steps at both ends of a move. Each answers whether it counts.
+//!
+//! One entry of the source decides: `commit`, which counts only while the hold stands. `abort` ends a move that is not committed, and keeps
+//! one from beginning. So after `abort` the source's owners tell the decision, for good.
+
+use super::Shard;
+use crate::proto::shard::{Decision, Move, OpenMove};
+
+impl Shard {
+    /// The open move, if this Region is its source.
+    pub fn outgoing(&self) -> Option<&Move> {
+        self.plan().filter(|plan| plan.source == self.region.get())
+    }
+
+    /// The open move, if this Region is its target.
+    pub fn incoming(&self) -> Option<&Move> {
+        self.plan().filter(|plan| plan.target == self.region.get())
+    }
+
+    /// Whether the open move waits for its decision.
+    pub fn is_held(&self) -> bool {
+        self.open().is_some_and(|open| open.is_held)
+    }
+
+    fn plan(&self) -> Option<&Move> {
+        self.open()?.plan.as_ref()
+    }
+
+    /// Counts only once, so that only one Store ever sends pieces of a move.
+    pub(crate) fn begin(&mut self, plan: &Move) -> bool {
+        plan.source == self.region.get() && self.owned.has_all(&plan.slots) && self.enter(plan)
+    }
+
+    /// The caller has checked that the slots are empty here.
+    pub(crate) fn expect(&mut self, plan: &Move) -> bool {
+        self.incoming() == Some(plan)
+            || (plan.target == self.region.get()
+                && self.catalog() >= plan.catalog
+                && self.enter(plan))
+    }
+
+    fn enter(&mut self, plan: &Move) -> bool {
+        let counts = self.is_sharded() && self.open().is_none() && plan.id > self.state.last_move;
+        if counts {
+            self.state.last_move = plan.id;
+            self.state.open = Some(OpenMove {
+                plan: Some(plan.clone()),
+                ..OpenMove::default()
+            });
+        }
+        counts
+    }
+
+    pub(crate) fn count_piece(&mut self) {
+        if let Some(open) = &mut self.state.open {
+            open.pieces += 1;
+        }
+    }
+
+    pub(crate) fn hold(&mut self, id: u64) -> bool {
+        let is_open = self.plan().is_some_and(|plan| plan.id == id);
+        if let Some(open) = self.state.open.as_mut().filter(|_| is_open) {
+            open.is_held = true;
+            self.derive_slots();
+        }
+        is_open
+    }
+
+    pub(crate) fn commit(&mut self, id: u64) -> bool {
+        let Some(plan) = self
+            .plan()
+            .filter(|plan| plan.id == id && self.is_held())
+            .cloned()
+        else {
+            return false;
+        };
+        self.owners.commit(&plan);
+        (self.state.open, self.state.last_commit) = (None, id);
+        self.derive_slots();
+        true
+    }
+
+    pub(crate) fn abort(&mut self, id: u64) -> bool {
+        self.state.last_move = self.state.last_move.max(id);
+        let is_open = self.plan().is_some_and(|plan| plan.id == id);
+        if is_open {
+            self.state.open = None;
+            self.derive_slots();
+        }
+        is_open
+    }
+
+    /// The target learns the decision.
+    pub(crate) fn release(&mut self, decision: &Decision) -> bool {
+        match decision.is_committed {
+            true => self.commit(decision.id),
+            false => self.abort(decision.id),
+        }
+    }
+
+    /// A flush has deleted keys that the move has copied.
+    pub(crate) fn abort_for_flush(&mut self) {
+        assert!(
+            !self.is_held(),
+            "Region {}: a flush during a hold",
+            self.region
+        );
+        self.state.open = None;
+    }
+}

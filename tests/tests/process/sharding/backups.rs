@@ -1,0 +1,1 @@
+//! Backups, restores and imports in a sharded cluster.

@@ -1,0 +1,1 @@
+//! What plain clients and cluster clients see in a sharded cluster.

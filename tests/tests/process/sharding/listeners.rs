@@ -1,0 +1,1 @@
+//! Events, messages and tracking in a sharded cluster.

@@ -1,0 +1,1 @@
+//! Nodes that restart, join and leave in a sharded cluster.

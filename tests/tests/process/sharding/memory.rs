@@ -1,0 +1,1 @@
+//! One limit of memory for all Regions in a sharded cluster.

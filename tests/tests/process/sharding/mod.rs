@@ -1,0 +1,33 @@
+//! Sharded clusters of real processes.
+
+mod backups;
+mod clients;
+mod listeners;
+mod members;
+mod memory;
+mod moves;
+mod operators;
+
+use tests::process::{Client, Server, until};
+
+/// Sends a command whose arguments have no spaces.
+fn say(client: &mut Client, line: &str) -> String {
+    client.text(&line.split(' ').collect::<Vec<_>>())
+}
+
+/// Sends `RAFT.SHARD order` to the first node, and waits until all say that it is carried out.
+fn shard(nodes: &[Server], order: &str) {
+    assert_eq!(
+        say(&mut nodes[0].client(), &format!("RAFT.SHARD {order}")),
+        "OK"
+    );
+    until_all_say(nodes, if order == "OFF" { "off" } else { "balanced" });
+}
+
+fn until_all_say(nodes: &[Server], state: &str) {
+    for mut client in nodes.iter().map(Server::client) {
+        until(state, || {
+            (client.info("raft", "raft_sharding") == state).then_some(())
+        });
+    }
+}

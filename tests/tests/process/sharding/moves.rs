@@ -1,0 +1,1 @@
+//! Data on its way between the Regions in a sharded cluster.
