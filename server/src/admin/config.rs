@@ -114,10 +114,9 @@ fn config_set(call: &AdminCall, args: &mut Args<'_>, out: &mut Writer<'_>) -> Co
 
 /// CONFIG RESETSTAT
 fn config_resetstat(call: &AdminCall, _: &mut Args<'_>, out: &mut Writer<'_>) -> CommandResult {
-    call.shared
-        .regions
-        .all()
-        .tune(|dataset| dataset.reset_stats())?;
+    for region in call.shared.regions.each() {
+        region.tune(|dataset| dataset.reset_stats())?;
+    }
     call.shared.store.stats.reset();
     call.shared.store.insight.reset();
     call.shared.store.users.log.reset_totals();

@@ -4,9 +4,11 @@ use std::sync::atomic::Ordering;
 use std::time::Duration;
 
 use resp::{Protocol, Writer};
+use storage::dataset::slot_of;
 use storage::skew::ClockSkew;
 
 use super::answer::{self, encode};
+use super::settle::Whole;
 use super::{populate, settle};
 use crate::config::kind::memory_bytes;
 use crate::config::settings::DebugAccess;
@@ -143,19 +145,17 @@ async fn reload(call: &AdminCall, options: &[&[u8]]) -> CommandResult<bytes::Byt
     if !options.iter().any(|option| is(option, "NOSAVE")) {
         settle::checkpoint(&call.shared).await?;
     }
-    let dropped = call
-        .shared
-        .regions
-        .all()
-        .tune(|dataset| dataset.drop_all_clean())?;
+    let mut dropped = 0;
+    for region in call.shared.regions.each() {
+        dropped += region.tune(|dataset| dataset.drop_all_clean())?;
+    }
     tracing::info!("DEBUG RELOAD: {dropped} objects dropped from memory");
     ok(call)
 }
 
 /// DEBUG DIGEST: of everything in all databases; equal on Stores that are equally far in the log.
 async fn digest(call: &AdminCall) -> CommandResult<bytes::BytesMut> {
-    settle::barrier(&call.shared).await?;
-    let digest = call.shared.regions.all().memory().digest()?;
+    let digest = Whole::read(&call.shared, |whole| whole.digest()).await?;
     encode(call, |out| {
         out.simple(&format!("{digest:040x}"));
         Ok(())
@@ -173,14 +173,30 @@ async fn read(call: &AdminCall, command: &'static DataCommand) -> CommandResult<
     let DataHandler::Read(handler) = command.handler else {
         return Err(CommandError::reply("ERR DEBUG does not write"));
     };
-    settle::barrier(&call.shared).await?;
-    let now_ms = call.shared.store.time.now_ms();
-    let dataset = call.shared.regions.all().memory();
-    let view = dataset.view(call.db, now_ms);
-    let context = ReadContext::new(view, call.shared.store.random(), ClockSkew::default());
-    encode(call, |out| {
-        handler(&context, &mut Args::of_subcommand(&call.slices()), out)
+    let (store, args) = (&call.shared.store, call.slices());
+    let of_key = |whole: &Whole<'_>, args: &[&[u8]]| {
+        let key = args.get(2).copied().unwrap_or_default();
+        let view = whole.of(slot_of(key)).view(call.db, store.time.now_ms());
+        let context = ReadContext::new(view, store.random(), ClockSkew::default());
+        encode(call, |out| {
+            handler(&context, &mut Args::of_subcommand(args), out)
+        })
+    };
+    if command.spec.last_name() != "digest-value" {
+        return Whole::read(&call.shared, |whole| of_key(whole, &args)).await;
+    }
+    // Its keys may lie in several Regions.
+    Whole::read(&call.shared, |whole| {
+        encode(call, |out| {
+            out.array(args.len() - 2);
+            for key in &args[2..] {
+                let reply = of_key(whole, &[args[0], args[1], key])?;
+                out.raw(reply.strip_prefix(b"*1\r\n").unwrap_or(&reply));
+            }
+            Ok(())
+        })
     })
+    .await
 }
 
 /// DEBUG PROTOCOL kind: a reply of each kind, for tests of clients.

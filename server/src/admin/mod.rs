@@ -8,9 +8,9 @@
 //! | [`config`] | CONFIG |
 //! | [`introspect`] | COMMAND |
 //! | [`info`] | INFO |
-//! | [`raft`] | RAFT.CLUSTER, RAFT.NODE, RAFT.INFO, RAFT.TRANSFER_LEADER, RAFT.IMPORT, RAFT.SNAPSHOT, RAFT.RECOVER, RAFT.DIGEST |
+//! | [`raft`] | RAFT.CLUSTER, RAFT.NODE, RAFT.SHARD and the other RAFT.* commands |
 //! | [`replicas`] | the other voters, as INFO, ROLE and WAIT tell of them |
-//! | [`replication`] | ROLE, WAIT |
+//! | [`replication`], `copies` | ROLE, WAIT; how many voters have what was written |
 //! | [`replicaof`], [`sync`], [`migrate`] | REPLICAOF; REPLCONF, SYNC, PSYNC; MIGRATE |
 //! | [`cluster`] | CLUSTER |
 //! | [`save`] | SAVE, BGSAVE, LASTSAVE, BGREWRITEAOF |
@@ -29,6 +29,7 @@ pub mod clients;
 pub mod cluster;
 pub mod commandlog;
 pub mod config;
+mod copies;
 pub mod debug;
 pub mod hotkeys;
 pub mod info;

@@ -8,6 +8,7 @@
 use storage::ids::{LogIndex, StoreId};
 
 use crate::raftstore::{Role, Status};
+use crate::services::Shared;
 
 /// The voters besides the leader.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
@@ -64,6 +65,15 @@ impl Replicas {
             connected: online.len() as u64,
             online,
         }
+    }
+
+    /// As INFO and ROLE list them. A client keeps one role for an address, so it gets none that CLUSTER NODES calls a master.
+    pub fn listed(shared: &Shared, status: &Status) -> Self {
+        let mut replicas = Self::of(status);
+        if shared.is_one_of_masters() {
+            replicas.online.clear();
+        }
+        replicas
     }
 
     /// How many of them hold what was acknowledged up to `index`.

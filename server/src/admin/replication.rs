@@ -3,24 +3,20 @@
 use std::time::Duration;
 
 use resp::Writer;
-use storage::ids::LogIndex;
 use storage::proto::store::LinkState;
-use tokio::time::{Instant, timeout_at};
+use tokio::time::Instant;
 
 use super::answer::{encode, now};
+use super::copies::{LOOK_INTERVAL, Written, ask_all, is_left};
 use super::replicaof::primary;
 use super::replicas::Replicas;
 use crate::machine::backlog::Mark;
-use crate::raftstore::Role;
 use crate::services::members::Topology;
 use crate::services::{AdminCall, AdminCommand, AdminFuture, Shared};
 use commands::args::Args;
 use commands::error::CommandResult;
 use commands::script::{parse_wait, parse_wait_aof};
 use commands::spec::{Flags, Group};
-
-/// How often WAIT looks at the voters' progress, which is published once a tick.
-const LOOK_INTERVAL: Duration = Duration::from_millis(5);
 
 /// How long ROLE and INFO wait for this Store to catch up.
 const CATCH_UP_LIMIT: Duration = Duration::from_secs(1);
@@ -44,9 +40,10 @@ pub(super) fn with_current_offset(
     write: fn(&AdminCall, &mut Args<'_>, &mut Writer<'_>) -> CommandResult,
 ) -> AdminFuture {
     Box::pin(async move {
-        if call.shared.regions.all().backlog().facts().is_some() {
+        if call.shared.regions.root().backlog().facts().is_some() {
             // Without a leader the operator needs an answer all the more.
-            let _ = tokio::time::timeout(CATCH_UP_LIMIT, call.shared.regions.all().barrier()).await;
+            let _ =
+                tokio::time::timeout(CATCH_UP_LIMIT, call.shared.regions.root().barrier()).await;
         }
         now(call, write).await
     })
@@ -55,7 +52,7 @@ pub(super) fn with_current_offset(
 /// ROLE: this Store serves every client as a master would, unless it copies a Redis server or its clients look for the one master.
 fn role(call: &AdminCall, _: &mut Args<'_>, out: &mut Writer<'_>) -> CommandResult {
     let shared = &call.shared;
-    let stream = shared.regions.all().backlog().facts();
+    let stream = shared.regions.root().backlog().facts();
     if let Some(primary) = primary(shared) {
         let offset = primary
             .position
@@ -86,8 +83,8 @@ fn role(call: &AdminCall, _: &mut Args<'_>, out: &mut Writer<'_>) -> CommandResu
         });
         master_role(stream.kept.end, replicas, out);
     } else {
-        let status = shared.regions.all().status();
-        let members = Replicas::of(&status).online.into_iter();
+        let status = shared.regions.root().status();
+        let members = Replicas::listed(shared, &status).online.into_iter();
         master_role(
             status.commit_index.get(),
             members.map(|it| (it.host, it.port, it.matched.get())),
@@ -131,15 +128,23 @@ fn replica_role(host: &str, port: u32, state: LinkState, offset: i64, out: &mut 
 ///
 /// What was acknowledged has been applied here or at the leader. On the leader, voters are counted that have the log up to
 /// what is applied now, which includes it. On another Store the answer is what an acknowledgement itself proves: a majority.
-/// If the voters are too few, the replicas of Redis that follow this Store count too.
+/// If the voters are too few, the replicas of Redis that follow this Store count too. For a sharded cluster, see [`super::copies`].
 fn wait(call: AdminCall) -> AdminFuture {
     Box::pin(async move {
         let (wanted, timeout) = parse_wait(&call.slices())?;
-        let written = applied(&call.shared);
+        let written = Written::applied(&call.shared);
         let deadline = timeout.map(|timeout| Instant::now() + timeout);
-        let mut mark = None;
+        let (mut mark, mut current) = (None, None);
         let held = loop {
-            let mut held = holding(&call.shared, written);
+            let mut held = written.holding(&call.shared, &[]);
+            if (held as i64) < wanted && call.shared.regions.is_sharded() {
+                if current.is_none() {
+                    current = Written::acknowledged(&call.shared, deadline).await;
+                }
+                if let Some(current) = &current {
+                    held = current.holding(&call.shared, &ask_all(&call.shared, deadline).await);
+                }
+            }
             if (held as i64) < wanted {
                 let replicas = acknowledging(&call.shared, &mut mark, deadline).await;
                 held += replicas.unwrap_or(0);
@@ -167,16 +172,16 @@ fn wait_aof(call: AdminCall) -> AdminFuture {
         let shared = &call.shared;
         let mut found = (0, 0);
         let written = match (local, wanted) {
-            (0, 0) => Some(applied(shared)),
-            _ => acknowledged(shared, deadline).await,
+            (0, 0) => Some(Written::applied(shared)),
+            _ => Written::acknowledged(shared, deadline).await,
         };
         if let Some(written) = written {
-            found = synced(shared, written);
+            found = written.synced(shared, &[]);
             let is_enough = |found: (u64, u64)| found.0 >= local && found.1 as i64 >= wanted;
             while !is_enough(found) && is_left(deadline) {
-                shared.regions.all().want_synced(written);
+                written.want_synced(shared);
                 tokio::time::sleep(LOOK_INTERVAL).await;
-                found = synced(shared, written);
+                found = written.synced(shared, &ask_all(shared, deadline).await);
             }
         }
         encode(&call, |out| {
@@ -188,51 +193,6 @@ fn wait_aof(call: AdminCall) -> AdminFuture {
     })
 }
 
-fn is_left(deadline: Option<Instant>) -> bool {
-    deadline.is_none_or(|deadline| Instant::now() < deadline)
-}
-
-fn applied(shared: &Shared) -> LogIndex {
-    let dataset = shared.regions.all().memory();
-    LogIndex(dataset.apply_state().applied_index)
-}
-
-/// A log index behind everything that was acknowledged. On the leader that has been applied; another Store asks it. None when
-/// nobody leads in time.
-async fn acknowledged(shared: &Shared, deadline: Option<Instant>) -> Option<LogIndex> {
-    while !shared.regions.all().leads() {
-        let barrier = shared.regions.all().barrier();
-        let reached = match deadline {
-            Some(deadline) => timeout_at(deadline, barrier).await.ok()?,
-            None => barrier.await,
-        };
-        if reached.is_ok() {
-            break;
-        }
-        if !is_left(deadline) {
-            return None;
-        }
-        tokio::time::sleep(LOOK_INTERVAL).await;
-    }
-    Some(applied(shared))
-}
-
-/// Whether the log up to `index` is on the leader's disk, 1 or 0, and on how many other voters'.
-fn synced(shared: &Shared, index: LogIndex) -> (u64, u64) {
-    let status = shared.regions.all().status();
-    let local = match status.role {
-        Role::Leader => status.synced_index,
-        _ => status.majority_synced_index,
-    };
-    let others = Replicas::of(&status).synced(index, &status);
-    (u64::from(local >= index), others)
-}
-
-fn holding(shared: &Shared, written: LogIndex) -> u64 {
-    let status = shared.regions.all().status();
-    Replicas::of(&status).holding(written, &status)
-}
-
 /// How many replicas of Redis have executed the stream up to `mark`, which is set behind all acknowledged writes at the first call. `None`
 /// without a stream or a leader.
 async fn acknowledging(
@@ -240,10 +200,10 @@ async fn acknowledging(
     mark: &mut Option<Mark>,
     deadline: Option<Instant>,
 ) -> Option<u64> {
-    let backlog = shared.regions.all().backlog();
+    let backlog = shared.regions.root().backlog();
     let count = |mark: &Option<Mark>| backlog.count_acknowledgements(mark.as_ref()?);
     if count(mark).is_none() && backlog.facts().is_some() {
-        acknowledged(shared, deadline).await?;
+        Written::acknowledged(shared, deadline).await?;
         *mark = backlog.ask_for_acknowledgements();
     }
     count(mark)

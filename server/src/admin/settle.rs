@@ -1,23 +1,105 @@
 //! Waiting for this Store's memory and disk, for commands that read all of it.
 
+use std::time::Duration;
+
+use storage::dataset::Dataset;
+use storage::ids::{SLOT_COUNT, Slot};
+use tokio::time::{Instant, sleep};
+
 use crate::raftstore::Error;
+use crate::region::{Pending, Region};
 use crate::services::Shared;
 use commands::error::{CommandError, CommandResult};
 
+/// Between two looks at whether slots have arrived in their new Region.
+const LOOK_INTERVAL: Duration = Duration::from_millis(2);
+
 /// Waits until this Store's memory has everything that was acknowledged.
 pub(super) async fn barrier(shared: &Shared) -> CommandResult {
-    shared.regions.all().barrier().await.map_err(reply)
+    in_each(shared, Region::barrier).await
 }
 
-/// Waits until the kv engine has everything that is in memory now.
+/// Waits until the kv engines have everything that is in memory now.
 pub(super) async fn checkpoint(shared: &Shared) -> CommandResult {
-    shared
-        .regions
-        .all()
-        .checkpoint()
-        .await
-        .map(drop)
-        .map_err(reply)
+    in_each(shared, Region::checkpoint).await
+}
+
+/// Begins something in all Regions at once, and waits for it. A Region that has ended meanwhile had no data.
+async fn in_each<T>(shared: &Shared, begin: fn(&Region) -> Pending<T>) -> CommandResult {
+    let regions = shared.regions.each();
+    let begun: Vec<_> = regions
+        .iter()
+        .map(|region| (region, begin(region)))
+        .collect();
+    for (region, pending) in begun {
+        if let Err(error) = pending.await
+            && !region.has_ended()
+        {
+            return Err(reply(error));
+        }
+    }
+    Ok(())
+}
+
+/// The memory of all Regions, at a moment when each slot is in exactly one.
+pub(super) struct Whole<'d>(Vec<&'d Dataset>);
+
+impl Whole<'_> {
+    /// Runs `read` under the locks of all Regions, once they have everything that was acknowledged.
+    pub(super) async fn read<T>(
+        shared: &Shared,
+        read: impl Fn(&Whole<'_>) -> CommandResult<T>,
+    ) -> CommandResult<T> {
+        let deadline = Instant::now() + shared.store.election_hold();
+        loop {
+            barrier(shared).await?;
+            {
+                let regions = shared.regions.each();
+                let locked: Vec<_> = regions.iter().map(|region| region.memory()).collect();
+                let whole = Whole(locked.iter().map(|dataset| &**dataset).collect());
+                if !shared.regions.is_sharded()
+                    || (0..SLOT_COUNT).all(|slot| whole.owners(Slot(slot)).count() == 1)
+                {
+                    return read(&whole);
+                }
+            }
+            if Instant::now() >= deadline {
+                return Err(CommandError::reply(
+                    "TRYAGAIN Some slots are between two Regions, or this node still lacks a Region",
+                ));
+            }
+            sleep(LOOK_INTERVAL).await;
+        }
+    }
+
+    fn owners(&self, slot: Slot) -> impl Iterator<Item = &Dataset> {
+        self.0
+            .iter()
+            .copied()
+            .filter(move |dataset| dataset.shard().slots().has(slot))
+    }
+
+    /// The memory that has a slot.
+    pub(super) fn of(&self, slot: Slot) -> &Dataset {
+        self.owners(slot)
+            .next()
+            .expect("each slot is in one Region")
+    }
+
+    /// The digest of all data. It is a sum over keys, so it does not depend on where they lie.
+    pub(super) fn digest(&self) -> CommandResult<u64> {
+        self.0
+            .iter()
+            .try_fold(0u64, |sum, dataset| Ok(sum.wrapping_add(dataset.digest()?)))
+    }
+
+    /// The sum of the applied indexes.
+    pub(super) fn applied_entries(&self) -> u64 {
+        self.0
+            .iter()
+            .map(|dataset| dataset.apply_state().applied_index)
+            .sum()
+    }
 }
 
 fn reply(error: Error) -> CommandError {

@@ -31,11 +31,12 @@ async fn look_often(shared: &Shared, dataset_bytes: &Cell<u64>) -> Infallible {
         insight.recorder.stop_if_due();
         let mut is_idle = good_replicas::count(shared).is_none() && !insight.recorder.is_active();
         // While a writer holds the lock, the last figure will do.
-        let memory = shared
+        let memory: Option<u64> = shared
             .regions
-            .all()
-            .try_memory(Duration::ZERO)
-            .map(|dataset| dataset.memory_used());
+            .each()
+            .iter()
+            .map(|region| Some(region.try_memory(Duration::ZERO)?.memory_used()))
+            .sum();
         is_idle &= memory == Some(dataset_bytes.get());
         if let Some(bytes) = memory {
             dataset_bytes.set(bytes);
@@ -59,8 +60,8 @@ async fn look_each_second(shared: &Shared, dataset_bytes: &Cell<u64>) -> Infalli
     let insight = &shared.store.insight;
     loop {
         beat::next(Duration::from_secs(1)).await;
-        let has_leader = shared.regions.all().leader().is_some();
-        shared.regions.all().backlog().tick(
+        let has_leader = shared.regions.root().leader().is_some();
+        shared.regions.root().backlog().tick(
             shared.store.config.snapshot(),
             has_leader,
             Instant::now(),

@@ -289,6 +289,7 @@ pub fn unknown_command(args: &[&[u8]]) -> CommandError {
 
 /// The refusal of a subcommand that `container` (lower case) does not have.
 pub fn unknown_subcommand(container: &str, name: &[u8]) -> CommandError {
+    let advice = commands::docs::instead_of(container, name).map(|advice| format!(" {advice}"));
     let (name, container) = (quote(name, MAX_QUOTED), container.to_ascii_uppercase());
     CommandError::quoting([
         b"ERR unknown subcommand '",
@@ -296,5 +297,6 @@ pub fn unknown_subcommand(container: &str, name: &[u8]) -> CommandError {
         b"'. Try ",
         container.as_bytes(),
         b" HELP.",
+        advice.unwrap_or_default().as_bytes(),
     ])
 }

@@ -166,6 +166,10 @@ pub const SECTIONS: &[Section] = &[
         rows: cluster::ROWS,
     },
     Section {
+        title: "Sharding",
+        rows: super::sharding::ROWS,
+    },
+    Section {
         title: "Backups",
         rows: super::backup::ROWS,
     },

@@ -9,7 +9,7 @@
 //!
 //! | module | what it holds |
 //! |---|---|
-//! | [`directives`], [`memory`], [`collections`], [`insight`], [`replication`], [`backup`], [`tls`], `cluster` | the rows |
+//! | [`directives`], [`memory`], [`collections`], [`insight`], [`replication`], [`backup`], [`tls`], [`sharding`], `cluster` | the rows |
 //! | `fields` | macros that tie a row to its field of [`Settings`] |
 //! | [`accepted`], [`inert`] | rows on which nothing depends |
 //! | [`key_events`] | `notify-keyspace-events` |
@@ -49,6 +49,7 @@ pub mod replication;
 pub mod rewrite;
 pub mod settings;
 mod settle;
+pub mod sharding;
 pub mod source;
 mod text;
 pub mod tls;

@@ -116,6 +116,10 @@ pub struct Settings {
     pub inert: BTreeMap<&'static str, String>,
     // cluster
     pub cluster_enabled: bool,
+    pub sharding: bool,
+    /// 0: by the number of cores.
+    pub regions_per_node: u32,
+    pub ordered_pipelines: bool,
     /// 0: none.
     pub sentinel_port: u16,
     pub sentinel_master_name: String,
@@ -385,6 +389,9 @@ impl Settings {
             replication: ReplicationSettings::default(),
             inert: BTreeMap::new(),
             cluster_enabled: false,
+            sharding: false,
+            regions_per_node: 0,
+            ordered_pipelines: false,
             sentinel_port: 0,
             sentinel_master_name: String::new(),
             sentinel_password: Secret::default(),

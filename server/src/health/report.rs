@@ -10,9 +10,9 @@ use bytes::BytesMut;
 use prost::Message;
 use storage::ids::StoreId;
 use storage::proto::command::Request;
-use storage::proto::insight::{HotSpots, Report, SlowCommand};
+use storage::proto::insight::{HotSpots, MoveReport, RegionReport, Report, SlowCommand};
 
-use super::findings;
+use super::{findings, survey};
 use crate::insight::hot;
 use crate::machine::batch;
 use crate::os::version::TINYKV_VERSION;
@@ -21,10 +21,43 @@ use crate::store::others::{self, NoAnswer};
 use crate::transport::ForwardReply;
 
 /// A Store that takes longer is left out.
-const PATIENCE: Duration = Duration::from_millis(500);
+pub const PATIENCE: Duration = Duration::from_millis(500);
 
 /// The newest entries of the slow log that a report holds.
 const MAX_SLOW_COMMANDS: usize = 128;
+
+/// What a report is to hold. A Store of an older version always answers with [`Self::Health`].
+#[derive(Clone, Copy, PartialEq, Eq)]
+pub enum Topic {
+    /// Only how far the Store is, and what it is busy with. It is cheap enough to poll.
+    State,
+    /// Also load and findings.
+    Health,
+    /// Also what sharding would do to the commands of the next [`survey::DURATION`].
+    Survey,
+}
+
+impl Topic {
+    fn word(self) -> &'static [u8] {
+        match self {
+            Self::State => b"state",
+            Self::Health => b"report",
+            Self::Survey => b"survey",
+        }
+    }
+
+    fn of(question: &Request) -> Self {
+        let args = batch::iter(&question.commands)
+            .flatten()
+            .next()
+            .unwrap_or_default();
+        let is_asked = |topic: &Self| args.first() == Some(&topic.word());
+        [Self::State, Self::Survey]
+            .into_iter()
+            .find(is_asked)
+            .unwrap_or(Self::Health)
+    }
+}
 
 /// What all Stores have said.
 pub struct Reports {
@@ -35,10 +68,30 @@ pub struct Reports {
 }
 
 impl Reports {
-    /// Asks all Stores.
+    /// Asks all Stores for their health.
     pub async fn collect(shared: &Shared) -> Self {
+        Self::on(Topic::Health, shared).await
+    }
+
+    /// Asks all Stores.
+    pub async fn on(topic: Topic, shared: &Shared) -> Self {
+        Self::within(PATIENCE, topic, shared).await
+    }
+
+    /// The same with another patience.
+    pub async fn within(patience: Duration, topic: Topic, shared: &Shared) -> Self {
+        let (own, mut reports) =
+            tokio::join!(own(topic, shared), Self::of_others(patience, topic, shared));
+        reports.answered.push(own);
+        reports
+            .answered
+            .sort_unstable_by_key(|report| report.store_id);
+        reports
+    }
+
+    async fn of_others(patience: Duration, topic: Topic, shared: &Shared) -> Self {
         let mut reports = Self {
-            answered: vec![own(shared)],
+            answered: Vec::new(),
             missing: Vec::new(),
         };
         // The members do not answer a Store that was removed, and that is not their fault.
@@ -50,23 +103,20 @@ impl Reports {
             return reports;
         };
         let mut commands = BytesMut::new();
-        batch::push(&mut commands, &[b"report"]);
+        batch::push(&mut commands, &[topic.word()]);
         let question = Request {
             commands: commands.freeze(),
             asks_for_report: true,
             ..Request::default()
         };
         for (store, answer) in
-            others::ask(transport, &transport.others(), &question, Some(PATIENCE)).await
+            others::ask(transport, &transport.others(), &question, Some(patience)).await
         {
             match answer.and_then(|bytes| Report::decode(bytes).map_err(|_| NoAnswer::Older)) {
                 Ok(report) => reports.answered.push(report),
                 Err(why) => reports.missing.push((store, why)),
             }
         }
-        reports
-            .answered
-            .sort_unstable_by_key(|report| report.store_id);
         reports.missing.sort_unstable_by_key(|(store, _)| *store);
         reports
     }
@@ -98,21 +148,67 @@ impl Reports {
 }
 
 /// Answers another Store.
-pub fn arrived(shared: &Arc<Shared>, reply: ForwardReply) {
-    let asked = Arc::clone(shared);
+pub fn arrived(shared: &Arc<Shared>, question: &Request, reply: ForwardReply) {
+    let (asked, topic) = (Arc::clone(shared), Topic::of(question));
     shared.store.background.spawn(async move {
         let mut answer = others::begin_answer();
-        answer.extend_from_slice(&own(&asked).encode_to_vec());
+        answer.extend_from_slice(&own(topic, &asked).await.encode_to_vec());
         reply(Ok(others::respond(answer)));
     });
 }
 
-fn own(shared: &Shared) -> Report {
+async fn own(topic: Topic, shared: &Shared) -> Report {
+    match topic {
+        Topic::State => state(shared),
+        Topic::Health => health(shared),
+        Topic::Survey => Report {
+            survey: Some(survey::take(shared).await),
+            ..state(shared)
+        },
+    }
+}
+
+fn state(shared: &Shared) -> Report {
+    let root = shared.regions.root();
+    let regions = shared
+        .regions
+        .each()
+        .into_iter()
+        .filter(|_| shared.regions.is_sharded())
+        .map(|region| {
+            let status = region.status();
+            RegionReport {
+                id: region.id().get(),
+                commit_index: status.commit_index.get(),
+                synced_index: status.synced_index.get(),
+                outgoing: region.progress().map(|it| MoveReport {
+                    id: it.id,
+                    copied_keys: it.copied_keys,
+                    keys: it.keys,
+                    bytes: it.bytes,
+                    brake_ms: it.brake.as_millis() as u64,
+                }),
+            }
+        });
+    Report {
+        store_id: shared.store.id.get(),
+        applied_index: root.status().applied_index.get(),
+        map_revision: root.shard().map().revision,
+        regions: regions.collect(),
+        is_importing: shared.imports.facts().current.is_some(),
+        redis_replicas: root
+            .backlog()
+            .facts()
+            .map_or(0, |stream| stream.replicas.len() as u64),
+        ..Report::default()
+    }
+}
+
+fn health(shared: &Shared) -> Report {
     let (insight, status) = (&shared.store.insight, shared.regions.root().status());
     let slow = insight.slow_log.newest(MAX_SLOW_COMMANDS).into_iter();
     let slow: Vec<_> = slow.map(|logged| logged.command).collect();
     Report {
-        store_id: shared.store.id.get(),
         version: TINYKV_VERSION.to_owned(),
         role: status.role.name().to_owned(),
         clients: shared.clients.len() as u64,
@@ -125,6 +221,6 @@ fn own(shared: &Shared) -> Report {
         hot: Some(insight.hot.report()),
         findings: findings::of_store(shared, &slow),
         slow,
-        applied_index: status.applied_index.get(),
+        ..state(shared)
     }
 }

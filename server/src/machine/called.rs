@@ -53,6 +53,8 @@ pub struct Called {
     errors: BTreeMap<String, u64>,
     /// The commands themselves, if monitors want to see them.
     shown: Option<Vec<Shown>>,
+    /// The command that runs the script, likewise.
+    script: Vec<Vec<u8>>,
     /// For ACL LOG.
     denied: Vec<Refusal>,
 }
@@ -74,9 +76,14 @@ struct Counted {
 
 impl Called {
     /// Of a script that begins. Commands are kept for monitors if there are any.
-    pub(super) fn new(is_monitored: bool) -> Self {
+    pub(super) fn new(is_monitored: bool, args: &[&[u8]]) -> Self {
         Self {
             shown: is_monitored.then(Vec::new),
+            script: if is_monitored {
+                args.iter().map(|arg| arg.to_vec()).collect()
+            } else {
+                Vec::new()
+            },
             ..Self::default()
         }
     }
@@ -172,9 +179,11 @@ impl AllCalled {
         if called.commands.is_empty() && called.errors.is_empty() {
             return;
         }
+        let script: Vec<&[u8]> = called.script.iter().map(Vec::as_slice).collect();
         for Shown { db, name, args } in called.shown.into_iter().flatten() {
             let args: Vec<&[u8]> = args.iter().map(Vec::as_slice).collect();
-            self.monitors.show(Origin::Script, db.get(), name, &args);
+            self.monitors
+                .show(Origin::Script(&script), db.get(), name, &args);
         }
         let mut totals = self.totals.lock();
         for (name, counted) in called.commands {

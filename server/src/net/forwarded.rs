@@ -34,7 +34,7 @@ pub fn run(shared: &Arc<Shared>, request: Request, reply: ForwardReply) {
         RequestKind::Question(question) => match question {
             Question::Users(message) => users::arrived(shared, message.clone(), reply),
             Question::Settings => settings::arrived(shared, request, reply),
-            Question::Report => report::arrived(shared, reply),
+            Question::Report => report::arrived(shared, &request, reply),
             Question::PubSub => pubsub::arrived(shared, request, reply),
             Question::Clients => clients::arrived(shared, request, reply),
             Question::Uses => match regions.named_by(&request) {

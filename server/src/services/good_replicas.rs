@@ -5,11 +5,11 @@
 //!
 //! | a member | counts |
 //! |---|---|
-//! | is on the roster | yes |
+//! | is on the roster of every Region | yes |
 //! | is silent, or needs a snapshot | for `min-replicas-max-lag` after it has left the roster |
 //! | is killed, stopped or removed | no, like a replica of Redis whose connection has closed |
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::sync::atomic::{AtomicU64, Ordering};
 use std::time::{Duration, Instant};
 
@@ -53,13 +53,26 @@ impl GoodReplicas {
 #[inline]
 pub fn are_too_few(shared: &Shared) -> bool {
     shared.good_replicas.may_be_too_few()
-        && !shared.regions.all().has_primary()
+        && !shared.regions.root().has_primary()
         && count_too_few(shared)
 }
 
 /// Counts anew, and tells whether that is fewer than `min-replicas-to-write`.
 pub fn count_too_few(shared: &Shared) -> bool {
     count(shared).is_some() && shared.good_replicas.may_be_too_few()
+}
+
+/// The members that are on the rosters of all Regions. A new Region has no roster until its first leader tells one.
+fn roster(shared: &Shared) -> BTreeSet<StoreId> {
+    let rosters = shared
+        .regions
+        .each()
+        .into_iter()
+        .map(|region| region.status().roster);
+    rosters
+        .filter(|roster| !roster.is_empty())
+        .reduce(|common, roster| &common & &roster)
+        .unwrap_or_default()
 }
 
 /// Counts anew; `None` while the directive is off. It must be called several times a second.
@@ -70,7 +83,7 @@ pub fn count(shared: &Shared) -> Option<u64> {
     }
     let max_lag_seconds = shared.store.config.load().replication.max_lag_seconds;
     let is_recent = |heard: Instant| heard.elapsed().as_secs() <= max_lag_seconds;
-    let backlog = shared.regions.all().backlog().facts();
+    let backlog = shared.regions.root().backlog().facts();
     let of_redis = backlog
         .iter()
         .flat_map(|stream| &stream.replicas)
@@ -79,11 +92,12 @@ pub fn count(shared: &Shared) -> Option<u64> {
 
     let mut seen = good.seen.lock();
     let status = shared.regions.root().status();
-    seen.extend(status.roster.iter().map(|store| (*store, Instant::now())));
+    let roster = roster(shared);
+    seen.extend(roster.iter().map(|store| (*store, Instant::now())));
     seen.retain(|store, at| {
         let has_ended = || at.elapsed() < ENDED_WITHIN && !is_linked(shared, *store);
         let is_waited_for = || is_recent(*at) && !has_ended();
-        status.members.get(*store).is_some() && (status.roster.contains(store) || is_waited_for())
+        status.members.get(*store).is_some() && (roster.contains(store) || is_waited_for())
     });
     // One of the members leads, or is about to.
     let counted = (seen.len().saturating_sub(1) + of_redis.count()) as u64;

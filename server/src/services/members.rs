@@ -13,6 +13,7 @@ use storage::ids::StoreId;
 
 use super::Shared;
 use crate::raftstore::Status;
+use crate::region::Region;
 
 /// Between two questions for the leader while none answers.
 const RETRY_INTERVAL: Duration = Duration::from_millis(5);
@@ -124,20 +125,7 @@ impl Topology {
     /// (`election-hold-ms`): nobody is sent to a leader that is lost while the others have not noticed it yet. The
     /// confirmation takes a round of heartbeats, which brings the leader's roster here.
     pub async fn with_leader(shared: &Shared) -> Self {
-        let hold = shared.store.election_hold();
-        let mut leaders = shared.regions.root().subscribe_leader();
-        let confirmed = async {
-            while leaders.wait_for(Option::is_some).await.is_ok() {
-                if shared.regions.root().has_lease()
-                    || shared.regions.root().barrier().await.is_ok()
-                {
-                    return;
-                }
-                tokio::time::sleep(RETRY_INTERVAL).await;
-            }
-        };
-        // Not confirmed in time, the answer is what this Store knows.
-        let _ = tokio::time::timeout(hold, confirmed).await;
+        until_confirmed(shared, shared.regions.root()).await;
         Self::of(shared)
     }
 
@@ -167,6 +155,21 @@ impl Topology {
     pub fn own(&self) -> Option<&Member> {
         self.all.iter().find(|member| member.is_own)
     }
+}
+
+/// Waits until the leader of a Region has confirmed that it leads, for `election-hold-ms` at most.
+pub async fn until_confirmed(shared: &Shared, region: &Region) {
+    let mut leaders = region.subscribe_leader();
+    let confirmed = async {
+        while leaders.wait_for(Option::is_some).await.is_ok() {
+            if region.has_lease() || region.barrier().await.is_ok() || region.has_ended() {
+                return;
+            }
+            tokio::time::sleep(RETRY_INTERVAL).await;
+        }
+    };
+    // Not confirmed in time, the answer is what this Store knows.
+    let _ = tokio::time::timeout(shared.store.election_hold(), confirmed).await;
 }
 
 fn is_lost(shared: &Shared, status: &Status, store: StoreId) -> bool {

@@ -100,6 +100,13 @@ impl Shared {
     /// Whether this Store calls itself a replica: clients of Redis Cluster and of Sentinel look for one master. Without
     /// such a dialect every Store forwards and is as good as a master, and says so.
     pub fn says_replica(&self) -> bool {
-        self.store.config.load().speaks_dialect() && !self.regions.root().leads()
+        self.store.config.load().speaks_dialect()
+            && !self.regions.root().leads()
+            && !self.is_one_of_masters()
+    }
+
+    /// Whether clients of Redis Cluster see this Store as the master of the slots that it leads, and every other Store alike.
+    pub fn is_one_of_masters(&self) -> bool {
+        self.store.cluster_enabled && self.regions.is_sharded()
     }
 }

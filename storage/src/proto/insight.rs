@@ -89,6 +89,109 @@ pub struct Finding {
     #[prost(string, tag = "2")]
     pub advice: ::prost::alloc::string::String,
 }
+/// A Store's replica of a Region.
+#[derive(Clone, Copy, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct RegionReport {
+    #[prost(uint64, tag = "1")]
+    pub id: u64,
+    #[prost(uint64, tag = "2")]
+    pub commit_index: u64,
+    #[prost(uint64, tag = "3")]
+    pub synced_index: u64,
+    /// from its leader
+    #[prost(message, optional, tag = "4")]
+    pub outgoing: ::core::option::Option<MoveReport>,
+}
+/// How far a move is.
+#[derive(Clone, Copy, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct MoveReport {
+    #[prost(uint64, tag = "1")]
+    pub id: u64,
+    #[prost(uint64, tag = "2")]
+    pub copied_keys: u64,
+    #[prost(uint64, tag = "3")]
+    pub keys: u64,
+    #[prost(uint64, tag = "4")]
+    pub bytes: u64,
+    #[prost(uint64, tag = "5")]
+    pub brake_ms: u64,
+}
+/// Calls of one program that sharding would refuse or change.
+#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct Affected {
+    #[prost(enumeration = "affected::Effect", tag = "1")]
+    pub effect: i32,
+    #[prost(string, tag = "2")]
+    pub command: ::prost::alloc::string::String,
+    /// a client or a script
+    #[prost(string, tag = "3")]
+    pub program: ::prost::alloc::string::String,
+    #[prost(uint64, tag = "4")]
+    pub calls: u64,
+}
+/// Nested message and enum types in `Affected`.
+pub mod affected {
+    #[derive(
+        Clone,
+        Copy,
+        Debug,
+        PartialEq,
+        Eq,
+        Hash,
+        PartialOrd,
+        Ord,
+        ::prost::Enumeration
+    )]
+    #[repr(i32)]
+    pub enum Effect {
+        CrossSlot = 0,
+        UndeclaredKey = 1,
+        NotOneStep = 2,
+        Refused = 3,
+        Divided = 4,
+    }
+    impl Effect {
+        /// String value of the enum field names used in the ProtoBuf definition.
+        ///
+        /// The values are not transformed in any way and thus are considered stable
+        /// (if the ProtoBuf definition does not change) and safe for programmatic use.
+        pub fn as_str_name(&self) -> &'static str {
+            match self {
+                Self::CrossSlot => "CROSS_SLOT",
+                Self::UndeclaredKey => "UNDECLARED_KEY",
+                Self::NotOneStep => "NOT_ONE_STEP",
+                Self::Refused => "REFUSED",
+                Self::Divided => "DIVIDED",
+            }
+        }
+        /// Creates an enum from field names used in the ProtoBuf definition.
+        pub fn from_str_name(value: &str) -> ::core::option::Option<Self> {
+            match value {
+                "CROSS_SLOT" => Some(Self::CrossSlot),
+                "UNDECLARED_KEY" => Some(Self::UndeclaredKey),
+                "NOT_ONE_STEP" => Some(Self::NotOneStep),
+                "REFUSED" => Some(Self::Refused),
+                "DIVIDED" => Some(Self::Divided),
+                _ => None,
+            }
+        }
+    }
+}
+/// What a Store has seen of its clients' commands.
+#[derive(Clone, PartialEq, ::prost::Message)]
+pub struct Survey {
+    /// while it watched
+    #[prost(uint64, tag = "1")]
+    pub commands: u64,
+    #[prost(message, repeated, tag = "2")]
+    pub affected: ::prost::alloc::vec::Vec<Affected>,
+    /// of each command, since the start or CONFIG RESETSTAT
+    #[prost(btree_map = "string, uint64", tag = "3")]
+    pub calls: ::prost::alloc::collections::BTreeMap<
+        ::prost::alloc::string::String,
+        u64,
+    >,
+}
 #[derive(Clone, PartialEq, ::prost::Message)]
 pub struct Report {
     #[prost(uint64, tag = "1")]
@@ -114,4 +217,16 @@ pub struct Report {
     pub findings: ::prost::alloc::vec::Vec<Finding>,
     #[prost(uint64, tag = "10")]
     pub applied_index: u64,
+    #[prost(uint64, tag = "11")]
+    pub map_revision: u64,
+    /// of a sharded cluster
+    #[prost(message, repeated, tag = "12")]
+    pub regions: ::prost::alloc::vec::Vec<RegionReport>,
+    #[prost(bool, tag = "13")]
+    pub is_importing: bool,
+    #[prost(uint64, tag = "14")]
+    pub redis_replicas: u64,
+    /// if it was asked for
+    #[prost(message, optional, tag = "15")]
+    pub survey: ::core::option::Option<Survey>,
 }

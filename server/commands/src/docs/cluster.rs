@@ -1,5 +1,7 @@
 //! Redis Cluster's dialect.
 
+use storage::level::SHARDING;
+
 use super::{Argument, Doc};
 
 const NONDETERMINISTIC: &[&str] = &["nondeterministic_output"];
@@ -85,6 +87,43 @@ pub(super) static DOCS: &[Doc] = &[
     .tips(NONDETERMINISTIC)
     .arguments(&[Argument::string("node-id")]),
     Doc::new(
+        "cluster|slot-stats",
+        "8.2.0",
+        "Counts the keys of the node's slots.",
+    )
+    .known_from(SHARDING)
+    .complexity("O(N log N) where N is the number of slots")
+    .tips(&["nondeterministic_output", "request_policy:all_shards"])
+    .arguments(&[Argument::oneof(
+        "filter",
+        &[
+            Argument::block(
+                "slotsrange",
+                &[
+                    Argument::integer("start-slot"),
+                    Argument::integer("end-slot"),
+                ],
+            )
+            .after("SLOTSRANGE"),
+            Argument::block(
+                "orderby",
+                &[
+                    Argument::string("metric"),
+                    Argument::integer("limit").after("LIMIT").optional(),
+                    Argument::oneof(
+                        "order",
+                        &[
+                            Argument::token("asc", "ASC"),
+                            Argument::token("desc", "DESC"),
+                        ],
+                    )
+                    .optional(),
+                ],
+            )
+            .after("ORDERBY"),
+        ],
+    )]),
+    Doc::new(
         "cluster|slots",
         "3.0.0",
         "Tells which nodes serve which slots.",
@@ -103,3 +142,22 @@ pub(super) static DOCS: &[Doc] = &[
         .complexity("O(1)")
         .categories(&["@connection"]),
 ];
+
+/// What to do instead of a subcommand that changes a Redis Cluster. None of them exists. `container` is in lower case.
+pub fn instead_of(container: &str, subcommand: &[u8]) -> Option<&'static str> {
+    if container != "cluster" {
+        return None;
+    }
+    Some(match subcommand.to_ascii_lowercase().as_slice() {
+        b"addslots" | b"addslotsrange" | b"delslots" | b"delslotsrange" | b"flushslots"
+        | b"setslot" | b"migration" | b"migrateslots" => {
+            "TinyKV places slots itself: RAFT.SHARD ON spreads them, and RAFT.SHARD MOVE moves some."
+        }
+        b"meet" | b"replicate" | b"set-config-epoch" => {
+            "To add a node, start it with --join. To found a cluster, use cluster-peers."
+        }
+        b"forget" | b"reset" => "RAFT.NODE REMOVE removes a node.",
+        b"failover" => "RAFT.TRANSFER_LEADER lets another node lead.",
+        _ => return None,
+    })
+}

@@ -23,6 +23,7 @@ use storage::level::{self, Level};
 use crate::table::data_commands;
 
 pub use argument::{Argument, ArgumentKind};
+pub use cluster::instead_of;
 pub use reply::{CATEGORIES, categories, write_docs, write_info};
 
 /// Documentation of a command.

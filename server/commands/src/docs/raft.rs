@@ -1,6 +1,6 @@
 //! RAFT.*, which Redis does not have.
 
-use storage::level::{EXACT_LINK, REPLICATION};
+use storage::level::{EXACT_LINK, REPLICATION, SHARDING};
 
 use super::{Argument, Doc};
 
@@ -88,6 +88,34 @@ pub(super) static DOCS: &[Doc] = &[
         ],
     )
     .optional()]),
+    Doc::new(
+        "raft.shard",
+        "7.2.0",
+        "Spreads the slots over several Raft groups, steers that, or undoes it.",
+    )
+    .known_from(SHARDING)
+    .complexity("O(1). The slots move afterwards")
+    .arguments(&[
+        Argument::oneof(
+            "action",
+            &[
+                Argument::token("on", "ON"),
+                Argument::token("off", "OFF"),
+                Argument::token("status", "STATUS"),
+                Argument::token("pause", "PAUSE"),
+                Argument::token("resume", "RESUME"),
+                Argument::block(
+                    "move",
+                    &[Argument::string("slots"), Argument::string("region")],
+                )
+                .after("MOVE"),
+                Argument::token("help", "HELP"),
+            ],
+        ),
+        Argument::token("dryrun", "DRYRUN").optional(),
+        Argument::integer("seconds").after("SAMPLE").optional(),
+        TEXT,
+    ]),
     Doc::new(
         "raft.snapshot",
         "7.2.0",

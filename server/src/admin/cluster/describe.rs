@@ -1,20 +1,22 @@
 //! The forms in which Redis Cluster describes nodes and slots.
 
 use std::net::IpAddr;
+use std::ops::RangeInclusive;
 
 use resp::Writer;
 use storage::ids::SLOT_COUNT;
 
-use crate::services::members::{Member, Topology};
+use super::layout::Layout;
+use crate::services::members::Member;
 
-const LAST_SLOT: u16 = SLOT_COUNT - 1;
-
-/// The text of CLUSTER INFO. Epochs are terms.
-pub(super) fn info(members: &Topology) -> String {
-    let (state, slots_ok) = match members.leader {
-        Some(_) => ("ok", SLOT_COUNT),
-        None => ("fail", 0),
-    };
+/// The text of CLUSTER INFO.
+pub(super) fn info(layout: &Layout) -> String {
+    let (members, slots_ok) = (&layout.members, SLOT_COUNT - layout.failing_slots);
+    let state = if slots_ok == SLOT_COUNT { "ok" } else { "fail" };
+    let serving = members
+        .all
+        .iter()
+        .filter(|member| layout.slots_of(member).next().is_some());
     let fields: [(&str, String); 10] = [
         ("cluster_state", state.to_owned()),
         ("cluster_slots_assigned", SLOT_COUNT.to_string()),
@@ -22,9 +24,9 @@ pub(super) fn info(members: &Topology) -> String {
         ("cluster_slots_pfail", "0".to_owned()),
         ("cluster_slots_fail", (SLOT_COUNT - slots_ok).to_string()),
         ("cluster_known_nodes", members.all.len().to_string()),
-        ("cluster_size", "1".to_owned()),
-        ("cluster_current_epoch", members.term.to_string()),
-        ("cluster_my_epoch", members.term.to_string()),
+        ("cluster_size", serving.count().max(1).to_string()),
+        ("cluster_current_epoch", layout.epoch.to_string()),
+        ("cluster_my_epoch", layout.epoch.to_string()),
         ("total_cluster_links_buffer_limit_exceeded", "0".to_owned()),
     ];
     fields
@@ -34,8 +36,8 @@ pub(super) fn info(members: &Topology) -> String {
 }
 
 /// A node's line in CLUSTER NODES, without its end.
-pub(super) fn line(member: &Member, members: &Topology) -> String {
-    let leads = Some(member.store) == members.leader;
+pub(super) fn line(member: &Member, layout: &Layout) -> String {
+    let leads = layout.is_master(member);
     let mut flags = Vec::new();
     if member.is_own {
         flags.push("myself");
@@ -44,7 +46,7 @@ pub(super) fn line(member: &Member, members: &Topology) -> String {
     if member.is_lost {
         flags.push("fail");
     }
-    let master = match members.leader() {
+    let master = match layout.members.leader() {
         Some(leader) if !leads => leader.name.as_str(),
         _ => "-",
     };
@@ -56,17 +58,26 @@ pub(super) fn line(member: &Member, members: &Topology) -> String {
         member.port,
         member.bus_port,
         flags.join(","),
-        members.term,
+        layout.epoch,
         if member.is_lost {
             "disconnected"
         } else {
             "connected"
         },
     );
-    if leads {
-        line.push_str(&format!(" 0-{LAST_SLOT}"));
+    for slots in layout.slots_of(member) {
+        line.push(' ');
+        line.push_str(&range(slots));
     }
     line
+}
+
+/// `5-9`, or `5` for a single slot.
+fn range(slots: &RangeInclusive<u16>) -> String {
+    match (slots.start(), slots.end()) {
+        (first, last) if first == last => first.to_string(),
+        (first, last) => format!("{first}-{last}"),
+    }
 }
 
 /// What `cluster-peers` gives in place of an address.
@@ -75,50 +86,59 @@ fn hostname(member: &Member) -> Option<&str> {
     (!is_address).then_some(member.host.as_str())
 }
 
-/// CLUSTER SLOTS: nothing without a leader.
-pub(super) fn slots(members: &Topology, out: &mut Writer<'_>) {
-    let Some(leader) = members.leader() else {
-        out.array(0);
-        return;
-    };
-    let replicas: Vec<&Member> = members
-        .replicas()
-        .filter(|replica| !replica.is_lost)
-        .collect();
-    out.array(1);
-    out.array(3 + replicas.len());
-    out.integer(0);
-    out.integer(LAST_SLOT.into());
-    for member in std::iter::once(leader).chain(replicas) {
-        out.array(4);
-        out.bulk(member.host.as_bytes());
-        out.integer(member.port.into());
-        out.bulk(member.name.as_bytes());
-        out.map(0);
+/// CLUSTER SLOTS
+pub(super) fn slots(layout: &Layout, out: &mut Writer<'_>) {
+    out.array(layout.ranges.len());
+    for (slots, master) in &layout.ranges {
+        let master = layout
+            .members
+            .all
+            .iter()
+            .filter(|member| member.store == *master);
+        let nodes: Vec<_> = master
+            .chain(layout.replicas().filter(|replica| !replica.is_lost))
+            .collect();
+        out.array(2 + nodes.len());
+        ends(slots, out);
+        for member in nodes {
+            out.array(4);
+            out.bulk(member.host.as_bytes());
+            out.integer(member.port.into());
+            out.bulk(member.name.as_bytes());
+            out.map(0);
+        }
     }
+}
+
+fn ends(slots: &RangeInclusive<u16>, out: &mut Writer<'_>) {
+    out.integer((*slots.start()).into());
+    out.integer((*slots.end()).into());
 }
 
 /// CLUSTER SHARDS
-pub(super) fn shards(members: &Topology, out: &mut Writer<'_>) {
-    out.array(1);
-    out.map(2);
-    out.bulk(b"slots");
-    match members.leader {
-        Some(_) => {
-            out.array(2);
-            out.integer(0);
-            out.integer(LAST_SLOT.into());
+pub(super) fn shards(layout: &Layout, out: &mut Writer<'_>) {
+    let shards = layout.shards();
+    out.array(shards.len());
+    for members in shards {
+        let ranges: Vec<_> = members
+            .iter()
+            .flat_map(|member| layout.slots_of(member))
+            .collect();
+        out.map(2);
+        out.bulk(b"slots");
+        out.array(2 * ranges.len());
+        for slots in ranges {
+            ends(slots, out);
         }
-        None => out.array(0),
-    }
-    out.bulk(b"nodes");
-    out.array(members.all.len());
-    for member in &members.all {
-        shard_node(member, members, out);
+        out.bulk(b"nodes");
+        out.array(members.len());
+        for member in members {
+            shard_node(member, layout, out);
+        }
     }
 }
 
-fn shard_node(member: &Member, members: &Topology, out: &mut Writer<'_>) {
+fn shard_node(member: &Member, layout: &Layout, out: &mut Writer<'_>) {
     let hostname = hostname(member);
     let ports = [
         (&b"port"[..], member.plain_port()),
@@ -141,7 +161,7 @@ fn shard_node(member: &Member, members: &Topology, out: &mut Writer<'_>) {
         out.bulk(name.as_bytes());
     }
     out.bulk(b"role");
-    out.bulk(if Some(member.store) == members.leader {
+    out.bulk(if layout.is_master(member) {
         b"master"
     } else {
         b"replica"
@@ -155,6 +175,7 @@ fn shard_node(member: &Member, members: &Topology, out: &mut Writer<'_>) {
 #[cfg(test)]
 mod tests {
     use super::*;
+    use crate::services::members::Topology;
     use bytes::BytesMut;
     use resp::Protocol;
     use storage::ids::StoreId;
@@ -180,11 +201,12 @@ mod tests {
 
     #[test]
     fn lines_of_nodes() {
-        let members = members();
-        let lines: Vec<String> = members
+        let layout = Layout::of_one_region(members());
+        let lines: Vec<String> = layout
+            .members
             .all
             .iter()
-            .map(|member| line(member, &members))
+            .map(|member| line(member, &layout))
             .collect();
         let name = |id: u64| format!("{id:040x}");
         assert_eq!(
@@ -209,9 +231,38 @@ mod tests {
     }
 
     #[test]
+    fn a_region_without_a_leader_leaves_no_hole() {
+        let mut layout = Layout::of_one_region(members());
+        let leaders = [
+            (0..=9, Some(1)),
+            (10..=99, Some(1)),
+            (100..=100, None),
+            (101..=16383, Some(1)),
+        ];
+        layout.divide(
+            leaders
+                .into_iter()
+                .map(|(slots, leader)| (slots, leader.map(StoreId))),
+            StoreId(2),
+        );
+        let ends = [
+            " master - 0 0 5 connected 0-99 101-16383",
+            " myself,master - 0 0 5 connected 100",
+            " master,fail - 0 0 5 disconnected",
+        ];
+        for (member, end) in layout.members.all.iter().zip(ends) {
+            assert!(line(member, &layout).ends_with(end), "{end}");
+        }
+        assert!(info(&layout).contains("cluster_slots_fail:1\r\n"));
+    }
+
+    #[test]
     fn who_is_lost_serves_no_slot() {
         let mut reply = BytesMut::new();
-        slots(&members(), &mut Writer::new(&mut reply, Protocol::Resp2));
+        slots(
+            &Layout::of_one_region(members()),
+            &mut Writer::new(&mut reply, Protocol::Resp2),
+        );
         let text = String::from_utf8(reply.to_vec()).expect("text");
         assert!(text.starts_with("*1\r\n*4\r\n:0\r\n:16383\r\n*4\r\n$8\r\n10.0.0.1\r\n:7000\r\n"));
         assert!(text.contains("node-b") && !text.contains("::3"), "{text}");
@@ -219,15 +270,15 @@ mod tests {
 
     #[test]
     fn without_a_leader_nothing_is_served() {
-        let members = Topology {
+        let layout = Layout::of_one_region(Topology {
             leader: None,
             ..members()
-        };
+        });
         let mut reply = BytesMut::new();
-        slots(&members, &mut Writer::new(&mut reply, Protocol::Resp2));
+        slots(&layout, &mut Writer::new(&mut reply, Protocol::Resp2));
         assert_eq!(&reply[..], b"*0\r\n");
         assert!(
-            info(&members).starts_with("cluster_state:fail\r\ncluster_slots_assigned:16384\r\n")
+            info(&layout).starts_with("cluster_state:fail\r\ncluster_slots_assigned:16384\r\n")
         );
     }
 }

@@ -1,26 +1,24 @@
-//! CLUSTER: the one Region as Redis Cluster would describe it.
-//!
-//! The leader is a master that serves all slots, and every other Store is its replica. Commands that describe the cluster wait for a leader
+//! CLUSTER: the cluster as Redis Cluster would describe it. The leader is a master that serves all slots, and every other Store is its
+//! replica. In a sharded cluster, each Store is the master of the slots that it leads, and there are no replicas. No slot is ever open. Commands that describe the cluster wait for a leader
 //! as long as any request does (`election-hold-ms`). So a client that asks during an election gets the new leader, not a cluster that
-//! serves nothing. Commands that change a Redis Cluster do not exist: other commands change the members, and slots do not move.
+//! serves nothing. Commands that change a Redis Cluster do not exist: other commands change the members, and move slots.
 
 mod describe;
+mod keys;
+mod layout;
 
 use resp::Writer;
 use storage::dataset::slot_of;
-use storage::ids::{DbIndex, FIRST_REGION, SLOT_COUNT, Slot};
+use storage::ids::FIRST_REGION;
 
+use self::layout::Layout;
 use super::answer::{self, encode, subcommand_now};
 use crate::client::commands::dialect::CLUSTER_DISABLED;
-use crate::region::outcome::{self, Failure};
 use crate::services::members::{self, Topology};
 use crate::services::{AdminCall, AdminCommand, AdminFuture, AdminHandler};
 use commands::args::Args;
 use commands::error::{CommandError, CommandResult};
 use commands::spec::{Flags, Group};
-
-/// Most keys that one GETKEYSINSLOT names.
-const MAX_KEYS: i64 = 1 << 20;
 
 const AT_LOADING: Flags = Flags::LOADING.with(Flags::STALE);
 const OPERATORS: Flags = Flags::ADMIN.with(Flags::STALE);
@@ -35,10 +33,11 @@ pub static COMMANDS: &[AdminCommand] =
                 })
                 .flags(OPERATORS),
                 row("cluster|countkeysinslot", 3, |call| {
-                    in_slot(call, count_keys)
+                    Box::pin(keys::count(call))
                 })
                 .flags(Flags::STALE),
-                row("cluster|getkeysinslot", 4, |call| in_slot(call, get_keys)).flags(Flags::STALE),
+                row("cluster|getkeysinslot", 4, |call| Box::pin(keys::get(call)))
+                    .flags(Flags::STALE),
                 row("cluster|help", 2, |call| at_once(call, help)).flags(AT_LOADING),
                 row("cluster|info", 2, |call| described(call, info)).flags(Flags::STALE),
                 row("cluster|keyslot", 3, |call| at_once(call, keyslot)).flags(Flags::STALE),
@@ -48,6 +47,7 @@ pub static COMMANDS: &[AdminCommand] =
                 row("cluster|replicas", 3, |call| described(call, replicas)).flags(OPERATORS),
                 row("cluster|shards", 2, |call| described(call, shards)).flags(AT_LOADING),
                 row("cluster|slaves", 3, |call| described(call, replicas)).flags(OPERATORS),
+                row("cluster|slot-stats", -4, |call| Box::pin(keys::stats(call))).flags(AT_LOADING),
                 row("cluster|slots", 2, |call| described(call, slots)).flags(AT_LOADING),
             ],
         ),
@@ -75,44 +75,16 @@ fn at_once(call: AdminCall, write: Write) -> AdminFuture {
     })
 }
 
-type Describe = fn(&AdminCall, &Topology, &mut Args<'_>, &mut Writer<'_>) -> CommandResult;
+type Describe = fn(&AdminCall, &Layout, &mut Args<'_>, &mut Writer<'_>) -> CommandResult;
 
 /// What describes the cluster.
 fn described(call: AdminCall, write: Describe) -> AdminFuture {
     Box::pin(async move {
         enabled(&call)?;
-        let members = Topology::with_leader(&call.shared)
-            .await
-            .seen_by(call.is_tls);
+        let layout = Layout::with_leaders(&call.shared, call.is_tls).await;
         let slices = call.slices();
         encode(&call, |out| {
-            write(&call, &members, &mut Args::of_subcommand(&slices), out)
-        })
-    })
-}
-
-/// What looks at the keys of a slot, as they are now on every Store.
-fn in_slot(call: AdminCall, write: Write) -> AdminFuture {
-    Box::pin(async move {
-        enabled(&call)?;
-        let failure = match call.shared.regions.root().has_lease() {
-            true => None,
-            false => call
-                .shared
-                .regions
-                .all()
-                .barrier()
-                .await
-                .err()
-                .map(Failure::from),
-        };
-        let slices = call.slices();
-        encode(&call, |out| match failure {
-            None => write(&call, &mut Args::of_subcommand(&slices), out),
-            Some(failure) => {
-                outcome::write(&failure, 1, out);
-                Ok(())
-            }
+            write(&call, &layout, &mut Args::of_subcommand(&slices), out)
         })
     })
 }
@@ -123,36 +95,6 @@ fn keyslot(_: &AdminCall, args: &mut Args<'_>, out: &mut Writer<'_>) -> CommandR
     Ok(())
 }
 
-fn slot(number: i64) -> Option<Slot> {
-    u16::try_from(number)
-        .ok()
-        .filter(|slot| *slot < SLOT_COUNT)
-        .map(Slot)
-}
-
-/// CLUSTER COUNTKEYSINSLOT slot
-fn count_keys(call: &AdminCall, args: &mut Args<'_>, out: &mut Writer<'_>) -> CommandResult {
-    let slot = slot(args.int()?).ok_or(CommandError::reply("ERR Invalid slot"))?;
-    let dataset = call.shared.regions.all().memory();
-    let view = dataset.view(DbIndex(0), call.shared.store.time.now_ms());
-    out.integer(view.count_keys_in_slot(slot) as i64);
-    Ok(())
-}
-
-/// CLUSTER GETKEYSINSLOT slot count
-fn get_keys(call: &AdminCall, args: &mut Args<'_>, out: &mut Writer<'_>) -> CommandResult {
-    let (number, most) = (args.int()?, args.int()?);
-    let Some(slot) = slot(number).filter(|_| most >= 0) else {
-        return Err(CommandError::reply("ERR Invalid slot or number of keys"));
-    };
-    let dataset = call.shared.regions.all().memory();
-    let view = dataset.view(DbIndex(0), call.shared.store.time.now_ms());
-    let keys = view.keys_in_slot(slot, most.min(MAX_KEYS) as usize)?;
-    out.array(keys.len());
-    keys.iter().for_each(|key| out.bulk(key));
-    Ok(())
-}
-
 /// CLUSTER MYID
 fn myid(call: &AdminCall, _: &mut Args<'_>, out: &mut Writer<'_>) -> CommandResult {
     let name = members::name(&call.shared, "node", call.shared.store.id.get());
@@ -160,59 +102,43 @@ fn myid(call: &AdminCall, _: &mut Args<'_>, out: &mut Writer<'_>) -> CommandResu
     Ok(())
 }
 
-/// CLUSTER MYSHARDID: a Region is a shard.
+/// CLUSTER MYSHARDID
 fn myshardid(call: &AdminCall, _: &mut Args<'_>, out: &mut Writer<'_>) -> CommandResult {
-    let name = members::name(&call.shared, "shard", FIRST_REGION.get());
+    let name = match call.shared.regions.is_sharded() {
+        true => members::name(&call.shared, "shard of node", call.shared.store.id.get()),
+        false => members::name(&call.shared, "shard", FIRST_REGION.get()),
+    };
     out.bulk(name.as_bytes());
     Ok(())
 }
 
 /// CLUSTER INFO
-fn info(
-    _: &AdminCall,
-    members: &Topology,
-    _: &mut Args<'_>,
-    out: &mut Writer<'_>,
-) -> CommandResult {
-    out.verbatim("txt", describe::info(members).as_bytes());
+fn info(_: &AdminCall, layout: &Layout, _: &mut Args<'_>, out: &mut Writer<'_>) -> CommandResult {
+    out.verbatim("txt", describe::info(layout).as_bytes());
     Ok(())
 }
 
 /// CLUSTER NODES
-fn nodes(
-    _: &AdminCall,
-    members: &Topology,
-    _: &mut Args<'_>,
-    out: &mut Writer<'_>,
-) -> CommandResult {
-    let lines: Vec<String> = members
+fn nodes(_: &AdminCall, layout: &Layout, _: &mut Args<'_>, out: &mut Writer<'_>) -> CommandResult {
+    let lines: Vec<String> = layout
+        .members
         .all
         .iter()
-        .map(|member| describe::line(member, members) + "\n")
+        .map(|member| describe::line(member, layout) + "\n")
         .collect();
     out.verbatim("txt", lines.concat().as_bytes());
     Ok(())
 }
 
 /// CLUSTER SLOTS
-fn slots(
-    _: &AdminCall,
-    members: &Topology,
-    _: &mut Args<'_>,
-    out: &mut Writer<'_>,
-) -> CommandResult {
-    describe::slots(members, out);
+fn slots(_: &AdminCall, layout: &Layout, _: &mut Args<'_>, out: &mut Writer<'_>) -> CommandResult {
+    describe::slots(layout, out);
     Ok(())
 }
 
 /// CLUSTER SHARDS
-fn shards(
-    _: &AdminCall,
-    members: &Topology,
-    _: &mut Args<'_>,
-    out: &mut Writer<'_>,
-) -> CommandResult {
-    describe::shards(members, out);
+fn shards(_: &AdminCall, layout: &Layout, _: &mut Args<'_>, out: &mut Writer<'_>) -> CommandResult {
+    describe::shards(layout, out);
     Ok(())
 }
 
@@ -228,19 +154,19 @@ fn named<'m>(members: &'m Topology, name: &[u8]) -> CommandResult<&'m members::M
 /// CLUSTER REPLICAS node-id, CLUSTER SLAVES node-id
 fn replicas(
     _: &AdminCall,
-    members: &Topology,
+    layout: &Layout,
     args: &mut Args<'_>,
     out: &mut Writer<'_>,
 ) -> CommandResult {
-    let master = named(members, args.bytes()?)?;
-    if Some(master.store) != members.leader {
+    let master = named(&layout.members, args.bytes()?)?;
+    if !layout.is_master(master) {
         return Err(CommandError::reply(
             "ERR The specified node is not a master",
         ));
     }
-    out.array(members.replicas().count());
-    for replica in members.replicas() {
-        out.bulk(describe::line(replica, members).as_bytes());
+    out.array(layout.replicas().count());
+    for replica in layout.replicas() {
+        out.bulk(describe::line(replica, layout).as_bytes());
     }
     Ok(())
 }
@@ -248,11 +174,11 @@ fn replicas(
 /// CLUSTER COUNT-FAILURE-REPORTS node-id: no node reports on another one; the leader alone says who answers.
 fn failure_reports(
     _: &AdminCall,
-    members: &Topology,
+    layout: &Layout,
     args: &mut Args<'_>,
     out: &mut Writer<'_>,
 ) -> CommandResult {
-    let member = named(members, args.bytes()?)?;
+    let member = named(&layout.members, args.bytes()?)?;
     out.integer(member.is_lost.into());
     Ok(())
 }
@@ -276,6 +202,10 @@ fn help(_: &AdminCall, _: &mut Args<'_>, out: &mut Writer<'_>) -> CommandResult 
         ("NODES", "Describe every node in a line."),
         ("REPLICAS <node-id>", "Describe the replicas of a node."),
         ("SHARDS", "Tell which nodes serve which slots, by shard."),
+        (
+            "SLOT-STATS SLOTSRANGE <first> <last> | ORDERBY KEY-COUNT [LIMIT <count>] [ASC|DESC]",
+            "Count the keys of this node's slots.",
+        ),
         ("SLOTS", "Tell which nodes serve which slots."),
     ];
     answer::help("CLUSTER", LINES, out);

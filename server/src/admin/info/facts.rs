@@ -6,6 +6,7 @@ use storage::ids::StoreId;
 use storage::level::Level;
 use storage::proto::store::Primary;
 
+use super::regions::{RegionFacts, Sharding};
 use crate::admin::replicas::Replicas;
 use crate::config::Settings;
 use crate::insight::Histogram;
@@ -59,8 +60,14 @@ pub struct Facts {
     pub counters: Counters,
     /// CPU time used.
     pub cpu: CpuTimes,
-    /// The Raft core.
+    /// The Root's Peer.
     pub raft: Status,
+    /// Whether the cluster is sharded.
+    pub sharding: Sharding,
+    /// The Regions of the cluster.
+    pub region_count: usize,
+    /// Those that this Store has, the Root first.
+    pub regions: Vec<RegionFacts>,
     /// For how long this Store may answer reads on its own, nanoseconds; `u64::MAX` without an end.
     pub lease_ns: u64,
     /// Clients of all Stores that wait for keys here, because this Store leads.
@@ -91,14 +98,22 @@ pub struct Facts {
     pub commands: Vec<CommandCounters>,
     /// Error codes and how often each was answered.
     pub errors: Vec<(String, u64)>,
-    /// Databases that have keys.
+    /// Databases that have keys, counted as DBSIZE does.
     pub databases: Vec<Database>,
 }
 
 impl Facts {
     /// Of all databases.
     pub fn keys(&self) -> u64 {
-        self.databases.iter().map(|database| database.keys).sum()
+        self.regions.iter().filter_map(RegionFacts::keys).sum()
+    }
+
+    /// Of the logs of all Regions.
+    pub fn log_bytes(&self) -> u64 {
+        self.regions
+            .iter()
+            .map(|region| region.raft.log_bytes)
+            .sum()
     }
 
     /// `used_memory`: the data set and the buffers of clients.

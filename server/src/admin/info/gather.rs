@@ -6,6 +6,7 @@ use std::time::{Instant, SystemTime, UNIX_EPOCH};
 use storage::dataset::{CACHE_SETTING, DatasetStats};
 
 use super::facts::{Clients, CommandCounters, Counters, Database, Facts, Persistence};
+use super::regions::{RegionFacts, Sharding, sum};
 use crate::admin::replicaof::primary;
 use crate::admin::replicas::Replicas;
 use crate::insight::process;
@@ -20,15 +21,15 @@ use commands::script::{Kept, lua_bytes};
 /// The facts of this moment.
 pub fn facts(shared: &Shared) -> Facts {
     let settings = shared.store.config.snapshot();
-    let raft = shared.regions.all().status();
-    let (data, is_checkpointing, scripts) = {
-        let dataset = shared.regions.all().memory();
-        (
-            dataset.stats(),
-            dataset.is_checkpointing(),
-            Kept::of(&dataset),
-        )
+    let (root, each) = (shared.regions.root(), shared.regions.each());
+    let (raft, shard) = (root.status(), root.shard());
+    let regions: Vec<_> = each.iter().map(|region| RegionFacts::of(region)).collect();
+    let data = sum(regions.iter());
+    let is_counted = |region: &&RegionFacts| {
+        !shared.is_one_of_masters() || region.raft.leader == Some(shared.store.id)
     };
+    let last_checkpoint_ms = each.iter().map(|region| region.last_checkpoint_ms()).min();
+    let scripts = Kept::of(&root.memory());
     let saves = shared.saves.facts();
     let config_file = shared
         .store
@@ -40,7 +41,7 @@ pub fn facts(shared: &Shared) -> Facts {
         .unwrap_or_default();
     let (commands, clients) = (commands(shared), clients(shared, &data));
     Facts {
-        level: shared.regions.root().level(),
+        level: root.level(),
         config_file: config_file.unwrap_or_default(),
         run_id: shared.store.run_id.clone(),
         unix_time_us: unix_time.as_micros() as u64,
@@ -56,22 +57,17 @@ pub fn facts(shared: &Shared) -> Facts {
         waiting_bytes: data.waiting_bytes,
         persistence: Persistence {
             is_loading: is_loading(&raft) || shared.imports.progress().is_some(),
-            is_checkpointing,
+            is_checkpointing: regions.iter().any(|region| region.is_checkpointing),
             changes: data.changes.saturating_sub(saves.changes),
-            last_checkpoint_seconds: shared.regions.all().last_checkpoint_ms() / 1000,
+            last_checkpoint_seconds: last_checkpoint_ms.unwrap_or(0) / 1000,
             saves,
             imports: shared.imports.facts(),
         },
         counters: counters(shared, &data, calls(&commands)),
         cpu: process::cpu_times(),
-        lease_ns: shared.regions.all().lease_left_ns(),
-        waiting_clients: shared.regions.all().waiting().0,
-        is_cache: shared
-            .regions
-            .root()
-            .settings()
-            .values
-            .contains_key(CACHE_SETTING),
+        lease_ns: root.lease_left_ns(),
+        waiting_clients: each.iter().map(|region| region.waiting().0).sum(),
+        is_cache: root.settings().values.contains_key(CACHE_SETTING),
         differing: differences(shared)
             .iter()
             .map(|found| found.row.name)
@@ -84,16 +80,19 @@ pub fn facts(shared: &Shared) -> Facts {
             .store
             .transport()
             .and_then(|transport| transport.receiving()),
-        replicas: Replicas::of(&raft),
+        replicas: Replicas::listed(shared, &raft),
         good_replicas: crate::services::good_replicas::count(shared),
         master: shared.says_replica().then(|| master(shared)),
         primary: primary(shared),
-        backlog: shared.regions.all().backlog().facts(),
+        backlog: root.backlog().facts(),
         backups: BackupFacts::of(shared),
         store_id: shared.store.id,
         commands,
         errors: errors(shared),
-        databases: databases(&data),
+        databases: databases(&sum(regions.iter().filter(is_counted))),
+        sharding: Sharding::of(&shard),
+        region_count: 1 + shard.map().regions.len(),
+        regions,
         raft,
         settings,
     }
@@ -115,7 +114,12 @@ fn clients(shared: &Shared, data: &DatasetStats) -> Clients {
             .iter()
             .filter(|client| client.blocked.has_timeout())
             .count(),
-        awaited_keys: shared.regions.all().waiting().1,
+        awaited_keys: shared
+            .regions
+            .each()
+            .iter()
+            .map(|region| region.waiting().1)
+            .sum(),
         memory_bytes: shared.clients.memory_bytes(),
         largest_input_bytes: largest(buffers().map(|held| held.query + held.query_free).max()),
         largest_output_bytes: largest(buffers().map(|held| held.output).max()),

@@ -3,6 +3,7 @@
 pub mod facts;
 pub mod gather;
 mod redisraft;
+pub mod regions;
 mod replication;
 pub mod sections;
 pub mod text;

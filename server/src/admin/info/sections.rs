@@ -3,7 +3,7 @@
 
 use super::facts::{CommandCounters, Facts};
 use super::text::Text;
-use super::{redisraft, replication};
+use super::{redisraft, regions, replication};
 use crate::config::kind::Choice;
 use crate::config::peers;
 use crate::insight::process;
@@ -274,7 +274,7 @@ fn persistence(facts: &Facts, text: &mut Text) {
         "module_fork_in_progress",
         "module_fork_last_cow_size",
     ]);
-    text.field("aof_current_size", facts.raft.log_bytes);
+    text.field("aof_current_size", facts.log_bytes());
     text.field(
         "checkpoint_in_progress",
         u8::from(persistence.is_checkpointing),
@@ -551,6 +551,7 @@ fn raft(facts: &Facts, text: &mut Text) {
         text.field(&format!("raft_peer{number}"), value);
     }
     catching_up(facts, text);
+    regions::fields(facts, text);
 }
 
 /// Snapshots under way, and the members that catch up.

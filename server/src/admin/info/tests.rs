@@ -8,6 +8,7 @@ use storage::ids::{LogIndex, StoreId, Term};
 use storage::level;
 
 use super::facts::{Clients, CommandCounters, Counters, Database, Facts, Persistence};
+use super::regions::Sharding;
 use super::render;
 use crate::admin::replicas::{Replicas, tests::three};
 use crate::insight::process;
@@ -96,6 +97,9 @@ fn facts() -> Facts {
         },
         cpu: process::cpu_times(),
         raft,
+        sharding: Sharding::Off,
+        region_count: 1,
+        regions: Vec::new(),
         good_replicas: None,
         master: None,
         backups: BackupFacts::default(),

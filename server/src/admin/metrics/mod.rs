@@ -14,6 +14,7 @@ use self::recorder::RECORDER;
 use self::text::{Exposition, label};
 use super::info::facts::Facts;
 use super::info::gather;
+use super::info::regions::{RegionFacts, Sharding};
 use crate::health::findings::SUBJECTS;
 use crate::insight::{Event, Histogram, Insight, STAGES};
 use crate::raftstore::Role;
@@ -49,12 +50,15 @@ const PLAIN: &[Plain] = &[
     ("keyspace_hits_total", "Reads that found their key.", |f| f.counters.keyspace_hits),
     ("keyspace_misses_total", "Reads that did not find their key.", |f| f.counters.keyspace_misses),
     ("raft_is_leader", "1 if this node leads.", |f| (f.raft.role == Role::Leader).into()),
-    ("raft_has_leader", "1 if this node knows a leader.", |f| f.raft.leader.is_some().into()),
+    ("raft_has_leader", "1 if this node knows the leader of every Region.", |f| f.regions.iter().all(|it| it.raft.leader.is_some()).into()),
     ("raft_has_lease", "1 if this node may answer reads on its own.", |f| (f.lease_ns > 0).into()),
     ("raft_term", "The Raft term. It rises with each election.", |f| f.raft.term.get()),
     ("raft_voters", "Members that vote.", |f| f.raft.voters as u64),
-    ("raft_writes_slowed", "1 while this leader slows writes for a member that catches up.", |f| f.raft.slowed_to.is_some().into()),
-    ("raft_log_bytes", "Size of the log's entries.", |f| f.raft.log_bytes),
+    ("raft_writes_slowed", "1 while this leader slows writes for a member that catches up.",
+        |f| f.regions.iter().any(|it| it.raft.slowed_to.is_some()).into()),
+    ("raft_log_bytes", "Size of the log's entries.", Facts::log_bytes),
+    ("raft_regions", "Regions of the cluster; 1 without sharding.", |f| f.region_count as u64),
+    ("sharding_moving", "1 while slots have yet to move between Regions.", |f| (f.sharding == Sharding::Moving).into()),
     ("raft_last_index", "Index of the last entry of the log.", |f| f.raft.last_index.get()),
     ("raft_commit_index", "Index of the last entry that a majority has.", |f| f.raft.commit_index.get()),
     ("raft_applied_index", "Index of the last entry that was executed.", |f| f.raft.applied_index.get()),
@@ -68,6 +72,20 @@ const PLAIN: &[Plain] = &[
     ("replicas", "Redis replicas that are connected to this node.", |f| f.backlog.as_ref().map_or(0, |it| it.replicas.len() as u64)),
     ("checkpoint_pending_bytes", "Size of the changes that wait for a checkpoint.", |f| f.waiting_bytes),
     ("checkpoint_last_timestamp_seconds", "Unix time of the last checkpoint, or else of the start.", |f| f.persistence.last_checkpoint_seconds),
+];
+
+/// The same with the label `region`.
+type OfRegion = (&'static str, &'static str, fn(&RegionFacts) -> u64);
+
+#[rustfmt::skip]
+const OF_REGION: &[OfRegion] = &[
+    ("region_slots", "Slots that a Region serves.", |r| r.slots as u64),
+    ("region_keys", "Keys of a Region.", |r| r.keys().unwrap_or(0)),
+    ("region_memory_bytes", "Memory used by the data of a Region.", |r| r.memory_bytes().unwrap_or(0)),
+    ("region_is_leader", "1 if this node leads a Region.", |r| (r.raft.role == Role::Leader).into()),
+    ("region_term", "The Raft term of a Region.", |r| r.raft.term.get()),
+    ("region_commit_index", "Index of a Region's last entry that a majority has.", |r| r.raft.commit_index.get()),
+    ("region_applied_index", "Index of a Region's last entry that was executed.", |r| r.raft.applied_index.get()),
 ];
 
 /// Makes the `metrics` crate count for this page. A handle that was made earlier counts nowhere. Fails if it is called twice.
@@ -130,8 +148,16 @@ pub fn render(shared: &Shared) -> String {
         clocks.map(|clock| (clock.peer, clock.ahead_ms as f64 / 1e3)),
     );
     let engines = [
-        ("kv", shared.regions.all().disk_bytes().0),
-        ("raft", shared.regions.all().disk_bytes().1),
+        (
+            "kv",
+            shared
+                .regions
+                .each()
+                .iter()
+                .map(|region| region.disk_bytes().0)
+                .sum(),
+        ),
+        ("raft", shared.regions.root().disk_bytes().1),
     ];
     text.family("engine_disk_bytes", "Size of a storage engine's files.")
         .by("engine", engines);
@@ -148,10 +174,20 @@ pub fn render(shared: &Shared) -> String {
         "Problems of this node that LATENCY DOCTOR names.",
     )
     .by("subject", findings);
+    regions(&facts.regions, &mut text);
     durations(&shared.store.insight, &mut text);
     let others = facts.links.iter().map(|link| link.store.to_string());
     RECORDER.write(&others.collect::<Vec<_>>(), &mut text);
     text.text
+}
+
+fn regions(regions: &[RegionFacts], text: &mut Exposition) {
+    for (name, help, value) in OF_REGION {
+        text.family(name, help).by(
+            "region",
+            regions.iter().map(|region| (region.id, value(region))),
+        );
+    }
 }
 
 fn durations(insight: &Insight, text: &mut Exposition) {

@@ -9,7 +9,9 @@ mod import;
 mod members;
 mod outlook;
 mod recover;
+mod report;
 mod settings;
+pub mod shard;
 mod source;
 
 use std::time::Duration;
@@ -48,6 +50,9 @@ pub static COMMANDS: &[AdminCommand] = &[
         .flags(OPERATOR)
         .databases(&DbUse::ALL),
     AdminCommand::new("raft.source", -4, Group::Cluster, source::source)
+        .flags(OPERATOR)
+        .waits_on_purpose(),
+    AdminCommand::new("raft.shard", -2, Group::Cluster, shard::shard)
         .flags(OPERATOR)
         .waits_on_purpose(),
     AdminCommand::new("raft.snapshot", 1, Group::Cluster, snapshot).flags(OPERATOR),
@@ -214,14 +219,14 @@ fn snapshot(call: AdminCall) -> AdminFuture {
     })
 }
 
-/// RAFT.DIGEST: a log index, and the digest of this node's data there; nodes agree at equal indexes.
+/// RAFT.DIGEST: a log index, and the digest of this node's data there; nodes agree at equal indexes. In a sharded cluster, both are sums
+/// over the Regions, and are comparable only while nothing is written.
 fn digest(call: AdminCall) -> AdminFuture {
     Box::pin(async move {
-        settle::barrier(&call.shared).await?;
-        let (index, digest) = {
-            let dataset = call.shared.regions.all().memory();
-            (dataset.apply_state().applied_index, dataset.digest()?)
-        };
+        let (index, digest) = settle::Whole::read(&call.shared, |whole| {
+            Ok((whole.applied_entries(), whole.digest()?))
+        })
+        .await?;
         encode(&call, |out| {
             out.array(2);
             out.integer(index as i64);

@@ -1,10 +1,11 @@
 //! RAFT.CLUSTER SET, UNSET and GET: the settings of the cluster. See [`crate::services::settings`].
 
 use bytes::BytesMut;
+use storage::level::SHARDING;
 use storage::proto::command::SettingChange;
 
 use crate::admin::answer::{self, encode};
-use crate::config::{cluster_row, cluster_value, directives};
+use crate::config::{cluster_row, cluster_value, directives, sharding};
 use crate::services::{AdminCall, settings};
 use commands::error::{CommandError, CommandResult};
 use commands::glob;
@@ -67,6 +68,15 @@ async fn change(call: &AdminCall, changes: Vec<SettingChange>) -> CommandResult<
             return Err(CommandError::reply(format!("ERR {name} is given twice")));
         }
         names.push(name.clone());
+    }
+    if sharding::ROWS
+        .iter()
+        .any(|row| names.iter().any(|name| name == row.name))
+    {
+        call.shared
+            .regions
+            .require(SHARDING, "the directives of sharding")
+            .await?;
     }
     settings::change(&call.shared, changes).await?;
     let (client, names) = (call.client_id, names.join(", "));

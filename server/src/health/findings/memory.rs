@@ -14,7 +14,7 @@ const LARGE_BUFFERS_BYTES: u64 = 256 << 20;
 /// Of this Store's memory.
 pub fn of_memory(shared: &Shared) -> Vec<Finding> {
     let mut found = Vec::new();
-    if shared.regions.all().is_out_of_memory() {
+    if shared.regions.any(|region| region.is_out_of_memory()) {
         found.push(finding(
             "Memory is full and no key may be evicted, so writes are refused.",
             "Raise maxmemory, or choose another maxmemory-policy.",

@@ -10,11 +10,13 @@ mod primary;
 mod replication;
 mod safeguards;
 mod settings;
+mod sharding;
 mod slow;
 
 use storage::proto::insight::{Finding, SlowCommand};
 
 pub use self::memory::of_memory;
+pub use self::sharding::of_moves;
 use super::report::Reports;
 use crate::services::Shared;
 use crate::store::others::NoAnswer;
@@ -31,6 +33,7 @@ pub const SUBJECTS: &[(&str, Look)] = &[
     ("encryption", encryption::of_encryption),
     ("primary", primary::of_primary),
     ("memory", of_memory),
+    ("sharding", sharding::of_sharding),
     ("settings", settings::of_settings),
     ("clients", node::of_clients),
 ];

@@ -8,7 +8,7 @@ use crate::services::Shared;
 use crate::services::link::{Seen, advice_on_stop, cause_of_stop};
 
 pub(super) fn of_primary(shared: &Shared) -> Vec<Finding> {
-    let leads = shared.regions.all().leads();
+    let leads = shared.regions.root().leads();
     let Some(seen) = shared.link.seen().filter(|_| leads) else {
         return Vec::new();
     };

@@ -28,7 +28,21 @@ pub(super) fn of_replication(shared: &Shared) -> Vec<Finding> {
             "Start a majority of the nodes, and check that they reach each other.",
         ));
     }
-    found.extend(of_lag(&status));
+    for region in shared.regions.each() {
+        let mut of_region = of_lag(&region.status());
+        if status.leader.is_some()
+            && region.leader().is_none()
+            && !region.shard().slots().is_empty()
+        {
+            of_region.push(finding("There is no leader, so reads and writes of its slots fail.", "If that lasts, start all nodes, and read their logs. RAFT.SHARD STATUS tells the slots."));
+        }
+        if shared.regions.is_sharded() {
+            for found in &mut of_region {
+                found.problem = format!("Region {}: {}", region.id(), found.problem);
+            }
+        }
+        found.append(&mut of_region);
+    }
     for clock in &status.clocks {
         let apart_ms = clock.ahead_ms.unsigned_abs();
         if apart_ms >= CLOCKS_APART_MS + clock.error_ms {

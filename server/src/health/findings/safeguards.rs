@@ -1,5 +1,6 @@
 //! Findings about protections: those that refuse clients, and those that do not hold.
 
+use std::collections::BTreeSet;
 use std::time::Duration;
 
 use storage::ids::{DB_COUNT, DbIndex};
@@ -42,7 +43,7 @@ fn of_orders(shared: &Shared) -> Option<Finding> {
 }
 
 fn of_sentinels(shared: &Shared) -> Option<Finding> {
-    if shared.regions.all().has_primary() {
+    if shared.regions.root().has_primary() {
         return None;
     }
     let clients = shared.clients.all();
@@ -60,10 +61,15 @@ fn of_databases(shared: &Shared) -> Option<Finding> {
     if shared.store.databases.is_all() {
         return None;
     }
-    let dataset = shared.regions.all().try_memory(LOCK_PATIENCE)?;
-    let used = (shared.store.databases.get()..DB_COUNT)
-        .filter(|db| !dataset.view(DbIndex(*db), 0).is_empty());
-    let used: Vec<_> = used.map(|db| db.to_string()).collect();
+    let mut used = BTreeSet::new();
+    for region in shared.regions.each() {
+        let dataset = region.try_memory(LOCK_PATIENCE)?;
+        used.extend(
+            (shared.store.databases.get()..DB_COUNT)
+                .filter(|db| !dataset.view(DbIndex(*db), 0).is_empty()),
+        );
+    }
+    let used: Vec<_> = used.into_iter().map(|db| db.to_string()).collect();
     (!used.is_empty()).then(|| {
         finding(
             format!("There are keys in databases that this node's clients cannot select: {}.", used.join(", ")),
@@ -74,7 +80,7 @@ fn of_databases(shared: &Shared) -> Option<Finding> {
 
 fn of_priority(shared: &Shared) -> Option<Finding> {
     let leads_unwillingly = shared.store.config.load().replication.priority == 0
-        && shared.regions.root().leads()
+        && shared.regions.any(|region| region.leads())
         && shared.regions.root().status().voters > 1;
     leads_unwillingly.then(|| {
         finding(

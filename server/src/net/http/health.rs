@@ -4,9 +4,12 @@
 use std::sync::atomic::Ordering;
 use std::time::Duration;
 
+use futures_util::future::join_all;
+use storage::ids::RegionId;
 use tokio::time::timeout;
 
 use crate::raftstore::Role;
+use crate::region::Region;
 use crate::services::Shared;
 
 /// How long a leader may take to show that a majority follows it, and a follower that it has all writes. Who asks often waits no longer than a second.
@@ -24,7 +27,7 @@ pub(super) fn is_probe(path: &str) -> bool {
 pub(super) async fn answer(shared: &Shared, path: &[u8]) -> Option<Answer> {
     match path {
         b"/readyz" => Some(ready(shared).await),
-        b"/leader" => Some(leads(shared).await),
+        b"/leader" => Some(leads(shared.regions.root()).await),
         _ => None,
     }
 }
@@ -40,20 +43,47 @@ async fn ready(shared: &Shared) -> Answer {
     if shared.regions.was_removed() {
         return Err("this node was removed from the cluster".to_owned());
     }
-    let Some(leader) = shared.regions.root().leader() else {
+    let root = shared.regions.root();
+    let answer = ready_in(shared, root).await?;
+    let (shard, owners) = (root.shard(), shared.regions.owners());
+    let others = shard.map().regions.iter().map(|it| RegionId(it.id));
+    // A Region without slots is being made or ended, on all nodes at once. That must not take them all out of service.
+    let others: Vec<_> = others
+        .filter(|id| !owners.slots_of(*id).is_empty())
+        .collect();
+    let answers = join_all(others.into_iter().map(|id| ready_in_other(shared, id))).await;
+    answers
+        .into_iter()
+        .find(Result::is_err)
+        .unwrap_or(Ok(answer))
+}
+
+async fn ready_in_other(shared: &Shared, id: RegionId) -> Answer {
+    let region = shared
+        .regions
+        .get(id)
+        .ok_or(format!("this node does not have Region {id} yet"))?;
+    ready_in(shared, &region)
+        .await
+        .map_err(|why| format!("Region {id}: {why}"))
+}
+
+/// The same of one Region.
+async fn ready_in(shared: &Shared, region: &Region) -> Answer {
+    let Some(leader) = region.leader() else {
         return Err(
             "there is no leader: no majority of the nodes is there, or an election is under way"
                 .to_owned(),
         );
     };
     if leader == shared.store.id {
-        return leads(shared).await;
+        return leads(region).await;
     }
     if let Some(progress) = shared.store.transport().and_then(|links| links.receiving()) {
         return Err(format!("this node receives a snapshot: {progress}"));
     }
     // A rolling upgrade must not count on a member that cannot vote.
-    let members = shared.regions.root().status().members;
+    let members = region.status().members;
     if !members
         .list
         .iter()
@@ -68,7 +98,7 @@ async fn ready(shared: &Shared) -> Answer {
             "node {leader} leads and cannot be reached from here"
         ));
     }
-    if has_all_writes(shared).await {
+    if has_all_writes(region).await {
         Ok(format!("node {leader} leads"))
     } else {
         Err(format!(
@@ -78,23 +108,20 @@ async fn ready(shared: &Shared) -> Answer {
 }
 
 /// Whether a majority confirms the leader, and this node executes all that is committed, in time.
-async fn has_all_writes(shared: &Shared) -> bool {
-    matches!(
-        timeout(PROOF_LIMIT, shared.regions.root().barrier()).await,
-        Ok(Ok(()))
-    )
+async fn has_all_writes(region: &Region) -> bool {
+    matches!(timeout(PROOF_LIMIT, region.barrier()).await, Ok(Ok(())))
 }
 
 /// Whether this node leads, and a majority follows it.
-async fn leads(shared: &Shared) -> Answer {
-    let status = shared.regions.root().status();
+async fn leads(region: &Region) -> Answer {
+    let status = region.status();
     if status.role != Role::Leader {
         return Err(match status.leader {
             Some(leader) => format!("node {leader} leads"),
             None => "there is no leader".to_owned(),
         });
     }
-    if shared.regions.root().has_lease() || has_all_writes(shared).await {
+    if region.has_lease() || has_all_writes(region).await {
         Ok("this node leads".to_owned())
     } else {
         Err("this node led, and no majority of the nodes answers it".to_owned())

@@ -6,6 +6,8 @@ const TIMEOUT_MS = 4000;
 const COLOURS = 5;
 const SHORTEST_CHART_SECONDS = 60;
 const MAX_COMMAND_CHARS = 200;
+const SLOTS = 16384;
+const LEAST_LABELLED_SLOTS = 600;
 
 function element(tag, className, ...children) {
   const made = document.createElement(tag);
@@ -110,10 +112,57 @@ function memberRow({ node, address, version, role, lag, clients }) {
   return [name, element("span", { leader: "good", "no answer": "bad" }[role] ?? "", role), lag, clients];
 }
 
+// The golden angle keeps the colours of neighbouring ids apart.
+function inColourOf(region, made) {
+  made.style.setProperty("--series", `oklch(0.74 0.12 ${(110 + region * 137.5) % 360})`);
+  return made;
+}
+
+function slotBlock([first, last], region, className) {
+  const slots = last - first + 1;
+  const block = element("span", className, slots >= LEAST_LABELLED_SLOTS && !className ? region : "");
+  Object.assign(block.style, { left: `${(100 * first) / SLOTS}%`, width: `${(100 * slots) / SLOTS}%` });
+  block.title = `slots ${first}-${last}, ${className} in Region ${region}`;
+  return inColourOf(region, block);
+}
+
+// A lane for each node shows the slots that it leads. Slots on their way there are hatched.
+function slotLanes({ regions, moves }, members) {
+  const blocks = ({ id, ranges }) => [
+    ...ranges.map((range) => slotBlock(range, id, "")),
+    ...moves.filter((move) => move.target === id).flatMap((move) => move.ranges.map((range) => slotBlock(range, id, "arriving"))),
+  ];
+  const nodes = new Set([...members.map(({ node }) => node), ...regions.map(({ leader }) => leader)]);
+  const lanes = [...nodes].flatMap((node) => [
+    element("span", node ? "" : "bad", node ? `node ${node}` : "no leader"),
+    element("div", "lane", ...regions.filter(({ leader }) => leader === node).flatMap(blocks)),
+  ]);
+  const axis = element("p", "axis faint", element("span", "", "slot 0"), element("span", "", SLOTS - 1));
+  return element("div", "lanes", ...lanes, element("span", ""), axis);
+}
+
+function drawSharding({ sharding, members }) {
+  document.getElementById("sharding").parentElement.hidden = !sharding;
+  if (!sharding) return;
+  const progress = ({ text, percent }) => element("p", "", text, Object.assign(element("progress", ""), { max: 100, value: percent }));
+  const row = ({ id, leader, slots, keys, memory, disk }) => [
+    element("p", "legend", inColourOf(id, element("span", "", `Region ${id}`))),
+    leader ? `node ${leader}` : element("span", "bad", "none"),
+    slots, keys && asCount(keys), memory && asBytes(memory), disk && asBytes(disk),
+  ];
+  fill("sharding", [
+    sharding.percent === null ? element("p", "good", sharding.text) : progress(sharding),
+    slotLanes(sharding, members),
+    ...sharding.moves.map((move) => inColourOf(move.target, progress(move))),
+    table(["", "leader", "slots", "keys", "memory", "disk"], sharding.regions.map(row)),
+  ]);
+}
+
 function draw(figures) {
   const finding = ({ problem, advice }) => element("article", "", element("p", "bad", problem), element("p", "faint", advice));
   fill("findings", figures.findings.map(finding), element("p", "good", "No problem was found."));
   fill("members", [table(["node", "role", "lag", "clients"], figures.members.map(memberRow))]);
+  drawSharding(figures);
   drawCharts(figures);
   drawHeaviest("clients", figures);
   drawHeaviest("keys", figures);

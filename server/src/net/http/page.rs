@@ -3,8 +3,10 @@
 use serde_json::{Value, json};
 use storage::ids::StoreId;
 use storage::proto::insight::{Load, Report, Second, SlowCommand};
+use storage::shard::Slots;
 
 use super::{Response, document};
+use crate::admin::raft::shard::status::Overview;
 use crate::config::peers::host_port;
 use crate::health::findings;
 use crate::health::report::Reports;
@@ -64,6 +66,7 @@ fn figures(shared: &Shared, reports: &Reports) -> Value {
         "stages": STAGES.map(|stage| stage.name),
         "findings": Value::from_iter(found),
         "members": members(shared, reports),
+        "sharding": Overview::of(shared, reports).as_ref().map(sharding),
         "histories": Value::from_iter(reports.answered.iter().map(history)),
         "hotMs": hot.duration_ms,
         "total": load(&hot.total.unwrap_or_default()),
@@ -102,6 +105,31 @@ fn members(shared: &Shared, reports: &Reports) -> Value {
         })
     });
     rows.collect()
+}
+
+fn sharding(overview: &Overview) -> Value {
+    let ranges =
+        |slots: &Slots| Value::from_iter(slots.ranges().iter().map(|it| [it.first, it.last]));
+    let regions = overview.regions.iter().map(|region| {
+        json!({
+            "id": region.id.get(),
+            "leader": region.leader.map(StoreId::get),
+            "slots": region.slots.len(),
+            "ranges": ranges(&region.slots),
+            "keys": region.keys,
+            "memory": region.memory_bytes,
+            "disk": region.disk_bytes,
+        })
+    });
+    let moves = overview.moves.iter().map(|row| {
+        json!({"target": row.target.get(), "ranges": ranges(&row.slots), "percent": row.percent, "text": row.text})
+    });
+    json!({
+        "text": overview.summary,
+        "percent": overview.percent,
+        "regions": Value::from_iter(regions),
+        "moves": Value::from_iter(moves),
+    })
 }
 
 /// The newest second first.

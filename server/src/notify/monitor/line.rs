@@ -12,7 +12,7 @@ pub(super) fn of(origin: Origin<'_>, db: u8, name: &str, args: &[&[u8]]) -> Vec<
         .unwrap_or_default();
     let origin = match origin {
         Origin::Client(address) => address,
-        Origin::Script => "lua",
+        Origin::Script(_) => "lua",
     };
     let mut line = Vec::new();
     // Writing to memory does not fail.
@@ -95,7 +95,7 @@ mod tests {
             let args: Vec<&[u8]> = words.split(' ').map(str::as_bytes).collect();
             let expected = expected.replace('*', "(redacted)").replace(' ', "\" \"");
             assert_eq!(
-                shown(Origin::Script, &args),
+                shown(Origin::Script(&[]), &args),
                 format!("[3 lua] \"{expected}\"\r\n")
             );
         }

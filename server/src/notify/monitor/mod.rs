@@ -26,8 +26,8 @@ const MOST_WAITING_BYTES: u64 = 64 << 20;
 pub enum Origin<'a> {
     /// A client with this address.
     Client(&'a str),
-    /// A script.
-    Script,
+    /// The script that this command runs.
+    Script(&'a [&'a [u8]]),
 }
 
 /// Who watches, as far as its feed is concerned.
@@ -38,11 +38,34 @@ pub trait Watcher: fmt::Debug + Send + Sync {
     fn close_slow(&self, bytes: usize);
 }
 
+/// A part of the server that sees what monitors see.
+pub trait Observer: fmt::Debug + Send + Sync {
+    /// Called by the thread that executes the command. See [`Monitors::show`].
+    fn see(&self, origin: Origin<'_>, name: &str, args: &[&[u8]]);
+}
+
+/// An [`Observer`] sees commands until this is dropped.
+#[derive(Debug)]
+pub struct Observing<'m>(&'m Monitors, Arc<dyn Observer>);
+
+impl Drop for Observing<'_> {
+    fn drop(&mut self) {
+        self.0
+            .change(|all| all.observers.retain(|known| !Arc::ptr_eq(known, &self.1)));
+    }
+}
+
+#[derive(Debug, Default)]
+struct Audience {
+    feeds: Vec<Arc<Lines>>,
+    observers: Vec<Arc<dyn Observer>>,
+}
+
 /// All monitors of a Store.
 #[derive(Debug, Default)]
 pub struct Monitors {
     is_any: AtomicBool,
-    feeds: RwLock<Vec<Arc<Lines>>>,
+    audience: RwLock<Audience>,
 }
 
 impl Monitors {
@@ -59,27 +82,45 @@ impl Monitors {
             config: Arc::clone(config),
             waiting: Mutex::default(),
         });
-        let mut feeds = self.feeds.write();
-        feeds.push(Arc::clone(&lines));
-        self.is_any.store(true, Ordering::Relaxed);
+        self.change(|all| all.feeds.push(Arc::clone(&lines)));
         Feed {
             monitors: Arc::clone(self),
             lines,
         }
     }
 
+    /// Adds an observer.
+    pub fn observe(&self, observer: Arc<dyn Observer>) -> Observing<'_> {
+        self.change(|all| all.observers.push(Arc::clone(&observer)));
+        Observing(self, observer)
+    }
+
     /// Shows a command that runs in this database. `name` is its own, whatever it was called by: its secret arguments are not shown.
     pub fn show(&self, origin: Origin<'_>, db: u8, name: &str, args: &[&[u8]]) {
+        let all = self.audience.read();
+        for observer in &all.observers {
+            observer.see(origin, name, args);
+        }
+        if all.feeds.is_empty() {
+            return;
+        }
         let line = line::of(origin, db, name, args);
-        for lines in &*self.feeds.read() {
+        for lines in &all.feeds {
             lines.put(&line);
         }
     }
 
     fn remove(&self, lines: &Arc<Lines>) {
-        let mut feeds = self.feeds.write();
-        feeds.retain(|known| !Arc::ptr_eq(known, lines));
-        self.is_any.store(!feeds.is_empty(), Ordering::Relaxed);
+        self.change(|all| all.feeds.retain(|known| !Arc::ptr_eq(known, lines)));
+    }
+
+    fn change(&self, change: impl FnOnce(&mut Audience)) {
+        let mut all = self.audience.write();
+        change(&mut all);
+        self.is_any.store(
+            !all.feeds.is_empty() || !all.observers.is_empty(),
+            Ordering::Relaxed,
+        );
     }
 }
 
@@ -222,7 +263,7 @@ mod tests {
             .expect("set");
         let mut shown = 0;
         while noted[1].closed_at.load(Ordering::Relaxed) == 0 {
-            monitors.show(Origin::Script, 0, "ping", &[b"PING"]);
+            monitors.show(Origin::Script(&[]), 0, "ping", &[b"PING"]);
             quick.arrived().await;
             let mut out = BytesMut::new();
             quick.take(&mut out);

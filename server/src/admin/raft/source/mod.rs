@@ -7,7 +7,6 @@
 //! | module | what it does |
 //! |---|---|
 //! | `connection` | asks the source, within limits |
-//! | `report` | the results, and the verdict |
 //! | `server` | what the source is, and what it allows |
 //! | `data` | its databases, keys and functions |
 //! | `usage`, `sample`, `support` | the commands of its clients: by their statistics, and by a sample that is executed here |
@@ -15,7 +14,6 @@
 
 mod connection;
 mod data;
-mod report;
 mod sample;
 mod server;
 mod settings;
@@ -28,13 +26,13 @@ use std::time::Duration;
 use storage::level::{self, Level};
 use tokio::sync::Semaphore;
 
+use super::report::{self, Report};
 use super::{Form, tell};
 use crate::services::{AdminCall, AdminFuture, Shared};
 use crate::store::Stop;
 use commands::args::Args;
 use commands::error::{CommandError, CommandResult};
 use connection::{Answer, Connection, Info};
-use report::Report;
 
 /// For all questions but the sample. What is not asked by then is reported as not checked.
 const TIME_LIMIT: Duration = Duration::from_secs(30);

@@ -1,0 +1,224 @@
+//! A sharded cluster as this Store sees it: for RAFT.SHARD STATUS and the status page. It needs no leader, and hardly waits for a lock.
+
+use std::collections::BTreeMap;
+use std::fmt;
+
+use storage::ids::{RegionId, StoreId};
+use storage::proto::insight::{Finding, MoveReport};
+use storage::proto::shard::{Map, Move};
+use storage::shard::Slots;
+
+use crate::admin::info::regions::{RegionFacts, Sharding};
+use crate::admin::info::text::human;
+use crate::health::findings;
+use crate::health::report::Reports;
+use crate::services::Shared;
+
+/// See the module's page.
+pub struct Overview {
+    /// The state, in a sentence.
+    pub summary: String,
+    /// How much of all moves is done; `None` while the cluster is balanced.
+    pub percent: Option<u64>,
+    /// The Root first.
+    pub regions: Vec<RegionRow>,
+    /// Those under way.
+    pub moves: Vec<MoveRow>,
+    pub(super) pins: BTreeMap<u64, Slots>,
+    /// Why slots do not move.
+    pub(super) hindrances: Vec<Finding>,
+}
+
+/// A Region. A figure is `None` while this Store lacks the Region, or finds it locked.
+pub struct RegionRow {
+    /// Its id.
+    pub id: RegionId,
+    /// If one is known.
+    pub leader: Option<StoreId>,
+    /// Those that it owns.
+    pub slots: Slots,
+    /// Of all databases.
+    pub keys: Option<u64>,
+    /// On this Store.
+    pub memory_bytes: Option<u64>,
+    /// On this Store, without the log.
+    pub disk_bytes: Option<u64>,
+}
+
+/// A move.
+pub struct MoveRow {
+    /// Where the slots go.
+    pub target: RegionId,
+    /// The slots.
+    pub slots: Slots,
+    /// How many of their keys are copied.
+    pub percent: u64,
+    /// All of it, in a sentence.
+    pub text: String,
+}
+
+impl Overview {
+    /// `None` unless the cluster is sharded. The reports tell how far the moves are.
+    pub fn of(shared: &Shared, reports: &Reports) -> Option<Self> {
+        let (shard, owners) = (shared.regions.root().shard(), shared.regions.owners());
+        let map = shard.map();
+        let (summary, percent) = match Sharding::of(&shard) {
+            Sharding::Off => return None,
+            Sharding::Balanced if map.is_paused => (
+                "Sharding is balanced. Further moves are paused.".to_owned(),
+                None,
+            ),
+            Sharding::Balanced => ("Sharding is balanced.".to_owned(), None),
+            Sharding::Moving => {
+                let left = slots_left(shared, &shard);
+                (
+                    pace(map, left, shared.store.time.now_ms()),
+                    Some(percent(map.moved_slots, map.moved_slots + left)),
+                )
+            }
+        };
+        let regions: Vec<_> = map
+            .region_ids()
+            .map(|id| RegionRow::of(shared, id, owners.slots_of(id)))
+            .collect();
+        let mut hindrances = findings::of_moves(shared, 1);
+        hindrances.extend(regions.iter().filter(|it| it.leader.is_none()).map(|it| Finding {
+problem: format!("This node knows no leader of Region {}.", it.id),
+advice: "If that lasts, start a majority of the nodes, and check that they reach each other.".to_owned() }));
+        let mut pins = BTreeMap::<_, Slots>::new();
+        for pin in &map.pins {
+            pins.entry(pin.region).or_default().insert(pin.range());
+        }
+        let told = || {
+            reports
+                .answered
+                .iter()
+                .flat_map(|report| &report.regions)
+                .filter_map(|it| it.outgoing)
+        };
+        let moves = map
+            .moves
+            .iter()
+            .map(|plan| MoveRow::of(plan, told().find(|it| it.id == plan.id)));
+        Some(Self {
+            summary,
+            percent,
+            regions,
+            moves: moves.collect(),
+            pins,
+            hindrances,
+        })
+    }
+}
+
+/// The slots of the moves that are planned.
+fn slots_left(_: &Shared, shard: &storage::shard::Shard) -> u64 {
+    shard
+        .map()
+        .moves
+        .iter()
+        .map(|plan| Slots::of(&plan.slots).len() as u64)
+        .sum()
+}
+
+/// The time left is estimated from the slots that have moved since the cluster was last at rest.
+fn pace(map: &Map, slots_left: u64, now_ms: u64) -> String {
+    let goal = if map.is_wanted {
+        ""
+    } else {
+        " back to Region 1"
+    };
+    let left_ms = (now_ms.saturating_sub(map.since_ms) * slots_left).checked_div(map.moved_slots);
+    let time = match left_ms {
+        _ if map.is_paused => ", paused".to_owned(),
+        Some(ms @ 1..) => format!(", about {} s", ms.div_ceil(1000)),
+        _ => String::new(),
+    };
+    format!(
+        "Sharding is moving slots{goal}: {} moved, {slots_left} left{time}.",
+        map.moved_slots
+    )
+}
+
+fn percent(part: u64, whole: u64) -> u64 {
+    (100 * part).checked_div(whole).unwrap_or(0).min(100)
+}
+
+impl RegionRow {
+    fn of(shared: &Shared, id: RegionId, slots: Slots) -> Self {
+        let region = shared.regions.get(id);
+        let facts = region.as_deref().map(RegionFacts::at_a_glance);
+        Self {
+            id,
+            slots,
+            leader: facts.as_ref().and_then(|it| it.raft.leader),
+            keys: facts.as_ref().and_then(RegionFacts::keys),
+            memory_bytes: facts.as_ref().and_then(RegionFacts::memory_bytes),
+            disk_bytes: region.map(|it| it.disk_bytes().0),
+        }
+    }
+}
+
+impl MoveRow {
+    fn of(plan: &Move, progress: Option<MoveReport>) -> Self {
+        let slots = Slots::of(&plan.slots);
+        let copied = progress.map_or("it begins or ends".to_owned(), |it| {
+            format!(
+                "{} of {} keys copied, {} sent",
+                it.copied_keys,
+                it.keys,
+                human(it.bytes)
+            )
+        });
+        let brake = progress
+            .filter(|it| it.brake_ms > 0)
+            .map(|it| format!(" Writes to these slots wait {} ms each.", it.brake_ms));
+        Self {
+            target: RegionId(plan.target),
+            percent: progress.map_or(0, |it| percent(it.copied_keys, it.keys)),
+            text: format!(
+                "Move of slots {slots} from Region {} to Region {}: {copied}.{}",
+                plan.source,
+                plan.target,
+                brake.unwrap_or_default()
+            ),
+            slots,
+        }
+    }
+}
+
+impl fmt::Display for Overview {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        writeln!(f, "{}", self.summary)?;
+        writeln!(
+            f,
+            "Region  leader  slots        keys    memory      disk  ranges"
+        )?;
+        for row @ RegionRow { id, slots, .. } in &self.regions {
+            let figures = [
+                row.leader.map(|it| it.to_string()),
+                row.keys.map(|it| it.to_string()),
+                row.memory_bytes.map(human),
+                row.disk_bytes.map(human),
+            ];
+            let [leader, keys, memory, disk] =
+                figures.map(|it| it.unwrap_or_else(|| "-".to_owned()));
+            writeln!(
+                f,
+                "{:>6}{leader:>8}{:>7}{keys:>12}{memory:>10}{disk:>10}  {slots}",
+                id.get(),
+                slots.len()
+            )?;
+        }
+        for (region, slots) in &self.pins {
+            writeln!(f, "Pinned to Region {region}: {slots}")?;
+        }
+        for row in &self.moves {
+            writeln!(f, "{}", row.text)?;
+        }
+        for Finding { problem, advice } in &self.hindrances {
+            writeln!(f, "{problem} {advice}")?;
+        }
+        Ok(())
+    }
+}

@@ -1,0 +1,44 @@
+//! Findings about slots that should move and do not. All Stores know the same map, so only the Root's leader reports them.
+
+use storage::proto::insight::Finding;
+
+use super::finding;
+use crate::services::Shared;
+
+/// An election or a flush aborts a move now and then. This many aborts in a row are a problem.
+const MANY_FAILURES: u32 = 3;
+
+pub(super) fn of_sharding(shared: &Shared) -> Vec<Finding> {
+    if shared.regions.root().leads() {
+        of_moves(shared, MANY_FAILURES)
+    } else {
+        Vec::new()
+    }
+}
+
+/// What holds moves up, as the map tells it. A Region's aborted moves are named from `least_failures` on.
+pub fn of_moves(shared: &Shared, least_failures: u32) -> Vec<Finding> {
+    let shard = shared.regions.root().shard();
+    let (map, mut found) = (shard.map(), Vec::new());
+    if !shard.is_sharded() || map.is_balanced {
+        return found;
+    }
+    if map.is_paused {
+        found.push(finding(
+            "Moves of slots are paused.",
+            "RAFT.SHARD RESUME lets them go on.",
+        ));
+    }
+    if map.rest_until_ms > shared.store.time.now_ms() {
+        found.push(finding("Moves of slots wait because of FLUSHALL or FLUSHDB.", "They go on by themselves. Frequent flushes delay them: flush less often until they are done."));
+    }
+    for (region, failures) in map
+        .failures
+        .iter()
+        .filter(|(_, count)| **count >= least_failures)
+    {
+        found.push(finding(format!("Moves out of Region {region} were aborted: {failures} in a row."),
+"They are tried again. Elections, flushes, heavy writes and a full disk abort a move. The log of that Region's leader tells why."));
+    }
+    found
+}
