@@ -18,6 +18,7 @@
 //! | [`dataset`] | the Region's memory: databases, objects, expiry, the write set and its checkpoint |
 //! | `prefetch` | memory that will be read soon |
 //! | [`random`] | numbers that follow from a seed |
+//! | [`sum`] | bytes that the Regions of a Store take together |
 //! | [`rdb`] | Redis's payload format of DUMP and RESTORE |
 //! | [`types`] | the data types behind keys, in memory: flat when small, structures of their own when large |
 #![deny(clippy::unwrap_used, clippy::expect_used, clippy::indexing_slicing)]
@@ -42,6 +43,7 @@ pub mod rdb;
 pub mod shard;
 pub mod skew;
 pub mod snapshot;
+pub mod sum;
 pub mod types;
 
 pub use error::{Error, Result};

@@ -50,7 +50,7 @@ impl Round<'_> {
     /// Whether the messages of a transaction have to be part of its entry. They are published behind it otherwise, which is too late if a
     /// later command has something for subscribers.
     fn publishes_in_entry(&self, queue: &Queue) -> bool {
-        let (region, entries) = (self.shared.regions.all(), self.shared.registry.entries());
+        let (region, entries) = (self.shared.regions.root(), self.shared.registry.entries());
         let (mut bytes, mut is_overtaken) = (0, false);
         for queued in queue.iter() {
             match entries[queued.id].runs {

@@ -93,6 +93,7 @@ impl<'m> Clearing<'m> {
     fn drop_others(&mut self) {
         self.headroom
             .set(to_come(self.read).saturating_add(self.more));
+        self.machine.pressure().ask_others_for_room();
         for _ in 0..MOST_DROPS {
             if self.machine.change().drop_cold(DROPPED_AT_ONCE) == 0 {
                 break;

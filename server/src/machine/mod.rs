@@ -119,7 +119,7 @@ impl Machine {
     pub fn new(dataset: Arc<RwLock<Dataset>>) -> Self {
         let has_primary = dataset.read().primary().is_some();
         let large_slots = Arc::clone(dataset.read().large_slots());
-        let applied = LogIndex(dataset.read().apply_state().applied_index);
+        let notices = Arc::new(Notices::of(&dataset.read()));
         let settings = Arc::new(dataset.read().settings().clone());
         let shard = Arc::new(shard::Published::of(&dataset.read()));
         Self {
@@ -136,7 +136,7 @@ impl Machine {
             long_run: Arc::default(),
             called: Arc::default(),
             waits: Arc::default(),
-            notices: Arc::new(Notices::after(applied)),
+            notices,
             pause_hook: Arc::default(),
             tracking: Arc::default(),
             users: Arc::default(),
@@ -167,6 +167,8 @@ impl Machine {
     /// The machine of another Region of this Store.
     pub fn beside(&self, dataset: Dataset, outstanding: Outstanding) -> storage::Result<Self> {
         let machine = Self {
+            notices: Arc::new(self.notices.beside(&dataset)),
+            pressure: Arc::new(self.pressure.beside()),
             called: Arc::clone(&self.called),
             tracking: Arc::clone(&self.tracking),
             users: Arc::clone(&self.users),
@@ -326,8 +328,7 @@ impl Machine {
     /// For who holds the lock and has put a snapshot in the place of the Region's memory.
     pub fn note_replaced(&self, dataset: &Dataset) -> storage::Result<()> {
         self.tracking.replaced();
-        let applied = dataset.apply_state().applied_index;
-        self.notices.skip_to(LogIndex(applied));
+        self.notices.skip_to(dataset);
         self.backlog.end();
         self.note_primary(dataset);
         self.note_shard(dataset);
@@ -396,6 +397,7 @@ impl Machine {
             txn.record_removals();
         }
         remove_keys(&mut txn, &entry)?;
+        self.notices.follow(&entry.requests);
         let told = Told::of_nobody(&self.tracking);
         told.tell(&mut txn);
         told.announce();

@@ -2,17 +2,21 @@
 //!
 //! Each notice tells its entry. A Store may execute an entry long after it was answered, and subscribers that came in between must not
 //! hear it.
+//!
+//! Each Region has its own notices. Where their order depends on another Region, a notice says so: [`Notice::Behind`], [`Notice::Moved`].
 
+use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
 use std::time::Instant;
 
-use parking_lot::Mutex;
+use parking_lot::{Mutex, RwLock};
 use storage::dataset::{Dataset, Event, MISSED, Txn};
-use storage::ids::LogIndex;
+use storage::ids::{LogIndex, RegionId};
+use storage::proto::command::Request;
 use tokio::sync::Notify;
 
 use crate::config::key_events::{KeyEvents, OVERWRITTEN, TYPE_CHANGED};
-use crate::notify::pubsub::{Said, Space};
+use crate::notify::pubsub::{Places, Said, Space};
 
 /// Notices that wait at most. Beyond it, a [`Notice::Gap`] replaces them.
 const MOST_WAITING: usize = 1 << 20;
@@ -33,6 +37,15 @@ pub enum Notice {
     },
     /// Notices up to here are lost, for this reason.
     Gap(&'static str),
+    /// The messages that follow stand behind those of these entries.
+    Behind(Places),
+    /// A move has taken slots away, or has brought some.
+    Moved {
+        /// Of the move.
+        id: u64,
+        /// The Region that has had the slots. Its events come first.
+        source: RegionId,
+    },
 }
 
 /// What [`Notices::take`] answers.
@@ -41,48 +54,86 @@ pub struct TakenNotices {
     pub notices: Vec<(Said, Notice)>,
     /// Entries up to this one have no further notices.
     pub executed: LogIndex,
+    /// Nor have the slots that moves up to this one have taken away.
+    pub last_commit: u64,
 }
 
-/// Notices on their way to this Store's subscribers.
+/// What the Regions of a Store have in common.
 #[derive(Default)]
-pub struct Notices {
+struct Common {
     events_are_wanted: AtomicBool,
     misses_are_wanted: AtomicBool,
     overwrites_are_wanted: AtomicBool,
     fields_are_wanted: AtomicBool,
     /// Entries publish messages, and this Store has subscribers.
     messages_are_heard: AtomicBool,
+    /// [`Notices::newest`] of each Region.
+    newest: RwLock<Vec<(RegionId, Arc<AtomicU64>)>>,
+}
+
+/// Notices of one Region on their way to this Store's subscribers.
+#[derive(Default)]
+pub struct Notices {
+    region: RegionId,
+    common: Arc<Common>,
     /// The entry that is executed, or was last.
     begun: AtomicU64,
     executed: AtomicU64,
-    /// The last entry that may have had notices.
-    newest: AtomicU64,
-    /// Up to this entry, each one wakes [`Self::take`].
+    newest: Arc<AtomicU64>,
+    /// The last move that was noted.
+    last_commit: AtomicU64,
+    /// The source of the move that was open before the present entry.
+    source: AtomicU64,
+    /// The index of an entry, and what its messages stand behind.
+    behind: Mutex<Option<(LogIndex, Places)>>,
+    /// Up to this entry, each one wakes [`Self::arrived`].
     awaited: AtomicU64,
     waiting: Mutex<Vec<(Said, Notice)>>,
     arrived: Notify,
 }
 
 impl Notices {
-    /// Of a Store whose memory has the entries up to `applied`.
-    pub(super) fn after(applied: LogIndex) -> Self {
-        Self {
-            begun: applied.get().into(),
-            executed: applied.get().into(),
-            ..Self::default()
-        }
+    /// Of the first Region of a Store.
+    pub(super) fn of(dataset: &Dataset) -> Self {
+        Self::default().beside(dataset)
     }
 
-    /// Which events are to be kept from the next entry on.
+    /// Of a further Region.
+    pub(super) fn beside(&self, dataset: &Dataset) -> Self {
+        let applied = dataset.apply_state().applied_index;
+        let notices = Self {
+            region: dataset.shard().region(),
+            common: Arc::clone(&self.common),
+            begun: applied.into(),
+            executed: applied.into(),
+            last_commit: dataset.shard().last_commit().into(),
+            ..Self::default()
+        };
+        self.common
+            .newest
+            .write()
+            .push((notices.region, Arc::clone(&notices.newest)));
+        notices
+    }
+
+    /// The Region has ended: later messages do not name it.
+    pub fn end(&self) {
+        self.common
+            .newest
+            .write()
+            .retain(|(_, newest)| !Arc::ptr_eq(newest, &self.newest));
+    }
+
+    /// Which events are to be kept from the next entry on, in all Regions.
     pub fn want_events(&self, wanted: KeyEvents) {
         let overwrites = ["new", OVERWRITTEN, TYPE_CHANGED]
             .iter()
             .any(|it| wanted.has(it));
         for (flag, value) in [
-            (&self.events_are_wanted, wanted.is_any()),
-            (&self.misses_are_wanted, wanted.has(MISSED)),
-            (&self.overwrites_are_wanted, overwrites),
-            (&self.fields_are_wanted, wanted.has_fields()),
+            (&self.common.events_are_wanted, wanted.is_any()),
+            (&self.common.misses_are_wanted, wanted.has(MISSED)),
+            (&self.common.overwrites_are_wanted, overwrites),
+            (&self.common.fields_are_wanted, wanted.has_fields()),
         ] {
             flag.store(value, Ordering::Relaxed);
         }
@@ -91,28 +142,30 @@ impl Notices {
     /// Whether events depend on what a key was before a command: see [`super::overwrites`].
     #[inline]
     pub(super) fn overwrites_are_wanted(&self) -> bool {
-        self.overwrites_are_wanted.load(Ordering::Relaxed)
+        self.common.overwrites_are_wanted.load(Ordering::Relaxed)
     }
 
     /// Whether reads are to tell which keys they have not found.
     #[inline]
     pub fn misses_are_wanted(&self) -> bool {
-        self.misses_are_wanted.load(Ordering::Relaxed)
+        self.common.misses_are_wanted.load(Ordering::Relaxed)
     }
 
     /// See [`Self::want_events`].
     pub fn events_are_wanted(&self) -> bool {
-        self.events_are_wanted.load(Ordering::Relaxed)
+        self.common.events_are_wanted.load(Ordering::Relaxed)
     }
 
     /// An entry has published a message: notes whether this Store has subscribers.
     pub fn note_subscribers(&self, are_any: bool) {
-        self.messages_are_heard.store(are_any, Ordering::Relaxed);
+        self.common
+            .messages_are_heard
+            .store(are_any, Ordering::Relaxed);
     }
 
     /// Whether subscribers wait for what entries tell.
     pub(super) fn are_awaited(&self) -> bool {
-        self.events_are_wanted() || self.messages_are_heard.load(Ordering::Relaxed)
+        self.events_are_wanted() || self.common.messages_are_heard.load(Ordering::Relaxed)
     }
 
     /// The entry that is executed, or was last. This Store has answered nothing of later ones.
@@ -125,31 +178,73 @@ impl Notices {
         LogIndex(self.executed.load(Ordering::SeqCst))
     }
 
-    /// The last entry that may have had notices; 0 if none since the start.
+    /// The last entry that may have had notices, here or on a leader that has answered this Store; 0 if none since the start.
     #[inline]
     pub fn newest(&self) -> LogIndex {
         LogIndex(self.newest.load(Ordering::Acquire))
+    }
+
+    /// The same of all Regions. The next messages of this Store's clients stand behind these entries.
+    pub fn newest_of_all(&self) -> Places {
+        let mut places = Places::default();
+        for (region, newest) in self.common.newest.read().iter() {
+            places.raise(*region, LogIndex(newest.load(Ordering::Acquire)));
+        }
+        places
+    }
+
+    /// The entry at `index` may have notices.
+    pub fn note_newest(&self, index: LogIndex) {
+        self.newest.fetch_max(index.get(), Ordering::AcqRel);
     }
 
     /// The entry at `index` is about to be executed.
     #[inline]
     pub fn prepare(&self, dataset: &mut Dataset, index: LogIndex) {
         self.begun.store(index.get(), Ordering::Release);
+        if let Some(plan) = dataset.shard().open().and_then(|open| open.plan.as_ref()) {
+            self.source.store(plan.source, Ordering::Relaxed);
+        }
         let wanted = self.events_are_wanted();
         if wanted {
-            self.newest.store(index.get(), Ordering::Release);
+            self.note_newest(index);
         }
         if dataset.records_events() != wanted {
             dataset.record_events(wanted);
         }
-        dataset.record_fields(self.fields_are_wanted.load(Ordering::Relaxed));
+        dataset.record_fields(self.common.fields_are_wanted.load(Ordering::Relaxed));
+    }
+
+    /// These are the requests of that entry.
+    pub(super) fn follow(&self, requests: &[Request]) {
+        let mut places = Places::default();
+        requests
+            .iter()
+            .for_each(|request| places.raise_to(&request.behind));
+        if !places.is_empty() {
+            *self.behind.lock() = Some((self.begun(), places));
+        }
+    }
+
+    /// To be called before notices are kept: the entry may have brought their keys.
+    fn note_move(&self, dataset: &Dataset) {
+        let id = dataset.shard().last_commit();
+        if id != self.last_commit.load(Ordering::Relaxed) {
+            let source = RegionId(self.source.load(Ordering::Relaxed));
+            self.add(
+                Said::InEntry(self.region, self.begun()),
+                [Notice::Moved { id, source }],
+            );
+            self.last_commit.store(id, Ordering::Release);
+        }
     }
 
     /// Keeps the events of that entry so far. So they stand before the messages that it publishes next.
     #[inline]
     pub(super) fn gather_so_far(&self, txn: &mut Txn<'_>) {
         if txn.dataset().records_events() {
-            self.add_events(Said::InEntry(self.begun()), txn.take_events());
+            self.note_move(txn.dataset());
+            self.add_events(Said::InEntry(self.region, self.begun()), txn.take_events());
         }
     }
 
@@ -157,8 +252,9 @@ impl Notices {
     #[inline]
     pub fn gather(&self, dataset: &mut Dataset) {
         let index = self.begun();
+        self.note_move(dataset);
         if dataset.records_events() {
-            self.add_events(Said::InEntry(index), dataset.take_events());
+            self.add_events(Said::InEntry(self.region, index), dataset.take_events());
         }
         self.finish(index);
     }
@@ -172,13 +268,17 @@ impl Notices {
         }
     }
 
-    /// A snapshot has taken the place of the entries up to `applied`.
-    pub(super) fn skip_to(&self, applied: LogIndex) {
+    /// A snapshot has taken the place of entries.
+    pub(super) fn skip_to(&self, dataset: &Dataset) {
+        let applied = LogIndex(dataset.apply_state().applied_index);
         if applied > self.executed() {
             self.begun.store(applied.get(), Ordering::Release);
             let gap = Notice::Gap("a snapshot has replaced entries that this node lacked");
-            self.add(Said::InEntry(applied), [gap]);
+            self.add(Said::InEntry(self.region, applied), [gap]);
+            self.last_commit
+                .store(dataset.shard().last_commit(), Ordering::Release);
             self.finish(applied);
+            self.arrived.notify_one();
         }
     }
 
@@ -194,8 +294,17 @@ impl Notices {
     pub fn publish(&self, messages: Vec<Notice>) {
         if !messages.is_empty() {
             let index = self.begun();
-            self.newest.store(index.get(), Ordering::Release);
-            self.add(Said::InEntry(index), messages);
+            self.note_newest(index);
+            let behind = self
+                .behind
+                .lock()
+                .take()
+                .filter(|(entry, _)| *entry == index);
+            let behind = behind.map(|(_, places)| Notice::Behind(places));
+            self.add(
+                Said::InEntry(self.region, index),
+                behind.into_iter().chain(messages),
+            );
         }
     }
 
@@ -216,18 +325,27 @@ impl Notices {
         self.arrived.notify_one();
     }
 
-    /// Has [`Self::take`] tell when the entry at `index` is executed, even if there are no notices.
+    /// Has [`Self::arrived`] tell when the entry at `index` is executed, even if there are no notices.
     pub fn await_entry(&self, index: LogIndex) {
         self.awaited.fetch_max(index.get(), Ordering::SeqCst);
         self.arrived.notify_one();
     }
 
-    /// The notices since the last call, when there are any or an awaited entry may be executed.
-    pub async fn take(&self) -> TakenNotices {
+    /// Ready when there may be notices, or an awaited entry may be executed.
+    pub async fn arrived(&self) {
         self.arrived.notified().await;
+    }
+
+    /// The notices since the last call.
+    pub fn take(&self) -> TakenNotices {
         // First: an entry adds its notices before it counts as executed.
         let executed = self.executed();
+        let last_commit = self.last_commit.load(Ordering::Acquire);
         let notices = std::mem::take(&mut *self.waiting.lock());
-        TakenNotices { notices, executed }
+        TakenNotices {
+            notices,
+            executed,
+            last_commit,
+        }
     }
 }

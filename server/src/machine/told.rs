@@ -54,7 +54,7 @@ impl<'r> Told<'r> {
     /// Tells of what has changed since the last call.
     #[inline]
     pub fn tell(self, txn: &mut Txn<'_>) {
-        if self.tracking.records() {
+        if txn.dataset().records_changes() {
             self.tracking.changed(txn.take_changes(), self.client);
         }
     }
@@ -62,7 +62,7 @@ impl<'r> Told<'r> {
     /// A request is done: tells of all that it has changed whoever wants to hear of prefixes.
     #[inline]
     pub fn announce(self) {
-        if self.tracking.records() {
+        if self.tracking.has_unannounced() {
             self.tracking.announce(self.client);
         }
     }

@@ -276,6 +276,7 @@ impl ApplyWorker {
     pub(super) fn run(mut self) {
         let mut messages = Vec::new();
         let mut idle = IDLE;
+        let debt = self.options.reserve.debt();
         loop {
             self.inbox.take(&mut messages, idle);
             let waited = messages.is_empty();
@@ -290,7 +291,7 @@ impl ApplyWorker {
                 }
             }
             self.release();
-            self.owe();
+            self.owe(&debt);
             self.maybe_checkpoint();
             self.tell_whether_behind();
             self.reclaim_now_and_then();
@@ -349,9 +350,9 @@ impl ApplyWorker {
     }
 
     /// Tells how much the next checkpoints will write: ordinary writes leave them room on the disk.
-    fn owe(&self) {
+    fn owe(&self, debt: &storage::sum::Share) {
         let bytes = self.dataset().read().unsaved_bytes();
-        self.options.reserve.owe(bytes as u64);
+        self.options.reserve.owe(debt, bytes as u64);
     }
 
     /// For who executes entries without this worker.

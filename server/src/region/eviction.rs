@@ -27,20 +27,20 @@ const WRITE_PATIENCE: Duration = Duration::from_secs(1);
 /// What the leader keeps from one eviction to the next.
 #[derive(Default)]
 pub struct Evictor {
-    exceeded: Exceeded,
+    is_over: bool,
     chooser: Chooser,
 }
 
 /// For how long memory has exceeded its limit.
 #[derive(Default)]
-struct Exceeded {
+pub struct Exceeded {
     /// The last look, if it did then.
     last: Option<Instant>,
 }
 
 impl Exceeded {
     /// Counts the time since the last look, if memory exceeded its limit then and does so now.
-    fn look(&mut self, over: bool, now: Instant, stats: &Stats) {
+    pub fn look(&mut self, over: bool, now: Instant, stats: &Stats) {
         if let (true, Some(last)) = (over, self.last) {
             let us = now.duration_since(last).as_micros() as u64;
             stats.eviction_exceeded_us.fetch_add(us, Ordering::Relaxed);
@@ -92,6 +92,27 @@ impl Region {
         self.machine.pressure().risen().await;
     }
 
+    /// Whether the data of this Store is a cache's, and exceeds the limit.
+    pub fn is_over_limit(&self) -> bool {
+        self.machine.pressure().is_over()
+    }
+
+    /// Takes over the limit and the policy of the Root, unless a lock is held. CONFIG SET misses a Region that is being opened, or busy.
+    pub fn follow_limit_of(&self, root: &Self) {
+        let limit = |region: &Self| {
+            region
+                .try_memory(Duration::ZERO)
+                .map(|it| (it.maxmemory(), it.eviction_policy()))
+        };
+        if let (Some(own), Some(wanted)) = (limit(self), limit(root))
+            && own != wanted
+            && let Some(mut dataset) = self.machine.try_change(LOCK_PATIENCE)
+        {
+            dataset.set_maxmemory(wanted.0);
+            dataset.set_eviction_policy(wanted.1);
+        }
+    }
+
     /// The limit or the policy may have changed.
     pub fn rouse_eviction(&self) {
         self.machine.pressure().rouse();
@@ -102,9 +123,14 @@ impl Region {
         let dataset = self.machine.dataset().try_read_for(LOCK_PATIENCE)?;
         let stand = Stand::of(&dataset);
         let is_disputed = is_disputed.unwrap_or(dataset.is_disputed_cache());
-        let is_undecided = leads && stand.is_meant_as_cache && !stand.is_cache && !is_disputed;
-        let has_news =
-            dataset.chooses_victims() != leads || dataset.is_disputed_cache() != is_disputed;
+        let is_undecided = leads
+            && stand.is_meant_as_cache
+            && !stand.is_cache
+            && !is_disputed
+            && !self.is_sharded();
+        let has_news = dataset.chooses_victims() != leads
+            || dataset.is_disputed_cache() != is_disputed
+            || dataset.has_void_presumption();
         if !is_undecided && !has_news {
             return Some(stand);
         }
@@ -120,13 +146,13 @@ impl Region {
 impl Evictor {
     /// Whether memory exceeded its limit at the last look.
     pub fn is_over(&self) -> bool {
-        self.exceeded.last.is_some()
+        self.is_over
     }
 
     /// This Store does not lead: nobody waits for its evictions.
     pub fn give_up(&mut self, region: &Region) {
         region.machine.pressure().give_up();
-        self.exceeded = Exceeded::default();
+        self.is_over = false;
     }
 
     /// Deletes some keys if memory is full; false if it is not, or nothing may be deleted.
@@ -139,8 +165,7 @@ impl Evictor {
         let Some((over, victims)) = self.victims(region) else {
             return false;
         };
-        self.exceeded
-            .look(over, Instant::now(), &region.store.stats);
+        self.is_over = over;
         if victims.is_empty() {
             return false;
         }
@@ -156,19 +181,17 @@ impl Evictor {
     /// Whether memory is full, and keys to be deleted then. None under a writer that does not let go of the lock: the next look will do.
     fn victims(&mut self, region: &Region) -> Option<(bool, Vec<EvictedKey>)> {
         let dataset = || region.machine.dataset().try_read_for(LOCK_PATIENCE);
-        let (over, spare) = {
-            let dataset = dataset()?;
-            // Keys are also loaded without an entry.
-            region.machine.pressure().look(&dataset);
-            (dataset.bytes_to_evict(), dataset.spare_bytes())
-        };
+        let pressure = region.machine.pressure();
+        // Keys are also loaded without an entry.
+        pressure.look(&*dataset()?);
+        let over = pressure.bytes_to_evict();
         if over == 0 {
             return Some((false, Vec::new()));
         }
         let samples = region.store.config.load().maxmemory_samples as usize;
         let (mut victims, mut freed) = (Vec::new(), 0);
         for _ in 0..SAMPLES_PER_ENTRY {
-            let left = (over + spare).saturating_sub(freed);
+            let left = over.saturating_sub(freed);
             if left == 0 {
                 break;
             }

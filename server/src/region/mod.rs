@@ -46,7 +46,6 @@ mod wait;
 mod write;
 
 use std::sync::Arc;
-use std::sync::atomic::AtomicU64;
 
 use storage::engine::Engines;
 use storage::ids::RegionId;
@@ -76,8 +75,7 @@ pub struct Region {
     long_reads: long_reads::LongReads,
     long_writes: long_writes::LongWrites,
     uses: uses::Uses,
-    /// See [`Self::answered_index`].
-    answered_index: AtomicU64,
+
     outgoing: shard::Outgoing,
     has_ended: watch::Sender<bool>,
 }
@@ -110,7 +108,6 @@ impl Region {
             long_reads: Default::default(),
             long_writes: Default::default(),
             uses: Default::default(),
-            answered_index: AtomicU64::new(0),
         });
         store
             .background

@@ -1,7 +1,7 @@
 //! How a Region is doing, as this Store knows. Nothing here changes the data, or waits for another Store.
 
 use std::sync::Arc;
-use std::sync::atomic::Ordering;
+
 use std::time::Duration;
 
 use parking_lot::RwLockReadGuard;
@@ -155,17 +155,11 @@ impl Region {
         self.machine.outstanding()
     }
 
-    /// The newest entry with notices that a leader has answered for. The next messages of this Store's clients stand behind it.
-    pub fn answered_index(&self) -> LogIndex {
-        LogIndex(self.answered_index.load(Ordering::Relaxed))
-    }
-
     /// The leader has answered a write of this Store's client.
     #[inline]
     pub fn note_answer(&self, response: &RaftCmdResponse) {
         if response.notices_index > 0 {
-            self.answered_index
-                .fetch_max(response.notices_index, Ordering::Relaxed);
+            self.notices().note_newest(LogIndex(response.notices_index));
         }
     }
 }

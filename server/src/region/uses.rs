@@ -96,7 +96,7 @@ impl Uses {
     }
 }
 
-/// Brings uses to the leader. Runs as long as the Store.
+/// Brings uses to the leader. Runs as long as the Region.
 pub(super) async fn serve(region: Arc<Region>) {
     let (uses, mut leaders) = (&region.uses, region.router.subscribe_leader());
     let mut leader_evicts = false;
@@ -127,7 +127,10 @@ pub(super) async fn serve(region: Arc<Region>) {
         }
         match (other, region.store.transport()) {
             (Some(leader), Some(transport)) if !may_evict || !gathered.times.is_empty() => {
-                let request = request(&gathered);
+                let mut request = request(&gathered);
+                if region.is_sharded() {
+                    request.region = region.id().get();
+                }
                 let answers = others::ask(transport, &[leader], &request, Some(PATIENCE)).await;
                 if let [(_, Ok(answer))] = &answers[..] {
                     leader_evicts = answer[..] == [1];

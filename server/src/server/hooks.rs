@@ -8,6 +8,7 @@ use crate::client::closing;
 use crate::config::directives::Directive;
 use crate::config::{Settings, collections, insight, tls};
 use crate::raftstore::{SharedLimits, SharedPriority};
+use crate::region::Region;
 use crate::services::Shared;
 
 pub(super) fn install(shared: &Arc<Shared>, limits: SharedLimits, priority: SharedPriority) {
@@ -32,7 +33,7 @@ pub(super) fn install(shared: &Arc<Shared>, limits: SharedLimits, priority: Shar
         shared.store.users.log.set_max_len(new.acllog_max_len)
     });
     follow(shared, &["notify-keyspace-events"], |shared, new| {
-        shared.regions.all().notices().want_events(new.key_events);
+        shared.regions.root().notices().want_events(new.key_events);
     });
     let tracking = ["tracking-table-max-keys", "client-output-buffer-limit"];
     follow(shared, &tracking, |shared, new| {
@@ -54,11 +55,13 @@ pub(super) fn install(shared: &Arc<Shared>, limits: SharedLimits, priority: Shar
     });
     let memory = ["maxmemory", "maxmemory-policy", "evict-stored-data"];
     on_set(shared, &memory, |shared, new| {
-        let limited = shared
-            .regions
-            .all()
-            .tune(|dataset| limit_memory(dataset, new));
-        limited.map_err(|busy| busy.to_string())
+        let limit = |region: &Region| region.tune(|dataset| limit_memory(dataset, new));
+        limit(shared.regions.root()).map_err(|busy| busy.to_string())?;
+        for region in &shared.regions.each()[1..] {
+            // A busy one follows the Root later.
+            let _ = limit(region);
+        }
+        Ok(())
     });
     on_set(shared, &names(tls::ROWS), |shared, new| {
         shared.store.tls.replace(&new.tls).map_err(|error| {

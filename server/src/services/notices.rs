@@ -11,10 +11,12 @@ use storage::dataset::{Event, MISSED};
 use storage::ids::LogIndex;
 use tokio::sync::mpsc::{self, Receiver};
 
-use super::{Shared, pubsub};
+use super::Shared;
+use super::pubsub::{self, Teller};
 use crate::config::key_events::{Channel, KeyEvents};
 use crate::machine::Notice;
 use crate::notify::pubsub::{Message, Said, Space};
+use crate::region::Region;
 
 /// Misses that wait for the other Stores at most. Beyond it they are dropped, and those Stores disconnect their subscribers.
 const MOST_MISSES: usize = 1 << 20;
@@ -46,26 +48,60 @@ pub async fn serve(shared: Arc<Shared>) {
     // Apart: a Store that does not answer must not hold up this one's subscribers.
     tokio::spawn(send_misses(Arc::clone(&shared), to_send));
     tokio::spawn(pubsub::close_starts(Arc::clone(&shared)));
+    // A task of its own, because it tells the last notices after the end of its Region.
+    let begin = async |region| {
+        drop(tokio::spawn(serve_region(
+            Arc::clone(&shared),
+            region,
+            misses.clone(),
+        )))
+    };
+    tokio::select! {
+        never = shared.regions.for_each_region(begin) => match never {},
+        never = pubsub::follow_ends(&shared) => match never {},
+    }
+}
+
+async fn serve_region(
+    shared: Arc<Shared>,
+    region: Arc<Region>,
+    misses: mpsc::Sender<EventMessage>,
+) {
+    let (teller, mut has_ended) = (Teller::begin(&shared, &region), false);
     loop {
-        let taken = shared.regions.all().notices().take().await;
+        let taken = region.notices().take();
         let mut told = LogIndex(0);
         for (said, notice) in taken.notices {
-            if let Said::InEntry(index) = said
+            if let Said::InEntry(_, index) = said
                 && told.next() < index
             {
                 told = LogIndex(index.get() - 1);
-                pubsub::told_up_to(&shared, told);
+                teller.has_told(told, 0);
             }
-            tell(&shared, said, notice, &misses);
+            tell(&shared, &teller, said, notice, &misses).await;
         }
-        pubsub::told_up_to(&shared, taken.executed);
+        teller.has_told(taken.executed, taken.last_commit);
+        if has_ended {
+            region.notices().end();
+            return teller.end();
+        }
         // Others of this thread come in between.
         tokio::task::yield_now().await;
+        has_ended = tokio::select! {
+            () = region.notices().arrived() => false,
+            () = region.ended() => true,
+        };
     }
 }
 
 /// Tells this Store's subscribers, and adds what the other Stores have to hear to `misses`.
-fn tell(shared: &Arc<Shared>, said: Said, notice: Notice, misses: &mpsc::Sender<EventMessage>) {
+async fn tell(
+    shared: &Arc<Shared>,
+    teller: &Teller<'_>,
+    said: Said,
+    notice: Notice,
+    misses: &mpsc::Sender<EventMessage>,
+) {
     match notice {
         Notice::Event(event) => {
             for mut told in messages(shared.store.config.load().key_events, &event, said) {
@@ -73,7 +109,7 @@ fn tell(shared: &Arc<Shared>, said: Said, notice: Notice, misses: &mpsc::Sender<
                 if event.kind != MISSED || shared.store.transport().is_none() {
                     continue;
                 }
-                if let Said::InEntry(_) = said {
+                if let Said::InEntry(..) = said {
                     told.said = Said::At(Instant::now());
                 }
                 if misses.try_send(told).is_err() {
@@ -93,9 +129,11 @@ fn tell(shared: &Arc<Shared>, said: Said, notice: Notice, misses: &mpsc::Sender<
                 said,
             };
             let is_heard = pubsub::deliver(shared, &message) > 0 || shared.pubsub.broker.is_any();
-            shared.regions.all().notices().note_subscribers(is_heard);
+            shared.regions.root().notices().note_subscribers(is_heard);
         }
         Notice::Gap(reason) => pubsub::have_missed(shared, said, reason),
+        Notice::Behind(entries) => teller.follow_entries(&entries).await,
+        Notice::Moved { id, source } => teller.follow_move(said, id, source).await,
     }
 }
 

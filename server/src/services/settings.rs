@@ -114,7 +114,7 @@ pub fn adopt(shared: &Shared) -> bool {
         return false;
     }
     shared.settings.adopted.send_replace(settings.version);
-    shared.regions.all().rouse_eviction();
+    shared.regions.root().rouse_eviction();
     true
 }
 

@@ -7,6 +7,7 @@
 //! **What may be deleted.** Only a cache's data. The log *declares* that ([`super::CACHE_SETTING`]), whatever a Store has in memory.
 //! Until then a Store may *presume* it: when all data is in memory and within the limit, or when the operator agrees
 //! ([`Dataset::agree_to_evict`]). A follower presumes it from the leader's evictions. Otherwise objects are dropped, as in a store.
+//! A sharded Region presumes nothing, because it holds only a part of the data.
 //!
 //! The leader chooses victims among the keys in memory and proposes their deletion, so that all replicas delete the same. A
 //! choice is among a sample, as in Redis, but of some hundred keys at a time: the worst of a piece of the key space, one piece after
@@ -19,7 +20,7 @@ use super::database::SlotTable;
 use super::entry::Entry;
 use super::object::is_expired;
 use super::record::PhysicalDb;
-use crate::ids::{ALL_DB_COUNT, DbIndex, SLOT_COUNT};
+use crate::ids::{ALL_DB_COUNT, DbIndex, SLOT_COUNT, Slot};
 use crate::random;
 
 /// Keys that are compared.
@@ -162,6 +163,10 @@ impl Dataset {
     }
 
     #[inline]
+    fn may_presume(&self) -> bool {
+        self.has_cache_limit() && !self.shard.is_sharded()
+    }
+
     fn has_cache_limit(&self) -> bool {
         self.eviction.policy.evicts() && self.maxmemory_bytes > 0
     }
@@ -169,12 +174,17 @@ impl Dataset {
     /// Whether keys are deleted when memory is full.
     #[inline]
     pub fn is_cache(&self) -> bool {
-        (self.eviction.is_declared || self.eviction.is_presumed) && self.is_meant_as_cache()
+        (self.eviction.is_declared || self.is_presumed_cache()) && self.is_meant_as_cache()
     }
 
     /// Whether this Store has its own reason to take the data for a cache's.
     pub fn is_presumed_cache(&self) -> bool {
-        self.eviction.is_presumed
+        self.eviction.is_presumed && !self.shard.is_sharded()
+    }
+
+    /// Whether it had one before it was sharded. [`Self::choose_victims`] ends that, so that it does not come back later.
+    pub fn has_void_presumption(&self) -> bool {
+        self.eviction.is_presumed && self.shard.is_sharded()
     }
 
     /// Notes what the log says. A change of it ends a presumption.
@@ -196,7 +206,7 @@ impl Dataset {
 
     /// This data is known to be a cache's, from before a restart. No effect with a store's policy.
     pub fn go_on_as_cache(&mut self) {
-        self.eviction.is_presumed = self.has_cache_limit();
+        self.eviction.is_presumed = self.may_presume();
     }
 
     /// Sets whether the operator agrees that keys are deleted which a store has taken in.
@@ -220,6 +230,7 @@ impl Dataset {
     pub fn succeed(&mut self, before: &Self) {
         self.set_maxmemory(before.maxmemory_bytes);
         self.data_budget_bytes = before.data_budget_bytes;
+        self.memory = before.memory.beside();
         self.large_slots.clone_from(&before.large_slots);
         self.eviction = Eviction {
             policy: before.eviction.policy,
@@ -232,7 +243,9 @@ impl Dataset {
 
     /// Whether more is stored than a cache may have, and may not be deleted.
     pub fn is_kept_from_evicting(&self) -> bool {
-        self.is_meant_as_cache() && !self.is_cache() && self.data_bytes() >= self.maxmemory_bytes
+        self.is_meant_as_cache()
+            && !self.is_cache()
+            && self.data_bytes() + self.bytes_of_others() >= self.maxmemory_bytes
     }
 
     /// Nothing is lost by becoming a cache when all keys are in memory, within the limit.
@@ -246,13 +259,13 @@ impl Dataset {
         } = self.eviction;
         let fits = || !self.has_cold_keys() && (self.is_empty() || self.bytes_over_limit() == 0);
         let has_reason = is_presumed || (chooses && (agreed || fits()));
-        self.eviction.is_presumed = self.has_cache_limit() && !is_disputed && has_reason;
+        self.eviction.is_presumed = self.may_presume() && !is_disputed && has_reason;
     }
 
     /// The leader has deleted a key to make room: what is here is a cache's, if it is all in memory.
     pub(super) fn note_eviction(&mut self) {
         if !self.is_cache() && self.is_meant_as_cache() && !self.has_cold_keys() {
-            self.eviction.is_presumed = !self.eviction.is_disputed;
+            self.eviction.is_presumed = self.may_presume() && !self.eviction.is_disputed;
         }
     }
 
@@ -272,7 +285,7 @@ impl Dataset {
         self.data_bytes().saturating_sub(self.maxmemory_bytes)
     }
 
-    /// Bytes to be freed by deleting keys; 0: all is well.
+    /// Bytes to be freed by deleting keys, if this is the Store's only Region; 0: all is well.
     pub fn bytes_to_evict(&self) -> u64 {
         match self.is_cache() {
             true => self.bytes_over_limit(),
@@ -287,6 +300,25 @@ impl Dataset {
             true => databases.any(|database| database.expiry.keys() > 0),
             false => databases.any(|database| database.resident > 0),
         }
+    }
+
+    /// An estimate of the bytes of those keys.
+    pub fn evictable_bytes(&self) -> u64 {
+        if self.shard.slots().is_empty() {
+            return 0;
+        }
+        let used = self
+            .databases
+            .iter()
+            .filter(|database| database.resident > 0);
+        used.map(|database| {
+            let bytes = database.data_bytes() as u64;
+            match self.eviction.policy.is_volatile() {
+                true => bytes / database.resident * database.expiry.keys(),
+                false => bytes,
+            }
+        })
+        .sum()
     }
 
     /// Bytes that are freed besides, so that the next write does not need a deletion.
@@ -307,6 +339,18 @@ impl Dataset {
 
     /// The memory above which objects are dropped: of a store also by what else the process needs.
     pub(super) fn drop_above_bytes(&self) -> u64 {
+        self.memory.weight.allowance(self.store_drops_above_bytes())
+    }
+
+    /// Whether the Store has too much in memory, and other Regions have to drop it.
+    pub fn is_crowded(&self) -> bool {
+        let own = self.bytes_to_weigh();
+        self.maxmemory_bytes > 0
+            && own <= self.drop_above_bytes()
+            && own + self.bytes_of_others() > self.store_drops_above_bytes()
+    }
+
+    fn store_drops_above_bytes(&self) -> u64 {
         let limit = self.maxmemory_bytes;
         match self.is_meant_as_cache() {
             true if self.is_cache() && self.eviction.chooses => u64::MAX,
@@ -322,7 +366,9 @@ impl Dataset {
         match self.is_meant_as_cache() {
             true => {
                 let limit = self.maxmemory_bytes;
-                limit.saturating_add(limit / LOAD_PARTS)
+                self.memory
+                    .weight
+                    .allowance(limit.saturating_add(limit / LOAD_PARTS))
             }
             false if self.maxmemory_bytes == 0 => u64::MAX,
             false => self.drop_above_bytes(),
@@ -415,7 +461,7 @@ impl Dataset {
         victims
     }
 
-    /// The keys of the next slots, of all databases, that `may_go`.
+    /// The keys of the next slots that the Region serves, of all databases, that `may_go`.
     fn sample(
         &self,
         chooser: &mut Chooser,
@@ -428,6 +474,9 @@ impl Dataset {
         let mut found = Vec::with_capacity(2 * SAMPLE_KEYS);
         for _ in 0..SLOT_COUNT {
             chooser.slot = (chooser.slot + 1) % SLOT_COUNT;
+            if !self.shard.serves(Slot(chooser.slot)) {
+                continue;
+            }
             for &db in &used {
                 let table = self.database(db).slot(chooser.slot);
                 let entries = table.into_iter().flat_map(SlotTable::iter);
@@ -479,7 +528,9 @@ impl Dataset {
     ) {
         let database = self.database(db);
         for at in database.expiry.sample(from, count) {
-            let table = database.slot(at.slot);
+            let table = database
+                .slot(at.slot)
+                .filter(|_| self.shard.serves(Slot(at.slot)));
             let entries = table.into_iter().flat_map(|table| table.with_hash(at.hash));
             let expiring = entries.filter(|entry| entry.expire_at_ms().is_some());
             found.extend(expiring.map(|entry| (db, entry)));

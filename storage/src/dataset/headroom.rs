@@ -1,46 +1,81 @@
-//! Reserves memory for a load or a reply that is not counted yet. Other objects are dropped for it in advance.
-
-use std::sync::Arc;
-use std::sync::atomic::{AtomicU64, Ordering};
+//! The memory that the Regions of a Store have in common, and reservations in it.
+//!
+//! `maxmemory` limits the sum of their data. A Region may take all that the others leave, and an equal part in any case. So an empty one
+//! does not starve, and the large ones make room for it.
+//!
+//! A [`Headroom`] reserves memory for a load or a reply that is not counted yet. Other objects are dropped for it in advance.
 
 use super::Dataset;
+use crate::sum::{Share, Sum};
 
 /// Headroom is `maxmemory` divided by this, at most. More would drop objects in use, and still not be enough.
 const MOST_PARTS: u64 = 2;
 
-/// Bytes that somebody is about to use: a collection on its way into memory, the reply that holds all of it. Given back when dropped.
-pub struct Headroom {
-    total: Arc<AtomicU64>,
-    bytes: u64,
+/// What the data sets of a Store take. Clones share it.
+#[derive(Clone, Default)]
+pub struct StoreMemory {
+    weight: Sum,
+    headroom: Sum,
 }
+
+/// One data set's part in that.
+#[derive(Default)]
+pub(super) struct Memory {
+    /// Its [`Dataset::bytes_to_weigh`], as it was reported last.
+    pub(super) weight: Share,
+    headroom: Sum,
+}
+
+impl Memory {
+    /// For another data set of the same Store.
+    pub(super) fn beside(&self) -> Self {
+        Self {
+            weight: self.weight.sum().share(),
+            headroom: self.headroom.clone(),
+        }
+    }
+}
+
+/// Bytes that somebody is about to use: a collection on its way into memory, the reply that holds all of it. Given back when dropped.
+pub struct Headroom(Share);
 
 impl Headroom {
     /// Asks for so many in all, instead of what was asked for before.
     pub fn set(&mut self, bytes: u64) {
-        self.total.fetch_add(bytes, Ordering::Relaxed);
-        self.total.fetch_sub(self.bytes, Ordering::Relaxed);
-        self.bytes = bytes;
-    }
-}
-
-impl Drop for Headroom {
-    fn drop(&mut self) {
-        self.set(0);
+        self.0.set(bytes);
     }
 }
 
 impl Dataset {
+    /// From now on its limit is that of all data sets of the Store together.
+    pub fn share_memory(&mut self, store: &StoreMemory) {
+        self.memory = Memory {
+            weight: store.weight.share(),
+            headroom: store.headroom.clone(),
+        };
+        self.report_memory();
+    }
+
+    /// Tells the other data sets how much this one takes.
+    pub fn report_memory(&self) {
+        self.memory.weight.set(self.bytes_to_weigh());
+    }
+
+    /// What they have reported.
+    pub(super) fn bytes_of_others(&self) -> u64 {
+        self.memory.weight.others()
+    }
+
     /// An empty reservation. After raising it, the caller runs [`Self::drop_cold`], or waits for the next slice of upkeep.
     pub fn headroom(&self) -> Headroom {
-        Headroom {
-            total: Arc::clone(&self.headroom),
-            bytes: 0,
-        }
+        Headroom(self.memory.headroom.share())
     }
 
     /// Bytes below the limit of memory that must be free.
     pub(super) fn headroom_bytes(&self) -> u64 {
-        let reserved = self.headroom.load(Ordering::Relaxed);
-        reserved.min(self.maxmemory_bytes / MOST_PARTS)
+        self.memory
+            .headroom
+            .bytes()
+            .min(self.maxmemory_bytes / MOST_PARTS)
     }
 }

@@ -89,7 +89,6 @@ mod watch;
 mod write_set;
 
 use std::sync::Arc;
-use std::sync::atomic::AtomicU64;
 
 use prost::Message;
 
@@ -104,7 +103,7 @@ pub use evict::{Chooser, EvictionPolicy, Victim};
 pub use excerpt::Excerpt;
 pub use export::{Export, Exported};
 pub use fetching::{Fetch, Fetched, UnreadKey};
-pub use headroom::Headroom;
+pub use headroom::{Headroom, StoreMemory};
 pub use large_slots::LargeSlots;
 pub use loading::{Admission, Changes, Load, LoadId, Loaded};
 pub use looking_ahead::ColdKeys;
@@ -167,8 +166,7 @@ pub struct Dataset {
     maxmemory_bytes: u64,
     /// What the data may take of it: see [`Self::set_data_budget`].
     data_budget_bytes: u64,
-    /// Of all that is asked for: see [`Headroom`].
-    headroom: Arc<AtomicU64>,
+    memory: headroom::Memory,
     /// See [`DatasetOptions`].
     preload_from_elements: u64,
     longest_work: u64,
@@ -270,7 +268,7 @@ impl Dataset {
             hasher,
             maxmemory_bytes: 0,
             data_budget_bytes: u64::MAX,
-            headroom: Arc::default(),
+            memory: headroom::Memory::default(),
             preload_from_elements: 0,
             longest_work: u64::MAX,
             large_slots: Arc::default(),

@@ -45,7 +45,7 @@ mod zeros;
 use std::collections::BTreeMap;
 use std::io;
 use std::path::{Path, PathBuf};
-use std::sync::Arc;
+use std::sync::{Arc, OnceLock};
 
 use bytes::Bytes;
 use fjall::compaction::Leveled;
@@ -88,6 +88,8 @@ const KEPT_PART: usize = 3;
 pub struct LsmOptions {
     /// Block cache: decoded blocks of tables.
     pub cache_bytes: u64,
+    /// Engines with clones of this have one cache, of the size that the first of them asks for.
+    pub shared_cache: Option<SharedCache>,
     /// A memtable that has grown to this is flushed to a table; while it is, a second one fills.
     pub memtable_bytes: u64,
     /// Old journals above this make their memtables flush. At least 64 MiB.
@@ -119,6 +121,10 @@ pub struct LsmOptions {
     pub stopwatch: Option<Stopwatch>,
 }
 
+/// A block cache for several engines. lsm-tree numbers the trees of a process, so their blocks do not mix.
+#[derive(Clone, Default)]
+pub struct SharedCache(Arc<OnceLock<Arc<lsm_tree::Cache>>>);
+
 /// Called when a compaction begins; what it returns is called when one has replaced tables. This crate has no clock of its own.
 pub type Stopwatch = Arc<dyn Fn() -> Box<dyn FnOnce()> + Send + Sync>;
 
@@ -127,6 +133,7 @@ impl LsmOptions {
     pub fn kv() -> Self {
         Self {
             cache_bytes: 16 * 1024 * 1024,
+            shared_cache: None,
             memtable_bytes: 8 * 1024 * 1024,
             journal_bytes: 64 * 1024 * 1024,
             reserve: None,
@@ -150,6 +157,7 @@ impl LsmOptions {
     pub fn raft() -> Self {
         Self {
             cache_bytes: 2 * 1024 * 1024,
+            shared_cache: None,
             memtable_bytes: 256 * 1024 * 1024,
             journal_bytes: 64 * 1024 * 1024,
             reserve: None,
@@ -426,10 +434,15 @@ impl Engine for LsmEngine {
     }
 
     fn forget(&self, start: &[u8], end: &[u8]) {
-        if let Some(start) = self.obsolete.forget(start, end)
+        if let Some(from) = self.obsolete.forget(start, end)
             && let Some(trimmer) = &self.trimmer
         {
-            trimmer.trim(&start, end);
+            trimmer.trim(trim::Forgotten {
+                log: start.to_vec(),
+                logs: self.obsolete.ranges(),
+                start: from,
+                end: end.to_vec(),
+            });
         }
     }
 
@@ -531,7 +544,7 @@ fn open_database(
     obsolete: &Arc<Obsolete>,
 ) -> fjall::Result<Database> {
     let obsolete = Arc::clone(obsolete);
-    Database::builder(dir)
+    let mut config = Database::builder(dir)
         .cache_size(options.cache_bytes)
         .manual_journal_persist(true)
         // The journal lives for seconds and is on the path of every acknowledgement: not worth compressing.
@@ -541,7 +554,11 @@ fn open_database(
         // More than one would not flush and compact at the same time.
         .worker_threads_unchecked(usize::from(!options.ingests))
         .with_compaction_filter_factories(Arc::new(move |_| Some(Obsolete::factory(&obsolete))))
-        .open()
+        .into_config();
+    if let Some(SharedCache(shared)) = &options.shared_cache {
+        config.cache = Arc::clone(shared.get_or_init(|| Arc::clone(&config.cache)));
+    }
+    Database::open(config)
 }
 
 fn open_error(dir: &Path, error: fjall::Error) -> Error {

@@ -15,6 +15,7 @@ use std::path::{Path, PathBuf};
 use std::sync::atomic::{AtomicU64, Ordering};
 use std::sync::{Mutex, MutexGuard, PoisonError};
 
+use crate::sum::{Share, Sum};
 use crate::{Error, Result};
 
 const FILE: &str = "reserve";
@@ -55,15 +56,15 @@ pub struct Reserve {
     dir: PathBuf,
     /// Without this much ordinary writes are refused.
     least_bytes: u64,
-    /// How large the file should be.
-    wanted_bytes: AtomicU64,
+    /// How much there is to be compacted.
+    wanted: Sum,
     file: Mutex<File>,
     held_bytes: AtomicU64,
     /// What was free besides, by the last look.
     free_bytes: AtomicU64,
     looks: AtomicU64,
     /// What the next checkpoints will write.
-    owed_bytes: AtomicU64,
+    owed: Sum,
     /// See [`Self::flushing`].
     flushing_bytes: AtomicU64,
 }
@@ -90,12 +91,12 @@ impl Reserve {
         let reserve = Self {
             dir: dir.to_owned(),
             least_bytes,
-            wanted_bytes: AtomicU64::new(least_bytes),
+            wanted: Sum::default(),
             file: Mutex::new(file),
             held_bytes: AtomicU64::new(held_bytes),
             free_bytes: AtomicU64::new(0),
             looks: AtomicU64::new(0),
-            owed_bytes: AtomicU64::new(0),
+            owed: Sum::default(),
             flushing_bytes: AtomicU64::new(0),
         };
         reserve.restore()?;
@@ -162,10 +163,9 @@ impl Reserve {
         Ok(())
     }
 
-    /// Tells how much there is to be compacted: the reserve should be as large, if it can.
-    pub fn want(&self, bytes: u64) {
-        let wanted = bytes.min(MOST_BYTES).max(self.least_bytes);
-        self.wanted_bytes.store(wanted, Ordering::Relaxed);
+    /// For an engine to tell how much it has to compact: the reserve should be as large as the sum, if it can.
+    pub fn want(&self) -> Share {
+        self.wanted.share()
     }
 
     /// Whether [`Self::restore`] would find something, by the last look.
@@ -185,7 +185,7 @@ impl Reserve {
             return first.min(spare) / STEP_BYTES * STEP_BYTES;
         }
         let beyond = held - self.least_bytes;
-        let wanted = self.wanted_bytes.load(Ordering::Relaxed);
+        let wanted = self.wanted.bytes().min(MOST_BYTES);
         let more = wanted.saturating_sub(held);
         more.min(spare.saturating_sub(beyond) / 2) / GROWTH_BYTES * GROWTH_BYTES
     }
@@ -225,9 +225,14 @@ impl Reserve {
         self.looks.load(Ordering::Relaxed)
     }
 
-    /// Tells what the next checkpoints will write.
-    pub fn owe(&self, bytes: u64) {
-        let before = self.owed_bytes.swap(bytes, Ordering::Relaxed);
+    /// A Region's share of what the next checkpoints will write, for [`Self::owe`].
+    pub fn debt(&self) -> Share {
+        self.owed.share()
+    }
+
+    /// Tells what the next checkpoints of one Region will write.
+    pub fn owe(&self, debt: &Share, bytes: u64) {
+        let before = debt.set(bytes);
         if before / STEP_BYTES != bytes / STEP_BYTES {
             // There is more or less headroom.
             self.looks.fetch_add(1, Ordering::Relaxed);
@@ -240,7 +245,7 @@ impl Reserve {
     }
 
     fn owed_bytes(&self) -> u64 {
-        self.owed_bytes.load(Ordering::Relaxed)
+        self.owed.bytes()
     }
 
     fn held_bytes(&self) -> u64 {
@@ -364,7 +369,9 @@ mod tests {
         let reserve = Reserve::with_size(dir.path(), 3 * MB).unwrap();
         let growth = |free: u64| reserve.growth_bytes(free);
         assert_eq!(growth(1000 * MB), 0);
-        reserve.want(100 * MB);
+        let wanted = [reserve.want(), reserve.want()];
+        wanted[0].set(60 * MB);
+        wanted[1].set(40 * MB);
         assert_eq!(growth(1000 * MB), 96 * MB);
         assert_eq!(growth(101 * MB), 48 * MB);
         assert_eq!(growth(30 * MB), 0);
@@ -401,7 +408,9 @@ mod tests {
         // Others use the same disk meanwhile: far enough from each bound.
         assert!(matches!(reserve.claim(Claim::Log, all), Err(Error::Full)));
         assert!(reserve.is_whole(), "nothing is given up for nothing");
-        reserve.owe(all);
+        let debt = reserve.debt();
+        reserve.owe(&debt, all);
+        reserve.owe(&reserve.debt(), 0);
         assert!(matches!(
             reserve.claim(Claim::Compaction, 0),
             Err(Error::Full)

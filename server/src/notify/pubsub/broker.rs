@@ -2,17 +2,15 @@
 
 use std::collections::HashMap;
 use std::sync::Arc;
-use std::sync::atomic::{AtomicU64, Ordering};
 use std::time::Instant;
 
-use parking_lot::RwLock;
-use storage::ids::LogIndex;
+use parking_lot::{Mutex, RwLock};
 use tokio::sync::Notify;
 
 use super::frame::Frame;
 use super::mailbox::Mailbox;
 use super::start::{Age, Said, Start};
-use super::{Message, Space};
+use super::{Message, Places, Space};
 use crate::config::settings::Limit;
 use commands::glob;
 
@@ -27,7 +25,7 @@ pub struct Broker {
     /// A subscription was made whose start is not known.
     has_open_start: Notify,
     /// See [`Self::note_message_behind`].
-    passed: AtomicU64,
+    passed: Mutex<Places>,
 }
 
 type Names = HashMap<Box<[u8]>, Receivers>;
@@ -43,6 +41,12 @@ struct Receiver {
     since: Instant,
 }
 
+impl Receiver {
+    fn age(&self, said: Said) -> Age {
+        said.age(&self.start, self.since)
+    }
+}
+
 impl Receivers {
     fn find(&self, client: u64) -> Result<usize, usize> {
         self.0
@@ -52,7 +56,7 @@ impl Receivers {
     fn put(&self, frame: &Frame, said: Said, limit: Limit, delivery: &mut Delivery) {
         for receiver in &self.0 {
             let mailbox = &receiver.mailbox;
-            match said.age(receiver.start, receiver.since) {
+            match receiver.age(said) {
                 Age::Old => {}
                 Age::Unsure => delivery.unsure.push(mailbox.client),
                 Age::New => {
@@ -77,15 +81,6 @@ pub struct Delivery {
     pub unsure: Vec<u64>,
 }
 
-/// Who would get a message.
-#[derive(Debug, Default, PartialEq, Eq)]
-pub struct Audience {
-    /// As [`Delivery::receivers`].
-    pub receivers: u64,
-    /// None of them hears entries up to this one.
-    pub hears_after: Option<LogIndex>,
-}
-
 impl Broker {
     /// Puts a message into the mailboxes of all who had subscribed to its channel when it was published.
     pub fn publish(&self, message: &Message<'_>, limit: Limit) -> Delivery {
@@ -102,27 +97,40 @@ impl Broker {
         delivery
     }
 
-    /// A message is about to be offered that follows this entry. Later subscribers miss the message, so they must not hear the entry either:
+    /// A message is about to be offered that follows these entries. Later subscribers miss the message, so they must not hear them either:
     /// that would leave a hole among the messages of one client.
     #[inline]
-    pub fn note_message_behind(&self, entry: LogIndex) {
-        if entry.get() > self.passed.load(Ordering::Acquire) {
-            self.passed.fetch_max(entry.get(), Ordering::AcqRel);
+    pub fn note_message_behind(&self, entries: &Places) {
+        if !entries.is_empty() {
+            let mut passed = self.passed.lock();
+            entries
+                .iter()
+                .for_each(|(region, index)| passed.raise(region, index));
         }
     }
 
-    /// Who would get a message.
-    pub fn audience(&self, message: &Message<'_>) -> Audience {
-        let mut audience = Audience::default();
+    /// How many would get a message, as [`Delivery::receivers`].
+    pub fn receivers(&self, message: &Message<'_>) -> u64 {
+        let mut count = 0;
         self.each_of(message, |_, receivers| {
-            let hears = |it: &&Receiver| message.said.age(it.start, it.since) == Age::New;
-            for receiver in receivers.0.iter().filter(hears) {
-                let own = receiver.start.unsure_up_to;
-                audience.receivers += 1;
-                audience.hears_after = Some(audience.hears_after.map_or(own, |all| all.min(own)));
-            }
+            count += receivers
+                .0
+                .iter()
+                .filter(|it| it.age(message.said) == Age::New)
+                .count()
         });
-        audience
+        count as u64
+    }
+
+    /// Whether one of them hears what was said at `earlier` too.
+    pub fn has_receiver_since(&self, message: &Message<'_>, earlier: Said) -> bool {
+        let mut has_one = false;
+        let hears_both =
+            |it: &Receiver| it.age(message.said) == Age::New && it.age(earlier) == Age::New;
+        self.each_of(message, |_, receivers| {
+            has_one |= receivers.0.iter().any(hears_both)
+        });
+        has_one
     }
 
     /// Visits the subscribers of a message's channel, and those of each pattern that matches it.
@@ -140,10 +148,11 @@ impl Broker {
         }
     }
 
-    pub(super) fn add(&self, space: Space, name: &[u8], mailbox: &Arc<Mailbox>, start: Start) {
+    pub(super) fn add(&self, space: Space, name: &[u8], mailbox: &Arc<Mailbox>, mut start: Start) {
         let names = &mut self.spaces.write()[space as usize];
         // Under the lock: a message that is not noted yet finds this subscriber.
-        let start = start.not_before(LogIndex(self.passed.load(Ordering::Acquire)));
+        start.pass(&self.passed.lock());
+        let is_open = start.is_open();
         let receivers = match names.get_mut(name) {
             Some(receivers) => receivers,
             None => names.entry(name.into()).or_default(),
@@ -156,7 +165,7 @@ impl Broker {
             };
             receivers.0.insert(at, receiver);
         }
-        if start.is_open() {
+        if is_open {
             self.has_open_start.notify_one();
         }
     }
@@ -186,13 +195,13 @@ impl Broker {
         self.has_open_start.notified().await;
     }
 
-    /// No entry behind `newest` was answered at `asked`. So subscriptions from before then hear those entries.
-    pub fn close_starts(&self, asked: Instant, newest: LogIndex) {
+    /// `later` was found after `asked`. So subscriptions from before then hear the entries behind it.
+    pub fn close_starts(&self, asked: Instant, later: &Start) {
         let spaces = &mut *self.spaces.write();
         let all = spaces.iter_mut().flat_map(HashMap::values_mut);
         for receiver in all.flat_map(|receivers| &mut receivers.0) {
             if receiver.start.is_open() && receiver.since <= asked {
-                receiver.start.unsure_up_to = newest.max(receiver.start.after);
+                receiver.start = receiver.start.closed_by(later);
             }
         }
     }
@@ -200,6 +209,14 @@ impl Broker {
     /// Whether anybody has subscribed to anything.
     pub fn is_any(&self) -> bool {
         self.spaces.read().iter().any(|names| !names.is_empty())
+    }
+
+    /// Whether anybody may have subscribed to anything before `said`.
+    pub fn is_any_since(&self, said: Said) -> bool {
+        let spaces = self.spaces.read();
+        let all = spaces.iter().flat_map(HashMap::values);
+        all.flat_map(|receivers| &receivers.0)
+            .any(|receiver| receiver.age(said) != Age::Old)
     }
 
     /// How many names of a kind have subscribers.
@@ -230,7 +247,7 @@ impl Broker {
         let all = spaces.iter().flat_map(HashMap::values);
         let mut clients: Vec<u64> = all
             .flat_map(|receivers| &receivers.0)
-            .filter(|receiver| said.age(receiver.start, receiver.since) != Age::Old)
+            .filter(|receiver| receiver.age(said) != Age::Old)
             .map(|receiver| receiver.mailbox.client)
             .collect();
         clients.sort_unstable();
@@ -241,23 +258,27 @@ impl Broker {
 
 #[cfg(test)]
 mod tests {
+    use storage::ids::{FIRST_REGION, LogIndex};
+
     use super::*;
 
     #[test]
     fn a_subscriber_hears_no_entry_before_a_message_that_it_has_missed() {
         let broker = Broker::default();
-        let start = Start::after(LogIndex(5));
+        let start = Start::after(LogIndex(5), FIRST_REGION);
         // While the leader's answer is on its way, a client runs a script and then sends PUBLISH.
-        broker.note_message_behind(LogIndex(6));
+        let mut behind = Places::default();
+        behind.raise(FIRST_REGION, LogIndex(6));
+        broker.note_message_behind(&behind);
         broker.add(Space::Channels, b"c", &Arc::new(Mailbox::new(1)), start);
         let hearers = [6, 7].map(|index| {
             let message = Message {
                 space: Space::Channels,
                 channel: b"c",
                 text: b"of a script",
-                said: Said::InEntry(LogIndex(index)),
+                said: Said::InEntry(FIRST_REGION, LogIndex(index)),
             };
-            broker.audience(&message).receivers
+            broker.receivers(&message)
         });
         assert_eq!(hearers, [0, 1]);
     }

@@ -4,7 +4,7 @@
 //! |---|---|
 //! | `frame` | a message as subscribers get it |
 //! | `mailbox` | the messages that wait for one connection |
-//! | `start` | whether a message is older than a subscription |
+//! | `start`, `places` | whether a message is older than a subscription; places in the Regions' logs |
 //! | [`broker`] | the mailboxes by channel and pattern |
 //! | [`subscriptions`] | what one connection has subscribed to |
 //!
@@ -23,13 +23,15 @@
 pub mod broker;
 mod frame;
 mod mailbox;
+mod places;
 mod start;
 pub mod subscriptions;
 
 pub use broker::Broker;
 pub use frame::Frame;
 pub use mailbox::{Hears, Mailbox, is_over};
-pub use start::{Said, Start};
+pub use places::Places;
+pub use start::{Said, Span, Start};
 pub use subscriptions::{Counts, Subscriptions};
 
 /// A message on its way.

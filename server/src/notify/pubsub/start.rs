@@ -1,8 +1,12 @@
 //! Whether a message is older than a subscription.
 
+use std::collections::BTreeMap;
+use std::sync::Arc;
 use std::time::Instant;
 
-use storage::ids::LogIndex;
+use storage::ids::{FIRST_REGION, LogIndex, RegionId};
+
+use super::Places;
 
 /// When a message was published.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -12,22 +16,24 @@ pub enum Said {
     /// At this moment, beside the log.
     At(Instant),
     /// By this entry, which this Store may execute long after it was answered.
-    InEntry(LogIndex),
+    InEntry(RegionId, LogIndex),
 }
 
-/// Where in the log a subscription begins.
+/// Where in one Region's log a subscription begins.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
-pub struct Start {
+pub struct Span {
     /// Entries up to this one are older than the subscription.
     pub(super) after: LogIndex,
     /// Entries behind this one are newer. Those between the two may be either.
     pub(super) unsure_up_to: LogIndex,
 }
 
-/// [`Start::unsure_up_to`] until a leader is found.
+/// [`Span::unsure_up_to`] until a leader is found.
 const UNKNOWN: LogIndex = LogIndex(u64::MAX);
+/// Behind all entries of a Region that has ended.
+const END: LogIndex = LogIndex(u64::MAX - 1);
 
-impl Start {
+impl Span {
     /// Right behind this entry.
     pub fn after(index: LogIndex) -> Self {
         Self {
@@ -45,7 +51,7 @@ impl Start {
     }
 
     /// The same, with all entries up to `index` older than the subscription.
-    pub(super) fn not_before(self, index: LogIndex) -> Self {
+    fn not_before(self, index: LogIndex) -> Self {
         Self {
             after: self.after.max(index),
             unsure_up_to: self.unsure_up_to.max(index),
@@ -53,8 +59,135 @@ impl Start {
     }
 
     /// Whether it still needs a leader's word.
-    pub(super) fn is_open(self) -> bool {
+    fn is_open(self) -> bool {
         self.unsure_up_to == UNKNOWN
+    }
+
+    /// The same, known to begin no later than `later`.
+    fn closed_by(self, later: Self) -> Self {
+        match self.is_open() {
+            true => Self {
+                unsure_up_to: later.unsure_up_to.max(self.after),
+                ..self
+            },
+            false => self,
+        }
+    }
+}
+
+/// Where a subscription begins in the logs of all Regions.
+#[derive(Clone, Debug, Default, PartialEq, Eq)]
+pub struct Start {
+    root: Span,
+    /// `None` if the Root was the only Region ever.
+    others: Option<Arc<Others>>,
+}
+
+#[derive(Clone, Debug, Default, PartialEq, Eq)]
+struct Others {
+    listed: BTreeMap<RegionId, Span>,
+    /// Regions with greater ids were made after the subscription, and are all new to it.
+    last_region: RegionId,
+    /// Of the remaining ones.
+    unlisted: Span,
+}
+
+impl Start {
+    /// Right behind this entry of the Root, which has made Regions up to `last_region`. Those that are not [set](Self::set) have ended.
+    pub fn after(root: LogIndex, last_region: RegionId) -> Self {
+        Self::new(Span::after(root), last_region, Span::after(END))
+    }
+
+    /// Somewhere behind this entry of the Root: no leader has said where, nor which Regions there are.
+    pub fn somewhere_after(root: LogIndex) -> Self {
+        Self::new(
+            Span::somewhere_after(root),
+            RegionId(u64::MAX),
+            Span::somewhere_after(LogIndex(0)),
+        )
+    }
+
+    fn new(root: Span, last_region: RegionId, unlisted: Span) -> Self {
+        let others = || {
+            Arc::new(Others {
+                listed: BTreeMap::new(),
+                last_region,
+                unlisted,
+            })
+        };
+        Self {
+            root,
+            others: (last_region > FIRST_REGION).then(others),
+        }
+    }
+
+    /// Sets where it begins in one Region.
+    pub fn set(&mut self, region: RegionId, span: Span) {
+        if region == FIRST_REGION {
+            self.root = span;
+        } else if self.of(region) != span {
+            Arc::make_mut(self.others.get_or_insert_default())
+                .listed
+                .insert(region, span);
+        }
+    }
+
+    pub(super) fn of(&self, region: RegionId) -> Span {
+        if region == FIRST_REGION {
+            return self.root;
+        }
+        let of_others = |others: &Others| {
+            let unlisted = (region <= others.last_region).then_some(others.unlisted);
+            others.listed.get(&region).copied().or(unlisted)
+        };
+        self.others
+            .as_deref()
+            .and_then(of_others)
+            .unwrap_or_default()
+    }
+
+    fn listed(&self) -> impl Iterator<Item = RegionId> {
+        let others = self
+            .others
+            .iter()
+            .flat_map(|others| others.listed.keys().copied());
+        others.chain([FIRST_REGION])
+    }
+
+    /// Makes all entries up to these older than the subscription.
+    pub(super) fn pass(&mut self, entries: &Places) {
+        for (region, index) in entries.iter() {
+            self.set(region, self.of(region).not_before(index));
+        }
+    }
+
+    /// Whether it still needs a leader's word.
+    pub fn is_open(&self) -> bool {
+        self.listed().any(|region| self.of(region).is_open())
+    }
+
+    /// The same, known to begin no later than `later`.
+    pub(super) fn closed_by(&self, later: &Self) -> Self {
+        let mut closed = self.clone();
+        if self.root.is_open() && !later.root.is_open() {
+            let last_region = later
+                .others
+                .as_ref()
+                .map_or(FIRST_REGION, |others| others.last_region);
+            // A Region may have ended before the subscription, or after it.
+            closed = Self::new(
+                self.root,
+                last_region,
+                Span {
+                    after: LogIndex(0),
+                    unsure_up_to: END,
+                },
+            );
+        }
+        for region in self.listed().chain(later.listed()) {
+            closed.set(region, self.of(region).closed_by(later.of(region)));
+        }
+        closed
     }
 }
 
@@ -70,12 +203,45 @@ pub(super) enum Age {
 
 impl Said {
     /// For a subscription that was made at `since`.
-    pub(super) fn age(self, start: Start, since: Instant) -> Age {
+    pub(super) fn age(self, start: &Start, since: Instant) -> Age {
         match self {
             Self::At(at) if at < since => Age::Old,
-            Self::InEntry(index) if index <= start.after => Age::Old,
-            Self::InEntry(index) if index <= start.unsure_up_to => Age::Unsure,
-            Self::Now | Self::At(_) | Self::InEntry(_) => Age::New,
+            Self::InEntry(region, index) if index <= start.of(region).after => Age::Old,
+            Self::InEntry(region, index) if index <= start.of(region).unsure_up_to => Age::Unsure,
+            Self::Now | Self::At(_) | Self::InEntry(..) => Age::New,
         }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    /// Of the entry 7 of the Regions 1 to 4.
+    fn ages(start: &Start) -> [Age; 4] {
+        [1, 2, 3, 4]
+            .map(|region| Said::InEntry(RegionId(region), LogIndex(7)).age(start, Instant::now()))
+    }
+
+    #[test]
+    fn a_region_that_has_ended_is_old_and_a_later_one_is_new() {
+        let mut start = Start::after(LogIndex(100), RegionId(3));
+        start.set(RegionId(3), Span::after(LogIndex(6)));
+        assert_eq!(ages(&start), [Age::Old, Age::Old, Age::New, Age::New]);
+    }
+
+    #[test]
+    fn each_leader_closes_the_start_in_its_region() {
+        let start = Start::somewhere_after(LogIndex(3));
+        assert_eq!(ages(&start), [Age::Unsure; 4]);
+        let mut later = Start::after(LogIndex(5), RegionId(3));
+        later.set(RegionId(3), Span::somewhere_after(LogIndex(9)));
+        let start = start.closed_by(&later);
+        assert_eq!(ages(&start), [Age::New, Age::Unsure, Age::Unsure, Age::New]);
+        assert!(start.is_open());
+        later.set(RegionId(3), Span::after(LogIndex(6)));
+        let start = start.closed_by(&later);
+        assert_eq!(ages(&start), [Age::New, Age::Unsure, Age::New, Age::New]);
+        assert!(!start.is_open());
     }
 }

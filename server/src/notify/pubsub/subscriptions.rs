@@ -96,7 +96,8 @@ impl Subscriptions {
             })
         });
         if open.names[space as usize].insert(name.into()) {
-            open.broker.add(space, name, &self.mailbox, self.start);
+            open.broker
+                .add(space, name, &self.mailbox, self.start.clone());
         }
     }
 
@@ -196,7 +197,7 @@ impl Counts {
 mod tests {
     use std::time::Instant;
 
-    use storage::ids::LogIndex;
+    use storage::ids::{FIRST_REGION, LogIndex};
 
     use super::*;
     use crate::notify::pubsub::{Message, Said};
@@ -263,7 +264,7 @@ mod tests {
             let delivery = broker.publish(&message, NO_LIMIT);
             (delivery.receivers, delivery.unsure)
         };
-        let in_entry = |index| publish(Said::InEntry(LogIndex(index)));
+        let in_entry = |index| publish(Said::InEntry(FIRST_REGION, LogIndex(index)));
         let subscribe = |id, start| {
             let mut subscriptions = Subscriptions::new(Arc::new(Mailbox::new(id)));
             subscriptions.start = start;
@@ -271,17 +272,20 @@ mod tests {
             subscriptions
         };
         let before = Instant::now() - Duration::from_millis(1);
-        let _sure = subscribe(1, Start::after(LogIndex(5)));
+        let _sure = subscribe(1, Start::after(LogIndex(5), FIRST_REGION));
         let _unsure = subscribe(2, Start::somewhere_after(LogIndex(3)));
         assert_eq!(publish(Said::At(before)), (0, vec![]));
         assert_eq!(publish(Said::At(Instant::now())), (2, vec![]));
         assert_eq!(in_entry(3), (0, vec![]));
         assert_eq!(in_entry(5), (0, vec![2]));
-        broker.close_starts(before, LogIndex(7));
+        broker.close_starts(before, &Start::after(LogIndex(7), FIRST_REGION));
         assert_eq!(in_entry(8), (1, vec![2]), "asked before it subscribed");
-        broker.close_starts(Instant::now(), LogIndex(7));
+        broker.close_starts(Instant::now(), &Start::after(LogIndex(7), FIRST_REGION));
         assert_eq!(in_entry(7), (1, vec![2]));
         assert_eq!(in_entry(8), (2, vec![]));
-        assert_eq!(broker.clients(Said::InEntry(LogIndex(5))), [2]);
+        assert_eq!(
+            broker.clients(Said::InEntry(FIRST_REGION, LogIndex(5))),
+            [2]
+        );
     }
 }

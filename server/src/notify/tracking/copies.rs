@@ -2,7 +2,9 @@
 
 use indexmap::IndexMap;
 use smallvec::SmallVec;
+use storage::dataset::slot_of;
 use storage::random;
+use storage::shard::Slots;
 
 /// Ids of clients; nearly always one.
 pub type Clients = SmallVec<[u64; 1]>;
@@ -40,6 +42,15 @@ impl Copies {
         let clients = self.by_key.swap_remove(key)?;
         self.items -= clients.len();
         Some(clients)
+    }
+
+    /// The keys of these slots.
+    pub fn keys_in(&self, slots: &Slots) -> Vec<Box<[u8]>> {
+        self.by_key
+            .keys()
+            .filter(|key| slots.has(slot_of(key)))
+            .cloned()
+            .collect()
     }
 
     /// One of the keys, chosen at random, if there are too many.

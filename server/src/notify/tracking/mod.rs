@@ -21,6 +21,8 @@
 //! Any key may have changed when a snapshot replaces the data or databases are swapped. So all copies of all clients are invalidated then.
 //! A Store that is cut off disconnects its tracking clients (`services::pubsub`).
 //!
+//! All Regions of a Store tell one table. The commit of a move invalidates the copies of its slots.
+//!
 //! One case differs from Redis: a NOLOOP client that wrote a key itself still gets an invalidation when another client changes the key.
 
 pub mod audience;
@@ -29,10 +31,12 @@ pub mod copies;
 use std::collections::{BTreeMap, HashMap};
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, AtomicUsize, Ordering};
+use std::thread::{self, ThreadId};
 
 use parking_lot::Mutex;
 use smallvec::SmallVec;
 use storage::dataset::{Changed, Dataset};
+use storage::shard::Slots;
 
 use crate::config::Settings;
 use audience::{Forget, Listener};
@@ -45,8 +49,8 @@ pub use audience::{Mode, Redirect, Wishes};
 pub struct Tracking {
     /// How many clients track: zero nearly always, and then nothing else is looked at.
     clients: AtomicUsize,
-    /// The data set keeps the names of what changes.
-    records: AtomicBool,
+    /// See [`Self::has_unannounced`].
+    has_unannounced: AtomicBool,
     state: Mutex<State>,
 }
 
@@ -56,8 +60,8 @@ struct State {
     copies: Copies,
     /// Those who want to hear of all keys that begin so, whether they have read them or not.
     prefixes: BTreeMap<Box<[u8]>, Vec<u64>>,
-    /// What the present request has changed, for them.
-    unannounced: Vec<Changed>,
+    /// What the present request has changed, for them. By the thread that executes it, because Regions run side by side.
+    unannounced: HashMap<ThreadId, Vec<Changed>>,
     output: crate::config::OutputLimits,
 }
 
@@ -162,13 +166,12 @@ impl Tracking {
         if dataset.records_changes() != wanted {
             dataset.record_changes(wanted);
         }
-        self.records.store(wanted, Ordering::Relaxed);
     }
 
-    /// Whether the entry that is executed now is looked at.
+    /// False if [`Self::announce`] has nothing to do.
     #[inline]
-    pub fn records(&self) -> bool {
-        self.records.load(Ordering::Relaxed)
+    pub fn has_unannounced(&self) -> bool {
+        self.has_unannounced.load(Ordering::Relaxed)
     }
 
     /// Tells those who may have copies of what one command has changed, or time has. `writer` is its client; 0 if it is not known.
@@ -181,21 +184,28 @@ impl Tracking {
             match change {
                 Changed::Key(key) => state.forget_key(key, writer),
                 Changed::Expired(key) => state.forget_key(key, 0),
-                Changed::All | Changed::Slots(_) => state.forget_all(),
+                Changed::All => state.forget_all(),
+                Changed::Slots(slots) => state.forget_slots(slots),
             }
         }
         if !state.prefixes.is_empty() {
-            state.unannounced.extend(changes);
+            state
+                .unannounced
+                .entry(thread::current().id())
+                .or_default()
+                .extend(changes);
+            self.has_unannounced.store(true, Ordering::Relaxed);
         }
     }
 
     /// Tells of all that one request has changed whoever wants to hear of keys that begin so.
     pub fn announce(&self, writer: u64) {
         let state = &mut *self.state.lock();
-        if state.unannounced.is_empty() {
+        let Some(changes) = state.unannounced.remove(&thread::current().id()) else {
             return;
-        }
-        let changes = std::mem::take(&mut state.unannounced);
+        };
+        self.has_unannounced
+            .store(!state.unannounced.is_empty(), Ordering::Relaxed);
         for (prefix, clients) in &state.prefixes {
             let begins = |key: &&[u8]| key.starts_with(prefix);
             let expired = changes.iter().filter_map(|change| match change {
@@ -270,6 +280,12 @@ impl State {
                 continue;
             }
             listener.tell(&mut forget, &self.output);
+        }
+    }
+
+    fn forget_slots(&mut self, slots: &Slots) {
+        for key in self.copies.keys_in(slots) {
+            self.forget_key(&key, 0);
         }
     }
 

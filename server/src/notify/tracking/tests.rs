@@ -157,3 +157,27 @@ fn another_client_is_told_in_its_place_until_it_is_gone() {
     assert_eq!(one.take(), "tracking-redir-broken :2");
     assert!(tracking.wishes(1).is_some_and(|(_, is_broken)| is_broken));
 }
+
+#[test]
+fn a_writer_without_loop_hears_what_another_region_changes_meanwhile() {
+    let tracking = Tracking::default();
+    let one = Heard::new(1);
+    tracking.begin(
+        1,
+        Wishes {
+            no_loop: true,
+            prefixes: vec![Box::default()],
+            ..one.wishes(Mode::Prefixes)
+        },
+    );
+    tracking.changed(written("a"), 2);
+    thread::scope(|threads| {
+        threads.spawn(|| {
+            tracking.changed(written("b"), 1);
+            tracking.announce(1);
+        });
+    });
+    assert!(tracking.has_unannounced());
+    tracking.announce(2);
+    assert_eq!(one.take(), "invalidate a");
+}

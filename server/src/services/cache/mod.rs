@@ -2,21 +2,27 @@
 //!
 //! A store's data is evicted only if the operator agrees. The log says whether the data is a cache's (`vote`). Until it
 //! does, [`storage::dataset`] may presume it, and a marker file keeps that over a restart ([`mark`]).
+//!
+//! In a sharded cluster the Root's leader decides it, by the data of all Regions. The leader of each Region evicts.
 
 pub mod mark;
 mod vote;
 
 use std::convert::Infallible;
+use std::sync::Arc;
 use std::sync::atomic::Ordering;
-use std::time::Duration;
+use std::time::{Duration, Instant};
 
+use storage::dataset::CACHE_SETTING;
+use storage::ids::FIRST_REGION;
 use storage::proto::command::SettingChange;
 
 use super::{Shared, settings};
 use crate::config::Settings;
 use crate::config::kind::{Choice, format_memory};
 use crate::os::beat;
-use crate::region::eviction::{Evictor, Stand};
+use crate::region::Region;
+use crate::region::eviction::{Evictor, Exceeded, Stand};
 use vote::Vote;
 
 /// Between two looks while memory is full, or it is open whether keys may be deleted: a new leader has to decide before much is written.
@@ -27,11 +33,20 @@ const SETTLED_INTERVAL: Duration = Duration::from_millis(100);
 
 /// Keeps memory within its limit, for as long as it is polled.
 pub async fn keep_room(shared: &Shared) -> Infallible {
-    let (region, mut keeper, mut evictor) =
-        (shared.regions.all(), Keeper::default(), Evictor::default());
+    shared
+        .regions
+        .for_each_region(|region| async move { keep_room_in(shared, &region).await })
+        .await
+}
+
+async fn keep_room_in(shared: &Shared, region: &Region) -> Infallible {
+    let (mut keeper, mut evictor) = (Keeper::default(), Evictor::default());
     loop {
         let leads = region.has_lease();
-        let is_known = keeper.take_stand(shared, leads).await;
+        let is_known = match region.id() {
+            FIRST_REGION => keeper.take_stand(shared, leads).await,
+            _ => keeper.follow_root(shared, region, leads),
+        };
         if !leads {
             evictor.give_up(region);
         }
@@ -58,18 +73,35 @@ struct Keeper {
     is_plain_store: bool,
     /// What the mark in the directory says.
     marked: Option<bool>,
+    exceeded: Exceeded,
 }
 
 impl Keeper {
+    /// For another Region than the Root. False if its keys may not be evicted.
+    fn follow_root(&mut self, shared: &Shared, region: &Region, leads: bool) -> bool {
+        let root = shared.regions.root();
+        region.follow_limit_of(root);
+        self.is_settled = region.choose_victims(leads, None).is_some();
+        self.is_plain_store = !shared.store.config.load().maxmemory_policy.evicts();
+        // The Region's own copy of them may be older.
+        let settings = root.settings();
+        shared.settings.adopted() == settings.version && settings.values.contains_key(CACHE_SETTING)
+    }
+
     /// Brings the data set, the marker file and the log up to date with the role and the votes. False if it is not known yet whether
     /// keys may be evicted.
     async fn take_stand(&mut self, shared: &Shared, leads: bool) -> bool {
         self.is_settled = false;
+        let is_over = shared
+            .regions
+            .any(|region| region.is_over_limit() && region.has_lease());
+        self.exceeded
+            .look(is_over, Instant::now(), &shared.store.stats);
         let Some(vote) = Vote::count(shared) else {
             return false;
         };
         let is_disputed = vote.disputes(shared);
-        let Some(stand) = shared.regions.all().choose_victims(leads, is_disputed) else {
+        let Some(stand) = shared.regions.root().choose_victims(leads, is_disputed) else {
             return vote.is_declared || is_disputed == Some(false);
         };
         self.is_settled = !stand.is_meant_as_cache || (leads && stand.is_cache);
@@ -81,7 +113,10 @@ impl Keeper {
         }
         if leads
             && stand.may_declare
-            && let Some(change) = vote.declaration(stand.is_presumed)
+            && let Some(change) = vote.declaration()
+            && (change.value.is_none()
+                || stand.is_presumed
+                || (stand.is_meant_as_cache && may_become_sharded_cache(shared).await))
         {
             declare(shared, change).await;
         }
@@ -90,12 +125,38 @@ impl Keeper {
     }
 }
 
+/// Whether the cluster is sharded, and the operator agrees to evict or nothing that a store has taken in is lost.
+async fn may_become_sharded_cache(shared: &Shared) -> bool {
+    // All keys are in memory, within the limit.
+    let fits = || {
+        let bytes = |region: &Arc<Region>| {
+            let dataset = region
+                .try_memory(INTERVAL)
+                .filter(|it| !it.has_cold_keys())?;
+            Some(if dataset.is_empty() {
+                0
+            } else {
+                dataset.data_bytes()
+            })
+        };
+        let all: Option<u64> = shared.regions.each().iter().map(bytes).sum();
+        all.is_some_and(|all| all <= shared.store.config.load().maxmemory_bytes)
+    };
+    let is_agreed = shared.store.config.load().evict_stored_data;
+    // This Store may lag in the Regions that it does not lead.
+    shared.regions.is_sharded()
+        && (is_agreed || (fits() && shared.regions.catch_up().await.is_ok() && fits()))
+}
+
 /// Notes for the findings whether this Store leads, and may not evict data that exceeds its limit.
 fn note_held_back(shared: &Shared, stand: &Stand) {
-    let leads = shared.regions.all().leads();
+    let leads = shared.regions.root().leads();
     let was = shared.eviction_is_held_back.load(Ordering::Relaxed);
     // Memory falls below the limit for a moment when objects are dropped.
-    let goes_on = was && stand.is_meant_as_cache && !stand.is_cache && stand.has_cold_keys;
+    let goes_on = was
+        && stand.is_meant_as_cache
+        && !stand.is_cache
+        && (stand.has_cold_keys || shared.regions.any(Region::may_be_cold));
     let is = leads && (stand.is_kept || goes_on);
     shared.eviction_is_held_back.store(is, Ordering::Relaxed);
     if is && !was {

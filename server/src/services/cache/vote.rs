@@ -80,16 +80,16 @@ impl Vote {
     /// Whether others contradict this Store's policy; `None` while a majority is silent. CONFIG SET on the leader is an order for that
     /// node, and holds while it leads.
     pub(super) fn disputes(&self, shared: &Shared) -> Option<bool> {
-        let leads = shared.regions.all().leads();
+        let leads = shared.regions.root().leads();
         let is_opposed = matches!(self.outcome?, Outcome::Store | Outcome::Split);
         Some(self.evicts && is_opposed && !(leads && shared.store.config.is_set_here(POLICY)))
     }
 
-    /// What the leader has to write into the log. The data becomes a cache's only if the leader presumes so, because then nothing is
-    /// lost that a store has taken in. It becomes a store's only under a leader that takes data in as a store.
-    pub(super) fn declaration(&self, is_presumed: bool) -> Option<SettingChange> {
+    /// What the leader has to write into the log. Before the data becomes a cache's, the caller checks that nothing is lost that a store
+    /// has taken in. It becomes a store's only under a leader that takes data in as a store.
+    pub(super) fn declaration(&self) -> Option<SettingChange> {
         let value = match self.outcome? {
-            Outcome::Cache if !self.is_declared && is_presumed => Some(String::new()),
+            Outcome::Cache if !self.is_declared => Some(String::new()),
             Outcome::Store if self.is_declared && !self.evicts => None,
             _ => return None,
         };
@@ -100,7 +100,7 @@ impl Vote {
 
 fn of_voters(shared: &Shared, version: u64, own: bool) -> Option<Outcome> {
     let (members, round) = (
-        shared.regions.all().status().members,
+        shared.regions.root().status().members,
         shared.settings.round(version),
     );
     let is_voter = |store| members.get(store).is_some_and(|member| member.voter);

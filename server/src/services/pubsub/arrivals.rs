@@ -30,7 +30,7 @@ type Arrival = (Request, Instant, ForwardReply);
 /// Answers a request, at once or later. Called on the thread of the links only.
 pub fn arrived(shared: &Arc<Shared>, request: Request, reply: ForwardReply) {
     if wire::asks_for_newest(&request) {
-        return starts::answer(shared, reply);
+        return starts::answer(shared, &request, reply);
     }
     let (arrivals, now) = (&shared.pubsub.arrivals, Instant::now());
     // None may overtake another.

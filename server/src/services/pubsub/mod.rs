@@ -10,13 +10,15 @@
 //! | `arrivals` | where requests of other Stores run |
 //! | `starts` | where in the log a subscription begins |
 //! | `order` | messages that wait for those of earlier entries |
+//! | `teller` | notices of one Region that wait for those of another |
 //! | `contact` | what happens when a Store misses messages |
 //!
 //! # Order
 //!
 //! - Subscribers get one publisher's messages in order. A connection publishes its next message only after the previous one has arrived
 //!   everywhere, and a link keeps the order of messages that are sent together. Messages of its scripts and transactions keep their
-//!   place among them (`order`).
+//!   place among them (`order`), whichever Regions execute them (`teller`). Only the scripts of one pipeline run side by side.
+//! - The events of one key keep their order when its slot moves. Events of keys in different slots have no order in a sharded cluster.
 //! - Nobody hears a message or key event that was answered before it subscribed (`starts`).
 //! - A subscriber that gets a message sees the publisher's earlier writes. These writes are acknowledged when a majority has them, and the
 //!   message leaves after that. Reads are linearizable, so a read that starts after the message arrived finds the writes on any Store.
@@ -31,12 +33,14 @@
 //! | another Store is killed, stopped, restarted or joins; the leader changes | notice nothing |
 //! | a Store is frozen or cut off | are disconnected on both sides (`contact`) |
 //! | their Store lags | hear messages later, in order. They are disconnected if it needs a snapshot, or 64 MB of messages wait |
+//! | their Store lags in a Region that ends, or keeps other Regions waiting for a minute | are disconnected |
 //! | a Store is removed | are disconnected on both sides: its clients may publish before it knows. New ones there are, too |
 
 mod arrivals;
 mod contact;
 mod order;
 mod starts;
+mod teller;
 mod wire;
 
 use std::sync::Arc;
@@ -44,17 +48,18 @@ use std::time::Instant;
 
 use bytes::Bytes;
 use smallvec::SmallVec;
-use storage::ids::{LogIndex, StoreId};
+use storage::ids::StoreId;
 use storage::proto::command::Request;
 
 use super::Shared;
 use crate::notify::pubsub::{Broker, Message, Space};
 use crate::store::others::{self, Answer, NoAnswer};
+use order::Behind;
 
 pub use arrivals::arrived;
 pub use contact::{gone, have_missed, met, others_have_missed, parted};
-pub use order::told_up_to;
 pub use starts::{close_starts, start};
+pub use teller::{Teller, follow_ends};
 
 /// After so many deliveries a publisher lets the subscribers on its thread write, before their mailboxes grow further.
 const DELIVERIES_AT_ONCE: u64 = 1 << 18;
@@ -79,7 +84,7 @@ pub async fn publish(shared: &Arc<Shared>, messages: &[Message<'_>]) -> Numbers 
     let mut reached = Numbers::new();
     let mut since_pause = 0;
     for message in messages {
-        let receivers = order::offer(shared, message, behind);
+        let receivers = order::offer(shared, message, &behind);
         reached.push(receivers);
         since_pause += receivers;
         if since_pause >= DELIVERIES_AT_ONCE {
@@ -87,20 +92,20 @@ pub async fn publish(shared: &Arc<Shared>, messages: &[Message<'_>]) -> Numbers 
             tokio::task::yield_now().await;
         }
     }
-    send(shared, messages, behind, &mut reached).await;
+    send(shared, messages, &behind, &mut reached).await;
     reached
 }
 
 /// Publishes messages to the clients of the other Stores alone.
 pub async fn publish_elsewhere(shared: &Arc<Shared>, messages: &[Message<'_>]) {
-    send(shared, messages, LogIndex(0), &mut Numbers::new()).await;
+    send(shared, messages, &Behind::default(), &mut Numbers::new()).await;
 }
 
 /// Sends messages to the other Stores, and adds how many clients they reach there.
 async fn send(
     shared: &Arc<Shared>,
     messages: &[Message<'_>],
-    behind: LogIndex,
+    behind: &Behind,
     reached: &mut Numbers,
 ) {
     let answers = ask_others(shared, || wire::messages(messages, behind)).await;
@@ -111,7 +116,7 @@ async fn send(
 
 /// How many clients of all Stores a message would reach.
 pub async fn receivers(shared: &Arc<Shared>, message: &Message<'_>) -> u64 {
-    let mut receivers = Numbers::from([shared.pubsub.broker.audience(message).receivers]);
+    let mut receivers = Numbers::from([shared.pubsub.broker.receivers(message)]);
     let answers = ask_others(shared, || wire::ask_for_receivers(message)).await;
     add(&mut receivers, answers);
     receivers[0]

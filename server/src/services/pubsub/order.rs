@@ -4,28 +4,55 @@
 //! message names the last entry that had something for subscribers when it was published. A Store that has not told that entry yet holds
 //! the message, and all that come behind it. The publisher does not wait for that. Its next script is a later entry, and follows.
 //!
+//! In a sharded cluster a message names an entry of each Region. Each Store's messages then have their own queue: another Store's may
+//! wait for a Region that the publisher's next script does not wait for.
+//!
 //! Where no entry tells anything, nothing is held.
 
-use std::collections::VecDeque;
+use std::collections::{BTreeMap, VecDeque};
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::Instant;
 
 use parking_lot::Mutex;
-use storage::ids::LogIndex;
+use storage::ids::{FIRST_REGION, LogIndex, RegionId, StoreId};
 use tokio::sync::watch;
 
 use super::{contact, deliver};
-use crate::notify::pubsub::{Message, Said, Space};
+use crate::notify::pubsub::{Message, Places, Said, Space};
 use crate::services::Shared;
 
 /// Bytes of held messages at most. Beyond it they are dropped, and subscribers are disconnected.
 const MOST_HELD_BYTES: usize = 64 << 20;
 
+/// Why subscribers are disconnected.
+pub(super) const TOO_FAR_BEHIND: &str = "this node is too far behind in the log";
+pub(super) const HAS_ENDED: &str = "a Region has ended before this node had all its entries";
+
+/// What a message waits for.
+#[derive(Debug, Default)]
+pub(super) struct Behind {
+    pub(super) entries: Places,
+    /// The publisher's Store, in a sharded cluster.
+    pub(super) origin: Option<StoreId>,
+}
+
+/// How far subscribers have the notices of one Region.
+#[derive(Clone, Copy, Debug, Default)]
+pub(super) struct Told {
+    pub(super) index: LogIndex,
+    /// The newest move among them.
+    pub(super) last_commit: u64,
+    /// More may follow.
+    pub(super) goes_on: bool,
+    /// Somebody waits for this entry of a Region that is not here yet.
+    pub(super) awaited: LogIndex,
+}
+
 /// See the module.
 #[derive(Debug, Default)]
 pub(super) struct Order {
-    /// Subscribers have the notices of all entries up to this one. It changes only under the lock of `held`.
-    told: watch::Sender<LogIndex>,
+    /// Indexes change only under the lock of `held`. Regions that have ended stay, for the notices that depend on them.
+    pub(super) told: watch::Sender<BTreeMap<RegionId, Told>>,
     held: Mutex<Held>,
     /// Whether any message is held, to be looked at without the lock.
     holds: AtomicBool,
@@ -33,13 +60,14 @@ pub(super) struct Order {
 
 #[derive(Debug, Default)]
 struct Held {
-    messages: VecDeque<HeldMessage>,
+    /// By [`Behind::origin`]. None is empty.
+    queues: BTreeMap<Option<StoreId>, VecDeque<HeldMessage>>,
     bytes: usize,
 }
 
 #[derive(Debug)]
 struct HeldMessage {
-    behind: LogIndex,
+    behind: Places,
     space: Space,
     channel: Box<[u8]>,
     text: Box<[u8]>,
@@ -47,7 +75,7 @@ struct HeldMessage {
 }
 
 impl HeldMessage {
-    fn new(message: &Message<'_>, behind: LogIndex) -> Self {
+    fn new(message: &Message<'_>, behind: Places) -> Self {
         Self {
             behind,
             space: message.space,
@@ -80,70 +108,177 @@ impl Order {
         self.holds.load(Ordering::Acquire)
     }
 
-    fn told(&self) -> LogIndex {
-        *self.told.borrow()
+    pub(super) fn told(&self, region: RegionId) -> Told {
+        self.told.borrow().get(&region).copied().unwrap_or_default()
+    }
+
+    /// Changes what is known of a Region, and wakes those who wait.
+    pub(super) fn change(&self, region: RegionId, change: impl FnOnce(&mut Told)) {
+        self.told
+            .send_modify(|all| change(all.entry(region).or_default()));
     }
 }
 
-/// The entry behind which the next message of this Store's clients stands. First waits for the notices that this Store has already.
-pub(super) async fn place(shared: &Shared) -> LogIndex {
-    let (order, notices) = (&shared.pubsub.order, shared.regions.all().notices());
-    let newest = notices.newest();
-    let due = newest.min(notices.executed());
-    if order.told() < due {
-        notices.await_entry(due);
-        // The sender is part of `shared`, and is there.
-        let _ = order.told.subscribe().wait_for(|told| *told >= due).await;
+impl Held {
+    /// Takes the first message of a queue, if it `is_due`. Messages from before sharding go first.
+    fn take(&mut self, is_due: impl Fn(&HeldMessage) -> bool) -> Option<HeldMessage> {
+        let queues = if self.queues.contains_key(&None) {
+            1
+        } else {
+            usize::MAX
+        };
+        let (&origin, queue) = self
+            .queues
+            .iter_mut()
+            .take(queues)
+            .find(|(_, queue)| queue.front().is_some_and(&is_due))?;
+        let message = queue.pop_front()?;
+        if queue.is_empty() {
+            self.queues.remove(&origin);
+        }
+        self.bytes -= message.bytes();
+        Some(message)
     }
-    newest.max(shared.regions.all().answered_index())
 }
 
-/// Delivers a message behind the notices of the entry at `behind`, now or later. Answers how many clients it reaches.
-pub(super) fn offer(shared: &Shared, message: &Message<'_>, behind: LogIndex) -> u64 {
+/// What the next message of this Store's clients stands behind. First waits for the notices that this Store has already.
+pub(super) async fn place(shared: &Shared) -> Behind {
+    let notices = shared.regions.root().notices();
+    let entries = notices.newest_of_all();
+    let origin = (shared.regions.root().shard().map().last_region > 0).then_some(shared.store.id);
+    // Not with several Regions: their notices may wait for one that lags.
+    if !shared.regions.is_sharded() {
+        until_told(
+            shared,
+            FIRST_REGION,
+            entries.of(FIRST_REGION).min(notices.executed()),
+        )
+        .await;
+    }
+    Behind { entries, origin }
+}
+
+/// Ready when subscribers have the notices of an entry. False if they never will.
+pub(super) async fn until_told(shared: &Shared, region: RegionId, index: LogIndex) -> bool {
+    if shared.pubsub.order.told(region).index >= index {
+        return true;
+    }
+    await_entry(shared, region, index);
+    Box::pin(until(shared, region, |told| told.index >= index)).await
+}
+
+/// Ready when a Region's notices have come far enough. False if it has ended before.
+pub(super) async fn until(
+    shared: &Shared,
+    region: RegionId,
+    is_enough: impl Fn(Told) -> bool,
+) -> bool {
     let order = &shared.pubsub.order;
-    shared.pubsub.broker.note_message_behind(behind);
-    if behind <= order.told() && !order.holds() {
+    let mut changes = order.told.subscribe();
+    while !is_enough(order.told(region)) && !is_over(shared, region) {
+        // The sender is part of `shared`, and is there.
+        let _ = changes.changed().await;
+    }
+    is_enough(order.told(region))
+}
+
+/// Whether a Region has ended, and this Store tells nothing more of it.
+pub(super) fn is_over(shared: &Shared, region: RegionId) -> bool {
+    if region == FIRST_REGION || shared.pubsub.order.told(region).goes_on {
+        return false;
+    }
+    let root = shared.regions.root().shard();
+    region.get() <= root.map().last_region
+        && root.map().regions.iter().all(|it| it.id != region.get())
+}
+
+/// Has [`told_up_to`] called when an entry is executed, even if it has no notices.
+fn await_entry(shared: &Shared, id: RegionId, index: LogIndex) {
+    let region = shared.regions.get(id).or_else(|| {
+        shared
+            .pubsub
+            .order
+            .change(id, |told| told.awaited = told.awaited.max(index));
+        // It may have come meanwhile.
+        shared.regions.get(id)
+    });
+    if let Some(region) = region {
+        region.notices().await_entry(index);
+    }
+}
+
+/// Delivers a message behind the notices of some entries, now or later. Answers how many clients it reaches.
+pub(super) fn offer(shared: &Shared, message: &Message<'_>, behind: &Behind) -> u64 {
+    let (order, broker) = (&shared.pubsub.order, &shared.pubsub.broker);
+    broker.note_message_behind(&behind.entries);
+    let untold = || {
+        behind
+            .entries
+            .iter()
+            .filter(|(region, index)| order.told(*region).index < *index)
+    };
+    if untold().next().is_none() && !order.holds() {
         return deliver(shared, message);
     }
     let mut held = order.held.lock();
-    let audience = shared.pubsub.broker.audience(message);
-    let Some(hears_after) = audience.hears_after else {
+    let receivers = broker.receivers(message);
+    if receivers == 0 {
         return 0;
-    };
-    // Who has subscribed behind that entry does not wait for a Store that catches up.
-    if held.messages.is_empty() && behind <= order.told().max(hears_after) {
+    }
+    // Who has subscribed behind an entry does not wait for a Store that catches up.
+    let mut awaited = Places::default();
+    for (region, index) in untold() {
+        if is_over(shared, region) {
+            contact::have_missed(shared, Said::InEntry(region, index), HAS_ENDED);
+        } else if broker.has_receiver_since(message, Said::InEntry(region, index)) {
+            awaited.raise(region, index);
+            await_entry(shared, region, index);
+        }
+    }
+    if awaited.is_empty()
+        && !held.queues.contains_key(&None)
+        && !held.queues.contains_key(&behind.origin)
+    {
         return deliver(shared, message);
     }
     if held.bytes > MOST_HELD_BYTES {
         *held = Held::default();
         order.holds.store(false, Ordering::Release);
-        contact::have_missed(shared, Said::Now, "this node is too far behind in the log");
+        contact::have_missed(shared, Said::Now, TOO_FAR_BEHIND);
         return 0;
     }
-    let message = HeldMessage::new(message, behind);
+    let message = HeldMessage::new(message, awaited);
     held.bytes += message.bytes();
-    held.messages.push_back(message);
+    held.queues
+        .entry(behind.origin)
+        .or_default()
+        .push_back(message);
     order.holds.store(true, Ordering::Release);
-    shared.regions.all().notices().await_entry(behind);
-    audience.receivers
+    receivers
 }
 
-/// Subscribers have the notices of all entries up to `index`: delivers the messages that have waited for those.
-pub fn told_up_to(shared: &Shared, index: LogIndex) {
+/// Subscribers have the notices of a Region's entries up to `index`: delivers the messages that wait for nothing more.
+pub(super) fn told_up_to(shared: &Shared, region: RegionId, index: LogIndex) {
     let order = &shared.pubsub.order;
+    let is_untold = |&(of, entry): &(RegionId, LogIndex)| {
+        (of != region || index < entry) && order.told(of).index < entry
+    };
     loop {
         // For one message at a time: publishers wait for the lock.
         let mut held = order.held.lock();
-        let is_due = held.messages.front().is_some_and(|it| it.behind <= index);
-        let Some(next) = is_due.then(|| held.messages.pop_front()).flatten() else {
-            let rise = |told: &mut LogIndex| *told = index.max(*told);
-            order.told.send_modify(rise);
-            return;
+        let Some(next) = held.take(|it| {
+            it.behind
+                .iter()
+                .filter(is_untold)
+                .all(|(of, _)| is_over(shared, of))
+        }) else {
+            return order.change(region, |told| told.index = index.max(told.index));
         };
-        held.bytes -= next.bytes();
+        for (of, entry) in next.behind.iter().filter(is_untold) {
+            contact::have_missed(shared, Said::InEntry(of, entry), HAS_ENDED);
+        }
         deliver(shared, &next.message());
-        if held.messages.is_empty() {
-            *held = Held::default();
+        if held.queues.is_empty() {
             order.holds.store(false, Ordering::Release);
         }
     }

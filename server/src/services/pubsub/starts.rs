@@ -5,17 +5,22 @@
 //!
 //! Without a leader the subscription is confirmed all the same, because PUBLISH needs none. The leader is asked when there is one again.
 //! An entry in between may be older or newer than the subscription. If it has a message for the subscriber, that is disconnected.
+//!
+//! In a sharded cluster the Root's leader also tells which Regions there are, because this Store may not know all yet. Then each of their
+//! leaders is asked.
 
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::{Duration, Instant};
 
-use storage::ids::{LogIndex, StoreId};
-use tokio::time::{sleep, timeout};
+use storage::ids::{FIRST_REGION, LogIndex, RegionId, StoreId};
+use storage::proto::command::{RaftCmdResponse, Request};
+use tokio::time::{sleep, timeout_at};
 
-use super::{contact, wire};
-use crate::notify::pubsub::{Said, Start};
+use super::{contact, order, wire};
+use crate::notify::pubsub::{Said, Span, Start};
 use crate::raftstore;
+use crate::region::Region;
 use crate::region::outcome::Failure;
 use crate::services::Shared;
 use crate::store::others;
@@ -30,37 +35,115 @@ const RETRY_INTERVAL: Duration = Duration::from_millis(10);
 /// See the module.
 #[derive(Debug, Default)]
 pub(super) struct Starts {
-    /// The last question got no answer. Further subscriptions do not wait while no leader is known.
+    /// The last start was left open. Further subscriptions do not wait for Regions whose leader is not known.
     is_unanswered: AtomicBool,
+}
+
+/// What a Region's leader tells. On the wire its numbers stand in this order; a cluster that never was sharded has only the first.
+struct Newest {
+    /// An entry that is as new as all that were answered before the question.
+    entry: LogIndex,
+    /// The last one that may have had notices.
+    with_notices: LogIndex,
+    /// Of the Root: the greatest id of a Region, and the other Regions that have not ended.
+    last_region: RegionId,
+    regions: Vec<RegionId>,
+}
+
+impl Newest {
+    fn of(region: &Region) -> Self {
+        let (entry, shard) = (region.notices().begun(), region.shard());
+        Self {
+            entry,
+            with_notices: if shard.is_sharded() {
+                region.notices().newest().min(entry)
+            } else {
+                LogIndex(0)
+            },
+            last_region: RegionId(shard.map().last_region),
+            regions: shard
+                .map()
+                .regions
+                .iter()
+                .map(|it| RegionId(it.id))
+                .collect(),
+        }
+    }
+
+    fn decode(mut numbers: impl Iterator<Item = u64>) -> Option<Self> {
+        Some(Self {
+            entry: LogIndex(numbers.next()?),
+            with_notices: LogIndex(numbers.next().unwrap_or(0)),
+            last_region: RegionId(numbers.next().unwrap_or(0)),
+            regions: numbers.map(RegionId).collect(),
+        })
+    }
+
+    fn into_response(self) -> RaftCmdResponse {
+        let (mut numbers, more) = (
+            vec![self.entry.get()],
+            [self.with_notices.get(), self.last_region.get()],
+        );
+        if more != [0; 2] {
+            numbers.extend(more);
+            numbers.extend(self.regions.iter().map(|region| region.get()));
+        }
+        others::respond(wire::answer_of(numbers))
+    }
 }
 
 /// The start of a subscription that is confirmed after this call.
 pub async fn start(shared: &Shared) -> Start {
-    if let Some(newest) = under_lease(shared) {
-        return Start::after(newest);
-    }
     let is_unanswered = &shared.pubsub.starts.is_unanswered;
-    if shared.regions.all().leader().is_some() || !is_unanswered.load(Ordering::Relaxed) {
-        let asked = shared
-            .regions
-            .held(true, async |leader| ask(shared, leader).await);
-        if let Ok(Ok(newest)) = timeout(PATIENCE, Box::pin(asked)).await {
-            return Start::after(newest);
+    let is_patient = !is_unanswered.load(Ordering::Relaxed);
+    let committed = |region: &Region| region.status().commit_index;
+    let (mut start, regions) = match find(shared, FIRST_REGION, is_patient).await {
+        Some(root) => (Start::after(root.entry, root.last_region), root.regions),
+        None => {
+            let known = shared
+                .regions
+                .each()
+                .into_iter()
+                .skip(1)
+                .map(|region| region.id());
+            (
+                Start::somewhere_after(committed(shared.regions.root())),
+                known.collect(),
+            )
         }
-        is_unanswered.store(true, Ordering::Relaxed);
+    };
+    let asked = regions
+        .into_iter()
+        .map(|id| async move { (id, find(shared, id, is_patient).await) });
+    for (id, newest) in futures_util::future::join_all(asked).await {
+        let open = || {
+            Span::somewhere_after(
+                shared
+                    .regions
+                    .get(id)
+                    .as_deref()
+                    .map_or(LogIndex(0), committed),
+            )
+        };
+        start.set(
+            id,
+            newest.map_or_else(open, |newest| Span::after(newest.entry)),
+        );
     }
-    Start::somewhere_after(shared.regions.all().status().commit_index)
+    is_unanswered.store(start.is_open(), Ordering::Relaxed);
+    start
 }
 
-/// Asks the leader about subscriptions that were confirmed without one. Runs as long as the Store.
+/// Asks the leaders about subscriptions that were confirmed without one. Runs as long as the Store.
 pub async fn close_starts(shared: Arc<Shared>) {
     let broker = &shared.pubsub.broker;
     loop {
         broker.until_open_start().await;
         loop {
             let asked = Instant::now();
-            if let Ok(newest) = ask(&shared, shared.regions.all().leader()).await {
-                broker.close_starts(asked, newest);
+            let later = start(&shared).await;
+            broker.close_starts(asked, &later);
+            if !later.is_open() {
                 break;
             }
             if shared.regions.was_removed() {
@@ -72,51 +155,80 @@ pub async fn close_starts(shared: Arc<Shared>) {
     }
 }
 
-/// An entry that is as new as all that were answered before this call.
-async fn ask(shared: &Shared, leader: Option<StoreId>) -> Result<LogIndex, Failure> {
-    let leader = leader.ok_or(Failure::TryAgain { leader: None })?;
-    let mut told = None;
-    if let Some(transport) = shared
+/// Asks the leader of a Region, for [`PATIENCE`] at most. Waits for an election only if it `is_patient`.
+async fn find(shared: &Shared, id: RegionId, is_patient: bool) -> Option<Newest> {
+    let deadline = (Instant::now() + PATIENCE).into();
+    let asked = async {
+        loop {
+            match shared
+                .regions
+                .get(id)
+                .and_then(|region| Some((region.leader()?, region)))
+            {
+                Some((leader, region)) => {
+                    if let Ok(newest) = ask(shared, &region, leader).await {
+                        return Some(newest);
+                    }
+                }
+                None if !is_patient => return None,
+                None => {}
+            }
+            if shared.regions.was_removed() || order::is_over(shared, id) {
+                return None;
+            }
+            sleep(RETRY_INTERVAL).await;
+        }
+    };
+    let newest = timeout_at(deadline, asked).await.ok()??;
+    // The leaders answer at different moments. So a client's message may be new to the subscriber, and its next one old. Once that one is
+    // told, both are gone, and there is no hole. A Store that lags keeps no subscriber waiting for long.
+    let _ = timeout_at(deadline, order::until_told(shared, id, newest.with_notices)).await;
+    Some(newest)
+}
+
+async fn ask(shared: &Shared, region: &Region, leader: StoreId) -> Result<Newest, Failure> {
+    let told = match shared
         .store
         .transport()
         .filter(|_| leader != shared.store.id)
     {
-        told = match transport.forward(leader, wire::ask_for_newest()).await {
-            Ok(response) => {
-                wire::numbers(others::open(response.replies).unwrap_or_default()).next()
-            }
+        Some(transport) => match transport
+            .forward(leader, wire::ask_for_newest(region.id()))
+            .await
+        {
+            Ok(response) => Newest::decode(wire::numbers(
+                others::open(response.replies).unwrap_or_default(),
+            )),
             Err(ForwardError::Refused { .. }) => None,
             Err(error) => return Err(error.into()),
-        };
-    }
-    let newest = match told {
-        Some(index) => LogIndex(index),
-        // This Store leads, or the leader's version does not know the question.
-        None => catch_up(shared).await?,
+        },
+        None => region.under_lease(|| Newest::of(region)),
     };
-    let is_unanswered = &shared.pubsub.starts.is_unanswered;
-    is_unanswered.store(false, Ordering::Relaxed);
-    Ok(newest)
+    match told {
+        Some(newest) => Ok(newest),
+        // This Store leads, or the leader's version does not know the question.
+        None => Ok(catch_up(region).await?),
+    }
 }
 
-fn under_lease(shared: &Shared) -> Option<LogIndex> {
-    let region = shared.regions.all();
-    region.under_lease(|| region.notices().begun())
-}
-
-async fn catch_up(shared: &Shared) -> Result<LogIndex, raftstore::Error> {
-    let region = shared.regions.all();
-    region.linearizably(|| region.notices().begun()).await
+async fn catch_up(region: &Region) -> Result<Newest, raftstore::Error> {
+    region.linearizably(|| Newest::of(region)).await
 }
 
 /// Answers another Store's question for the newest entry.
-pub(super) fn answer(shared: &Arc<Shared>, reply: ForwardReply) {
-    let respond = |newest: LogIndex| others::respond(wire::number(newest.get()));
-    if let Some(newest) = under_lease(shared) {
-        return reply(Ok(respond(newest)));
+pub(super) fn answer(shared: &Shared, question: &Request, reply: ForwardReply) {
+    let Some(region) = shared.regions.named_by(question) else {
+        return reply(Err(ForwardError::NotLeader { leader: None }));
+    };
+    if let Some(newest) = region.under_lease(|| Newest::of(&region)) {
+        return reply(Ok(newest.into_response()));
     }
-    let own = Arc::clone(shared);
     shared.store.background.spawn(async move {
-        reply(catch_up(&own).await.map(respond).map_err(Into::into));
+        reply(
+            catch_up(&region)
+                .await
+                .map(Newest::into_response)
+                .map_err(Into::into),
+        );
     });
 }

@@ -3,10 +3,11 @@
 //! | command | answer |
 //! |---|---|
 //! | `publish`, `spublish` channel text | how many clients it has reached |
-//! | `behind` index | nothing: the messages that follow stand behind those of this entry |
+//! | `behind` index \[region\] | nothing: the messages that follow stand behind those of this entry, by default the Root's |
+//! | `from` store | nothing: they come from this Store of a sharded cluster |
 //! | `age` microseconds | nothing: the next message was published this long ago |
 //! | `receivers` space channel | how many clients a message would reach |
-//! | `newest` | the index of an entry that is as new as all that were answered |
+//! | `newest` | the index of an entry that is as new as all that were answered, in the request's Region; more in a sharded cluster (`starts`) |
 //! | `subscribers` space [name …] | for each name the number of subscribers |
 //! | `names` space [pattern] | names with subscribers, framed as one command |
 //! | `missed` | nothing: the clients of this Store have missed messages of the sender |
@@ -17,10 +18,11 @@ use std::sync::Arc;
 use std::time::{Duration, Instant};
 
 use bytes::{Buf, BufMut, Bytes, BytesMut};
-use storage::ids::LogIndex;
+use storage::ids::{FIRST_REGION, LogIndex, RegionId, StoreId};
 use storage::proto::command::Request;
 
-use super::{contact, order};
+use super::contact;
+use super::order::{self, Behind};
 use crate::machine::batch;
 use crate::notify::pubsub::{Message, Said, Space};
 use crate::services::Shared;
@@ -29,6 +31,7 @@ use crate::store::others;
 const PUBLISH: &[u8] = b"publish";
 const SPUBLISH: &[u8] = b"spublish";
 const BEHIND: &[u8] = b"behind";
+const FROM: &[u8] = b"from";
 const AGE: &[u8] = b"age";
 const RECEIVERS: &[u8] = b"receivers";
 const NEWEST: &[u8] = b"newest";
@@ -44,10 +47,20 @@ fn request(commands: BytesMut) -> Request {
     }
 }
 
-pub(super) fn messages(messages: &[Message<'_>], behind: LogIndex) -> Request {
+pub(super) fn messages(messages: &[Message<'_>], behind: &Behind) -> Request {
     let mut commands = BytesMut::new();
-    if behind > LogIndex(0) {
-        batch::push(&mut commands, &[BEHIND, &behind.get().to_le_bytes()]);
+    if let Some(origin) = behind.origin {
+        batch::push(&mut commands, &[FROM, &origin.get().to_le_bytes()]);
+    }
+    for (region, index) in behind.entries.iter() {
+        let index = index.get().to_le_bytes();
+        match region {
+            FIRST_REGION => batch::push(&mut commands, &[BEHIND, &index]),
+            _ => batch::push(
+                &mut commands,
+                &[BEHIND, &index, &region.get().to_le_bytes()],
+            ),
+        }
     }
     for message in messages {
         if let Said::At(at) = message.said {
@@ -70,10 +83,17 @@ pub(super) fn ask_for_receivers(message: &Message<'_>) -> Request {
     request(commands)
 }
 
-pub(super) fn ask_for_newest() -> Request {
+pub(super) fn ask_for_newest(region: RegionId) -> Request {
     let mut commands = BytesMut::new();
     batch::push(&mut commands, &[NEWEST]);
-    request(commands)
+    Request {
+        region: if region == FIRST_REGION {
+            0
+        } else {
+            region.get()
+        },
+        ..request(commands)
+    }
 }
 
 pub(super) fn asks_for_newest(request: &Request) -> bool {
@@ -103,10 +123,12 @@ pub(super) fn missed() -> Request {
     request(commands)
 }
 
-/// An answer that is one number.
-pub(super) fn number(number: u64) -> BytesMut {
+/// An answer that consists of numbers.
+pub(super) fn answer_of(numbers: Vec<u64>) -> BytesMut {
     let mut answer = others::begin_answer();
-    answer.put_u64_le(number);
+    numbers
+        .into_iter()
+        .for_each(|number| answer.put_u64_le(number));
     answer
 }
 
@@ -132,7 +154,7 @@ fn space(byte: &[u8]) -> Option<Space> {
 struct Told {
     arrived: Instant,
     age: Duration,
-    behind: LogIndex,
+    behind: Behind,
 }
 
 /// Does what another Store asks for.
@@ -141,7 +163,7 @@ pub(super) fn run_here(shared: &Arc<Shared>, request: &Request, arrived: Instant
     let mut told = Told {
         arrived,
         age: Duration::ZERO,
-        behind: LogIndex(0),
+        behind: Behind::default(),
     };
     for args in batch::iter(&request.commands).map_while(Result::ok) {
         run(shared, &args, &mut told, &mut answer);
@@ -154,7 +176,15 @@ fn run(shared: &Arc<Shared>, args: &[&[u8]], told: &mut Told, answer: &mut Bytes
     let broker = &shared.pubsub.broker;
     let number = |mut bytes: &[u8]| bytes.try_get_u64_le().unwrap_or_default();
     match args {
-        [BEHIND, index] => told.behind = LogIndex(number(index)),
+        [BEHIND, index] => told
+            .behind
+            .entries
+            .raise(FIRST_REGION, LogIndex(number(index))),
+        [BEHIND, index, region] => told
+            .behind
+            .entries
+            .raise(RegionId(number(region)), LogIndex(number(index))),
+        [FROM, store] => told.behind.origin = Some(StoreId(number(store))),
         [AGE, age_us] => told.age = Duration::from_micros(number(age_us)),
         [name @ (PUBLISH | SPUBLISH), channel, text] => {
             let space = match *name {
@@ -168,7 +198,7 @@ fn run(shared: &Arc<Shared>, args: &[&[u8]], told: &mut Told, answer: &mut Bytes
                 text,
                 said: Said::At(at.unwrap_or(shared.store.started)),
             };
-            answer.put_u64_le(order::offer(shared, &message, told.behind));
+            answer.put_u64_le(order::offer(shared, &message, &told.behind));
         }
         [RECEIVERS, kind, channel] => {
             if let Some(space) = space(kind) {
@@ -178,7 +208,7 @@ fn run(shared: &Arc<Shared>, args: &[&[u8]], told: &mut Told, answer: &mut Bytes
                     text: &[],
                     said: Said::Now,
                 };
-                answer.put_u64_le(broker.audience(&message).receivers);
+                answer.put_u64_le(broker.receivers(&message));
             }
         }
         [SUBSCRIBERS, kind, names @ ..] => {

@@ -64,7 +64,20 @@ impl Obsolete {
             .forgotten
             .write()
             .unwrap_or_else(PoisonError::into_inner);
-        forgotten.insert(start.to_vec(), end.to_vec())
+        let before = forgotten.insert(start.to_vec(), end.to_vec())?;
+        if start == end && before != end {
+            forgotten.remove(start);
+            return None;
+        }
+        Some(before)
+    }
+
+    /// How many ranges are noted.
+    pub(super) fn ranges(&self) -> usize {
+        self.forgotten
+            .read()
+            .unwrap_or_else(PoisonError::into_inner)
+            .len()
     }
 
     pub(super) fn factory(self: &Arc<Self>) -> Arc<dyn Factory> {

@@ -7,6 +7,7 @@ use fjall::{AbstractTree as _, Keyspace};
 
 use crate::Result;
 use crate::engine::reserve::{Claim, Reserve};
+use crate::sum::Share;
 
 /// Free space is asked for again after so many bytes. Small against every sensible reserve.
 pub(super) const LOOK_BYTES: u64 = 1 << 20;
@@ -18,6 +19,7 @@ pub(super) struct Space {
     /// Bytes of the log that may be written before asking again.
     credit_bytes: Arc<AtomicU64>,
     memtables: Arc<Memtables>,
+    wanted: Arc<Share>,
 }
 
 /// What fjall may flush at any moment, on a thread that a full disk would end.
@@ -30,6 +32,7 @@ struct Memtables {
 impl Space {
     pub(super) fn new(reserve: Option<Arc<Reserve>>) -> Self {
         Self {
+            wanted: Arc::new(reserve.as_deref().map(Reserve::want).unwrap_or_default()),
             reserve,
             credit_bytes: Arc::default(),
             memtables: Arc::default(),
@@ -86,9 +89,7 @@ impl Space {
 
     /// See [`Reserve::want`].
     pub(super) fn want(&self, bytes: u64) {
-        if let Some(reserve) = &self.reserve {
-            reserve.want(bytes);
-        }
+        self.wanted.set(bytes);
     }
 
     /// See [`Reserve::would_miss`].

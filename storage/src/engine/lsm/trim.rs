@@ -7,7 +7,11 @@
 //!
 //! fjall keeps the state from before a flush, including the memtable, until the next flush, one checkpoint later. That can take as much
 //! extra memory as the log between two checkpoints. So the thread releases that state once the flush is done.
+//!
+//! The logs of several Regions share the memtable, and their checkpoints end at about the same time. The flush waits for all of them.
+//! Otherwise the first would bring the others' entries into tables, a moment before they are dead.
 
+use std::collections::BTreeSet;
 use std::sync::Arc;
 use std::sync::mpsc::{Receiver, RecvTimeoutError, Sender, channel};
 use std::thread::JoinHandle;
@@ -33,9 +37,32 @@ const MUCH_ALIVE_BYTES: u64 = 64 << 20;
 /// After this it looks whether the flush is done.
 const FLUSH_LOOK_INTERVAL: Duration = Duration::from_millis(20);
 
+/// For how many of those intervals a flush waits for further logs. An idle Region's log tells nothing.
+const LOOKS_FOR_OTHER_LOGS: u32 = 10;
+/// It does not wait if at most this fraction of the memtable is alive.
+const LITTLE_ALIVE_PARTS: u64 = 8;
+
+/// The pairs with `start <= key < end`, which were not forgotten before.
+pub(super) struct Forgotten {
+    /// The first key of their log.
+    pub(super) log: Vec<u8>,
+    /// How many logs the engine has.
+    pub(super) logs: usize,
+    pub(super) start: Vec<u8>,
+    pub(super) end: Vec<u8>,
+}
+
+/// The ranges that share a flush.
+#[derive(Default)]
+struct Round {
+    logs: BTreeSet<Vec<u8>>,
+    has_deleted: bool,
+    looks: u32,
+}
+
 /// The thread that trims.
 pub(super) struct Trimmer {
-    ranges: Option<Sender<(Vec<u8>, Vec<u8>)>>,
+    ranges: Option<Sender<Forgotten>>,
     thread: Option<JoinHandle<()>>,
 }
 
@@ -45,18 +72,19 @@ impl Trimmer {
         let (ranges, received) = channel();
         let thread = std::thread::Builder::new()
             .name("trim".to_owned())
-            .spawn(move || worker.run(&received))?;
+            // An error has poisoned the database: the store thread's next write meets it too, and stops.
+            .spawn(move || drop(worker.run(&received)))?;
         Ok(Self {
             ranges: Some(ranges),
             thread: Some(thread),
         })
     }
 
-    /// Deletes what the engine has of `start <= key < end`, soon.
-    pub(super) fn trim(&self, start: &[u8], end: &[u8]) {
+    /// Deletes what the engine has of a range, soon.
+    pub(super) fn trim(&self, range: Forgotten) {
         if let Some(ranges) = &self.ranges {
             // An error means that the thread has ended after a failed write, which the next write will meet too.
-            let _ = ranges.send((start.to_vec(), end.to_vec()));
+            let _ = ranges.send(range);
         }
     }
 }
@@ -105,37 +133,53 @@ pub(super) struct Worker {
 }
 
 impl Worker {
-    fn run(&self, ranges: &Receiver<(Vec<u8>, Vec<u8>)>) {
-        let mut flushing = false;
+    fn run(&self, ranges: &Receiver<Forgotten>) -> fjall::Result<()> {
+        let (mut flushing, mut round) = (false, Round::default());
+        // What the memtable holds for nothing.
         let mut dead_bytes = 0;
         loop {
-            let range = if flushing {
+            let range = if flushing || !round.logs.is_empty() {
                 ranges.recv_timeout(FLUSH_LOOK_INTERVAL)
             } else {
                 ranges.recv().map_err(RecvTimeoutError::from)
             };
-            match range {
-                Ok((start, end)) => match self.trim(&start, &end, &mut dead_bytes) {
-                    Ok(()) => flushing = true,
-                    // It has poisoned the database: the store thread's next write meets the same error, and stops.
-                    Err(_) => return,
-                },
+            let is_complete = match range {
+                Ok(range) => {
+                    let deleted_bytes = self.delete(&range.start, &range.end)?;
+                    dead_bytes += deleted_bytes;
+                    round.has_deleted |= deleted_bytes > 0;
+                    let is_mostly_dead = self.memtable_bytes().saturating_sub(dead_bytes)
+                        <= self.memtable_bytes() / LITTLE_ALIVE_PARTS;
+                    !round.logs.insert(range.log)
+                        || round.logs.len() >= range.logs
+                        || is_mostly_dead
+                }
                 Err(RecvTimeoutError::Timeout) => {
                     flushing = !release_old_states(&self.database, &self.keyspace, &self.opening);
                     self.space.keep_for_flush(&self.keyspace);
+                    round.looks += u32::from(!round.logs.is_empty());
+                    round.looks >= LOOKS_FOR_OTHER_LOGS
                 }
-                Err(RecvTimeoutError::Disconnected) => return,
+                Err(RecvTimeoutError::Disconnected) => return Ok(()),
+            };
+            if is_complete {
+                if std::mem::take(&mut round).has_deleted
+                    || self.memtable_bytes() >= MUCH_ALIVE_BYTES
+                {
+                    self.flush(&mut dead_bytes)?;
+                }
+                flushing = true;
             }
         }
     }
 
-    /// `dead_bytes` is what the memtable holds for nothing.
-    fn trim(&self, start: &[u8], end: &[u8], dead_bytes: &mut u64) -> fjall::Result<()> {
-        let (keys, bytes) = self.keys(start, end)?;
-        *dead_bytes += bytes;
-        if keys.is_empty() && self.keyspace.tree.active_memtable().size() < MUCH_ALIVE_BYTES {
-            return Ok(());
-        }
+    fn memtable_bytes(&self) -> u64 {
+        self.keyspace.tree.active_memtable().size()
+    }
+
+    /// Answers the bytes of the deleted pairs.
+    fn delete(&self, start: &[u8], end: &[u8]) -> fjall::Result<u64> {
+        let (keys, deleted_bytes) = self.keys(start, end)?;
         // One that is not synced may be torn while the next is whole.
         let mode = match self.presync {
             Some(_) => PersistMode::Buffer,
@@ -152,14 +196,17 @@ impl Worker {
             let _writing = self.zeros.as_ref().map(|zeros| zeros.writing(bytes));
             batch.commit()?;
         }
+        Ok(deleted_bytes)
+    }
+
+    fn flush(&self, dead_bytes: &mut u64) -> fjall::Result<()> {
         if let Some(presync) = &self.presync
             && let Err(error) = presync.run()
         {
             // The flush syncs it too, and meets the same error: the system tells it to each who has the file open.
             tracing::error!("sync of the log failed: {error}");
         }
-        let alive = self.keyspace.tree.active_memtable().size();
-        let alive = alive.saturating_sub(*dead_bytes);
+        let alive = self.memtable_bytes().saturating_sub(*dead_bytes);
         if self.space.for_flush(alive).is_err() {
             // A flush that finds no room would end the engine. The next range brings the next attempt.
             self.space.keep_for_flush(&self.keyspace);

@@ -1,0 +1,138 @@
+//! Which Regions of a cache evict when their data together exceeds the Store's limit.
+//!
+//! Only a Region's leader knows which of its keys are in use, so keys of two Regions cannot be compared. But every Store sees how much
+//! each Region takes in. A Region's *quota* follows that, so a key that nobody uses lives about equally long everywhere. Regions above
+//! their quotas evict. A small Region has a floor, so a flood elsewhere does not take its keys.
+//!
+//! Leaders on different Stores may disagree, and a Region may have no leader. So beyond a slack all Regions above the floor evict.
+
+/// The floors of all Regions together are the limit divided by this.
+const FLOOR_PARTS: u64 = 4;
+/// The slack is the limit divided by this. Writers begin to wait only above it.
+const SLACK_PARTS: u64 = 256;
+
+/// What one Region takes.
+#[derive(Clone, Copy, Debug, Default)]
+pub(super) struct Usage {
+    pub(super) bytes: u64,
+    pub(super) evictable_bytes: u64,
+    /// By how much it has grown lately, whatever was deleted in between.
+    pub(super) intake_bytes: u64,
+}
+
+/// The sums from which each Region's part follows.
+pub(super) struct Division {
+    limit: u64,
+    floor: u64,
+    /// Of all Regions.
+    pub(super) all: Usage,
+    above_quotas: u64,
+    above_floors: u64,
+}
+
+impl Division {
+    pub(super) fn new(limit: u64, regions: impl ExactSizeIterator<Item = Usage> + Clone) -> Self {
+        let sum = |of: &dyn Fn(Usage) -> u64| regions.clone().map(of).sum();
+        let mut division = Self {
+            limit,
+            floor: limit / FLOOR_PARTS / regions.len() as u64,
+            all: Usage {
+                bytes: sum(&|it| it.bytes),
+                evictable_bytes: sum(&|it| it.evictable_bytes),
+                intake_bytes: sum(&|it| it.intake_bytes),
+            },
+            above_quotas: 0,
+            above_floors: 0,
+        };
+        division.above_quotas = sum(&|it| division.above_quota(it));
+        division.above_floors = sum(&|it| division.above_floor(it));
+        division
+    }
+
+    /// Bytes above the limit.
+    pub(super) fn over(&self) -> u64 {
+        self.all.bytes.saturating_sub(self.limit)
+    }
+
+    /// The bytes that a Region has to evict. All together evict `spare` more than they must.
+    pub(super) fn part(&self, region: Usage, spare: u64) -> u64 {
+        if self.over() == 0 {
+            return 0;
+        }
+        let by_size = |bytes| match self.above_floors {
+            0 => scale(bytes, region.evictable_bytes, self.all.evictable_bytes),
+            all => scale(bytes, self.above_floor(region), all),
+        };
+        match self.above_quotas {
+            // Those above their quotas have no key that may go.
+            0 => by_size(self.over() + spare),
+            all => scale(self.over() + spare, self.above_quota(region), all).max(by_size(
+                self.over().saturating_sub(self.limit / SLACK_PARTS),
+            )),
+        }
+    }
+
+    fn above_quota(&self, region: Usage) -> u64 {
+        let quota = self.floor
+            + scale(
+                self.limit - self.limit / FLOOR_PARTS,
+                region.intake_bytes,
+                self.all.intake_bytes,
+            );
+        region
+            .bytes
+            .saturating_sub(quota)
+            .min(region.evictable_bytes)
+    }
+
+    fn above_floor(&self, region: Usage) -> u64 {
+        region
+            .bytes
+            .saturating_sub(self.floor)
+            .min(region.evictable_bytes)
+    }
+}
+
+/// `bytes` × `part` / `whole`, rounded up.
+fn scale(bytes: u64, part: u64, whole: u64) -> u64 {
+    (u128::from(bytes) * u128::from(part)).div_ceil(whole.max(1).into()) as u64
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    /// With a limit of 24,000. A Region is its bytes, those that may go, and its intake.
+    fn parts(regions: [(u64, u64, u64); 3]) -> [u64; 3] {
+        let regions = regions.map(|(bytes, evictable_bytes, intake_bytes)| Usage {
+            bytes,
+            evictable_bytes,
+            intake_bytes,
+        });
+        let division = Division::new(24_000, regions.into_iter());
+        regions.map(|region| division.part(region, 0))
+    }
+
+    #[test]
+    fn one_region_may_take_all_that_the_others_leave() {
+        assert_eq!(parts([(24_000, 24_000, 1), (0, 0, 0), (0, 0, 9)]), [0; 3]);
+    }
+
+    #[test]
+    fn old_data_makes_room_for_new_data_and_a_small_region_is_spared() {
+        assert_eq!(
+            parts([(9_000, 9_000, 0), (14_050, 14_050, 9), (1_000, 1_000, 0)]),
+            [50, 0, 0]
+        );
+    }
+
+    #[test]
+    fn others_evict_if_that_region_does_not() {
+        let [_, busy, small] = parts([(9_000, 9_000, 0), (15_000, 15_000, 9), (1_000, 1_000, 0)]);
+        assert!(busy > 0 && small == 0);
+        assert_eq!(
+            parts([(9_000, 0, 0), (14_050, 0, 9), (1_000, 500, 0)]),
+            [0, 0, 50]
+        );
+    }
+}

@@ -1,0 +1,50 @@
+//! A place in the log of each Region. Log indexes of two Regions are never compared.
+
+use smallvec::SmallVec;
+use storage::ids::{LogIndex, RegionId};
+
+/// An index for each Region; 0 for those that it does not name.
+#[derive(Clone, Debug, Default, PartialEq, Eq)]
+pub struct Places(SmallVec<[(RegionId, LogIndex); 1]>);
+
+impl Places {
+    /// The index of a Region.
+    pub fn of(&self, region: RegionId) -> LogIndex {
+        self.iter()
+            .find(|(own, _)| *own == region)
+            .map_or(LogIndex(0), |(_, index)| index)
+    }
+
+    /// Makes the index of a Region at least `index`.
+    pub fn raise(&mut self, region: RegionId, index: LogIndex) {
+        match self.0.iter_mut().find(|(own, _)| *own == region) {
+            Some((_, own)) => *own = index.max(*own),
+            None if index > LogIndex(0) => self.0.push((region, index)),
+            None => {}
+        }
+    }
+
+    /// The Regions that it names.
+    pub fn iter(&self) -> impl Iterator<Item = (RegionId, LogIndex)> {
+        self.0.iter().copied()
+    }
+
+    /// Whether it names none.
+    pub fn is_empty(&self) -> bool {
+        self.0.is_empty()
+    }
+
+    /// As a request carries them: a Region, its index, the next Region.
+    pub fn numbers(&self) -> Vec<u64> {
+        self.iter()
+            .flat_map(|(region, index)| [region.get(), index.get()])
+            .collect()
+    }
+
+    /// Raises its indexes to such [`Self::numbers`].
+    pub fn raise_to(&mut self, numbers: &[u64]) {
+        for pair in numbers.chunks_exact(2) {
+            self.raise(RegionId(pair[0]), LogIndex(pair[1]));
+        }
+    }
+}

@@ -1,0 +1,114 @@
+//! A number of bytes that several owners make up together, such as the Regions of a Store.
+
+use std::sync::Arc;
+use std::sync::atomic::{AtomicU64, Ordering};
+
+/// The sum of its [`Share`]s. Clones share it.
+#[derive(Clone, Debug, Default)]
+pub struct Sum(Arc<Counts>);
+
+#[derive(Debug, Default)]
+struct Counts {
+    bytes: AtomicU64,
+    shares: AtomicU64,
+}
+
+impl Sum {
+    /// A further share, of 0 bytes.
+    pub fn share(&self) -> Share {
+        self.0.shares.fetch_add(1, Ordering::Relaxed);
+        Share {
+            sum: self.clone(),
+            bytes: AtomicU64::new(0),
+        }
+    }
+
+    /// The bytes of all shares.
+    pub fn bytes(&self) -> u64 {
+        self.0.bytes.load(Ordering::Relaxed)
+    }
+
+    /// How many shares there are.
+    pub fn shares(&self) -> u64 {
+        self.0.shares.load(Ordering::Relaxed)
+    }
+}
+
+/// One owner's part of a [`Sum`]. It leaves the sum when it is dropped. By default it is the only one.
+#[derive(Debug)]
+pub struct Share {
+    sum: Sum,
+    bytes: AtomicU64,
+}
+
+impl Default for Share {
+    fn default() -> Self {
+        Sum::default().share()
+    }
+}
+
+impl Share {
+    /// Replaces its bytes. Answers what they were.
+    pub fn set(&self, bytes: u64) -> u64 {
+        let before = self.bytes.swap(bytes, Ordering::Relaxed);
+        // In one step, or others would see the share twice for a moment.
+        self.sum
+            .0
+            .bytes
+            .fetch_add(bytes.wrapping_sub(before), Ordering::Relaxed);
+        before
+    }
+
+    /// Its bytes.
+    pub fn bytes(&self) -> u64 {
+        self.bytes.load(Ordering::Relaxed)
+    }
+
+    /// The bytes of the other shares.
+    pub fn others(&self) -> u64 {
+        self.sum.bytes().saturating_sub(self.bytes())
+    }
+
+    /// The sum that it belongs to.
+    pub fn sum(&self) -> &Sum {
+        &self.sum
+    }
+
+    /// An equal part of `limit`.
+    pub fn equal_part(&self, limit: u64) -> u64 {
+        limit / self.sum.shares()
+    }
+
+    /// What this share may take if the sum is to stay within `limit`: all that the others leave, and an equal part at least.
+    ///
+    /// So whenever the sum exceeds the limit, a share exceeds its allowance, and it is one of the larger ones.
+    pub fn allowance(&self, limit: u64) -> u64 {
+        limit
+            .saturating_sub(self.others())
+            .max(self.equal_part(limit))
+    }
+}
+
+impl Drop for Share {
+    fn drop(&mut self) {
+        self.set(0);
+        self.sum.0.shares.fetch_sub(1, Ordering::Relaxed);
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_share_gets_what_others_leave_and_never_starves() {
+        let old = Share::default();
+        old.set(100);
+        let new = old.sum().share();
+        assert_eq!([old.allowance(100), new.allowance(100)], [100, 50]);
+        new.set(30);
+        assert_eq!([old.allowance(100), new.allowance(100)], [70, 50]);
+        drop(old);
+        assert_eq!((new.sum().bytes(), new.allowance(100)), (30, 100));
+    }
+}
