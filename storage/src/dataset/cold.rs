@@ -502,11 +502,13 @@ impl Dataset {
     /// Drops the less used half of the objects of some slots, at most `budget`.
     fn drop_half(&mut self, sample: &[(PhysicalDb, u16)], budget: usize) -> usize {
         let now_ms = self.now_ms();
-        // Longest unused first, then least often used; the hash tells the rest apart.
+        // Longest unused first, then least often used. Among equals the address decides, so that neighbours in memory go together:
+        // the allocator gives a page back only when all its objects are gone.
         let staleness = |entry: &Entry| {
             let access = entry.access();
             let rarity = u64::from(u8::MAX - access.frequency(now_ms));
-            (access.idle_ms(now_ms) / 1000) << 40 | rarity << 32 | u64::from(entry.hash())
+            let address = (entry.key().as_ptr().addr() >> 4) as u32;
+            (access.idle_ms(now_ms) / 1000) << 40 | rarity << 32 | u64::from(address)
         };
         let slots = sample
             .iter()
