@@ -71,13 +71,21 @@ pub fn collect_if_asked() {
     }
 }
 
+/// The CPU time that the calling thread has taken.
+fn thread_cpu() -> Duration {
+    let time = rustix::time::clock_gettime(rustix::time::ClockId::ThreadCPUTime);
+    Duration::new(time.tv_sec as u64, time.tv_nsec as u32)
+}
+
 fn collect_at(started: Instant, asked: u64) {
     if NEXT.get().is_none_or(|next| started >= next) {
         ANSWERED.set(asked);
+        // Not by the clock: a thread that loses its core for 10 ms meanwhile would give nothing back for a second.
+        let before = thread_cpu();
         if let Some(collect) = COLLECT.get() {
             collect();
         }
-        let took = started.elapsed();
+        let took = thread_cpu().saturating_sub(before);
         NEXT.set(Some(started + (took * PAUSE_PER_LOOK).max(MIN_PAUSE)));
     }
 }
@@ -88,6 +96,12 @@ mod tests {
 
     thread_local! {
         static COUNT: Cell<u64> = const { Cell::new(0) };
+    }
+
+    #[test]
+    fn time_without_a_core_does_not_put_off_the_next_collection() {
+        collect_at(Instant::now() - Duration::from_secs(5), 1);
+        assert!(NEXT.get() < Some(Instant::now()));
     }
 
     #[test]
