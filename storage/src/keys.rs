@@ -9,6 +9,7 @@
 //! | `00 03` region:u64 `01` | RaftLocalState | raft | no |
 //! | `00 03` region:u64 `02` index:u64 | one log entry | raft | no |
 //! | `00 04` | FoundingState | raft | no |
+//! | `00 05` region:u64 | one byte: see [`crate::peer_storage::life`] | raft | no |
 //! | `01` slot:u16 db:u8 … | data records; the part after the slot belongs to [`crate::dataset`] | kv | yes |
 //!
 //! A Region's records are those of its slots plus its system records: two ranges, [`system_records`] and
@@ -27,6 +28,7 @@ const STORE_IDENT: &[u8] = &[LOCAL, 0x01];
 const FOUNDING_STATE: &[u8] = &[LOCAL, 0x04];
 const REGION: u8 = 0x02;
 const RAFT: u8 = 0x03;
+const LIFE: u8 = 0x05;
 
 const REGION_STATE: u8 = 0x01;
 const APPLY_STATE: u8 = 0x02;
@@ -47,6 +49,13 @@ pub fn store_ident() -> Bytes {
 /// FoundingState, in the raft engine.
 pub fn founding_state() -> Bytes {
     Bytes::from_static(FOUNDING_STATE)
+}
+
+/// How far a Region besides the Root is in its life on this Store, in the raft engine.
+pub fn region_life(region: RegionId) -> Bytes {
+    [&[LOCAL, LIFE][..], &region.get().to_be_bytes()]
+        .concat()
+        .into()
 }
 
 /// RegionLocalState, in the kv engine.

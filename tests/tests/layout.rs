@@ -66,11 +66,11 @@ const MAY_USE: &[(&str, &str)] = &[
     ),
     (
         "cluster",
-        "services store raftstore transport os config acl",
+        "services route region store raftstore transport os config acl",
     ),
     (
         "health",
-        "services store raftstore transport machine os config insight",
+        "services store raftstore transport machine notify os config insight",
     ),
     (
         "services",

@@ -132,6 +132,7 @@ pub(super) mod tests {
             ..Members::default()
         };
         let progress = |id: u64, matched: u64, active: bool| PeerProgress {
+            may_lead: active,
             peer: PeerId(id),
             store: StoreId(id),
             matched: LogIndex(matched),

@@ -1,16 +1,20 @@
 //! The identity of the data directory: created at the first start, checked at every later start.
 
 use std::path::{Path, PathBuf};
+use std::sync::Arc;
 
 use anyhow::Context;
 use sha2::{Digest, Sha256};
+use storage::engine::lsm::{LsmEngine, LsmOptions};
 use storage::engine::{Durability, Engines};
-use storage::ids::{FIRST_REGION, SLOT_COUNT, StoreId};
+use storage::ids::{FIRST_REGION, RegionId, SLOT_COUNT, StoreId};
 use storage::peer_storage::bootstrap::restored;
+use storage::peer_storage::life::{self, Life};
 use storage::peer_storage::vacant;
 use storage::peer_storage::{self, PeerStorage, PeerStorageOptions};
 use storage::proto::store::{Peer, Region, RegionEpoch, StoreIdent};
 
+use super::folders;
 use super::join::{self, Joined};
 use crate::config::{Secret, Settings};
 use crate::os::logging::list;
@@ -53,6 +57,12 @@ pub fn establish(settings: &Settings, tls: &Tls, engines: &Engines) -> anyhow::R
         return known(settings, engines, &ident);
     }
     let is_restored = restored(engines, FIRST_REGION)?.is_some();
+    anyhow::ensure!(
+        is_restored || folders::listed(&settings.dir)?.is_empty(),
+        "the data directory {} has a folder {} of a sharded node, but its folders kv and raft are empty: bring them back, or use an empty dir",
+        settings.dir.display(),
+        folders::REGIONS
+    );
     if !settings.join.is_empty() {
         anyhow::ensure!(
             !is_restored,
@@ -210,6 +220,25 @@ pub(crate) fn recover(settings: &Settings, engines: &Engines) -> anyhow::Result<
         snapshot_dir: snapshot_dir(&settings.dir),
         boot: boot::present(),
     };
+    let ident = PeerStorage::any_ident(engines)?.context("the data directory is empty")?;
+    for (id, life) in life::read(engines.raft.as_ref())? {
+        if life == Life::Made {
+            let kv = LsmEngine::open(
+                &folders::of_region(&settings.dir, id).join("kv"),
+                LsmOptions::kv(),
+            )?;
+            let engines = Engines {
+                kv: Arc::new(kv),
+                raft: Arc::clone(&engines.raft),
+            };
+            peer_storage::recover::recover_beside(
+                &engines,
+                id,
+                options.clone(),
+                StoreId(ident.store_id),
+            )?;
+        }
+    }
     peer_storage::recover::recover(engines, FIRST_REGION, options, &random()?)?;
     tracing::warn!(
         "this node is a cluster of its own from now on: what only the lost nodes had is lost. Empty the directories of the \
@@ -254,7 +283,12 @@ pub(crate) fn become_member(
 /// The seed of the hash tables whose order commands show; the same on every Store. Another one after a snapshot has made this
 /// Store a member.
 pub fn hash_seed(engines: &Engines) -> storage::Result<[u8; 16]> {
-    let region = storage::peer_storage::bootstrap::region(engines, FIRST_REGION)?;
+    hash_seed_of(engines, FIRST_REGION)
+}
+
+/// The same from the engines of any Region.
+pub(crate) fn hash_seed_of(engines: &Engines, id: RegionId) -> storage::Result<[u8; 16]> {
+    let region = storage::peer_storage::bootstrap::region(engines, id)?;
     sixteen(&region.hash_seed)
         .ok_or_else(|| storage::Error::corrupt("Region", "its hash seed has another length"))
 }

@@ -22,7 +22,7 @@ const FOUND: &[u8] = b"found";
 const ANEW: &[u8] = b"anew";
 
 /// The directories of a Store's data.
-const DATA: [&str; 3] = ["kv", "raft", "snapshots"];
+const DATA: [&str; 4] = ["kv", "raft", "snapshots", super::folders::REGIONS];
 
 /// What is to be done.
 pub(crate) enum NextStart {

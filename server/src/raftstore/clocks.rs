@@ -249,6 +249,7 @@ impl Peer {
     /// What a message of this kind tells of clocks: the own one, and those that a leader knows.
     pub(super) fn told_clocks(&self, kind: MessageType, now: Now) -> (u64, Vec<ClockReading>) {
         match kind {
+            _ if !self.is_root() => (0, Vec::new()),
             MessageType::MsgAppend | MessageType::MsgAppendResponse | MessageType::MsgSnapshot => {
                 (0, Vec::new())
             }
@@ -288,6 +289,9 @@ impl Peer {
 
     /// Called once a tick: time follows the clocks of all voters, and what is wrong with them is said once.
     pub(super) fn mind_clocks(&mut self, now: Now) {
+        if !self.is_root() {
+            return;
+        }
         let me = self.config.peer;
         self.clocks.retain(&self.members);
         self.follow_clocks(now);

@@ -13,6 +13,7 @@ use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
 
 use raft::Ready;
+use storage::engine::Engine;
 use storage::engine::reserve::Reserve;
 use storage::ids::PeerId;
 
@@ -55,10 +56,14 @@ pub enum DiskRoom {
 /// Peer is as silent as one whose disk stalls. It hears who leads.
 pub(super) struct Unsaved {
     pub(super) ready: Ready,
-    pub(super) retry_ns: u64,
+    retry_ns: u64,
 }
 
 impl Unsaved {
+    pub(super) fn is_due(&self, now: Now) -> bool {
+        now.monotonic_ns >= self.retry_ns
+    }
+
     pub(super) fn new(ready: Ready, now: Now) -> Self {
         Self {
             ready,
@@ -229,22 +234,64 @@ pub(super) struct Volume {
     looks: u64,
     /// The engine of the records asks for nothing but deletions.
     is_behind: bool,
+}
+
+/// Watches the disk for all Regions.
+pub(super) struct DiskWatch {
+    reserve: Arc<Reserve>,
     /// The reserve is being made larger.
     restoring: Arc<AtomicBool>,
 }
 
-impl Driver {
+impl DiskWatch {
+    pub(super) fn new(reserve: Arc<Reserve>) -> Self {
+        Self {
+            reserve,
+            restoring: Arc::default(),
+        }
+    }
+
     /// Called once a second: looks at the free space, and whether the engines are well.
-    pub(super) fn watch_disk(&mut self) {
-        let reserve = Arc::clone(&self.options.reserve);
-        if let Err(error) = reserve.look() {
+    pub(super) fn look(&self, raft: &dyn Engine, drivers: &mut [Driver]) {
+        if let Err(error) = self.reserve.look() {
             tracing::warn!("cannot tell how much room the disk has: {error}");
         }
-        if let Err(error) = self.engines.raft.check() {
+        if let Err(error) = raft.check() {
             fatal("the engine of the Raft log has failed", &error);
         }
+        drivers.iter_mut().for_each(Driver::check_engine);
+        if drivers
+            .iter()
+            .any(|driver| driver.peer.own_room() < DiskRoom::Enough && !driver.volume.is_behind)
+        {
+            tracing::warn!("the disk is nearly full: writes are refused until there is room");
+        }
+        if self.reserve.can_grow() && !self.restoring.swap(true, Ordering::Relaxed) {
+            self.restore(Arc::clone(&self.reserve));
+        }
+    }
+
+    /// Off this thread: not every file system can reserve space without writing it.
+    fn restore(&self, reserve: Arc<Reserve>) {
+        let restoring = Arc::clone(&self.restoring);
+        let started = spawn("reserve", move || {
+            if let Err(error) = reserve.restore() {
+                tracing::warn!("cannot keep space on the disk for deletions: {error}");
+            }
+            restoring.store(false, Ordering::Relaxed);
+        });
+        if let Err(error) = started {
+            self.restoring.store(false, Ordering::Relaxed);
+            tracing::error!("cannot start the thread that reserves space: {error}");
+        }
+    }
+}
+
+impl Driver {
+    fn check_engine(&mut self) {
+        let _named = self.named();
         let was_behind = self.volume.is_behind;
-        self.volume.is_behind = match self.engines.kv.check() {
+        self.volume.is_behind = match self.peer.storage().engines().kv.check() {
             Ok(()) => false,
             Err(storage::Error::Full) => true,
             Err(error) => fatal("the engine of the records has failed", &error),
@@ -255,28 +302,6 @@ impl Driver {
             );
         }
         self.judge_room();
-        let room = self.peer.own_room();
-        if room < DiskRoom::Enough && !self.volume.is_behind {
-            tracing::warn!("the disk is nearly full: writes are refused until there is room");
-        }
-        if reserve.can_grow() && !self.volume.restoring.swap(true, Ordering::Relaxed) {
-            self.restore(reserve);
-        }
-    }
-
-    /// Off this thread: not every file system can reserve space without writing it.
-    fn restore(&self, reserve: Arc<Reserve>) {
-        let restoring = Arc::clone(&self.volume.restoring);
-        let started = spawn("reserve", move || {
-            if let Err(error) = reserve.restore() {
-                tracing::warn!("cannot keep space on the disk for deletions: {error}");
-            }
-            restoring.store(false, Ordering::Relaxed);
-        });
-        if let Err(error) = started {
-            self.volume.restoring.store(false, Ordering::Relaxed);
-            tracing::error!("cannot start the thread that reserves space: {error}");
-        }
     }
 
     /// Called before anything is proposed: whoever writes has looked at the free space after each megabyte, and a fast load takes

@@ -1,14 +1,13 @@
-//! Drives the Peer: passes it the incoming events and carries out its decisions. Nothing here is async. The disk blocks the driving thread,
-//! so everything that arrives meanwhile shares the next fsync.
+//! Drives one Region's Peer: passes it the incoming events and carries out its decisions. [`super::drivers`] says when.
 
 use std::sync::Arc;
 use std::sync::atomic::Ordering;
 use std::time::{Duration, Instant};
 
-use crossbeam_channel::bounded;
-use parking_lot::Mutex;
-use storage::engine::Engines;
-use storage::ids::StoreId;
+use crossbeam_channel::{Sender, bounded};
+use tracing::span::EnteredSpan;
+
+use storage::ids::{RegionId, StoreId};
 use storage::proto::command::RaftMessage;
 use storage::snapshot::SnapshotSource;
 use tokio::sync::watch;
@@ -16,7 +15,7 @@ use tokio::sync::watch;
 use super::apply::{Applied, ApplyMessage, ApplyTask};
 use super::clock::{Now, monotonic_ns};
 use super::disk::Volume;
-use super::error::Error;
+
 use super::executor::{Drives, Executor};
 use super::expiry::{ExpiryPace, MAX_EXPIRED_KEYS};
 use super::inbox::StoreMessage;
@@ -24,18 +23,15 @@ use super::peer::{Peer, Step};
 use super::propose::{Proposal, Upkeep};
 use super::ready::Outbox;
 use super::router::RaftRouter;
-use super::store::{StoreOptions, StoreTransport, fatal, refuse_to_serve, spawn};
-use super::timers::{MAX_SLEEP, Timers};
+use super::store::{StoreOptions, StoreTransport, fatal, refuse_to_serve};
+use super::timers::{MAX_SLEEP, Rest};
 use crate::insight::{Event, Insight};
 use crate::machine::Machine;
-use crate::os::allocator;
-
-/// How often free space on the disk is looked at, however little is written.
-const DISK_INTERVAL: Duration = Duration::from_secs(1);
 
 /// The Peer's output in production.
 pub(super) struct Output {
     pub(super) store: StoreId,
+    pub(super) region: RegionId,
     pub(super) transport: Arc<dyn StoreTransport>,
     pub(super) insight: Arc<Insight>,
     pub(super) executor: Executor,
@@ -65,7 +61,7 @@ impl Outbox for Output {
     }
 
     fn stop_snapshot(&mut self, to: StoreId) {
-        self.transport.stop_snapshot(to);
+        self.transport.stop_snapshot(self.region, to);
     }
 
     fn apply(&mut self, task: ApplyTask) {
@@ -96,133 +92,80 @@ impl Outbox for Output {
     }
 }
 
-/// The state of who drives.
+/// A Peer, and what driving it takes.
 pub(super) struct Driver {
-    /// The store thread sleeps for long: see [`super::timers`].
-    pub(super) is_calm: bool,
+    /// It has had an input since it last settled.
+    pub(super) is_stirred: bool,
+    pub(super) rest: Rest,
+    pub(super) expiry: ExpiryPace,
+    /// Taken from the inbox.
+    pub(super) messages: Vec<StoreMessage>,
     pub(super) peer: Peer,
     pub(super) options: StoreOptions,
     pub(super) router: RaftRouter,
     pub(super) leader_tx: watch::Sender<Option<StoreId>>,
     pub(super) machine: Machine,
-    pub(super) engines: Engines,
+
     /// The `conf_ver` of the members that were published last.
     pub(super) published: Option<u64>,
     /// When this Store lost its leader, until it knows the next one.
     pub(super) leaderless_since: Option<Instant>,
-    /// When the sync of `everysec` that is under way began.
-    pub(super) syncing_since_ns: Option<u64>,
+
     pub(super) volume: Volume,
     pub(super) output: Output,
-}
-
-/// The store thread: drives whatever nobody else has driven, until it is told to stop.
-pub(super) fn run(router: &RaftRouter, tick: Duration) {
-    let mut timers = Timers::new(tick, Instant::now());
-    let mut messages = Vec::new();
-    loop {
-        allocator::collect_if_asked();
-        let wait = timers.wake.saturating_duration_since(Instant::now());
-        router.inbox.wait(wait);
-        let mut driver_lock = router.driver_lock.0.lock();
-        let Some(driver) = driver_lock.as_mut() else {
-            return;
-        };
-        let has_others = !driver.peer.is_alone();
-        driver
-            .output
-            .executor
-            .driven_by(Drives::StoreThread, has_others);
-        router.inbox.take(&mut messages);
-        // After the messages are taken: no tick from before their arrival may be counted behind them.
-        let (now, instant) = (Now::read(), Instant::now());
-        while timers.ticks.take_deferred(instant) {
-            driver.tick(now);
-        }
-        if !driver.dispatch(&mut messages, now) {
-            driver.stop();
-            *driver_lock = None;
-            return;
-        }
-        driver.on_time(&mut timers, now);
-        driver.settle();
-        driver.is_calm = timers.plan_sleep(&driver.peer, Instant::now());
-        if driver.is_calm {
-            driver.publish_status();
-        }
-    }
-}
-
-/// The driver of the Store. Whoever holds the lock drives: as a rule the store thread, and an I/O thread for what it has
-/// gathered itself. Empty when the Store has stopped.
-#[derive(Default)]
-pub(super) struct DriverLock(Mutex<Option<Driver>>);
-
-impl DriverLock {
-    pub(super) fn occupy(&self, driver: Driver) {
-        *self.0.lock() = Some(driver);
-    }
-
-    /// Proposes and lets Raft's decisions happen on this thread, fsync and execution included. Hands the proposals back when
-    /// another thread is at it; when it would wait for the disk and may not; when there are other voters, whose answers are
-    /// waited for longer than a change of thread takes, while this thread has requests to parse; and when the Store has
-    /// stopped.
-    pub(super) fn drive(
-        &self,
-        proposals: Vec<Proposal>,
-        may_wait: bool,
-    ) -> Result<(), Vec<Proposal>> {
-        let Some(mut driver_lock) = self.0.try_lock() else {
-            return Err(proposals);
-        };
-        match driver_lock.as_mut() {
-            Some(Driver { peer, .. }) if !may_wait && peer.waits_for_disk() => Err(proposals),
-            Some(driver) if driver.peer.is_alone() => {
-                driver.output.executor.driven_by(Drives::IoThread, false);
-                driver.follow_disk();
-                driver.peer.propose_raft_command(proposals, Now::read());
-                driver.settle();
-                if std::mem::take(&mut driver.is_calm) {
-                    driver.router.inbox.push(StoreMessage::Wake);
-                }
-                Ok(())
-            }
-            _ => Err(proposals),
-        }
-    }
+    /// Closed when the driver is gone.
+    pub(super) _alive: Sender<()>,
 }
 
 impl Driver {
-    /// What must follow every input.
-    fn settle(&mut self) {
+    /// Log lines name the Region while this lives.
+    pub(super) fn named(&self) -> EnteredSpan {
+        self.peer.span.clone().entered()
+    }
+
+    /// Proposes what this thread has brought.
+    pub(super) fn propose(&mut self, proposals: Vec<Proposal>, drives: Drives, now: Now) {
+        self.is_stirred = true;
+        self.output
+            .executor
+            .driven_by(drives, !self.peer.is_alone());
+        self.follow_disk();
+        self.peer.propose_raft_command(proposals, now);
+    }
+
+    /// Between the inputs and their Readies.
+    pub(super) fn before_readies(&mut self) {
         // Before reads are answered: a client that has waited for the leader's word gets the roster that came with it.
         if self.peer.take_roster_change() {
             self.publish_status();
         }
         self.peer.flush_reads();
-        self.handle_readies();
-        let is_idle = || self.router.inbox.is_empty();
-        if self.peer.tell_listeners(is_idle) {
-            self.handle_readies();
+    }
+
+    /// A Ready may have been handled.
+    pub(super) fn after_ready(&mut self) {
+        self.publish_members();
+        if let Some(applied) = self.output.executor.take_applied() {
+            self.peer.on_applied(applied, Now::read());
         }
+    }
+
+    /// Raft has no more decisions.
+    pub(super) fn after_readies(&mut self) {
         self.publish_leader();
         if let Some(reason) = self.peer.refusal() {
             refuse_to_serve(&reason);
         }
     }
 
-    /// Lets Raft's decisions happen until it has none.
-    fn handle_readies(&mut self) {
-        loop {
-            match self.peer.handle_raft_ready(Now::read(), &mut self.output) {
-                Ok(true) => self.publish_members(),
-                Ok(false) => return,
-                Err(error) => fatal("cannot persist the Raft log", &error),
-            }
-            if let Some(applied) = self.output.executor.take_applied() {
-                self.on_applied(applied, Now::read());
-            }
+    /// Handles the Ready that brings a snapshot, away from the store thread.
+    pub(super) fn install(&mut self) {
+        let _named = self.named();
+        self.peer.synced.miss_sync();
+        if let Err(error) = self.peer.handle_raft_ready(Now::read(), &mut self.output) {
+            fatal("cannot persist the Raft log", &error);
         }
+        self.after_ready();
     }
 
     /// The worker has executed a task.
@@ -230,19 +173,18 @@ impl Driver {
         self.output.executor.reported();
         // A report may be older than a snapshot that was installed while it waited in the inbox.
         if let Some(applied) = applied.filter(|applied| applied.index > self.peer.applied()) {
-            self.on_applied(applied, now);
+            self.peer.on_applied(applied, now);
         }
     }
 
-    fn on_applied(&mut self, applied: Applied, now: Now) {
-        self.peer.on_applied(applied, now);
-    }
-
-    /// Hands every message to the Peer; false to stop.
-    fn dispatch(&mut self, messages: &mut Vec<StoreMessage>, now: Now) -> bool {
-        let mut proposals: Vec<Proposal> = Vec::new();
+    /// Hands the messages that were taken to the Peer; those of other Stores only if it `takes_part`. False if it has stopped.
+    pub(super) fn dispatch(&mut self, drives: Drives, takes_part: bool, now: Now) -> bool {
+        let _named = self.named();
+        let (mut proposals, mut goes_on) = (Vec::new(), true);
+        let mut messages = std::mem::take(&mut self.messages);
         for message in messages.drain(..) {
             match message {
+                StoreMessage::Step(..) if !takes_part => {}
                 StoreMessage::Propose(proposal) => proposals.push(proposal),
                 StoreMessage::Read(callback) => self.peer.read_index(callback),
                 StoreMessage::Step(message, file) => {
@@ -265,78 +207,39 @@ impl Driver {
                 }
                 StoreMessage::Transfer(to) => self.peer.transfer_leader_to(to, now),
                 StoreMessage::WantSynced(index) => self.peer.want_synced(index),
-                StoreMessage::Synced(ns) => {
-                    self.syncing_since_ns = None;
-                    self.peer.sync_ended();
-                    self.peer.note_disk_ns(ns);
-                    self.output.note_fsync(ns);
-                }
+
                 StoreMessage::Wake => {}
                 StoreMessage::Stopping => self.peer.begin_to_stop(),
-                StoreMessage::Stop => return false,
+                StoreMessage::Stop => goes_on = false,
             }
         }
-        self.follow_disk();
-        self.peer.propose_raft_command(proposals, now);
-        true
+        self.messages = messages;
+        if !goes_on {
+            self.stop();
+            proposals
+                .drain(..)
+                .map(StoreMessage::Propose)
+                .for_each(StoreMessage::refuse);
+        }
+        self.propose(proposals, drives, now);
+        goes_on
     }
 
-    fn on_time(&mut self, timers: &mut Timers, now: Now) {
-        let instant = Instant::now();
-        if timers.ticks.take(instant) {
-            self.tick(now);
-            self.publish_status();
-        }
-        if timers.expiry.is_due(self.peer.applied(), instant) {
-            self.propose_expired(&mut timers.expiry, now, instant);
-        }
-        if instant >= timers.disk {
-            timers.disk = instant + DISK_INTERVAL;
-            self.watch_disk();
-        }
-        if let Some(interval) = self.options.sync_interval
-            && timers.sync.is_none_or(|due| instant >= due)
-        {
-            timers.sync = Some(instant + interval);
-            self.sync_log(now);
-        } else if self.peer.needs_sync() {
-            self.sync_log(now);
-        }
-    }
-
-    fn tick(&mut self, now: Now) {
+    pub(super) fn tick(&mut self, now: Now) {
+        let _named = self.named();
         self.peer.note_listeners(self.machine.has_listeners());
-        self.peer.note_arriving(self.output.transport.arrival());
+        self.peer
+            .note_arriving(self.output.transport.arrival(self.output.region));
         self.peer.tick(now);
         self.publish_room();
     }
 
-    /// What `everysec` does, and what somebody wants. Off this thread, as in Redis: the disk must not stall the log's appends. Not
-    /// while the last one is under way: a disk that stalls would gather threads.
-    fn sync_log(&mut self, now: Now) {
-        let start_ns = now.monotonic_ns;
-        if let Some(since_ns) = self.syncing_since_ns {
-            self.peer.note_disk_ns(start_ns.saturating_sub(since_ns));
+    /// Looks for expired keys, if it is time.
+    pub(super) fn propose_expired(&mut self, now: Now, instant: Instant) {
+        let pace = &mut self.expiry;
+        if !pace.is_due(self.peer.applied(), instant) {
             return;
         }
-        let (raft, inbox) = (self.engines.raft.clone(), Arc::clone(&self.router.inbox));
-        let started = spawn("sync", move || {
-            if let Err(error) = raft.sync() {
-                fatal("fsync of the Raft log failed", &error);
-            }
-            let ns = monotonic_ns().saturating_sub(start_ns);
-            inbox.push(StoreMessage::Synced(ns));
-        });
-        match started {
-            Ok(_) => {
-                self.syncing_since_ns = Some(start_ns);
-                self.peer.sync_begins();
-            }
-            Err(error) => tracing::error!("cannot start the thread that syncs the log: {error}"),
-        }
-    }
-
-    fn propose_expired(&mut self, pace: &mut ExpiryPace, now: Now, instant: Instant) {
         if !self.peer.is_leader() || !self.options.active_expire.load(Ordering::Relaxed) {
             pace.found(&[], instant);
             // A leader may be told to look again at any time.
@@ -360,7 +263,7 @@ impl Driver {
         }
     }
 
-    fn publish_status(&self) {
+    pub(super) fn publish_status(&self) {
         *self.router.status.write() = self.peer.status();
     }
 
@@ -369,13 +272,16 @@ impl Driver {
         if self.published != Some(version) {
             self.published = Some(version);
             self.publish_status();
-            self.output.transport.set_members(self.peer.members());
+            if self.peer.is_root() {
+                self.output.transport.set_members(self.peer.members());
+            }
         }
     }
 
     fn publish_leader(&mut self) {
         let leader = self.peer.leader_store();
         if *self.leader_tx.borrow() != leader {
+            let _named = self.named();
             match leader {
                 Some(store) => tracing::info!("node {store} leads, in term {}", self.peer.term()),
                 None => tracing::info!("no node leads: commands wait for an election"),
@@ -400,12 +306,12 @@ impl Driver {
         if let Err(error) = self.peer.close() {
             tracing::warn!("the log is not closed, and the next start takes care: {error}");
         }
+        self.leader_tx.send_replace(None);
+        for member in &self.peer.members().list {
+            self.output.stop_snapshot(member.store);
+        }
         for message in self.router.inbox.close() {
-            match message {
-                StoreMessage::Propose(proposal) => (proposal.callback)(Err(Error::Stopped)),
-                StoreMessage::Read(callback) => callback(Err(Error::Stopped)),
-                _ => {}
-            }
+            message.refuse();
         }
     }
 }

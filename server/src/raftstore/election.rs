@@ -75,7 +75,9 @@ pub(super) struct Election {
     longest_silence_ticks: usize,
     forget_in_ticks: usize,
     /// As the leader told it last.
-    round_trip_us: u64,
+    pub(super) round_trip_us: u64,
+    /// The longest one of all Regions of this Store: see [`super::large`].
+    pub(super) shared_round_trip_us: u64,
     /// Of a leader: smoothed round trips to the voters.
     round_trips_us: BTreeMap<PeerId, u64>,
 }
@@ -174,7 +176,8 @@ impl Election {
     /// See the module.
     pub(super) fn patience_ticks(&self, config: &PeerConfig) -> usize {
         let least = config.election_ticks;
-        let round_trips = config.ticks_of_us(ROUND_TRIPS * self.round_trip_us);
+        let round_trips =
+            config.ticks_of_us(ROUND_TRIPS * self.round_trip_us.max(self.shared_round_trip_us));
         let wanted = round_trips.max(2 * self.longest_silence_ticks);
         wanted.clamp(least, MAX_GROWTH * least)
     }

@@ -19,6 +19,8 @@ use crate::machine::Machine;
 pub(super) enum Drives {
     StoreThread,
     IoThread,
+    /// Either, for several Regions. Their workers execute side by side, which the one driver cannot.
+    Several,
 }
 
 impl Drives {
@@ -28,6 +30,7 @@ impl Drives {
         match self {
             Self::StoreThread => 64 << 10,
             Self::IoThread => 16 << 10,
+            Self::Several => 1 << 10,
         }
     }
 }
@@ -120,7 +123,9 @@ impl Executor {
     /// Whether a task of this size may read more from the disk than the driver should.
     fn may_read_too_much(&self, task: &ApplyTask, bytes: usize) -> bool {
         let is_cold = |entry: &CommittedEntry| self.machine.may_name_cold_key(&entry.entry.data);
-        self.has_others || (bytes > OWN_MAX_COLD_BYTES && task.entries.iter().any(is_cold))
+        self.has_others
+            || self.drives == Drives::Several
+            || (bytes > OWN_MAX_COLD_BYTES && task.entries.iter().any(is_cold))
     }
 
     fn hand_over(&mut self, task: ApplyTask) {

@@ -1,15 +1,17 @@
-//! The store thread's inbox: many producers, one consumer that takes everything at once.
+//! A Region's inbox: many producers, and the store thread, which takes everything at once.
 
-use std::time::Duration;
+use std::sync::Arc;
 
-use parking_lot::{Condvar, Mutex};
+use parking_lot::Mutex;
 use storage::ids::{LogIndex, StoreId};
 use storage::peer_storage::LargeEntry;
 use storage::proto::command::RaftMessage;
 use storage::snapshot::ReceivedSnapshot;
 
 use super::apply::{Applied, ReadCallback};
+use super::drivers::Call;
 use super::propose::Proposal;
+use super::queue::Queue;
 
 /// Messages from other Stores that may wait; beyond it they are dropped, and Raft sends again.
 const MAX_WAITING_RAFT_MESSAGES: usize = 16 << 10;
@@ -37,8 +39,7 @@ pub(super) enum StoreMessage {
     Transfer(StoreId),
     /// Somebody waits until logs are on disks up to here.
     WantSynced(LogIndex),
-    /// The log was made durable in the background, which took so many nanoseconds.
-    Synced(u64),
+
     /// Another thread has driven the Peer, so the Store is calm no more.
     Wake,
     /// This Store takes no new clients any more.
@@ -46,12 +47,23 @@ pub(super) enum StoreMessage {
     Stop,
 }
 
+impl StoreMessage {
+    /// The Peer has stopped: tells whoever waits for this message.
+    pub(super) fn refuse(self) {
+        match self {
+            Self::Propose(proposal) => (proposal.callback)(Err(super::Error::Stopped)),
+            Self::Read(callback) => callback(Err(super::Error::Stopped)),
+            _ => {}
+        }
+    }
+}
+
 #[derive(Default)]
 struct InboxState {
     messages: Vec<StoreMessage>,
     raft_messages: usize,
     proposal_bytes: usize,
-    asleep: bool,
+
     closed: bool,
 }
 
@@ -72,13 +84,25 @@ impl InboxState {
 #[derive(Default)]
 pub(super) struct Inbox {
     waiting: Mutex<InboxState>,
-    arrived: Condvar,
+    /// The store thread waits here for all Regions.
+    calls: Arc<Queue<Call>>,
 }
 
 impl Inbox {
+    pub(super) fn new(calls: Arc<Queue<Call>>) -> Self {
+        Self {
+            waiting: Mutex::default(),
+            calls,
+        }
+    }
+
     /// Adds a message. Raft messages beyond the limit are dropped.
     pub(super) fn push(&self, message: StoreMessage) {
         let mut waiting = self.waiting.lock();
+        if waiting.closed {
+            drop(waiting);
+            return message.refuse();
+        }
         if matches!(message, StoreMessage::Step(..)) {
             if waiting.raft_messages >= MAX_WAITING_RAFT_MESSAGES {
                 metrics::counter!("tinykv_raft_messages_dropped_total", "why" => "inbox full")
@@ -90,21 +114,21 @@ impl Inbox {
         self.wake(waiting, [message]);
     }
 
-    /// Adds proposals, or hands them all back when too much waits or nobody will come for them.
-    pub(super) fn propose(
-        &self,
-        proposals: Vec<Proposal>,
-    ) -> Result<(), (Vec<Proposal>, super::Error)> {
+    /// Adds proposals, or refuses them all when too much waits or nobody will come for them.
+    pub(super) fn propose(&self, proposals: Vec<Proposal>) {
         let mut waiting = self.waiting.lock();
         if let Err(error) = waiting.admit() {
-            return Err((proposals, error));
+            drop(waiting);
+            for proposal in proposals {
+                (proposal.callback)(Err(error.clone()));
+            }
+            return;
         }
         let bytes = proposals
             .iter()
             .map(|proposal| proposal.request.commands.len());
         waiting.proposal_bytes += bytes.sum::<usize>();
         self.wake(waiting, proposals.into_iter().map(StoreMessage::Propose));
-        Ok(())
     }
 
     fn wake(
@@ -112,21 +136,11 @@ impl Inbox {
         mut waiting: parking_lot::MutexGuard<'_, InboxState>,
         messages: impl IntoIterator<Item = StoreMessage>,
     ) {
+        let is_first = waiting.messages.is_empty();
         waiting.messages.extend(messages);
-        let asleep = std::mem::take(&mut waiting.asleep);
         drop(waiting);
-        if asleep {
-            self.arrived.notify_one();
-        }
-    }
-
-    /// Waits up to `timeout` for a first message.
-    pub(super) fn wait(&self, timeout: Duration) {
-        let mut waiting = self.waiting.lock();
-        if waiting.messages.is_empty() && !timeout.is_zero() {
-            waiting.asleep = true;
-            self.arrived.wait_for(&mut waiting, timeout);
-            waiting.asleep = false;
+        if is_first {
+            self.calls.push(Call::Mail);
         }
     }
 

@@ -4,14 +4,18 @@
 //! an entry, the leader sends a heartbeat that reports a longer round trip, which raises the followers' patience ([`super::election`]). The
 //! leader does not step down over silent followers until the entry is committed or its time is up. Leases do not get longer: they count
 //! from answered heartbeats.
+//!
+//! The Regions of a Store share links and disk, so they all wait for such an entry. Every Store hears that heartbeat, and makes all its
+//! Peers as patient ([`Patience`]).
 
 use bytes::{BufMut, BytesMut};
 use prost::Message as _;
 use raft::eraftpb::{Entry, Message, MessageType};
-use storage::ids::{LogIndex, Term};
+use storage::ids::{LogIndex, PeerId, Term};
 use storage::peer_storage::{LARGE_ENTRY_BYTES, LargeEntry};
 use storage::proto::command::RaftCmdRequest;
 
+use super::clock::Now;
 use super::config::PeerConfig;
 use super::election::ROUND_TRIPS;
 use super::error::{Error, Result};
@@ -52,7 +56,48 @@ impl Large {
     }
 }
 
+/// The longest round trip that a Region of this Store was told of. It lasts as long again as the entry may take, because the slowest
+/// Store may still be writing the entry when it is committed.
+#[derive(Debug, Default)]
+pub(super) struct Patience {
+    round_trip_us: u64,
+    ticks: usize,
+}
+
+impl Patience {
+    /// Called once a tick. Returns the round trip for [`Peer::be_patient`].
+    pub(super) fn tick<'p>(&mut self, peers: impl Iterator<Item = &'p Peer>) -> u64 {
+        self.ticks = self.ticks.saturating_sub(1);
+        for peer in peers {
+            let told_us = if peer.is_leader() {
+                peer.large.round_trip_us()
+            } else {
+                peer.election.round_trip_us
+            };
+            if told_us >= self.round_trip_us || self.ticks == 0 {
+                self.round_trip_us = told_us;
+                self.ticks = peer.config.ticks_of_us(told_us * ROUND_TRIPS);
+            }
+        }
+        self.round_trip_us
+    }
+}
+
 impl Peer {
+    /// Called before each tick: others may be silent for [`ROUND_TRIPS`] of this length.
+    pub(super) fn be_patient(&mut self, round_trip_us: u64, now: Now) {
+        self.election.shared_round_trip_us = round_trip_us;
+        let patience_ns = round_trip_us * ROUND_TRIPS * 1_000;
+        if !self.is_leader() || patience_ns <= self.config.loyalty_ns() {
+            return;
+        }
+        for (&member, progress) in self.raw.raft.mut_prs().iter_mut() {
+            let heard_ns = self.echoes.newest_ns(PeerId(member));
+            progress.recent_active |=
+                heard_ns.is_some_and(|heard_ns| heard_ns + patience_ns >= now.monotonic_ns);
+        }
+    }
+
     /// Called before an entry of so many bytes is proposed at `index`.
     pub(super) fn announce_large(&mut self, index: LogIndex, bytes: usize) {
         if bytes >= LARGE_ENTRY_BYTES && self.is_leader() && !self.is_alone() {

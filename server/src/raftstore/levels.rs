@@ -47,9 +47,10 @@ impl Peer {
         self.levels.told.get(&PeerId(member)).copied()
     }
 
-    /// Called once a tick: a leader raises the level when all members can follow.
+    /// Called once a tick: the Root's leader raises the level when all members can follow. Other Regions get it with the catalog.
     pub(super) fn mind_level(&mut self, now: Now) {
-        if self.levels.in_force >= self.config.executes
+        if !self.is_root()
+            || self.levels.in_force >= self.config.executes
             || !self.leads_with_all()
             || self.levels.proposed > self.applied
             || self.is_changing()

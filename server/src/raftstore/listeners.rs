@@ -7,7 +7,7 @@
 
 use std::collections::BTreeSet;
 
-use raft::eraftpb::{Message, MessageType};
+use raft::eraftpb::{Entry, Message, MessageType};
 use storage::ids::PeerId;
 
 use super::peer::Peer;
@@ -45,6 +45,18 @@ impl Peer {
     /// Notes whether clients of this Store wait to hear of changes.
     pub fn note_listeners(&mut self, are_here: bool) {
         self.listeners.are_here = are_here;
+    }
+
+    /// Tells all followers at once when entries are committed that other Regions act on: clients wait for that on every Store. An append
+    /// does it, because a heartbeat tells nothing to a follower whose acknowledgement is still on its way.
+    pub(super) fn tell_of_commit(&mut self, entries: &[Entry]) {
+        if self.is_leader()
+            && entries
+                .iter()
+                .any(|entry| self.storage().concerns_others(entry))
+        {
+            self.raw.raft.bcast_append();
+        }
     }
 
     /// Tells followers of a commit that they have not heard of, if clients wait for that there and nothing else is to be done. True if there is

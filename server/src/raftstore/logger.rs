@@ -2,6 +2,8 @@
 
 use slog::{Drain, KV, Logger, Never, OwnedKVList, Record, Serializer};
 use std::fmt::{Arguments, Write};
+use storage::ids::{FIRST_REGION, RegionId};
+use tracing::Span;
 
 struct TracingDrain;
 
@@ -44,6 +46,14 @@ impl Drain for TracingDrain {
             slog::Level::Debug | slog::Level::Trace => tracing::trace!(target: "raft", "{line}"),
         }
         Ok(())
+    }
+}
+
+/// Names a Region in all log lines that are written within. The Root's lines name none.
+pub fn region_span(region: RegionId) -> Span {
+    match region {
+        FIRST_REGION => Span::none(),
+        _ => tracing::error_span!(parent: None, "region", id = region.get()),
     }
 }
 

@@ -1,6 +1,7 @@
 //! Membership changes of the Region, from the request to the entry's effect.
 //!
-//! A Peer has the id of its Store: a Store has one Peer, and ids are never reused. Raft's ConfState lists the voters. The Region's
+//! A Peer has the id of its Store: a Store has one Peer of each Region,
+//! and ids are never reused. Raft's ConfState lists the voters. The Region's
 //! descriptor lists the members and their addresses, and its `conf_ver` counts the changes. Both follow from the log alone. A change takes
 //! effect when its entry is handed over for execution, in log order, on every replica.
 //!
@@ -354,6 +355,11 @@ impl Peer {
 
     /// The id for a new member at this address.
     fn place_for(&self, address: &StoreAddress) -> Result<NewMember, String> {
+        if !self.is_root() {
+            // The Root has given the id, and knows the address.
+            let new = NewMember::New(StoreId(address.store_id));
+            return Ok(self.member(address.store_id).map_or(new, NewMember::Taken));
+        }
         if address.host.is_empty() || address.port == 0 || address.bus_port == 0 {
             return Err("the address of the new node is missing: host:port".to_owned());
         }
@@ -492,7 +498,7 @@ impl Peer {
         let stores = &self.raw.store().region().stores;
         stores
             .iter()
-            .find(|store| store.store_id == self.config.store.get())
+            .find(|store| self.is_root() && store.store_id == self.config.store.get())
     }
 
     /// Counts the changes of members.

@@ -1,4 +1,4 @@
-//! The Raft core: one Region, one Peer on each Store, and TiKV's `raft` crate for the protocol itself.
+//! The Raft core: one Peer of each Region on each Store, and TiKV's `raft` crate for the protocol itself.
 //!
 //! # The life of a write
 //!
@@ -6,7 +6,8 @@
 //! 2. The store thread drains the inbox. `Peer::propose_raft_command` checks that this Peer leads, that the epoch and the
 //!    term are right and that the disk has room, stamps time and seed, and *proposes* everything that waits as one entry.
 //! 3. `Peer::handle_raft_ready`: the leader's append messages leave; then `PeerStorage::save_ready_state` *appends* the
-//!    entry and *persists* it: one batch, one fsync, whatever the number of clients.
+//!    entry and *persists* it: one batch, one fsync, whatever the number of clients. Several Regions share them too
+//!    ([`handle_raft_readies`]).
 //! 4. When a quorum has persisted it the entry is *committed*. It goes to the apply worker together with the callbacks
 //!    that its (term, index) was proposed with.
 //! 5. The apply worker executes its commands on the Region's memory under the exclusive lock (*apply*), and answers; or, if that is
@@ -29,7 +30,7 @@
 //! `handle_raft_ready`, in any order, from one thread at a time. It touches no socket, no clock and no thread: time comes in as
 //! [`clock::Now`], messages and apply tasks leave through [`Outbox`], the disk is behind `storage::engine::Engine`. The
 //! store thread and the simulated world are two drivers of the same code. On a single node an I/O thread that has gathered
-//! little drives it too, while no other thread does (`driver::DriverLock`).
+//! little drives it too, while no other thread does (`drivers::DriverLock`).
 //!
 //! A founder of a cluster takes part only when enough others know it ([`Peer::is_admitted`]): one that has lost its disk never does. A Peer whose log may lack its end, after a power cut with
 //! `appendfsync everysec`, votes when it has that again (`forgetful`).
@@ -55,6 +56,7 @@ mod config;
 mod consistency;
 mod disk;
 mod driver;
+mod drivers;
 mod election;
 mod error;
 mod executor;
@@ -97,12 +99,13 @@ pub use disk::DiskRoom;
 pub use error::{Error, Result};
 pub use expiry::EXPIRE_ROUNDS_PER_SECOND;
 pub use lease::Lease;
+pub use logger::region_span;
 pub use membership::{Configuration, Member, Members};
 pub use peer::{Peer, Step};
 pub use priority::SharedPriority;
 pub use propose::{Proposal, Upkeep};
-pub use ready::Outbox;
-pub use router::RaftRouter;
+pub use ready::{Outbox, handle_raft_readies};
+pub use router::{Gathered, RaftRouter};
 pub use status::{Leadership, PeerProgress, Role, Status};
-pub use store::{StoreOptions, StoreThreads, StoreTransport, fatal, refuse_to_serve};
+pub use store::{RegionThreads, StoreOptions, StoreThread, StoreTransport, fatal, refuse_to_serve};
 pub use time::LogicalTime;

@@ -9,10 +9,11 @@ use raft::eraftpb::MessageType;
 use raft::{RawNode, StateRole};
 use storage::dataset::Checked;
 use storage::engine::Durability;
-use storage::ids::{LogIndex, PeerId, StoreId, Term};
+use storage::ids::{FIRST_REGION, LogIndex, PeerId, StoreId, Term};
 use storage::peer_storage::PeerStorage;
 use storage::proto::command::RaftMessage;
 use storage::snapshot::ReceivedSnapshot;
+use tracing::Span;
 
 use super::apply::{Applied, Callback};
 use super::brake::Brake;
@@ -31,7 +32,7 @@ use super::large::Large;
 use super::lease::{Echoes, Lease};
 use super::levels::Levels;
 use super::listeners::Listeners;
-use super::logger::raft_logger;
+use super::logger::{raft_logger, region_span};
 use super::membership::{Leaving, Members};
 use super::priority::Priorities;
 use super::propose::Held;
@@ -41,6 +42,7 @@ use super::synced::Synced;
 use super::time::LogicalTime;
 use super::timeline::{Timeline, WritingTime};
 use super::transfer::Transfers;
+
 use crate::machine::{Machine, Waits};
 
 /// The context that the `raft` crate gives to the votes of a transfer of leadership.
@@ -85,6 +87,8 @@ struct SeenLeadership {
 ///   transfer in it.
 pub struct Peer {
     pub(super) config: PeerConfig,
+    /// Names the Region in log lines.
+    pub(super) span: Span,
     pub(super) raw: RawNode<PeerStorage>,
     pub(super) held: Held,
     pub(super) pending: VecDeque<Pending>,
@@ -157,6 +161,7 @@ impl Peer {
         };
         let mut peer = Self {
             votes_refused_until_ns: now.monotonic_ns + config.loyalty_ns(),
+            span: region_span(config.region),
             raw,
             held: Held::default(),
             pending: VecDeque::new(),
@@ -213,6 +218,16 @@ impl Peer {
     pub fn serve(&mut self, machine: &Machine) {
         self.waits = Arc::clone(machine.waits());
         self.may_be_cold = Arc::clone(machine.cold_flag());
+    }
+
+    /// Goes by the Store's time from now on. All Peers of a Store must share one, which the Root's Peer steers.
+    pub fn share_time(&mut self, time: Arc<LogicalTime>) {
+        self.time = time;
+    }
+
+    /// Founding, clocks, levels, priorities and addresses concern the Root alone.
+    pub(super) fn is_root(&self) -> bool {
+        self.config.region == FIRST_REGION
     }
 
     /// Raft's log and state.
@@ -719,7 +734,7 @@ impl Peer {
     }
 }
 
-/// The Store of a Peer. Raft knows Peers, and the transport knows Stores. In the first Region both have the same number.
+/// The Store of a Peer. Raft knows Peers, and the transport knows Stores. Both have the same number.
 pub(super) fn store_of(peer: u64) -> StoreId {
     StoreId(peer)
 }

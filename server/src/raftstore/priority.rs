@@ -91,7 +91,7 @@ impl Priorities {
 impl Peer {
     /// Called once a tick, after any campaign of that tick has begun: a leader hands over to a better voter.
     pub(super) fn mind_priority(&mut self, now: Now) {
-        let own = self.config.priority.get();
+        let own = self.priority();
         self.stand_back(own);
         if !self.is_leader() || !self.priorities.tick(own) || self.is_changing() || self.stopped {
             return;
@@ -100,14 +100,37 @@ impl Peer {
         let voters = self.voters();
         let ready = voters
             .into_iter()
-            .filter(|&voter| voter != me && self.has_caught_up(voter))
-            .filter(|&voter| self.roster.stores().contains(&store_of(voter)))
-            .filter(|&voter| !self.disks.is_worse(PeerId(voter)));
+            .filter(|&voter| voter != me && self.is_fit_to_lead(voter));
         if let Some(better) = self.priorities.better(own, ready) {
             tracing::info!("node {better} has a higher priority and is to lead");
             self.priorities.wait_ticks = AGAIN_TICKS;
             self.transfer_leader(better, now);
         }
+    }
+
+    /// The own priority. Besides the Root only [`LAST_RESORT`] counts, because the leaders of other Regions are spread over all Stores.
+    pub(super) fn priority(&self) -> i64 {
+        let own = self.config.priority.get();
+        if self.is_root() || own == LAST_RESORT {
+            own
+        } else {
+            0
+        }
+    }
+
+    fn is_fit_to_lead(&self, voter: u64) -> bool {
+        self.has_caught_up(voter)
+            && self.roster.stores().contains(&store_of(voter))
+            && !self.disks.is_worse(PeerId(voter))
+    }
+
+    /// Whether a voter could take over from this leader, and would not hand on by itself.
+    pub(super) fn may_lead(&self, voter: u64) -> bool {
+        if voter == self.config.peer.get() {
+            return self.priority() != LAST_RESORT && !self.roster.is_stopping;
+        }
+        let told = self.priorities.told.get(&PeerId(voter));
+        told.is_some_and(|priority| *priority != LAST_RESORT) && self.is_fit_to_lead(voter)
     }
 
     fn stand_back(&mut self, own: i64) {

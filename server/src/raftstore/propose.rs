@@ -6,11 +6,12 @@ use std::sync::atomic::Ordering;
 use prost::Message;
 use storage::ids::{LogIndex, StoreId};
 use storage::level::Level;
-use storage::peer_storage::LARGE_ENTRY_BYTES;
+use storage::peer_storage::{LARGE_ENTRY_BYTES, SYNCED_CONTEXT};
 use storage::proto::command::{
     DeleteExpired, ExpiredKey, RaftCmdRequest, RaftCmdResponse, Request, RequestHeader, StateCheck,
 };
 use storage::proto::store as pb;
+use storage::shard::must_be_synced;
 use storage::skew::ClockSkew;
 
 use super::apply::Callback;
@@ -306,7 +307,10 @@ impl Peer {
         }
         let index = LogIndex(self.raw.raft.raft_log.last_index()).next();
         let takes_long = coalesced.requests.iter().any(|request| request.takes_long);
-        let context = if takes_long {
+        // Any context keeps the entry off the store thread.
+        let context = if coalesced.requests.iter().any(must_be_synced) {
+            SYNCED_CONTEXT.to_vec()
+        } else if takes_long {
             TAKES_LONG.to_vec()
         } else {
             Vec::new()

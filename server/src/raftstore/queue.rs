@@ -8,6 +8,7 @@ use parking_lot::{Condvar, Mutex};
 struct QueueState<T> {
     items: Vec<T>,
     asleep: bool,
+    closed: bool,
 }
 
 /// Many producers, one consumer.
@@ -22,6 +23,7 @@ impl<T> Default for Queue<T> {
             waiting: Mutex::new(QueueState {
                 items: Vec::new(),
                 asleep: false,
+                closed: false,
             }),
             arrived: Condvar::new(),
         }
@@ -32,12 +34,24 @@ impl<T> Queue<T> {
     /// Adds an item; wakes the consumer if it sleeps.
     pub(super) fn push(&self, item: T) {
         let mut waiting = self.waiting.lock();
+        if waiting.closed {
+            return;
+        }
         waiting.items.push(item);
         let asleep = std::mem::take(&mut waiting.asleep);
         drop(waiting);
         if asleep {
             self.arrived.notify_one();
         }
+    }
+
+    /// The consumer is gone: drops what waits, and all that comes.
+    pub(super) fn close(&self) {
+        let mut waiting = self.waiting.lock();
+        waiting.closed = true;
+        let items = std::mem::take(&mut waiting.items);
+        drop(waiting);
+        drop(items);
     }
 
     /// Takes all that waits into `into`, which is empty; waits up to `timeout` for a first item.

@@ -4,7 +4,7 @@ use raft::Ready;
 use raft::eraftpb::{Entry, EntryType, Message};
 use raft::prelude::MessageType;
 use storage::ids::{LogIndex, StoreId, Term};
-use storage::peer_storage::LARGE_ENTRY_BYTES;
+use storage::peer_storage::{LARGE_ENTRY_BYTES, LogWrite};
 use storage::proto::command::RaftMessage;
 use storage::proto::store as pb;
 use storage::snapshot::SnapshotSource;
@@ -35,32 +35,124 @@ pub trait Outbox {
     fn reopen(&mut self) -> storage::Result<()>;
 }
 
+/// [`Peer::handle_raft_ready`] for several Peers of one Store: their Readies share one write and one sync of the raft engine. False if
+/// none was handled. A Ready that brings a snapshot, or has waited for room, is saved by itself.
+pub fn handle_raft_readies(
+    peers: &mut [(&mut Peer, &mut dyn Outbox)],
+    now: Now,
+) -> storage::Result<bool> {
+    let (mut write, mut waiting, mut handled) = (LogWrite::default(), Vec::new(), false);
+    let is_single = peers.len() == 1;
+    for (peer, out) in peers {
+        let _named = peer.span.clone().entered();
+        if is_single || peer.waits_for_room() || peer.installs_next(now) {
+            handled |= peer.handle_raft_ready(now, *out)?;
+        } else if let Some(ready) = peer.take_ready(now, *out)? {
+            match peer.raw.mut_store().stage_ready_state(&ready, &mut write)? {
+                Some(staged) => waiting.push((peer, out, ready, staged)),
+                None => {
+                    peer.advance(ready, false, now, *out)?;
+                    handled = true;
+                }
+            }
+        }
+    }
+    let Some((first, out, ..)) = waiting.first() else {
+        return Ok(handled);
+    };
+    let (before_ns, is_large) = (out.clock_ns(), write.size_bytes() >= LARGE_ENTRY_BYTES);
+    let synced = match write.commit(first.storage().engines().raft.as_ref()) {
+        Err(storage::Error::Full) => {
+            report_full_disk();
+            for (peer, _, ready, _) in waiting {
+                peer.unsaved = Some(Unsaved::new(ready, now));
+            }
+            return Ok(handled);
+        }
+        synced => synced?,
+    };
+    let written = Written {
+        synced,
+        is_large,
+        before_ns,
+        after_ns: out.clock_ns(),
+    };
+    if synced {
+        out.note_fsync(written.took_ns());
+    }
+    for (peer, out, ready, staged) in waiting {
+        let _named = peer.span.clone().entered();
+        peer.raw.mut_store().on_written(staged);
+        peer.note_written(written);
+        peer.advance(ready, false, now, *out)?;
+    }
+    Ok(true)
+}
+
+/// How a write of the log went.
+#[derive(Clone, Copy)]
+struct Written {
+    synced: bool,
+    /// A second for 150 MB does not mean that the disk is slow: nobody else need lead.
+    is_large: bool,
+    before_ns: u64,
+    after_ns: u64,
+}
+
+impl Written {
+    fn took_ns(self) -> u64 {
+        self.after_ns.saturating_sub(self.before_ns)
+    }
+}
+
+fn report_full_disk() {
+    tracing::error!(
+        "the disk is full: the Raft log waits for room, and this node does not take part until there is. Reads go on where they can. \
+         Free space on it"
+    );
+}
+
 impl Peer {
     /// Handles one Ready; false if there was none, or the disk has no room for it: then the next calls try it again. What is asked
     /// and answered about the founding leaves first.
     ///
     /// An error is fatal: what Raft believes to be on the disk may not be there, and nothing may be sent any more.
     pub fn handle_raft_ready(&mut self, now: Now, out: &mut dyn Outbox) -> storage::Result<bool> {
-        self.settle_founding(out)?;
-        self.send_log_ends(out);
-        self.transfers.stop_useless(out);
-        if let Some(unsaved) = self
-            .unsaved
-            .take_if(|unsaved| now.monotonic_ns >= unsaved.retry_ns)
-        {
-            self.raw.raft.msgs.clear();
-            let saved = self.save(unsaved.ready, true, now, out)?;
-            if saved {
-                tracing::info!("the disk has room again: the Raft log goes on");
+        if let Some(ready) = self.take_ready(now, out)? {
+            let saved = self.save(ready, false, now, out)?;
+            if !saved {
+                report_full_disk();
             }
             return Ok(saved);
         }
-        self.propose_held(now);
-        if self.waits_for_room() {
+        let Some(unsaved) = self.unsaved.take_if(|unsaved| unsaved.is_due(now)) else {
             return Ok(false);
+        };
+        self.raw.raft.msgs.clear();
+        let saved = self.save(unsaved.ready, true, now, out)?;
+        if saved {
+            tracing::info!("the disk has room again: the Raft log goes on");
         }
-        if !self.raw.has_ready() {
-            return Ok(false);
+        Ok(saved)
+    }
+
+    /// Whether [`Self::handle_raft_ready`] would try to install a snapshot now, which may take minutes.
+    pub(super) fn installs_next(&self, now: Now) -> bool {
+        self.raw.snap().is_some()
+            && self
+                .unsaved
+                .as_ref()
+                .is_none_or(|unsaved| unsaved.is_due(now))
+    }
+
+    /// The first half of a Ready: all that need not wait for the disk. `None` if there is none, or the last one is not saved yet.
+    fn take_ready(&mut self, now: Now, out: &mut dyn Outbox) -> storage::Result<Option<Ready>> {
+        self.settle_founding(out)?;
+        self.send_log_ends(out);
+        self.transfers.stop_useless(out);
+        self.propose_held(now);
+        if self.waits_for_room() || !self.raw.has_ready() {
+            return Ok(None);
         }
         let mut ready = self.raw.ready();
         // A leader's messages may leave before its own fsync: its vote for an entry is counted only after
@@ -71,14 +163,10 @@ impl Peer {
         self.on_read_states(ready.take_read_states());
         // These were persisted by an earlier Ready and committed since: they need not wait for this one's fsync.
         self.hand_over(ready.take_committed_entries(), now, out)?;
-        let saved = self.save(ready, false, now, out)?;
-        if !saved {
-            tracing::error!(
-                "the disk is full: the Raft log waits for room, and this node does not take part until there is. Reads go on \
-                 where they can. Free space on it"
-            );
+        if let Some(first) = ready.entries().first() {
+            self.synced.on_append(LogIndex(first.index));
         }
-        Ok(saved)
+        Ok(Some(ready))
     }
 
     /// The second half of a Ready, which may have `waited` for room: makes it durable, and lets go what waits for that. False when
@@ -99,10 +187,6 @@ impl Peer {
             }
             out.quiesce();
         }
-        let snapshot_index = LogIndex(ready.snapshot().get_metadata().index);
-        if let Some(first) = ready.entries().first() {
-            self.synced.on_append(LogIndex(first.index));
-        }
         let before_ns = out.clock_ns();
         let saved = match self.raw.mut_store().save_ready_state(&mut ready) {
             Err(storage::Error::Full) => {
@@ -111,30 +195,50 @@ impl Peer {
             }
             saved => saved?,
         };
-        let after_ns = out.clock_ns();
-        let took_ns = after_ns.saturating_sub(before_ns);
+        let is_large = |entry: &Entry| entry.data.len() >= LARGE_ENTRY_BYTES;
+        let written = Written {
+            synced: saved.synced,
+            is_large: installs || ready.entries().iter().any(is_large),
+            before_ns,
+            after_ns: out.clock_ns(),
+        };
+        if saved.synced && !installs {
+            out.note_fsync(written.took_ns());
+        }
+        self.note_written(written);
+        self.advance(ready, waited, now, out)?;
+        Ok(true)
+    }
+
+    fn note_written(&mut self, written: Written) {
         for pending in self.pending.iter_mut().rev() {
-            if !pending.timeline.note_appended(after_ns) {
+            if !pending.timeline.note_appended(written.after_ns) {
                 break;
             }
         }
-        if saved.synced && !installs {
-            out.note_fsync(took_ns);
-        }
-        let persisted = ready.take_persisted_messages();
-        // A second for 150 MB does not mean that the disk is slow: nobody else need lead.
-        let is_large = |entry: &Entry| entry.data.len() >= LARGE_ENTRY_BYTES;
-        if saved.synced && !installs && !ready.entries().iter().any(is_large) {
-            self.disks.note_ns(took_ns);
-        }
-        if saved.synced {
+        if written.synced {
             self.synced.on_saved(self.raw.store().last_index());
+            if !written.is_large {
+                self.disks.note_ns(written.took_ns());
+            }
         }
+    }
+
+    /// What follows when a Ready is saved.
+    fn advance(
+        &mut self,
+        mut ready: Ready,
+        waited: bool,
+        now: Now,
+        out: &mut dyn Outbox,
+    ) -> storage::Result<()> {
+        let installs = !ready.snapshot().is_empty();
+        let snapshot_index = LogIndex(ready.snapshot().get_metadata().index);
         if installs {
             out.reopen()?;
         }
         // Only now: an acknowledgement or a vote must not leave before what it promises is on the disk.
-        for message in persisted {
+        for message in ready.take_persisted_messages() {
             self.send(message, now, out);
         }
         if waited {
@@ -158,7 +262,7 @@ impl Peer {
             self.raw.mut_store().set_snapshot(source);
         }
         self.observe(now);
-        Ok(true)
+        Ok(())
     }
 
     fn installed(&mut self, index: LogIndex, now: Now) {
@@ -205,7 +309,7 @@ impl Peer {
             probe_echo_ns,
             from_address,
             round_trip_us,
-            leader_priority: self.config.priority.get(),
+            leader_priority: self.priority(),
             checked_index,
             checked_digest,
             executes_level: if answers { self.config.executes.0 } else { 0 },
@@ -252,6 +356,7 @@ impl Peer {
         if entries.is_empty() {
             return Ok(());
         }
+        self.tell_of_commit(&entries);
         let mut committed = Vec::with_capacity(entries.len());
         for entry in entries {
             let (callbacks, mut timeline) =

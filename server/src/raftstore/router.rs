@@ -11,7 +11,8 @@ use storage::snapshot::ReceivedSnapshot;
 use tokio::sync::watch;
 
 use super::apply::{ApplyMessage, ReadCallback};
-use super::driver::DriverLock;
+use super::compact::LogHold;
+use super::drivers::{DriverLock, Groups};
 use super::error::Error;
 use super::inbox::{Inbox, StoreMessage};
 use super::lease::Lease;
@@ -20,7 +21,7 @@ use super::queue::Queue;
 use super::status::{Leadership, Status};
 use super::time::LogicalTime;
 
-/// A cheap handle to the store thread. Clones share it.
+/// A cheap handle to one Region's Peer. Clones share it.
 #[derive(Clone)]
 pub struct RaftRouter {
     pub(super) inbox: Arc<Inbox>,
@@ -33,8 +34,60 @@ pub struct RaftRouter {
     pub(super) checkpointed_ms: Arc<AtomicU64>,
     /// Whether this Store leads and refuses writes that do not delete, because disks are nearly full.
     pub(super) disk_low: Arc<AtomicBool>,
-    /// Who drives the Peer.
+    pub(super) log_hold: Option<LogHold>,
+    /// Who drives the Peers of this Store.
     pub(super) driver_lock: Arc<DriverLock>,
+}
+
+/// Proposals that one thread has gathered, by Region.
+#[derive(Default)]
+pub struct Gathered {
+    driver_lock: Option<Arc<DriverLock>>,
+    groups: Groups,
+    /// The size of the first group last time. There will be about as many again.
+    expected: usize,
+}
+
+impl Gathered {
+    /// Keeps a proposal for the Region of `router`. All routers must be of one Store.
+    pub fn push(&mut self, router: &RaftRouter, proposal: Proposal) {
+        if let Some((_, group)) = self
+            .groups
+            .iter_mut()
+            .find(|(inbox, _)| Arc::ptr_eq(inbox, &router.inbox))
+        {
+            return group.push(proposal);
+        }
+        self.driver_lock
+            .get_or_insert_with(|| Arc::clone(&router.driver_lock));
+        let mut group = Vec::with_capacity(self.expected);
+        group.push(proposal);
+        self.groups.push((Arc::clone(&router.inbox), group));
+    }
+
+    /// Takes all of them, if there are any.
+    pub fn take(&mut self) -> Option<Self> {
+        let expected = self.groups.first()?.1.len();
+        Some(std::mem::replace(
+            self,
+            Self {
+                expected,
+                ..Self::default()
+            },
+        ))
+    }
+
+    /// Proposes them. This thread does the store thread's work for them if it can: that spares two changes of thread. Where it also
+    /// executes them, because they are small, the callbacks have been called when it returns. Unless it `may_wait`, it leaves them to the
+    /// store thread while every entry waits for the disk.
+    pub fn propose_and_drive(mut self, may_wait: bool) {
+        if let Some(driver_lock) = &self.driver_lock {
+            driver_lock.drive(&mut self.groups, may_wait);
+        }
+        for (inbox, proposals) in self.groups {
+            inbox.propose(proposals);
+        }
+    }
 }
 
 impl RaftRouter {
@@ -45,20 +98,12 @@ impl RaftRouter {
 
     /// Proposes batches of several connections; each callback is told its own outcome.
     pub fn propose_all(&self, proposals: Vec<Proposal>) {
-        if let Err((refused, error)) = self.inbox.propose(proposals) {
-            for proposal in refused {
-                (proposal.callback)(Err(error.clone()));
-            }
-        }
+        self.inbox.propose(proposals);
     }
 
-    /// As [`RaftRouter::propose_all`], but this thread does the store thread's work for them if it can: that spares two changes
-    /// of thread. Where it also executes them, because they are small, the callbacks have been called when it returns.
-    /// Unless it `may_wait`, it leaves them to the store thread while every entry waits for the disk.
-    pub fn propose_and_drive(&self, proposals: Vec<Proposal>, may_wait: bool) {
-        if let Err(proposals) = self.driver_lock.drive(proposals, may_wait) {
-            self.propose_all(proposals);
-        }
+    /// Keeps this Region's entries for backups, if they are made.
+    pub fn log_hold(&self) -> Option<&LogHold> {
+        self.log_hold.as_ref()
     }
 
     /// Calls back when local memory reflects everything that was acknowledged anywhere before this call.

@@ -4,7 +4,7 @@ use std::collections::BTreeSet;
 use std::sync::Arc;
 
 use raft::StateRole;
-use storage::ids::{FIRST_REGION, LogIndex, PeerId, StoreId, Term};
+use storage::ids::{LogIndex, PeerId, RegionId, StoreId, Term};
 use storage::proto::command::RequestHeader;
 use storage::proto::store::RegionEpoch;
 
@@ -59,11 +59,15 @@ pub struct PeerProgress {
     pub voter: bool,
     /// A snapshot is on its way to it.
     pub snapshot: bool,
+    /// It is an active voter that has caught up, is not of last resort, and whose disk is no worse than the leader's.
+    pub may_lead: bool,
 }
 
 /// The state of the Region's Peer on this Store.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct Status {
+    /// The Region.
+    pub region: RegionId,
     /// Role of this Peer.
     pub role: Role,
     /// Current term.
@@ -118,6 +122,7 @@ pub struct Leadership {
     /// The present term.
     pub term: Term,
     epoch: RegionEpoch,
+    region: RegionId,
 }
 
 impl Leadership {
@@ -130,7 +135,7 @@ impl Leadership {
             0
         };
         RequestHeader {
-            region_id: FIRST_REGION.get(),
+            region_id: self.region.get(),
             epoch: Some(RegionEpoch {
                 conf_ver,
                 ..self.epoch
@@ -148,6 +153,7 @@ impl Status {
             leader: self.leader,
             term: self.term,
             epoch: self.epoch,
+            region: self.region,
         }
     }
 
@@ -179,6 +185,7 @@ impl Peer {
             StateRole::Follower => Role::Follower,
         };
         Status {
+            region: self.config.region,
             role,
             term: Term(raft.term),
             leader: self.leader_store(),
@@ -228,6 +235,7 @@ impl Peer {
                 synced: self.synced.of(PeerId(id), LogIndex(progress.matched)),
                 active: self.is_active(id),
                 voter: voters.contains(&id),
+                may_lead: voters.contains(&id) && self.may_lead(id),
                 snapshot: progress.state == raft::ProgressState::Snapshot,
             })
             .collect();

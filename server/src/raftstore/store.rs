@@ -1,4 +1,4 @@
-//! The running Raft core: starts the store thread, the apply worker and the checkpoint thread, and stops them.
+//! The running Raft core: starts the store thread, and each Region's apply worker and checkpoint thread, and stops them.
 
 use std::collections::VecDeque;
 use std::sync::Arc;
@@ -6,11 +6,11 @@ use std::sync::atomic::{AtomicBool, AtomicU64};
 use std::thread::JoinHandle;
 use std::time::{Duration, Instant};
 
-use crossbeam_channel::{Sender, bounded, unbounded};
+use crossbeam_channel::{Receiver, Sender, bounded, unbounded};
 use parking_lot::RwLock;
-use storage::engine::Engines;
+use storage::engine::Engine;
 use storage::engine::reserve::Reserve;
-use storage::ids::StoreId;
+use storage::ids::{FIRST_REGION, RegionId, StoreId};
 use storage::peer_storage::PeerStorage;
 use storage::proto::command::{RaftMessage, SnapshotArrival};
 use storage::snapshot::SnapshotSource;
@@ -22,20 +22,25 @@ use super::clock::Now;
 use super::compact::LogHold;
 use super::config::PeerConfig;
 use super::disk::Volume;
-use super::driver::{self, Driver, Output};
+use super::driver::{Driver, Output};
+use super::drivers::{Call, DriverLock, Rounds};
 use super::executor::{Executor, Progress};
+use super::expiry::ExpiryPace;
 use super::idle::IdleWatch;
 use super::inbox::{Inbox, StoreMessage};
 use super::lease::Lease;
 use super::loader::Loader;
+use super::logger::region_span;
 use super::membership::Members;
 use super::memory_budget::MemoryBudget;
 use super::peer::Peer;
 use super::queue::Queue;
 use super::router::RaftRouter;
+use super::time::LogicalTime;
+use super::timers::Rest;
 use crate::machine::Machine;
 
-/// How the store thread and its workers run.
+/// How a Region's driver and workers run.
 #[derive(Clone)]
 pub struct StoreOptions {
     /// Space that is kept on the data directory's file system, which is watched for free space.
@@ -44,8 +49,7 @@ pub struct StoreOptions {
     pub checkpoint_bytes: usize,
     /// Age of the write set at which a checkpoint starts.
     pub checkpoint_interval: Duration,
-    /// `Some` makes the raft engine durable in the background this often (`appendfsync everysec`).
-    pub sync_interval: Option<Duration>,
+
     /// Whether the leader removes expired keys on its own; shared with DEBUG SET-ACTIVE-EXPIRE.
     pub active_expire: Arc<AtomicBool>,
     /// Of backups, if they are made.
@@ -56,23 +60,32 @@ pub struct StoreOptions {
 pub trait StoreTransport: Send + Sync + 'static {
     /// Sends, or drops.
     fn send(&self, to: StoreId, message: RaftMessage);
-    /// The members have changed: from now on these are the other Stores.
+    /// The Root's members have changed: from now on these are the other Stores.
     fn set_members(&self, members: &Members);
     /// Streams a snapshot; its end is reported by [`RaftRouter::report_snapshot`].
     fn send_snapshot(&self, to: StoreId, message: RaftMessage, source: SnapshotSource);
     /// Stops that snapshot; its end is reported all the same.
-    fn stop_snapshot(&self, to: StoreId);
-    /// The snapshot that is on its way to this Store.
-    fn arrival(&self) -> Option<SnapshotArrival>;
+    fn stop_snapshot(&self, region: RegionId, to: StoreId);
+    /// The Region's snapshot that is on its way to this Store.
+    fn arrival(&self, region: RegionId) -> Option<SnapshotArrival>;
 }
 
 /// The running Raft core of this process.
-pub struct StoreThreads {
+pub struct StoreThread {
+    driver_lock: Arc<DriverLock>,
+    time: Arc<LogicalTime>,
+    transport: Arc<dyn StoreTransport>,
+    thread: JoinHandle<()>,
+}
+
+/// One Region's part of it.
+pub struct RegionThreads {
     router: RaftRouter,
-    thread: Option<JoinHandle<()>>,
     workers: Vec<JoinHandle<()>>,
-    /// Closed when the Store stops.
+    /// Closed when the Region stops.
     running: Sender<()>,
+    /// Closed when its driver is gone.
+    driven: Receiver<()>,
 }
 
 /// Says why and stops the process: after a failed write or apply, serving on would break a promise already made.
@@ -95,22 +108,50 @@ pub fn refuse_to_serve(reason: &str) -> ! {
     std::process::exit(1);
 }
 
-impl StoreThreads {
-    /// Starts the store thread, the apply worker and the checkpoint thread.
+impl StoreThread {
+    /// Starts the store thread, without Regions. With a `sync_interval`, it makes `raft` durable in the background that often.
     pub fn start(
+        raft: Arc<dyn Engine>,
+        reserve: Arc<Reserve>,
+        tick: Duration,
+        sync_interval: Option<Duration>,
+        transport: Arc<dyn StoreTransport>,
+    ) -> std::io::Result<Self> {
+        let driver_lock = Arc::<DriverLock>::default();
+        let rounds = Rounds::new(Arc::clone(&driver_lock), raft, reserve, tick, sync_interval);
+        Ok(Self {
+            driver_lock,
+            time: Arc::default(),
+            transport,
+            thread: spawn("store", move || rounds.run())?,
+        })
+    }
+
+    /// Ends the thread. Stop all its Regions first.
+    pub fn stop(self) {
+        self.driver_lock.calls.push(Call::Stop);
+        if self.thread.join().is_err() {
+            tracing::error!("the store thread panicked");
+        }
+    }
+
+    /// Drives a Region's Peer from now on, and starts its apply worker and its checkpoint thread.
+    pub fn add(
+        &self,
         config: PeerConfig,
         options: StoreOptions,
         storage: PeerStorage,
-        engines: Engines,
         machine: Machine,
         open: OpenDataset,
-        transport: Arc<dyn StoreTransport>,
-    ) -> anyhow::Result<Self> {
+    ) -> anyhow::Result<RegionThreads> {
+        let _named = region_span(config.region).entered();
+        let engines = storage.engines().clone();
         let lease = Arc::new(Lease::default());
         let mut peer = Peer::new(config.clone(), storage, lease.clone(), Now::read())?;
         peer.serve(&machine);
+        peer.share_time(Arc::clone(&self.time));
         peer.log_hold.clone_from(&options.log_hold);
-        let inbox = Arc::new(Inbox::default());
+        let inbox = Arc::new(Inbox::new(Arc::clone(&self.driver_lock.calls)));
         let apply = Arc::new(Queue::default());
         let (checkpoints, checkpoint_jobs) = unbounded();
         let (running, stopping) = bounded(0);
@@ -127,7 +168,8 @@ impl StoreThreads {
             time,
             checkpointed_ms: Arc::new(AtomicU64::new(Now::read().wall_ms)),
             disk_low: Arc::default(),
-            driver_lock: Arc::default(),
+            log_hold: options.log_hold.clone(),
+            driver_lock: Arc::clone(&self.driver_lock),
         };
         let progress = Progress::default();
         let worker = ApplyWorker {
@@ -153,51 +195,50 @@ impl StoreThreads {
             idle_watch: IdleWatch::new(Instant::now()),
             held: VecDeque::new(),
         };
-        let of_checkpoints = engines.clone();
+
         let to_apply = apply.clone();
         let insight = Arc::clone(machine.insight());
         let workers = vec![
-            spawn("apply", move || worker.run())?,
-            spawn("checkpoint", move || {
-                checkpoint::run(
-                    checkpoint_jobs,
-                    of_checkpoints,
-                    to_apply,
-                    stopping,
-                    &insight,
-                )
+            spawn_for(config.region, "apply", move || worker.run())?,
+            spawn_for(config.region, "checkpoint", move || {
+                checkpoint::run(checkpoint_jobs, engines, to_apply, stopping, &insight)
             })?,
         ];
-        let tick = Duration::from_millis(config.tick_ms);
-        router.driver_lock.occupy(Driver {
-            is_calm: false,
+        let (alive, driven) = bounded(0);
+        let driver = Box::new(Driver {
+            is_stirred: true,
+            rest: Rest::new(Instant::now()),
+            expiry: ExpiryPace::new(Instant::now()),
+            messages: Vec::new(),
+            _alive: alive,
             peer,
             options,
             router: router.clone(),
             leader_tx,
             machine: machine.clone(),
-            engines,
             published: None,
             leaderless_since: None,
-            syncing_since_ns: None,
+
             volume: Volume::default(),
             output: Output {
                 store: config.store,
-                transport,
+                region: config.region,
+                transport: Arc::clone(&self.transport),
                 insight: Arc::clone(machine.insight()),
                 executor: Executor::new(machine, apply, progress),
             },
         });
-        let to_drive = router.clone();
-        let thread = Some(spawn("store", move || driver::run(&to_drive, tick))?);
-        Ok(Self {
+        self.driver_lock.calls.push(Call::Drive(driver));
+        Ok(RegionThreads {
             router,
-            thread,
             workers,
             running,
+            driven,
         })
     }
+}
 
+impl RegionThreads {
     /// The handle that everybody else uses.
     pub fn router(&self) -> &RaftRouter {
         &self.router
@@ -207,17 +248,29 @@ impl StoreThreads {
     pub fn stop(mut self) {
         drop(self.running);
         self.router.inbox.push(StoreMessage::Stop);
-        if let Some(thread) = self.thread.take()
-            && thread.join().is_err()
-        {
-            tracing::error!("the store thread panicked");
-        }
+        // Nothing is ever sent.
+        let _ = self.driven.recv();
         self.router.apply.push(ApplyMessage::Stop);
         for worker in self.workers.drain(..) {
             if worker.join().is_err() {
                 tracing::error!("a worker thread panicked");
             }
         }
+        self.router.apply.close();
+    }
+}
+
+/// Starts a thread that names its Region, unless that is the Root.
+fn spawn_for(
+    region: RegionId,
+    name: &str,
+    run: impl FnOnce() + Send + 'static,
+) -> std::io::Result<JoinHandle<()>> {
+    match region {
+        FIRST_REGION => spawn(name, run),
+        _ => spawn(&format!("{name}-{region}"), move || {
+            region_span(region).in_scope(run)
+        }),
     }
 }
 

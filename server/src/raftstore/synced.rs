@@ -44,6 +44,11 @@ impl Synced {
         self.own = last;
     }
 
+    /// The end of the sync under way will not be reported.
+    pub(super) fn miss_sync(&mut self) {
+        self.pending = None;
+    }
+
     pub(super) fn record(&mut self, voter: PeerId, index: u64) {
         self.told.insert(voter, LogIndex(index));
     }

@@ -55,17 +55,15 @@ impl Ticks {
     }
 }
 
-/// When the periodic duties are due next.
+/// When the periodic duties are due next. All Peers of a Store tick together.
 pub(super) struct Timers {
     /// When the thread wakes although nothing has arrived.
     pub(super) wake: Instant,
     pub(super) ticks: Ticks,
-    pub(super) expiry: ExpiryPace,
+
     pub(super) disk: Instant,
     /// With `everysec`.
     pub(super) sync: Option<Instant>,
-    /// The end of the log, and when it was first seen.
-    log_end: (LogIndex, Instant),
 }
 
 impl Timers {
@@ -77,41 +75,83 @@ impl Timers {
                 due: now + tick,
                 deferred: 0,
             },
-            expiry: ExpiryPace::new(now),
+
             disk: now,
             sync: None,
+        }
+    }
+
+    /// Sets [`Self::wake`] for the Peer that can sleep least.
+    pub(super) fn plan_sleep(&mut self, sleeps: impl Iterator<Item = Sleep>, now: Instant) {
+        let next_tick = self.ticks.defer(0);
+        let (mut wake, mut deferred) = (now + MAX_SLEEP, None::<u32>);
+        for sleep in sleeps {
+            match sleep {
+                Sleep::Ticks(ticks) => {
+                    deferred = Some(deferred.map_or(ticks, |least| least.min(ticks)))
+                }
+                Sleep::Until(due) => {
+                    wake = wake.min(due.clamp(next_tick, now + self.ticks.length * TICKS_ALONE))
+                }
+                Sleep::Long => {}
+            }
+        }
+        let tick = deferred.map(|ticks| self.ticks.defer(ticks));
+        self.wake = tick.into_iter().chain(self.sync).fold(wake, Instant::min);
+    }
+}
+
+/// How long the store thread may sleep, as far as one Peer is concerned.
+#[derive(Clone, Copy)]
+pub(super) enum Sleep {
+    /// Through this many ticks, which it makes up for.
+    Ticks(u32),
+    /// The only member needs few ticks, but looks for expired keys then.
+    Until(Instant),
+    /// The only member is calm.
+    Long,
+}
+
+/// How busy one Peer is.
+pub(super) struct Rest {
+    pub(super) is_calm: bool,
+    pub(super) sleep: Sleep,
+    /// The end of the log, and when it was first seen.
+    log_end: (LogIndex, Instant),
+}
+
+impl Rest {
+    pub(super) fn new(now: Instant) -> Self {
+        Self {
+            is_calm: false,
+            sleep: Sleep::Ticks(0),
             log_end: (LogIndex(0), now),
         }
     }
 
-    /// Sets [`Self::wake`]. True if the Store is calm.
-    pub(super) fn plan_sleep(&mut self, peer: &Peer, now: Instant) -> bool {
+    /// Called whenever the store thread has driven the Peer.
+    pub(super) fn look(&mut self, peer: &Peer, expiry: &ExpiryPace, now: Instant) {
         let last = peer.storage().last_index();
         if last != self.log_end.0 {
             self.log_end = (last, now);
         }
-        let is_calm = now >= self.log_end.1 + CALM_AFTER
-            && !self.expiry.is_near()
-            && peer.has_nothing_under_way();
-        let next_tick = self.ticks.defer(0);
-        self.wake = match (is_calm, peer.is_only_member()) {
-            (false, false) => next_tick,
-            (false, true) => self
-                .expiry
-                .due()
-                .clamp(next_tick, now + self.ticks.length * TICKS_ALONE),
-            (true, false) => self
-                .ticks
-                .defer(peer.uneventful_ticks())
-                .min(now + MAX_SLEEP),
-            (true, true) => now + MAX_SLEEP,
+        self.is_calm =
+            now >= self.log_end.1 + CALM_AFTER && !expiry.is_near() && peer.has_nothing_under_way();
+        self.sleep = match (self.is_calm, peer.is_only_member()) {
+            (false, false) => Sleep::Ticks(0),
+            (false, true) => Sleep::Until(expiry.due()),
+            (true, false) => Sleep::Ticks(peer.uneventful_ticks()),
+            (true, true) => Sleep::Long,
         };
-        self.wake = self.sync.map_or(self.wake, |sync| sync.min(self.wake));
-        is_calm
     }
 }
 
 impl Peer {
+    /// Whether this leader's last tick brought its regular heartbeat. `None` if it sends none.
+    pub(super) fn has_just_beaten(&self) -> Option<bool> {
+        (self.is_leader() && !self.is_only_member()).then(|| self.raw.raft.heartbeat_elapsed() == 0)
+    }
+
     fn has_nothing_under_way(&self) -> bool {
         self.leader_store().is_some()
             && self.applied == self.storage().last_index()

@@ -2,11 +2,12 @@
 //!
 //! Whatever waits in the store thread's inbox shares one entry and one fsync. Handing proposals over one by one would let
 //! the first start an fsync for itself while the others are still being parsed (4.5 writes per fsync with 50 clients at
-//! -P 1). So a thread keeps them until it is about to wait for the network again, or has gathered enough.
+//! -P 1). So a thread keeps them until it is about to wait for the network again, or has gathered enough. The Regions share that
+//! fsync, so their proposals count and leave together.
 
 use std::cell::{Cell, RefCell};
 
-use crate::raftstore::{Proposal, RaftRouter};
+use crate::raftstore::{Gathered, Proposal, RaftRouter};
 
 /// Bytes of commands, about a hundred small ones, that are handed to the store thread without waiting for more: it pays then
 /// that one thread persists while the other parses, unless no disk is waited for. What is less when there is nothing else to
@@ -21,32 +22,32 @@ const ENOUGH_BYTES_OF_MANY: usize = 8 << 10;
 const MANY_PROPOSALS: usize = 8;
 
 #[derive(Default)]
-struct Gathered {
-    router: Option<RaftRouter>,
-    proposals: Vec<Proposal>,
+struct Lap {
+    gathered: Gathered,
+    proposals: usize,
     bytes: usize,
 }
 
 thread_local! {
-    static GATHERED: RefCell<Gathered> = RefCell::default();
+    static GATHERED: RefCell<Lap> = RefCell::default();
     /// The task that hands over at the end of the lap is under way.
     static LAP: Cell<bool> = const { Cell::new(false) };
 }
 
 /// Keeps a proposal until [`hand_over`], until the end of this lap, or until there are enough. Needs a `LocalSet`.
 pub(super) fn propose(router: &RaftRouter, proposal: Proposal) {
-    let enough = GATHERED.with_borrow_mut(|gathered| {
-        gathered.router.get_or_insert_with(|| router.clone());
-        gathered.bytes += proposal.request.commands.len();
-        gathered.proposals.push(proposal);
-        let enough_bytes = match gathered.proposals.len() < MANY_PROPOSALS {
+    let enough = GATHERED.with_borrow_mut(|lap| {
+        lap.bytes += proposal.request.commands.len();
+        lap.proposals += 1;
+        lap.gathered.push(router, proposal);
+        let enough_bytes = match lap.proposals < MANY_PROPOSALS {
             true => ENOUGH_BYTES,
             false => ENOUGH_BYTES_OF_MANY,
         };
-        gathered.bytes >= enough_bytes
+        lap.bytes >= enough_bytes
     });
-    if enough && let Some((router, proposals)) = take() {
-        router.propose_and_drive(proposals, false);
+    if enough && let Some(gathered) = take() {
+        gathered.propose_and_drive(false);
     }
     hand_over_after_this_lap();
 }
@@ -65,22 +66,16 @@ fn hand_over_after_this_lap() {
 }
 
 /// Hands over what this thread has gathered; its runtime calls this before it parks. It is little, and is persisted and
-/// executed before this returns, by this thread (see [`RaftRouter::propose_and_drive`]).
+/// executed before this returns, by this thread (see [`Gathered::propose_and_drive`]).
 pub fn hand_over() {
-    if let Some((router, proposals)) = take() {
-        router.propose_and_drive(proposals, true);
+    if let Some(gathered) = take() {
+        gathered.propose_and_drive(true);
     }
 }
 
-fn take() -> Option<(RaftRouter, Vec<Proposal>)> {
-    GATHERED.with_borrow_mut(|gathered| {
-        if gathered.proposals.is_empty() {
-            return None;
-        }
-        gathered.bytes = 0;
-        // Next time there will be about as many.
-        let room = Vec::with_capacity(gathered.proposals.len());
-        let proposals = std::mem::replace(&mut gathered.proposals, room);
-        Some((gathered.router.clone()?, proposals))
+fn take() -> Option<Gathered> {
+    GATHERED.with_borrow_mut(|lap| {
+        (lap.proposals, lap.bytes) = (0, 0);
+        lap.gathered.take()
     })
 }

@@ -1,9 +1,11 @@
 //! Joins the transport to the rest of a Store: what the store thread sends, and what other Stores send.
 
+use std::collections::BTreeMap;
 use std::sync::Arc;
 use std::thread::JoinHandle;
 
-use storage::ids::StoreId;
+use parking_lot::RwLock;
+use storage::ids::{RegionId, StoreId};
 use storage::peer_storage::LargeEntry;
 use storage::proto::command::{RaftMessage, Request, SnapshotArrival};
 use storage::proto::raft::MessageType;
@@ -59,11 +61,11 @@ impl LinkThread {
         shared: &Arc<Shared>,
         router: &RaftRouter,
         identity: &Identity,
-        links: &Links,
+        links: &Arc<Links>,
     ) -> anyhow::Result<()> {
         let handler = Arc::new(Arrivals {
             shared: Arc::clone(shared),
-            router: router.clone(),
+            links: Arc::clone(links),
             is_new_and_alone: identity.is_new_and_alone,
             is_vacant: identity.is_vacant,
         });
@@ -143,6 +145,28 @@ fn bus_address(address: &StoreAddress) -> String {
 #[derive(Default)]
 pub(super) struct Links {
     standing: std::sync::OnceLock<Standing>,
+    /// The way back. A message for a Region that is not here, or not yet, is lost.
+    routers: RwLock<BTreeMap<RegionId, RaftRouter>>,
+}
+
+impl Links {
+    pub(super) fn add(&self, region: RegionId, router: &RaftRouter) {
+        self.routers.write().insert(region, router.clone());
+    }
+
+    pub(super) fn remove(&self, region: RegionId) {
+        self.routers.write().remove(&region);
+    }
+
+    fn tell(&self, region: RegionId, tell: impl FnOnce(&RaftRouter)) {
+        if let Some(router) = self.routers.read().get(&region) {
+            tell(router);
+        }
+    }
+
+    fn tell_all(&self, tell: impl FnMut(&RaftRouter)) {
+        self.routers.read().values().for_each(tell);
+    }
 }
 
 /// The transport, and what this Store's configuration says of addresses.
@@ -196,21 +220,21 @@ impl StoreTransport for Links {
         }
     }
 
-    fn stop_snapshot(&self, to: StoreId) {
+    fn stop_snapshot(&self, region: RegionId, to: StoreId) {
         if let Some(links) = self.standing.get() {
-            links.transport.stop_snapshot(to);
+            links.transport.stop_snapshot(region, to);
         }
     }
 
-    fn arrival(&self) -> Option<SnapshotArrival> {
-        self.standing.get()?.transport.arrival()
+    fn arrival(&self, region: RegionId) -> Option<SnapshotArrival> {
+        self.standing.get()?.transport.arrival(region)
     }
 }
 
 /// What other Stores send, on its way to the store thread.
 struct Arrivals {
     shared: Arc<Shared>,
-    router: RaftRouter,
+    links: Arc<Links>,
     is_new_and_alone: bool,
     is_vacant: bool,
 }
@@ -225,19 +249,21 @@ impl transport::Handler for Arrivals {
             let (store, address) = (StoreId(address.store_id), bus_address(address));
             transport.introduce(store, &address);
         }
-        self.router.step(message);
+        self.links
+            .tell(RegionId(message.region_id), |router| router.step(message));
     }
 
-    fn large_entry(&self, entry: LargeEntry) {
-        self.router.expect_large(entry);
+    fn large_entry(&self, region: RegionId, entry: LargeEntry) {
+        self.links.tell(region, |router| router.expect_large(entry));
     }
 
     fn unreachable(&self, store: StoreId) {
-        self.router.report_unreachable(store);
+        self.links
+            .tell_all(|router| router.report_unreachable(store));
     }
 
     fn gone(&self, store: StoreId) {
-        self.router.report_gone(store);
+        self.links.tell_all(|router| router.report_gone(store));
         pubsub::gone(&self.shared, store);
     }
 
@@ -250,7 +276,9 @@ impl transport::Handler for Arrivals {
     }
 
     fn out_of_reach(&self, store: StoreId) {
-        self.shared.regions.all().send_back(store);
+        for region in self.shared.regions.each() {
+            region.send_back(store);
+        }
     }
 
     fn forwarded(&self, request: Request, reply: ForwardReply) {
@@ -258,11 +286,20 @@ impl transport::Handler for Arrivals {
     }
 
     fn snapshot_received(&self, message: RaftMessage, file: ReceivedSnapshot) {
-        self.router.step_snapshot(message, file);
+        match self.links.routers.read().get(&RegionId(message.region_id)) {
+            Some(router) => router.step_snapshot(message, file),
+            None => drop(tokio::task::spawn_blocking(move || file.discard())),
+        }
     }
 
     fn writing_ns(&self) -> u64 {
-        self.router.status().writing_ns
+        // Time in which several Regions waited counts for each, which errs on the side of the clients.
+        self.links
+            .routers
+            .read()
+            .values()
+            .map(|router| router.status().writing_ns)
+            .sum()
     }
 
     fn unreadable(&self, error: &storage::Error) {
@@ -309,7 +346,8 @@ impl transport::Handler for Arrivals {
         refuse_to_serve(&reason);
     }
 
-    fn snapshot_sent(&self, to: StoreId, ok: bool) {
-        self.router.report_snapshot(to, ok);
+    fn snapshot_sent(&self, region: RegionId, to: StoreId, ok: bool) {
+        self.links
+            .tell(region, |router| router.report_snapshot(to, ok));
     }
 }

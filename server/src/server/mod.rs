@@ -3,23 +3,27 @@
 mod hooks;
 mod links;
 mod open;
+mod regions;
 mod reload;
 
 use std::convert::Infallible;
 use std::net::SocketAddr;
 use std::path::Path;
-use std::sync::atomic::AtomicBool;
+
 use std::sync::{Arc, OnceLock};
 use std::time::{Duration, Instant};
 
 use anyhow::Context;
+use futures_util::future::join_all;
 use parking_lot::RwLock;
 use storage::dataset::Obsolete;
+use storage::ids::FIRST_REGION;
 use storage::level;
 use tokio::runtime::Runtime;
 use tokio::sync::watch;
+use tracing::Instrument;
 
-use crate::cluster::{announce, identity, next_start, rejoin};
+use crate::cluster::{announce, follow_root, identity, next_start, rejoin};
 use crate::config::{Config, Settings};
 use crate::insight::Insight;
 use crate::machine::{Machine, Outstanding};
@@ -27,7 +31,7 @@ use crate::net::{IoThreads, Listeners};
 use crate::os::bootstrap::stop_signal;
 use crate::os::tls::{self, Tls};
 use crate::os::{open_files, supervisor};
-use crate::raftstore::{LogHold, Role, SharedLimits, SharedPriority};
+use crate::raftstore::{Role, region_span};
 use crate::region::{Region, cold_expiry};
 use crate::route::Regions;
 use crate::services::registry::Registry;
@@ -38,8 +42,9 @@ use crate::transfer::import::unfinished::{self, Left, Trigger};
 use crate::transfer::import::{self, Order};
 use crate::transfer::{backup, dump_file, replicaof};
 use crate::{acl, admin, client, sharding};
-use links::{LinkThread, Links};
-use open::{Live, open_dataset, open_engines, open_reserve, start_store};
+use links::LinkThread;
+use open::{Opener, first_dataset, open_dataset, open_engines, open_reserve, open_storage};
+use regions::Keeper;
 
 /// How long a stopping Store waits for its last checkpoint; the log has everything anyway.
 const LAST_CHECKPOINT: Duration = Duration::from_secs(10);
@@ -86,30 +91,18 @@ pub fn run(config: Config) -> anyhow::Result<End> {
             tracing::warn!("{notice}");
         }
     }
-    let open = open_dataset(&engines, &settings, &obsolete);
+    let storage = open_storage(FIRST_REGION, &engines, &settings)?;
+    let open = open_dataset(FIRST_REGION, &engines, &settings, &obsolete);
     let outstanding = Outstanding::of(identity.store, identity::random_u64()?);
-    let mut dataset = open()?;
-    dataset.agree_to_evict(settings.evict_stored_data);
-    if (identity.is_vacant && dataset.is_empty()) || cache::mark::is_set(&settings.dir) {
-        dataset.go_on_as_cache();
-    }
+    let dataset = first_dataset(&open, &settings, identity.is_vacant)?;
     hooks::set_counting(&settings);
     let commands = registry.entries().iter().map(|entry| entry.profile);
     let machine = Machine::new(Arc::new(RwLock::new(dataset)))
         .recognising(outstanding)
         .with_insight(insight)
         .with_users(acl::Directory::new(settings.users.clone(), commands))?;
-    let links = Arc::new(Links::default());
-    let live = Live {
-        log_hold: settings.backup.is_on().then(LogHold::default),
-        active_expire: Arc::new(AtomicBool::new(true)),
-        limits: SharedLimits::new(settings.limits),
-        priority: SharedPriority::new(settings.priority()),
-        reserve,
-    };
-    let threads = start_store(
-        &settings, &engines, &identity, &machine, &links, &live, open,
-    )?;
+    let opener = Opener::start(&settings, identity.store, &engines.raft, reserve)?;
+    let threads = opener.start_peer(&settings, storage, &machine, open)?;
     let runtime = current_thread_runtime()?;
     let router = threads.router();
     let store = Arc::new(Store {
@@ -123,14 +116,14 @@ pub fn run(config: Config) -> anyhow::Result<End> {
         databases: settings.databases,
         tls,
         time: Arc::clone(router.time()),
-        reserve: live.reserve,
+        reserve: Arc::clone(&opener.reserve),
         users: Arc::clone(machine.users()),
         tracking: Arc::clone(machine.tracking()),
         insight: Arc::clone(machine.insight()),
         called: Arc::clone(machine.called()),
         stats: Stats::new(registry.entries().len()),
         pause: Default::default(),
-        active_expire: live.active_expire,
+        active_expire: Arc::clone(&opener.active_expire),
         stop: watch::Sender::new(Stop::No),
         background: runtime.handle().clone(),
         transport: OnceLock::new(),
@@ -138,20 +131,28 @@ pub fn run(config: Config) -> anyhow::Result<End> {
     });
     let regions = Regions::new(
         &store,
-        Region::start(&store, router.clone(), machine, engines),
+        Region::start(&store, router.clone(), machine, engines.clone()),
     );
     let shared = Arc::new(Shared::new(store, regions, registry));
-    hooks::install(&shared, live.limits, live.priority);
+    let (links, limits, priority) = (
+        Arc::clone(&opener.links),
+        opener.limits.clone(),
+        opener.priority.clone(),
+    );
+    let keeper = Keeper::open(&shared, opener, engines)?;
+    hooks::install(&shared, limits, priority);
     settings::adopt(&shared);
     open_files::heed_maxclients(&config);
     let io_threads = IoThreads::start(&shared, settings.io_thread_count())?;
     let link_thread = LinkThread::start_for(&settings)?;
-    let backups = live
-        .log_hold
+    let backups = router
+        .log_hold()
+        .cloned()
         .map(|hold| backup::start(&shared, hold, identity.is_vacant))
         .transpose()?;
     let end = runtime.block_on(async {
         begin_upkeep(&shared);
+        tokio::spawn(keeper.clone().follow_map(Arc::clone(&shared)));
         listeners.answer_watchers(&shared)?;
         if let Some(thread) = &link_thread {
             thread.connect(&shared, router, &identity, &links).await?;
@@ -178,6 +179,7 @@ pub fn run(config: Config) -> anyhow::Result<End> {
     }
     drop(link_thread);
     threads.stop();
+    keeper.stop();
     tracing::info!("bye");
     Ok(end)
 }
@@ -236,6 +238,10 @@ async fn serve(
     // A proposal is handed over by a task of its thread.
     let seeding = tokio::task::LocalSet::new();
     seeding.spawn_local(users::seed(Arc::clone(shared)));
+    seeding.spawn_local(admin::raft::shard::at_founding(
+        Arc::clone(shared),
+        is_vacant,
+    ));
     let how = tokio::select! {
         never = seeding.run_until(std::future::pending::<std::convert::Infallible>()) => match never {},
         accepted = accept => return accepted.map(|()| End::Stopped),
@@ -243,8 +249,9 @@ async fn serve(
         never = admin::watch::run(shared) => match never {},
         never = sharding::run(shared) => match never {},
         never = replicaof::keep_link(shared) => match never {},
-        never = cold_expiry::sweep(shared.regions.all()) => match never {},
+        never = shared.regions.for_each_region(async |region| cold_expiry::sweep(&region).await) => match never {},
         never = cache::keep_room(shared) => match never {},
+        never = follow_root::run(shared) => match never {},
         never = announce::keep_address(shared) => match never {},
         never = rejoin::when_removed(shared, is_vacant) => match never {},
         never = tls::keep_current(&shared.store.tls, &shared.store.config) => match never {},
@@ -261,10 +268,21 @@ async fn serve(
     if how != Stop::Restart {
         supervisor::stopping(settings);
     }
-    shared.regions.all().begin_to_stop();
-    hand_over(shared).await;
+    let regions = shared.regions.each();
+    regions.iter().for_each(|region| region.begin_to_stop());
+    join_all(
+        regions
+            .iter()
+            .map(|region| hand_over(shared, region).instrument(region_span(region.id()))),
+    )
+    .await;
     if how != Stop::Now {
-        last_checkpoint(shared).await;
+        join_all(
+            regions
+                .iter()
+                .map(|region| last_checkpoint(region).instrument(region_span(region.id()))),
+        )
+        .await;
     }
     shared.store.stop.send_replace(Stop::Now);
     Ok(if how == Stop::Restart {
@@ -322,13 +340,13 @@ async fn become_ready(
 }
 
 /// A leader lets another voter take over before it stops, so that nobody has to wait for an election.
-async fn hand_over(shared: &Shared) {
-    let status = shared.regions.all().status();
+async fn hand_over(shared: &Shared, region: &Region) {
+    let status = region.status();
     let Some(to) = status.successor().filter(|_| status.role == Role::Leader) else {
         return;
     };
-    let mut leaders = shared.regions.all().subscribe_leader();
-    shared.regions.all().transfer_leader(to);
+    let mut leaders = region.subscribe_leader();
+    region.transfer_leader(to);
     let other = leaders.wait_for(|leader| leader.is_some_and(|leader| leader != shared.store.id));
     match tokio::time::timeout(HAND_OVER, other).await {
         Ok(Ok(_)) => tracing::info!("node {to} leads from now on"),
@@ -337,8 +355,8 @@ async fn hand_over(shared: &Shared) {
 }
 
 /// Makes the next start short. Whatever it misses is in the log.
-async fn last_checkpoint(shared: &Shared) {
-    match tokio::time::timeout(LAST_CHECKPOINT, shared.regions.all().checkpoint()).await {
+async fn last_checkpoint(region: &Region) {
+    match tokio::time::timeout(LAST_CHECKPOINT, region.checkpoint()).await {
         Ok(Ok(index)) => {
             tracing::info!("everything up to log index {index} is in the last checkpoint")
         }

@@ -1,5 +1,6 @@
-//! Opens the engines and the data of a Store, and starts its Peer.
+//! Opens the engines and the data of a Store, and starts its Peers.
 
+use std::path::Path;
 use std::sync::Arc;
 use std::sync::atomic::AtomicBool;
 use std::time::Duration;
@@ -8,21 +9,22 @@ use anyhow::Context;
 use storage::dataset::{Dataset, DatasetOptions, Obsolete};
 use storage::engine::lsm::{LsmEngine, LsmOptions};
 use storage::engine::reserve::Reserve;
-use storage::engine::{Durability, Engines};
-use storage::ids::{FIRST_REGION, PeerId, RegionId};
+use storage::engine::{Durability, Engine, Engines};
+use storage::ids::{FIRST_REGION, PeerId, RegionId, StoreId};
 use storage::level;
 use storage::peer_storage::{PeerStorage, PeerStorageOptions};
 
 use super::links::Links;
-use crate::cluster::identity::{self, Identity};
+use crate::cluster::{folders, identity};
 use crate::config::{AppendFsync, Settings};
 use crate::insight::{Event, Insight};
 use crate::machine::Machine;
 use crate::os::{open_files, privacy};
 use crate::raftstore::{
-    LogHold, OpenDataset, PeerConfig, SharedLimits, SharedPriority, StoreOptions, StoreThreads,
-    boot,
+    LogHold, OpenDataset, PeerConfig, RegionThreads, SharedLimits, SharedPriority, StoreOptions,
+    StoreThread, boot,
 };
+use crate::services::cache;
 
 /// Length of Raft's tick. Heartbeats and election time-outs are multiples of it.
 const TICK_MS: u64 = 10;
@@ -71,14 +73,33 @@ pub(super) fn open_engines(
     reserve: &Arc<Reserve>,
     insight: &Arc<Insight>,
 ) -> anyhow::Result<Engines> {
-    let dir = &settings.dir;
-    let open = |name: &str, options: LsmOptions| -> anyhow::Result<Arc<LsmEngine>> {
-        let path = dir.join(name);
-        let engine = LsmEngine::open(&path, options);
-        Ok(Arc::new(engine.with_context(|| {
-            format!("cannot open {}", path.display())
-        })?))
+    let raft = LsmOptions {
+        open_tables: open_files::for_tables(settings) as usize / LOG_PART_OF_TABLES,
+        unsynced_tail: settings.appendfsync != AppendFsync::Always,
+        zeros_ahead: settings.appendfsync == AppendFsync::Always,
+        reserve: Some(Arc::clone(reserve)),
+        ..LsmOptions::raft()
     };
+    Ok(Engines {
+        kv: open_kv(settings, FIRST_REGION, obsolete, reserve, insight)?,
+        raft: open_engine(&settings.dir.join("raft"), raft)?,
+    })
+}
+
+fn open_engine(path: &Path, options: LsmOptions) -> anyhow::Result<Arc<dyn Engine>> {
+    let engine = LsmEngine::open(path, options)
+        .with_context(|| format!("cannot open {}", path.display()))?;
+    Ok(Arc::new(engine))
+}
+
+/// Opens the engine of a Region's records.
+pub(super) fn open_kv(
+    settings: &Settings,
+    region: RegionId,
+    obsolete: &Obsolete,
+    reserve: &Arc<Reserve>,
+    insight: &Arc<Insight>,
+) -> anyhow::Result<Arc<dyn Engine>> {
     let obsolete = obsolete.clone();
     let tables = open_files::for_tables(settings) as usize;
     let kv = LsmOptions {
@@ -89,20 +110,11 @@ pub(super) fn open_engines(
         stopwatch: Some(insight.stopwatch(Event::Compaction)),
         ..LsmOptions::kv()
     };
-    let raft = LsmOptions {
-        open_tables: tables / LOG_PART_OF_TABLES,
-        unsynced_tail: settings.appendfsync != AppendFsync::Always,
-        zeros_ahead: settings.appendfsync == AppendFsync::Always,
-        reserve: Some(Arc::clone(reserve)),
-        ..LsmOptions::raft()
-    };
-    Ok(Engines {
-        kv: open("kv", kv)?,
-        raft: open("raft", raft)?,
-    })
+    open_engine(&folders::of_region(&settings.dir, region).join("kv"), kv)
 }
 
 pub(super) fn open_dataset(
+    region: RegionId,
     engines: &Engines,
     settings: &Settings,
     obsolete: &Obsolete,
@@ -117,33 +129,46 @@ pub(super) fn open_dataset(
     let (obsolete, engines) = (obsolete.clone(), engines.clone());
     Arc::new(move || {
         let options = DatasetOptions {
-            hash_seed: identity::hash_seed(&engines)?,
+            hash_seed: identity::hash_seed_of(&engines, region)?,
             ..options.clone()
         };
-        let mut dataset = Dataset::open(FIRST_REGION, Arc::clone(&engines.kv), options)?;
+        let mut dataset = Dataset::open(region, Arc::clone(&engines.kv), options)?;
         dataset.set_obsolete(obsolete.clone());
         Ok(dataset)
     })
 }
 
-/// What changes while the Store runs: by operators, and space on the disk.
-pub(super) struct Live {
-    pub(super) log_hold: Option<LogHold>,
+/// Opens a Region's memory for its machine. An empty one that `is_new` needs no consent to become a cache.
+pub(super) fn first_dataset(
+    open: &OpenDataset,
+    settings: &Settings,
+    is_new: bool,
+) -> storage::Result<Dataset> {
+    let mut dataset = open()?;
+    dataset.agree_to_evict(settings.evict_stored_data);
+    if (is_new && dataset.is_empty()) || cache::mark::is_set(&settings.dir) {
+        dataset.go_on_as_cache();
+    }
+    Ok(dataset)
+}
+
+/// The store thread, and what all its Peers share.
+pub(super) struct Opener {
+    pub(super) store: StoreId,
+    pub(super) thread: StoreThread,
+    pub(super) links: Arc<Links>,
     pub(super) active_expire: Arc<AtomicBool>,
     pub(super) limits: SharedLimits,
     pub(super) priority: SharedPriority,
     pub(super) reserve: Arc<Reserve>,
 }
 
-pub(super) fn start_store(
-    settings: &Settings,
+/// Opens a Region's log, and finishes the installation of a snapshot if a crash has interrupted one. So it comes before the memory.
+pub(super) fn open_storage(
+    region: RegionId,
     engines: &Engines,
-    identity: &Identity,
-    machine: &Machine,
-    links: &Arc<Links>,
-    live: &Live,
-    open: OpenDataset,
-) -> anyhow::Result<StoreThreads> {
+    settings: &Settings,
+) -> storage::Result<PeerStorage> {
     let always = settings.appendfsync == AppendFsync::Always;
     let options = PeerStorageOptions {
         durability: if always {
@@ -155,39 +180,73 @@ pub(super) fn start_store(
         snapshot_dir: identity::snapshot_dir(&settings.dir),
         boot: boot::present(),
     };
-    let storage = PeerStorage::open(engines.clone(), FIRST_REGION, options)?;
-    let ticks = |ms: u64| (ms / TICK_MS).max(1) as usize;
-    let config = PeerConfig {
-        region: RegionId(storage.region().id),
-        peer: PeerId(identity.store.get()),
-        store: identity.store,
-        tick_ms: TICK_MS,
-        heartbeat_ticks: ticks(settings.heartbeat_interval_ms),
-        heartbeat_min_ticks: ticks(settings.heartbeat_interval_min_ms),
-        loyalty_ticks: ticks(settings.election_timeout_min_ms),
-        election_ticks: ticks(settings.election_timeout_ms),
-        seed: identity::random_u64()?,
-        log_retention_bytes: settings.raft_log_retention_bytes,
-        limits: live.limits.clone(),
-        executes: level::NEWEST,
-        priority: live.priority.clone(),
-    };
-    let options = StoreOptions {
-        reserve: Arc::clone(&live.reserve),
-        checkpoint_bytes: settings.checkpoint_size_bytes as usize,
-        checkpoint_interval: Duration::from_millis(settings.checkpoint_interval_ms),
-        log_hold: live.log_hold.clone(),
-        sync_interval: (settings.appendfsync == AppendFsync::EverySecond)
-            .then(|| Duration::from_secs(1)),
-        active_expire: Arc::clone(&live.active_expire),
-    };
-    StoreThreads::start(
-        config,
-        options,
-        storage,
-        engines.clone(),
-        machine.clone(),
-        open,
-        Arc::clone(links) as _,
-    )
+    PeerStorage::open(engines.clone(), region, options)
+}
+
+impl Opener {
+    /// Starts the store thread.
+    pub(super) fn start(
+        settings: &Settings,
+        store: StoreId,
+        raft: &Arc<dyn Engine>,
+        reserve: Arc<Reserve>,
+    ) -> std::io::Result<Self> {
+        let (links, tick) = (Arc::<Links>::default(), Duration::from_millis(TICK_MS));
+        let sync_interval =
+            (settings.appendfsync == AppendFsync::EverySecond).then(|| Duration::from_secs(1));
+        Ok(Self {
+            store,
+            thread: StoreThread::start(
+                Arc::clone(raft),
+                Arc::clone(&reserve),
+                tick,
+                sync_interval,
+                Arc::clone(&links) as _,
+            )?,
+            links,
+            active_expire: Arc::new(AtomicBool::new(true)),
+            limits: SharedLimits::new(settings.limits),
+            priority: SharedPriority::new(settings.priority()),
+            reserve,
+        })
+    }
+
+    /// Starts a Region's Peer. The messages of other Stores reach it from now on.
+    pub(super) fn start_peer(
+        &self,
+        settings: &Settings,
+        storage: PeerStorage,
+        machine: &Machine,
+        open: OpenDataset,
+    ) -> anyhow::Result<RegionThreads> {
+        let region = storage.region_id();
+        let ticks = |ms: u64| (ms / TICK_MS).max(1) as usize;
+        let config = PeerConfig {
+            region,
+            peer: PeerId(self.store.get()),
+            store: self.store,
+            tick_ms: TICK_MS,
+            heartbeat_ticks: ticks(settings.heartbeat_interval_ms),
+            heartbeat_min_ticks: ticks(settings.heartbeat_interval_min_ms),
+            loyalty_ticks: ticks(settings.election_timeout_min_ms),
+            election_ticks: ticks(settings.election_timeout_ms),
+            seed: identity::random_u64()?,
+            log_retention_bytes: settings.raft_log_retention_bytes,
+            limits: self.limits.clone(),
+            executes: level::NEWEST,
+            priority: self.priority.clone(),
+        };
+        let options = StoreOptions {
+            reserve: Arc::clone(&self.reserve),
+            checkpoint_bytes: settings.checkpoint_size_bytes as usize,
+            checkpoint_interval: Duration::from_millis(settings.checkpoint_interval_ms),
+            log_hold: settings.backup.is_on().then(LogHold::default),
+            active_expire: Arc::clone(&self.active_expire),
+        };
+        let threads = self
+            .thread
+            .add(config, options, storage, machine.clone(), open)?;
+        self.links.add(region, threads.router());
+        Ok(threads)
+    }
 }

@@ -160,10 +160,12 @@ impl Gate {
     async fn serve_peer(&self, purpose: Purpose, connection: &mut Connection) {
         let peer = connection.peer;
         let replaced = Arc::new(Notify::new());
-        if let Some(older) = self
-            .standing
-            .lock()
-            .insert((peer, purpose), Arc::clone(&replaced))
+        // Each Region has its own connection for a snapshot: `snapshot_receive` knows which one is replaced.
+        if purpose != Purpose::Snapshot
+            && let Some(older) = self
+                .standing
+                .lock()
+                .insert((peer, purpose), Arc::clone(&replaced))
         {
             older.notify_one();
         }

@@ -107,7 +107,7 @@ use std::sync::atomic::Ordering;
 use std::time::Duration;
 
 use smallvec::SmallVec;
-use storage::ids::StoreId;
+use storage::ids::{RegionId, StoreId};
 use storage::peer_storage::LargeEntry;
 use storage::proto::command::{RaftMessage, Request, SnapshotArrival};
 use storage::snapshot::{ReceivedSnapshot, SnapshotSource};
@@ -135,7 +135,7 @@ pub trait Handler: Send + Sync + 'static {
     /// A raft message from a peer, in the order of its sending.
     fn raft(&self, message: RaftMessage);
     /// An entry of the raft message that comes next, as the log keeps it: it need not be copied.
-    fn large_entry(&self, _entry: LargeEntry) {}
+    fn large_entry(&self, _region: RegionId, _entry: LargeEntry) {}
     /// Messages to this Store were lost, or there is no link to it.
     fn unreachable(&self, store: StoreId);
     /// The host of this Store refuses connections, after one that stood has broken: its process is gone, or seems to be.
@@ -151,7 +151,7 @@ pub trait Handler: Send + Sync + 'static {
     /// A snapshot has arrived, verified and durable; step its MsgSnapshot.
     fn snapshot_received(&self, message: RaftMessage, file: ReceivedSnapshot);
     /// A snapshot that was sent is verified and durable over there (`ok`), or it did not arrive.
-    fn snapshot_sent(&self, to: StoreId, ok: bool);
+    fn snapshot_sent(&self, region: RegionId, to: StoreId, ok: bool);
     /// For how long writes have waited for disks or the network so far. Time in which several waited counts once.
     fn writing_ns(&self) -> u64 {
         0
@@ -179,7 +179,7 @@ pub struct LinkStatus {
     pub dials_failed: u64,
     /// How long ago it succeeded last.
     pub last_dial_ok: Option<Duration>,
-    /// The snapshot that is on its way to it.
+    /// The snapshots that are on their way to it, all together.
     pub snapshot: Option<SnapshotProgress>,
 }
 
@@ -308,24 +308,26 @@ impl Transport {
     }
 
     /// Sends a snapshot on a connection of its own, from any thread. [`Handler::snapshot_sent`] tells the end. While one
-    /// is under way to that Store another is not begun, and the end of the first is the answer for both.
+    /// of its Region is under way to that Store another is not begun, and the end of the first is the answer for both.
     pub fn send_snapshot(&self, to: StoreId, message: RaftMessage, source: SnapshotSource) {
         let context = Arc::clone(&self.context);
         match self.links_to(to) {
             Some(links) => snapshot_send::start(&context, links.remote, message, source),
             None => {
                 warn!("a snapshot to node {to} is not sent: it is not a member");
-                self.context
-                    .tasks
-                    .spawn(async move { context.handler.snapshot_sent(to, false) });
+                self.context.tasks.spawn(async move {
+                    context
+                        .handler
+                        .snapshot_sent(RegionId(message.region_id), to, false)
+                });
             }
         }
     }
 
     /// Stops the snapshot that is under way to that Store, if there is one. [`Handler::snapshot_sent`] tells its end.
-    pub fn stop_snapshot(&self, to: StoreId) {
+    pub fn stop_snapshot(&self, region: RegionId, to: StoreId) {
         if let Some(links) = self.links_to(to) {
-            links.remote.snapshot.stop();
+            links.remote.snapshot.stop(region);
         }
     }
 
@@ -380,14 +382,14 @@ impl Transport {
         self.context.directory.all().iter().map(status).collect()
     }
 
-    /// The snapshot that is on its way to this Store.
+    /// The snapshots that are on their way to this Store, all together.
     pub fn receiving(&self) -> Option<SnapshotProgress> {
         self.context.receiving.progress()
     }
 
-    /// The same as the leader is told of it; `None` while its link is broken.
-    pub fn arrival(&self) -> Option<SnapshotArrival> {
-        self.context.receiving.arrival()
+    /// That of one Region, as its leader is told of it; `None` while its link is broken.
+    pub fn arrival(&self, region: RegionId) -> Option<SnapshotArrival> {
+        self.context.receiving.arrival(region)
     }
 
     /// Sends what is queued, within a bound, and ends every task. Requests that were not sent yet are answered `NotSent`,

@@ -2,6 +2,7 @@
 
 use std::fmt;
 
+use storage::ids::{FIRST_REGION, RegionId};
 use storage::snapshot::{CHUNK_BYTES, SnapshotChunk};
 use tokio::time::{Duration, Instant};
 
@@ -20,6 +21,25 @@ pub struct SnapshotProgress {
     pub bytes: u64,
     /// At the present speed. `None` before the first percent, and while nothing moves.
     pub seconds_left: Option<u64>,
+}
+
+impl SnapshotProgress {
+    /// Of the snapshots of two Regions together: they are as far as the slower one.
+    pub(super) fn and(self, other: Self) -> Self {
+        Self {
+            percent: self.percent.min(other.percent),
+            bytes: self.bytes + other.bytes,
+            seconds_left: self.seconds_left.max(other.seconds_left),
+        }
+    }
+}
+
+/// What log lines put behind "snapshot": nothing for the Root.
+pub(super) fn of_region(region: RegionId) -> String {
+    match region {
+        FIRST_REGION => String::new(),
+        _ => format!(" (Region {region})"),
+    }
 }
 
 impl fmt::Display for SnapshotProgress {

@@ -5,7 +5,7 @@ use std::collections::VecDeque;
 use bytes::{Buf, Bytes};
 use parking_lot::Mutex;
 use prost::Message;
-use storage::ids::{StoreId, Term};
+use storage::ids::{RegionId, StoreId, Term};
 use storage::peer_storage::{LARGE_ENTRY_BYTES, LargeEntry};
 use storage::proto::command::RaftMessage;
 use storage::proto::raft::EntryType;
@@ -235,7 +235,9 @@ pub(super) async fn serve(context: &Context, connection: &mut Connection) -> Lin
                 if payload.len() >= LARGE_ENTRY_BYTES
                     && let Some(entry) = take_large(payload, &mut message)
                 {
-                    context.handler.large_entry(entry);
+                    context
+                        .handler
+                        .large_entry(RegionId(message.region_id), entry);
                 }
                 receive(context, connection.peer, message);
             }

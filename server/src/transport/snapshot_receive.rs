@@ -1,6 +1,6 @@
 //! Snapshots, the receiving side: chunks go to a file on a thread that may block, the socket is served meanwhile.
 //!
-//! A Store receives one snapshot at a time.
+//! A Store receives one snapshot of each Region at a time.
 //!
 //! | event | the part that has arrived |
 //! |---|---|
@@ -9,11 +9,12 @@
 //! | another transfer begins | is removed, unless the other one is of an earlier term: then that one is refused |
 //! | this Store stops or crashes | is removed, at the latest by the next start |
 
+use std::collections::BTreeMap;
 use std::path::Path;
 use std::sync::Arc;
 
 use bytes::{Buf, BufMut, Bytes};
-use parking_lot::Mutex;
+use parking_lot::{MappedMutexGuard, Mutex, MutexGuard};
 use prost::Message;
 use storage::ids::{LogIndex, RegionId, Term};
 use storage::proto::command::{RaftMessage, SnapshotArrival};
@@ -27,7 +28,7 @@ use tracing::{info, warn};
 use super::connection::{Connection, LinkError, Step};
 use super::frame::{FrameError, Kind};
 use super::link::{Context, FINISH_LIMIT};
-use super::progress::{Meter, SnapshotProgress};
+use super::progress::{Meter, SnapshotProgress, of_region};
 use super::raft_link::is_between;
 
 /// Chunks between socket and file: enough to read on while the file is synced. When they are full, nothing is read, and TCP slows the
@@ -37,9 +38,9 @@ const WAITING_CHUNKS: usize = 16;
 /// A failure's text is cut to this.
 const TEXT_MAX_BYTES: usize = 200;
 
-/// The snapshot that is on its way to this Store.
+/// The snapshots that are on their way to this Store.
 #[derive(Default)]
-pub(super) struct Incoming(Mutex<Slot>);
+pub(super) struct Incoming(Mutex<BTreeMap<RegionId, Slot>>);
 
 #[derive(Default)]
 struct Slot {
@@ -63,14 +64,27 @@ struct Transfer {
 }
 
 impl Incoming {
+    fn slot(&self, region: RegionId) -> MappedMutexGuard<'_, Slot> {
+        MutexGuard::map(self.0.lock(), |slots| slots.entry(region).or_default())
+    }
+
     pub(super) fn progress(&self) -> Option<SnapshotProgress> {
-        Some(self.0.lock().transfer.as_ref()?.meter.progress())
+        let of = |slot: &Slot| Some(slot.transfer.as_ref()?.meter.progress());
+        self.0
+            .lock()
+            .values()
+            .filter_map(of)
+            .reduce(SnapshotProgress::and)
     }
 
     /// For the leader; `None` while the link is broken.
-    pub(super) fn arrival(&self) -> Option<SnapshotArrival> {
-        let slot = self.0.lock();
-        let transfer = slot.transfer.as_ref().filter(|it| it.is_linked)?;
+    pub(super) fn arrival(&self, region: RegionId) -> Option<SnapshotArrival> {
+        let slots = self.0.lock();
+        let transfer = slots
+            .get(&region)?
+            .transfer
+            .as_ref()
+            .filter(|it| it.is_linked)?;
         let (metadata, progress) = (metadata(&transfer.message)?, transfer.meter.progress());
         Some(SnapshotArrival {
             sender: transfer.message.from_peer.as_ref()?.store_id,
@@ -85,6 +99,7 @@ impl Incoming {
 
 /// A connection's hold on the transfer, until a newer connection takes over. Dropped, it removes what has arrived.
 struct Hold {
+    region: RegionId,
     context: Arc<Context>,
     connection: u64,
 }
@@ -101,21 +116,24 @@ impl Hold {
             connection.peer,
         );
         let term = |message: &RaftMessage| message.message.as_ref().map(|inner| inner.term);
-        let slot = &mut *context.receiving.0.lock();
+        let region = RegionId(message.region_id);
+        let (slot, of) = (&mut *context.receiving.slot(region), of_region(region));
         if id != 0 && id == slot.completed {
             return Ok(None);
         }
         let transfer = match &mut slot.transfer {
             Some(transfer) if id != 0 && transfer.id == id => {
+                // The former connection wakes, and ends.
+                transfer.file.wake.notify_waiters();
                 info!(
-                    "the snapshot from node {peer} goes on at {}",
+                    "the snapshot{of} from node {peer} goes on at {}",
                     transfer.meter.progress()
                 );
                 transfer
             }
             Some(transfer) if term(&transfer.message) > term(&message) => return Err(displaced()),
             other => {
-                info!("receiving a snapshot from node {peer}");
+                info!("receiving a snapshot{of} from node {peer}");
                 other.insert(Transfer {
                     id,
                     file: FileWorker::start(&context.snapshot_dir, &message)?,
@@ -136,13 +154,14 @@ impl Hold {
                 .push_with(Kind::SnapshotResume, Bytes::new(), first);
         }
         Ok(Some(Self {
+            region,
             context: Arc::clone(context),
             connection: slot.connections,
         }))
     }
 
     fn with<T>(&self, work: impl FnOnce(&mut Transfer) -> T) -> Result<T, LinkError> {
-        let mut slot = self.context.receiving.0.lock();
+        let mut slot = self.context.receiving.slot(self.region);
         let held = slot.transfer.as_mut().filter(|it| self.holds(it));
         held.map(work).ok_or_else(displaced)
     }
@@ -161,13 +180,16 @@ impl Hold {
             let may_read = self.with(|transfer| transfer.file.waiting.is_none())?;
             connection.step(&wake, may_read).await?;
         };
-        let mut slot = self.context.receiving.0.lock();
+        let mut slot = self.context.receiving.slot(self.region);
         let transfer = slot.transfer.take_if(|it| self.holds(it));
         let transfer = transfer.ok_or_else(displaced)?;
         slot.completed = transfer.id;
         drop(slot);
         let (index, peer) = (file.index(), connection.peer);
-        info!("received the snapshot of index {index} from node {peer}");
+        info!(
+            "received the snapshot{} of index {index} from node {peer}",
+            of_region(self.region)
+        );
         self.context
             .handler
             .snapshot_received(transfer.message, file);
@@ -177,12 +199,12 @@ impl Hold {
 
 impl Drop for Hold {
     fn drop(&mut self) {
-        let mut slot = self.context.receiving.0.lock();
+        let mut slot = self.context.receiving.slot(self.region);
         slot.transfer.take_if(|it| self.holds(it));
     }
 }
 
-/// A hold whose connection may end at any moment: the listener drops it when the sender dials again. Then the hold lasts for
+/// A hold whose connection may end at any moment: the link may break, or the listener drop it. Then the hold lasts for
 /// `snapshot_patience`.
 struct Patient(Option<Hold>);
 
@@ -218,15 +240,22 @@ impl Transfer {
         while self.file.offer_waiting()
             && let Some(frame) = connection.next(EXPECTED)?
         {
-            let peer = connection.peer;
+            let (peer, region) = (connection.peer, RegionId(self.message.region_id));
             if frame.kind == Kind::SnapshotEnd {
                 let why = read_end(&frame.payload).err().unwrap_or_default();
-                info!("node {peer} has stopped its snapshot: {why}");
+                info!(
+                    "node {peer} has stopped its snapshot{}: {why}",
+                    of_region(region)
+                );
                 return Err(LinkError::Snapshot(why));
             }
             let chunk = chunk(frame.payload)?;
             if self.meter.note(&chunk) {
-                info!("the snapshot from node {peer}: {}", self.meter.progress());
+                info!(
+                    "the snapshot{} from node {peer}: {}",
+                    of_region(region),
+                    self.meter.progress()
+                );
             }
             self.next_sequence += 1;
             self.file.waiting = Some(chunk);

@@ -3,6 +3,7 @@
 //! A receiver answers the start of a stream with the chunk that it lacks. After a broken link the sender dials again and goes on from
 //! there. A receiver of an older version gives no such answer, so a broken link ends its transfer.
 
+use std::collections::BTreeMap;
 use std::future::poll_fn;
 use std::pin::pin;
 use std::sync::Arc;
@@ -10,6 +11,7 @@ use std::sync::Arc;
 use bytes::{Buf, BufMut};
 use parking_lot::Mutex;
 use prost::Message;
+use storage::ids::RegionId;
 use storage::proto::command::RaftMessage;
 use storage::snapshot::{SnapshotChunk, SnapshotSource};
 use thiserror::Error;
@@ -21,7 +23,7 @@ use super::auth::Purpose;
 use super::connection::{Connection, LinkError, Step};
 use super::frame::{FrameError, Kind};
 use super::link::{Context, DialError, FINISH_LIMIT, Remote, dial};
-use super::progress::{Meter, SnapshotProgress};
+use super::progress::{Meter, SnapshotProgress, of_region};
 use super::snapshot_receive::{push_end, read_end};
 
 /// Chunks read ahead of the socket.
@@ -38,39 +40,43 @@ const ANSWERS: &[Kind] = &[Kind::SnapshotResume, Kind::SnapshotEnd, Kind::Pong];
 
 type Chunks = mpsc::Receiver<Result<SnapshotChunk, storage::Error>>;
 
-/// The snapshot that is under way to one Store, if there is one, and the signal that stops it.
+/// The snapshots that are under way to one Store, each with the signal that stops it.
 #[derive(Debug, Default)]
-pub(super) struct Outgoing(Mutex<Option<(Meter, Arc<Notify>)>>);
+pub(super) struct Outgoing(Mutex<BTreeMap<RegionId, (Meter, Arc<Notify>)>>);
 
 impl Outgoing {
     pub(super) fn progress(&self) -> Option<SnapshotProgress> {
-        self.0.lock().as_ref().map(|(meter, _)| meter.progress())
+        self.0
+            .lock()
+            .values()
+            .map(|(meter, _)| meter.progress())
+            .reduce(SnapshotProgress::and)
     }
 
-    pub(super) fn stop(&self) {
-        if let Some((_, stop)) = &*self.0.lock() {
+    pub(super) fn stop(&self, region: RegionId) {
+        if let Some((_, stop)) = self.0.lock().get(&region) {
             stop.notify_one();
         }
     }
 
     /// The signal of a new transfer; `None` while another one is under way.
-    fn begin(&self) -> Option<Arc<Notify>> {
+    fn begin(&self, region: RegionId) -> Option<Arc<Notify>> {
         let mut underway = self.0.lock();
-        let stop = underway.is_none().then(Arc::<Notify>::default)?;
-        *underway = Some((Meter::new(), Arc::clone(&stop)));
+        let stop = (!underway.contains_key(&region)).then(Arc::<Notify>::default)?;
+        underway.insert(region, (Meter::new(), Arc::clone(&stop)));
         Some(stop)
     }
 
     /// The progress, when this chunk completes another tenth.
-    fn note(&self, chunk: &SnapshotChunk) -> Option<SnapshotProgress> {
+    fn note(&self, region: RegionId, chunk: &SnapshotChunk) -> Option<SnapshotProgress> {
         let mut underway = self.0.lock();
-        let (meter, _) = underway.as_mut()?;
+        let (meter, _) = underway.get_mut(&region)?;
         meter.note(chunk).then(|| meter.progress())
     }
 
     /// The bytes that have gone.
-    fn end(&self) -> u64 {
-        let ended = self.0.lock().take();
+    fn end(&self, region: RegionId) -> u64 {
+        let ended = self.0.lock().remove(&region);
         ended.map_or(0, |(meter, _)| meter.progress().bytes)
     }
 }
@@ -92,7 +98,7 @@ enum SendError {
     Stopped(&'static str),
 }
 
-/// Begins to send a snapshot, and tells the handler later how it went. While one is under way to the same Store, another is not begun:
+/// Begins to send a snapshot, and tells the handler later how it went. While one of its Region is under way to that Store, another is not begun:
 /// the end of the first is the answer for both.
 pub(super) fn start(
     context: &Arc<Context>,
@@ -100,7 +106,7 @@ pub(super) fn start(
     mut message: RaftMessage,
     source: SnapshotSource,
 ) {
-    let Some(stop) = remote.snapshot.begin() else {
+    let Some(stop) = remote.snapshot.begin(RegionId(message.region_id)) else {
         return;
     };
     // Two views at one index may differ in dead records, so the index cannot name the stream. 0 makes a transfer that cannot go on.
@@ -135,7 +141,9 @@ impl Transfer {
     async fn run(mut self, stop: Arc<Notify>) {
         let (context, remote) = (Arc::clone(&self.context), Arc::clone(&self.remote));
         let (store, index) = (remote.store, self.source.lock().index());
-        info!("sending the snapshot of index {index} to node {store}");
+        let region = RegionId(self.message.region_id);
+        let of = of_region(region);
+        info!("sending the snapshot{of} of index {index} to node {store}");
         let result = {
             let mut sending = pin!(self.send());
             tokio::select! {
@@ -152,18 +160,18 @@ impl Transfer {
             push_end(connection, Err(why));
             connection.finish(FINISH_LIMIT).await;
         }
-        let bytes = remote.snapshot.end();
+        let bytes = remote.snapshot.end(region);
         match &result {
-            Ok(()) => info!("node {store} has the snapshot of index {index}, {bytes} bytes"),
+            Ok(()) => info!("node {store} has the snapshot{of} of index {index}, {bytes} bytes"),
             Err(SendError::Source(error)) => context.handler.unreadable(error),
             Err(SendError::Stopped(why)) => {
-                info!("the snapshot of index {index} to node {store} is stopped: {why}");
+                info!("the snapshot{of} of index {index} to node {store} is stopped: {why}");
             }
             Err(error) => {
-                warn!("the snapshot of index {index} did not reach node {store}: {error}");
+                warn!("the snapshot{of} of index {index} did not reach node {store}: {error}");
             }
         }
-        context.handler.snapshot_sent(store, result.is_ok());
+        context.handler.snapshot_sent(region, store, result.is_ok());
     }
 
     async fn send(&mut self) -> Result<(), SendError> {
@@ -181,8 +189,11 @@ impl Transfer {
                 return Err(error);
             }
             let since = self.broken_since.get_or_insert_with(|| {
-                let store = self.remote.store;
-                info!("the snapshot to node {store} waits for its link: {error}");
+                let (store, of) = (
+                    self.remote.store,
+                    of_region(RegionId(self.message.region_id)),
+                );
+                info!("the snapshot{of} to node {store} waits for its link: {error}");
                 Instant::now()
             });
             if since.elapsed() >= self.context.options.snapshot_patience {
@@ -204,10 +215,10 @@ impl Transfer {
         let read_from = |first| read_ahead(&context, &self.source, first, &wake);
         // The first connection does not wait for an answer, which an older receiver never gives.
         let mut chunks = self.resumed_at.is_none().then(|| read_from(0));
-        let mut turn = None;
+        let (region, mut turn) = (RegionId(self.message.region_id), None);
         loop {
             let due = match &mut chunks {
-                Some(chunks) => push_due(&context, &remote, connection, chunks, &mut turn)?,
+                Some(chunks) => push_due(&context, &remote, region, connection, chunks, &mut turn)?,
                 None => None,
             };
             let step = tokio::select! {
@@ -235,6 +246,7 @@ impl Transfer {
 fn push_due(
     context: &Context,
     remote: &Remote,
+    region: RegionId,
     connection: &mut Connection,
     chunks: &mut Chunks,
     turn: &mut Option<(Instant, SnapshotChunk)>,
@@ -252,8 +264,12 @@ fn push_due(
         let Some((_, chunk)) = turn.take_if(|(at, _)| *at <= now) else {
             return Ok(turn.as_ref().map(|(at, _)| *at));
         };
-        if let Some(progress) = remote.snapshot.note(&chunk) {
-            info!("the snapshot to node {}: {progress}", remote.store);
+        if let Some(progress) = remote.snapshot.note(region, &chunk) {
+            info!(
+                "the snapshot{} to node {}: {progress}",
+                of_region(region),
+                remote.store
+            );
         }
         push_chunk(connection, chunk);
     }

@@ -7,7 +7,7 @@ use parking_lot::Mutex;
 use server::transport::{
     ForwardError, ForwardReply, Handler, Transport, TransportConfig, TransportOptions,
 };
-use storage::ids::StoreId;
+use storage::ids::{RegionId, StoreId};
 use storage::proto::command::{RaftCmdResponse, RaftMessage, Request};
 use storage::proto::raft::Message;
 use storage::proto::store::Peer;
@@ -104,7 +104,7 @@ impl Handler for Recorder {
         self.twins.lock().push((by, address.to_owned()));
     }
 
-    fn snapshot_sent(&self, to: StoreId, ok: bool) {
+    fn snapshot_sent(&self, _: RegionId, to: StoreId, ok: bool) {
         self.sent.lock().push((to, ok));
     }
 }

@@ -242,7 +242,7 @@ async fn a_transfer_that_is_stopped_leaves_nothing() {
         .await;
         match removes {
             true => one.transport.set_peers(&[], StoreId(3)),
-            false => one.transport.stop_snapshot(two.id),
+            false => one.transport.stop_snapshot(FIRST_REGION, two.id),
         }
         until("the end", || *one.seen.sent.lock() == [(two.id, false)]).await;
         until("what was written is removed", || files(&two) == 0).await;

@@ -58,50 +58,11 @@ impl PeerStorage {
         region: &Region,
         founding: &FoundingState,
     ) -> Result<()> {
-        let id = RegionId(region.id);
-        let restored = restored(engines, id)?.unwrap_or_default();
-        let (index, term) = if region.peers.is_empty() {
-            (LogIndex(0), Term(0))
-        } else {
-            // Records carry the indexes of their entries, so the log goes on behind them.
-            (
-                FIRST_INDEX.max(LogIndex(restored.applied_index)),
-                FIRST_TERM,
-            )
-        };
-        let hard_state = HardState {
-            term: term.get(),
-            commit: index.get(),
-            ..Default::default()
-        };
-        let mut raft = WriteBatch::new();
+        let (mut raft, mut kv) = first_states(engines, region)?;
         raft.put(keys::store_ident(), ident.encode_to_vec());
-        raft.put(
-            keys::raft_state(id),
-            encode_local_state(&hard_state, (index, term), (index, term), Marks::default()),
-        );
         raft.put(keys::founding_state(), founding.encode_to_vec());
         engines.raft.write(raft, Durability::Synced)?;
-
-        let conf_state = ConfState {
-            voters: region.peers.iter().map(|peer| peer.id).collect(),
-            ..Default::default()
-        };
-        let apply_state = RaftApplyState {
-            applied_index: index.get(),
-            applied_term: term.get(),
-            conf_state: Some(conf_state),
-            ..restored
-        };
-        let state = RegionLocalState {
-            state: PeerState::Normal.into(),
-            region: Some(region.clone()),
-            snapshot: None,
-        };
         // The kv engine comes last: a Store is bootstrapped when its ident is there.
-        let mut kv = WriteBatch::new();
-        kv.put(keys::region_state(id), state.encode_to_vec());
-        kv.put(keys::apply_state(id), apply_state.encode_to_vec());
         kv.put(keys::store_ident(), ident.encode_to_vec());
         engines.kv.write(kv, Durability::Synced)
     }
@@ -141,6 +102,51 @@ impl PeerStorage {
             )),
         }
     }
+}
+
+/// What a new Peer begins with, for the raft engine and for the kv engine.
+pub(super) fn first_states(engines: &Engines, region: &Region) -> Result<(WriteBatch, WriteBatch)> {
+    let id = RegionId(region.id);
+    let restored = restored(engines, id)?.unwrap_or_default();
+    let (index, term) = if region.peers.is_empty() {
+        (LogIndex(0), Term(0))
+    } else {
+        // Records carry the indexes of their entries, so the log goes on behind them.
+        (
+            FIRST_INDEX.max(LogIndex(restored.applied_index)),
+            FIRST_TERM,
+        )
+    };
+    let hard_state = HardState {
+        term: term.get(),
+        commit: index.get(),
+        ..Default::default()
+    };
+    let mut raft = WriteBatch::new();
+    raft.put(
+        keys::raft_state(id),
+        encode_local_state(&hard_state, (index, term), (index, term), Marks::default()),
+    );
+
+    let conf_state = ConfState {
+        voters: region.peers.iter().map(|peer| peer.id).collect(),
+        ..Default::default()
+    };
+    let apply_state = RaftApplyState {
+        applied_index: index.get(),
+        applied_term: term.get(),
+        conf_state: Some(conf_state),
+        ..restored
+    };
+    let state = RegionLocalState {
+        state: PeerState::Normal.into(),
+        region: Some(region.clone()),
+        snapshot: None,
+    };
+    let mut kv = WriteBatch::new();
+    kv.put(keys::region_state(id), state.encode_to_vec());
+    kv.put(keys::apply_state(id), apply_state.encode_to_vec());
+    Ok((raft, kv))
 }
 
 fn read_ident(engine: &dyn Engine) -> Result<Option<StoreIdent>> {

@@ -4,6 +4,7 @@ use prost::Message;
 
 use super::PeerStorage;
 use crate::engine::{Durability, Engines, WriteBatch};
+use crate::ids::FIRST_REGION;
 use crate::proto::store::{FoundingState, Region, StoreBirth, StoreIdent};
 use crate::{Error, Result, keys};
 
@@ -46,7 +47,8 @@ impl PeerStorage {
 
 /// As it is persisted. A Store that an earlier version made has none: it takes part, as all members do that it knows.
 pub(super) fn read(engines: &Engines, region: &Region) -> Result<FoundingState> {
-    let Some(state) = persisted(engines)? else {
+    // Founding concerns the Root alone.
+    let Some(state) = persisted(engines)?.filter(|_| region.id == FIRST_REGION.get()) else {
         let births = region.peers.iter().map(|peer| StoreBirth {
             store_id: peer.store_id,
             birth: 0,

@@ -7,6 +7,7 @@
 //! |---|---|
 //! | [`bootstrap`] | the first records of a new Store; whose directory this is |
 //! | `founding` | what a founder must not forget of the others |
+//! | [`life`] | makes and deletes the Regions besides the Root |
 //! | [`vacant`] | whether a Store holds anything yet, and founding it anew |
 //! | [`open`] | reads and checks everything at start, finishes an interrupted installation |
 //! | [`append`] | entries into the raft batch; the stale tail is deleted |
@@ -35,6 +36,7 @@ mod founding;
 pub mod install;
 pub mod invariants;
 mod large;
+pub mod life;
 pub mod marks;
 pub mod open;
 pub mod read;
@@ -62,7 +64,7 @@ use sizes::LogSizes;
 use snapshot::SnapshotSlot;
 
 pub use large::{LARGE_ENTRY_BYTES, LargeEntry};
-pub use ready::Saved;
+pub use ready::{LogWrite, SYNCED_CONTEXT, Saved, Staged};
 pub use snapshot::SnapshotTask;
 
 /// How a [`PeerStorage`] behaves.

@@ -30,7 +30,7 @@ impl PeerStorage {
         options: PeerStorageOptions,
     ) -> Result<Self> {
         let region = finish_installation(&engines, region_id, &options)?;
-        snapshot::clean(&options.snapshot_dir)?;
+        snapshot::clean(&options.snapshot_dir, region_id)?;
         let apply_state = apply_state(&engines, region_id)?;
         let checkpoint = (
             LogIndex(apply_state.applied_index),

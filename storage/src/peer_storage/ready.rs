@@ -1,11 +1,11 @@
 //! `save_ready_state`: what a Ready asks to be persisted.
 
 use raft::Ready;
-use raft::eraftpb::HardState;
+use raft::eraftpb::{Entry, EntryType, HardState};
 
 use super::{PeerStorage, encode_local_state};
-use crate::engine::{Durability, WriteBatch};
-use crate::ids::LogIndex;
+use crate::engine::{Durability, Engine, WriteBatch};
+use crate::ids::{FIRST_REGION, LogIndex};
 use crate::{Result, keys};
 
 /// What [`PeerStorage::save_ready_state`] did.
@@ -17,11 +17,44 @@ pub struct Saved {
     pub synced: bool,
 }
 
+/// The context of an entry that another Region acts on. Every replica syncs it before it acknowledges it, whatever its durability.
+pub const SYNCED_CONTEXT: &[u8] = b"synced";
+
+/// One write of the raft engine, which the Readies of several Regions may share.
+#[derive(Debug, Default)]
+pub struct LogWrite {
+    batch: WriteBatch,
+    must_sync: bool,
+}
+
+impl LogWrite {
+    /// Bytes of keys and values.
+    pub fn size_bytes(&self) -> usize {
+        self.batch.size_bytes()
+    }
+
+    /// Writes all of it or nothing. True if it was synced, because one of its Readies needs that.
+    pub fn commit(self, raft: &dyn Engine) -> Result<bool> {
+        let durability = if self.must_sync {
+            Durability::Synced
+        } else {
+            Durability::Buffered
+        };
+        raft.write(self.batch, durability)?;
+        Ok(self.must_sync)
+    }
+}
+
+/// A Ready that waits in a [`LogWrite`]. Drop it if the write fails.
+#[derive(Debug)]
+pub struct Staged(HardState);
+
 impl PeerStorage {
     /// Persists the snapshot, the entries and the HardState of `ready`.
     ///
     /// The raft half is one batch: entries, deletions of a stale tail, and RaftLocalState, committed with one fsync when
-    /// durability is [`Durability::Synced`], when term or vote changed, or when the marks ([`super::marks`]) are not on the disk yet. The kv half is empty but for a snapshot, whose
+    /// durability is [`Durability::Synced`], when term or vote changed, for an entry that [`Self::concerns_others`],
+    /// or when the marks ([`super::marks`]) are not on the disk yet. The kv half is empty but for a snapshot, whose
     /// installation writes both engines in its own order ([`super::install`]).
     ///
     /// A new commit index alone is not written at all: it travels with the next batch. It may be lost anyway without
@@ -38,6 +71,21 @@ impl PeerStorage {
             saved.snapshot = Some(self.install_snapshot(ready)?);
             saved.synced = true;
         }
+        let mut write = LogWrite::default();
+        if let Some(staged) = self.stage_ready_state(ready, &mut write)? {
+            saved.synced = write.commit(self.engines.raft.as_ref())?;
+            self.on_written(staged);
+        }
+        Ok(saved)
+    }
+
+    /// The first half of [`Self::save_ready_state`], without the snapshot: adds entries and state to `write`. `None` if there is nothing
+    /// to write, and the Ready is saved. Otherwise commit `write`, and call [`Self::on_written`].
+    pub fn stage_ready_state(
+        &mut self,
+        ready: &Ready,
+        write: &mut LogWrite,
+    ) -> Result<Option<Staged>> {
         let mut hard_state = ready
             .hs()
             .cloned()
@@ -50,24 +98,35 @@ impl PeerStorage {
             self.expected.clear();
             self.assert_positions(LogIndex(hard_state.commit));
             self.hard_state = hard_state;
-            return Ok(saved);
+            return Ok(None);
         }
-        let durability = if elected || !self.is_marked {
-            Durability::Synced
-        } else {
-            self.options.durability
-        };
-        let mut batch = WriteBatch::new();
-        self.append(ready.entries(), &mut batch)?;
+        write.must_sync |= elected
+            || !self.is_marked
+            || self.options.durability == Durability::Synced
+            || ready
+                .entries()
+                .iter()
+                .any(|entry| self.concerns_others(entry));
+        self.append(ready.entries(), &mut write.batch)?;
         self.assert_positions(LogIndex(hard_state.commit));
-        self.put_local_state(&hard_state, &mut batch);
-        self.engines.raft.write(batch, durability)?;
+        self.put_local_state(&hard_state, &mut write.batch);
+        Ok(Some(Staged(hard_state)))
+    }
+
+    /// The second half: the write has succeeded.
+    pub fn on_written(&mut self, Staged(hard_state): Staged) {
         self.expected.clear();
         self.is_marked = true;
         self.stored_last_index = self.last_index;
         self.hard_state = hard_state;
-        saved.synced = durability == Durability::Synced;
-        Ok(saved)
+    }
+
+    /// Whether another Region acts on this entry: it has [`SYNCED_CONTEXT`], or is a change of members that the Root waits for.
+    pub fn concerns_others(&self, entry: &Entry) -> bool {
+        match entry.get_entry_type() {
+            EntryType::EntryNormal => entry.context == SYNCED_CONTEXT,
+            _ => self.region_id != FIRST_REGION,
+        }
     }
 
     pub(super) fn put_local_state(&self, hard_state: &HardState, batch: &mut WriteBatch) {

@@ -5,7 +5,7 @@ use raft::eraftpb::EntryType;
 
 use super::{PeerStorage, PeerStorageOptions, entry};
 use crate::engine::{Durability, Engines, WriteBatch};
-use crate::ids::{LogIndex, RegionId};
+use crate::ids::{LogIndex, RegionId, StoreId};
 use crate::proto::raft::ConfState;
 use crate::proto::store::{
     FoundingState, Peer, PeerState, RaftApplyState, Region, RegionLocalState, StoreIdent,
@@ -23,6 +23,40 @@ pub fn recover(
     options: PeerStorageOptions,
     cluster_id: &[u8; 16],
 ) -> Result<()> {
+    let ident = engines.kv.get(&keys::store_ident())?;
+    let ident = ident.ok_or_else(|| Error::corrupt("StoreIdent", "it is missing"))?;
+    let ident = StoreIdent {
+        cluster_id: cluster_id.to_vec().into(),
+        ..decode(ident, "StoreIdent")?
+    };
+    let (mut raft, mut kv) = left_alone(engines, region_id, options, StoreId(ident.store_id))?;
+    raft.put(keys::store_ident(), ident.encode_to_vec());
+    let founding = FoundingState::first(&ident, &Region::default());
+    raft.put(keys::founding_state(), founding.encode_to_vec());
+    engines.raft.write(raft, Durability::Synced)?;
+    kv.put(keys::store_ident(), ident.encode_to_vec());
+    engines.kv.write(kv, Durability::Synced)
+}
+
+/// The same for a Region besides the Root, which knows no cluster id.
+pub fn recover_beside(
+    engines: &Engines,
+    region_id: RegionId,
+    options: PeerStorageOptions,
+    store: StoreId,
+) -> Result<()> {
+    let (raft, kv) = left_alone(engines, region_id, options, store)?;
+    engines.raft.write(raft, Durability::Synced)?;
+    engines.kv.write(kv, Durability::Synced)
+}
+
+/// The writes that make a Store the only member, for the raft engine and for the kv engine.
+fn left_alone(
+    engines: &Engines,
+    region_id: RegionId,
+    options: PeerStorageOptions,
+    StoreId(store): StoreId,
+) -> Result<(WriteBatch, WriteBatch)> {
     let storage = PeerStorage::open(engines.clone(), region_id, options)?;
     if storage.checkpoint_index() == LogIndex(0) {
         return Err(Error::corrupt(
@@ -30,18 +64,7 @@ pub fn recover(
             "this Store never got any data: there is nothing to recover",
         ));
     }
-    let ident = engines.kv.get(&keys::store_ident())?;
-    let ident = ident.ok_or_else(|| Error::corrupt("StoreIdent", "it is missing"))?;
-    let ident = StoreIdent {
-        cluster_id: cluster_id.to_vec().into(),
-        ..decode(ident, "StoreIdent")?
-    };
-    let store = ident.store_id;
-
     let mut raft = WriteBatch::new();
-    raft.put(keys::store_ident(), ident.encode_to_vec());
-    let founding = FoundingState::first(&ident, &Region::default());
-    raft.put(keys::founding_state(), founding.encode_to_vec());
     let start = keys::log_entry(region_id, storage.checkpoint_index().next());
     let end = keys::log_entry(region_id, storage.last_index().next());
     for pair in engines.raft.scan(&start, &end) {
@@ -57,7 +80,6 @@ pub fn recover(
             raft.put(key, entry::encode(&found)?);
         }
     }
-    engines.raft.write(raft, Durability::Synced)?;
 
     let mut region = storage.region().clone();
     region.next_store_id = region
@@ -90,8 +112,7 @@ pub fn recover(
     let mut kv = WriteBatch::new();
     kv.put(keys::region_state(region_id), state.encode_to_vec());
     kv.put(keys::apply_state(region_id), applied.encode_to_vec());
-    kv.put(keys::store_ident(), ident.encode_to_vec());
-    engines.kv.write(kv, Durability::Synced)
+    Ok((raft, kv))
 }
 
 fn decode<M: Message + Default>(bytes: bytes::Bytes, what: &'static str) -> Result<M> {

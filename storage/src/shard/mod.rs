@@ -8,6 +8,7 @@
 //! | `slots`, `owners` | a set of slots; the Region of every slot |
 //! | `map` | steps that only the Root executes: it lists the Regions, and plans the moves |
 //! | `moves` | the steps at both ends of a move |
+//! | [`survivor`] | whether the Regions of one Store can go on alone |
 //!
 //! Every step may come late, or twice. It names its move or the map's revision, and does nothing when that is stale.
 
@@ -15,6 +16,7 @@ mod map;
 mod moves;
 mod owners;
 mod slots;
+pub mod survivor;
 
 use bytes::Bytes;
 use prost::Message;

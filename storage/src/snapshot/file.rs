@@ -242,13 +242,19 @@ impl SnapshotRecords {
 
 /// Removes every snapshot file in `dir`, finished or not; creates the folder if needed. For the start of a Store, when no
 /// installation is pending.
-pub fn clean(dir: &Path) -> Result<()> {
+///
+/// Files that are named after another Region stay.
+pub fn clean(dir: &Path, region: RegionId) -> Result<()> {
     dirs::make(dir)?;
     for entry in fs::read_dir(dir)? {
         let path = entry?.path();
-        if path
-            .extension()
-            .is_some_and(|extension| extension == FINISHED || extension == PARTIAL)
+        let owner = path
+            .file_name()
+            .and_then(|name| name.to_str()?.split_once('-')?.0.parse().ok());
+        if owner.is_none_or(|owner| RegionId(owner) == region)
+            && path
+                .extension()
+                .is_some_and(|extension| extension == FINISHED || extension == PARTIAL)
         {
             fs::remove_file(&path)?;
         }

@@ -3,9 +3,12 @@
 use std::sync::Arc;
 use std::time::{Duration, Instant};
 
-use storage::ids::StoreId;
+use storage::ids::{FIRST_REGION, StoreId};
 use storage::proto::command::{MemberAction, MemberStep, MembershipChange, Request};
+use storage::proto::shard::Leaving;
+use storage::proto::shard::step::Action;
 use storage::proto::store::StoreAddress;
+use tokio::time::timeout;
 
 use super::super::answer::encode;
 use super::{Form, hand_over, node_id, outlook, recover, successor, tell};
@@ -22,6 +25,9 @@ use commands::error::{CommandError, CommandResult};
 
 /// How often is looked whether a change of members has come through.
 const LOOK_INTERVAL: Duration = Duration::from_millis(5);
+
+/// How long RAFT.NODE REMOVE waits for a node to leave all Regions. The removal goes on after that.
+const LEAVE_LIMIT: Duration = Duration::from_secs(30);
 
 /// RAFT.NODE ADD id host:port[@bus-port] [PROOF proof] | REMOVE id [DRYRUN [TEXT]]
 ///
@@ -163,6 +169,12 @@ fn listed(members: &Members) -> Vec<PeerAddress> {
 
 /// A leader hands over before it is removed.
 async fn remove(call: &AdminCall, store: StoreId) -> CommandResult<bytes::BytesMut> {
+    if leaves_all_regions(&call.shared, store).await? {
+        return encode(call, |out| {
+            out.ok();
+            Ok(())
+        });
+    }
     let status = call.shared.regions.root().status();
     if status.leader == Some(store) {
         outlook::check_removal(&call.shared, store)?;
@@ -183,6 +195,58 @@ async fn remove(call: &AdminCall, store: StoreId) -> CommandResult<bytes::BytesM
         out.ok();
         Ok(())
     })
+}
+
+/// Has a sharded cluster remove a node, and waits for that: see [`crate::cluster::follow_root`]. False if the Root alone is concerned.
+async fn leaves_all_regions(shared: &Shared, store: StoreId) -> CommandResult<bool> {
+    let (regions, root) = (&shared.regions, shared.regions.root());
+    // This node may not have heard of RAFT.SHARD ON yet. Without a leader, the next step waits for one.
+    let _ = timeout(shared.store.election_hold(), root.barrier()).await;
+    if !regions.is_sharded() || root.status().members.excludes(store) {
+        return Ok(false);
+    }
+    outlook::check_removal(shared, store)?;
+    let leaving = Action::Leaving(Leaving {
+        store: store.get(),
+        is_over: false,
+    });
+    let outcome = regions
+        .step(FIRST_REGION, leaving)
+        .await
+        .map_err(|failure| refusal(&failure))?;
+    let Some(listed) = outcome
+        .state
+        .and_then(|state| state.map)
+        .filter(|_| outcome.has_counted)
+    else {
+        return Ok(false);
+    };
+    let deadline = Instant::now() + LEAVE_LIMIT;
+    while !is_gone(shared, store) {
+        let shard = root.shard();
+        let is_over =
+            shard.map().revision > listed.revision && !shard.map().leaving.contains(&store.get());
+        if is_over && !is_removed(shared, store).await {
+            return Err(CommandError::reply(format!(
+                "ERR node {store} stays, because too few voters would answer without it. Bring a node back, or add one, before"
+            )));
+        }
+        if Instant::now() >= deadline {
+            return Err(CommandError::reply(format!(
+                "UNCERTAIN node {store} has not left all Regions yet, and the cluster goes on removing it. Do not stop it while RAFT.INFO \
+                 lists it. RAFT.SHARD STATUS shows whether a Region lacks a leader"
+            )));
+        }
+        tokio::time::sleep(LOOK_INTERVAL).await;
+    }
+    Ok(true)
+}
+
+fn is_gone(shared: &Shared, store: StoreId) -> bool {
+    match store == shared.store.id {
+        true => shared.regions.was_removed(),
+        false => shared.regions.root().status().members.get(store).is_none(),
+    }
 }
 
 async fn change(
@@ -214,10 +278,7 @@ async fn is_removed(shared: &Shared, store: StoreId) -> bool {
     let hold = shared.store.election_hold();
     let deadline = Instant::now() + hold;
     loop {
-        let is_gone = match store == shared.store.id {
-            true => shared.regions.was_removed(),
-            false => shared.regions.root().status().members.get(store).is_none(),
-        };
+        let is_gone = is_gone(shared, store);
         if is_gone || Instant::now() >= deadline {
             return is_gone;
         }
@@ -241,7 +302,13 @@ async fn join_another(call: &AdminCall, addresses: Vec<String>) -> CommandResult
     if call.shared.regions.root().status().members.list.len() > 1 {
         return Err(CommandError::reply("ERR Already cluster member"));
     }
-    let keys: u64 = call.shared.regions.all().memory().stats().keys.iter().sum();
+    let keys: u64 = call
+        .shared
+        .regions
+        .each()
+        .iter()
+        .map(|region| region.memory().stats().keys.iter().sum::<u64>())
+        .sum();
     if keys > 0 {
         return Err(CommandError::reply(format!(
             "ERR this node has {keys} keys, which the cluster's data would replace: FLUSHALL first if they may go"

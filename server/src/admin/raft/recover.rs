@@ -1,11 +1,15 @@
 //! RAFT.RECOVER: a majority is lost for good, and this node goes on alone.
 
-use storage::ids::StoreId;
+use std::sync::Arc;
+
+use storage::ids::{FIRST_REGION, LogIndex, StoreId};
+use storage::shard::{Shard, survivor};
 
 use super::super::answer::encode;
 use super::{Form, tell};
 use crate::cluster::next_start::{self, NextStart};
 use crate::raftstore::Status;
+use crate::region::Region;
 use crate::services::{AdminCall, AdminFuture, Shared};
 use crate::store::Stop;
 use commands::args::Args;
@@ -24,8 +28,11 @@ pub(super) fn recover(call: AdminCall) -> AdminFuture {
         args.finish()?;
         let status = call.shared.regions.root().status();
         let outlook = Outlook::of(&call.shared, &status)?;
+        let regions = call.shared.regions.each();
+        let checked = tokio::task::spawn_blocking(move || check_regions(&regions)).await;
+        let of_regions = checked.map_err(|error| CommandError::reply(format!("ERR {error}")))??;
         match word {
-            None => tell(&call, form, &outlook.text(&status)),
+            None => tell(&call, form, &(outlook.text(&status) + &of_regions)),
             Some(word) if form == Form::Whole && word.eq_ignore_ascii_case(WORD) => {
                 tracing::warn!(
                     "RAFT.RECOVER by client {}: this node becomes a cluster of its own",
@@ -39,6 +46,52 @@ pub(super) fn recover(call: AdminCall) -> AdminFuture {
             ))),
         }
     })
+}
+
+/// Refuses unless the logs of all Regions fit together. Tells where those besides the Root's end.
+fn check_regions(regions: &[Arc<Region>]) -> CommandResult<String> {
+    if !regions.iter().any(|region| region.is_sharded()) {
+        return Ok(String::new());
+    }
+    let refusal = |why: String| {
+        CommandError::reply(format!(
+            "ERR this node cannot go on alone: {why}. Send RAFT.RECOVER to another node that is left, or restore a backup"
+        ))
+    };
+    let (mut shards, mut text) = (Vec::new(), String::new());
+    for region in regions {
+        let (id, status) = (region.id(), region.status());
+        if status.members.list.is_empty() {
+            return Err(refusal(format!("it has no data of Region {id} yet")));
+        }
+        shards.push(last_shard(region, status.last_index)?);
+        if id != FIRST_REGION {
+            text += &format!(
+                "Region {id} goes on too, with its log up to index {} (term {}).\n",
+                status.last_index, status.term
+            );
+        }
+    }
+    match survivor::misfit(shards) {
+        Some(id) => Err(refusal(format!(
+            "its logs end at different moments of a move, so slots of Region {id} could have no owner, or two"
+        ))),
+        None => Ok(text),
+    }
+}
+
+/// A Region's slots when all of its log is executed.
+fn last_shard(region: &Region, last: LogIndex) -> storage::Result<Shard> {
+    let memory = region.memory();
+    let (mut shard, applied) = (
+        Shard::clone(memory.shard()),
+        LogIndex(memory.apply_state().applied_index),
+    );
+    drop(memory);
+    for entry in region.entries(applied.next(), last.max(applied).next()) {
+        survivor::foresee(&mut shard, &entry?)?;
+    }
+    Ok(shard)
 }
 
 /// Answers OK, and lets the process start again with something to do first.

@@ -1,0 +1,282 @@
+//! The members of every Region follow the Root's.
+//!
+//! A node joins the Root first. The leader of each other Region then adds it as a learner, and promotes it as the Root's leader does. A node
+//! leaves the Root last, because its links end with that, and a Region of two needs its vote to remove it. Meanwhile the map lists it as
+//! leaving. Nodes leave one at a time.
+//!
+//! Each leader takes the next step from what the logs say, so another one goes on where it stopped.
+
+use std::convert::Infallible;
+use std::sync::Arc;
+use std::time::{Duration, Instant};
+
+use storage::ids::{FIRST_REGION, StoreId};
+use storage::proto::command::{MemberAction, MemberStep, MembershipChange, Request};
+use storage::proto::shard::Leaving;
+use storage::proto::shard::step::Action;
+use storage::proto::store::StoreAddress;
+
+use crate::os::beat;
+use crate::raftstore::{Members, Role, Status};
+use crate::region::Region;
+use crate::region::outcome::Failure;
+use crate::route::{Regions, step_request};
+use crate::services::Shared;
+
+/// Between two looks while members change.
+const BUSY_INTERVAL: Duration = Duration::from_millis(50);
+
+/// A removal is given up when it would have stopped writes for this long. It must not block the removal of the node that has failed.
+const GIVE_UP_AFTER: Duration = Duration::from_secs(5);
+
+/// What a leader does next.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+enum Next {
+    Add(StoreId),
+    Remove(StoreId),
+    /// It is to leave itself.
+    HandOver(StoreId),
+    /// The node has left the Root.
+    Finish(StoreId),
+    /// Too few voters would answer without the node, so it stays.
+    GiveUp(StoreId),
+}
+
+/// For the leader of a Region besides the Root.
+fn next_in_region(status: &Status, root: &Members, leaving: Option<StoreId>) -> Option<Next> {
+    let belongs = |store: StoreId| !root.excludes(store) && Some(store) != leaving;
+    if let Some(new) = root
+        .list
+        .iter()
+        .find(|it| belongs(it.store) && status.members.excludes(it.store))
+    {
+        return Some(Next::Add(new.store));
+    }
+    removal(
+        status,
+        status
+            .members
+            .list
+            .iter()
+            .find(|it| !belongs(it.store))?
+            .store,
+    )
+}
+
+/// For the Root's leader.
+fn next_in_root(status: &Status, leaving: StoreId, has_left_others: bool) -> Option<Next> {
+    let rest = || {
+        status
+            .peers
+            .iter()
+            .filter(|peer| peer.voter && peer.store != leaving)
+    };
+    if status.members.excludes(leaving) {
+        Some(Next::Finish(leaving))
+    } else if rest().filter(|peer| peer.active).count() <= rest().count() / 2 {
+        Some(Next::GiveUp(leaving))
+    } else {
+        removal(status, leaving).filter(|_| has_left_others)
+    }
+}
+
+fn removal(status: &Status, store: StoreId) -> Option<Next> {
+    match status.leader == Some(store) {
+        true => status.successor().map(Next::HandOver),
+        false => Some(Next::Remove(store)),
+    }
+}
+
+/// The decision by what this Store knows now.
+fn next(regions: &Regions, status: &Status) -> Option<Next> {
+    if status.role != Role::Leader {
+        return None;
+    }
+    let shard = regions.root().shard();
+    let leaving = shard.map().leaving.first().copied().map(StoreId);
+    if status.region != FIRST_REGION {
+        return next_in_region(status, &regions.root().status().members, leaving);
+    }
+    let leaving = leaving?;
+    let has_left = |id| {
+        regions
+            .get(id)
+            .is_some_and(|region| region.status().members.excludes(leaving))
+    };
+    // A node is not told of its own removal from a Region, so only another leader can see it.
+    next_in_root(
+        status,
+        leaving,
+        status.leader == Some(leaving) || shard.map().region_ids().skip(1).all(has_left),
+    )
+}
+
+/// Does this Store's part, for as long as it is polled.
+pub async fn run(shared: &Shared) -> Infallible {
+    shared
+        .regions
+        .for_each_region(|region| lead(&shared.regions, region))
+        .await
+}
+
+async fn lead(regions: &Regions, region: Arc<Region>) -> Infallible {
+    let (mut map, mut hopeful_at) = (regions.root().subscribe_shard(), Instant::now());
+    loop {
+        let is_leaving = map
+            .wait_for(|shard| shard.is_sharded())
+            .await
+            .is_ok_and(|shard| !shard.map().leaving.is_empty());
+        let status = region.status();
+        let step = next(regions, &status);
+        let gives_up = matches!(step, Some(Next::GiveUp(_)));
+        if !gives_up {
+            hopeful_at = Instant::now();
+        }
+        if let Some(step) = step.filter(|_| !gives_up || hopeful_at.elapsed() >= GIVE_UP_AFTER)
+            && let Err(failure) = take(regions, &region, &status, step).await
+        {
+            tracing::debug!(
+                "Region {}: {step:?} is tried again: {failure:?}",
+                region.id()
+            );
+        }
+        if is_leaving || step.is_some() {
+            tokio::time::sleep(BUSY_INTERVAL).await;
+        } else {
+            tokio::select! {
+                () = beat::next(beat::SLOW) => {}
+                _ = map.changed() => {}
+            }
+        }
+    }
+}
+
+/// Takes a step, if it is still right when this Store has caught up. It counts only for the members and the term of `status`.
+async fn take(
+    regions: &Regions,
+    region: &Region,
+    status: &Status,
+    step: Next,
+) -> Result<(), Failure> {
+    if region.id() == FIRST_REGION && matches!(step, Next::Remove(_)) {
+        for other in &regions.each()[1..] {
+            other.barrier().await?;
+            // Otherwise a start would begin with the former voters, and might need the vote of the node that is gone.
+            other.checkpoint().await?;
+        }
+    }
+    regions.root().barrier().await?;
+    if next(regions, status) != Some(step) {
+        return Ok(());
+    }
+    let (action, store) = match step {
+        Next::Add(store) => (MemberAction::AddLearner, store),
+        Next::Remove(store) => (MemberAction::Remove, store),
+        Next::HandOver(to) => {
+            region.transfer_leader(to);
+            return Ok(());
+        }
+        Next::Finish(store) | Next::GiveUp(store) => {
+            if step == Next::GiveUp(store) {
+                tracing::warn!(
+                    "node {store} stays, because too few voters would answer without it. Bring one back, then remove it again"
+                );
+            }
+            let over = Action::Leaving(Leaving {
+                store: store.get(),
+                is_over: true,
+            });
+            return Ok(region
+                .propose(step_request(FIRST_REGION, over, 0))
+                .await
+                .map(drop)?);
+        }
+    };
+    let store = Some(StoreAddress {
+        store_id: store.get(),
+        ..StoreAddress::default()
+    });
+    let request = Request {
+        membership: Some(Box::new(MembershipChange {
+            steps: vec![MemberStep {
+                action: action.into(),
+                store,
+            }],
+        })),
+        made_for: Some(Box::new(status.leadership().made_for(true))),
+        ..Request::default()
+    };
+    Ok(region.propose(request).await.map(drop)?)
+}
+
+#[cfg(test)]
+mod tests {
+    use storage::ids::{LogIndex, PeerId};
+
+    use super::*;
+    use crate::raftstore::{Member, PeerProgress};
+
+    /// Node 1 leads these voters.
+    fn led(stores: &[u64]) -> Status {
+        let member = |&id| Member {
+            store: StoreId(id),
+            host: String::new(),
+            port: 0,
+            tls_port: 0,
+            bus_port: 0,
+            voter: true,
+        };
+        let progress = |&id| PeerProgress {
+            peer: PeerId(id),
+            store: StoreId(id),
+            matched: LogIndex(1),
+            synced: LogIndex(1),
+            active: true,
+            voter: true,
+            snapshot: false,
+            may_lead: true,
+        };
+        Status {
+            leader: Some(StoreId(1)),
+            peers: stores.iter().map(progress).collect(),
+            members: Arc::new(Members {
+                list: stores.iter().map(member).collect(),
+                ..Members::default()
+            }),
+            ..Status::default()
+        }
+    }
+
+    #[test]
+    fn a_region_gets_the_members_of_the_root_that_do_not_leave() {
+        let root = led(&[1, 2]).members;
+        let next = |stores: &[u64], leaving: Option<u64>| {
+            next_in_region(&led(stores), &root, leaving.map(StoreId))
+        };
+        assert_eq!(next(&[1, 2], None), None);
+        assert_eq!(next(&[1], Some(1)), Some(Next::Add(StoreId(2))));
+        assert_eq!(next(&[1], Some(2)), None);
+        assert_eq!(next(&[1, 2], Some(2)), Some(Next::Remove(StoreId(2))));
+        assert_eq!(next(&[1, 2], Some(1)), Some(Next::HandOver(StoreId(2))));
+        assert_eq!(next(&[1, 2, 3], None), Some(Next::Remove(StoreId(3))));
+    }
+
+    #[test]
+    fn the_root_comes_last_and_keeps_its_majority() {
+        let (mut status, third) = (led(&[1, 2, 3]), StoreId(3));
+        assert_eq!(next_in_root(&status, third, false), None);
+        assert_eq!(
+            next_in_root(&status, third, true),
+            Some(Next::Remove(third))
+        );
+        assert_eq!(
+            next_in_root(&led(&[1, 2]), third, true),
+            Some(Next::Finish(third))
+        );
+        status.peers[1].active = false;
+        assert_eq!(
+            next_in_root(&status, third, true),
+            Some(Next::GiveUp(third))
+        );
+    }
+}

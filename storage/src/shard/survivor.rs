@@ -1,0 +1,184 @@
+//! Whether the Regions of one Store can go on alone, after a majority is lost for good.
+//!
+//! Each step of a move waits until a majority has the step before, but that majority need not include this Store. So its logs may end at
+//! different moments: a source has given slots away that the target never got, or both have them.
+
+use std::collections::BTreeMap;
+
+use prost::Message;
+use raft::eraftpb::{Entry, EntryType};
+
+use super::Shard;
+use crate::ids::{FIRST_REGION, RegionId};
+use crate::proto::command::RaftCmdRequest;
+use crate::proto::shard::step::Action;
+use crate::proto::shard::{Decision, Move};
+use crate::{Error, Result};
+
+/// Does to `shard` what an entry will do to its slots, without the data. A step that the data could refuse is taken to count. That changes
+/// no owner, because no commit follows a refusal.
+pub fn foresee(shard: &mut Shard, entry: &Entry) -> Result<()> {
+    if entry.get_entry_type() != EntryType::EntryNormal {
+        return Ok(());
+    }
+    let entry = RaftCmdRequest::decode(entry.data.clone())
+        .map_err(|error| Error::corrupt("Raft entry", error.to_string()))?;
+    let now_ms = entry.header.map_or(0, |header| header.now_ms);
+    for step in entry
+        .requests
+        .iter()
+        .filter_map(|request| request.step.as_ref())
+    {
+        match &step.action {
+            None => false,
+            Some(Action::Begin(plan)) => shard.begin(plan),
+            Some(Action::Hold(id)) => shard.hold(*id),
+            Some(Action::Commit(id)) => shard.commit(*id),
+            Some(Action::Abort(id)) => shard.abort(*id),
+            Some(Action::Expect(plan)) => shard.expect(&Move {
+                catalog: 0,
+                ..plan.clone()
+            }),
+            Some(Action::Piece(piece)) => piece.total_keys.is_some() && shard.hold(piece.id),
+            Some(Action::Release(decision)) => shard.release(decision),
+            Some(action) => shard.change_map(action, step.revision, now_ms),
+        };
+    }
+    Ok(())
+}
+
+/// A Region that does not agree with the Root once the open moves are settled. `None` means that every slot gets exactly one owner. A Region
+/// that is not among `shards` is taken to be new.
+pub fn misfit(shards: Vec<Shard>) -> Option<RegionId> {
+    let mut shards: BTreeMap<_, _> = shards
+        .into_iter()
+        .map(|shard| (shard.region, shard))
+        .collect();
+    let Shard {
+        map, mut owners, ..
+    } = of(&mut shards, FIRST_REGION).clone();
+    for plan in &map.moves {
+        let source = of(&mut shards, RegionId(plan.source));
+        let (has_begun, is_committed) = (
+            source.state.last_move >= plan.id,
+            source.last_commit() == plan.id,
+        );
+        source.abort(plan.id);
+        let target = of(&mut shards, RegionId(plan.target));
+        if !has_begun && target.state.last_move >= plan.id {
+            // The source would begin again, and the target would take its pieces for those that it has.
+            return Some(target.region);
+        }
+        target.release(&Decision {
+            id: plan.id,
+            is_committed,
+            at_ms: 0,
+        });
+        if is_committed {
+            owners.commit(plan);
+        }
+    }
+    map.region_ids().find(|&id| {
+        let shard = of(&mut shards, id);
+        shard.open().is_some()
+            || shard.state.last_move > map.last_move
+            || shard.owned != owners.slots_of(id)
+            || shard
+                .owned
+                .iter()
+                .any(|slot| shard.owners.of(slot).version != owners.of(slot).version)
+    })
+}
+
+fn of(shards: &mut BTreeMap<RegionId, Shard>, id: RegionId) -> &mut Shard {
+    shards.entry(id).or_insert_with(|| Shard::new(id))
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::proto::command::Request;
+    use crate::proto::shard::{Piece, SlotRange, Step};
+
+    fn after(region: u64, log: &[Action]) -> Shard {
+        let mut shard = Shard::new(RegionId(region));
+        for action in log {
+            let step = Step {
+                action: Some(action.clone()),
+                revision: shard.map.revision,
+            };
+            let requests = vec![Request {
+                step: Some(Box::new(step)),
+                ..Request::default()
+            }];
+            let data = RaftCmdRequest {
+                requests,
+                ..RaftCmdRequest::default()
+            }
+            .encode_to_vec()
+            .into();
+            foresee(
+                &mut shard,
+                &Entry {
+                    data,
+                    ..Entry::default()
+                },
+            )
+            .expect("an entry");
+        }
+        shard
+    }
+
+    #[test]
+    fn logs_fit_unless_one_lacks_what_the_other_has_acted_on() {
+        let plan = Move {
+            id: 1,
+            source: 1,
+            target: 2,
+            slots: vec![SlotRange { first: 0, last: 9 }],
+            ..Move::default()
+        };
+        let decision = Decision {
+            id: 1,
+            is_committed: true,
+            at_ms: 0,
+        };
+        let last = Piece {
+            id: 1,
+            total_keys: Some(0),
+            ..Piece::default()
+        };
+        let root = [
+            Action::TurnOn(2),
+            Action::AddRegion(Default::default()),
+            Action::Plan(plan.clone()),
+            Action::Begin(plan.clone()),
+            Action::Hold(1),
+            Action::Commit(1),
+            Action::Finish(decision),
+        ];
+        let target = [
+            Action::Expect(plan),
+            Action::Piece(last),
+            Action::Release(decision),
+        ];
+        // The length of the Root's log, and those of the target's that fit.
+        for (length, fitting) in [
+            (2, 0..=0),
+            (3, 0..=0),
+            (4, 0..=2),
+            (5, 0..=2),
+            (6, 2..=3),
+            (7, 3..=3),
+        ] {
+            for other in 0..=target.len() {
+                let found = misfit(vec![after(1, &root[..length]), after(2, &target[..other])]);
+                assert_eq!(
+                    found.is_none(),
+                    fitting.contains(&other),
+                    "{length} and {other}"
+                );
+            }
+        }
+    }
+}
