@@ -35,6 +35,11 @@ pub fn cursor(text: &[u8]) -> CommandResult<u64> {
     })
 }
 
+/// The COUNT among all arguments of SCAN; 1 if they are wrong.
+pub fn count_of_keys(args: &[&[u8]]) -> usize {
+    key_count(&mut Args::new(&args[1..])).unwrap_or(1)
+}
+
 /// What a walk visits.
 #[derive(Clone, Copy, PartialEq, Eq)]
 pub enum Over {

@@ -13,6 +13,7 @@ use crate::acl::databases::DbCount;
 use crate::machine::{Call, batch};
 use crate::region::Region;
 use crate::region::segment::{Facts, MAX_SEGMENT_BYTES, Segment, may_name_database};
+use crate::route::Regions;
 use crate::services::{Shared, good_replicas};
 use crate::session::Session;
 
@@ -83,10 +84,13 @@ impl Builder {
     /// For a segment with up to `commands` commands, on this Store as it is now.
     pub(super) fn on(shared: &Shared, commands: usize) -> Self {
         Self {
-            may_be_cold: shared.regions.all().may_be_cold(),
+            may_be_cold: shared.regions.any(Region::may_be_cold),
             lacks_replicas: good_replicas::are_too_few(shared),
             databases: shared.store.databases,
-            ..Self::expecting(commands, shared.regions.all().is_alone())
+            ..Self::expecting(
+                commands,
+                !shared.regions.is_sharded() && shared.regions.root().is_alone(),
+            )
         }
     }
 
@@ -164,8 +168,8 @@ const FINDER_PATIENCE: Duration = Duration::from_millis(10);
 
 impl LongFinder {
     /// For a pipeline of this many commands.
-    pub(super) fn new(region: &Region, commands: usize) -> Self {
-        let is_on = commands > 1 && region.has_large_keys();
+    pub(super) fn new(regions: &Regions, commands: usize) -> Self {
+        let is_on = commands > 1 && regions.any(Region::has_large_keys);
         Self { is_on }
     }
 
@@ -173,7 +177,7 @@ impl LongFinder {
     #[inline]
     pub(super) fn cut(
         &mut self,
-        region: &Region,
+        regions: &Regions,
         db: DbIndex,
         segment: &Builder,
         next: Call<'_>,
@@ -183,24 +187,27 @@ impl LongFinder {
         }
         let mut reads = batch::iter(&segment.framed).flatten();
         let is_long_read = |args: batch::Arguments<'_>| {
-            Call::find(&args).is_some_and(|call| self.is_long(region, db, call))
+            Call::find(&args).is_some_and(|call| self.is_long(regions, db, call))
         };
         if !segment.facts.writes && reads.any(is_long_read) {
             return Cut::Before;
         }
-        match (self.is_long(region, db, next), segment.facts.commands) {
+        match (self.is_long(regions, db, next), segment.facts.commands) {
             (false, _) => Cut::Later,
             (true, 0) => Cut::Behind,
             (true, _) => Cut::Before,
         }
     }
 
-    fn is_long(&mut self, region: &Region, db: DbIndex, call: Call<'_>) -> bool {
+    fn is_long(&mut self, regions: &Regions, db: DbIndex, call: Call<'_>) -> bool {
         // Removals are frequent and seldom long. They are looked at only once, before they are proposed.
         let is_removal = call.writes() && call.command.traits.overwrites.is_none();
-        if !self.is_on || is_removal || !region.may_be_long(call) {
+        let region = (self.is_on && !is_removal)
+            .then(|| regions.of_call(call))
+            .flatten();
+        let Some(region) = region.filter(|region| region.may_be_long(call)) else {
             return false;
-        }
+        };
         let dataset = region.try_memory(FINDER_PATIENCE);
         self.is_on = dataset.is_some();
         dataset.is_some_and(|dataset| call.is_long(dataset.view(db, dataset.now_ms())))

@@ -4,6 +4,8 @@
 use storage::proto::store::LinkState;
 
 use super::{pause, redirect};
+use crate::machine::{Call, Reach};
+use crate::region::Region;
 use crate::region::outcome::{Failure, Refusal};
 use crate::services::registry::{Entry, Found, Registry, Runs, Verb};
 use crate::services::{Shared, good_replicas};
@@ -25,6 +27,7 @@ pub fn pass<'r>(
     authenticated(entry, session)?;
     permitted(entry, shared, session, args)?;
     redirect::check(entry, shared, session, args)?;
+    one_step(entry, first, shared, session, args)?;
     memory(entry, shared)?;
     disk(entry, shared)?;
     replicated(entry, shared, session)?;
@@ -111,8 +114,32 @@ fn involves(
     }
 }
 
+/// What a sharded cluster cannot execute as a part of a transaction discards it at once, as in Redis Cluster.
+#[inline]
+fn one_step(
+    entry: &Entry,
+    first: usize,
+    shared: &Shared,
+    session: &Session,
+    args: &[&[u8]],
+) -> CommandResult {
+    match (entry.runs, &session.multi) {
+        (Runs::Data(command), Multi::Queueing(_)) if shared.regions.is_sharded() => {
+            Reach::of(Call {
+                command,
+                args,
+                first,
+            })
+            .within(None)
+            .map(drop)
+            .map_err(CommandError::reply)
+        }
+        _ => Ok(()),
+    }
+}
+
 fn memory(entry: &Entry, shared: &Shared) -> CommandResult {
-    if entry.spec.flags.has(Flags::DENYOOM) && shared.regions.all().is_out_of_memory() {
+    if entry.spec.flags.has(Flags::DENYOOM) && shared.regions.any(Region::is_out_of_memory) {
         Err(CommandError::OUT_OF_MEMORY)
     } else {
         Ok(())
@@ -149,7 +176,7 @@ fn unsupervised(
     if !is_replicaof || !session.client.is_redis_sentinel() {
         return Ok(());
     }
-    if shared.regions.all().has_primary() && !args[1].eq_ignore_ascii_case(b"no") {
+    if shared.regions.root().has_primary() && !args[1].eq_ignore_ascii_case(b"no") {
         return Ok(());
     }
     let address = &session.client.address.remote;
@@ -168,7 +195,7 @@ fn fresh(entry: &Entry, shared: &Shared, session: &Session) -> CommandResult {
         runs_script(entry)
             || !(entry.spec.flags.has(Flags::STALE) || entry.spec.name.starts_with("raft."))
     };
-    if shared.regions.all().has_primary()
+    if shared.regions.root().has_primary()
         && !shared.store.config.load().replication.serves_stale_data
         && involves(entry, shared, session, needs_link)
         && !link_is_up(shared)
@@ -182,7 +209,7 @@ fn fresh(entry: &Entry, shared: &Shared, session: &Session) -> CommandResult {
 
 /// The link of an earlier leader counts as down.
 fn link_is_up(shared: &Shared) -> bool {
-    let (region, known) = (shared.regions.all(), shared.regions.all().leadership());
+    let (region, known) = (shared.regions.root(), shared.regions.root().leadership());
     let term = known.leader.map(|_| known.term);
     region.primary().is_none_or(|primary| {
         primary.state() == LinkState::Up && term.is_some_and(|term| primary.term >= term.get())
@@ -191,7 +218,7 @@ fn link_is_up(shared: &Shared) -> bool {
 
 /// The state machine refuses such a write too; this keeps it out of the log.
 fn writable(entry: &Entry, shared: &Shared) -> CommandResult {
-    if entry.spec.flags.has(Flags::WRITE) && shared.regions.all().has_primary() {
+    if entry.spec.flags.has(Flags::WRITE) && shared.regions.root().has_primary() {
         Err(CommandError::READ_ONLY)
     } else {
         Ok(())
@@ -252,7 +279,7 @@ fn monitoring(entry: &Entry, session: &Session) -> CommandResult {
 /// Commands that do not make the data larger may run: deleting is how a user makes room. Redis refuses all writes when it cannot
 /// persist, because it does not know why.
 fn disk(entry: &Entry, shared: &Shared) -> CommandResult {
-    if entry.spec.flags.has(Flags::DENYOOM) && shared.regions.all().is_low_on_disk() {
+    if entry.spec.flags.has(Flags::DENYOOM) && shared.regions.any(Region::is_low_on_disk) {
         Err(CommandError::DISK_FULL)
     } else {
         Ok(())

@@ -30,7 +30,7 @@ mod publish;
 pub(crate) mod read_ahead;
 mod reads;
 mod redirect;
-mod replies;
+
 pub(crate) mod round;
 pub(crate) mod tally;
 mod transaction;

@@ -79,7 +79,7 @@ pub(super) fn concerns_data(entry: &Entry) -> bool {
 fn may_change(shared: &Shared, session: &Session, entry: &Entry, args: &[&[u8]]) -> bool {
     match entry.runs {
         Runs::Data(command) => counts_as_write(command, |program| {
-            let dataset = shared.regions.all().memory();
+            let dataset = shared.regions.root().memory();
             declares_no_writes(&dataset, program, args[1])
         }),
         Runs::Transaction(command) if command.handler == Verb::Exec => match &session.multi {

@@ -12,6 +12,7 @@ use super::builder::Builder;
 use crate::machine::Call;
 use crate::region::Region;
 use crate::region::segment::Segment;
+use crate::route::Regions;
 use crate::services::Shared;
 use crate::services::registry::{Entry, Runs};
 use crate::session::{Queue, Session};
@@ -95,10 +96,10 @@ pub(super) fn selects(shared: &Shared, entry: &Entry, args: &[&[u8]]) -> Option<
 }
 
 /// Refuses a transaction that needs what there is none of.
-pub(super) fn check_room(region: &Region, segment: &Segment) -> Result<(), CommandError> {
-    if segment.facts.needs_memory && region.is_out_of_memory() {
+pub(super) fn check_room(regions: &Regions, segment: &Segment) -> Result<(), CommandError> {
+    if segment.facts.needs_memory && regions.any(Region::is_out_of_memory) {
         Err(CommandError::OUT_OF_MEMORY)
-    } else if segment.facts.needs_memory && region.is_low_on_disk() {
+    } else if segment.facts.needs_memory && regions.any(Region::is_low_on_disk) {
         Err(CommandError::DISK_FULL)
     } else {
         Ok(())

@@ -7,9 +7,9 @@ use storage::dataset::{UnreadKey, WARM_KEYS};
 
 use super::round::{FLUSH_BYTES, Next, Passed, Round, Row, gate};
 use crate::insight::BatchKind;
-use crate::machine::{Caller, Ran};
+use crate::machine::{Caller, Ran, Reach};
 use crate::notify::tracking::Keeper;
-use crate::region::{OnDisk, Reader};
+use crate::region::{OnDisk, Reader, Region};
 use crate::services::Shared;
 use crate::session::ReplyMode;
 use crate::store::unreadable;
@@ -33,7 +33,7 @@ pub(super) struct Done<'r, 'p> {
 #[derive(Default)]
 struct RanReads {
     count: usize,
-    /// The next one is a write that has something to change, or takes long.
+    /// The next one is a write that has something to change, takes long, or belongs to another Region.
     met_write: bool,
     /// The next one takes long.
     takes_long: bool,
@@ -48,15 +48,16 @@ impl<'c> Round<'c> {
     pub(super) fn run_reads<'r>(
         &mut self,
         shared: &'r Shared,
+        region: &Region,
         first: Passed<'r, 'c>,
         from: usize,
         on_disk: OnDisk<'_>,
     ) -> Done<'r, 'c> {
         let (mark, mut reads) = (self.out.len(), smallvec![first]);
-        let leased = shared.regions.all().under_lease(|| {
+        let leased = region.under_lease(|| {
             self.add_reads(shared, &mut reads, from);
-            let mut reader = self.reader(shared, self.session.no_touch(), on_disk);
-            (self.read_memory(&mut reader, &reads), reader)
+            let mut reader = self.reader(region, self.session.no_touch(), on_disk);
+            (self.read_memory(region, &mut reader, &reads), reader)
         });
         let Some((ran, reader)) = leased else {
             self.out.truncate(mark);
@@ -117,20 +118,25 @@ impl<'c> Round<'c> {
     }
 
     #[inline]
-    fn reader<'r>(&self, shared: &'r Shared, no_touch: bool, on_disk: OnDisk<'r>) -> Reader<'r> {
-        let mut reader = Reader::new(shared.regions.all(), self.session.db, no_touch, on_disk);
-        reader.effects.caller = Caller::new(&shared.store.users, &self.session.login.user);
+    fn reader<'r>(&self, region: &'r Region, no_touch: bool, on_disk: OnDisk<'r>) -> Reader<'r> {
+        let mut reader = Reader::new(region, self.session.db, no_touch, on_disk);
+        reader.effects.caller = Caller::new(&self.shared.store.users, &self.session.login.user);
         reader
     }
 
     /// Runs reads on the Region's memory as it stands, until the replies should be sent or a write has something to change.
-    fn read_memory(&mut self, reader: &mut Reader<'_>, reads: &[Passed<'_, '_>]) -> RanReads {
+    fn read_memory(
+        &mut self,
+        region: &Region,
+        reader: &mut Reader<'_>,
+        reads: &[Passed<'_, '_>],
+    ) -> RanReads {
         let shared = self.shared;
         reader.effects.may_defer = true;
         if self.session.tracks.keeps_copies() {
             reader.effects.keeper = Keeper::new(&shared.store.tracking, self.session.client.id);
         }
-        let dataset = shared.regions.all().memory();
+        let dataset = region.memory();
         let mut ran = RanReads::default();
         for (nth, read) in reads.iter().enumerate() {
             if nth % WARM_KEYS == 0 {
@@ -139,6 +145,16 @@ impl<'c> Round<'c> {
             let before = self.out.len();
             if before >= FLUSH_BYTES {
                 break;
+            }
+            if dataset.shard().is_sharded() {
+                // A script has to be tried as a read in its own Region, and the caller sees to that for the first one.
+                if nth > 0 && read.call().runs_script() {
+                    break;
+                }
+                if !Reach::of(read.call()).is_served_by(dataset.shard()) {
+                    ran.met_write = true;
+                    break;
+                }
             }
             // Those behind it come after what was executed meanwhile.
             reader.on_disk.as_of_fetch = nth == 0
@@ -178,10 +194,13 @@ impl<'c> Round<'c> {
         if shared.known_scripts.has(name) {
             return true;
         }
-        let mut reader = self.reader(shared, true, OnDisk::REFUSED);
+        let Some(region) = shared.regions.of_call(script.call()) else {
+            return false;
+        };
+        let mut reader = self.reader(&region, true, OnDisk::REFUSED);
         let mut reply = BytesMut::new();
         let mut out = Writer::new(&mut reply, self.session.protocol);
-        let dataset = shared.regions.all().memory();
+        let dataset = region.memory();
         let ran = reader.run(&dataset, script.call(), &mut out);
         let is_quick = matches!(ran, Ok(Ran::Answered | Ran::MustWrite));
         if is_quick {

@@ -27,7 +27,13 @@ pub(super) fn check(
         return Ok(());
     };
     if !shared.store.cluster_enabled {
-        return match elsewhere(shared, session, command, args) {
+        // Such a client knows one primary, and a sharded cluster has none.
+        let leader = shared
+            .regions
+            .root()
+            .leader()
+            .filter(|_| !shared.regions.is_sharded());
+        return match elsewhere(shared, session, leader, command, args) {
             None => Ok(()),
             Some(leader) => Err(redirect(shared, session, leader, |address| {
                 format!("REDIRECT {address}")
@@ -38,7 +44,7 @@ pub(super) fn check(
         return Err(CommandError::reply(text));
     }
     if let DataHandler::Program(program) = command.handler
-        && shuns_cluster(&shared.regions.all().memory(), program, args[1])
+        && shuns_cluster(&shared.regions.root().memory(), program, args[1])
     {
         let text = "ERR Can not run script on cluster, 'no-cluster' flag is set.";
         return Err(CommandError::reply(text));
@@ -46,7 +52,11 @@ pub(super) fn check(
     let Some(slot) = one_slot(entry, args)? else {
         return Ok(());
     };
-    match elsewhere(shared, session, command, args) {
+    let leader = shared.regions.of(slot).and_then(|region| region.leader());
+    // The Stores learn of a move one after the other, and would send the client back and forth.
+    match elsewhere(shared, session, leader, command, args)
+        .filter(|_| !shared.regions.is_moving(slot))
+    {
         None => Ok(()),
         Some(leader) => Err(redirect(shared, session, leader, |address| {
             format!("MOVED {slot} {address}")
@@ -71,10 +81,11 @@ fn one_slot(entry: &Entry, args: &[&[u8]]) -> CommandResult<Option<Slot>> {
 fn elsewhere(
     shared: &Shared,
     session: &Session,
+    leader: Option<StoreId>,
     command: &DataCommand,
     args: &[&[u8]],
 ) -> Option<StoreId> {
-    let leader = shared.regions.all().leader()?;
+    let leader = leader?;
     let runs_here =
         leader == shared.store.id || (session.reads.are_local() && !command.handler.writes(args));
     (!runs_here).then_some(leader)

@@ -6,6 +6,7 @@ use std::sync::atomic::Ordering;
 use std::time::Duration;
 
 use bytes::{Bytes, BytesMut};
+use futures_util::future::join_all;
 use resp::Writer;
 use smallvec::SmallVec;
 use storage::dataset::WARM_KEYS;
@@ -18,12 +19,13 @@ use super::pipeline::{Pipeline, RequestArgs};
 use super::read_ahead::ClientStream;
 use super::reads::Done;
 use super::tally::{Tally, request_bytes};
-use super::{browser, gates, pause, replies, upload};
+use super::{browser, gates, pause, upload};
 use crate::insight::BatchKind;
 use crate::machine::Call;
-use crate::region::Loads;
 use crate::region::outcome::{self, Failure};
 use crate::region::segment::{Segment, response_of};
+use crate::region::{Loads, Region};
+use crate::route::replies;
 use crate::services::registry::{Entry, Runs, TransactionCommand};
 use crate::services::{AdminCall, AdminCommand, SessionCommand, Shared, users};
 use crate::session::{Client, Multi, Reads, ReplyMode, Session};
@@ -184,21 +186,25 @@ impl<'c> Round<'c> {
                     continue;
                 }
                 Next::Data(first) => {
+                    let Some(region) = shared.regions.of_call(first.call()) else {
+                        at = self.run_segment(shared, at, &[first]).await;
+                        continue;
+                    };
                     if first.counts_keys() {
-                        shared.regions.all().until_counts_are_exact().await;
+                        region.until_counts_are_exact().await;
                     }
                     let Done {
                         reads,
                         rest,
                         cold,
                         takes_long,
-                    } = self.run_reads(shared, first, at, loads.on_disk(true));
+                    } = self.run_reads(shared, &region, first, at, loads.on_disk(true));
                     at += reads;
                     if reads > 0 || cold.is_none() {
                         loads.next_read();
                     }
                     if let Some(key) = cold {
-                        Box::pin(loads.load(shared.regions.all(), &key)).await;
+                        Box::pin(loads.load(&region, &key)).await;
                         continue;
                     }
                     if takes_long && at > from {
@@ -264,10 +270,15 @@ impl<'c> Round<'c> {
     /// Sends the invalidations for a client's own writes together with their replies, as Redis does. Otherwise its next read could come
     /// from its cache, and be older than its write.
     async fn take_own_invalidations(&mut self) {
-        if !self.shared.regions.all().has_lease() {
-            // Without a leader they come when this Store has executed the writes.
-            let _ = self.shared.regions.all().barrier().await;
-        }
+        let regions = self.shared.regions.each();
+        // Without a leader they come when this Store has executed the writes.
+        join_all(
+            regions
+                .iter()
+                .filter(|region| !region.has_lease())
+                .map(|region| region.barrier()),
+        )
+        .await;
         self.take_messages();
     }
 
@@ -275,11 +286,15 @@ impl<'c> Round<'c> {
     /// which stops this thread, and a long pipeline shares an entry anyway.
     #[inline]
     fn skips_probe(&self, first: &Passed<'_, '_>, at: usize) -> bool {
-        let (region, call) = (self.shared.regions.all(), first.call());
-        if !region.may_be_cold() || self.pipeline.len() - at < LONG_PIPELINE {
+        let (regions, call) = (&self.shared.regions, first.call());
+        if self.pipeline.len() - at < LONG_PIPELINE || !regions.any(Region::may_be_cold) {
             return false;
         }
-        let is_cold = |key| region.memory().is_cold(self.session.db, key);
+        let is_cold = |key| {
+            regions
+                .of_call(call)
+                .is_some_and(|region| region.memory().is_cold(self.session.db, key))
+        };
         call.probe().is_some() && call.keys().any(is_cold)
     }
 
@@ -376,17 +391,10 @@ impl<'c> Round<'c> {
 
     /// On a follower, tries the script of a tracking client as a read, so that this Store records its keys.
     async fn read_script(&self, segment: &Segment) -> Option<Bytes> {
-        let region = self.shared.regions.all();
-        if !segment.request.keeps_copies
-            || segment.reads_only()
-            || !segment.is_one_script()
-            || region.leads()
-        {
+        if !segment.request.keeps_copies || segment.reads_only() || !segment.is_one_script() {
             return None;
         }
-        // Without a leader the long way waits for one.
-        let read = Box::pin(region.read_script(&segment.request)).await;
-        read.ok().flatten()
+        Box::pin(self.shared.regions.read_script_here(segment)).await
     }
 
     /// Runs the first of these, which reads for long; answers where to go on.
@@ -409,12 +417,7 @@ impl<'c> Round<'c> {
             let ran = shared.regions.run(&segment, self.session.reads()).await;
             return self.finish_segment(ran, &[id], true, at);
         }
-        let Ok(Some(reply)) = shared
-            .regions
-            .all()
-            .read_long_script(&segment.request)
-            .await
-        else {
+        let Some(reply) = shared.regions.read_long_script(&segment).await else {
             // It has something to write; or this Store leads no more.
             return self.run_segment(shared, at, &passed).await;
         };
@@ -438,7 +441,7 @@ impl<'c> Round<'c> {
         let mut builder = Builder::on(shared, self.pipeline.len() - from);
         // SCRIPT and FUNCTION decide what the scripts behind them are.
         let mut names_change = false;
-        let mut long = LongFinder::new(shared.regions.all(), self.pipeline.len() - from);
+        let mut long = LongFinder::new(&shared.regions, self.pipeline.len() - from);
         for at in from..self.pipeline.len() {
             let gated;
             let next = match passed.get(at - from) {
@@ -458,8 +461,9 @@ impl<'c> Round<'c> {
                 && at > from
                 && (names_change || !self.is_quick(shared, next));
             // A command before it may make the room that it needs.
-            alone |=
-                at > from && next.call().runs_script() && shared.regions.all().is_out_of_memory();
+            alone |= at > from
+                && next.call().runs_script()
+                && shared.regions.any(Region::is_out_of_memory);
             // Behind a stale read, the users may not be current.
             alone |= at > from
                 && matches!(self.session.reads(), Reads::Stale(_))
@@ -470,7 +474,7 @@ impl<'c> Round<'c> {
             if alone || builder.is_full_for(&next.args) {
                 break;
             }
-            let cut = long.cut(shared.regions.all(), self.session.db, &builder, next.call());
+            let cut = long.cut(&shared.regions, self.session.db, &builder, next.call());
             if cut == Cut::Before {
                 break;
             }
@@ -516,7 +520,9 @@ impl<'c> Round<'c> {
         let mark = self.out.len();
         self.session.client.note_command(entry.id);
         if command.traits.counts_keys {
-            self.shared.regions.all().until_counts_are_exact().await;
+            for region in self.shared.regions.each() {
+                region.until_counts_are_exact().await;
+            }
         }
         let call = AdminCall::of(self.shared, self.session, args);
         if command.traits.waits_on_purpose {

@@ -8,11 +8,12 @@ use storage::dataset::Watch;
 use storage::level::TRANSACTIONS;
 
 use super::builder::Builder;
+use super::plan;
 use super::round::{Next, Passed, Round, gate};
-use super::{plan, replies};
 use crate::insight::{Batch, BatchKind};
+use crate::region::Region;
 use crate::region::outcome::{self, Failure};
-use crate::route::watch;
+use crate::route::{replies, watch};
 use crate::services::registry::{Entry, Runs, Verb};
 use crate::services::{Shared, users};
 use crate::session::{Multi, Queue, ReplyMode};
@@ -242,8 +243,12 @@ impl Round<'_> {
         self.session.client.note_writing(false);
         let mut replies = replies::iter(&replies);
         let own = replies.next().unwrap_or_default();
-        self.count_queue(&queue, own, &batch);
-        self.merge(&queue, own).await;
+        if replies::is_error(own) {
+            self.out.extend_from_slice(own);
+        } else {
+            self.count_queue(&queue, own, &batch);
+            self.merge(&queue, own).await;
+        }
         for (ids, reply) in others.iter().zip(replies) {
             self.answer_whole(ids, reply);
         }
@@ -271,7 +276,7 @@ impl Round<'_> {
         let Some(segment) = planned else {
             return Sent::Answered(Bytes::new(), self.tally.lap(BatchKind::Other));
         };
-        if let Err(error) = plan::check_room(shared.regions.all(), &segment) {
+        if let Err(error) = plan::check_room(&shared.regions, &segment) {
             let text = format!("EXECABORT Transaction discarded because of: {error}");
             return Sent::Refused(CommandError::reply(text));
         }
@@ -300,8 +305,8 @@ impl Round<'_> {
                     Next::Transaction(_, command, _) if command.handler == verb
                 )
         };
-        let is_short = self.shared.regions.all().is_out_of_memory()
-            || self.shared.regions.all().is_low_on_disk();
+        let is_short = self.shared.regions.any(Region::is_out_of_memory)
+            || self.shared.regions.any(Region::is_low_on_disk);
         // A choice of CLIENT CACHING is about the first transaction.
         let is_alone = self.session.reply != ReplyMode::On || self.session.tracks.has_chosen;
         if is_short || is_alone || !is(at, Verb::Multi) || !users::are_current(self.shared) {

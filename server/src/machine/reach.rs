@@ -7,6 +7,7 @@ use commands::sort;
 use commands::spread::{Cover, Join, Spread};
 use storage::dataset::slot_of;
 use storage::ids::Slot;
+use storage::shard::Shard;
 
 use super::Call;
 
@@ -60,6 +61,12 @@ impl Reach {
             (Spread::Divided(join), _) => Self::Divided(join),
             (Spread::OneSlot, _) => Self::Refused(CROSS_SLOT),
         }
+    }
+
+    /// Whether this Region can answer it alone.
+    pub fn is_served_by(self, shard: &Shard) -> bool {
+        self.within(None)
+            .is_ok_and(|slot| slot.map_or(shard.is_root(), |slot| shard.serves(slot)))
     }
 
     /// The slot of a transaction that needs `so_far`, and this too. An error if it cannot be one step.

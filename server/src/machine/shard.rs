@@ -64,10 +64,8 @@ impl Execution<'_, '_> {
         let has_counted = self.txn.step(step)?;
         self.txn.note_reply(&[has_counted.into()]);
         match step.action.as_ref().filter(|_| has_counted) {
-            Some(Action::Piece(piece)) => {
-                for source in &piece.scripts {
-                    self.txn.keep_script(script::digest(source), source, false);
-                }
+            Some(Action::Script(source)) => {
+                drop(self.txn.keep_script(script::digest(source), source, false))
             }
             Some(Action::Catalog(_)) => self.machine.note_catalog(self.txn.dataset())?,
             // A replica of Redis would get only a part of the writes.

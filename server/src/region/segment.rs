@@ -67,6 +67,18 @@ impl Facts {
         Ok(facts)
     }
 
+    /// The commands of `more` follow.
+    pub fn extend(&mut self, more: Self) {
+        *self = Self {
+            commands: self.commands + more.commands,
+            writes: self.writes || more.writes,
+            needs_memory: self.needs_memory || more.needs_memory,
+            runs_script: self.runs_script || more.runs_script,
+            counts_keys: self.counts_keys || more.counts_keys,
+            is_of_one_key: self.commands == 0 && more.is_of_one_key,
+        };
+    }
+
     /// Another command follows.
     #[inline]
     pub fn add(&mut self, call: Call<'_>) {

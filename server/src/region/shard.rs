@@ -4,8 +4,10 @@ use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};
 use std::time::Duration;
 
+use bytes::Bytes;
 use parking_lot::Mutex;
 use storage::ids::RegionId;
+use storage::peer_storage::bootstrap;
 use storage::proto::command::Request;
 use storage::shard::{Shard, Slots};
 use tokio::sync::watch;
@@ -60,7 +62,12 @@ impl Region {
     /// Whether it serves the slots of a request. Only the answer under the lock, or in the entry, is binding.
     #[inline]
     pub fn accepts(&self, request: &Request) -> bool {
-        !self.is_sharded() || self.shard().accepts(request)
+        (request.region == 0 && !self.is_sharded()) || self.shard().accepts(request)
+    }
+
+    /// The seed of the order of keys, which all Regions of a cluster share.
+    pub fn hash_seed(&self) -> storage::Result<Bytes> {
+        Ok(bootstrap::region(&self.engines, self.id)?.hash_seed)
     }
 
     /// For the mover, which reads the keys of moving slots.

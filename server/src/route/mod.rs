@@ -2,17 +2,26 @@
 //!
 //! | file | what it does |
 //! |---|---|
-//! | this one | finds the Region; runs a segment here, or forwards it |
+//! | this one | runs a segment in its Region: here, or at the leader |
 //! | [`attempts`] | the decisions of that, without I/O |
+//! | `table`, `sharded` | the Region of each slot; follows a slot that moves |
+//! | [`division`], `unit`, `replies` | divides a segment among the Regions, and joins the replies |
+//! | `everywhere`, `catalog`, `steps` | commands about all keys; users, functions and scripts for all Regions; steps of sharding |
 //! | `serve` | the other end: segments that another Store forwards |
 //! | `wait`, [`watch`] | blocking commands; WATCH, and the transactions that depend on it |
 //! | `running_script` | SCRIPT KILL and its kin, through any Store |
 
 pub mod attempts;
+mod catalog;
+pub mod division;
+mod everywhere;
+pub(crate) mod replies;
 mod running_script;
 mod serve;
+mod sharded;
 mod steps;
 mod table;
+mod unit;
 mod wait;
 pub mod watch;
 
@@ -26,7 +35,7 @@ use storage::ids::{FIRST_REGION, StoreId};
 use storage::level::Level;
 use storage::proto::command::{RaftCmdResponse, Request};
 
-use crate::machine::{self, Claim, Verdict, batch};
+use crate::machine::{self, Claim, RequestKind, Verdict, batch};
 use crate::raftstore::clock::monotonic_ns;
 use crate::region::Region;
 use crate::region::outcome::{self, AGAIN, Failure, Refusal};
@@ -35,6 +44,7 @@ use crate::session::Reads;
 use crate::store::{Stop, Store, pause, unreadable};
 use attempts::{Attempts, Place};
 
+pub use sharded::LONGEST_HOLD;
 pub use steps::step_request;
 
 /// Between two looks at how far this Store has executed the log.
@@ -44,7 +54,7 @@ const APPLY_LOOK_INTERVAL: Duration = Duration::from_millis(100);
 const PAUSE_RETRY_INTERVAL: Duration = Duration::from_millis(10);
 
 /// The response has one reply for each command, in order.
-type Answer = Result<RaftCmdResponse, Failure>;
+pub type Answer = Result<RaftCmdResponse, Failure>;
 
 /// The Regions of a Store. Clones share them.
 #[derive(Clone)]
@@ -52,6 +62,7 @@ pub struct Regions {
     store: Arc<Store>,
     root: Arc<Region>,
     table: Arc<table::Table>,
+    kept_scripts: Arc<catalog::KeptScripts>,
 }
 
 impl Regions {
@@ -61,6 +72,7 @@ impl Regions {
             store: Arc::clone(store),
             root: Arc::clone(&root),
             table: Arc::default(),
+            kept_scripts: Arc::default(),
         };
         regions.add(root);
         regions
@@ -74,7 +86,14 @@ impl Regions {
 
     /// Runs a segment, wherever it can.
     pub async fn run(&self, segment: &Segment, reads: Reads) -> Answer {
-        self.run_in(&self.root, segment, reads).await
+        if !self.is_sharded() {
+            match self.run_in(&self.root, segment, reads).await {
+                // The leader knows more.
+                Err(Failure::Elsewhere) => {}
+                answer => return answer,
+            }
+        }
+        Box::pin(self.run_sharded(segment, reads)).await
     }
 
     /// Runs a segment in one Region.
@@ -101,9 +120,17 @@ impl Regions {
         }
     }
 
-    /// Puts a request without data commands into the Root's log, from any Store.
+    /// Puts a request without data commands into the Root's log, from any Store. A change of users or settings reaches all Regions.
     pub async fn log(&self, request: Request) -> Answer {
-        self.log_in(&self.root, request).await
+        let changes_catalog = matches!(
+            RequestKind::of(&request),
+            RequestKind::Users(_) | RequestKind::Settings(_)
+        );
+        let response = self.log_in(&self.root, request).await?;
+        if changes_catalog {
+            self.pass_change_on().await?;
+        }
+        Ok(response)
     }
 
     /// The same for the log of any Region.
@@ -111,8 +138,14 @@ impl Regions {
         if region.id() != FIRST_REGION {
             request.region = region.id().get();
         }
-        self.run_whole(region, &Segment::step(request), Reads::Leader)
-            .await
+        let segment = &Segment::step(request);
+        let attempt = |leader| async move {
+            match Place::of(self.store.id, leader, Reads::Leader)? {
+                Place::Here => Ok(region.propose(segment.request.clone()).await?),
+                Place::There(leader) => self.forward(region, leader, segment).await,
+            }
+        };
+        self.held_in(region, false, attempt).await
     }
 
     /// Tries once to have `leader` propose the server's own request. See [`Region::propose`].
@@ -145,7 +178,7 @@ impl Regions {
 
     /// The same for one Region.
     pub async fn catch_up_in(&self, region: &Region) -> Result<(), Failure> {
-        self.held_in(region, true, async |_| Ok(region.barrier().await?))
+        self.held_in(region, true, |_| async { Ok(region.barrier().await?) })
             .await
     }
 
@@ -192,20 +225,20 @@ impl Regions {
     }
 
     /// Repeats `attempt` until the Root's leader takes it, for `election-hold-ms` at most.
-    pub async fn held<T>(
+    pub async fn held<T, F: Future<Output = Result<T, Failure>>>(
         &self,
         reads_only: bool,
-        attempt: impl AsyncFn(Option<StoreId>) -> Result<T, Failure>,
+        attempt: impl Fn(Option<StoreId>) -> F,
     ) -> Result<T, Failure> {
         self.held_in(&self.root, reads_only, attempt).await
     }
 
     /// The same for the leader of any Region.
-    pub async fn held_in<T>(
+    pub async fn held_in<T, F: Future<Output = Result<T, Failure>>>(
         &self,
         region: &Region,
         reads_only: bool,
-        attempt: impl AsyncFn(Option<StoreId>) -> Result<T, Failure>,
+        attempt: impl Fn(Option<StoreId>) -> F,
     ) -> Result<T, Failure> {
         let mut attempts = Attempts::new(reads_only);
         loop {
@@ -229,10 +262,7 @@ impl Regions {
     async fn run_whole(&self, region: &Arc<Region>, segment: &Segment, reads: Reads) -> Answer {
         let attempt = async |leader| match Place::of(self.store.id, leader, reads)? {
             Place::Here if segment.reads_only() => Ok(response_of(region.read(segment).await?)),
-            // Not gathered: the server's own steps come from any thread.
-            Place::Here if segment.request.step.is_some() => {
-                Ok(region.propose(segment.request.clone()).await?)
-            }
+
             Place::Here => Ok(region.write(segment).await?),
             Place::There(leader) => self.forward(region, leader, segment).await,
         };

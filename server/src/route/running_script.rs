@@ -3,6 +3,7 @@
 //! A read-only script normally runs at the leader. So the leader answers SCRIPT KILL, FUNCTION KILL and FUNCTION STATS for the clients
 //! of all Stores. Meanwhile it refuses forwarded requests just as it refuses local ones.
 
+use std::collections::BTreeSet;
 use std::sync::Arc;
 use std::time::Duration;
 
@@ -25,15 +26,25 @@ impl Regions {
     /// An error if a script has been running for longer than `busy-reply-threshold`.
     #[inline]
     pub fn check_busy(&self) -> CommandResult {
-        let long_run = self.all().long_run();
-        if !long_run.reads() {
+        if !self.any(|region| region.long_run().reads()) {
             return Ok(());
         }
         let patience_ms = self.store.config.load().busy_reply_threshold_ms;
-        long_run.check(Duration::from_millis(patience_ms))
+        self.each()
+            .iter()
+            .try_for_each(|region| region.long_run().check(Duration::from_millis(patience_ms)))
     }
 
-    /// Answers SCRIPT KILL and its kin: here if a script runs here, else at the leader.
+    /// The Region in which a script runs for long on this Store. One that can be killed comes first.
+    fn with_long_script(&self) -> Option<Arc<Region>> {
+        let running = self
+            .each()
+            .into_iter()
+            .filter(|region| region.long_run().now().is_some());
+        running.max_by_key(|region| region.long_run().reads())
+    }
+
+    /// Answers SCRIPT KILL and its kin: here if a script runs here, else at the leader where one does.
     pub async fn ask_about_script(&self, protocol: u32, args: &[&[u8]]) -> BytesMut {
         let mut commands = BytesMut::new();
         batch::push(&mut commands, args);
@@ -43,22 +54,35 @@ impl Regions {
             about_scripts: true,
             ..Request::default()
         };
-        let region = self.all();
-        let leader = region.leader().filter(|leader| *leader != self.store.id);
-        if let (Some(leader), Some(transport), None) =
-            (leader, self.store.transport(), region.long_run().now())
+        if let Some(region) = self.with_long_script() {
+            return answer_here(&region, &request);
+        }
+        let without_script = answer_here(&self.root, &request);
+        let leaders: BTreeSet<_> = self
+            .each()
+            .iter()
+            .filter_map(|region| region.leader())
+            .collect();
+        for leader in leaders
+            .into_iter()
+            .filter(|leader| *leader != self.store.id)
         {
-            let asked = transport.forward(leader, request.clone());
-            if let Ok(Ok(response)) = tokio::time::timeout(PATIENCE, asked).await {
+            if let Some(transport) = self.store.transport()
+                && let Ok(Ok(response)) =
+                    tokio::time::timeout(PATIENCE, transport.forward(leader, request.clone())).await
+                && response.replies != without_script
+            {
                 return response.replies.into();
             }
         }
-        answer_here(region, &request)
+        without_script
     }
 
     /// Answers it for a client of another Store.
     pub fn serve_script_question(&self, request: Request, reply: ForwardReply) {
-        let region = Arc::clone(self.all());
+        let region = self
+            .with_long_script()
+            .unwrap_or_else(|| Arc::clone(&self.root));
         // It may have to wait for the lock.
         let answer = async move { reply(Ok(response_of(answer_here(&region, &request).freeze()))) };
         self.store.background.spawn(answer);

@@ -8,7 +8,10 @@ use storage::proto::shard::step::Action;
 use storage::proto::shard::{Step, StepOutcome};
 
 use super::Regions;
-use crate::region::outcome::{Failure, Refusal};
+use crate::region::outcome::{AGAIN, Failure, Refusal};
+
+/// How many leaders may be lost while a step is on its way.
+const MOST_TRIES: usize = 4;
 
 /// The request for a step. The balancer's steps count only at the `revision` of the map.
 pub fn step_request(region: RegionId, action: Action, revision: u64) -> Request {
@@ -34,6 +37,21 @@ impl Regions {
     /// Puts a step into the log of a Region. [`Failure::Elsewhere`] if this Store does not have that Region.
     pub async fn step(&self, region: RegionId, action: Action) -> Result<StepOutcome, Failure> {
         self.step_at(region, action, 0).await
+    }
+
+    /// The same for a step that may be executed twice. So it is sent again while its outcome is unknown.
+    pub async fn step_surely(
+        &self,
+        region: RegionId,
+        action: Action,
+    ) -> Result<StepOutcome, Failure> {
+        for _ in 0..MOST_TRIES {
+            match self.step(region, action.clone()).await {
+                Err(Failure::Unknown) => {}
+                outcome => return outcome,
+            }
+        }
+        Err(AGAIN)
     }
 
     /// The same for a step that counts only at this revision of the map.

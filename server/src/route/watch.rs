@@ -8,8 +8,9 @@
 //! - One that only reads runs without the check, and this Store checks afterwards.
 //!
 //! A watch ends with its connection, and so with its node. It survives a change of leader. It counts as changed when its node installs a
-//! snapshot, or cannot catch up in time to check a null.
+//! snapshot, or cannot catch up in time to check a null. It also counts as changed when its slot moves.
 
+use std::sync::Arc;
 use std::time::Duration;
 
 use bytes::Bytes;
@@ -20,6 +21,7 @@ use storage::proto::command::{RaftCmdResponse, Request, Transaction, WatchedKey}
 use tokio::time::{Instant, sleep, timeout_at};
 
 use super::Regions;
+use crate::region::Region;
 use crate::region::outcome::{Failure, Refusal};
 use crate::region::segment::Segment;
 use crate::session::{Reads, Session};
@@ -46,9 +48,39 @@ pub async fn begin(
         key: Bytes::copy_from_slice(key),
         ..WatchedKey::default()
     });
-    let (watched, looked_at) = ask_leader(regions, asked.collect()).await?;
+    let ask = async |region: &Arc<Region>, segment: &Segment| {
+        Ok((
+            Arc::clone(region),
+            ask_leader(regions, region, segment).await?,
+        ))
+    };
+    let mut asked: Vec<_> = asked.collect();
+    // In a sharded cluster they must have the slot of the earlier ones.
+    let earlier = session.watch.as_ref().filter(|_| regions.is_sharded());
+    asked.extend(earlier.and_then(|watch| watch.keys().pop()));
+    let (region, told) = regions.follow(&question(asked), ask).await?;
+    let last_commit = session
+        .watch
+        .as_ref()
+        .map_or(told.last_commit, |watch| watch.last_commit);
+    let begun = begin_in(regions, &region, session, keys, told).await;
+    if let Some(watch) = &mut session.watch {
+        watch.last_commit = last_commit;
+    }
+    begun
+}
+
+/// Watches keys in this Store's replica of their Region, from the entry on that its leader has `told`.
+async fn begin_in(
+    regions: &Regions,
+    region: &Arc<Region>,
+    session: &mut Session,
+    keys: &[&[u8]],
+    told: Transaction,
+) -> Result<(), Failure> {
+    let (db, watched, looked_at) = (session.db, told.watched, LogIndex(told.unchanged_up_to));
     let applied = {
-        let dataset = regions.all().memory();
+        let dataset = region.memory();
         if dataset.remembers_changes_since(looked_at) {
             dataset.watch(watched, looked_at, &mut session.watch);
             return Ok(());
@@ -62,7 +94,7 @@ pub async fn begin(
         applied
     };
     // The client's next read goes to the leader, and must not see an older value than the watched one.
-    let reached = until_leader_has(regions, applied).await;
+    let reached = until_leader_has(regions, region, applied).await;
     if reached.is_err()
         && let Some(watch) = &session.watch
     {
@@ -71,31 +103,46 @@ pub async fn begin(
     reached
 }
 
-/// What keys are like in the leader's memory, which the client's reads will see, and as of which entry.
-async fn ask_leader(
-    regions: &Regions,
-    watched: Vec<WatchedKey>,
-) -> Result<(Vec<WatchedKey>, LogIndex), Failure> {
+fn question(watched: Vec<WatchedKey>) -> Segment {
     let asked = Transaction {
         watched,
         begins: true,
         ..Transaction::default()
     };
-    let segment = Segment::own(Request {
+    Segment::own(Request {
         transaction: Some(Box::new(asked)),
         ..Request::default()
-    });
-    let told = regions.run(&segment, Reads::Leader).await?.replies;
-    let told = Transaction::decode(told).map_err(|error| {
-        Failure::Refused(Refusal::Remote(format!("the leader's answer: {error}")))
-    })?;
-    Ok((told.watched, LogIndex(told.unchanged_up_to)))
+    })
+}
+
+/// What keys are like in the leader's memory, which the client's reads will see, and as of which entry.
+async fn ask_leader(
+    regions: &Regions,
+    region: &Arc<Region>,
+    question: &Segment,
+) -> Result<Transaction, Failure> {
+    let told = regions
+        .run_in(region, question, Reads::Leader)
+        .await?
+        .replies;
+    Transaction::decode(told)
+        .map_err(|error| Failure::Refused(Refusal::Remote(format!("the leader's answer: {error}"))))
 }
 
 /// Waits until the leader has executed the entry `index`, for [`LAG_LIMIT`] at most.
-async fn until_leader_has(regions: &Regions, index: LogIndex) -> Result<(), Failure> {
+async fn until_leader_has(
+    regions: &Regions,
+    region: &Arc<Region>,
+    index: LogIndex,
+) -> Result<(), Failure> {
     let begun = Instant::now();
-    while ask_leader(regions, Vec::new()).await?.1 < index {
+    let mut question = question(Vec::new());
+    question.request.region = region.id().get();
+    while ask_leader(regions, region, &question)
+        .await?
+        .unchanged_up_to
+        < index.get()
+    {
         if begun.elapsed() > LAG_LIMIT {
             return Err(Failure::Refused(Refusal::NoLeader(LAG_LIMIT)));
         }
@@ -111,7 +158,8 @@ pub async fn run_if_unchanged(
     watch: &Watch,
     reads: Reads,
 ) -> Result<Option<RaftCmdResponse>, Failure> {
-    segment.request.transaction.get_or_insert_default().watched = watch.keys();
+    let transaction = segment.request.transaction.get_or_insert_default();
+    (transaction.watched, transaction.last_commit) = (watch.keys(), watch.last_commit);
     let mut deadline = None;
     for _ in 0..MOST_TRIES {
         let Some(known) = unchanged_up_to(regions, watch) else {
@@ -147,17 +195,24 @@ async fn send(
     Ok((!is_null).then_some(response))
 }
 
-/// The entry up to which this Store knows the keys to be unchanged. `None` if one has changed or expired.
+/// The entry up to which this Store knows the keys to be unchanged. `None` if one has changed, expired or moved.
 fn unchanged_up_to(regions: &Regions, watch: &Watch) -> Option<LogIndex> {
-    let dataset = regions.all().memory();
+    let region = regions.get(watch.region())?;
+    let dataset = region.memory();
     let known = dataset.unchanged_up_to(watch);
-    known.filter(|_| !watch.has_expired(dataset.now_ms()))
+    known.filter(|_| !watch.has_expired(dataset.now_ms()) && !watch.has_moved(dataset.shard()))
 }
 
 /// Whether the keys are unchanged after all entries that any node has executed so far. False if that is not known by `deadline`.
 async fn is_unchanged_now(regions: &Regions, watch: &Watch, deadline: Instant) -> bool {
+    let Some(region) = regions.get(watch.region()) else {
+        return false;
+    };
     // A known change needs no question to the leader.
     unchanged_up_to(regions, watch).is_some()
-        && matches!(timeout_at(deadline, regions.catch_up()).await, Ok(Ok(())))
+        && matches!(
+            timeout_at(deadline, regions.catch_up_in(&region)).await,
+            Ok(Ok(()))
+        )
         && unchanged_up_to(regions, watch).is_some()
 }

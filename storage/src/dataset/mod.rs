@@ -113,7 +113,7 @@ pub use part::{
     ElementNames, KeyNeed, LongSelection, RankSelection, RankSpan, Search, Searched, Selection,
     index_range,
 };
-pub use position::slot_of;
+pub use position::{first_cursor, slot_of, slot_of_cursor};
 pub use programs::{Digest, Program, Programs};
 pub use rehearsal::{Rehearsal, Target};
 pub use settings::CACHE_SETTING;

@@ -19,6 +19,20 @@ pub fn slot_of(key: &[u8]) -> Slot {
 }
 
 #[inline]
+/// The cursor of SCAN before all keys of a slot.
+pub fn first_cursor(slot: Slot) -> u64 {
+    Position {
+        slot: slot.get(),
+        hash: 0,
+    }
+    .cursor()
+}
+
+/// The slot in which a cursor of SCAN goes on; `None` beyond the last.
+pub fn slot_of_cursor(cursor: u64) -> Option<Slot> {
+    Position::from_cursor(cursor).map(|at| Slot(at.slot))
+}
+
 fn hash_tag(key: &[u8]) -> &[u8] {
     let Some(open) = key.iter().position(|&byte| byte == b'{') else {
         return key;

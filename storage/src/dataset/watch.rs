@@ -28,7 +28,7 @@ use super::position::{Position, slot_of};
 use super::record::{put_varint, take_varint};
 use crate::ids::{DB_COUNT, DbIndex, LogIndex, RegionId};
 use crate::proto::command::WatchedKey;
-use crate::shard::Slots;
+use crate::shard::{Shard, Slots};
 use crate::{Result, level};
 
 /// Changes that [`RecentChanges`] holds at most, and entries that it reaches back: a leader under full load has fewer between it and the
@@ -290,6 +290,13 @@ pub struct Watch {
 }
 
 impl Watch {
+    /// Whether a move has taken one of the keys out of that Region.
+    pub fn has_moved(&self, shard: &Shard) -> bool {
+        self.keys
+            .iter()
+            .any(|(_, watched)| shard.has_moved_since(&watched.key, self.last_commit))
+    }
+
     /// The Region that had the keys.
     pub fn region(&self) -> RegionId {
         self.region

@@ -135,7 +135,7 @@ pub struct Step {
     pub revision: u64,
     #[prost(
         oneof = "step::Action",
-        tags = "1, 2, 3, 4, 5, 6, 7, 8, 9, 10, 11, 12, 13, 14, 15, 16, 17, 18, 19, 20, 21"
+        tags = "1, 2, 3, 4, 5, 6, 7, 8, 9, 10, 11, 12, 13, 14, 15, 16, 17, 18, 19, 20, 21, 22"
     )]
     pub action: ::core::option::Option<step::Action>,
 }
@@ -202,6 +202,9 @@ pub mod step {
         Purge(u32),
         #[prost(message, tag = "21")]
         Catalog(super::Catalog),
+        /// keeps a script that EVAL has run in another Region
+        #[prost(bytes, tag = "22")]
+        Script(::prost::bytes::Bytes),
     }
 }
 #[derive(Clone, Copy, PartialEq, Eq, Hash, ::prost::Message)]
@@ -248,9 +251,6 @@ pub struct Piece {
     /// in the last piece: how many the held slots have
     #[prost(uint64, optional, tag = "5")]
     pub total_keys: ::core::option::Option<u64>,
-    /// that the source keeps because of EVAL
-    #[prost(bytes = "bytes", repeated, tag = "6")]
-    pub scripts: ::prost::alloc::vec::Vec<::prost::bytes::Bytes>,
 }
 /// A key without what is one Region's own: log index, incarnation and physical database.
 #[derive(Clone, PartialEq, ::prost::Message)]

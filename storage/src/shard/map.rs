@@ -183,7 +183,8 @@ impl Shard {
 
     fn settle(&mut self) -> bool {
         let map = &mut self.map;
-        let counts = map.moves.is_empty()
+        let counts = !map.is_paused
+            && map.moves.is_empty()
             && (map.is_wanted || (map.regions.is_empty() && map.leaving.is_empty()));
         if counts {
             (map.is_balanced, self.state.is_sharded) = (map.is_wanted, map.is_wanted);

@@ -154,7 +154,7 @@ impl Shard {
     /// Whether a request may run here now.
     #[inline]
     pub fn accepts(&self, request: &Request) -> bool {
-        !self.is_sharded() || self.serves_slots_of(request)
+        (request.region == 0 && !self.is_sharded()) || self.serves_slots_of(request)
     }
 
     fn serves_slots_of(&self, request: &Request) -> bool {
@@ -191,12 +191,14 @@ impl Shard {
 
     /// Whether a watched key has moved since it was watched. Nobody knows then whether it has changed.
     pub fn has_moved_watched_key(&self, transaction: &Transaction) -> bool {
-        let has_moved = |key: &[u8]| self.owners.of(slot_of(key)).version > transaction.last_commit;
-        self.last_commit() > transaction.last_commit
-            && transaction
-                .watched
-                .iter()
-                .any(|watched| has_moved(&watched.key))
+        transaction
+            .watched
+            .iter()
+            .any(|watched| self.has_moved_since(&watched.key, transaction.last_commit))
+    }
+
+    pub(crate) fn has_moved_since(&self, key: &[u8], last_commit: u64) -> bool {
+        self.last_commit() > last_commit && self.owners.of(slot_of(key)).version > last_commit
     }
 
     fn derive_slots(&mut self) {

@@ -22,6 +22,11 @@ impl Shard {
         self.open().is_some_and(|open| open.is_held)
     }
 
+    /// Whether a move has begun here, or cannot any more.
+    pub fn has_begun(&self, plan: &Move) -> bool {
+        plan.id <= self.state.last_move
+    }
+
     fn plan(&self) -> Option<&Move> {
         self.open()?.plan.as_ref()
     }

@@ -11,6 +11,7 @@ mod put_back;
 mod there;
 
 use std::cell::Cell;
+use std::sync::Arc;
 use std::time::Duration;
 
 use tokio::time::Instant;
@@ -18,7 +19,7 @@ use tokio::time::Instant;
 use super::Regions;
 use super::attempts::Place;
 use crate::region::segment::Segment;
-use crate::region::{Served, Wait};
+use crate::region::{Region, Served, Wait};
 use crate::session::Reads;
 
 /// An attempt that has lasted this long has been in a leader's queue.
@@ -34,7 +35,7 @@ impl Regions {
         released: impl AsyncFn(),
     ) -> Served {
         let (begun, goes_on, is_first) = (Instant::now(), Cell::new(false), Cell::new(true));
-        let attempt = async |leader| {
+        let attempt = async |region: &Arc<Region>, segment: &Segment, leader| {
             if !is_first.replace(false) && is_ready(released()).await {
                 return Ok(None);
             }
@@ -45,26 +46,37 @@ impl Regions {
                 left: patience.map(|patience| patience.saturating_sub(waited)),
             };
             match Place::of(self.store.id, leader, Reads::Leader)? {
-                Place::Here => self.all().wait(segment.clone(), wait, released()).await,
-                Place::There(leader) => there::wait(self, leader, segment, wait, released()).await,
+                Place::Here => region.wait(segment.clone(), wait, released()).await,
+                Place::There(leader) => {
+                    there::wait(self, region, leader, segment, wait, released()).await
+                }
             }
         };
-        loop {
-            // A client that has been in a queue is held for the whole time again: it may wait for hours, and lose many leaders.
-            let ended = self.held(segment.reads_only(), async |leader| {
+        // `None` if the client was in a queue, and has lost its place there.
+        let in_region = async |region: &Arc<Region>, segment: &Segment| {
+            let at_leader = async |leader| {
                 let since = Instant::now();
-                match attempt(leader).await {
+                match attempt(region, segment, leader).await {
                     Err(failure)
                         if failure.may_run_again(segment.reads_only())
                             && since.elapsed() >= IN_QUEUE =>
                     {
                         Ok(None)
                     }
+                    Ok(Some(response)) => {
+                        self.heed_refusal(&response)?;
+                        region.note_answer(&response);
+                        Ok(Some(Some(response)))
+                    }
                     outcome => outcome.map(Some),
                 }
-            });
-            match ended.await? {
-                Some(response) => return Ok(response.inspect(|it| self.all().note_answer(it))),
+            };
+            self.held_in(region, segment.reads_only(), at_leader).await
+        };
+        loop {
+            // Such a client is held for the whole time again: it may wait for hours, and lose many leaders.
+            match self.follow(segment, &in_region).await? {
+                Some(response) => return Ok(response),
                 None => goes_on.set(true),
             }
         }

@@ -1,6 +1,7 @@
 //! A client of this Store waits in the queue of another Store, which leads.
 
 use std::pin::pin;
+use std::sync::Arc;
 use std::time::Duration;
 
 use storage::ids::StoreId;
@@ -10,7 +11,7 @@ use tokio::time::{sleep, timeout};
 use crate::machine::{Claim, Verdict};
 use crate::region::outcome::{self, AGAIN, Failure};
 use crate::region::segment::Segment;
-use crate::region::{Served, Wait};
+use crate::region::{Region, Served, Wait};
 use crate::route::{Regions, attempts};
 use crate::transport::ForwardError;
 
@@ -21,6 +22,7 @@ const LONGEST_RETRY: Duration = Duration::from_secs(1);
 /// Waits in the queue of `leader`.
 pub(super) async fn wait(
     regions: &Regions,
+    region: &Arc<Region>,
     leader: StoreId,
     segment: &Segment,
     wait: Wait,
@@ -31,13 +33,13 @@ pub(super) async fn wait(
         waiting: Some(wait.to_message()),
         ..segment.request.clone()
     };
-    let (known, outstanding) = (regions.all().leadership(), regions.all().outstanding());
+    let (known, outstanding) = (region.leadership(), region.outstanding());
     let mut claim = attempts::bind(&mut request, leader, known, outstanding)?.ok_or(AGAIN)?;
     let origin = claim.origin();
     let mut answer = pin!(transport.forward_waiting(leader, request));
     let mut released = pin!(released);
     let mut dismissed = pin!(async {
-        dismiss(regions, leader, origin, async || true).await;
+        dismiss(regions, region, leader, origin, async || true).await;
         std::future::pending::<()>().await;
     });
     // After a snapshot the log cannot tell the outcome any more. The client then leaves, and comes again with a new claim.
@@ -60,7 +62,7 @@ pub(super) async fn wait(
         Ok(_) if is_claim_void && !is_released => Err(AGAIN),
         Ok(_) => Ok(None),
         Err(ForwardError::Unknown) if !segment.reads_only() && !is_claim_void => {
-            resolve(regions, leader, claim, &segment.request).await
+            resolve(regions, region, leader, claim, &segment.request).await
         }
         Err(error) => Err(error.into()),
     }
@@ -69,6 +71,7 @@ pub(super) async fn wait(
 /// Asks the leader to let the client go, until it has and `is_settled` too.
 async fn dismiss(
     regions: &Regions,
+    region: &Arc<Region>,
     leader: StoreId,
     origin: Origin,
     is_settled: impl AsyncFn() -> bool,
@@ -78,6 +81,7 @@ async fn dismiss(
         let dismissal = Request {
             origin: Some(Box::new(origin)),
             gives_up: true,
+            region: region.id().get(),
             ..Request::default()
         };
         if let Some(transport) = regions.store.transport()
@@ -95,16 +99,18 @@ async fn dismiss(
 /// so, and what turns out to be taken for it is put back.
 async fn resolve(
     regions: &Regions,
+    region: &Arc<Region>,
     leader: StoreId,
     mut claim: Claim,
     request: &Request,
 ) -> Served {
     let hold = regions.store.election_hold();
-    if let Ok(verdict) = timeout(hold, verdict(regions, leader, &mut claim)).await {
+    if let Ok(verdict) = timeout(hold, verdict(regions, region, leader, &mut claim)).await {
         return outcome::of_verdict(verdict).map(Some);
     }
     tokio::task::spawn_local(resolve_late(
         regions.clone(),
+        Arc::clone(region),
         leader,
         claim,
         request.clone(),
@@ -112,14 +118,20 @@ async fn resolve(
     Err(Failure::Unknown)
 }
 
-async fn resolve_late(regions: Regions, leader: StoreId, mut claim: Claim, request: Request) {
+async fn resolve_late(
+    regions: Regions,
+    region: Arc<Region>,
+    leader: StoreId,
+    mut claim: Claim,
+    request: Request,
+) {
     let removed = async {
-        while !regions.was_removed() {
+        while !regions.was_removed() && !region.has_ended() {
             sleep(LONGEST_RETRY).await;
         }
     };
     let verdict = tokio::select! {
-        verdict = verdict(&regions, leader, &mut claim) => verdict,
+        verdict = verdict(&regions, &region, leader, &mut claim) => verdict,
         // No entry comes any more.
         () = removed => return,
     };
@@ -129,13 +141,18 @@ async fn resolve_late(regions: Regions, leader: StoreId, mut claim: Claim, reque
 }
 
 /// What the log says of a request, once nothing more can be appended for it.
-async fn verdict(regions: &Regions, leader: StoreId, claim: &mut Claim) -> Verdict {
+async fn verdict(
+    regions: &Regions,
+    region: &Arc<Region>,
+    leader: StoreId,
+    claim: &mut Claim,
+) -> Verdict {
     // Behind the barrier, everything that was executed for the client has been seen here.
-    let is_seen = async || regions.all().barrier().await.is_ok();
+    let is_seen = async || region.barrier().await.is_ok();
     let origin = claim.origin();
     tokio::select! {
         biased;
         verdict = claim.next_verdict() => verdict,
-        () = dismiss(regions, leader, origin, is_seen) => claim.try_verdict().unwrap_or(Verdict::Lost),
+        () = dismiss(regions, region, leader, origin, is_seen) => claim.try_verdict().unwrap_or(Verdict::Lost),
     }
 }

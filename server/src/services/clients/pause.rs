@@ -147,7 +147,11 @@ async fn log(shared: &Shared, change: PauseChange) -> Result<(), NotLogged> {
     let response = timeout(LOG_PATIENCE, tries).await.map_err(late)??;
     // A leader of the first release has run it as a segment without commands.
     pause::learn(&shared.store, &*response.pause.ok_or(NotLogged::Older)?);
-    Ok(())
+    shared
+        .regions
+        .spread_catalog()
+        .await
+        .map_err(|failure| NotLogged::Failed(outcome::text(&failure)))
 }
 
 /// Waits for the writes that had begun before a pause.
@@ -155,9 +159,11 @@ pub(super) async fn settled(shared: &Shared) {
     fence(Ordering::SeqCst);
     let clients = shared.clients.all().into_iter();
     let writing: Vec<Arc<Client>> = clients.filter(|client| client.is_writing()).collect();
-    if !writing.is_empty() && shared.regions.all().status().slowed_to.is_some() {
-        // An entry without commands takes the delayed writes along.
-        drop(shared.regions.all().propose(Request::default()));
+    for region in shared.regions.each() {
+        if !writing.is_empty() && region.status().slowed_to.is_some() {
+            // An entry without commands takes the delayed writes along.
+            drop(region.propose(Request::default()));
+        }
     }
     let all = async {
         for client in writing {

@@ -19,7 +19,8 @@ impl Txn<'_> {
         let (before, now_ms) = (Arc::clone(&self.dataset.shard), self.now_ms);
         let counts = match &step.action {
             None => false,
-            Some(Action::Look(_)) => true,
+            // The server keeps the script, because it knows its digest.
+            Some(Action::Look(_) | Action::Script(_)) => true,
             Some(Action::Begin(plan)) => self.shard().begin(plan),
             Some(Action::Hold(id)) => self.shard().hold(*id),
             Some(Action::Commit(id)) => self.shard().commit(*id),

@@ -1,7 +1,7 @@
 //! Finds where each reply ends in a sequence of encoded replies.
 
 /// The replies in `encoded`, which this process or another Store has written. What is cut short is one reply.
-pub(super) fn iter(encoded: &[u8]) -> impl Iterator<Item = &[u8]> {
+pub(crate) fn iter(encoded: &[u8]) -> impl Iterator<Item = &[u8]> {
     let mut rest = encoded;
     std::iter::from_fn(move || {
         if rest.is_empty() {
@@ -14,9 +14,30 @@ pub(super) fn iter(encoded: &[u8]) -> impl Iterator<Item = &[u8]> {
 }
 
 /// The elements of an encoded array.
-pub(super) fn of_array(encoded: &[u8]) -> impl Iterator<Item = &[u8]> {
+pub(crate) fn of_array(encoded: &[u8]) -> impl Iterator<Item = &[u8]> {
     let header = encoded.iter().position(|byte| *byte == b'\n');
     iter(&encoded[header.map_or(0, |end| end + 1)..])
+}
+
+/// The bytes of an encoded string.
+pub(super) fn bulk(encoded: &[u8]) -> &[u8] {
+    let start = encoded
+        .iter()
+        .position(|byte| *byte == b'\n')
+        .map_or(0, |end| end + 1);
+    encoded
+        .get(start..encoded.len().saturating_sub(2))
+        .unwrap_or_default()
+}
+
+/// The number of an encoded integer that is not negative.
+pub(super) fn count(encoded: &[u8]) -> Option<usize> {
+    length(encoded.strip_prefix(b":")?.trim_ascii_end())
+}
+
+/// Whether the first reply is an error.
+pub(crate) fn is_error(encoded: &[u8]) -> bool {
+    encoded.starts_with(b"-")
 }
 
 /// Length of the first reply, with everything nested in it. Without recursion: nesting costs nothing.

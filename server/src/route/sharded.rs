@@ -1,0 +1,292 @@
+//! Runs a segment in a sharded cluster. What a Region refuses is routed anew, until its slot is found.
+
+use std::borrow::Cow;
+use std::sync::Arc;
+use std::time::Duration;
+
+use bytes::Bytes;
+use futures_util::future::join_all;
+use storage::ids::{RegionId, Slot};
+use storage::proto::command::Request;
+use storage::proto::shard::SlotRange;
+use storage::shard::{Owners, Slots};
+use tokio::time::{Instant, timeout};
+
+use super::division::{Division, Next, Part};
+use super::{Answer, Regions, unit};
+use crate::machine::{Call, Reach};
+use crate::region::Region;
+use crate::region::outcome::{Failure, Refusal};
+use crate::region::segment::Segment;
+use crate::session::Reads;
+
+/// The longest time for which a move holds its slots. A request waits for that long, and for an election besides.
+pub const LONGEST_HOLD: Duration = Duration::from_secs(2);
+/// The first and the longest time between two tries, while this Store hears nothing new of the slot.
+const FIRST_PAUSE: Duration = Duration::from_millis(2);
+const LONGEST_PAUSE: Duration = Duration::from_millis(16);
+
+/// The tries of a request whose slots are refused.
+pub(super) struct Search<'r> {
+    regions: &'r Regions,
+    /// By which the next try goes.
+    pub(super) owners: Arc<Owners>,
+    /// Refusals have taken this long so far.
+    waited: Duration,
+}
+
+impl<'r> Search<'r> {
+    pub(super) fn new(regions: &'r Regions) -> Self {
+        Self {
+            regions,
+            owners: regions.owners(),
+            waited: Duration::ZERO,
+        }
+    }
+
+    /// After a refusal: waits until another try is worth it. An error when the request has waited long enough.
+    pub(super) async fn go_on(&mut self) -> Result<(), Failure> {
+        let (regions, mut changes) = (self.regions, self.regions.subscribe());
+        if regions.was_removed() {
+            return Err(Failure::Refused(Refusal::NoMember));
+        }
+        if self.waited > regions.store.election_hold() + LONGEST_HOLD {
+            return Err(Failure::Elsewhere);
+        }
+        if Arc::ptr_eq(&self.owners, &regions.owners()) {
+            let begun = Instant::now();
+            let _ = timeout(
+                (self.waited / 4).clamp(FIRST_PAUSE, LONGEST_PAUSE),
+                changes.changed(),
+            )
+            .await;
+            self.waited += begun.elapsed();
+        }
+        self.owners = regions.owners();
+        Ok(())
+    }
+
+    /// A try has got through: later refusals are of another move.
+    pub(super) fn begin_anew(&mut self) {
+        self.waited = Duration::ZERO;
+    }
+}
+
+impl Regions {
+    /// The Region in which a command can run as it is. `None` if it has to go through [`Self::run`].
+    #[inline]
+    pub fn of_call(&self, call: Call<'_>) -> Option<Cow<'_, Arc<Region>>> {
+        match self.is_sharded() {
+            false => Some(Cow::Borrowed(&self.root)),
+            true => self.of_sharded_call(call).map(Cow::Owned),
+        }
+    }
+
+    fn of_sharded_call(&self, call: Call<'_>) -> Option<Arc<Region>> {
+        let region = match Reach::of(call).within(None).ok()? {
+            Some(slot) => self.of(slot)?,
+            None => Arc::clone(&self.root),
+        };
+        self.lacked_script(&region, call)
+            .is_none()
+            .then_some(region)
+    }
+
+    /// Whether this Store knows of a move of a slot that is not over.
+    pub fn is_moving(&self, slot: Slot) -> bool {
+        self.any(|region| {
+            let shard = region.shard();
+            let mut plans = shard
+                .map()
+                .moves
+                .iter()
+                .chain(shard.outgoing())
+                .chain(shard.incoming());
+            plans.any(|plan| Slots::of(&plan.slots).has(slot))
+        })
+    }
+
+    /// Tries the only script of a segment as a read, if this Store is a follower. `None` if it has to go through [`Self::run`].
+    pub async fn read_script_here(&self, segment: &Segment) -> Option<Bytes> {
+        let read = async |region: &Arc<Region>, segment: &Segment| {
+            if region.leads() {
+                return Ok(None);
+            }
+            if self.is_sharded() {
+                self.bring_scripts(region, &segment.request).await?;
+            }
+            Ok(region.read_script(&segment.request).await?)
+        };
+        self.follow(segment, read).await.ok()?
+    }
+
+    /// The same on any Store, for a script that is known to take long.
+    pub async fn read_long_script(&self, segment: &Segment) -> Option<Bytes> {
+        let read = async |region: &Arc<Region>, segment: &Segment| {
+            Ok(region.read_long_script(&segment.request).await?)
+        };
+        self.follow(segment, read).await.ok()?
+    }
+
+    fn address_by(
+        &self,
+        owners: &Owners,
+        segment: &Segment,
+        slot: Option<Slot>,
+    ) -> Result<(Arc<Region>, Segment), Failure> {
+        let (region, mut segment) = (
+            self.get(unit::region_of(slot, owners))
+                .ok_or(Failure::Elsewhere)?,
+            segment.clone(),
+        );
+        segment.request.region = region.id().get();
+        segment.request.slots = slot.map(SlotRange::of).into_iter().collect();
+        Ok((region, segment))
+    }
+
+    /// Repeats `attempt` with the Region of a segment's only command or transaction, until that is the right one.
+    pub(super) async fn follow<T>(
+        &self,
+        segment: &Segment,
+        attempt: impl AsyncFn(&Arc<Region>, &Segment) -> Result<T, Failure>,
+    ) -> Result<T, Failure> {
+        if !self.is_sharded() {
+            match attempt(&self.root, segment).await {
+                Err(Failure::Elsewhere) => {}
+                outcome => return outcome,
+            }
+        }
+        self.follow_slot(segment, slot_of_only(segment)?, attempt)
+            .await
+    }
+
+    async fn follow_slot<T>(
+        &self,
+        segment: &Segment,
+        slot: Option<Slot>,
+        attempt: impl AsyncFn(&Arc<Region>, &Segment) -> Result<T, Failure>,
+    ) -> Result<T, Failure> {
+        let mut search = Search::new(self);
+        loop {
+            let version = |search: &Search<'_>| slot.map(|slot| search.owners.of(slot).version);
+            if let Ok((region, addressed)) = self.address_by(&search.owners, segment, slot) {
+                match attempt(&region, &addressed).await {
+                    Err(Failure::Elsewhere) => {}
+                    outcome => return outcome,
+                }
+            }
+            let tried = version(&search);
+            Box::pin(search.go_on()).await?;
+            if version(&search) != tried {
+                // A blocked client may follow its slot through any number of moves.
+                search.begin_anew();
+            }
+        }
+    }
+
+    pub(super) async fn run_sharded(&self, segment: &Segment, reads: Reads) -> Answer {
+        let slot = match unit::only(segment).map(|unit| unit.reach) {
+            Some(Reach::Slot(slot)) => Some(slot),
+            Some(Reach::Anywhere) => None,
+            Some(Reach::Refused(text)) => return Err(Failure::Refused(Refusal::Sharded(text))),
+            _ => return Box::pin(self.run_divided(segment, reads)).await,
+        };
+        self.follow_slot(segment, slot, async |region, addressed| {
+            self.run_addressed(region, addressed, reads).await
+        })
+        .await
+    }
+
+    async fn run_divided(&self, segment: &Segment, reads: Reads) -> Answer {
+        let mut division = Division::new(segment, self.store.config.load().ordered_pipelines);
+        let mut search = Search::new(self);
+        // Reads behind a write of their pipeline see it, as if they were in its entry.
+        let reads = match reads {
+            Reads::Stale(_) if !segment.reads_only() => Reads::Here,
+            reads => reads,
+        };
+        loop {
+            let (part, answer) = match division.next(&search.owners) {
+                Next::Done(response) => return Ok(response),
+                Next::Parts(parts) => {
+                    self.run_wave(&mut division, &parts, reads, &mut search)
+                        .await;
+                    continue;
+                }
+                Next::Everywhere(cover, part) => {
+                    let answer = Box::pin(self.run_everywhere(cover, &part.segment, reads)).await;
+                    (part, answer)
+                }
+                Next::Catalog(part) => {
+                    let answer = Box::pin(self.change_catalog(&part.segment)).await;
+                    (part, answer)
+                }
+            };
+            match answer {
+                Ok(_) => division.answer(&part, answer),
+                Err(failure) => division.give_up(&failure),
+            }
+        }
+    }
+
+    async fn run_wave(
+        &self,
+        division: &mut Division,
+        parts: &[Part],
+        reads: Reads,
+        search: &mut Search<'_>,
+    ) {
+        let answers = join_all(parts.iter().map(|part| self.run_part(&part.segment, reads))).await;
+        let is_refused = answers
+            .iter()
+            .any(|answer| matches!(answer, Err(Failure::Elsewhere)));
+        parts
+            .iter()
+            .zip(answers)
+            .for_each(|(part, answer)| division.answer(part, answer));
+        if !is_refused {
+            search.begin_anew();
+        } else if let Err(failure) = Box::pin(search.go_on()).await {
+            division.give_up(&failure);
+        }
+    }
+
+    /// Runs a segment in the Region that it names.
+    pub(super) async fn run_part(&self, segment: &Segment, reads: Reads) -> Answer {
+        let region = self
+            .get(RegionId(segment.request.region))
+            .ok_or(Failure::Elsewhere)?;
+        self.run_addressed(&region, segment, reads).await
+    }
+
+    async fn run_addressed(&self, region: &Arc<Region>, segment: &Segment, reads: Reads) -> Answer {
+        if segment.facts.runs_script {
+            Box::pin(self.bring_scripts(region, &segment.request)).await?;
+        }
+        let may_publish = segment.facts.runs_script || segment.request.transaction.is_some();
+        let behind = may_publish.then(|| self.root.notices().newest_of_all().numbers());
+        let Some(behind) = behind.filter(|entries| !entries.is_empty()) else {
+            return self.run_in(region, segment, reads).await;
+        };
+        let request = Request {
+            behind,
+            ..segment.request.clone()
+        };
+        self.run_in(
+            region,
+            &Segment {
+                request,
+                facts: segment.facts,
+            },
+            reads,
+        )
+        .await
+    }
+}
+
+fn slot_of_only(segment: &Segment) -> Result<Option<Slot>, Failure> {
+    let unit = unit::only(segment).expect("one command or transaction");
+    unit.reach
+        .within(None)
+        .map_err(|text| Failure::Refused(Refusal::Sharded(text)))
+}

@@ -1,0 +1,133 @@
+//! Decides which Regions there are, and which slots move next. It is a pure function of the Root's state, and comes to rest.
+//!
+//! Pinned slots go to their Regions. The others are spread evenly by number: each Region keeps its lowest ones, so only a surplus moves.
+
+use std::collections::BTreeMap;
+
+use storage::ids::{RegionId, SLOT_COUNT, Slot};
+use storage::proto::shard::{Move, SlotRange};
+use storage::shard::{Shard, Slots};
+
+/// The most Regions of a cluster. Each takes threads and files on every Store.
+pub const MOST_REGIONS: usize = 256;
+
+/// What the Root's leader does next.
+#[derive(Clone, Debug, PartialEq)]
+pub enum Task {
+    /// Found an empty Region.
+    AddRegion,
+    /// Plan this move.
+    Plan(Move),
+    /// End this Region, which has no slots.
+    RemoveRegion(RegionId),
+    /// Note that nothing is left to do.
+    Settle,
+}
+
+/// How many Regions the cluster is to have. `configured` is `regions-per-node` on this Store.
+pub fn wanted_regions(root: &Shard, voters: usize, configured: u32) -> usize {
+    let per_node = if configured > 0 {
+        configured
+    } else {
+        root.map().regions_per_node
+    };
+    match root.map().is_wanted {
+        true => (voters * per_node as usize).clamp(1, MOST_REGIONS),
+        false => 1,
+    }
+}
+
+/// The next task on the way to this number of `regions`. `batch` tells how many of these slots of a Region fit one move.
+pub fn next_step(
+    root: &Shard,
+    regions: usize,
+    now_ms: u64,
+    batch: impl Fn(RegionId, &[Slot]) -> usize,
+) -> Option<Task> {
+    let map = root.map();
+    if !root.is_sharded() || map.is_paused {
+        return None;
+    }
+    if map.region_ids().count() < regions {
+        return map.leaving.is_empty().then_some(Task::AddRegion);
+    }
+    let flows = flows(root, regions);
+    let mut free = flows
+        .iter()
+        .filter(|((source, target), _)| map.is_free(*source) && map.is_free(*target));
+    if let Some((&(source, target), slots)) = free.next().filter(|_| now_ms >= map.rest_until_ms) {
+        let slots: Slots = slots
+            .iter()
+            .take(batch(source, slots).max(1))
+            .map(|slot| SlotRange::of(*slot))
+            .collect();
+        return Some(Task::Plan(Move {
+            source: source.get(),
+            target: target.get(),
+            slots: slots.ranges(),
+            ..Move::default()
+        }));
+    }
+    if !flows.is_empty() || !map.moves.is_empty() {
+        return None;
+    }
+    let empty = map
+        .region_ids()
+        .skip(regions)
+        .find(|region| root.owners().slots_of(*region).is_empty());
+    empty
+        .map(Task::RemoveRegion)
+        .or((!map.is_balanced).then_some(Task::Settle))
+}
+
+/// How many slots are not yet where they belong among this number of `regions`.
+pub fn slots_left(root: &Shard, regions: usize) -> usize {
+    flows(root, regions).values().map(Vec::len).sum()
+}
+
+/// The slots that have to move, ascending, by source and target.
+fn flows(root: &Shard, regions: usize) -> BTreeMap<(RegionId, RegionId), Vec<Slot>> {
+    let map = root.map();
+    let pins = map
+        .pins
+        .iter()
+        .flat_map(|pin| pin.range().slots().map(|slot| (slot, RegionId(pin.region))));
+    let mut targets: BTreeMap<Slot, RegionId> = pins.collect();
+    let (owner, free) = (
+        |slot| RegionId(root.owners().of(slot).region),
+        usize::from(SLOT_COUNT) - targets.len(),
+    );
+    // With the Regions that are yet to be made.
+    let ids = map
+        .region_ids()
+        .chain((map.last_region.max(1) + 1..).map(RegionId))
+        .take(regions);
+    let mut room: BTreeMap<RegionId, usize> = ids
+        .enumerate()
+        .map(|(nth, id)| (id, (free + nth) / regions))
+        .collect();
+    let mut surplus = Vec::new();
+    for slot in SlotRange::ALL
+        .slots()
+        .filter(|slot| !targets.contains_key(slot))
+    {
+        match room.get_mut(&owner(slot)) {
+            Some(room @ 1..) => *room -= 1,
+            _ => surplus.push(slot),
+        }
+    }
+    targets.extend(
+        surplus.into_iter().zip(
+            room.into_iter()
+                .flat_map(|(id, room)| std::iter::repeat_n(id, room)),
+        ),
+    );
+    let mut flows: BTreeMap<_, Vec<_>> = BTreeMap::new();
+    for (slot, target) in targets
+        .into_iter()
+        .filter(|(slot, target)| owner(*slot) != *target)
+    {
+        flows.entry((owner(slot), target)).or_default().push(slot);
+    }
+    flows
+}

@@ -1,0 +1,83 @@
+//! Spreads the leaders of the Regions over the Stores.
+//!
+//! A Store hands a Region to one that leads at least two fewer, so the differences shrink to one. The Root stays where priorities put it,
+//! and both ends of a move are left alone.
+
+use std::convert::Infallible;
+use std::sync::Arc;
+
+use storage::ids::StoreId;
+
+use super::{LOOK_INTERVAL, until_sharded};
+use crate::os::beat;
+use crate::region::Region;
+use crate::services::Shared;
+
+/// The Store among `candidates` to which `own` hands a Region, if any. `leaders` has the leader of each Region.
+pub fn successor(own: StoreId, leaders: &[StoreId], candidates: &[StoreId]) -> Option<StoreId> {
+    let count = |store: StoreId| leaders.iter().filter(|leader| **leader == store).count();
+    // Each Store begins behind itself, so that they do not all choose the same.
+    let best = candidates
+        .iter()
+        .copied()
+        .min_by_key(|store| (count(*store), store.get().wrapping_sub(own.get())))?;
+    (count(best) + 2 <= count(own)).then_some(best)
+}
+
+/// Runs as long as the Store.
+pub(super) async fn run(shared: &Shared) -> Infallible {
+    loop {
+        until_sharded(shared).await;
+        beat::next(LOOK_INTERVAL).await;
+        let (regions, root) = (shared.regions.each(), shared.regions.root().shard());
+        let Some(leaders) =
+            all_leaders(&regions).filter(|_| root.map().is_wanted && !root.map().is_paused)
+        else {
+            continue;
+        };
+        // Without the lease, a transfer is under way or has failed.
+        let mut free = regions[1..]
+            .iter()
+            .filter(|region| region.has_lease() && root.map().is_free(region.id()));
+        let choose = |region| {
+            Some((
+                region,
+                successor(shared.store.id, &leaders, &candidates(shared, region))?,
+            ))
+        };
+        if let Some((region, to)) = free.find_map(|region| choose(&**region)) {
+            tracing::info!(
+                "node {to} leads fewer Regions, and is to lead Region {}",
+                region.id()
+            );
+            region.transfer_leader(to);
+        }
+    }
+}
+
+/// Whether no Store has a Region to hand over, as the Root's leader sees it.
+pub(super) fn are_spread(shared: &Shared) -> bool {
+    let candidates = candidates(shared, shared.regions.root());
+    all_leaders(&shared.regions.each()).is_some_and(|leaders| {
+        leaders
+            .iter()
+            .all(|own| successor(*own, &leaders, &candidates).is_none())
+    })
+}
+
+fn all_leaders(regions: &[Arc<Region>]) -> Option<Vec<StoreId>> {
+    regions.iter().map(|region| region.leader()).collect()
+}
+
+/// The Stores that could lead a Region which this one leads.
+fn candidates(shared: &Shared, region: &Region) -> Vec<StoreId> {
+    let root = shared.regions.root().shard();
+    let able = region
+        .status()
+        .peers
+        .into_iter()
+        .filter(|peer| peer.may_lead);
+    able.map(|peer| peer.store)
+        .filter(|store| !root.map().leaving.contains(&store.get()))
+        .collect()
+}

@@ -1,0 +1,242 @@
+//! The steps of one move, in their order. Nothing here waits or reads a clock: the server and the simulation both drive it.
+//!
+//! ```text
+//! source  begin ─────────────────────────► hold ───────────────► commit
+//! target        └► purge ► expect ► pieces ┘   └► the last piece ┘     └► release
+//! Root                                                                           └► finish
+//! ```
+//!
+//! If a step before `release` does not count, the mover asks the source to abort. The answer is the decision, and the last two steps pass it
+//! on. Several movers may do that for one move at the same time, but only one gets past `begin`.
+
+use std::time::Duration;
+
+use storage::dataset::Export;
+use storage::ids::{FIRST_REGION, RegionId};
+use storage::proto::shard::step::Action;
+use storage::proto::shard::{Decision, Move, Piece, StepOutcome};
+
+use crate::machine::Machine;
+use crate::region::Progress;
+use crate::route::LONGEST_HOLD;
+
+/// The size of a piece: about 500 small keys. Clients of the target wait while one is executed.
+pub const PIECE_BYTES: usize = 128 << 10;
+/// The keys of one purge, for the same reason.
+pub const PURGE_KEYS: u32 = 512;
+/// How long slots may be held at the first try. Each aborted move doubles it, up to [`LONGEST_HOLD`].
+const FIRST_HOLD: Duration = Duration::from_millis(500);
+/// While the keys are copied for the first time, writers are slowed only beyond this many waiting changes.
+const MANY_CHANGES: usize = 256 << 10;
+/// The delay of a write to moving slots grows by this for each piece after which no fewer changes wait, up to the second.
+const BRAKE_STEP: Duration = Duration::from_millis(1);
+const LONGEST_BRAKE: Duration = Duration::from_millis(250);
+
+/// The step that is to be sent.
+#[derive(Clone, Debug, PartialEq)]
+enum Stage {
+    Begin,
+    /// An aborted move may have left keys at the target.
+    Purge,
+    Expect,
+    /// The piece is kept until it has counted.
+    Copy(Option<Piece>),
+    Hold,
+    Commit,
+    Abort,
+    Release(Decision),
+    Finish(Decision),
+    Done(Decision),
+}
+
+/// See the module's page.
+pub struct Mover {
+    plan: Move,
+    piece_bytes: usize,
+    stage: Stage,
+    export: Option<Export>,
+    pieces: u64,
+    /// Nothing was left to copy after the last piece.
+    is_close: bool,
+    /// The changes that waited then.
+    changes: usize,
+    /// When the hold is given up, by the monotonic clock.
+    hold_end_ns: Option<u64>,
+    progress: Progress,
+    why_aborted: &'static str,
+}
+
+impl Mover {
+    /// For a move that the Root lists, or that is open in its source.
+    pub fn new(plan: Move, piece_bytes: usize) -> Self {
+        let progress = Progress {
+            id: plan.id,
+            ..Progress::default()
+        };
+        Self {
+            plan,
+            piece_bytes,
+            stage: Stage::Begin,
+            export: None,
+            pieces: 0,
+            is_close: false,
+            changes: 0,
+            hold_end_ns: None,
+            progress,
+            why_aborted: "another node has finished it",
+        }
+    }
+
+    /// The next step and its Region; `None` at the end. `source` is this Store's replica, of which it may read keys on disk.
+    pub fn next_step(&mut self, source: &Machine) -> storage::Result<Option<(RegionId, Action)>> {
+        if self.reads_keys() {
+            self.stage = match self.read_piece(source)? {
+                Some(piece) => Stage::Copy(Some(piece)),
+                None => self.abort("a flush, a new leader or too many changes have ended the copy"),
+            };
+        }
+        let (plan, source, target) = (
+            &self.plan,
+            RegionId(self.plan.source),
+            RegionId(self.plan.target),
+        );
+        Ok(match &self.stage {
+            Stage::Begin => Some((source, Action::Begin(plan.clone()))),
+            Stage::Purge => Some((target, Action::Purge(PURGE_KEYS))),
+            Stage::Expect => Some((target, Action::Expect(plan.clone()))),
+            Stage::Copy(piece) => piece.clone().map(|piece| (target, Action::Piece(piece))),
+            Stage::Hold => Some((source, Action::Hold(plan.id))),
+            Stage::Commit => Some((source, Action::Commit(plan.id))),
+            Stage::Abort => Some((source, Action::Abort(plan.id))),
+            Stage::Release(decision) => Some((target, Action::Release(*decision))),
+            Stage::Finish(decision) => Some((FIRST_REGION, Action::Finish(*decision))),
+            Stage::Done(_) => None,
+        })
+    }
+
+    /// Whether [`Self::next_step`] will read keys.
+    pub fn reads_keys(&self) -> bool {
+        self.stage == Stage::Copy(None)
+    }
+
+    /// For how long the answer to the step is waited for. Only the target gets a limit, and only while clients wait.
+    pub fn patience(&self, now_ns: u64) -> Option<Duration> {
+        let end_ns = self
+            .hold_end_ns
+            .filter(|_| matches!(self.stage, Stage::Copy(_)))?;
+        Some(Duration::from_nanos(end_ns.saturating_sub(now_ns)))
+    }
+
+    /// Takes the outcome of the step. Without one, the step is sent again, unless the hold is over.
+    pub fn answer(&mut self, outcome: Option<&StepOutcome>, now_ns: u64) {
+        if let Some(outcome) = outcome {
+            self.stage = self.stage_behind(outcome, now_ns);
+        }
+        if self.patience(now_ns) == Some(Duration::ZERO) {
+            self.stage = self.abort("the target has not taken the last changes in time");
+        }
+    }
+
+    /// Aborts the move, unless it is about to be decided.
+    pub fn give_up(&mut self, why: &'static str) {
+        if matches!(
+            self.stage,
+            Stage::Begin | Stage::Purge | Stage::Expect | Stage::Copy(_)
+        ) && self.hold_end_ns.is_none()
+        {
+            self.stage = self.abort(why);
+        }
+    }
+
+    /// How far it is.
+    pub fn progress(&self) -> Progress {
+        self.progress
+    }
+
+    /// At the end: why this mover has not brought the slots to the target, unless it has.
+    pub fn failure(&self) -> Option<&'static str> {
+        (!matches!(self.stage, Stage::Done(decision) if decision.is_committed))
+            .then_some(self.why_aborted)
+    }
+
+    fn abort(&mut self, why: &'static str) -> Stage {
+        self.why_aborted = why;
+        Stage::Abort
+    }
+
+    fn stage_behind(&mut self, outcome: &StepOutcome, now_ns: u64) -> Stage {
+        match (&self.stage, outcome.has_counted) {
+            (Stage::Begin | Stage::Purge, true) => Stage::Purge,
+            (Stage::Purge, false) => Stage::Expect,
+            (Stage::Copy(_), true) if self.is_close && self.hold_end_ns.is_some() => Stage::Commit,
+            (Stage::Copy(_), true) if self.is_close => Stage::Hold,
+            (Stage::Expect | Stage::Copy(_), true) => Stage::Copy(None),
+            (Stage::Hold, true) => {
+                let limit = FIRST_HOLD
+                    .saturating_mul(2_u32.saturating_pow(self.plan.failures))
+                    .min(LONGEST_HOLD);
+                self.hold_end_ns = Some(now_ns + limit.as_nanos() as u64);
+                Stage::Copy(None)
+            }
+            (Stage::Commit, true) | (Stage::Abort, _) => {
+                let mut owners = outcome.state.iter().flat_map(|state| &state.owners);
+                let is_committed = owners.any(|owner| owner.version == self.plan.id);
+                Stage::Release(Decision {
+                    id: self.plan.id,
+                    is_committed,
+                    at_ms: outcome.at_ms,
+                })
+            }
+            (Stage::Release(decision), _) => Stage::Finish(*decision),
+            (Stage::Finish(decision) | Stage::Done(decision), _) => Stage::Done(*decision),
+            (Stage::Expect, false) => self.abort("the target is not ready for it"),
+            (Stage::Copy(_), false) => self.abort("the target has refused a piece"),
+            (_, false) => self.abort("a flush or a change of leader has ended it"),
+        }
+    }
+
+    /// `None` if this replica cannot give it.
+    fn read_piece(&mut self, source: &Machine) -> storage::Result<Option<Piece>> {
+        if self.pieces == 0 {
+            let mut dataset = source.change();
+            (self.export, self.progress.keys) = (
+                dataset.export(self.plan.id),
+                dataset.count_keys_in(&self.plan.slots),
+            );
+        }
+        // Another leader may have executed the hold. Then this replica may lack the writes before it.
+        let is_held = self.hold_end_ns.is_some();
+        let Some(export) = self
+            .export
+            .as_mut()
+            .filter(|_| !is_held || source.shard().is_held())
+        else {
+            return Ok(None);
+        };
+        let Some(exported) = export.next_piece(|| source.dataset().read(), self.piece_bytes)?
+        else {
+            return Ok(None);
+        };
+        let changes = export.changes();
+        if changes >= self.changes
+            && !exported.is_complete
+            && (export.has_passed() || changes > MANY_CHANGES)
+        {
+            self.progress.brake = (self.progress.brake + BRAKE_STEP).min(LONGEST_BRAKE);
+        }
+        self.progress.copied_keys = export.visited_keys().min(self.progress.keys);
+        (self.changes, self.is_close) = (changes, exported.is_complete);
+        let total_keys = (is_held && self.is_close)
+            .then(|| source.dataset().read().count_keys_in(&self.plan.slots));
+        let piece = Piece {
+            id: self.plan.id,
+            number: self.pieces,
+            keys: exported.keys,
+            level: source.level().0,
+            total_keys,
+        };
+        self.pieces += 1;
+        self.progress.bytes += prost::Message::encoded_len(&piece) as u64;
+        Ok(Some(piece))
+    }
+}
