@@ -26,6 +26,7 @@ const OPERATORS_PAGES: &[&str] = &[
     "docs/operating.md",
     "docs/security.md",
     "docs/settings.md",
+    "docs/sharding.md",
     "docs/sizing.md",
 ];
 

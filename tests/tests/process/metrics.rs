@@ -45,7 +45,7 @@ fn start_alone() -> (TempDir, Server, u16) {
 }
 
 /// Three nodes, and their `metrics-port`s.
-fn start_cluster() -> (Cluster, Vec<u16>) {
+pub(super) fn start_cluster() -> (Cluster, Vec<u16>) {
     let ports: Vec<u16> = (0..3).map(|_| free_port()).collect();
     let mut cluster = Cluster::start(&["--metrics-port", "0"]);
     for (node, port) in cluster.nodes.iter_mut().zip(&ports) {
@@ -89,7 +89,7 @@ fn a_scraper_gets_counters() {
 }
 
 /// Status and text of an answer.
-fn ask(port: u16, path: &str) -> (bool, String) {
+pub(super) fn ask(port: u16, path: &str) -> (bool, String) {
     let answer = get(port, path);
     let (head, body) = answer.split_once("\r\n\r\n").expect("a body");
     let ok = head.starts_with("HTTP/1.1 200 OK");

@@ -108,12 +108,14 @@ impl Facts {
         self.regions.iter().filter_map(RegionFacts::keys).sum()
     }
 
+    /// The Peers of all Regions, the Root's first.
+    pub fn rafts(&self) -> impl Iterator<Item = &Status> {
+        std::iter::once(&self.raft).chain(self.regions.iter().skip(1).map(|region| &region.raft))
+    }
+
     /// Of the logs of all Regions.
     pub fn log_bytes(&self) -> u64 {
-        self.regions
-            .iter()
-            .map(|region| region.raft.log_bytes)
-            .sum()
+        self.rafts().map(|raft| raft.log_bytes).sum()
     }
 
     /// `used_memory`: the data set and the buffers of clients.

@@ -575,8 +575,11 @@ fn catching_up(facts: &Facts, text: &mut Text) {
     if let Some(progress) = facts.receiving {
         text.field("raft_snapshot_received", describe(progress));
     }
-    for (number, member) in facts.raft.catching_up.iter().enumerate() {
-        let value = format!(
+    let members = facts
+        .rafts()
+        .flat_map(|raft| raft.catching_up.iter().map(|member| (raft.region, member)));
+    for (number, (region, member)) in members.enumerate() {
+        let mut value = format!(
             "node={},stage={},log_bytes={},seconds_left={},stalled={}",
             member.store,
             member.stage.name(),
@@ -584,7 +587,11 @@ fn catching_up(facts: &Facts, text: &mut Text) {
             left(member.seconds_left),
             u8::from(member.is_stalled)
         );
+        if facts.region_count > 1 {
+            value = format!("{value},region={region}");
+        }
         text.field(&format!("raft_catching_up{number}"), value);
     }
-    text.field("raft_writes_slowed_to", facts.raft.slowed_to.unwrap_or(0));
+    let slowed_to = facts.rafts().filter_map(|raft| raft.slowed_to).min();
+    text.field("raft_writes_slowed_to", slowed_to.unwrap_or(0));
 }
