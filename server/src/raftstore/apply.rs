@@ -646,7 +646,6 @@ mod tests {
                 checkpoint_bytes: 1,
                 checkpoint_interval: Duration::ZERO,
                 log_hold: None,
-                sync_interval: None,
                 active_expire: Arc::default(),
             },
             checkpointing: false,

@@ -28,6 +28,10 @@ impl Peer {
     /// that still need them, while they take no more than `log_retention_bytes`, or `log_limit` for those
     /// that are catching up; a follower that is further behind gets a snapshot.
     pub fn on_checkpoint(&mut self, index: LogIndex) -> storage::Result<()> {
+        if index < self.storage().checkpoint_index() {
+            // A snapshot was installed while this report waited in the inbox.
+            return Ok(());
+        }
         self.raw.mut_store().checkpointed(index);
         let to = index.min(self.needed()).min(self.backed_up());
         if to >= self.raw.store().first_index() {

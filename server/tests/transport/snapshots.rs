@@ -7,7 +7,7 @@ use prost::Message as _;
 use server::transport::TransportConfig;
 use storage::engine::memory::MemoryEngine;
 use storage::engine::{Durability, Engine, WriteBatch};
-use storage::ids::{FIRST_REGION, LogIndex, SLOT_COUNT, StoreId};
+use storage::ids::{FIRST_REGION, LogIndex, RegionId, SLOT_COUNT, StoreId};
 use storage::keys;
 use storage::proto::command::RaftMessage;
 use storage::proto::raft::{Message, MessageType, Snapshot, SnapshotMetadata};
@@ -25,10 +25,14 @@ const TERM: u64 = 5;
 
 /// A Region with that many bytes of records.
 fn source(bytes: usize) -> SnapshotSource {
+    source_of(FIRST_REGION, bytes)
+}
+
+fn source_of(id: RegionId, bytes: usize) -> SnapshotSource {
     let engine = MemoryEngine::new();
     let mut batch = WriteBatch::new();
     let region = Region {
-        id: FIRST_REGION.get(),
+        id: id.get(),
         start_slot: 0,
         end_slot: u32::from(SLOT_COUNT),
         ..Region::default()
@@ -37,13 +41,13 @@ fn source(bytes: usize) -> SnapshotSource {
         region: Some(region),
         ..RegionLocalState::default()
     };
-    batch.put(keys::region_state(FIRST_REGION), local.encode_to_vec());
+    batch.put(keys::region_state(id), local.encode_to_vec());
     let applied = RaftApplyState {
         applied_index: INDEX,
         applied_term: TERM,
         ..RaftApplyState::default()
     };
-    batch.put(keys::apply_state(FIRST_REGION), applied.encode_to_vec());
+    batch.put(keys::apply_state(id), applied.encode_to_vec());
     let (start, _) = keys::data_records(0, SLOT_COUNT);
     for number in 0..bytes.div_ceil(10_000) as u32 {
         let mut key = BytesMut::from(&start[..]);
@@ -51,7 +55,7 @@ fn source(bytes: usize) -> SnapshotSource {
         batch.put(key.freeze(), vec![number as u8; 10_000]);
     }
     engine.write(batch, Durability::Synced).expect("written");
-    SnapshotSource::new(engine.view(), FIRST_REGION).expect("a source")
+    SnapshotSource::new(engine.view(), id).expect("a source")
 }
 
 /// The MsgSnapshot that goes with it.
@@ -336,4 +340,36 @@ async fn stream(node: &Node, chunks: &[SnapshotChunk]) -> Result<(), String> {
         1 => Ok(()),
         _ => Err(String::from_utf8(payload[1..].to_vec()).expect("text")),
     }
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn the_snapshots_of_several_regions_go_on_and_stop_each_by_itself() {
+    let (one, two, proxy) = stuck(3_000_000, LONG).await;
+    for region in [RegionId(2), RegionId(3)] {
+        assert_eq!(two.transport.arrival(region), None);
+        let message = RaftMessage {
+            region_id: region.get(),
+            ..announcement(one.id, two.id)
+        };
+        one.transport
+            .send_snapshot(two.id, message, source_of(region, 30_000_000));
+        until("a part is there", || {
+            two.transport
+                .arrival(region)
+                .is_some_and(|it| it.bytes > 1_000_000)
+        })
+        .await;
+    }
+    one.transport.stop_snapshot(RegionId(2), two.id);
+    proxy.set(FOR_SNAPSHOT, Rule::default());
+    until("all have ended", || one.seen.sent.lock().len() == 3).await;
+    let mut received = std::mem::take(&mut *two.seen.received.lock());
+    received.sort_by_key(|(message, _)| message.region_id);
+    let regions: Vec<_> = received
+        .iter()
+        .map(|(message, file)| (message.region_id, file.region().id))
+        .collect();
+    assert_eq!(regions, [(1, 1), (3, 3)]);
+    storage::snapshot::clean(two.snapshots.path(), FIRST_REGION).expect("cleaned");
+    assert!(received[0].1.records().is_err() && received[1].1.records().is_ok());
 }

@@ -77,7 +77,8 @@ pub fn delete_log(raft: &dyn Engine, id: RegionId) -> Result<()> {
             batch.delete(next.clone());
         }
         if batch.is_empty() {
-            raft.forget(&start, &end);
+            // An empty range ends the note of what was compacted.
+            raft.forget(&start, &start);
             return Ok(());
         }
         raft.write(batch, Durability::Synced)?;

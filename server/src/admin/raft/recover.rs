@@ -50,9 +50,6 @@ pub(super) fn recover(call: AdminCall) -> AdminFuture {
 
 /// Refuses unless the logs of all Regions fit together. Tells where those besides the Root's end.
 fn check_regions(regions: &[Arc<Region>]) -> CommandResult<String> {
-    if !regions.iter().any(|region| region.is_sharded()) {
-        return Ok(String::new());
-    }
     let refusal = |why: String| {
         CommandError::reply(format!(
             "ERR this node cannot go on alone: {why}. Send RAFT.RECOVER to another node that is left, or restore a backup"
