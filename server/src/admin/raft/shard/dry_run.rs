@@ -14,6 +14,7 @@ use crate::admin::raft::report::{Report, listed};
 use crate::health::report::{Reports, Topic};
 use crate::health::survey;
 use crate::services::Shared;
+use crate::sharding::balancer::MOST_REGIONS;
 use commands::args::Args;
 use commands::error::{CommandError, CommandResult};
 use commands::spread::Spread;
@@ -71,7 +72,7 @@ pub(super) async fn of_on(shared: &Shared, seconds: i64) -> String {
         ),
         regions => report.fine(format!(
             "there would be {} Regions (regions-per-node: {per_node})",
-            regions.min(256)
+            regions.min(MOST_REGIONS)
         )),
     }
     if shared.regions.is_sharded() {

@@ -53,7 +53,7 @@ const HELP: &[(&str, &str)] = &[
         "STATUS [TEXT]",
         "Tell the Regions, their slots and leaders, and how far the moves are.",
     ),
-    ("PAUSE", "Begin no further moves."),
+    ("PAUSE", "Stop moving slots and leaders."),
     ("RESUME", "Let slots move again."),
     (
         "MOVE <first>[-<last>] <region>|AUTO",

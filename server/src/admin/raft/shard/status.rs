@@ -6,13 +6,14 @@ use std::fmt;
 use storage::ids::{RegionId, StoreId};
 use storage::proto::insight::{Finding, MoveReport};
 use storage::proto::shard::{Map, Move};
-use storage::shard::Slots;
+use storage::shard::{Shard, Slots};
 
 use crate::admin::info::regions::{RegionFacts, Sharding};
 use crate::admin::info::text::human;
 use crate::health::findings;
 use crate::health::report::Reports;
 use crate::services::Shared;
+use crate::sharding::balancer;
 
 /// See the module's page.
 pub struct Overview {
@@ -25,6 +26,8 @@ pub struct Overview {
     /// Those under way.
     pub moves: Vec<MoveRow>,
     pub(super) pins: BTreeMap<u64, Slots>,
+    /// Stores that are being removed.
+    leaving: Vec<u64>,
     /// Why slots do not move.
     pub(super) hindrances: Vec<Finding>,
 }
@@ -106,19 +109,18 @@ advice: "If that lasts, start a majority of the nodes, and check that they reach
             regions,
             moves: moves.collect(),
             pins,
+            leaving: map.leaving.clone(),
             hindrances,
         })
     }
 }
 
-/// The slots of the moves that are planned.
-fn slots_left(_: &Shared, shard: &storage::shard::Shard) -> u64 {
-    shard
-        .map()
-        .moves
-        .iter()
-        .map(|plan| Slots::of(&plan.slots).len() as u64)
-        .sum()
+fn slots_left(shared: &Shared, root: &Shard) -> u64 {
+    let (voters, per_node) = (
+        shared.regions.root().status().voters,
+        shared.store.config.load().regions_per_node,
+    );
+    balancer::slots_left(root, balancer::wanted_regions(root, voters, per_node)) as u64
 }
 
 /// The time left is estimated from the slots that have moved since the cluster was last at rest.
@@ -212,6 +214,12 @@ impl fmt::Display for Overview {
         }
         for (region, slots) in &self.pins {
             writeln!(f, "Pinned to Region {region}: {slots}")?;
+        }
+        for node in &self.leaving {
+            writeln!(
+                f,
+                "Node {node} is leaving: it is being removed from every Region."
+            )?;
         }
         for row in &self.moves {
             writeln!(f, "{}", row.text)?;
