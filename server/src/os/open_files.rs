@@ -4,6 +4,8 @@
 //! the total need if the system allows it. Otherwise `maxclients` is lowered, as in Redis. The engines reopen closed tables, so they can
 //! work with fewer descriptors. They get a third of a small limit.
 
+use std::sync::Once;
+
 use crate::config::{Config, Settings};
 
 /// What is open besides clients and tables: connections to the peer port that have proved nothing yet (64), scrapers (16), seven
@@ -22,6 +24,11 @@ const PART_OF_TABLES: u64 = 3;
 
 /// However low the limit is, clients get one part in so many of it: a Store with little data needs few of the others.
 const PART_OF_CLIENTS: u64 = 8;
+
+/// What a further Region opens besides tables: its engine's journal and lock, and files that are being written or sent.
+const PER_REGION: u64 = 8;
+/// Tables that a Region holds open at least.
+const LEAST_TABLES_PER_REGION: usize = 24;
 
 fn others(settings: &Settings) -> u64 {
     OTHERS + PER_IO_THREAD * settings.io_thread_count() as u64
@@ -62,6 +69,28 @@ pub fn for_tables(settings: &Settings) -> u64 {
     raise_to(0)
         .saturating_sub(taken)
         .clamp(LEAST_TABLES, MOST_TABLES)
+}
+
+/// How many of `tables` the engine of one of `regions` may hold open.
+///
+/// An engine keeps its number until the next start, so a Root that was alone keeps all. The limit is raised for that.
+pub fn for_region(settings: &Settings, tables: usize, regions: usize) -> usize {
+    static TOO_LOW: Once = Once::new();
+    if regions == 1 {
+        return tables;
+    }
+    let part = (tables / regions).max(LEAST_TABLES_PER_REGION);
+    let wanted = settings.maxclients
+        + others(settings)
+        + MOST_TABLES
+        + (part as u64 + PER_REGION) * (regions as u64 - 1);
+    let limit = raise_to(wanted);
+    if limit < wanted {
+        TOO_LOW.call_once(|| tracing::warn!(
+                "this process may have {limit} files and sockets open, which may not do for {regions} Regions and maxclients. Raise the \
+                 limit to {wanted} with ulimit -n, or LimitNOFILE of systemd"));
+    }
+    part
 }
 
 /// Lets CONFIG SET maxclients go as far as the limit can be raised; what the engines have got stays theirs.

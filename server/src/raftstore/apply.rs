@@ -12,7 +12,9 @@ use storage::dataset::{Checked, CheckpointDone, CleanupDone, Dataset, Garbage};
 use storage::ids::{LogIndex, Term};
 use storage::level::Level;
 use storage::proto::command::{RaftCmdResponse, ResponseHeader};
+use storage::sum::Share;
 
+use super::budget::RegionBudget;
 use super::checkpoint::CheckpointJob;
 use super::clock::monotonic_ns;
 use super::error::Result;
@@ -21,7 +23,6 @@ use super::idle::{IdleWatch, IdleWork, process_cpu};
 use super::inbox::{Inbox, StoreMessage};
 use super::loader::Loader;
 use super::membership::{self, Configuration};
-use super::memory_budget::MemoryBudget;
 use super::queue::Queue;
 use super::store::{StoreOptions, fatal};
 use super::timeline::Timeline;
@@ -211,7 +212,7 @@ pub(super) fn bind_resp_term(response: &mut RaftCmdResponse, term: Term) {
 /// What the apply worker is told.
 pub(super) enum ApplyMessage {
     Task(ApplyTask),
-    /// Entries were executed elsewhere: a checkpoint may be due, or too much be in memory.
+    /// Entries were executed elsewhere, or in another Region: a checkpoint may be due, or too much be in memory.
     Look,
     /// The checkpoint thread has finished.
     CheckpointDone(CheckpointDone),
@@ -256,7 +257,7 @@ pub(super) struct ApplyWorker {
     pub(super) loading: bool,
     /// When a cache began to look for keys that it lacks.
     pub(super) last_load: Instant,
-    pub(super) memory_budget: MemoryBudget,
+    pub(super) budget: RegionBudget,
     pub(super) loader: Loader,
     pub(super) idle_watch: IdleWatch,
     /// What waits until the checkpoint under way is durable, because too much would wait for the next one.
@@ -276,7 +277,7 @@ impl ApplyWorker {
     pub(super) fn run(mut self) {
         let mut messages = Vec::new();
         let mut idle = IDLE;
-        let debt = self.options.reserve.debt();
+
         loop {
             self.inbox.take(&mut messages, idle);
             let waited = messages.is_empty();
@@ -291,7 +292,7 @@ impl ApplyWorker {
                 }
             }
             self.release();
-            self.owe(&debt);
+            self.owe();
             self.maybe_checkpoint();
             self.tell_whether_behind();
             self.reclaim_now_and_then();
@@ -346,13 +347,20 @@ impl ApplyWorker {
         }
         let dataset = self.dataset().read();
         let limit = dataset.checkpoint_bytes(self.options.checkpoint_bytes);
-        dataset.write_set_bytes() > limit.saturating_mul(BEHIND_CHECKPOINTS)
+        dataset.write_set_bytes() as u64
+            > self
+                .budget
+                .changed
+                .allowance(limit.saturating_mul(BEHIND_CHECKPOINTS) as u64)
     }
 
     /// Tells how much the next checkpoints will write: ordinary writes leave them room on the disk.
-    fn owe(&self, debt: &storage::sum::Share) {
-        let bytes = self.dataset().read().unsaved_bytes();
-        self.options.reserve.owe(debt, bytes as u64);
+    fn owe(&self) {
+        let dataset = self.dataset().read();
+        self.budget.changed.set(dataset.write_set_bytes() as u64);
+        self.options
+            .reserve
+            .owe(&self.budget.debt, dataset.unsaved_bytes() as u64);
     }
 
     /// For who executes entries without this worker.
@@ -425,7 +433,7 @@ impl ApplyWorker {
                 lacks_some,
             )
         };
-        let budget = self.memory_budget.look(limit, counted);
+        let budget = self.budget.data_bytes(limit, counted);
         let reloads = lacks_some && self.last_load.elapsed() >= RELOAD_INTERVAL;
         if reloads {
             self.last_load = Instant::now();
@@ -444,11 +452,14 @@ impl ApplyWorker {
                 Err(error) => fatal("cannot read the kv engine", &error),
             }
         }
-        if let Some(bytes) = budget {
-            dataset.set_data_budget(bytes);
-        }
+        dataset.set_data_budget(budget);
         busy |= dataset.drop_cold(DROP_BUDGET) > 0;
         self.machine.note_cold(&dataset);
+        self.budget.report(&dataset);
+        if self.machine.pressure().is_shared() {
+            // Keys are also loaded without an entry, and the other Regions have to know.
+            self.machine.pressure().look(&dataset);
+        }
         let garbage = dataset.take_garbage();
         let objects = garbage.iter().map(Garbage::objects).sum();
         self.machine
@@ -467,6 +478,7 @@ impl ApplyWorker {
         if std::mem::take(&mut self.has_clean) {
             // As much as has come in meanwhile, or memory would grow. In between, readers get the lock.
             while self.machine.change().drop_cold(DROP_BUDGET) == DROP_BUDGET {}
+            self.dataset().read().report_memory();
         }
         if let Some(load) = load {
             self.loader.begin(&self.machine, load);
@@ -525,13 +537,22 @@ impl ApplyWorker {
         let now = Instant::now();
         let aged = changed && now.duration_since(self.last_checkpoint) >= interval;
         let applied_bytes = self.progress.bytes.load(Ordering::Relaxed);
+        self.budget.applied.set(applied_bytes as u64);
+        let fills =
+            |share: &Share, bytes: usize| bytes as u64 >= share.allowance(limit as u64).max(1);
+        let of_all = |share: &Share| share.sum().bytes() as usize;
         // However few records the entries left: they are what a restart replays.
-        let long = applied_bytes >= limit;
-        let idle_work = self
-            .idle_watch
-            .look(now, process_cpu, applied_bytes, bytes, limit);
+        let long = fills(&self.budget.applied, applied_bytes);
+        let idle_work = self.idle_watch.look(
+            now,
+            process_cpu,
+            of_all(&self.budget.applied),
+            of_all(&self.budget.changed),
+            limit,
+        );
         let is_idle = idle_work == IdleWork::Checkpoint;
-        if bytes >= limit || aged || configured || is_idle || (long && changed) {
+        let is_full = fills(&self.budget.changed, bytes) || (long && changed);
+        if is_full || aged || configured || is_idle || self.budget.is_called() {
             self.start_checkpoint();
         } else if idle_work == IdleWork::Tidy {
             allocator::ask_all();
@@ -541,6 +562,7 @@ impl ApplyWorker {
     fn start_checkpoint(&mut self) {
         let frozen = self.machine.change().freeze();
         self.progress.bytes.store(0, Ordering::Relaxed);
+        self.budget.note_freeze(frozen.is_some());
         match frozen {
             Some(checkpoint) => {
                 self.checkpointing = true;
@@ -610,9 +632,10 @@ mod tests {
 
     use super::*;
     use crate::machine::batch;
+    use crate::raftstore::budget::Budget;
 
     /// A worker with something to be checkpointed, and the jobs that it gives to the checkpoint thread.
-    fn worker() -> (ApplyWorker, Receiver<CheckpointJob>) {
+    fn worker(store: &Arc<Budget>) -> (ApplyWorker, Receiver<CheckpointJob>) {
         let engine = MemoryEngine::new();
         let open: OpenDataset = Arc::new(move || {
             Dataset::open(FIRST_REGION, engine.clone(), DatasetOptions::default())
@@ -634,15 +657,17 @@ mod tests {
         applied.expect("it is executed");
         let (checkpoints, jobs) = unbounded();
         let dir = tempfile::tempdir().expect("a directory");
-        let reserve = Reserve::open(dir.path());
+        let reserve = Reserve::open(dir.path()).expect("there is some space");
+        let inbox = Arc::default();
+        let budget = store.join(&machine, &inbox, &reserve);
         let worker = ApplyWorker {
             machine,
             open,
-            inbox: Arc::default(),
+            inbox,
             store: Arc::default(),
             checkpoints,
             options: StoreOptions {
-                reserve: Arc::new(reserve.expect("there is some space")),
+                reserve: Arc::new(reserve),
                 checkpoint_bytes: 1,
                 checkpoint_interval: Duration::ZERO,
                 log_hold: None,
@@ -659,7 +684,7 @@ mod tests {
             waiting: CheckpointWaiters::default(),
             loading: false,
             last_load: Instant::now(),
-            memory_budget: MemoryBudget::default(),
+            budget,
             loader: Loader::default(),
             idle_watch: IdleWatch::new(Instant::now()),
             held: VecDeque::new(),
@@ -669,7 +694,7 @@ mod tests {
 
     #[test]
     fn no_checkpoint_starts_while_a_snapshot_replaces_the_records() {
-        let (mut worker, jobs) = worker();
+        let (mut worker, jobs) = worker(&Arc::default());
         let (done, quiet) = bounded(1);
         worker.receive(ApplyMessage::Quiesce(done));
         assert_eq!(quiet.try_recv(), Ok(()), "nothing is under way");
@@ -691,8 +716,30 @@ mod tests {
     }
 
     #[test]
+    fn regions_checkpoint_together_when_their_changes_together_are_enough() {
+        let store = Arc::default();
+        let [(mut one, ones), (mut other, others)] = [worker(&store), worker(&store)];
+        for worker in [&mut one, &mut other] {
+            let bytes = worker.dataset().read().write_set_bytes();
+            (
+                worker.options.checkpoint_bytes,
+                worker.options.checkpoint_interval,
+            ) = (2 * bytes, Duration::MAX);
+            worker.owe();
+            worker.maybe_checkpoint();
+        }
+        assert_eq!([ones.len(), others.len()], [0, 1]);
+        one.maybe_checkpoint();
+        assert_eq!(ones.len(), 1);
+        assert!(
+            !other.budget.is_called(),
+            "who follows a call begins no round"
+        );
+    }
+
+    #[test]
     fn what_has_changed_is_checkpointed_otherwise() {
-        let (mut worker, jobs) = worker();
+        let (mut worker, jobs) = worker(&Arc::default());
         worker.maybe_checkpoint();
         assert!(matches!(jobs.try_recv(), Ok(CheckpointJob::Checkpoint(_))));
     }

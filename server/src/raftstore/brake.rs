@@ -84,7 +84,7 @@ impl Peer {
         let room = limit.checked_sub(kept).filter(|room| *room > 0)?;
         let rate = match lagging.bytes_per_second {
             Some(speed) => speed - speed / 3,
-            None if kept < self.config.log_retention_bytes => return None,
+            None if kept < self.log_retention() => return None,
             None => {
                 let so_far_ns = now_ns.saturating_sub(lagging.since_ns).max(SECOND_NS);
                 let forecast = match lagging.stage() {

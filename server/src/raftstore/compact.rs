@@ -46,12 +46,14 @@ impl Peer {
         Ok(())
     }
 
+    /// This Region's part of `log_retention_bytes`.
+    pub(super) fn log_retention(&self) -> u64 {
+        self.storage().part_of(self.config.log_retention_bytes)
+    }
+
     /// The index up to which backups do not need the log. They get as much room as a follower that catches up.
     fn backed_up(&self) -> LogIndex {
-        let limit = self
-            .config
-            .log_retention_bytes
-            .saturating_mul(CATCH_UP_FACTOR);
+        let limit = self.log_retention().saturating_mul(CATCH_UP_FACTOR);
         let has_room =
             self.raw.store().log_bytes() <= limit && self.disks.own_room() == DiskRoom::Enough;
         let hold = self.log_hold.as_ref().filter(|_| has_room);
@@ -62,11 +64,13 @@ impl Peer {
 
     /// The bytes of log that are kept for members that catch up: at most half of the room that the disk has for it.
     pub(super) fn log_limit(&self) -> u64 {
-        let retention = self.config.log_retention_bytes;
+        let retention = self.log_retention();
         let most = retention.saturating_mul(CATCH_UP_FACTOR);
         match (self.disks.own_room(), self.disks.headroom_bytes()) {
             (DiskRoom::Enough, None) => most,
-            (DiskRoom::Enough, Some(headroom)) => headroom
+            (DiskRoom::Enough, Some(headroom)) => self
+                .storage()
+                .part_of(headroom)
                 .midpoint(self.storage().log_bytes())
                 .clamp(retention, most),
             (DiskRoom::Low | DiskRoom::None, _) => 0,
@@ -80,7 +84,7 @@ impl Peer {
         if tracker.iter().len() <= 1 {
             return everything;
         }
-        let is_short = storage.log_bytes() <= self.config.log_retention_bytes;
+        let is_short = storage.log_bytes() <= self.log_retention();
         if is_short && !self.is_leader() {
             // Only the leader knows who lags, and this Peer may have to serve them when it leads.
             return LogIndex(0);

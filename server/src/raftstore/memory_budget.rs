@@ -35,23 +35,25 @@ impl Default for MemoryBudget {
 }
 
 impl MemoryBudget {
-    /// The budget for data, if it is time to look again. `counted_bytes` is what the data takes by its own count.
-    pub(super) fn look(&mut self, maxmemory_bytes: u64, counted_bytes: u64) -> Option<u64> {
+    /// The budget for data. `counted_bytes` is what the data takes by its own count.
+    pub(super) fn look(&mut self, maxmemory_bytes: u64, counted_bytes: u64) -> u64 {
         if self.looked.elapsed() < INTERVAL && maxmemory_bytes == self.maxmemory_bytes {
-            return None;
+            return self.bytes;
         }
         self.looked = Instant::now();
         self.maxmemory_bytes = maxmemory_bytes;
         let Some(target) = resident::target_bytes(maxmemory_bytes) else {
             self.bytes = u64::MAX;
-            return Some(self.bytes);
+            return self.bytes;
         };
-        let resident = resident::bytes()?;
+        let Some(resident) = resident::bytes() else {
+            return self.bytes;
+        };
         if resident > target {
             allocator::ask_all();
         }
         self.bytes = next(self.bytes, maxmemory_bytes, counted_bytes, resident, target);
-        Some(self.bytes)
+        self.bytes
     }
 }
 

@@ -48,6 +48,7 @@ pub mod clock;
 
 mod apply;
 mod brake;
+mod budget;
 mod catch_up;
 mod checkpoint;
 mod clocks;

@@ -17,6 +17,7 @@ use storage::snapshot::SnapshotSource;
 use tokio::sync::watch;
 
 use super::apply::{ApplyMessage, ApplyWorker, CheckpointWaiters, OpenDataset};
+use super::budget::Budget;
 use super::checkpoint;
 use super::clock::Now;
 use super::compact::LogHold;
@@ -32,7 +33,6 @@ use super::lease::Lease;
 use super::loader::Loader;
 use super::logger::region_span;
 use super::membership::Members;
-use super::memory_budget::MemoryBudget;
 use super::peer::Peer;
 use super::queue::Queue;
 use super::router::RaftRouter;
@@ -74,6 +74,7 @@ pub trait StoreTransport: Send + Sync + 'static {
 pub struct StoreThread {
     driver_lock: Arc<DriverLock>,
     time: Arc<LogicalTime>,
+    budget: Arc<Budget>,
     transport: Arc<dyn StoreTransport>,
     thread: JoinHandle<()>,
 }
@@ -122,6 +123,7 @@ impl StoreThread {
         Ok(Self {
             driver_lock,
             time: Arc::default(),
+            budget: Arc::default(),
             transport,
             thread: spawn("store", move || rounds.run())?,
         })
@@ -140,12 +142,13 @@ impl StoreThread {
         &self,
         config: PeerConfig,
         options: StoreOptions,
-        storage: PeerStorage,
+        mut storage: PeerStorage,
         machine: Machine,
         open: OpenDataset,
     ) -> anyhow::Result<RegionThreads> {
         let _named = region_span(config.region).entered();
         let engines = storage.engines().clone();
+        storage.share_limits(self.budget.logs.share());
         let lease = Arc::new(Lease::default());
         let mut peer = Peer::new(config.clone(), storage, lease.clone(), Now::read())?;
         peer.serve(&machine);
@@ -190,7 +193,7 @@ impl StoreThread {
             waiting: CheckpointWaiters::default(),
             loading: true,
             last_load: Instant::now(),
-            memory_budget: MemoryBudget::default(),
+            budget: self.budget.join(&machine, &apply, &options.reserve),
             loader: Loader::default(),
             idle_watch: IdleWatch::new(Instant::now()),
             held: VecDeque::new(),

@@ -79,7 +79,8 @@ pub fn run(config: Config) -> anyhow::Result<End> {
     let left = unfinished::look(&settings)?;
     let reserve = open_reserve(&settings)?;
     let insight = Arc::new(Insight::default());
-    let engines = open_engines(&settings, &obsolete, &reserve, &insight)?;
+    let kv = open::KvEngines::new(&settings, &reserve, &insight);
+    let engines = open_engines(&settings, &obsolete, &kv)?;
     next_start::run(&settings, &engines, next)?;
     if let Some(next) = rejoin::reconsider(&settings, &tls, &engines)? {
         next_start::note(&settings.dir, &next)?;
@@ -139,7 +140,7 @@ pub fn run(config: Config) -> anyhow::Result<End> {
         opener.limits.clone(),
         opener.priority.clone(),
     );
-    let keeper = Keeper::open(&shared, opener, engines)?;
+    let keeper = Keeper::open(&shared, opener, kv, engines)?;
     hooks::install(&shared, limits, priority);
     settings::adopt(&shared);
     open_files::heed_maxclients(&config);

@@ -7,7 +7,7 @@ use std::time::Duration;
 
 use anyhow::Context;
 use storage::dataset::{Dataset, DatasetOptions, Obsolete};
-use storage::engine::lsm::{LsmEngine, LsmOptions};
+use storage::engine::lsm::{LsmEngine, LsmOptions, SharedCache};
 use storage::engine::reserve::Reserve;
 use storage::engine::{Durability, Engine, Engines};
 use storage::ids::{FIRST_REGION, PeerId, RegionId, StoreId};
@@ -67,21 +67,30 @@ pub(super) fn open_reserve(settings: &Settings) -> anyhow::Result<Arc<Reserve>> 
     })?))
 }
 
+/// What the kv engines of all Regions share.
+pub(super) struct KvEngines {
+    cache: SharedCache,
+    /// The tables that all engines may hold open.
+    tables: usize,
+    reserve: Arc<Reserve>,
+    insight: Arc<Insight>,
+}
+
+/// Opens the Root's engines.
 pub(super) fn open_engines(
     settings: &Settings,
     obsolete: &Obsolete,
-    reserve: &Arc<Reserve>,
-    insight: &Arc<Insight>,
+    kv: &KvEngines,
 ) -> anyhow::Result<Engines> {
     let raft = LsmOptions {
-        open_tables: open_files::for_tables(settings) as usize / LOG_PART_OF_TABLES,
+        open_tables: kv.tables / LOG_PART_OF_TABLES,
         unsynced_tail: settings.appendfsync != AppendFsync::Always,
         zeros_ahead: settings.appendfsync == AppendFsync::Always,
-        reserve: Some(Arc::clone(reserve)),
+        reserve: Some(Arc::clone(&kv.reserve)),
         ..LsmOptions::raft()
     };
     Ok(Engines {
-        kv: open_kv(settings, FIRST_REGION, obsolete, reserve, insight)?,
+        kv: kv.open(settings, FIRST_REGION, 1, obsolete)?,
         raft: open_engine(&settings.dir.join("raft"), raft)?,
     })
 }
@@ -92,25 +101,45 @@ fn open_engine(path: &Path, options: LsmOptions) -> anyhow::Result<Arc<dyn Engin
     Ok(Arc::new(engine))
 }
 
-/// Opens the engine of a Region's records.
-pub(super) fn open_kv(
-    settings: &Settings,
-    region: RegionId,
-    obsolete: &Obsolete,
-    reserve: &Arc<Reserve>,
-    insight: &Arc<Insight>,
-) -> anyhow::Result<Arc<dyn Engine>> {
-    let obsolete = obsolete.clone();
-    let tables = open_files::for_tables(settings) as usize;
-    let kv = LsmOptions {
-        open_tables: tables - tables / LOG_PART_OF_TABLES,
-        cache_bytes: part_of_memory(settings, settings.block_cache_size_bytes, BLOCK_CACHE_PARTS),
-        obsolete: Some(Arc::new(move |key, value| obsolete.is_obsolete(key, value))),
-        reserve: Some(Arc::clone(reserve)),
-        stopwatch: Some(insight.stopwatch(Event::Compaction)),
-        ..LsmOptions::kv()
-    };
-    open_engine(&folders::of_region(&settings.dir, region).join("kv"), kv)
+impl KvEngines {
+    pub(super) fn new(settings: &Settings, reserve: &Arc<Reserve>, insight: &Arc<Insight>) -> Self {
+        Self {
+            cache: SharedCache::default(),
+            tables: open_files::for_tables(settings) as usize,
+            reserve: Arc::clone(reserve),
+            insight: Arc::clone(insight),
+        }
+    }
+
+    /// Opens the engine of a Region's records. The Store is going to have at least `planned` Regions.
+    pub(super) fn open(
+        &self,
+        settings: &Settings,
+        region: RegionId,
+        planned: usize,
+        obsolete: &Obsolete,
+    ) -> anyhow::Result<Arc<dyn Engine>> {
+        let obsolete = obsolete.clone();
+        let regions = planned.max(1 + folders::listed(&settings.dir)?.len());
+        let kv = LsmOptions {
+            open_tables: open_files::for_region(
+                settings,
+                self.tables - self.tables / LOG_PART_OF_TABLES,
+                regions,
+            ),
+            shared_cache: Some(self.cache.clone()),
+            cache_bytes: part_of_memory(
+                settings,
+                settings.block_cache_size_bytes,
+                BLOCK_CACHE_PARTS,
+            ),
+            obsolete: Some(Arc::new(move |key, value| obsolete.is_obsolete(key, value))),
+            reserve: Some(Arc::clone(&self.reserve)),
+            stopwatch: Some(self.insight.stopwatch(Event::Compaction)),
+            ..LsmOptions::kv()
+        };
+        open_engine(&folders::of_region(&settings.dir, region).join("kv"), kv)
+    }
 }
 
 pub(super) fn open_dataset(

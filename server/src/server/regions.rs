@@ -15,7 +15,7 @@ use storage::peer_storage::{bootstrap, vacant};
 use storage::proto::store as pb;
 use storage::snapshot;
 
-use super::open::{Opener, first_dataset, open_dataset, open_kv, open_storage};
+use super::open::{KvEngines, Opener, first_dataset, open_dataset, open_storage};
 use crate::cluster::{folders, identity};
 use crate::machine::Outstanding;
 use crate::os::allocator;
@@ -36,6 +36,7 @@ pub(super) struct Keeper(Arc<Mutex<Option<Kept>>>);
 struct Kept {
     shared: Arc<Shared>,
     opener: Opener,
+    kv: KvEngines,
     raft: Arc<dyn Engine>,
     /// As on disk.
     lives: BTreeMap<RegionId, Life>,
@@ -49,11 +50,13 @@ impl Keeper {
     pub(super) fn open(
         shared: &Arc<Shared>,
         opener: Opener,
+        kv: KvEngines,
         root: Engines,
     ) -> anyhow::Result<Self> {
         let mut kept = Kept {
             shared: Arc::clone(shared),
             opener,
+            kv,
             raft: Arc::clone(&root.raft),
             lives: life::read(root.raft.as_ref())?,
             running: BTreeMap::new(),
@@ -186,7 +189,9 @@ impl Kept {
         let (store, regions) = (&self.shared.store, &self.shared.regions);
         let (settings, obsolete) = (store.config.snapshot(), Obsolete::default());
         folders::make(&settings.dir, id)?;
-        let kv = open_kv(&settings, id, &obsolete, &store.reserve, &store.insight)?;
+        let planned = regions.root().shard().map().regions_per_node as usize
+            * regions.root().status().members.list.len();
+        let kv = self.kv.open(&settings, id, planned, &obsolete)?;
         let engines = Engines {
             kv,
             raft: Arc::clone(&self.raft),

@@ -57,6 +57,7 @@ use crate::ids::{LogIndex, RegionId, Term};
 use crate::keys;
 use crate::proto::store::{FoundingState, RaftLocalState, Region};
 use crate::snapshot::ReceivedSnapshot;
+use crate::sum::Share;
 use cache::LogCache;
 use invariants::Positions;
 use marks::{Boot, Marks};
@@ -108,6 +109,8 @@ pub struct PeerStorage {
     /// The greatest index that the engine may hold; above `last_index` between an append and its commit.
     stored_last_index: LogIndex,
     cache: LogCache,
+    /// Counts it among the logs of its Store.
+    share: Share,
     sizes: LogSizes,
     snapshots: Mutex<SnapshotSlot>,
     received: Option<ReceivedSnapshot>,
@@ -116,6 +119,16 @@ pub struct PeerStorage {
 }
 
 impl PeerStorage {
+    /// From now on it divides limits with the logs that have the other shares.
+    pub fn share_limits(&mut self, share: Share) {
+        self.share = share;
+    }
+
+    /// This log's part of a limit for all logs of the Store.
+    pub fn part_of(&self, limit_bytes: u64) -> u64 {
+        self.share.equal_part(limit_bytes)
+    }
+
     /// The engines underneath.
     pub fn engines(&self) -> &Engines {
         &self.engines
@@ -223,7 +236,10 @@ impl PeerStorage {
         self.applied_index = index;
         self.hard_state.commit = self.hard_state.commit.max(index.get());
         self.assert_positions(self.commit_index());
-        self.cache.shrink(index, self.options.log_cache_bytes);
+        self.cache.shrink(
+            index,
+            self.part_of(self.options.log_cache_bytes as u64) as usize,
+        );
     }
 
     /// A checkpoint at `index` is durable in the kv engine.

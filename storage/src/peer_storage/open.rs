@@ -68,6 +68,7 @@ impl PeerStorage {
             last_term: Term(state.last_term),
             stored_last_index: LogIndex(state.last_index),
             cache: LogCache::default(),
+            share: Default::default(),
             sizes: LogSizes::after(checkpoint.0.max(LogIndex(state.truncated_index))),
             snapshots: Mutex::default(),
             received: None,

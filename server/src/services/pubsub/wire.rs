@@ -249,10 +249,10 @@ mod tests {
             said: Said::Now,
         };
         for request in [
-            messages(&[message], LogIndex(0)),
-            messages(&[message], LogIndex(7)),
+            messages(&[message], &Behind::default()),
+            messages(&[message], &Behind::default()),
             ask_for_receivers(&message),
-            ask_for_newest(),
+            ask_for_newest(FIRST_REGION),
             ask_for_subscribers(Space::Channels, &[b"c"]),
             ask_for_names(Space::Patterns, None),
             missed(),
