@@ -11,6 +11,7 @@ use super::builder::Builder;
 use super::plan;
 use super::round::{Next, Passed, Round, gate};
 use crate::insight::{Batch, BatchKind};
+use crate::machine::Reach;
 use crate::region::Region;
 use crate::region::outcome::{self, Failure};
 use crate::route::{replies, watch};
@@ -315,6 +316,13 @@ impl Round<'_> {
         let mut commands = Vec::new();
         for at in at + 1..self.pipeline.len() {
             match gate(self.shared, self.session, self.pipeline.args(at)) {
+                // It is refused when it is queued.
+                Next::Data(data)
+                    if self.shared.regions.is_sharded()
+                        && Reach::of(data.call()).within(None).is_err() =>
+                {
+                    return None;
+                }
                 Next::Data(data) => commands.push(data),
                 _ if commands.is_empty() || !is(at, Verb::Exec) => return None,
                 _ => {

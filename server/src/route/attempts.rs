@@ -40,7 +40,8 @@ impl Place {
 }
 
 /// Binds a write or a wait that is forwarded to the term in which `leader` leads. The claim finds its outcome in the log, if the leader
-/// does not answer. A change of members has none.
+/// does not answer. A change of members has none. Nor has a step of sharding: a hold counts only when the leader has executed it,
+/// because that reads under its lease until then.
 pub fn bind(
     request: &mut Request,
     leader: StoreId,
@@ -49,7 +50,7 @@ pub fn bind(
 ) -> Result<Option<Claim>, Failure> {
     let changes_members = request.membership.is_some();
     request.made_for = Some(Box::new(known.made_for(changes_members)));
-    if changes_members {
+    if changes_members || request.step.is_some() {
         return Ok(None);
     }
     if known.leader != Some(leader) {

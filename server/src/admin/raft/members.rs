@@ -211,7 +211,7 @@ async fn leaves_all_regions(shared: &Shared, store: StoreId) -> CommandResult<bo
         is_over: false,
     });
     let outcome = regions
-        .step(FIRST_REGION, leaving)
+        .step_surely(FIRST_REGION, leaving)
         .await
         .map_err(|failure| refusal(&failure))?;
     let Some(listed) = outcome

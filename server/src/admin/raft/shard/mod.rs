@@ -226,7 +226,7 @@ async fn catch_up(shared: &Shared) -> CommandResult {
 
 /// Logs an order, and waits until every Store that answers has executed it. So no node's INFO tells the state from before.
 async fn order(shared: &Shared, action: Action) -> CommandResult {
-    let outcome = shared.regions.step(FIRST_REGION, action).await?;
+    let outcome = shared.regions.step_surely(FIRST_REGION, action).await?;
     if !outcome.has_counted {
         return Err(CommandError::reply(
             "ERR the cluster has changed meanwhile, and nothing was done. See RAFT.SHARD STATUS",
