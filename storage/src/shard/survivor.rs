@@ -40,6 +40,10 @@ pub fn foresee(shard: &mut Shard, entry: &Entry) -> Result<()> {
                 ..plan.clone()
             }),
             Some(Action::Piece(piece)) => piece.total_keys.is_some() && shard.hold(piece.id),
+            Some(Action::Catalog(catalog)) => {
+                shard.state.catalog = shard.catalog().max(catalog.version);
+                true
+            }
             Some(Action::Release(decision)) => shard.release(decision),
             Some(action) => shard.change_map(action, step.revision, now_ms),
         };
@@ -55,7 +59,10 @@ pub fn misfit(shards: Vec<Shard>) -> Option<RegionId> {
         .map(|shard| (shard.region, shard))
         .collect();
     let Shard {
-        map, mut owners, ..
+        map,
+        state: root,
+        mut owners,
+        ..
     } = of(&mut shards, FIRST_REGION).clone();
     for plan in &map.moves {
         let source = of(&mut shards, RegionId(plan.source));
@@ -82,7 +89,9 @@ pub fn misfit(shards: Vec<Shard>) -> Option<RegionId> {
         let shard = of(&mut shards, id);
         shard.open().is_some()
             || shard.state.last_move > map.last_move
-            || shard.owned != owners.slots_of(id)
+            // It would take the Root's next change of the catalog for one that it has.
+|| shard.catalog() > root.catalog
+|| shard.owned != owners.slots_of(id)
             || shard
                 .owned
                 .iter()
@@ -98,7 +107,7 @@ fn of(shards: &mut BTreeMap<RegionId, Shard>, id: RegionId) -> &mut Shard {
 mod tests {
     use super::*;
     use crate::proto::command::Request;
-    use crate::proto::shard::{Piece, SlotRange, Step};
+    use crate::proto::shard::{Catalog, Piece, SlotRange, Step};
 
     fn after(region: u64, log: &[Action]) -> Shard {
         let mut shard = Shard::new(RegionId(region));
@@ -127,6 +136,27 @@ mod tests {
             .expect("an entry");
         }
         shard
+    }
+
+    #[test]
+    fn a_catalog_that_is_newer_than_the_roots_does_not_fit() {
+        let root = after(
+            1,
+            &[Action::TurnOn(2), Action::AddRegion(Default::default())],
+        );
+        let with = |version| {
+            misfit(vec![
+                root.clone(),
+                after(
+                    2,
+                    &[Action::Catalog(Catalog {
+                        version,
+                        ..Catalog::default()
+                    })],
+                ),
+            ])
+        };
+        assert_eq!([1, 2].map(with), [None, Some(RegionId(2))]);
     }
 
     #[test]

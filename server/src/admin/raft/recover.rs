@@ -71,7 +71,7 @@ fn check_regions(regions: &[Arc<Region>]) -> CommandResult<String> {
     }
     match survivor::misfit(shards) {
         Some(id) => Err(refusal(format!(
-            "its logs end at different moments of a move, so slots of Region {id} could have no owner, or two"
+            "its logs end at different moments, and Region {id} disagrees with the others about slots, users or scripts"
         ))),
         None => Ok(text),
     }
