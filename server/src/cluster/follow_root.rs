@@ -1,6 +1,6 @@
 //! The members of every Region follow the Root's.
 //!
-//! A node joins the Root first. The leader of each other Region then adds it as a learner, and promotes it as the Root's leader does. A node
+//! A node joins the Root first. The leader of each other Region then adds it as a learner, and promotes it in the usual way. A node
 //! leaves the Root last, because its links end with that, and a Region of two needs its vote to remove it. Meanwhile the map lists it as
 //! leaving. Nodes leave one at a time.
 //!

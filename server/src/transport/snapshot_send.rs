@@ -98,7 +98,7 @@ enum SendError {
     Stopped(&'static str),
 }
 
-/// Begins to send a snapshot, and tells the handler later how it went. While one of its Region is under way to that Store, another is not begun:
+/// Begins to send a snapshot, and tells the handler how it went. While one of its Region is under way to that Store, another is not begun:
 /// the end of the first is the answer for both.
 pub(super) fn start(
     context: &Arc<Context>,

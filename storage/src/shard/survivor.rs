@@ -51,7 +51,7 @@ pub fn foresee(shard: &mut Shard, entry: &Entry) -> Result<()> {
     Ok(())
 }
 
-/// A Region that does not agree with the Root once the open moves are settled. `None` means that every slot gets exactly one owner. A Region
+/// A Region that disagrees with the Root once the open moves are settled. `None` means that every slot gets exactly one owner. A Region
 /// that is not among `shards` is taken to be new.
 pub fn misfit(shards: Vec<Shard>) -> Option<RegionId> {
     let mut shards: BTreeMap<_, _> = shards
