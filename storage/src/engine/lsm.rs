@@ -458,7 +458,10 @@ impl Engine for LsmEngine {
 
     fn disk_bytes(&self) -> u64 {
         // Ingestions leave the journal empty: a sparse file, which fjall counts as 64 MB.
-if self.compactor.is_some() { return self.keyspace.disk_space(); } self.database.disk_space().unwrap_or(0)
+        if self.compactor.is_some() {
+            return self.keyspace.disk_space();
+        }
+        self.database.disk_space().unwrap_or(0)
     }
 }
 

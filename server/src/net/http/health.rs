@@ -63,6 +63,12 @@ async fn ready_in_other(shared: &Shared, id: RegionId) -> Answer {
         .regions
         .get(id)
         .ok_or(format!("this node does not have Region {id} yet"))?;
+    // Leaders are handed over to spread them. That takes milliseconds, and would fail the probes of all nodes at once.
+    let _ = timeout(
+        PROOF_LIMIT / 2,
+        region.subscribe_leader().wait_for(Option::is_some),
+    )
+    .await;
     ready_in(shared, &region)
         .await
         .map_err(|why| format!("Region {id}: {why}"))

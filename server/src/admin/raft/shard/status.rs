@@ -65,6 +65,18 @@ impl Overview {
     pub fn of(shared: &Shared, reports: &Reports) -> Option<Self> {
         let (shard, owners) = (shared.regions.root().shard(), shared.regions.owners());
         let map = shard.map();
+        let told = || {
+            reports
+                .answered
+                .iter()
+                .flat_map(|report| &report.regions)
+                .filter_map(|it| it.outgoing)
+        };
+        let moves: Vec<_> = map
+            .moves
+            .iter()
+            .map(|plan| MoveRow::of(plan, told().find(|it| it.id == plan.id)))
+            .collect();
         let (summary, percent) = match Sharding::of(&shard) {
             Sharding::Off => return None,
             Sharding::Balanced if map.is_paused => (
@@ -73,10 +85,18 @@ impl Overview {
             ),
             Sharding::Balanced => ("Sharding is balanced.".to_owned(), None),
             Sharding::Moving => {
-                let left = slots_left(shared, &shard);
+                // Otherwise the time left would grow during each batch.
+                let copied: u64 = moves
+                    .iter()
+                    .map(|it| it.slots.len() as u64 * it.percent / 100)
+                    .sum();
+                let (moved, left) = (
+                    map.moved_slots + copied,
+                    slots_left(shared, &shard).saturating_sub(copied),
+                );
                 (
-                    pace(map, left, shared.store.time.now_ms()),
-                    Some(percent(map.moved_slots, map.moved_slots + left)),
+                    pace(map, moved, left, shared.store.time.now_ms()),
+                    Some(percent(moved, moved + left)),
                 )
             }
         };
@@ -92,22 +112,11 @@ advice: "If that lasts, start a majority of the nodes, and check that they reach
         for pin in &map.pins {
             pins.entry(pin.region).or_default().insert(pin.range());
         }
-        let told = || {
-            reports
-                .answered
-                .iter()
-                .flat_map(|report| &report.regions)
-                .filter_map(|it| it.outgoing)
-        };
-        let moves = map
-            .moves
-            .iter()
-            .map(|plan| MoveRow::of(plan, told().find(|it| it.id == plan.id)));
         Some(Self {
             summary,
             percent,
             regions,
-            moves: moves.collect(),
+            moves,
             pins,
             leaving: map.leaving.clone(),
             hindrances,
@@ -124,22 +133,19 @@ fn slots_left(shared: &Shared, root: &Shard) -> u64 {
 }
 
 /// The time left is estimated from the slots that have moved since the cluster was last at rest.
-fn pace(map: &Map, slots_left: u64, now_ms: u64) -> String {
+fn pace(map: &Map, moved: u64, slots_left: u64, now_ms: u64) -> String {
     let goal = if map.is_wanted {
         ""
     } else {
         " back to Region 1"
     };
-    let left_ms = (now_ms.saturating_sub(map.since_ms) * slots_left).checked_div(map.moved_slots);
+    let left_ms = (now_ms.saturating_sub(map.since_ms) * slots_left).checked_div(moved);
     let time = match left_ms {
         _ if map.is_paused => ", paused".to_owned(),
         Some(ms @ 1..) => format!(", about {} s", ms.div_ceil(1000)),
         _ => String::new(),
     };
-    format!(
-        "Sharding is moving slots{goal}: {} moved, {slots_left} left{time}.",
-        map.moved_slots
-    )
+    format!("Sharding is moving slots{goal}: {moved} moved, {slots_left} left{time}.")
 }
 
 fn percent(part: u64, whole: u64) -> u64 {
@@ -164,7 +170,7 @@ impl RegionRow {
 impl MoveRow {
     fn of(plan: &Move, progress: Option<MoveReport>) -> Self {
         let slots = Slots::of(&plan.slots);
-        let copied = progress.map_or("it begins or ends".to_owned(), |it| {
+        let copied = progress.map_or("waiting for the two Regions".to_owned(), |it| {
             format!(
                 "{} of {} keys copied, {} sent",
                 it.copied_keys,
