@@ -45,6 +45,7 @@
 
 pub mod boot;
 pub mod clock;
+pub mod cut;
 
 mod apply;
 mod brake;

@@ -23,6 +23,7 @@ use super::clocks::{ClockReport, Clocks};
 use super::compact::LogHold;
 use super::config::PeerConfig;
 use super::consistency::Consistency;
+use super::cut::Stops;
 use super::disk::{Disks, Unsaved};
 use super::election::{Election, Moment};
 use super::error::Error;
@@ -91,6 +92,7 @@ pub struct Peer {
     pub(super) span: Span,
     pub(super) raw: RawNode<PeerStorage>,
     pub(super) held: Held,
+    pub(super) stops: Stops,
     pub(super) pending: VecDeque<Pending>,
     pub(super) reads: PendingReads,
     /// Whose requests go behind those that bring what they wait for.
@@ -164,6 +166,7 @@ impl Peer {
             span: region_span(config.region),
             raw,
             held: Held::default(),
+            stops: Stops::default(),
             pending: VecDeque::new(),
             reads: PendingReads::new(mix(config.seed)),
             waits: Arc::default(),

@@ -102,7 +102,7 @@ const MAX_GROUPS_IN_FLIGHT: u64 = 2;
 /// Held bytes that are worth an entry of their own at once.
 const GROUP_BYTES: usize = 64 << 10;
 
-/// Proposals that wait for a group in flight to be committed, or for the brake.
+/// Proposals that wait for a group in flight to be committed, for the brake, or for a cut.
 #[derive(Default)]
 pub(super) struct Held {
     proposals: Vec<Proposal>,
@@ -147,7 +147,8 @@ impl Peer {
     /// Proposes everything that waits, as few entries as `MAX_ENTRY_BYTES` allows; at once, or when a group in flight is
     /// committed ([`Peer::handle_raft_ready`] looks). Each proposal is checked then, and refused through its own callback.
     pub fn propose_raft_command(&mut self, mut proposals: Vec<Proposal>, now: Now) {
-        if self.is_braking() {
+        self.answer_cuts(&mut proposals, now);
+        if self.is_braking() && !self.stops.are_any(now.monotonic_ns) {
             let is_removal =
                 |it: &mut Proposal| matches!(RequestKind::of(&it.request), RequestKind::Removal);
             let removals = proposals.extract_if(.., is_removal).collect();
@@ -167,7 +168,7 @@ impl Peer {
 
     /// Proposes what is held, unless it is better off waiting for more.
     pub(super) fn propose_held(&mut self, now: Now) {
-        if self.held.proposals.is_empty() {
+        if self.held.proposals.is_empty() || self.stops.are_any(now.monotonic_ns) {
             return;
         }
         let log = &self.raw.raft.raft_log;
@@ -252,7 +253,10 @@ impl Peer {
     /// Proposes the Region's own work. Dropped silently when this Peer does not lead: whoever leads finds the same work.
     /// Answers the entry's index.
     pub fn propose_work(&mut self, work: Upkeep, now: Now) -> Option<LogIndex> {
-        if self.check_proposal(None).is_err() {
+        // Expiry would spoil most cuts, and its keys are found again. The other work is rare.
+        let waits =
+            matches!(work, Upkeep::DeleteExpired(_)) && self.stops.are_any(now.monotonic_ns);
+        if waits || self.check_proposal(None).is_err() {
             return None;
         }
         let before = self.raw.raft.raft_log.last_index();
