@@ -58,7 +58,7 @@ const MAY_USE: &[(&str, &str)] = &[
     ),
     (
         "transfer",
-        "cluster health services region store raftstore machine os config acl",
+        "cluster health services route region store raftstore machine session os config acl",
     ),
     (
         "sharding",

@@ -6,7 +6,7 @@ use storage::peer_storage::read::stored_entries;
 use storage::snapshot::SnapshotSource;
 
 use super::{Pending, Region};
-use crate::raftstore::Error;
+use crate::raftstore::{Error, LogHold};
 use commands::error::CommandResult;
 
 impl Region {
@@ -27,6 +27,11 @@ impl Region {
         high: LogIndex,
     ) -> impl Iterator<Item = storage::Result<raft::eraftpb::Entry>> {
         stored_entries(&*self.engines.raft, self.id, low, high)
+    }
+
+    /// Keeps entries until backups have them. `None` without backups.
+    pub fn log_hold(&self) -> Option<&LogHold> {
+        self.router.log_hold()
     }
 
     /// Has logs that are not on disks up to `index` synced, here and on the other Stores. [`Self::status`] tells when they are.

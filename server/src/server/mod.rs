@@ -146,10 +146,10 @@ pub fn run(config: Config) -> anyhow::Result<End> {
     open_files::heed_maxclients(&config);
     let io_threads = IoThreads::start(&shared, settings.io_thread_count())?;
     let link_thread = LinkThread::start_for(&settings)?;
-    let backups = router
-        .log_hold()
-        .cloned()
-        .map(|hold| backup::start(&shared, hold, identity.is_vacant))
+    let backups = settings
+        .backup
+        .is_on()
+        .then(|| backup::start(&shared, identity.is_vacant))
         .transpose()?;
     let end = runtime.block_on(async {
         begin_upkeep(&shared);
@@ -244,9 +244,8 @@ async fn serve(
         is_vacant,
     ));
     let how = tokio::select! {
-        never = seeding.run_until(std::future::pending::<std::convert::Infallible>()) => match never {},
         accepted = accept => return accepted.map(|()| End::Stopped),
-        failed = become_ready(shared, settings, &left, addresses) => match failed? {},
+        failed = seeding.run_until(become_ready(shared, settings, &left, addresses)) => match failed? {},
         never = admin::watch::run(shared) => match never {},
         never = sharding::run(shared) => match never {},
         never = replicaof::keep_link(shared) => match never {},

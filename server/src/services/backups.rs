@@ -3,7 +3,7 @@
 use std::fmt;
 
 use parking_lot::Mutex;
-use storage::proto::backup::Lineage;
+use storage::proto::backup::{Cut, Lineage};
 
 use super::Shared;
 
@@ -67,6 +67,10 @@ pub struct BackupState {
     pub saved_ms: u64,
     /// A backup waits until `saved_ms` is this.
     pub wanted_ms: u64,
+    /// The newest cut that is saved. Empty if the series has had only one Region.
+    pub cut: Cut,
+    /// Why this Store's last cut does not count.
+    pub cut_error: Option<String>,
     /// See [`Survey`].
     pub survey: Survey,
     /// Of objects that could not be read.
@@ -119,6 +123,16 @@ impl BackupFacts {
         let (status, problem) = match state.log_error.as_ref().or(state.error.as_ref()) {
             _ if !settings.is_on() => ("off", None),
             Some(error) => ("err", Some(error.clone())),
+            None if age(state.log_until_ms) > log_limit && shared.regions.is_sharded() => {
+                let cause = state
+                    .cut_error
+                    .as_deref()
+                    .unwrap_or("see RAFT.SHARD STATUS");
+                let problem = format!(
+                    "no cut of all Regions was saved for more than {log_limit} seconds: {cause}"
+                );
+                ("late", Some(problem))
+            }
             None if age(state.log_until_ms) > log_limit => late("the log was not saved", log_limit),
             None if age(state.last_ms) > limit => late("no backup was made", limit),
             None if state.last_ms == 0 => ("starting", None),

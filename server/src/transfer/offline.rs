@@ -9,7 +9,7 @@ use parking_lot::RwLock;
 use storage::dataset::{Dataset, DatasetOptions};
 use storage::engine::Engine;
 use storage::engine::lsm::{LsmEngine, LsmOptions};
-use storage::ids::{FIRST_REGION, LogIndex};
+use storage::ids::{LogIndex, RegionId};
 use storage::peer_storage::bootstrap::FIRST_TERM;
 use storage::proto::command::RaftCmdResponse;
 
@@ -35,6 +35,8 @@ pub(crate) struct Offline {
     pub(crate) machine: Machine,
     engine: Arc<dyn Engine>,
     checkpoint_bytes: usize,
+    region: RegionId,
+    options: DatasetOptions,
 }
 
 fn part_of(maxmemory_bytes: u64, parts: u64, most: u64) -> u64 {
@@ -54,6 +56,7 @@ impl Offline {
 
     /// The data set in `engine`.
     pub(crate) fn open(
+        region: RegionId,
         engine: Arc<dyn Engine>,
         hash_seed: [u8; 16],
         maxmemory_bytes: u64,
@@ -63,11 +66,23 @@ impl Offline {
             hash_seed,
             ..DatasetOptions::default()
         };
-        let dataset = Dataset::open(FIRST_REGION, Arc::clone(&engine), options)?;
+        let dataset = Dataset::open(region, Arc::clone(&engine), options.clone())?;
         Ok(Self {
             machine: Machine::new(Arc::new(RwLock::new(dataset))),
+            region,
+            options,
             engine,
             checkpoint_bytes: part_of(maxmemory_bytes, CHECKPOINT_PARTS, CHECKPOINT_BYTES) as usize,
+        })
+    }
+
+    /// The same data as of the last checkpoint, with no keys in memory.
+    pub(crate) fn reopen(self) -> storage::Result<Self> {
+        drop(self.machine);
+        let dataset = Dataset::open(self.region, Arc::clone(&self.engine), self.options.clone())?;
+        Ok(Self {
+            machine: Machine::new(Arc::new(RwLock::new(dataset))),
+            ..self
         })
     }
 

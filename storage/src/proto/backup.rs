@@ -20,12 +20,21 @@ pub struct Manifest {
     /// of all records that come of the layers
     #[prost(fixed64, tag = "3")]
     pub digest: u64,
-    /// at about that time, for people
+    /// at about that time, for people; of all Regions
     #[prost(uint64, tag = "4")]
     pub keys: u64,
+    /// but the Root, each with header, layers and digest
+    #[prost(message, repeated, tag = "5")]
+    pub regions: ::prost::alloc::vec::Vec<Manifest>,
+    /// with several Regions: its moment, which lies behind all checkpoints
+    #[prost(message, optional, tag = "6")]
+    pub cut: ::core::option::Option<Cut>,
+    /// a Region with a greater id was made later, and comes of its log alone
+    #[prost(uint64, tag = "7")]
+    pub last_region: u64,
 }
 /// How far the log of a series is saved.
-#[derive(Clone, Copy, PartialEq, Eq, Hash, ::prost::Message)]
+#[derive(Clone, PartialEq, ::prost::Message)]
 pub struct Head {
     #[prost(uint64, tag = "1")]
     pub index: u64,
@@ -38,6 +47,35 @@ pub struct Head {
     /// Unix time of the newest backup that the writer knew; 0: look in the folder
     #[prost(uint64, tag = "4")]
     pub backup_ms: u64,
+    /// the same for the other Regions. Absent: nothing of its log is saved
+    #[prost(btree_map = "uint64, message", tag = "5")]
+    pub regions: ::prost::alloc::collections::BTreeMap<u64, SavedEnd>,
+    /// the newest one whose entries are all saved
+    #[prost(message, optional, tag = "6")]
+    pub cut: ::core::option::Option<Cut>,
+}
+/// The last saved entry of a Region. The hash is 0 if the series begins behind that entry.
+#[derive(Clone, Copy, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct SavedEnd {
+    #[prost(uint64, tag = "1")]
+    pub index: u64,
+    #[prost(fixed64, tag = "2")]
+    pub entry_hash: u64,
+}
+/// One moment of a cluster that is sharded, or was: see server::raftstore::cut.
+#[derive(Clone, PartialEq, ::prost::Message)]
+pub struct Cut {
+    #[prost(uint64, tag = "1")]
+    pub unix_ms: u64,
+    /// the last entry of the Root, and of each Region that its map had
+    #[prost(btree_map = "uint64, uint64", tag = "2")]
+    pub indexes: ::prost::alloc::collections::BTreeMap<u64, u64>,
+    /// of that map
+    #[prost(uint64, tag = "3")]
+    pub last_region: u64,
+    /// a cut of this time was saved before, so its loss shows
+    #[prost(uint64, tag = "4")]
+    pub previous_ms: u64,
 }
 /// What a cluster knows of the series below its backup-url: see server::transfer::backup::lineage. Names are ascending.
 #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]

@@ -9,7 +9,7 @@ use storage::proto::backup::{Layer, Manifest, Position};
 use xxhash_rust::xxh3::xxh3_64_with_seed;
 
 use super::repository::{Damaged, OBJECT_BYTES};
-use super::series::Series;
+use super::series::{self, Series};
 use crate::machine::batch;
 
 /// A key and its value.
@@ -22,6 +22,12 @@ pub(super) struct NoFoundation;
 
 fn add_to_digest(digest: u64, (key, value): &Record) -> u64 {
     xxh3_64_with_seed(value, xxh3_64_with_seed(key, digest))
+}
+
+/// The bytes that a backup has written itself.
+pub(super) fn own_bytes(backup: &Manifest) -> u64 {
+    let layers = series::shares(backup).filter_map(|share| share.layers.last());
+    layers.map(|layer| layer.bytes).sum()
 }
 
 /// Reads one layer, with one part in memory.

@@ -3,18 +3,22 @@
 use std::thread;
 use std::time::{Duration, Instant};
 
-use anyhow::{Context, anyhow};
+use anyhow::{Context, anyhow, bail};
 use crossbeam_channel::Receiver;
+use storage::ids::{FIRST_REGION, RegionId};
 use storage::proto::backup::Manifest;
 use storage::snapshot::SnapshotSource;
 
 use super::layers::{self, NoFoundation, Records};
+use super::layout::Layout;
+use super::moment::Moment;
 use super::pace::Pace;
 use super::repository::{Damaged, Unavailable};
-use super::series::{BackupId, Series};
+use super::series::{self, BackupId, Series};
 use super::survey::{self, Surveys};
-use super::{count_keys, describe, goes_on, lineage, open, time};
+use super::{count_keys, describe, goes_on, lineage, of_region, open, time};
 use crate::config::backup::BackupSettings;
+use crate::raftstore;
 use crate::services::Shared;
 use crate::services::backups::{BackupFacts, BackupState, Warning};
 
@@ -33,6 +37,8 @@ const LOG_LIMIT: Duration = Duration::from_secs(15 * 60);
 /// Between two looks of a backup that waits.
 const LOG_LOOK_INTERVAL: Duration = Duration::from_millis(10);
 
+/// How often a backup begins again because the Regions or their leaders change, and the wait before it does.
+const RESTARTS: (u32, Duration) = (40, Duration::from_millis(250));
 const HOUR_MS: u64 = 3_600_000;
 
 /// The thread.
@@ -51,7 +57,7 @@ pub(super) fn run(shared: &Shared, stopped: &Receiver<()>) {
             continue;
         }
         surveys.keep_up(shared, &facts.state);
-        let is_wanted = shared.regions.all().has_lease()
+        let is_wanted = shared.regions.root().has_lease()
             && is_due(
                 &shared.store.config.load().backup,
                 facts.state.last_ms,
@@ -130,72 +136,119 @@ fn prune(shared: &Shared, series: &Series<'_>, newest: BackupId) -> anyhow::Resu
             ended.delete()?;
         }
     }
-    let oldest = series
-        .backups()?
-        .first()
-        .map_or(newest.index, |id| id.index);
-    // Empty entries at the end are not saved yet, so the head is the limit.
-    let until = series.head()?.index.min(newest.index);
-    if let Some(index) = series.missing_entry(oldest, until)? {
+    let oldest = series.backups()?.first().copied().unwrap_or(newest);
+    if let Some((region, index)) = series.hole(oldest)? {
         survey::note_damage(
             shared,
-            &format!("entry {index} of the saved log is missing"),
+            &format!(
+                "entry {index} of the saved log{} is missing",
+                of_region(region)
+            ),
         );
     }
     Ok(())
 }
 
 fn add_backup(shared: &Shared, series: &Series<'_>) -> anyhow::Result<BackupId> {
+    for _ in 0..RESTARTS.0 {
+        let layout = Layout::of(shared);
+        let has_lost_region = || {
+            let now = Layout::of(shared);
+            layout.others.iter().any(|id| !now.others.contains(id))
+        };
+        match try_backup(shared, series, &layout) {
+            Ok(Some(id)) => return Ok(id),
+            Ok(None) => {}
+            Err(error) if error.is::<raftstore::Error>() && !layout.others.is_empty() => {}
+            // Its files have gone with it.
+            Err(_) if has_lost_region() => {}
+            Err(error) => return Err(error),
+        }
+        thread::sleep(RESTARTS.1);
+    }
+    bail!("the Regions keep changing, or one has no leader: see RAFT.SHARD STATUS")
+}
+
+/// `None` if the Regions have changed before its moment was fixed.
+fn try_backup(
+    shared: &Shared,
+    series: &Series<'_>,
+    layout: &Layout,
+) -> anyhow::Result<Option<BackupId>> {
     let started = Instant::now();
-    shared.regions.all().checkpoint().wait()?;
-    let source = shared.regions.all().snapshot()?;
-    let id = BackupId {
-        unix_ms: shared.store.time.unix_now_ms(),
-        index: source.index().get(),
+    let mut moment = Moment::now(shared, layout)?;
+    if let Some(uncut) = moment.take_if(|_| !layout.others.is_empty()) {
+        save_until(shared, series, uncut.id.unix_ms + 1)?;
+        moment = uncut.at(shared.backups.state.lock().cut.clone());
+    }
+    let Some(Moment { id, sources, cut }) = moment else {
+        return Ok(None);
     };
     let keys = count_keys(shared);
-    let written = match foundation(series).and_then(|below| write(series, id, &below, &source)) {
-        Err(error) if error.is::<Unavailable>() => Err(error),
-        Err(error) if error.is::<NoFoundation>() || error.is::<Damaged>() => {
-            survey::note_damage(shared, &describe(&error));
-            shared.backups.state.lock().failures += 1;
-            tracing::info!("backup: this one is a full one");
-            write(series, id, &Manifest::default(), &source)
-        }
-        written => written,
-    };
+    let shares = sources
+        .into_iter()
+        .map(|(region, source)| write_share(shared, series, id, region, &source));
+    let written: anyhow::Result<Vec<_>> = shares.collect();
     // The manifest offers its moment, and the checkpoint lacks the writes since it began.
     let written = written.and_then(|written| {
         save_until(shared, series, id.unix_ms)?;
         Ok(written)
     });
     // Parts that cannot be deleted now are pruned later.
-    let written = written.inspect_err(|error| {
+    let mut regions = written.inspect_err(|error| {
         if !error.is::<Unavailable>() {
-            drop(series.delete_parts(|layer| layer == id.to_string()));
+            drop(series.delete_parts(|layer| layer.starts_with(&id.to_string())));
         }
     })?;
+    let root = regions.remove(0);
     let manifest = Manifest {
-        header: Some(source.header().clone()),
         keys,
-        ..written
+        regions,
+        cut,
+        last_region: layout.last_region,
+        ..root
     };
     series.put_manifest(id, &manifest)?;
-    let bytes = manifest.layers.last().map_or(0, |layer| layer.bytes);
+    let bytes = layers::own_bytes(&manifest);
     tracing::info!(
         "backup of {}: {bytes} bytes written and checked in {:.1?}",
         time::show(id.unix_ms),
         started.elapsed()
     );
-    Ok(id)
+    Ok(Some(id))
+}
+
+/// Writes one Region's part of a backup.
+fn write_share(
+    shared: &Shared,
+    series: &Series<'_>,
+    id: BackupId,
+    region: RegionId,
+    source: &SnapshotSource,
+) -> anyhow::Result<Manifest> {
+    let layer = match region {
+        FIRST_REGION => id.to_string(),
+        _ => format!("{id}-{region}"),
+    };
+    match foundation(series, region).and_then(|below| write(series, &layer, &below, source)) {
+        Err(error) if error.is::<Unavailable>() => Err(error),
+        Err(error) if error.is::<NoFoundation>() || error.is::<Damaged>() => {
+            survey::note_damage(shared, &describe(&error));
+            shared.backups.state.lock().failures += 1;
+            tracing::info!("backup: this one is a full one{}", of_region(region));
+            write(series, &layer, &Manifest::default(), source)
+        }
+        written => written,
+    }
 }
 
 /// The backup to build on; an empty one when the changes outweigh the full layer.
-fn foundation(series: &Series<'_>) -> anyhow::Result<Manifest> {
+fn foundation(series: &Series<'_>, region: RegionId) -> anyhow::Result<Manifest> {
     let Some(id) = series.backups()?.pop() else {
         return Ok(Manifest::default());
     };
     let last = series.manifest(id).context(NoFoundation)?;
+    let last = series::share(&last, region).cloned().unwrap_or_default();
     let mut sizes = last.layers.iter().map(|layer| layer.bytes);
     let is_lean = last.layers.len() < MAX_LAYERS && sizes.next() > Some(sizes.sum());
     Ok(if is_lean { last } else { Manifest::default() })
@@ -204,7 +257,7 @@ fn foundation(series: &Series<'_>) -> anyhow::Result<Manifest> {
 /// Writes a layer, and reads all layers back.
 fn write(
     series: &Series<'_>,
-    id: BackupId,
+    layer: &str,
     below: &Manifest,
     source: &SnapshotSource,
 ) -> anyhow::Result<Manifest> {
@@ -212,7 +265,7 @@ fn write(
     let records = source
         .scan()
         .map(|record| Ok(record.inspect(|(key, value)| pace.reach(key, value))?));
-    let manifest = layers::write(series, id.to_string(), below, records)?;
+    let manifest = layers::write(series, layer.to_owned(), below, records)?;
     let (mut records, mut pace) = (
         Records::of(series, &manifest),
         Pace::yielding("checking the backup"),
@@ -220,7 +273,10 @@ fn write(
     while let Some((key, value)) = records.next_record()? {
         pace.reach(&key, &value);
     }
-    Ok(manifest)
+    Ok(Manifest {
+        header: Some(source.header().clone()),
+        ..manifest
+    })
 }
 
 /// The name of the series that this cluster writes. Blocks until the shipper knows it.

@@ -12,6 +12,9 @@
 //! | SERIES`/log/`FIRST`-`LAST | the data of these entries; empty for a change of members. Objects may overlap |
 //! | SERIES`/backups/`TIME`-`INDEX | `Manifest`, written when all its parts have been read back |
 //! | SERIES`/parts/`TIME`-`INDEX`.`N | records as key and value, or a key alone for a deleted one |
+//! | SERIES`/parts/`TIME`-`INDEX`-`REGION`.`N | the same of a Region besides the Root. One manifest names the layers of all |
+//! | SERIES`/regions/`REGION`/`FIRST`-`LAST | the log of such a Region |
+//! | SERIES`/cuts/`TIME | `Cut`, written when its entries are saved. While there are several Regions, only these moments can be restored |
 //!
 //! Messages are in `storage/proto/backup.proto`. Entries and records are framed by [`crate::machine::batch`], objects by `repository`.
 //!
@@ -22,13 +25,18 @@
 //! | `layers` | writes and merges the records of backups |
 //! | `lineage`, `survey` | which series are this cluster's; what the others and the gaps mean for an operator |
 //! | `shipper`, `place` | the thread that saves the log; the end of a series, and how a Store's log goes on from there |
-//! | `maker`, `pace` | the thread that makes backups, and its share of the CPU |
+//! | `log`, `layout`, `cutter` | a Region's entries on this Store; which Regions there are; one moment of all of them |
+//! | `maker`, `moment`, `pace` | the thread that makes backups; the checkpoints that one holds; its share of the CPU |
 //! | [`restore`] | from objects to a data directory |
 //! | `task` | `--backup list`, `check` and `export` |
 
+mod cutter;
 mod layers;
+mod layout;
 mod lineage;
+mod log;
 mod maker;
+mod moment;
 mod pace;
 mod place;
 mod repository;
@@ -45,9 +53,9 @@ use std::time::Duration;
 
 use anyhow::{Context, anyhow, ensure};
 use crossbeam_channel::{Receiver, Sender, bounded};
+use storage::ids::{FIRST_REGION, RegionId};
 use tokio::sync::oneshot;
 
-use crate::raftstore::LogHold;
 use crate::region::outcome;
 use crate::services::Shared;
 use repository::Repository;
@@ -69,7 +77,7 @@ pub struct Threads {
 /// Starts them. Wrong settings are an error; storage that does not answer is tried again.
 ///
 /// `is_vacant`: this Store is a founder, and has never taken part in a cluster.
-pub fn start(shared: &Arc<Shared>, hold: LogHold, is_vacant: bool) -> anyhow::Result<Threads> {
+pub fn start(shared: &Arc<Shared>, is_vacant: bool) -> anyhow::Result<Threads> {
     open(shared).context("backup-url")?;
     lineage::recall(shared);
     let ((stop, stopped), (saved, log_saved)) = (bounded(0), bounded(1));
@@ -81,7 +89,7 @@ pub fn start(shared: &Arc<Shared>, hold: LogHold, is_vacant: bool) -> anyhow::Re
     thread::Builder::new()
         .name("backup-log".into())
         .spawn(move || {
-            shipper::run(&own, &hold, is_vacant, &stopped);
+            shipper::run(&own, is_vacant, &stopped);
             saved.send(())
         })?;
     Ok(Threads { stop, log_saved })
@@ -119,7 +127,19 @@ fn open(shared: &Shared) -> anyhow::Result<Repository> {
 }
 
 fn count_keys(shared: &Shared) -> u64 {
-    shared.regions.all().memory().stats().keys.iter().sum()
+    let regions = shared.regions.each();
+    regions
+        .iter()
+        .map(|it| it.memory().stats().keys.iter().sum::<u64>())
+        .sum()
+}
+
+/// Follows "the log" in messages. Operators of a cluster that is not sharded know of no Regions.
+fn of_region(region: RegionId) -> String {
+    match region {
+        FIRST_REGION => String::new(),
+        _ => format!(" of Region {region}"),
+    }
 }
 
 /// Waits a moment. False when the Store stops.

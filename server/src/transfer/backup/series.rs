@@ -6,10 +6,12 @@ use std::fmt;
 use anyhow::ensure;
 use bytes::Bytes;
 use prost::Message;
-use storage::proto::backup::{Head, Lineage, Manifest};
+use storage::ids::{FIRST_REGION, RegionId};
+use storage::peer_storage::bootstrap::FIRST_INDEX;
+use storage::proto::backup::{Cut, Head, Lineage, Manifest};
 
 use super::repository::{Damaged, Repository};
-use super::time;
+use super::{of_region, time};
 use crate::machine::batch;
 
 /// A folder named by its start and its cluster, such as `20260301T143000.000123456Z-` and 32 hexadecimal digits.
@@ -40,6 +42,32 @@ fn pair(first: u64, second: u64) -> String {
 fn parse_pair(name: &str) -> Option<(u64, u64)> {
     let (first, second) = name.split_once('-')?;
     Some((first.parse().ok()?, second.parse().ok()?))
+}
+
+fn log_folder(region: RegionId) -> String {
+    match region {
+        FIRST_REGION => "log".to_owned(),
+        _ => format!("regions/{region}"),
+    }
+}
+
+/// The part of a backup for each Region, the Root's first.
+pub(super) fn shares(backup: &Manifest) -> impl Iterator<Item = &Manifest> {
+    [backup].into_iter().chain(&backup.regions)
+}
+
+/// The part for this Region, if the cluster had it then.
+pub(super) fn share(backup: &Manifest, region: RegionId) -> Option<&Manifest> {
+    let id = |share: &Manifest| Some(share.header.as_ref()?.region.as_ref()?.id);
+    shares(backup).find(|share| id(share) == Some(region.get()))
+}
+
+/// The entry behind which a restore from `backup` reads this Region's log. `None` if the Region had ended by then.
+pub(super) fn log_start(backup: &Manifest, region: RegionId) -> Option<u64> {
+    match share(backup, region) {
+        Some(share) => Some(share.header.as_ref()?.apply_state.as_ref()?.applied_index),
+        None => (region.get() > backup.last_region).then_some(FIRST_INDEX.get()),
+    }
 }
 
 fn hex(cluster: [u8; 16]) -> String {
@@ -121,8 +149,8 @@ impl<'r> Series<'r> {
         self.path(format_args!("parts/{layer}.{number}"))
     }
 
-    fn segment(&self, (first, last): (u64, u64)) -> String {
-        self.path(format_args!("log/{}", pair(first, last)))
+    fn segment(&self, region: RegionId, (first, last): (u64, u64)) -> String {
+        self.path(format_args!("{}/{}", log_folder(region), pair(first, last)))
     }
 
     fn manifest_path(&self, id: BackupId) -> String {
@@ -192,27 +220,82 @@ impl<'r> Series<'r> {
         Ok(ends.map(|(first, last)| (first.unix_ms, last.unix_ms.max(head.until_ms))))
     }
 
-    pub(super) fn put_entries(&self, first: u64, last: u64, entries: &[u8]) -> anyhow::Result<()> {
+    pub(super) fn put_entries(
+        &self,
+        region: RegionId,
+        ends: (u64, u64),
+        entries: &[u8],
+    ) -> anyhow::Result<()> {
         self.repository
-            .put_checked(&self.segment((first, last)), entries)
+            .put_checked(&self.segment(region, ends), entries)
     }
 
-    /// The first and the last index of the object that reaches furthest. It may be ahead of the head.
+    fn cut_path(&self, unix_ms: u64) -> String {
+        self.path(format_args!("cuts/{unix_ms:016}"))
+    }
+
+    fn numbers(&self, folder: &str) -> anyhow::Result<Vec<u64>> {
+        let names = self.repository.list(&self.path(folder))?;
+        Ok(names.iter().filter_map(|name| name.parse().ok()).collect())
+    }
+
+    /// Their times, ascending.
+    pub(super) fn cuts(&self) -> anyhow::Result<Vec<u64>> {
+        self.numbers("cuts")
+    }
+
+    pub(super) fn cut(&self, unix_ms: u64) -> anyhow::Result<Cut> {
+        Ok(Cut::decode(self.repository.get(&self.cut_path(unix_ms))?)?)
+    }
+
+    pub(super) fn put_cut(&self, cut: &Cut) -> anyhow::Result<()> {
+        self.repository
+            .put_checked(&self.cut_path(cut.unix_ms), &cut.encode_to_vec())
+    }
+
+    /// The first and the last index of the Root's object that reaches furthest. It may be ahead of the head.
     pub(super) fn last_segment(&self) -> anyhow::Result<Option<(u64, u64)>> {
         Ok(self.pairs("log")?.into_iter().max_by_key(|(_, last)| *last))
     }
 
     /// The last entry of such an object; empty if that is damaged.
     pub(super) fn last_entry(&self, segment: (u64, u64)) -> anyhow::Result<Bytes> {
-        let entries = self.get_if_readable(&self.segment(segment))?;
+        let entries = self.get_if_readable(&self.segment(FIRST_REGION, segment))?;
         let entries = entries.unwrap_or_default();
         let last = batch::iter(&entries).last().transpose()?;
         Ok(last.map_or_else(Bytes::new, |entry| entries.slice_ref(entry[0])))
     }
 
+    /// The Region and the index of an entry between the backup `oldest` and the head that no object holds.
+    pub(super) fn hole(&self, oldest: BackupId) -> anyhow::Result<Option<(RegionId, u64)>> {
+        let head = self.head()?;
+        let mut logs = vec![(FIRST_REGION, oldest.index, head.index)];
+        // A manifest that cannot be read is reported as such.
+        if !head.regions.is_empty()
+            && let Ok(backup) = self.manifest(oldest)
+        {
+            let ends = head
+                .regions
+                .iter()
+                .map(|(id, end)| (RegionId(*id), end.index));
+            logs.extend(ends.filter_map(|(id, until)| Some((id, log_start(&backup, id)?, until))));
+        }
+        for (region, index, until) in logs {
+            if let Some(index) = self.missing_entry(region, index, until)? {
+                return Ok(Some((region, index)));
+            }
+        }
+        Ok(None)
+    }
+
     /// The first entry behind `index` and up to `until` that no object holds. It goes by names, and reads no object.
-    pub(super) fn missing_entry(&self, mut index: u64, until: u64) -> anyhow::Result<Option<u64>> {
-        for (first, last) in self.pairs("log")? {
+    fn missing_entry(
+        &self,
+        region: RegionId,
+        mut index: u64,
+        until: u64,
+    ) -> anyhow::Result<Option<u64>> {
+        for (first, last) in self.pairs(&log_folder(region))? {
             if first <= index + 1 {
                 index = index.max(last);
             }
@@ -223,18 +306,29 @@ impl<'r> Series<'r> {
     /// Gives the entries behind `index` to `take`, each once and in order, until it answers false. A hole is an error.
     pub(super) fn read_log(
         &self,
+        region: RegionId,
         mut index: u64,
         mut take: impl FnMut(Bytes) -> anyhow::Result<bool>,
     ) -> anyhow::Result<()> {
         // Before the list: the log may be growing.
-        let saved = self.head()?.index;
-        let hole = |index: u64| Damaged(format!("entry {} of the log", index + 1));
-        for (first, last) in self.pairs("log")? {
+        let head = self.head()?;
+        let saved = match region {
+            FIRST_REGION => head.index,
+            _ => head.regions.get(&region.get()).map_or(0, |end| end.index),
+        };
+        let hole = |index: u64| {
+            Damaged(format!(
+                "entry {} of the log{}",
+                index + 1,
+                of_region(region)
+            ))
+        };
+        for (first, last) in self.pairs(&log_folder(region))? {
             if last <= index {
                 continue;
             }
             ensure!(first <= index + 1, hole(index));
-            let entries = self.repository.get(&self.segment((first, last)))?;
+            let entries = self.repository.get(&self.segment(region, (first, last)))?;
             for entry in batch::iter(&entries).skip((index + 1 - first) as usize) {
                 if !take(entries.slice_ref(entry?[0]))? {
                     return Ok(());
@@ -262,15 +356,40 @@ impl<'r> Series<'r> {
         }
         // A manifest that cannot be read may only be archived, so all parts stay for as long as it is kept.
         if let Ok(manifests) = manifests {
-            let layers = manifests.iter().flat_map(|manifest| &manifest.layers);
+            let layers = manifests
+                .iter()
+                .flat_map(shares)
+                .flat_map(|manifest| &manifest.layers);
             let needed: BTreeSet<_> = layers.map(|layer| layer.name.as_str()).collect();
             // Newer parts may belong to a backup under way.
             let oldest = kept[0].to_string();
             self.delete_parts(|layer| *layer < *oldest && !needed.contains(layer))?;
+            if manifests.iter().any(|backup| backup.last_region > 0) {
+                self.prune_regions(&manifests, kept[0].unix_ms)?;
+            }
         }
-        self.delete_in("log", |name| {
+        self.prune_log(FIRST_REGION, index)
+    }
+
+    fn prune_log(&self, region: RegionId, index: u64) -> anyhow::Result<()> {
+        self.delete_in(&log_folder(region), |name| {
             parse_pair(name).is_some_and(|(_, last)| last <= index)
         })
+    }
+
+    /// Deletes the cuts before `since_ms`, and the entries of the other Regions that no backup of `kept` needs.
+    fn prune_regions(&self, kept: &[Manifest], since_ms: u64) -> anyhow::Result<()> {
+        let cuts = self.cuts()?;
+        let older = cuts.partition_point(|unix_ms| *unix_ms <= since_ms);
+        // The last of them holds until the next one.
+        for unix_ms in &cuts[..older.saturating_sub(1)] {
+            self.repository.delete(&self.cut_path(*unix_ms))?;
+        }
+        for region in self.numbers("regions")?.into_iter().map(RegionId) {
+            let starts = kept.iter().filter_map(|backup| log_start(backup, region));
+            self.prune_log(region, starts.min().unwrap_or(u64::MAX))?;
+        }
+        Ok(())
     }
 
     /// Deletes the parts of the layers whose name `goes`.
@@ -282,9 +401,10 @@ impl<'r> Series<'r> {
 
     /// Deletes all of it.
     pub(super) fn delete(&self) -> anyhow::Result<()> {
-        for folder in ["backups", "parts", "log"] {
+        for folder in ["backups", "parts", "log", "cuts"] {
             self.delete_in(folder, |_| true)?;
         }
+        self.prune_regions(&[], 0)?;
         self.repository.delete(&self.path("head"))?;
         self.repository.delete(&self.path("lineage"))
     }

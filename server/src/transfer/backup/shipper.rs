@@ -9,22 +9,25 @@
 //! | the leader's log begins behind the head | it waits for such a follower. If none helps, it begins a new series |
 //! | nothing is written | the head only tells that time passes, and is written less often |
 //! | the Store stops | it saves what is left, because it may be the last one |
+//!
+//! In a sharded cluster "the leader" is the Root's. It saves the logs of all Regions from its own Peers, and a cut through them.
 
 use std::time::{Duration, Instant};
 
 use anyhow::bail;
 use crossbeam_channel::Receiver;
 use prost::Message;
-use storage::ids::{LogIndex, Term};
-use storage::proto::backup::{EntryStamp, Lineage};
+use storage::ids::Term;
+use storage::proto::backup::{Cut, EntryStamp, Lineage};
 use storage::proto::command::Request;
 
+use super::cutter::{self, Cutter};
 use super::place::Place;
 use super::repository::Repository;
 use super::series::Series;
-use super::{count_keys, describe, goes_on, lineage, open, survey};
+use super::{LOOK_INTERVAL, count_keys, describe, goes_on, lineage, open, survey};
 use crate::cluster::identity;
-use crate::raftstore::{self, LogHold};
+use crate::raftstore;
 use crate::services::Shared;
 
 /// After a failure, and the least between two looks at the head or for backups.
@@ -35,14 +38,17 @@ const WARNING_INTERVAL: Duration = Duration::from_secs(60);
 
 /// A leader waits this long for a follower to move the head, and this long in all. Then it begins a new series.
 const HELP_LIMITS: (Duration, Duration) = (Duration::from_secs(15), Duration::from_secs(300));
+/// A Store that stops tries this long for a last cut: its Regions have just got other leaders.
+const LAST_CUT_LIMIT: Duration = Duration::from_secs(2);
 
 /// The thread. `is_vacant`: this Store is a founder, and had never taken part in a cluster when it started.
-pub(super) fn run(shared: &Shared, hold: &LogHold, is_vacant: bool, stopped: &Receiver<()>) {
+pub(super) fn run(shared: &Shared, is_vacant: bool, stopped: &Receiver<()>) {
     let mut warned: Option<Instant> = None;
+    let mut cutter = Cutter::default();
     // Opened again after each failure: the credentials may be new.
-    while let Err(error) = open(shared)
-        .and_then(|repository| Shipper::new(shared, &repository, hold, is_vacant).run(stopped))
-    {
+    while let Err(error) = open(shared).and_then(|repository| {
+        Shipper::new(shared, &repository, &mut cutter, is_vacant).run(stopped)
+    }) {
         // An election is no fault of the backups. They become late if it lasts.
         if !error.is::<raftstore::Error>() {
             let (error, mut state) = (describe(&error), shared.backups.state.lock());
@@ -53,6 +59,13 @@ pub(super) fn run(shared: &Shared, hold: &LogHold, is_vacant: bool, stopped: &Re
             }
             state.log_error = Some(error);
             state.failures += 1;
+        }
+        // The moments of an outage can be restored afterwards.
+        if shared.regions.is_sharded()
+            && shared.regions.root().leads()
+            && cutter.is_due(interval(shared))
+        {
+            cutter.take(shared, Instant::now());
         }
         if stopped
             .recv_timeout(RETRY_INTERVAL)
@@ -82,7 +95,7 @@ struct Stall {
 struct Shipper<'a> {
     shared: &'a Shared,
     repository: &'a Repository,
-    hold: &'a LogHold,
+    cutter: &'a mut Cutter,
     is_vacant: bool,
     /// The leader has one only if its log continues it.
     place: Option<Place<'a>>,
@@ -101,13 +114,13 @@ impl<'a> Shipper<'a> {
     fn new(
         shared: &'a Shared,
         repository: &'a Repository,
-        hold: &'a LogHold,
+        cutter: &'a mut Cutter,
         is_vacant: bool,
     ) -> Self {
         Self {
             shared,
             repository,
-            hold,
+            cutter,
             is_vacant,
             place: None,
             role: Role::default(),
@@ -134,6 +147,7 @@ impl<'a> Shipper<'a> {
                 && let Some(place) = &mut self.place
                 && place.write_head()?
             {
+                place.hold_logs(self.shared);
                 self.report();
             }
         }
@@ -141,7 +155,7 @@ impl<'a> Shipper<'a> {
     }
 
     fn follow_role(&mut self) {
-        let status = self.shared.regions.all().status();
+        let status = self.shared.regions.root().status();
         let role = Role {
             term: status.term,
             leads: status.leader == Some(self.shared.store.id),
@@ -157,12 +171,8 @@ impl<'a> Shipper<'a> {
         (self.round, self.listed, self.stall) = (None, None, None);
     }
 
-    fn interval(&self) -> Duration {
-        Duration::from_secs(self.shared.store.config.load().backup.log_interval_seconds)
-    }
-
     fn is_due(&mut self) -> anyhow::Result<bool> {
-        let (shared, interval, leads) = (self.shared, self.interval(), self.role.leads);
+        let (shared, interval, leads) = (self.shared, interval(self.shared), self.role.leads);
         let Some(round) = self.round else {
             return Ok(true);
         };
@@ -182,7 +192,8 @@ impl<'a> Shipper<'a> {
             true => last_ms > place.head.backup_ms,
             false => last_ms == 0 && is_curious,
         };
-        if is_wanted || has_news || place.is_far_behind(shared) {
+        let wants_cut = leads && self.cutter.is_due(interval) && place.is_uncut(shared);
+        if is_wanted || has_news || wants_cut || place.is_far_behind(shared) {
             return Ok(true);
         }
         // Until a leader has saved an entry of its term, it may need help.
@@ -217,28 +228,35 @@ impl<'a> Shipper<'a> {
     /// The series that this log continues, or a new one. `None` while a follower may still close the gap.
     fn take_over(&mut self) -> anyhow::Result<Option<Place<'a>>> {
         let shared = self.shared;
-        shared.regions.all().barrier().wait()?;
+        shared.regions.root().barrier().wait()?;
         let Some(mut place) = Place::find(shared, self.repository, self.is_vacant)? else {
             return self.begin(self.new_series()?, self.found()?).map(Some);
         };
         let has_log = place.last.is_some() || place.read_end(shared)?;
         if place.last.is_some() {
-            return Ok(Some(place));
+            // Another Store may have saved entries that are still on their way here.
+            for region in shared.regions.each().iter().skip(1) {
+                region.barrier().wait()?;
+            }
+            if place.continues_regions(shared)? {
+                return Ok(Some(place));
+            }
         }
         if !has_log && place.head.index == 0 && place.series.backups()?.is_empty() {
             // An earlier attempt to begin it has failed.
             return self.begin(place.series, Vec::new()).map(Some);
         }
         // A node that was just removed helps too, so a Store with links waits even if it is the only member.
-        if place.is_before_log(shared)
-            && (!shared.regions.all().is_alone() || shared.store.transport().is_some())
+        if (place.last.is_some() || place.is_before_log(shared))
+            && (!shared.regions.root().is_alone() || shared.store.transport().is_some())
         {
             if self.stall.is_none() {
                 tracing::info!(
                     "backup: waiting for another node to save the log before this one's"
                 );
             }
-            if self.stalled_for(place.head.index) < HELP_LIMITS.0
+            let others: u64 = place.head.regions.values().map(|end| end.index).sum();
+            if self.stalled_for(place.head.index + others) < HELP_LIMITS.0
                 && self.role_since.elapsed() < HELP_LIMITS.1
             {
                 return Ok(None);
@@ -278,14 +296,13 @@ impl<'a> Shipper<'a> {
     }
 
     fn begin(&self, series: Series<'a>, found: Vec<String>) -> anyhow::Result<Place<'a>> {
-        self.hold.keep_from(LogIndex(0));
-        let index = applied(self.shared);
+        let place = Place::start(self.shared, series);
         propose_entry(self.shared)?;
-        let own = vec![series.name.clone()];
+        let own = vec![place.series.name.clone()];
         let all = lineage::merge(&lineage::known(self.shared), &Lineage { own, found });
-        series.put_lineage(&all)?;
+        place.series.put_lineage(&all)?;
         lineage::learn(self.shared, &all);
-        Ok(Place::start(series, index))
+        Ok(place)
     }
 
     /// A round of a follower.
@@ -305,20 +322,20 @@ impl<'a> Shipper<'a> {
         let Some(place) = &mut self.place else {
             return Ok(());
         };
-        let head = place.head;
-        self.hold.keep_from(LogIndex(head.index));
-        let Some(last) = place.last else {
+        place.hold_logs(shared);
+        let (until_ms, continues) = (place.head.until_ms, place.continues_regions(shared)?);
+        let Some(last) = place.last.filter(|_| continues) else {
             return Ok(());
         };
         let is_stalled = !is_current && place.is_behind(shared)?;
         let patience = match last.term < self.role.term {
             true => RETRY_INTERVAL,
-            false => self.interval() + RETRY_INTERVAL,
+            false => interval(self.shared) + RETRY_INTERVAL,
         };
         self.stall = self.stall.filter(|_| is_stalled);
         self.helps = is_stalled && self.stalled_for(0) >= patience;
         let state = shared.backups.state.lock().clone();
-        if state.wanted_ms > state.saved_ms.max(head.until_ms) {
+        if state.wanted_ms > state.saved_ms.max(until_ms) {
             self.save_until_now()?;
         } else if self.helps {
             // There may be no leader who could confirm a time.
@@ -338,28 +355,38 @@ impl<'a> Shipper<'a> {
     /// Saves every write that was acknowledged until now.
     fn save_until_now(&mut self) -> anyhow::Result<()> {
         let now_ms = self.shared.store.time.unix_now_ms();
-        self.shared.regions.all().barrier().wait()?;
+        self.shared.regions.root().barrier().wait()?;
         // Entries of this very millisecond may follow.
         self.save(now_ms - 1)
     }
 
-    /// Saves all executed entries, among which is every write that was acknowledged until `until_ms`.
+    /// Saves all executed entries, among which is every write to the Root that was acknowledged until `until_ms`.
     fn save(&mut self, until_ms: u64) -> anyhow::Result<()> {
         let Some(place) = &mut self.place else {
             return Ok(());
         };
-        let (last, mut goes_on) = (applied(self.shared), true);
-        while goes_on {
-            goes_on = place.save_object(self.shared, last)?;
-            if !goes_on {
-                place.head.until_ms = place.head.until_ms.max(until_ms);
-            }
-            if self.role.leads || self.helps {
-                self.hold.keep_from(LogIndex(place.head.index));
-                place.write_head()?;
-            }
+        let (shared, writes_head) = (self.shared, self.role.leads || self.helps);
+        let is_wanted = shared.backups.state.lock().wanted_ms > place.head.until_ms;
+        let pause = if is_wanted {
+            Duration::ZERO
+        } else {
+            interval(shared)
+        };
+        if place.needs_cut(shared) && self.cutter.is_due(pause) {
+            self.cutter
+                .take(shared, self.round.unwrap_or_else(Instant::now));
         }
-        Ok(())
+        let publish = |place: &mut Place<'a>| {
+            if writes_head {
+                place.write_head()?;
+                place.hold_logs(shared);
+            }
+            Ok(())
+        };
+        place.save_logs(shared, publish)?;
+        place.save_cuts(&mut self.cutter.unsaved)?;
+        place.head.until_ms = place.until_ms(shared, until_ms);
+        publish(place)
     }
 
     /// Saves what is left, as the Store stops.
@@ -370,12 +397,36 @@ impl<'a> Shipper<'a> {
         if place.last.is_none() && self.role.leads {
             place.read_end(self.shared)?;
         }
-        if place.last.is_some() {
-            let last = applied(self.shared);
-            while place.save_object(self.shared, last)? {}
+        if place.last.is_some() && place.needs_cut(self.shared) {
+            self.take_last_cut(&place);
+        }
+        if place.last.is_some() && place.continues_regions(self.shared)? {
+            place.save_logs(self.shared, |_| Ok(()))?;
+            place.save_cuts(&mut self.cutter.unsaved)?;
             place.write_head()?;
         }
         Ok(())
+    }
+
+    fn take_last_cut(&mut self, place: &Place<'_>) {
+        let started = Instant::now();
+        loop {
+            match cutter::take(
+                self.shared,
+                LAST_CUT_LIMIT.saturating_sub(started.elapsed()),
+            ) {
+                Ok(cut) => return self.cutter.unsaved.push(cut),
+                Err(_) if !place.is_uncut(self.shared) => return,
+                Err(_) if started.elapsed() + LOOK_INTERVAL < LAST_CUT_LIMIT => {
+                    std::thread::sleep(LOOK_INTERVAL)
+                }
+                Err(error) => {
+                    return tracing::warn!(
+                        "backup: the writes since the last cut are left to the other nodes: {error}"
+                    );
+                }
+            }
+        }
     }
 
     /// Notes the series and its newest backup, whoever has made it. The leader lists them, and the head tells the others.
@@ -387,6 +438,7 @@ impl<'a> Shipper<'a> {
         if state.series != series.name {
             tracing::info!("backups go to the series {}", series.name);
             (state.series, state.last_ms, state.saved_ms) = (series.name.clone(), 0, 0);
+            state.cut = Cut::default();
         }
         let knew_one = state.last_ms > 0;
         drop(state);
@@ -427,6 +479,14 @@ impl<'a> Shipper<'a> {
         state.log_until_ms = place.stored.until_ms;
         if is_own {
             state.saved_ms = state.saved_ms.max(place.head.until_ms);
+            if let Some(cut) = place
+                .head
+                .cut
+                .as_ref()
+                .filter(|it| it.unix_ms > state.cut.unix_ms)
+            {
+                (state.cut, state.cut_error) = (cut.clone(), None);
+            }
         }
         if state.log_error.take().is_some() {
             tracing::info!("backup: the log is saved again");
@@ -445,14 +505,14 @@ fn idle_pause(quiet: Duration, interval: Duration) -> Duration {
 fn propose_entry(shared: &Shared) -> anyhow::Result<()> {
     Ok(shared
         .regions
-        .all()
+        .root()
         .propose(Request::default())
         .wait()
         .map(drop)?)
 }
 
-fn applied(shared: &Shared) -> u64 {
-    shared.regions.all().memory().apply_state().applied_index
+fn interval(shared: &Shared) -> Duration {
+    Duration::from_secs(shared.store.config.load().backup.log_interval_seconds)
 }
 
 /// When the leader proposed an entry; 0 for an empty one.

@@ -8,7 +8,7 @@ use std::time::{Duration, Instant};
 use storage::proto::backup::Lineage;
 
 use super::series::Series;
-use super::{describe, lineage, open, time};
+use super::{describe, lineage, of_region, open, time};
 use crate::config::backup::BackupRole;
 use crate::config::kind::Choice;
 use crate::services::Shared;
@@ -120,10 +120,11 @@ pub(super) fn remarks<'r>(series: &Series<'r>, all: &[Series<'r>]) -> anyhow::Re
         remarks.push(format!("GAP: {} cannot be restored", gap.moments()));
     }
     if let Some(first) = first
-        && let Some(index) = series.missing_entry(first.index, series.head()?.index)?
+        && let Some((region, index)) = series.hole(first)?
     {
+        let whose = of_region(region);
         remarks.push(format!(
-            "GAP: entry {index} of the log is missing. The moments from there to the next backup cannot be restored"
+            "GAP: entry {index} of the log{whose} is missing. The moments from there to the next backup cannot be restored"
         ));
     }
     Ok(remarks)

@@ -1,18 +1,21 @@
 //! `tinykv-server --backup list`, `check` and `export`. They only read `backup-url`, and need no running server.
 
+use std::collections::BTreeMap;
 use std::ffi::OsString;
 use std::fs::{self, File};
 use std::io::{self, BufWriter, Write};
 use std::path::{Path, PathBuf};
 
 use anyhow::{Context, bail, ensure};
+use storage::ids::{FIRST_REGION, RegionId};
+use storage::rdb::Dialect;
 use storage::rdb::file::{self, SaveFacts};
 use storage::skew::ClockSkew;
 
-use super::layers::Records;
+use super::layers::{self, Records};
 use super::pace::Pace;
 use super::repository::Repository;
-use super::series::{BackupId, Series};
+use super::series::{self, BackupId, Series};
 use super::{restore, survey, time};
 use crate::config::Settings;
 use crate::os::privacy;
@@ -104,7 +107,14 @@ impl Task {
                 )?;
             }
             if let (Self::Check, Some(oldest)) = (self, backups.first()) {
-                print("log".to_owned(), check_log(series, oldest.index))?;
+                print(
+                    "log".to_owned(),
+                    check_log(series, FIRST_REGION, oldest.index)
+                        .map(|count| format!("{count} entries, ok")),
+                )?;
+                if let Some(found) = check_cuts(series, *oldest).transpose() {
+                    print("cuts".to_owned(), found)?;
+                }
             }
         }
         ensure!(is_any, "{url} holds no backup");
@@ -117,17 +127,22 @@ impl Task {
 
     fn look_at(&self, series: &Series<'_>, id: BackupId) -> anyhow::Result<String> {
         let manifest = series.manifest(id)?;
-        let kind = if manifest.layers.len() > 1 {
+        let kind = if series::shares(&manifest).any(|share| share.layers.len() > 1) {
             "changes"
         } else {
             "full"
         };
-        let bytes = manifest.layers.last().map_or(0, |layer| layer.bytes);
+        let bytes = layers::own_bytes(&manifest);
         let mut line = format!("{} keys, {kind}, {bytes} bytes", manifest.keys);
+        if !manifest.regions.is_empty() {
+            line += &format!(", {} Regions", 1 + manifest.regions.len());
+        }
         if let Self::Check = self {
-            let (mut records, mut pace) = (Records::of(series, &manifest), Pace::full("checking"));
-            while let Some((key, value)) = records.next_record()? {
-                pace.reach(&key, &value);
+            for share in series::shares(&manifest) {
+                let (mut records, mut pace) = (Records::of(series, share), Pace::full("checking"));
+                while let Some((key, value)) = records.next_record()? {
+                    pace.reach(&key, &value);
+                }
             }
             line += ", ok";
         }
@@ -135,14 +150,53 @@ impl Task {
     }
 }
 
-fn check_log(series: &Series<'_>, after: u64) -> anyhow::Result<String> {
+/// Answers the number of entries.
+fn check_log(series: &Series<'_>, region: RegionId, after: u64) -> anyhow::Result<u64> {
     ensure!(series.head()?.index > 0, "its head is missing or damaged");
     let mut entries = 0u64;
-    series.read_log(after, |_| {
+    series.read_log(region, after, |_| {
         entries += 1;
         Ok(true)
     })?;
-    Ok(format!("{entries} entries, ok"))
+    Ok(entries)
+}
+
+/// Reads the cuts since the backup `oldest`, and the logs of the other Regions. `None` if the series has had only one Region.
+fn check_cuts(series: &Series<'_>, oldest: BackupId) -> anyhow::Result<Option<String>> {
+    let (newest, times) = (series.head()?.cut, series.cuts()?);
+    if newest.is_none() && times.is_empty() {
+        return Ok(None);
+    }
+    let is_there = |unix_ms: u64| {
+        let is_missing = unix_ms > oldest.unix_ms && times.binary_search(&unix_ms).is_err();
+        ensure!(!is_missing, "the cut of {} is missing", time::show(unix_ms));
+        Ok(())
+    };
+    is_there(newest.unwrap_or_default().unix_ms)?;
+    let mut ends = BTreeMap::new();
+    for unix_ms in &times {
+        let cut = series.cut(*unix_ms)?;
+        is_there(cut.previous_ms)?;
+        ends.extend(cut.indexes);
+    }
+    ends.remove(&FIRST_REGION.get());
+    let (backup, mut entries) = (series.manifest(oldest)?, 0);
+    for (id, end) in ends {
+        let Some(start) = series::log_start(&backup, RegionId(id)) else {
+            continue;
+        };
+        let count = check_log(series, RegionId(id), start)?;
+        let next = start + count + 1;
+        ensure!(
+            next > end,
+            "entry {next} of the log of Region {id} is missing"
+        );
+        entries += count;
+    }
+    Ok(Some(format!(
+        "{}, with {entries} entries of other Regions, ok",
+        times.len()
+    )))
 }
 
 /// The data is built in a directory beside the file.
@@ -152,21 +206,26 @@ fn export(target: &Path, settings: &Settings, registry: &Registry) -> anyhow::Re
     storage::dirs::make(&place)?;
     let (url, mut progress) = (&settings.backup.url, restore::Progress::default());
     let written =
-        restore::rebuild(url, settings, registry, &place, &mut progress).and_then(|data| {
-            let (dataset, unfinished) =
-                (data.machine.dataset().read().durable()?, place.join("rdb"));
+        restore::rebuild(url, settings, registry, &place, &mut progress).and_then(|regions| {
+            let durable = regions
+                .iter()
+                .map(|it| it.machine.dataset().read().durable());
+            let durable = durable.collect::<storage::Result<Vec<_>>>()?;
+            let (datasets, unfinished): (Vec<_>, _) = (durable.iter().collect(), place.join("rdb"));
+            let now_ms = datasets.iter().map(|it| it.now_ms()).max().unwrap_or(0);
             let facts = SaveFacts {
-                redis_version: redis_version(data.machine.level()).to_owned(),
-                now_ms: dataset.now_ms(),
-                expiry_ms: dataset.now_ms(),
+                redis_version: redis_version(datasets[0].level()).to_owned(),
+                now_ms,
+                expiry_ms: now_ms,
                 with_keys: true,
                 skew: ClockSkew::default(),
                 memory_bytes: 0,
                 // No server takes it for its own, and replaces it.
                 writer: u64::MAX,
             };
-            let (_, saved) = file::save(
-                &dataset,
+            let (_, saved) = file::save_all(
+                Dialect::Redis,
+                &datasets,
                 &facts,
                 BufWriter::new(privacy::create_file(&unfinished)?),
             )?;

@@ -9,6 +9,7 @@ use anyhow::Context;
 use bytes::Bytes;
 use prost::Message;
 use storage::engine::Engine;
+use storage::ids::FIRST_REGION;
 use storage::level;
 use storage::proto::command::{RaftCmdRequest, Request, RequestHeader, Transaction};
 
@@ -29,7 +30,7 @@ impl Scratch {
         unix_now_ms: u64,
     ) -> storage::Result<Self> {
         let scratch = Self {
-            data: Offline::open(engine, [0; 16], maxmemory_bytes)?,
+            data: Offline::open(FIRST_REGION, engine, [0; 16], maxmemory_bytes)?,
             opened: (Instant::now(), unix_now_ms),
         };
         scratch.apply(RaftCmdRequest {

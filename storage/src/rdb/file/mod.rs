@@ -35,7 +35,7 @@ use std::io;
 
 pub use head::FileHead;
 pub use reader::{FileKey, FilePart, FileReader};
-pub use save::{SaveFacts, Saved, save, save_as};
+pub use save::{SaveFacts, Saved, save, save_all, save_as};
 pub use writer::FileWriter;
 
 /// The longest string that comes out of a value of a payload when it is decompressed, in bytes; 0 without compressed ones.

@@ -5,7 +5,7 @@ use std::ops::ControlFlow;
 
 use super::{FileError, FileWriter};
 use crate::Error;
-use crate::dataset::Dataset;
+use crate::dataset::{Dataset, View};
 use crate::ids::{DB_COUNT, DbIndex};
 use crate::rdb::Dialect;
 use crate::skew::ClockSkew;
@@ -55,33 +55,50 @@ pub fn save_as<W: Write + Seek>(
     facts: &SaveFacts,
     out: W,
 ) -> Result<(W, Saved), FileError> {
+    save_all(dialect, &[dataset], facts, out)
+}
+
+/// The same for the Regions of a sharded cluster, as one file. The functions are those of the first.
+pub fn save_all<W: Write + Seek>(
+    dialect: Dialect,
+    datasets: &[&Dataset],
+    facts: &SaveFacts,
+    out: W,
+) -> Result<(W, Saved), FileError> {
     let mut writer = FileWriter::new(out, dialect)?;
     for (name, value) in facts.entries() {
         writer.aux(name, value.as_bytes())?;
     }
-    for (_, library) in dataset.programs().libraries() {
+    for (_, library) in datasets
+        .iter()
+        .take(1)
+        .flat_map(|it| it.programs().libraries())
+    {
         writer.function(&library.source)?;
     }
     let mut saved = Saved::default();
     writer.set_skew(facts.skew);
     for db in (0..DB_COUNT).map(DbIndex).filter(|_| facts.with_keys) {
-        save_database(dataset, db, facts.expiry_ms, &mut writer, &mut saved)?;
+        let views = || {
+            datasets
+                .iter()
+                .map(|it| it.view(db, facts.expiry_ms))
+                .filter(|view| !view.is_empty())
+        };
+        let keys = views().map(|view| view.len()).sum();
+        if keys > 0 {
+            writer.database(db.get(), keys, views().map(|view| view.expires_len()).sum())?;
+        }
+        views().try_for_each(|view| save_keys(&view, &mut writer, &mut saved))?;
     }
     Ok((writer.finish()?, saved))
 }
 
-fn save_database<W: Write + Seek>(
-    dataset: &Dataset,
-    db: DbIndex,
-    now_ms: u64,
+fn save_keys<W: Write + Seek>(
+    view: &View<'_>,
     writer: &mut FileWriter<W>,
     saved: &mut Saved,
 ) -> Result<(), FileError> {
-    let view = dataset.view(db, now_ms);
-    if view.is_empty() {
-        return Ok(());
-    }
-    writer.database(db.get(), view.len(), view.expires_len())?;
     let mut found = 0;
     let mut failure = None;
     view.for_each_value(|key, object| {

@@ -3,12 +3,13 @@
 use std::ops::RangeInclusive;
 
 use anyhow::{Context, ensure};
-use storage::proto::backup::Lineage;
+use storage::ids::FIRST_REGION;
+use storage::proto::backup::{Cut, Lineage};
 
 use crate::raftstore::clock::wall_ms;
 use crate::transfer::backup::repository::Repository;
 use crate::transfer::backup::series::Series;
-use crate::transfer::backup::time;
+use crate::transfer::backup::{layout, time};
 
 /// A founder of a restored cluster may start this long after the others, who have begun a series by then.
 const LATE_FOUNDER_MS: u64 = 24 * 60 * 60 * 1000;
@@ -20,6 +21,8 @@ struct Offer<'r> {
     /// The log indexes of its first and its last moment.
     indexes: RangeInclusive<u64>,
     lineage: Option<Lineage>,
+    /// The cuts of these two moments, if they have several Regions.
+    cuts: (Option<Cut>, Option<Cut>),
 }
 
 impl<'r> Offer<'r> {
@@ -29,9 +32,19 @@ impl<'r> Offer<'r> {
         let Some(((first, last), (from_ms, until_ms))) = ends.zip(series.span_ms()?) else {
             return Ok(None);
         };
+        let head = series.head()?;
+        let first_cut = head
+            .cut
+            .as_ref()
+            .and_then(|_| series.manifest(*first).ok()?.cut);
+        let last_cut = head.cut.filter(|cut| cut.indexes.len() > 1);
+        let end = last_cut
+            .as_ref()
+            .map_or(head.index, |cut| layout::index_in(cut, FIRST_REGION));
         Ok(Some(Self {
+            cuts: (first_cut, last_cut),
             moments_ms: from_ms..=until_ms,
-            indexes: first.index..=last.index.max(series.head()?.index),
+            indexes: first.index..=last.index.max(end),
             lineage: series.lineage()?,
             series,
         }))
@@ -41,7 +54,9 @@ impl<'r> Offer<'r> {
     fn follows(&self, earlier: &Self) -> bool {
         let lineage = self.lineage.as_ref();
         let began_empty = lineage.is_some_and(|it| it.found.contains(&earlier.series.name));
+        let cuts = self.cuts.0.as_ref().zip(earlier.cuts.1.as_ref());
         !began_empty
+            && cuts.is_none_or(|(first, last)| layout::covers(first, last))
             && self.indexes.start() >= earlier.indexes.end()
             && self.moments_ms.start() >= earlier.moments_ms.end()
     }

@@ -5,15 +5,18 @@
 //!
 //! | module | what it does |
 //! |---|---|
-//! | `choice` | chooses the series |
-//! | `rebuild` | reads a backup and executes the log; takes an older backup if one is damaged |
+//! | `choice`, `goal` | choose the series, and where its logs end |
+//! | `whole` | has each Region built, and checks that they have all slots |
+//! | `rebuild` | for one Region, reads a backup and executes the log; takes an older backup if one is damaged |
 //! | `bookmark` | tells the next start how far the work has come |
 //! | `progress` | tells the operator |
 
 mod bookmark;
 mod choice;
+mod goal;
 mod progress;
 mod rebuild;
+mod whole;
 
 use std::fs::{self, File};
 use std::io;
@@ -24,7 +27,8 @@ use tokio::sync::watch;
 
 pub(super) use self::progress::Progress;
 use self::rebuild::KV;
-pub(super) use self::rebuild::rebuild;
+pub(super) use self::whole::rebuild;
+use crate::cluster::folders::REGIONS;
 use crate::config::Settings;
 use crate::os::supervisor;
 use crate::services::registry::Registry;
@@ -66,6 +70,14 @@ pub fn at_first_start(
     restored.context("cannot restore")?;
     fs::write(dir.join(MARK), order(url, settings))?;
     File::open(dir.join(MARK))?.sync_all()?;
+    // The Root comes last, and with it the restore counts. An earlier start may have ended in between.
+    if dir.join(REGIONS).exists() {
+        fs::remove_dir_all(dir.join(REGIONS))?;
+    }
+    if place.join(REGIONS).exists() {
+        fs::rename(place.join(REGIONS), dir.join(REGIONS))?;
+        File::open(dir)?.sync_all()?;
+    }
     fs::rename(place.join(KV), dir.join(KV))?;
     File::open(dir)?.sync_all()?;
     Ok(fs::remove_dir_all(place)?)
@@ -75,7 +87,8 @@ pub fn at_first_start(
 fn is_due(settings: &Settings) -> anyhow::Result<bool> {
     let (dir, url) = (&settings.dir, &settings.backup.restore);
     let is_used = |name| fs::read_dir(dir.join(name)).is_ok_and(|mut files| files.next().is_some());
-    let has_data = is_used(KV) || is_used("raft");
+    let has_data =
+        is_used(KV) || is_used("raft") || (is_used(REGIONS) && !dir.join(UNFINISHED).exists());
     if url.is_empty() {
         ensure!(
             settings.backup.restore_time.is_empty(),

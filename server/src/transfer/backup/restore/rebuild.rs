@@ -1,87 +1,96 @@
-//! Builds the data of one moment: the records of a backup, and then the entries of the log behind it.
+//! Builds one Region's data: the records of a backup, and then the entries of the log behind it.
 
 use std::fs;
 use std::path::Path;
 use std::time::{Duration, Instant};
 
 use anyhow::{Context, ensure};
+use bytes::Bytes;
 use prost::Message;
 use storage::dirs;
 use storage::engine::Engine;
-use storage::ids::FIRST_REGION;
+use storage::ids::{FIRST_REGION, RegionId};
 use storage::keys;
-use storage::peer_storage::bootstrap::FIRST_TERM;
+use storage::peer_storage::bootstrap::{FIRST_INDEX, FIRST_TERM};
 use storage::proto::backup::{Bookmark, Manifest};
-use storage::proto::store::RegionLocalState;
+use storage::proto::store::{RaftApplyState, RegionLocalState};
 
+use super::bookmark;
+use super::goal::Goal;
 use super::progress::Progress;
-use super::{bookmark, choice};
 use crate::acl::Directory;
+use crate::cluster::folders;
 use crate::config::Settings;
 use crate::services::registry::Registry;
 use crate::transfer::backup::layers::Records;
-use crate::transfer::backup::repository::{Damaged, Repository};
-use crate::transfer::backup::series::{BackupId, Series};
+use crate::transfer::backup::repository::Damaged;
+use crate::transfer::backup::series::{self, BackupId, Series};
 use crate::transfer::backup::shipper::unix_ms_of;
-use crate::transfer::backup::time;
+use crate::transfer::backup::{of_region, time};
 use crate::transfer::offline::Offline;
 
 /// The folder of the kv engine.
 pub(super) const KV: &str = "kv";
 
-/// Builds the data of `restore-time` in the directory `place`. Goes on with what an earlier call with the same order has left there.
-pub(in crate::transfer::backup) fn rebuild(
-    url: &str,
-    settings: &Settings,
-    registry: &Registry,
-    place: &Path,
-    progress: &mut Progress,
-) -> anyhow::Result<Offline> {
-    let asked_ms = time::parse(&settings.backup.restore_time)?;
-    let repository = Repository::open(url, &settings.backup)?.patient();
-    let has_cofounders = !settings.backup.restore.is_empty() && settings.cluster_peers.len() > 1;
-    let (series, last_ms) = choice::choose(&repository, url, asked_ms, has_cofounders)?;
-    let mut backups = series.backups()?;
-    backups.retain(|id| asked_ms.is_none_or(|asked_ms| id.unix_ms <= asked_ms));
-    let newest = *backups.last().context("the backup was deleted meanwhile")?;
-    let mut work = Rebuild {
-        bookmark: Bookmark {
-            order: super::order(url, settings),
-            series: series.name.clone(),
-            ..Bookmark::default()
-        },
-        series: &series,
-        settings,
-        place,
-        progress,
-        saved: Instant::now(),
-    };
-    let mut data = work.read_any(backups)?;
-    // Scripts run with the permissions that their users had.
-    let commands = registry.entries().iter().map(|entry| entry.profile);
-    let users = Directory::new(settings.users.clone(), commands);
-    data.machine = data.machine.with_users(users)?;
-    if let Err(error) = work.replay(&data, newest, asked_ms, last_ms) {
-        if error.is::<Damaged>() {
-            // The operator may mend a newer backup, so the next start chooses again.
-            bookmark::remove(place)?;
+/// What is the same for all Regions of a restore.
+pub(super) struct Job<'a> {
+    /// See [`Bookmark`].
+    pub(super) order: String,
+    pub(super) series: &'a Series<'a>,
+    pub(super) goal: &'a Goal,
+    pub(super) settings: &'a Settings,
+    pub(super) registry: &'a Registry,
+    /// It is laid out as a data directory.
+    pub(super) place: &'a Path,
+}
+
+impl Job<'_> {
+    /// Goes on with what an earlier start has left of the Region. Answers its data, and the time of its last entry.
+    pub(super) fn build(
+        &self,
+        region: RegionId,
+        progress: &mut Progress,
+    ) -> anyhow::Result<(Offline, u64)> {
+        let place = &folders::of_region(self.place, region);
+        if region != FIRST_REGION {
+            folders::make(self.place, region)?;
         }
-        return Err(error);
+        let mut work = Rebuild {
+            bookmark: Bookmark {
+                order: self.order.clone(),
+                series: self.series.name.clone(),
+                ..Bookmark::default()
+            },
+            job: self,
+            region,
+            place,
+            progress,
+            saved: Instant::now(),
+        };
+        let mut data = work.read_any(self.goal.backups.clone())?;
+        // Scripts run with the permissions that their users had.
+        let commands = self.registry.entries().iter().map(|entry| entry.profile);
+        let users = Directory::new(self.settings.users.clone(), commands);
+        data.machine = data.machine.with_users(users)?;
+        if let Err(error) = work.replay(&data) {
+            if error.is::<Damaged>() {
+                // The operator may mend a newer backup, so the next start chooses again.
+                bookmark::remove(place)?;
+            }
+            return Err(error);
+        }
+        data.checkpoint()?;
+        work.save()?;
+        if self.goal.is_cut() {
+            data = data.reopen()?;
+        }
+        Ok((data, work.bookmark.reached_ms))
     }
-    data.checkpoint()?;
-    // The last step takes an index that is not the log's, so no later start may go on behind it.
-    bookmark::remove(place)?;
-    leave_primary(&data);
-    data.checkpoint()?;
-    let keys: u64 = data.machine.dataset().read().stats().keys.iter().sum();
-    let reached = time::show(work.bookmark.reached_ms);
-    tracing::info!("restored {keys} keys, as of {reached}");
-    Ok(data)
 }
 
 struct Rebuild<'a> {
-    series: &'a Series<'a>,
-    settings: &'a Settings,
+    job: &'a Job<'a>,
+    region: RegionId,
     place: &'a Path,
     progress: &'a mut Progress,
     bookmark: Bookmark,
@@ -122,13 +131,17 @@ impl Rebuild<'_> {
     }
 
     fn read(&mut self, id: BackupId) -> anyhow::Result<Offline> {
-        let activity = format!("reading the backup of {}", time::show(id.unix_ms));
+        let activity = format!(
+            "reading the backup{} of {}",
+            of_region(self.region),
+            time::show(id.unix_ms)
+        );
         self.progress.begin(activity);
-        let manifest = self.series.manifest(id)?;
+        let manifest = share_or_empty(self.job.series.manifest(id)?, self.region);
         if self.bookmark.backup != id.to_string() {
             self.begin_again(id)?;
         }
-        let memory_bytes = self.settings.maxmemory_bytes;
+        let memory_bytes = self.job.settings.maxmemory_bytes;
         let engine = Offline::engine(&self.place.join(KV), memory_bytes)?;
         let header = manifest.header.clone().unwrap_or_default();
         let states = header.region.zip(header.apply_state);
@@ -141,15 +154,15 @@ impl Rebuild<'_> {
                 ..RegionLocalState::default()
             };
             let states = [
-                (keys::region_state(FIRST_REGION), region.encode_to_vec()),
-                (keys::apply_state(FIRST_REGION), applied.encode_to_vec()),
+                (keys::region_state(self.region), region.encode_to_vec()),
+                (keys::apply_state(self.region), applied.encode_to_vec()),
             ];
             let states = states.map(|(key, state)| (key, Some(state.into())));
             engine.ingest(&mut states.into_iter())?;
             self.bookmark.is_read = true;
             self.save()?;
         }
-        Ok(Offline::open(engine, hash_seed, memory_bytes)?)
+        Ok(Offline::open(self.region, engine, hash_seed, memory_bytes)?)
     }
 
     /// Throws away all that is there.
@@ -168,7 +181,7 @@ impl Rebuild<'_> {
 
     /// Writes the records of a backup to the engine, in slices of `checkpoint-size`.
     fn ingest(&mut self, manifest: &Manifest, engine: &dyn Engine) -> anyhow::Result<()> {
-        let mut records = Records::of(self.series, manifest);
+        let mut records = Records::of(self.job.series, manifest);
         if let Some(position) = &self.bookmark.position {
             records.go_to(position);
         }
@@ -181,7 +194,7 @@ impl Rebuild<'_> {
                 let (key, value) = next.take()?;
                 self.progress.reach(records.parts_done(), all_parts);
                 bytes += (key.len() + value.len()) as u64;
-                if bytes < self.settings.checkpoint_size_bytes {
+                if bytes < self.job.settings.checkpoint_size_bytes {
                     next = records.next_record().unwrap_or_else(|error| {
                         failure = Some(error);
                         None
@@ -198,23 +211,42 @@ impl Rebuild<'_> {
         Ok(())
     }
 
-    /// Executes the entries that were proposed until `asked_ms`, or else all. The log ends at about `last_ms`. The result has at least
-    /// the entries of the backup `newest`.
-    fn replay(
-        &mut self,
-        data: &Offline,
-        newest: BackupId,
-        asked_ms: Option<u64>,
-        last_ms: u64,
-    ) -> anyhow::Result<()> {
-        let from_ms = self.bookmark.reached_ms.min(newest.unix_ms);
-        let until_ms = asked_ms.unwrap_or(last_ms);
-        let activity = format!("executing the log until {}", time::show(until_ms));
-        self.progress.begin(activity);
-        let interval = Duration::from_millis(self.settings.checkpoint_interval_ms);
-        let read = self.series.read_log(data.index().get(), |entry| {
+    /// Executes the entries up to the goal.
+    fn replay(&mut self, data: &Offline) -> anyhow::Result<()> {
+        let (job, region, goal) = (self.job, self.region, self.job.goal);
+        let Goal {
+            newest,
+            asked_ms,
+            until_ms,
+            ..
+        } = *goal;
+        let (from_ms, whose) = (
+            self.bookmark.reached_ms.min(newest.unix_ms),
+            of_region(region),
+        );
+        self.progress.begin(format!(
+            "executing the log{whose} until {}",
+            time::show(until_ms)
+        ));
+        let interval = Duration::from_millis(job.settings.checkpoint_interval_ms);
+        let is_short = || data.index().get() < goal.index(region);
+        // The entry that makes a second Region is the last one that needs no cut.
+        let goes_on = || {
+            is_short()
+                || (region == FIRST_REGION
+                    && data
+                        .machine
+                        .dataset()
+                        .read()
+                        .shard()
+                        .map()
+                        .regions
+                        .is_empty())
+        };
+        let is_old = || region == FIRST_REGION && data.index().get() < newest.index;
+        let take = |entry: Bytes| {
             let unix_ms = unix_ms_of(&entry)?;
-            if asked_ms.is_some_and(|asked_ms| unix_ms > asked_ms) {
+            if !is_short() && asked_ms.is_some_and(|asked_ms| unix_ms > asked_ms) {
                 return Ok(false);
             }
             data.apply(&entry, false)?;
@@ -226,17 +258,29 @@ impl Rebuild<'_> {
                 data.checkpoint()?;
                 self.save()?;
             }
-            Ok(true)
-        });
+            Ok(is_old() || goes_on())
+        };
+        let read = match is_old() || goes_on() {
+            true => job.series.read_log(region, data.index().get(), take),
+            false => Ok(()),
+        };
         let read = read.and_then(|()| {
             let backup = format!("the backup of {}", time::show(newest.unix_ms));
-            ensure!(data.index().get() >= newest.index, Damaged(backup));
+            let is_beyond = goal.is_cut() && data.index().get() > goal.index(region);
+            ensure!(!is_old() && !is_beyond, Damaged(backup));
+            let next = data.index().next();
+            ensure!(
+                !is_short(),
+                Damaged(format!("entry {next} of the log{whose}"))
+            );
             Ok(())
         });
         let reached_ms = self.bookmark.reached_ms;
         match read {
             // The operator has asked for the last moment before the damage.
-            Err(error) if error.is::<Damaged>() && asked_ms == Some(reached_ms) => {
+            Err(error)
+                if error.is::<Damaged>() && asked_ms == Some(reached_ms) && !goal.is_cut() =>
+            {
                 tracing::warn!("right behind this moment, {error}");
                 Ok(())
             }
@@ -254,13 +298,22 @@ impl Rebuild<'_> {
     }
 }
 
-/// A restored cluster that went on with REPLICAOF would replace what was restored. It has no paused clients either.
-fn leave_primary(data: &Offline) {
-    let (index, mut dataset) = (data.index().next(), data.machine.change());
-    let mut txn = dataset.begin(index, FIRST_TERM, 0, 0);
-    txn.clear_staging();
-    txn.set_primary(None);
-    if txn.dataset().pause().until_ms > 0 {
-        txn.end_pause();
+/// A Region's part of a backup. One that was made later begins without records, and with the Root's hash seed.
+fn share_or_empty(backup: Manifest, region: RegionId) -> Manifest {
+    if let Some(share) = series::share(&backup, region) {
+        return share.clone();
+    }
+    let mut header = backup.header.unwrap_or_default();
+    if let Some(descriptor) = &mut header.region {
+        descriptor.id = region.get();
+    }
+    header.apply_state = Some(RaftApplyState {
+        applied_index: FIRST_INDEX.get(),
+        applied_term: FIRST_TERM.get(),
+        ..RaftApplyState::default()
+    });
+    Manifest {
+        header: Some(header),
+        ..Manifest::default()
     }
 }

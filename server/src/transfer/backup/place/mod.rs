@@ -2,20 +2,22 @@
 //!
 //! Entries hold a time and a random seed. So a Store that has the last saved entry in its log has proved that the series is its cluster's.
 
+mod regions;
+
 use std::time::{Duration, Instant};
 
-use anyhow::ensure;
-use bytes::{Bytes, BytesMut};
-use raft::eraftpb::EntryType;
-use storage::ids::{LogIndex, Term};
-use storage::proto::backup::Head;
+use bytes::BytesMut;
+use storage::ids::{FIRST_REGION, Term};
+use storage::proto::backup::{Head, SavedEnd};
 use xxhash_rust::xxh3::xxh3_64;
 
+use self::regions::{others, saved_index};
+use super::layout::Layout;
 use super::lineage;
+use super::log::{self, entries, is_kept};
 use super::repository::{KEPT_BUFFER_BYTES, OBJECT_BYTES, Repository, Unavailable};
 use super::series::Series;
 use super::shipper::unix_ms_of;
-use crate::machine::batch;
 use crate::services::Shared;
 
 /// Between two writes of the head. Cloudflare R2 and Google Cloud Storage take one write a second to one name.
@@ -56,11 +58,22 @@ impl<'r> Place<'r> {
         }
     }
 
-    /// The start of a series, whose first entry is the one behind `index`.
-    pub(super) fn start(series: Series<'r>, index: u64) -> Self {
+    /// The start of a series, behind the entries that are executed now.
+    pub(super) fn start(shared: &Shared, series: Series<'r>) -> Self {
         let mut place = Self::new(series);
-        (place.head.index, place.last) = (index, Some(Proposed::default()));
-        place.stored = place.head;
+        place.hold_logs(shared);
+        place.head.index = log::applied(shared.regions.root());
+        for region in others(shared) {
+            let index = log::applied(&region).max(saved_index(&place.head, region.id()));
+            place.head.regions.insert(
+                region.id().get(),
+                SavedEnd {
+                    index,
+                    entry_hash: 0,
+                },
+            );
+        }
+        (place.stored, place.last) = (place.head.clone(), Some(Proposed::default()));
         place
     }
 
@@ -97,14 +110,14 @@ impl<'r> Place<'r> {
 
     /// Whether the series ends before this Store's log begins. Another Store may have the entries in between.
     pub(super) fn is_before_log(&self, shared: &Shared) -> bool {
-        self.head.index > 0 && !is_kept(shared, self.head.index)
+        self.head.index > 0 && !is_kept(shared.regions.root(), self.head.index)
     }
 
     /// True if another Store has written it since the last time.
     pub(super) fn read_head(&mut self, shared: &Shared) -> anyhow::Result<bool> {
         let head = self.series.head()?;
-        self.go_to(shared, head)?;
-        Ok(std::mem::replace(&mut self.stored, head) != head)
+        self.go_to(shared, head.clone())?;
+        Ok(std::mem::replace(&mut self.stored, head) != self.head)
     }
 
     /// Goes to the end of the log's objects. The head may be behind them, or be lost. False if there are none.
@@ -112,10 +125,10 @@ impl<'r> Place<'r> {
         let Some((first, index)) = self.series.last_segment()? else {
             return Ok(false);
         };
-        if index > self.head.index && is_kept(shared, index) {
+        if index > self.head.index && is_kept(shared.regions.root(), index) {
             let data = self.series.last_entry((first, index))?;
             if !data.is_empty() {
-                self.go_to(shared, self.head_at(index, &data)?)?;
+                self.go_to(shared, self.head_at(shared, index, &data)?)?;
             }
         }
         Ok(true)
@@ -124,13 +137,17 @@ impl<'r> Place<'r> {
     fn go_to(&mut self, shared: &Shared, head: Head) -> anyhow::Result<()> {
         let is_same = (head.index, head.entry_hash) == (self.head.index, self.head.entry_hash);
         if !is_same || self.last.is_none() {
-            let entry = entries(shared, head.index, head.index).next().transpose()?;
+            let entry = entries(shared.regions.root(), head.index, head.index)
+                .next()
+                .transpose()?;
             self.last = entry
                 .filter(|(_, data)| xxh3_64(data) == head.entry_hash)
                 .map(|(term, data)| proposed(term, &data))
                 .transpose()?;
         }
-        self.last = self.last.filter(|_| is_kept(shared, head.index));
+        self.last = self
+            .last
+            .filter(|_| is_kept(shared.regions.root(), head.index));
         self.head = head;
         if self.last.is_some() {
             lineage::claim(shared, &self.series);
@@ -138,43 +155,58 @@ impl<'r> Place<'r> {
         Ok(())
     }
 
-    fn head_at(&self, index: u64, data: &[u8]) -> anyhow::Result<Head> {
+    fn head_at(&self, shared: &Shared, index: u64, data: &[u8]) -> anyhow::Result<Head> {
         Ok(Head {
             index,
             entry_hash: xxh3_64(data),
             // Entries of this very millisecond may follow.
-            until_ms: self.head.until_ms.max(unix_ms_of(data)?.saturating_sub(1)),
-            ..self.head
+            until_ms: self.until_ms(shared, unix_ms_of(data)?.saturating_sub(1)),
+            ..self.head.clone()
         })
     }
 
-    /// Whether an executed entry is not saved. Empty ones do not count.
+    /// The time of the head, if the Root's log is saved until `root_ms`.
+    pub(super) fn until_ms(&self, shared: &Shared, root_ms: u64) -> u64 {
+        match Layout::of(shared).needs_cut(self.head.cut.as_ref()) {
+            true => self.head.until_ms,
+            false => self.head.until_ms.max(root_ms),
+        }
+    }
+
+    /// Lets the logs drop what is saved.
+    pub(super) fn hold_logs(&self, shared: &Shared) {
+        log::keep_from(shared.regions.root(), self.head.index);
+        for region in others(shared) {
+            // After a restart only the stored head tells where these logs go on.
+            log::keep_from(&region, saved_index(&self.stored, region.id()));
+        }
+    }
+
+    /// Whether an executed entry is not saved, or waits for a cut. Empty ones do not count.
     pub(super) fn is_behind(&mut self, shared: &Shared) -> anyhow::Result<bool> {
         let (first, last) = (
             self.head.index + 1,
-            shared.regions.all().status().applied_index,
+            shared.regions.root().status().applied_index,
         );
         if self.waiting < first {
-            for (index, entry) in (first..).zip(entries(shared, first, last.get())) {
+            for (index, entry) in (first..).zip(entries(shared.regions.root(), first, last.get())) {
                 if !entry?.1.is_empty() {
                     self.waiting = index;
                     break;
                 }
             }
         }
-        Ok(self.waiting >= first || !is_kept(shared, first))
+        Ok(
+            self.waiting >= first
+                || self.is_uncut(shared)
+                || !is_kept(shared.regions.root(), first),
+        )
     }
 
     /// Whether about an object's worth of entries waits.
     pub(super) fn is_far_behind(&self, shared: &Shared) -> bool {
-        let status = shared.regions.all().status();
-        let entries = status
-            .last_index
-            .get()
-            .saturating_sub(status.first_index.get())
-            + 1;
-        let waiting = status.applied_index.get().saturating_sub(self.head.index);
-        waiting.saturating_mul(status.log_bytes / entries) >= OBJECT_BYTES as u64
+        (shared.regions.each().iter())
+            .any(|it| log::fills_object(it, saved_index(&self.head, it.id())))
     }
 
     /// Writes the head if it has changed, unless it was written a moment ago. True if it was written.
@@ -183,69 +215,55 @@ impl<'r> Place<'r> {
             self.head != self.stored && self.written.is_none_or(|at| at.elapsed() >= HEAD_INTERVAL);
         if is_due {
             self.series.put_head(&self.head)?;
-            (self.stored, self.written) = (self.head, Some(Instant::now()));
+            (self.stored, self.written) = (self.head.clone(), Some(Instant::now()));
         }
         Ok(is_due)
     }
 
-    /// Saves the next entries, up to `last` at most. True if more are left.
-    pub(super) fn save_object(&mut self, shared: &Shared, last: u64) -> anyhow::Result<bool> {
-        let (first, mut index) = (self.head.index + 1, self.head.index);
-        let (mut object, mut end) = (std::mem::take(&mut self.buffer), None);
-        for entry in entries(shared, first, last) {
-            let (term, data) = entry?;
-            index += 1;
-            batch::push(&mut object, &[&data]);
-            // An empty entry tells no history from another, so none ends an object.
-            if !data.is_empty() {
-                end = Some((index, term, data, object.len()));
+    /// Saves the executed entries of all Regions. They take turns, so no log grows while another one is saved. `between` follows
+    /// each turn but the last.
+    pub(super) fn save_logs(
+        &mut self,
+        shared: &Shared,
+        between: impl Fn(&mut Self) -> anyhow::Result<()>,
+    ) -> anyhow::Result<()> {
+        let last = log::applied(shared.regions.root());
+        let others: Vec<_> = others(shared)
+            .into_iter()
+            .map(|it| (log::applied(&it), it))
+            .collect();
+        loop {
+            let mut goes_on = self.save_object(shared, last)?;
+            for (last, region) in &others {
+                goes_on |= self.save_object_of(shared, region, *last)?;
             }
-            if object.len() >= OBJECT_BYTES {
-                break;
+            if self.buffer.capacity() > 2 * KEPT_BUFFER_BYTES {
+                self.buffer = BytesMut::new();
             }
+            if !goes_on {
+                return Ok(());
+            }
+            between(self)?;
         }
-        let is_whole = index >= last || object.len() >= OBJECT_BYTES;
-        ensure!(
-            is_whole && is_kept(shared, first),
-            "entry {first} has left the log"
-        );
-        if let Some((index, term, data, len)) = end {
-            self.series.put_entries(first, index, &object[..len])?;
-            self.head = self.head_at(index, &data)?;
-            self.last = Some(proposed(term, &data)?);
-        }
-        if object.len() <= KEPT_BUFFER_BYTES {
-            object.clear();
-            self.buffer = object;
-        }
-        Ok(index < last)
+    }
+
+    /// Saves the Root's next entries, up to `last` at most. True if more may be left.
+    fn save_object(&mut self, shared: &Shared, last: u64) -> anyhow::Result<bool> {
+        let first = self.head.index + 1;
+        let Some((index, term, data)) =
+            log::pack(shared.regions.root(), (first, last), &mut self.buffer)?
+        else {
+            return Ok(false);
+        };
+        self.series
+            .put_entries(FIRST_REGION, (first, index), &self.buffer)?;
+        self.head = self.head_at(shared, index, &data)?;
+        self.last = Some(proposed(term, &data)?);
+        Ok(index < last && self.buffer.len() >= OBJECT_BYTES)
     }
 }
 
 fn proposed(term: Term, data: &[u8]) -> anyhow::Result<Proposed> {
     let unix_ms = unix_ms_of(data)?;
     Ok(Proposed { term, unix_ms })
-}
-
-/// The engine may still hold entries from before a snapshot, which were never committed.
-fn is_kept(shared: &Shared, index: u64) -> bool {
-    index >= shared.regions.all().status().first_index.get()
-}
-
-/// Term and data of these entries, as far as the log has them. Changes of members mean nothing to a restored cluster.
-fn entries(
-    shared: &Shared,
-    first: u64,
-    last: u64,
-) -> impl Iterator<Item = storage::Result<(Term, Bytes)>> {
-    let stored = shared
-        .regions
-        .all()
-        .entries(LogIndex(first), LogIndex(first.max(last + 1)));
-    stored.map(|entry| {
-        entry.map(|entry| match entry.get_entry_type() {
-            EntryType::EntryNormal => (Term(entry.term), entry.data),
-            _ => (Term(entry.term), Bytes::new()),
-        })
-    })
 }

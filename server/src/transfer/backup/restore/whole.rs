@@ -1,0 +1,155 @@
+//! Builds all Regions of one moment, one after the other, and makes them the data of a new cluster.
+
+use std::path::Path;
+
+use anyhow::ensure;
+use prost::Message;
+use storage::ids::{FIRST_REGION, RegionId, SLOT_COUNT, Slot};
+use storage::peer_storage::bootstrap::FIRST_TERM;
+use storage::proto::command::{RaftCmdRequest, RequestHeader};
+use storage::proto::shard::Decision;
+use storage::proto::shard::step::Action;
+
+use super::goal::Goal;
+use super::progress::Progress;
+use super::rebuild::Job;
+use super::{bookmark, choice};
+use crate::cluster::folders;
+use crate::config::Settings;
+use crate::route::step_request;
+use crate::services::registry::Registry;
+use crate::transfer::backup::layout::Layout;
+use crate::transfer::backup::repository::Repository;
+use crate::transfer::backup::time;
+use crate::transfer::offline::Offline;
+
+/// Builds the data of `restore-time` in the directory `place`. Goes on with what an earlier call with the same order has left there.
+/// Answers the data of each Region, the Root's first.
+pub(in crate::transfer::backup) fn rebuild(
+    url: &str,
+    settings: &Settings,
+    registry: &Registry,
+    place: &Path,
+    progress: &mut Progress,
+) -> anyhow::Result<Vec<Offline>> {
+    let asked_ms = time::parse(&settings.backup.restore_time)?;
+    let repository = Repository::open(url, &settings.backup)?.patient();
+    let has_cofounders = !settings.backup.restore.is_empty() && settings.cluster_peers.len() > 1;
+    let (series, last_ms) = choice::choose(&repository, url, asked_ms, has_cofounders)?;
+    let goal = Goal::find(&series, asked_ms, last_ms)?;
+    let job = Job {
+        order: super::order(url, settings),
+        series: &series,
+        goal: &goal,
+        settings,
+        registry,
+        place,
+    };
+    let (root, reached_ms) = job.build(FIRST_REGION, progress)?;
+    let layout = Layout::of_map(root.machine.dataset().read().shard().map());
+    let mut regions = vec![(FIRST_REGION, root)];
+    for id in &layout.others {
+        regions.push((*id, job.build(*id, progress)?.0));
+    }
+    // An earlier start may have aimed at another moment.
+    for id in folders::listed(place)?
+        .into_iter()
+        .filter(|id| !layout.others.contains(id))
+    {
+        folders::remove(place, id)?;
+    }
+    // The last steps take indexes that are not the log's, so no later start may go on behind them.
+    for (id, _) in regions.iter().rev() {
+        bookmark::remove(&folders::of_region(place, *id))?;
+    }
+    let mut keys = 0;
+    for (id, data) in &regions {
+        take_committed_slots(*id, data, &regions)?;
+        leave_cluster(data, &goal);
+        data.checkpoint()?;
+        keys += data
+            .machine
+            .dataset()
+            .read()
+            .stats()
+            .keys
+            .iter()
+            .sum::<u64>();
+    }
+    let regions: Vec<_> = regions.into_iter().map(|(_, data)| data).collect();
+    check_slots(&regions)?;
+    tracing::info!(
+        "restored {keys} keys, as of {}",
+        time::show(reached_ms.max(goal.cut.unix_ms))
+    );
+    Ok(regions)
+}
+
+/// Ends a move to this Region that its source has committed, because an export has no leader who would. Other moves are aborted later.
+fn take_committed_slots(
+    id: RegionId,
+    data: &Offline,
+    all: &[(RegionId, Offline)],
+) -> storage::Result<()> {
+    let plan = data.machine.dataset().read().shard().incoming().cloned();
+    let Some(plan) = plan else {
+        return Ok(());
+    };
+    let source = all.iter().find(|(id, _)| id.get() == plan.source);
+    let source = source.map(|(_, source)| source.machine.dataset().read());
+    let Some(source) = source.filter(|it| it.shard().last_commit() == plan.id) else {
+        return Ok(());
+    };
+    let at_ms = source.now_ms().max(data.machine.dataset().read().now_ms());
+    let release = Action::Release(Decision {
+        id: plan.id,
+        is_committed: true,
+        at_ms,
+    });
+    let entry = RaftCmdRequest {
+        header: Some(RequestHeader {
+            now_ms: at_ms,
+            ..RequestHeader::default()
+        }),
+        requests: vec![step_request(id, release, 0)],
+        ..RaftCmdRequest::default()
+    };
+    data.apply(&entry.encode_to_vec().into(), false).map(drop)
+}
+
+/// A restored cluster that went on with REPLICAOF would replace what was restored. It has other members, and no paused clients.
+fn leave_cluster(data: &Offline, goal: &Goal) {
+    let (index, mut dataset) = (data.index().next(), data.machine.change());
+    let mut txn = dataset.begin(index, FIRST_TERM, 0, 0);
+    txn.clear_staging();
+    txn.set_primary(None);
+    txn.forget_stores();
+    if txn.dataset().pause().until_ms > 0 {
+        txn.end_pause();
+    }
+    if goal.is_cut() {
+        // The cluster's id comes of the Root's digest. Founders with different cuts must differ in it, even if the Root was idle.
+        for index in goal.cut.indexes.values() {
+            txn.note_reply(&index.to_le_bytes());
+        }
+    }
+}
+
+/// Whatever was lost or mixed up, a part of the slots never passes for the whole.
+fn check_slots(regions: &[Offline]) -> anyhow::Result<()> {
+    let datasets: Vec<_> = regions
+        .iter()
+        .map(|it| it.machine.dataset().read())
+        .collect();
+    for slot in 0..SLOT_COUNT {
+        let owners = datasets
+            .iter()
+            .filter(|it| it.shard().slots().has(Slot(slot)))
+            .count();
+        ensure!(
+            owners == 1,
+            "{owners} Regions have slot {slot} at this moment: objects are missing. Run --backup check, and give another restore-time"
+        );
+    }
+    Ok(())
+}
