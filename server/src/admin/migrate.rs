@@ -2,15 +2,17 @@
 //!
 //! Redis stops all clients meanwhile. Here they go on, and the keys are watched instead: they are deleted only if none has changed since it
 //! was read, and otherwise sent again. So no acknowledged write is lost between the two servers.
+//! A sharded cluster does that for one slot at a time.
 
+use std::collections::BTreeMap;
 use std::io;
 use std::sync::Arc;
 use std::time::Duration;
 
 use bytes::{Bytes, BytesMut};
 use resp::{Frame, FrameDecoder};
-use storage::dataset::Watch;
-use storage::ids::LogIndex;
+use storage::dataset::{Watch, slot_of};
+use storage::ids::Slot;
 use storage::level::TRANSACTIONS;
 use storage::proto::command::Request;
 
@@ -41,7 +43,7 @@ pub static COMMANDS: &[AdminCommand] = &[AdminCommand::new("migrate", -6, Group:
     .flags(Flags::WRITE)
     .keys(&[TAKE.at(3), LISTED])];
 
-#[derive(Default)]
+#[derive(Clone, Default)]
 struct Migration {
     host: String,
     port: u16,
@@ -54,7 +56,7 @@ struct Migration {
     keys: Vec<MovingKey>,
 }
 
-#[derive(Default)]
+#[derive(Clone, Default)]
 struct MovingKey {
     name: Vec<u8>,
     /// The payload and the time to live in milliseconds, as last read.
@@ -67,7 +69,12 @@ struct MovingKey {
 fn migrate(call: AdminCall) -> AdminFuture {
     Box::pin(async move {
         let migration = Migration::parse(&mut Args::new(&call.slices()))?;
-        let status = migration.run(&call).await?;
+        let mut status = "NOKEY";
+        for part in migration.parts(call.shared.regions.is_sharded()) {
+            if part.run(&call).await? == "OK" {
+                status = "OK";
+            }
+        }
         encode(&call, |out| {
             out.simple(status);
             Ok(())
@@ -113,6 +120,24 @@ impl Migration {
         Ok(migration)
     }
 
+    /// One for each set of keys that a transaction may have.
+    fn parts(mut self, is_sharded: bool) -> Vec<Self> {
+        let mut by_slot = BTreeMap::<Option<Slot>, Vec<_>>::new();
+        for key in std::mem::take(&mut self.keys) {
+            by_slot
+                .entry(is_sharded.then(|| slot_of(&key.name)))
+                .or_default()
+                .push(key);
+        }
+        by_slot
+            .into_values()
+            .map(|keys| Self {
+                keys,
+                ..self.clone()
+            })
+            .collect()
+    }
+
     async fn run(mut self, call: &AdminCall) -> CommandResult<&'static str> {
         let shared = &call.shared;
         shared.regions.require(TRANSACTIONS, "migrations").await?;
@@ -149,17 +174,9 @@ impl Migration {
     }
 
     async fn watch(&self, call: &AdminCall) -> CommandResult<Option<Watch>> {
-        call.shared.regions.catch_up().await?;
-        let (dataset, now_ms) = (
-            call.shared.regions.all().memory(),
-            call.shared.store.time.now_ms(),
-        );
-        let keys = self
-            .keys
-            .iter()
-            .map(|key| dataset.watched(call.db, &key.name, now_ms));
-        let (mut watch, since) = (None, LogIndex(dataset.apply_state().applied_index));
-        dataset.watch(keys.collect::<Result<_, _>>()?, since, &mut watch);
+        let (keys, mut watch): (Vec<_>, _) =
+            (self.keys.iter().map(|key| &key.name[..]).collect(), None);
+        watch::begin(&call.shared.regions, call.db, &mut watch, &keys).await?;
         Ok(watch)
     }
 

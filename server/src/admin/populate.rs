@@ -4,8 +4,9 @@ use bytes::BytesMut;
 use storage::proto::command::Request;
 
 use crate::machine::batch;
-use crate::region::outcome::Failure;
+use crate::region::segment::Segment;
 use crate::services::AdminCall;
+use crate::session::Reads;
 use commands::error::{CommandError, CommandResult};
 use commands::number::parse_i64;
 
@@ -15,7 +16,7 @@ const BATCH_BYTES: usize = 256 << 10;
 const DEFAULT_PREFIX: &[u8] = b"key";
 
 /// POPULATE count [prefix [size]]: sets `prefix:0`, `prefix:1` and so on to `value:0`, `value:1` and so on, cut or filled up
-/// with zeros to `size` bytes; keys that are there stay. Through the log, by the leader.
+/// with zeros to `size` bytes; keys that are there stay. Through the log.
 pub(super) async fn populate(call: &AdminCall, args: &[&[u8]]) -> CommandResult {
     let count = number(args.first())?;
     let prefix = args.get(1).copied().unwrap_or(DEFAULT_PREFIX);
@@ -56,8 +57,16 @@ async fn propose(call: &AdminCall, commands: BytesMut) -> CommandResult {
         protocol: 2,
         commands: commands.freeze(),
         takes_long: true,
+        heeds_pause: Some(false),
         ..Request::default()
     };
-    let executed = call.shared.regions.all().propose(request).await;
-    Ok(executed.map(drop).map_err(Failure::from)?)
+    let response = call
+        .shared
+        .regions
+        .run(&Segment::own(request), Reads::Leader)
+        .await?;
+    // Each reply is one line. A Region that has failed answers errors for its part.
+    let mut lines = response.replies.split(|byte| *byte == b'\n');
+    let error = lines.find_map(|line| line.trim_ascii_end().strip_prefix(b"-"));
+    error.map_or(Ok(()), |text| Err(CommandError::quoting([text])))
 }

@@ -41,8 +41,8 @@ pub static COMMANDS: &[AdminCommand] = &[
 
 /// The server that the cluster copies. The link of an earlier leader counts as down.
 pub(super) fn primary(shared: &Shared) -> Option<Primary> {
-    let mut primary = shared.regions.all().primary()?;
-    let status = shared.regions.all().status();
+    let mut primary = shared.regions.root().primary()?;
+    let status = shared.regions.root().status();
     if primary.term < status.term.get() || status.leader.is_none() {
         primary.set_state(LinkState::Down);
     }
@@ -69,6 +69,15 @@ fn replicaof(call: AdminCall) -> AdminFuture {
             ));
         }
         let is_news = link::take_step(shared, step, REPLICATION).await?;
+        if follows && !is_news {
+            // The log has decided, so RAFT.SHARD ON cannot come in between.
+            shared.regions.catch_up_in(shared.regions.root()).await?;
+            if shared.regions.is_sharded() {
+                return Err(CommandError::reply(
+                    "ERR a sharded cluster cannot copy a server. Send RAFT.SHARD OFF, copy, and shard again. Or load a file with RAFT.IMPORT",
+                ));
+            }
+        }
         if is_news {
             let words = call.args[1..].join(&b' ');
             tracing::info!(
@@ -158,7 +167,7 @@ fn parse_wishes(args: &[&[u8]]) -> CommandResult<Wishes> {
 
 async fn until_all_know(shared: &Shared) -> CommandResult {
     shared.regions.catch_up().await?;
-    let index = shared.regions.all().memory().apply_state().applied_index;
+    let index = shared.regions.root().memory().apply_state().applied_index;
     loop {
         let reports = Reports::collect(shared).await.answered;
         if reports

@@ -54,6 +54,7 @@ pub static COMMANDS: &[AdminCommand] = &[
 /// SAVE: answers when the file is there. Holds up this connection, and no other.
 fn save(call: AdminCall) -> AdminFuture {
     Box::pin(async move {
+        refuse_if_sharded(call.shared.regions.is_sharded())?;
         let saving = call.shared.saves.begin().ok_or(UNDER_WAY)?;
         place(&call.shared)?;
         let (done, wait) = oneshot::channel();
@@ -87,6 +88,7 @@ fn bgsave(call: AdminCall) -> AdminFuture {
         if !args.is_empty() {
             return Err(CommandError::SYNTAX);
         }
+        refuse_if_sharded(call.shared.regions.is_sharded())?;
         let saving = call.shared.saves.begin().ok_or(UNDER_WAY)?;
         place(&call.shared)?;
         let shared = Arc::clone(&call.shared);
@@ -129,6 +131,17 @@ fn lastsave(call: &AdminCall, _: &mut Args<'_>, out: &mut Writer<'_>) -> Command
     Ok(())
 }
 
+/// The Regions of a sharded cluster have no common checkpoint, and no common order of writes.
+pub(super) fn refuse_if_sharded(is_sharded: bool) -> CommandResult {
+    match is_sharded {
+        false => Ok(()),
+        true => Err(CommandError::reply(
+            "ERR a sharded cluster writes no RDB file and feeds no replica. For a file, set backup-url, send RAFT.BACKUP and run \
+             tinykv-server --backup export FILE. Or send RAFT.SHARD OFF first",
+        )),
+    }
+}
+
 /// Before anything is written: whether it may go where it is to go.
 fn place(shared: &Shared) -> CommandResult {
     let place = dump_file::place(&shared.store.config.snapshot(), shared.store.birth);
@@ -148,9 +161,9 @@ pub(super) fn spawn(run: impl FnOnce() + Send + 'static) -> CommandResult {
 pub(super) async fn prepare(shared: &Arc<Shared>) -> CommandResult<WholeSave> {
     settle::barrier(shared).await?;
     // Before the checkpoint: what changes during it may be missing from the file.
-    let changes = shared.regions.all().memory().stats().changes;
+    let changes = shared.regions.root().memory().stats().changes;
     settle::checkpoint(shared).await?;
-    let dataset = shared.regions.all().memory();
+    let dataset = shared.regions.root().memory();
     let now_ms = shared.store.time.now_ms();
     let facts = SaveFacts {
         redis_version: redis_version(dataset.level()).to_owned(),
@@ -161,8 +174,11 @@ pub(super) async fn prepare(shared: &Arc<Shared>) -> CommandResult<WholeSave> {
         memory_bytes: dataset.memory_used(),
         writer: shared.store.birth,
     };
+    let dataset = dataset.durable()?;
+    // RAFT.SHARD ON may have come meanwhile. Only this very checkpoint tells whether it has all slots.
+    refuse_if_sharded(dataset.shard().is_sharded())?;
     Ok(WholeSave {
-        dataset: dataset.durable()?,
+        dataset,
         facts,
         dialect: Dialect::Redis,
         changes,

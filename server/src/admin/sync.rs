@@ -15,7 +15,7 @@ use tokio::sync::oneshot;
 
 use super::answer::now;
 use super::replicaof::primary;
-use super::save::{WholeSave, prepare, spawn};
+use super::save::{WholeSave, prepare, refuse_if_sharded, spawn};
 use crate::cluster::identity::random_hex;
 use crate::machine::backlog::{BacklogReader, Replica};
 use crate::services::{AdminCall, AdminCommand, Shared};
@@ -98,6 +98,7 @@ fn sync(call: &AdminCall, args: &mut Args<'_>, _: &mut Writer<'_>) -> CommandRes
         false => Some((args.bytes()?.to_vec(), args.int()?)),
     };
     args.finish()?;
+    refuse_if_sharded(call.shared.regions.is_sharded())?;
     if primary(&call.shared).is_some_and(|primary| primary.state() != LinkState::Up) {
         return Err(CommandError::reply(
             "NOMASTERLINK Can't SYNC while not connected with my master",
@@ -127,7 +128,7 @@ pub struct Transfer {
 pub async fn begin(shared: &Arc<Shared>, client: &Client) -> CommandResult<Transfer> {
     let (wishes, backlog) = (
         client.replica.lock().clone(),
-        shared.regions.all().backlog(),
+        shared.regions.root().backlog(),
     );
     let remote = client.address.remote.rsplit_once(':').unwrap_or_default().0;
     let host = wishes

@@ -192,7 +192,13 @@ impl Round<'_> {
         }
         let watched = async {
             come_into_force(self.shared).await?;
-            watch::begin(&self.shared.regions, self.session, keys).await
+            watch::begin(
+                &self.shared.regions,
+                self.session.db,
+                &mut self.session.watch,
+                keys,
+            )
+            .await
         };
         watched
             .await

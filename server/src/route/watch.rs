@@ -16,7 +16,7 @@ use std::time::Duration;
 use bytes::Bytes;
 use prost::Message;
 use storage::dataset::Watch;
-use storage::ids::LogIndex;
+use storage::ids::{DbIndex, LogIndex};
 use storage::proto::command::{RaftCmdResponse, Request, Transaction, WatchedKey};
 use tokio::time::{Instant, sleep, timeout_at};
 
@@ -24,7 +24,7 @@ use super::Regions;
 use crate::region::Region;
 use crate::region::outcome::{Failure, Refusal};
 use crate::region::segment::Segment;
-use crate::session::{Reads, Session};
+use crate::session::Reads;
 use crate::store::unreadable;
 
 /// How often a transaction that writes is sent; then EXEC answers null. Two tries are enough, unless a member is too old for pins.
@@ -36,13 +36,13 @@ const LAG_LIMIT: Duration = Duration::from_secs(30);
 /// Between two questions to a leader that has executed less than this Store.
 const ASK_INTERVAL: Duration = Duration::from_millis(5);
 
-/// Watches keys of the session's database: EXEC will do nothing if one of them changes from now on.
+/// Adds keys to `watch`: EXEC will do nothing if one of them changes from now on.
 pub async fn begin(
     regions: &Regions,
-    session: &mut Session,
+    db: DbIndex,
+    watch: &mut Option<Watch>,
     keys: &[&[u8]],
 ) -> Result<(), Failure> {
-    let db = session.db;
     let asked = keys.iter().map(|key| WatchedKey {
         db: db.get().into(),
         key: Bytes::copy_from_slice(key),
@@ -56,15 +56,14 @@ pub async fn begin(
     };
     let mut asked: Vec<_> = asked.collect();
     // In a sharded cluster they must have the slot of the earlier ones.
-    let earlier = session.watch.as_ref().filter(|_| regions.is_sharded());
+    let earlier = watch.as_ref().filter(|_| regions.is_sharded());
     asked.extend(earlier.and_then(|watch| watch.keys().pop()));
     let (region, told) = regions.follow(&question(asked), ask).await?;
-    let last_commit = session
-        .watch
+    let last_commit = watch
         .as_ref()
         .map_or(told.last_commit, |watch| watch.last_commit);
-    let begun = begin_in(regions, &region, session, keys, told).await;
-    if let Some(watch) = &mut session.watch {
+    let begun = begin_in(regions, &region, db, watch, keys, told).await;
+    if let Some(watch) = watch {
         watch.last_commit = last_commit;
     }
     begun
@@ -74,15 +73,16 @@ pub async fn begin(
 async fn begin_in(
     regions: &Regions,
     region: &Arc<Region>,
-    session: &mut Session,
+    db: DbIndex,
+    watch: &mut Option<Watch>,
     keys: &[&[u8]],
     told: Transaction,
 ) -> Result<(), Failure> {
-    let (db, watched, looked_at) = (session.db, told.watched, LogIndex(told.unchanged_up_to));
+    let (watched, looked_at) = (told.watched, LogIndex(told.unchanged_up_to));
     let applied = {
         let dataset = region.memory();
         if dataset.remembers_changes_since(looked_at) {
-            dataset.watch(watched, looked_at, &mut session.watch);
+            dataset.watch(watched, looked_at, watch);
             return Ok(());
         }
         // Too much has changed since the leader looked. WATCH is not answered yet, so it may as well begin here.
@@ -90,13 +90,13 @@ async fn begin_in(
         let watched: storage::Result<_> = keys.iter().map(look).collect();
         let watched = watched.unwrap_or_else(unreadable);
         let applied = LogIndex(dataset.apply_state().applied_index);
-        dataset.watch(watched, applied, &mut session.watch);
+        dataset.watch(watched, applied, watch);
         applied
     };
     // The client's next read goes to the leader, and must not see an older value than the watched one.
     let reached = until_leader_has(regions, region, applied).await;
     if reached.is_err()
-        && let Some(watch) = &session.watch
+        && let Some(watch) = watch
     {
         watch.count_as_changed();
     }

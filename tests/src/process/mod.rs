@@ -17,7 +17,7 @@ pub use client::Client;
 pub use digests::wait_for_equal_digests;
 pub use load::{Load, Verdict};
 pub use node::{Cluster, Server, free_port};
-pub use program::build_program;
+pub use program::{build_program, program};
 
 /// How long anything may take on a busy machine.
 pub const PATIENCE: Duration = Duration::from_secs(60);

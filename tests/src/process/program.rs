@@ -21,7 +21,7 @@ fn profile_folder() -> PathBuf {
 }
 
 /// The program that `TINYKV_BIN` names, or else the one of this package.
-pub(super) fn program() -> &'static Path {
+pub fn program() -> &'static Path {
     static PROGRAM: LazyLock<PathBuf> = LazyLock::new(|| {
         std::env::var_os(OVERRIDE).map_or_else(|| profile_folder().join(NAME), PathBuf::from)
     });

@@ -10,7 +10,7 @@ use std::time::Duration;
 
 use rustix::process::Signal;
 use tests::process::bucket::{Bucket, Reply, Request};
-use tests::process::{Server, free_port, until};
+use tests::process::{Server, free_port, program, until};
 
 const KEYS: &str = "AWS_ACCESS_KEY_ID=first-id\nAWS_SECRET_ACCESS_KEY=first-secret\n";
 
@@ -92,7 +92,7 @@ impl Site {
 
     /// Runs `tinykv-server --backup`. Answers all that it prints, as an error if it fails.
     pub(crate) fn task(&self, words: &[&str]) -> Result<String, String> {
-        let output = Command::new(env!("CARGO_BIN_EXE_tinykv-under-test"))
+        let output = Command::new(program())
             .arg("--backup")
             .args(words)
             .args(["--backup-url", self.url])

@@ -4,7 +4,7 @@
 //! |---|---|
 //! | `source` | finds out what a path holds |
 //! | `commands`, `replay`, `scratch` | what keys come of an append-only file |
-//! | `feed` | keys become commands |
+//! | `feed`, `send` | keys become commands; these go to the leaders of their Regions |
 //! | `unreadable` | keys of types that do not exist here, and damaged ones |
 //! | [`unfinished`] | a part is never taken for the whole |
 //!
@@ -17,6 +17,7 @@ mod commands;
 pub(crate) mod feed;
 mod replay;
 pub(crate) mod scratch;
+mod send;
 mod source;
 pub mod unfinished;
 mod unreadable;
@@ -29,19 +30,17 @@ use std::sync::atomic::{AtomicU64, Ordering};
 use std::time::{Duration, Instant};
 
 use anyhow::{Context, bail};
-use bytes::{Bytes, BytesMut};
-use resp::{Frame, FrameDecoder};
+use bytes::BytesMut;
 use storage::ids::{DB_COUNT, DbIndex};
 use storage::level::Level;
 use storage::proto::command::Request;
+use storage::proto::shard::SlotRange;
 use storage::rdb::file::FileReader;
 use tokio::sync::{mpsc, oneshot};
 use tokio::task::JoinSet;
 use tokio::time::timeout;
 
 use crate::config::AppendFsync;
-use crate::machine::batch;
-use crate::region::outcome::{self, Failure};
 use crate::services::Shared;
 use crate::services::imports::{Importing, Totals};
 use feed::{Feed, Others};
@@ -101,6 +100,7 @@ pub struct Order<'a> {
 
 /// Loads a file, of which `importing` tells the progress. Until all of it is there, the data directory is marked
 /// ([`unfinished`]).
+/// Needs a `LocalSet`.
 pub async fn run(
     shared: &Arc<Shared>,
     order: Order<'_>,
@@ -130,7 +130,15 @@ pub async fn run(
 async fn whole(shared: &Shared, order: Order<'_>) -> anyhow::Result<()> {
     let settings = shared.store.config.snapshot();
     if settings.appendfsync != AppendFsync::Always {
-        shared.regions.all().checkpoint().await?;
+        settled(shared).await;
+        for region in shared.regions.each() {
+            // The keys of a Region that has ended were synced when they moved.
+            if let Err(error) = region.checkpoint().await
+                && !region.has_ended()
+            {
+                return Err(error.into());
+            }
+        }
     }
     if order.trigger == Trigger::AtStart {
         unfinished::note_done(&settings.dir, order.file)?;
@@ -235,7 +243,7 @@ async fn load_keys(
     importing.begin(size);
     settled(shared).await;
     // The other Stores of a cluster may have served clients meanwhile, whose keys are not to be replaced unasked.
-    let goes_on = order.again && shared.regions.all().status().members.list.len() <= 1;
+    let goes_on = order.again && shared.regions.root().status().members.list.len() <= 1;
     let replace = order.replace || goes_on;
     let is_empty = count_keys(shared) == 0;
     if !replace && !is_empty {
@@ -248,7 +256,7 @@ async fn load_keys(
     let unix_now_ms = shared.store.time.unix_now_ms();
     // Nobody else writes to a Store that is alone and serves no clients yet.
     let is_alone =
-        order.trigger == Trigger::AtStart && shared.regions.all().status().members.list.len() <= 1;
+        order.trigger == Trigger::AtStart && shared.regions.root().status().members.list.len() <= 1;
     let others = match replace {
         _ if is_alone && is_empty => Others::None,
         true => Others::Replaced,
@@ -276,7 +284,7 @@ async fn load_keys(
     let maxmemory_bytes = shared.store.config.load().maxmemory_bytes;
     let most_under_way = batches_under_way(maxmemory_bytes);
     // An import fills memory faster than the budget for data adapts, and dropped objects leave holes that stay resident.
-    let mut headroom = shared.regions.all().memory().headroom();
+    let mut headroom = shared.regions.root().memory().headroom();
     headroom.set(maxmemory_bytes / 2);
     let mut is_marked = false;
     while let Some(batch) = arriving.recv().await {
@@ -294,7 +302,7 @@ async fn load_keys(
         {
             advance(executed??);
         }
-        under_way.spawn(execute(Arc::clone(shared), batch));
+        under_way.spawn_local(execute(Arc::clone(shared), batch));
     }
     while let Some(executed) = under_way.join_next().await {
         advance(executed??);
@@ -310,15 +318,23 @@ pub(crate) fn batches_under_way(maxmemory_bytes: u64) -> usize {
     }
 }
 
-/// Waits until this Store's memory has everything that the Region has acknowledged.
+/// Waits until this Store's memory has everything that was acknowledged.
 async fn settled(shared: &Shared) {
-    while shared.regions.all().barrier().await.is_err() {
+    while shared.regions.catch_up().await.is_err() {
         tokio::time::sleep(RETRY_INTERVAL).await;
     }
 }
 
 fn count_keys(shared: &Shared) -> u64 {
-    let dataset = shared.regions.all().memory();
+    if shared.regions.is_sharded() {
+        // Keys at the end of a move are visible in no Region.
+        let regions = shared.regions.each();
+        return regions
+            .iter()
+            .map(|it| it.memory().count_keys_in(&[SlotRange::ALL]))
+            .sum();
+    }
+    let dataset = shared.regions.root().memory();
     let databases = (0..DB_COUNT).map(DbIndex);
     databases.map(|db| dataset.view(db, 0).len()).sum()
 }
@@ -329,72 +345,19 @@ struct Executed {
     position: u64,
 }
 
-/// Sends a batch to the leader, whoever that is, and looks at the replies.
+/// Sends a batch, and looks at the replies.
 async fn execute(shared: Arc<Shared>, batch: Batch) -> anyhow::Result<Executed> {
-    let commands = batch.commands.freeze();
     let request = Request {
         db: batch.db,
         protocol: 2,
-        commands: commands.clone(),
+        commands: batch.commands.freeze(),
         takes_long: true,
         needs_level: batch.needs_level.0,
         ..Request::default()
     };
-    let replies = send(&shared, &request).await?;
-    check(&replies, batch.db, &commands)?;
+    send::send(&shared, &request).await?;
     Ok(Executed {
         keys: batch.keys,
         position: batch.position,
     })
-}
-
-/// Makes sure that no command was answered with an error.
-fn check(replies: &[u8], db: u32, commands: &[u8]) -> anyhow::Result<()> {
-    let mut decoder = FrameDecoder::new();
-    decoder.push(replies);
-    for command in batch::iter(commands) {
-        let command = command?;
-        let reply = decoder.next_frame().ok().flatten();
-        let wrong = match reply.context("a reply is missing")? {
-            Frame::Error(text) => String::from_utf8_lossy(&text).into_owned(),
-            Frame::Integer(0) if command[0] == b"MSETNX" => {
-                "BUSYKEY this key, or one of those after it, exists already".to_owned()
-            }
-            Frame::Null if command[0] == b"SET" => "BUSYKEY it exists already".to_owned(),
-            _ => continue,
-        };
-        let key = match command[0] {
-            b"FUNCTION" => b"(a library of functions)",
-            _ => command[1],
-        };
-        bail!(
-            "key \"{}\" of database {db}: {wrong}. --import-skip-unreadable yes leaves out keys that cannot be read",
-            key.escape_ascii()
-        );
-    }
-    Ok(())
-}
-
-async fn send(shared: &Shared, request: &Request) -> anyhow::Result<Bytes> {
-    loop {
-        let region = shared.regions.all();
-        region.until_room().await;
-        let failure = match shared
-            .regions
-            .propose_at(region.leader(), request.clone())
-            .await
-        {
-            Ok(response) => return Ok(response.replies),
-            Err(failure) => failure,
-        };
-        match &failure {
-            Failure::TryAgain { .. } | Failure::Elsewhere => {
-                tokio::time::sleep(RETRY_INTERVAL).await
-            }
-            Failure::Refused(_) => bail!(outcome::text(&failure)),
-            Failure::Unknown => bail!(
-                "the leader was lost, and some keys may or may not be there: begin again, and ask for replacement"
-            ),
-        }
-    }
 }

@@ -152,7 +152,7 @@ impl Replay {
             told(batch.position);
             let commands = batch.commands.freeze();
             let replies = self.scratch.execute(batch.db, commands.clone())?;
-            super::check(&replies, batch.db, &commands)?;
+            super::send::check(&replies, batch.db, &commands)?;
         }
         let ended = thread.join();
         ended.map_err(|_| anyhow::anyhow!("the import's thread panicked"))?

@@ -60,7 +60,7 @@ pub(super) fn run(
         None => (Some(header.parse().context("the length of the file")?), ""),
     };
     // As for an import: memory fills faster than its budget adapts.
-    let mut headroom = shared.regions.all().memory().headroom();
+    let mut headroom = shared.regions.root().memory().headroom();
     headroom.set(settings.maxmemory_bytes / 2);
     let (batches, arriving) = mpsc::channel(BATCHES_AHEAD);
     let feed = Feed::of_copy(batches, settings.import_skip_unreadable);

@@ -80,10 +80,10 @@ pub(crate) async fn keep_link(shared: &Arc<Shared>) -> Infallible {
     let (mut link, mut repair) = (None, None);
     loop {
         if shared.link.seen().is_none() {
-            shared.regions.all().until_primary().await;
+            shared.regions.root().until_primary().await;
         }
         beat::next(LOOK_INTERVAL).await;
-        shared.link.look(shared.regions.all());
+        shared.link.look(shared.regions.root());
         let Some(seen) = shared.link.seen().filter(|_| leads(shared)) else {
             continue;
         };
@@ -110,12 +110,12 @@ fn keep_running(thread: &mut Option<JoinHandle<()>>, shared: &Arc<Shared>, work:
 }
 
 fn leads(shared: &Shared) -> bool {
-    shared.regions.all().leads() && *shared.store.stop.borrow() == Stop::No
+    shared.regions.root().leads() && *shared.store.stop.borrow() == Stop::No
 }
 
 /// The primary, as of the last entry that this Store has executed.
 fn known(shared: &Shared) -> Option<Primary> {
-    shared.regions.all().primary()
+    shared.regions.root().primary()
 }
 
 /// The primary, if this Store is to connect to it.

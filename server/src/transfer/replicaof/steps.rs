@@ -85,7 +85,7 @@ impl<'a> Steps<'a> {
 
     /// Whether this is still the link, and this Store leads in the term in which it connected.
     pub(super) fn are_wanted(&self) -> bool {
-        let term = self.shared.regions.all().status().term.get();
+        let term = self.shared.regions.root().status().term.get();
         super::wanted(self.shared)
             .is_some_and(|primary| primary.link == self.link && primary.term >= term)
     }
@@ -99,7 +99,7 @@ impl<'a> Steps<'a> {
         commands: BytesMut,
     ) -> anyhow::Result<()> {
         ensure!(
-            !self.shared.regions.all().is_low_on_disk(),
+            !self.shared.regions.root().is_low_on_disk(),
             "the disk is nearly full"
         );
         ensure!(
@@ -152,7 +152,7 @@ impl<'a> Steps<'a> {
             primary: Some(Box::new(step)),
             ..Request::default()
         };
-        let answer = self.shared.regions.all().propose(request);
+        let answer = self.shared.regions.root().propose(request);
         self.under_way.push_back(answer);
     }
 }

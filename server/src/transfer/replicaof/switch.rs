@@ -276,7 +276,7 @@ impl<'a> Switch<'a> {
         let error = self.give_up(error).await;
         // The entry may have been executed although its reply was lost.
         let _ = in_time(LOG_WAIT, self.shared.regions.catch_up()).await;
-        match self.shared.regions.all().has_primary() {
+        match self.shared.regions.root().has_primary() {
             true => Err(error),
             false => Ok(()),
         }

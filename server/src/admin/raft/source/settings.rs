@@ -61,11 +61,22 @@ pub(super) fn eviction(check: &mut Check<'_>) -> Answer<()> {
 }
 
 pub(super) fn size(check: &mut Check<'_>) -> Answer<()> {
-    let own_keys: u64 = {
-        let dataset = check.shared.regions.all().memory();
-        let databases = (0..DB_COUNT).map(DbIndex);
-        databases.map(|db| dataset.view(db, 0).len()).sum()
-    };
+    if check.shared.regions.is_sharded() {
+        check.report.obstacle(
+            "this cluster is sharded, so it refuses REPLICAOF",
+            "Send RAFT.SHARD OFF, and shard it again after the switch.",
+        );
+    }
+    let regions = check.shared.regions.each();
+    let own_keys: u64 = regions
+        .iter()
+        .map(|region| {
+            let dataset = region.memory();
+            (0..DB_COUNT)
+                .map(|db| dataset.view(DbIndex(db), 0).len())
+                .sum::<u64>()
+        })
+        .sum();
     if own_keys > 0 {
         check.report.warning(
             format!("this cluster has keys, which the copy deletes: {own_keys}"),
