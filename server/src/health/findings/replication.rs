@@ -34,7 +34,10 @@ pub(super) fn of_replication(shared: &Shared) -> Vec<Finding> {
             && region.leader().is_none()
             && !region.shard().slots().is_empty()
         {
-            of_region.push(finding("There is no leader, so requests for its slots wait or fail.", "If that lasts, start all nodes, and read their logs. RAFT.SHARD STATUS tells the slots."));
+            of_region.push(finding(
+                "There is no leader, so requests for its slots wait or fail.",
+                "If that lasts, start all nodes, and read their logs. RAFT.SHARD STATUS tells the slots.",
+            ));
         }
         if shared.regions.is_sharded() {
             for found in &mut of_region {

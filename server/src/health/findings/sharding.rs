@@ -30,7 +30,10 @@ pub fn of_moves(shared: &Shared, least_failures: u32) -> Vec<Finding> {
         ));
     }
     if map.rest_until_ms > shared.store.time.now_ms() {
-        found.push(finding("Moves of slots wait because of FLUSHALL or FLUSHDB.", "They go on by themselves. Frequent flushes delay them: flush less often until they are done."));
+        found.push(finding(
+            "Moves of slots wait because of FLUSHALL or FLUSHDB.",
+            "They go on by themselves. Frequent flushes delay them: flush less often until they are done.",
+        ));
     }
     if shared.store.reserve.headroom_bytes() == 0
         || shared.regions.any(|region| region.is_low_on_disk())

@@ -88,7 +88,10 @@ pub(super) async fn of_on(shared: &Shared, seconds: i64) -> String {
     if shared.store.config.load().ordered_pipelines {
         report.fine("their commands keep their order");
     } else {
-        report.warning("their commands keep their order only within a slot", "If other clients must see a pipeline's writes in order, send RAFT.CLUSTER SET ordered-pipelines yes.");
+        report.warning(
+            "their commands keep their order only within a slot",
+            "If other clients must see a pipeline's writes in order, send RAFT.CLUSTER SET ordered-pipelines yes.",
+        );
     }
     report.to_string()
 }
