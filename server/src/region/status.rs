@@ -1,7 +1,6 @@
 //! How a Region is doing, as this Store knows. Nothing here changes the data, or waits for another Store.
 
 use std::sync::Arc;
-
 use std::time::Duration;
 
 use parking_lot::RwLockReadGuard;

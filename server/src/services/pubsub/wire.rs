@@ -248,9 +248,11 @@ mod tests {
             text: b"m",
             said: Said::Now,
         };
+        let mut behind = Behind::default();
+        behind.entries.raise(FIRST_REGION, LogIndex(7));
         for request in [
             messages(&[message], &Behind::default()),
-            messages(&[message], &Behind::default()),
+            messages(&[message], &behind),
             ask_for_receivers(&message),
             ask_for_newest(FIRST_REGION),
             ask_for_subscribers(Space::Channels, &[b"c"]),

@@ -1,1 +1,168 @@
-//! One limit of memory for all Regions in a sharded cluster.
+//! `maxmemory` is the limit of a node, however many Regions it has.
+
+use tempfile::TempDir;
+use tests::process::{Client, Cluster, Server, until};
+
+use super::{say, shard};
+
+const MB: usize = 1 << 20;
+const VALUE_BYTES: usize = 8000;
+const KEYS_PER_MB: usize = 128;
+const LIMIT_MB: usize = 12;
+const LIMIT: [&str; 2] = ["--maxmemory", "12mb"];
+const LRU: [&str; 2] = ["--maxmemory-policy", "allkeys-lru"];
+
+/// A node that gets three Regions.
+fn start(options: &[&str]) -> (TempDir, [Server; 1], Client) {
+    let dir = tempfile::tempdir().expect("a directory");
+    let node = Server::start(
+        dir.path(),
+        &[&["--regions-per-node", "3"], options].concat(),
+    );
+    let client = node.client();
+    (dir, [node], client)
+}
+
+/// Writes keys that begin with `prefix`. Answers how many are refused with OOM.
+fn write(client: &mut Client, prefix: &str, megabytes: usize) -> usize {
+    let mut refused = 0;
+    for batch in Vec::from_iter(0..megabytes * KEYS_PER_MB).chunks(16) {
+        let lines: Vec<_> = batch
+            .iter()
+            .map(|number| format!("SETRANGE {prefix}{number} {VALUE_BYTES} v\r\n"))
+            .collect();
+        client.send(lines.concat().as_bytes()).expect("sent");
+        for _ in batch {
+            let reply = client.reply().expect("a reply");
+            assert!(
+                reply.as_str().is_none_or(|text| text.starts_with("OOM")),
+                "{reply:?}"
+            );
+            refused += usize::from(reply.is_error());
+        }
+    }
+    refused
+}
+
+fn count(client: &mut Client, prefix: &str) -> usize {
+    client.lines(&["KEYS", &format!("{prefix}*")]).len()
+}
+
+/// Waits until the data in memory is within the limit, and checks that it uses most of it.
+fn until_within_limit(client: &mut Client) {
+    let bytes = until("the limit holds", || {
+        let bytes: usize = client
+            .info("memory", "used_memory_dataset")
+            .parse()
+            .expect("a number");
+        (bytes <= LIMIT_MB * MB / 64 * 65).then_some(bytes)
+    });
+    assert!(bytes > LIMIT_MB * MB * 2 / 3, "only {bytes} bytes are used");
+}
+
+#[test]
+fn a_store_keeps_its_limit_and_its_keys_however_they_are_spread() {
+    let (_dir, nodes, mut client) = start(&LIMIT);
+    shard(&nodes, "ON");
+    for prefix in ["{one}", "all"] {
+        assert_eq!(write(&mut client, prefix, 14), 0);
+        until_within_limit(&mut client);
+    }
+    assert_eq!(count(&mut client, ""), 28 * KEYS_PER_MB);
+}
+
+#[test]
+fn a_full_cache_is_sharded_and_its_leaders_keep_one_limit() {
+    let cluster = Cluster::start(&[LIMIT, LRU, ["--regions-per-node", "1"]].concat());
+    let mut client = cluster.nodes[0].client();
+    assert_eq!(write(&mut client, "old", LIMIT_MB), 0);
+    let before = count(&mut client, "old");
+    shard(&cluster.nodes, "ON");
+    until_within_limit(&mut client);
+    assert!(
+        count(&mut client, "old") > before * 2 / 3,
+        "moves evict little"
+    );
+    // One Region gets more than its third.
+    assert_eq!(write(&mut client, "{new}", LIMIT_MB), 0);
+    cluster
+        .nodes
+        .iter()
+        .for_each(|node| until_within_limit(&mut node.client()));
+    let (old, new) = (count(&mut client, "old"), count(&mut client, "{new}"));
+    assert!(
+        new > old && old > 0 && old + new < LIMIT_MB * KEYS_PER_MB,
+        "{old} old keys, {new} new ones"
+    );
+}
+
+#[test]
+fn a_store_is_not_evicted_because_each_region_would_fit() {
+    let (_dir, nodes, mut client) = start(&[]);
+    shard(&nodes, "ON");
+    write(&mut client, "k", 16);
+    assert_eq!(
+        say(
+            &mut client,
+            "CONFIG SET maxmemory 12mb maxmemory-policy allkeys-lru"
+        ),
+        "OK"
+    );
+    until("the finding", || {
+        say(&mut client, "MEMORY DOCTOR")
+            .contains("evict-stored-data")
+            .then_some(())
+    });
+    write(&mut client, "more", 2);
+    assert_eq!(count(&mut client, ""), 18 * KEYS_PER_MB);
+    assert_eq!(say(&mut client, "CONFIG SET evict-stored-data yes"), "OK");
+    until("evictions", || {
+        (count(&mut client, "") < LIMIT_MB * KEYS_PER_MB).then_some(())
+    });
+    until_within_limit(&mut client);
+}
+
+#[test]
+fn a_full_node_refuses_writes_in_all_regions_until_any_has_room() {
+    let (_dir, nodes, mut client) = start(&[]);
+    // Later Regions get the limit, and present ones the policy.
+    assert_eq!(say(&mut client, "CONFIG SET maxmemory 12mb"), "OK");
+    for order in ["ON", "MOVE 15495 2", "MOVE 3300 3"] {
+        shard(&nodes, order);
+    }
+    assert_eq!(
+        say(&mut client, "CONFIG SET maxmemory-policy volatile-lru"),
+        "OK"
+    );
+    assert_eq!(write(&mut client, "{b}", 4), 0);
+    assert!(write(&mut client, "{a}", 9) > 0);
+    assert!(say(&mut client, "SET b 1").starts_with("OOM"));
+    (0..KEYS_PER_MB).for_each(|number| {
+        assert_eq!(say(&mut client, &format!("EXPIRE {{a}}{number} 1000")), "1")
+    });
+    assert_eq!(say(&mut client, "SET b 1"), "OK");
+    assert_eq!(count(&mut client, "{b}"), 4 * KEYS_PER_MB);
+}
+
+#[test]
+fn reads_on_followers_count_at_the_leader_of_their_region() {
+    let options =
+        "--regions-per-node 1 --maxmemory-policy allkeys-lfu --lfu-log-factor 0 --lfu-decay-time 0";
+    let cluster = Cluster::start(&Vec::from_iter(options.split(' ')));
+    for order in ["ON", "MOVE 15495 2"] {
+        shard(&cluster.nodes, order);
+    }
+    let mut client = cluster.nodes[0].client();
+    say(&mut client, "SET a 1");
+    let mut frequency = || {
+        say(&mut client, "OBJECT FREQ a")
+            .parse::<u64>()
+            .expect("a number")
+    };
+    let before = frequency();
+    for mut reader in cluster.nodes.iter().map(Server::client) {
+        say(&mut reader, "READONLY");
+        say(&mut reader, "GET a");
+    }
+    until("three uses", || (frequency() == before + 3).then_some(()));
+}
