@@ -309,6 +309,7 @@ fn an_encrypted_bucket_gets_all_regions_after_an_outage() {
     let mut old = [site.start(&options(&["--sharding", "yes", "--regions-per-node", "2"]))];
     until_all_say(&old, "balanced");
     wait_for(&old[0], "ok");
+    back_up(&old[0]);
     site.bucket.set_rule(|_| Reply::Refuse(403, "AccessDenied"));
     let mut client = old[0].client();
     assert_eq!(client.text(&["SET", "k", s3::VALUE]), "OK");

@@ -173,11 +173,9 @@ impl<'r> Place<'r> {
         }
     }
 
-    /// Lets the logs drop what is saved.
+    /// Lets the logs drop what the stored head names. After a restart nothing else may tell where they go on: objects are pruned.
     pub(super) fn hold_logs(&self, shared: &Shared) {
-        log::keep_from(shared.regions.root(), self.head.index);
-        for region in others(shared) {
-            // After a restart only the stored head tells where these logs go on.
+        for region in shared.regions.each() {
             log::keep_from(&region, saved_index(&self.stored, region.id()));
         }
     }
