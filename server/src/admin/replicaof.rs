@@ -74,7 +74,8 @@ fn replicaof(call: AdminCall) -> AdminFuture {
             shared.regions.catch_up_in(shared.regions.root()).await?;
             if shared.regions.is_sharded() {
                 return Err(CommandError::reply(
-                    "ERR a sharded cluster cannot copy a server. Send RAFT.SHARD OFF, copy, and shard again. Or load a file with RAFT.IMPORT",
+                    "ERR a sharded cluster cannot copy a server. Send RAFT.SHARD OFF, copy, and shard again. \
+                     Or load a file with RAFT.IMPORT",
                 ));
             }
         }

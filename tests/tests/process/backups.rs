@@ -216,3 +216,24 @@ fn a_hole_in_the_log_begins_a_new_series_and_the_old_one_expires() {
     assert_eq!(files(second.join("backups")).len(), 1);
     assert_eq!(files(&url), [second]);
 }
+
+#[test]
+fn the_series_goes_on_after_a_kill_while_the_head_lags_behind_pruned_objects() {
+    let dir = tempfile::tempdir().expect("a directory");
+    let url = format!("{}/backups", dir.path().display());
+    let mut server = Server::start(
+        &dir.path().join("data"),
+        &["--backup-url", &url, "--backup-keep-days", "0"],
+    );
+    wait_for(&server, "ok");
+    let (mut client, series) = (server.client(), files(&url));
+    for command in ["RAFT.BACKUP", "RAFT.BACKUP", "RAFT.SNAPSHOT", "PING"] {
+        client.text(&["INCR", "n"]);
+        client.text(&[command]);
+    }
+    server.kill();
+    server.start_again();
+    server.wait_until_it_answers();
+    assert!(server.client().text(&["RAFT.BACKUP"]).ends_with('Z'));
+    assert_eq!(files(&url), series);
+}

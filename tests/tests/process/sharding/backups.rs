@@ -340,7 +340,8 @@ fn files_are_imported_and_keys_migrated_while_slots_move() {
     let mut client = plain.client();
     client.text(&["FUNCTION", "LOAD", LIBRARY]);
     say(&mut client, "DEBUG POPULATE 3000 key 200");
-    let fill = "for i = 1, 1500 do local t = {} for j = 1, 50 do t[j] = math.random() end redis.call('rpush', KEYS[1], i .. ' ' .. table.concat(t)) end";
+    let fill = "for i = 1, 1500 do local t = {} for j = 1, 50 do t[j] = math.random() end \
+                redis.call('rpush', KEYS[1], i .. ' ' .. table.concat(t)) end";
     client.text(&["EVAL", fill, "1", "{c}list"]);
     assert_eq!(say(&mut client, "SAVE"), "OK");
     let (digest, file) = (
