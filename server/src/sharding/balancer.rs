@@ -88,15 +88,12 @@ pub fn slots_left(root: &Shard, regions: usize) -> usize {
 /// The slots that have to move, ascending, by source and target.
 fn flows(root: &Shard, regions: usize) -> BTreeMap<(RegionId, RegionId), Vec<Slot>> {
     let map = root.map();
-    let pins = map
-        .pins
-        .iter()
-        .flat_map(|pin| pin.range().slots().map(|slot| (slot, RegionId(pin.region))));
-    let mut targets: BTreeMap<Slot, RegionId> = pins.collect();
-    let (owner, free) = (
-        |slot| RegionId(root.owners().of(slot).region),
-        usize::from(SLOT_COUNT) - targets.len(),
-    );
+    let (mut pins, mut free) = (vec![None; SLOT_COUNT.into()], usize::from(SLOT_COUNT));
+    for pin in &map.pins {
+        let pinned = &mut pins[pin.first as usize..=pin.last as usize];
+        pinned.fill(Some(RegionId(pin.region)));
+        free -= pinned.len();
+    }
     // With the Regions that are yet to be made.
     let ids = map
         .region_ids()
@@ -106,28 +103,27 @@ fn flows(root: &Shard, regions: usize) -> BTreeMap<(RegionId, RegionId), Vec<Slo
         .enumerate()
         .map(|(nth, id)| (id, (free + nth) / regions))
         .collect();
-    let mut surplus = Vec::new();
-    for slot in SlotRange::ALL
-        .slots()
-        .filter(|slot| !targets.contains_key(slot))
-    {
-        match room.get_mut(&owner(slot)) {
-            Some(room @ 1..) => *room -= 1,
-            _ => surplus.push(slot),
+    let mut leaving = Vec::new();
+    for owner in root.owners().ranges() {
+        let source = RegionId(owner.region);
+        let room = room.entry(source).or_default();
+        for slot in owner.range().slots() {
+            match pins[usize::from(slot.get())] {
+                None if *room > 0 => *room -= 1,
+                Some(pin) if pin == source => {}
+                pin => leaving.push((slot, source, pin)),
+            }
         }
     }
-    targets.extend(
-        surplus.into_iter().zip(
-            room.into_iter()
-                .flat_map(|(id, room)| std::iter::repeat_n(id, room)),
-        ),
-    );
-    let mut flows: BTreeMap<_, Vec<_>> = BTreeMap::new();
-    for (slot, target) in targets
+    let mut places = room
         .into_iter()
-        .filter(|(slot, target)| owner(*slot) != *target)
-    {
-        flows.entry((owner(slot), target)).or_default().push(slot);
+        .flat_map(|(id, room)| std::iter::repeat_n(id, room));
+    let mut flows: BTreeMap<_, Vec<_>> = BTreeMap::new();
+    for (slot, source, pin) in leaving {
+        let target = pin
+            .or_else(|| places.next())
+            .expect("there is room for every slot");
+        flows.entry((source, target)).or_default().push(slot);
     }
     flows
 }
