@@ -8,6 +8,7 @@ mod entries;
 mod facts;
 mod golden;
 mod json;
+mod moves;
 mod newer_forms;
 mod newer_streams;
 mod payloads;

@@ -1,0 +1,355 @@
+//! Slots move among three Regions in tiny pieces, while commands change their keys. A data set that never moves gets the same commands,
+//! and must have the same replies and digests.
+//!
+//! `MOVE_SEEDS=100..900` runs other seeds.
+
+mod load;
+mod replica;
+
+use std::collections::BTreeSet;
+
+use bytes::BytesMut;
+use prost::Message;
+use server::machine::{Call, Reach, batch};
+use server::route::step_request;
+use server::sharding::mover::Mover;
+use storage::dataset::slot_of;
+use storage::ids::{FIRST_REGION, RegionId, Slot};
+use storage::level;
+use storage::proto::command::{DeleteExpired, RaftCmdRequest, Request, RequestHeader};
+use storage::proto::shard::step::Action;
+use storage::proto::shard::{Move, MovedKey, SlotRange, StepOutcome};
+use storage::shard::Slots;
+use storage::types::{Kind, Limits};
+
+use self::load::{Load, TAGS};
+use self::replica::Replica;
+use super::random::{Arguments, text};
+
+const SEEDS: &str = "0..18";
+const MOVES: usize = 8;
+const REGIONS: usize = 3;
+
+/// Writers rest after this many steps of a move, so that tiny pieces catch up.
+const BUSY_STEPS: usize = 120;
+
+/// What the usual seeds must bring about, or the test shows little.
+const CARRIED: &str = "deletion, Json, Bloom change, String change, Hash change, Hash expiry, Set change, ZSet change, List change, \
+                       Stream change";
+
+struct Trial {
+    load: Load,
+    regions: [Replica; REGIONS],
+    reference: Replica,
+    now_ms: u64,
+    /// What committed moves have carried.
+    carried: BTreeSet<String>,
+}
+
+fn id(at: usize) -> RegionId {
+    RegionId(at as u64 + 1)
+}
+
+/// The lines of a reply, without what depends on whether a collection was loaded from disk.
+fn comparable(command: &str, reply: &[u8]) -> Vec<String> {
+    let mut lines: Vec<_> = reply
+        .split(|byte| *byte == b'\n')
+        .map(|line| line.escape_ascii().to_string())
+        .collect();
+    match command.split(' ').next().unwrap() {
+        "HGETALL" | "HKEYS" | "HVALS" | "SMEMBERS" | "SUNION" | "SINTER" | "SDIFF" => lines.sort(),
+        "HRANDFIELD" | "SRANDMEMBER" | "ZRANDMEMBER" | "DUMP" => lines.clear(),
+        _ => {}
+    }
+    lines
+}
+
+impl Trial {
+    /// With data from before sharding, when keys could be renamed into other slots and databases swapped.
+    fn new(seed: u64) -> Self {
+        let regions = std::array::from_fn(|at| Replica::new(id(at)));
+        let mut trial = Self {
+            load: Load::new(seed),
+            regions,
+            reference: Replica::new(FIRST_REGION),
+            now_ms: 1_700_000_000_000,
+            carried: BTreeSet::new(),
+        };
+        for nth in 0..300 {
+            trial.any_command(None);
+            if nth == 150 {
+                trial.line(0, ["SWAPDB 0 1", "SWAPDB 1 15"][seed as usize % 2]);
+            }
+        }
+        assert!(trial.step(FIRST_REGION, Action::TurnOn(1)).has_counted);
+        for at in 1..REGIONS {
+            assert!(
+                trial
+                    .step(FIRST_REGION, Action::AddRegion(Default::default()))
+                    .has_counted
+            );
+            let catalog = trial.regions[0].machine.change().catalog();
+            assert!(trial.step(id(at), Action::Catalog(catalog)).has_counted);
+        }
+        trial
+    }
+
+    fn entry(&self, requests: Vec<Request>) -> RaftCmdRequest {
+        // Collections of a few elements are large.
+        let limits = Limits {
+            hash_max_listpack_entries: 6,
+            set_max_intset_entries: 6,
+            set_max_listpack_entries: 6,
+            zset_max_listpack_entries: 6,
+            list_max_listpack_size: 4,
+            stream_node_max_entries: 3,
+            ..Limits::default()
+        };
+        let header = RequestHeader {
+            now_ms: self.now_ms,
+            seed: self.now_ms,
+            limits: Some(limits.into()),
+            ..RequestHeader::default()
+        };
+        RaftCmdRequest {
+            header: Some(header),
+            raise_level: level::NEWEST.0,
+            requests,
+            ..RaftCmdRequest::default()
+        }
+    }
+
+    fn step(&mut self, region: RegionId, action: Action) -> StepOutcome {
+        let entry = self.entry(vec![step_request(
+            region,
+            action,
+            self.regions[0].machine.shard().map().revision,
+        )]);
+        StepOutcome::decode(
+            self.regions[region.get() as usize - 1]
+                .append(&entry)
+                .replies,
+        )
+        .unwrap()
+    }
+
+    fn server_of(&self, slot: Slot) -> Option<usize> {
+        self.regions
+            .iter()
+            .position(|it| it.machine.shard().serves(slot))
+    }
+
+    fn any_command(&mut self, tag: Option<&str>) {
+        self.now_ms += 1 + self.load.below(5) as u64;
+        let (db, command) = (u8::from(self.load.below(5) == 0), self.load.command(tag));
+        self.command(db, &command);
+    }
+
+    fn line(&mut self, db: u8, line: &str) {
+        self.command(db, &line.split(' ').map(Vec::from).collect());
+    }
+
+    /// Runs a command on both sides, unless its slot is held or sharding forbids it.
+    fn command(&mut self, db: u8, command: &Arguments) {
+        let args: Vec<&[u8]> = command.iter().map(Vec::as_slice).collect();
+        let call = Call::find(&args).unwrap();
+        let (at, slots) = match Reach::of(call) {
+            _ if !self.regions[0].machine.is_sharded() => (Some(0), Vec::new()),
+            Reach::Slot(slot) => (self.server_of(slot), vec![SlotRange::of(slot)]),
+            _ => return,
+        };
+        let Some(at) = at else { return };
+        let (reply, expected) = if call.writes() {
+            let mut commands = BytesMut::new();
+            batch::push(&mut commands, &args);
+            let request = Request {
+                db: db.into(),
+                protocol: 2,
+                commands: commands.freeze(),
+                region: id(at).get(),
+                slots,
+                ..Request::default()
+            };
+            let entry = self.entry(vec![request]);
+            (
+                self.regions[at].append(&entry).replies,
+                self.reference.append(&entry).replies,
+            )
+        } else {
+            (
+                self.regions[at].read(db, self.now_ms, call),
+                self.reference.read(db, self.now_ms, call),
+            )
+        };
+        let name = text(command);
+        let [reply, expected] = [reply, expected].map(|reply| comparable(&name, &reply));
+        assert_eq!(
+            reply,
+            expected,
+            "{name} in database {db} of Region {}",
+            id(at)
+        );
+    }
+
+    /// Active expiry. The reference removes only what the Region may.
+    fn expire(&mut self, at: usize) {
+        let (mut entry, shard) = (self.entry(Vec::new()), self.regions[at].machine.shard());
+        let mut keys = self.regions[at].machine.change().expired(self.now_ms, 100);
+        entry.delete_expired = Some(DeleteExpired { keys: keys.clone() });
+        self.regions[at].append(&entry);
+        keys.retain(|it| shard.serves_key(&it.key));
+        entry.delete_expired = Some(DeleteExpired { keys });
+        self.reference.append(&entry);
+    }
+
+    /// What happens between two steps of a move out of `source`.
+    fn interfere(&mut self, source: usize) {
+        for _ in 0..self.load.below(5) {
+            let tag = TAGS[self.load.below(TAGS.len())];
+            self.any_command(Some(tag));
+        }
+        let at = self.load.below(REGIONS);
+        match self.load.below(30) {
+            0..3 => self.regions[at].advance_checkpoint(),
+            3 => self.regions[at].cool(),
+            4 | 5 => self.regions[at].warm(1 + self.load.below(30)),
+            6 | 7 => self.expire(at),
+            8 | 9 => drop(self.step(id(at), Action::Purge(2))),
+            // That of the source ends the move.
+            10 if at != source || self.load.below(6) == 0 => self.regions[at].restart(),
+            _ => {}
+        }
+    }
+
+    fn plan(&mut self) -> Move {
+        let slots = TAGS.map(|tag| slot_of(tag.as_bytes()));
+        let from = self.load.below(slots.len());
+        let source = self.server_of(slots[from]).unwrap();
+        let target = (source + 1 + self.load.below(REGIONS - 1)) % REGIONS;
+        let own = slots[from..]
+            .iter()
+            .filter(|slot| self.server_of(**slot) == Some(source));
+        let slots = own
+            .map(|slot| SlotRange::of(*slot))
+            .collect::<Slots>()
+            .ranges();
+        let plan = Move {
+            source: id(source).get(),
+            target: id(target).get(),
+            slots,
+            ..Move::default()
+        };
+        assert!(self.step(FIRST_REGION, Action::Plan(plan)).has_counted);
+        self.regions[0].machine.shard().map().moves[0].clone()
+    }
+
+    fn carry_out(&mut self, plan: Move) {
+        let mut carried = BTreeSet::new();
+        let source = plan.source as usize - 1;
+        let mut mover = Mover::new(plan, [1, 700, 2_000, 8_000][self.load.below(4)]);
+        let (mut steps, last_step) = (0, self.load.below(6 * BUSY_STEPS));
+        while let Some((region, action)) = mover.next_step(&self.regions[source].machine).unwrap() {
+            steps += 1;
+            if steps < BUSY_STEPS || matches!(action, Action::Hold(_)) {
+                self.interfere(source);
+            }
+            if let Action::Piece(piece) = &action {
+                carried.extend(piece.keys.iter().flat_map(contents));
+            }
+            let is_piece = matches!(action, Action::Piece(_));
+            let outcome = self.step(region, action);
+            assert!(
+                outcome.has_counted || !is_piece,
+                "the target refuses a piece"
+            );
+            // A lost answer makes the step come twice.
+            mover.answer(Some(&outcome).filter(|_| self.load.below(30) > 0), 0);
+            if steps == last_step {
+                mover.give_up("the test wants it");
+            }
+        }
+        if mover.failure().is_none() {
+            self.carried.append(&mut carried);
+        }
+    }
+
+    fn assert_same_data(&self) {
+        let digest = |replica: &Replica| replica.machine.change().digest().unwrap();
+        assert_eq!(
+            self.regions.iter().map(digest).fold(0, u64::wrapping_add),
+            digest(&self.reference),
+            "the digests differ"
+        );
+    }
+
+    /// A digest does not cover the order of scores on disk, which the target derives.
+    fn assert_same_ranks(&mut self) {
+        for (tag, number) in TAGS
+            .iter()
+            .flat_map(|tag| (0..3).map(move |number| (tag, number)))
+        {
+            let key = format!("{{{tag}}}{}", load::name('z', number));
+            for rank in (0..24).step_by(2) {
+                self.line(0, &format!("ZRANGE {key} {rank} {} WITHSCORES", rank + 1));
+                self.line(0, &format!("ZREVRANK {key} {}", load::name('m', rank)));
+            }
+        }
+    }
+
+    fn assert_no_leftovers(&mut self) {
+        for at in 0..REGIONS {
+            while self.step(id(at), Action::Purge(3)).has_counted {}
+        }
+        let keys = |replica: &Replica| replica.machine.change().count_keys_in(&[SlotRange::ALL]);
+        assert_eq!(
+            self.regions.iter().map(keys).sum::<u64>(),
+            keys(&self.reference),
+            "keys are left over"
+        );
+    }
+}
+
+/// What a key of a piece holds.
+fn contents(key: &MovedKey) -> impl Iterator<Item = String> {
+    let kind = Kind::ALL
+        .into_iter()
+        .find(|kind| *kind as u32 == key.kind && key.payload.is_some());
+    let kind = kind.map_or("deletion".to_owned(), |kind| format!("{kind:?}"));
+    let changes = key.elements.iter().filter(|it| it.is_change);
+    let changes = changes.map(|it| if it.is_expiry { " expiry" } else { " change" });
+    changes.chain([""]).map(move |what| format!("{kind}{what}"))
+}
+
+fn run(seed: u64) -> BTreeSet<String> {
+    println!("seed {seed}");
+    let mut trial = Trial::new(seed);
+    for _ in 0..MOVES {
+        let plan = trial.plan();
+        trial.carry_out(plan);
+        trial.assert_same_ranks();
+        trial.assert_same_data();
+    }
+    trial.assert_no_leftovers();
+    for region in &mut trial.regions {
+        region.cool();
+        region.restart();
+    }
+    trial.assert_same_ranks();
+    trial.assert_same_data();
+    trial.carried
+}
+
+#[test]
+fn data_that_moves_stays_equal_to_data_that_does_not() {
+    let seeds = std::env::var("MOVE_SEEDS").unwrap_or(SEEDS.to_owned());
+    let (first, end) = seeds.split_once("..").expect("MOVE_SEEDS=FIRST..END");
+    let carried: BTreeSet<_> = (first.parse().unwrap()..end.parse().unwrap())
+        .flat_map(run)
+        .collect();
+    for what in CARRIED.split(", ").filter(|_| seeds == SEEDS) {
+        assert!(
+            carried.contains(what),
+            "no move has carried a {what}: {carried:?}"
+        );
+    }
+}

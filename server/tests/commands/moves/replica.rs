@@ -1,0 +1,131 @@
+//! One Region's data, with the log that a restart replays and the upkeep that a server does in the background.
+
+use std::sync::Arc;
+
+use bytes::{Bytes, BytesMut};
+use parking_lot::RwLock;
+use prost::Message;
+use resp::{Protocol, Writer};
+use server::machine::{Call, Machine, Ran, ReadEffects};
+use storage::dataset::{Checkpoint, Dataset, DatasetOptions};
+use storage::engine::memory::MemoryEngine;
+use storage::ids::{DbIndex, LogIndex, RegionId, Term};
+use storage::proto::command::{RaftCmdRequest, RaftCmdResponse};
+use storage::proto::shard::SlotRange;
+use storage::skew::ClockSkew;
+
+pub(super) struct Replica {
+    pub(super) machine: Machine,
+    engine: Arc<MemoryEngine>,
+    log: Vec<Bytes>,
+    frozen: Option<Checkpoint>,
+}
+
+fn open(region: RegionId, engine: &Arc<MemoryEngine>) -> Machine {
+    let options = DatasetOptions {
+        maxmemory_bytes: 0,
+        hash_seed: *b"0123456789abcdef",
+        preload_from_elements: 8,
+        ..DatasetOptions::default()
+    };
+    Machine::new(Arc::new(RwLock::new(
+        Dataset::open(region, engine.clone(), options).unwrap(),
+    )))
+}
+
+impl Replica {
+    pub(super) fn new(region: RegionId) -> Self {
+        let engine = MemoryEngine::new();
+        Self {
+            machine: open(region, &engine),
+            engine,
+            log: Vec::new(),
+            frozen: None,
+        }
+    }
+
+    /// The response to the entry's last request.
+    pub(super) fn append(&mut self, entry: &RaftCmdRequest) -> RaftCmdResponse {
+        self.log.push(entry.encode_to_vec().into());
+        self.execute(self.log.len()).pop().unwrap_or_default()
+    }
+
+    fn execute(&self, index: usize) -> Vec<RaftCmdResponse> {
+        let (machine, data) = (&self.machine, &self.log[index - 1]);
+        machine
+            .apply(
+                &mut machine.change(),
+                LogIndex(index as u64),
+                Term(1),
+                data,
+                true,
+            )
+            .unwrap()
+    }
+
+    /// As under a lease: what is only on disk stays there.
+    pub(super) fn read(&self, db: u8, now_ms: u64, call: Call<'_>) -> Bytes {
+        let (dataset, mut reply) = (self.machine.dataset().read(), BytesMut::new());
+        let mut out = Writer::new(&mut reply, Protocol::Resp2);
+        let ran = call.read(
+            dataset.view(DbIndex(db), now_ms),
+            1,
+            ClockSkew::default(),
+            &mut ReadEffects::default(),
+            &mut out,
+        );
+        assert_eq!(ran.unwrap(), Ran::Answered);
+        reply.freeze()
+    }
+
+    /// Ends the checkpoint under way, or begins one.
+    pub(super) fn advance_checkpoint(&mut self) {
+        let mut dataset = self.machine.change();
+        let Some(checkpoint) = self.frozen.take() else {
+            self.frozen = dataset.freeze();
+            return;
+        };
+        dataset.checkpoint_done(checkpoint.run(&*self.engine).unwrap());
+        if let Some(cleanup) = dataset.next_cleanup() {
+            dataset.cleanup_done(cleanup.run(&*self.engine).unwrap());
+        }
+    }
+
+    /// Leaves all keys on disk only.
+    pub(super) fn cool(&mut self) {
+        for _ in 0..2 + usize::from(self.frozen.is_some()) {
+            self.advance_checkpoint();
+        }
+        self.machine.change().drop_all_clean();
+    }
+
+    /// Loads about this many keys.
+    pub(super) fn warm(&self, keys: usize) {
+        let mut dataset = self.machine.change();
+        dataset.load_again();
+        dataset.promote(keys).unwrap();
+        dataset.load_next(keys).unwrap();
+        while let Some(load) = dataset.next_load().unwrap() {
+            dataset.admit_loaded(load.read(|_| ()).unwrap()).unwrap();
+        }
+    }
+
+    /// Opens the last checkpoint and replays the log, which must lead to the same state.
+    pub(super) fn restart(&mut self) {
+        let state = |machine: &Machine| {
+            let mut dataset = machine.change();
+            (
+                dataset.shard().to_state(),
+                dataset.count_keys_in(&[SlotRange::ALL]),
+                dataset.check(0).unwrap(),
+            )
+        };
+        let before = state(&self.machine);
+        (self.machine, self.frozen) = (open(self.machine.shard().region(), &self.engine), None);
+        let saved = self.machine.change().apply_state().applied_index as usize;
+        for index in saved + 1..=self.log.len() {
+            self.execute(index);
+        }
+        assert_eq!(state(&self.machine), before, "after a replay");
+    }
+}
