@@ -1,10 +1,11 @@
 //! Runs any number of seeds of the simulated world: `cargo run --release -p tests --example trials -- swarm FIRST COUNT`.
 //! A failing seed panics with its number; the same number replays it, `--trace SEED` with every step printed.
 
+use std::ops::Range;
 use std::time::Instant;
 
 use clap::Args;
-use tests::sim::{Sabotage, swarm, trace};
+use tests::sim::{Sabotage, sharded, swarm, trace};
 
 /// Runs seeds of the simulated world.
 #[derive(Args)]
@@ -18,6 +19,9 @@ pub(crate) struct Options {
     /// Runs only this seed, and prints every step.
     #[arg(long, value_name = "SEED")]
     trace: Option<u64>,
+    /// Runs sharded clusters of 1 to 9 Stores.
+    #[arg(long)]
+    sharded: bool,
 }
 
 pub(crate) fn run(options: Options) {
@@ -25,7 +29,11 @@ pub(crate) fn run(options: Options) {
         first,
         count,
         trace,
+        sharded,
     } = options;
+    if sharded {
+        return run_sharded(first..first + count, trace);
+    }
     if let Some(seed) = trace {
         trace::print();
         let summary = swarm::run(seed, Sabotage::None);
@@ -52,5 +60,21 @@ pub(crate) fn run(options: Options) {
         "{count} seeds passed: {acknowledged} operations, {member_changes} changes of members, in {:.0} simulated seconds, {seconds:.1} s, {:.0} seeds per minute",
         simulated_ms as f64 / 1_000.0,
         count as f64 * 60.0 / seconds
+    );
+}
+
+fn run_sharded(mut seeds: Range<u64>, traced: Option<u64>) {
+    if let Some(seed) = traced {
+        trace::print();
+        seeds = seed..seed + 1;
+    }
+    let started = Instant::now();
+    let sum: sharded::Summary = seeds
+        .clone()
+        .map(|seed| sharded::swarm::run(seed, Sabotage::None))
+        .sum();
+    println!(
+        "seeds {seeds:?} passed in {:.1?}: {sum:?}",
+        started.elapsed()
     );
 }

@@ -17,7 +17,7 @@ use super::world::World;
 pub(super) const ACCOUNTS: u8 = 4;
 
 /// A string of the numbers of transfers.
-const LEDGER: &str = "ledger";
+const LEDGER: &str = "{bank}:ledger";
 
 /// Money that went from one account to another, or may have.
 #[derive(Clone, Copy, Debug)]
@@ -59,6 +59,14 @@ impl Accounts {
         }
     }
 
+    /// Panics unless the transfers explain the balances and the ledger of this replica.
+    pub(super) fn assert_explain(&self, seed: u64, machine: &Machine) {
+        let (balances, ledger) = read(machine);
+        if let Err(wrong) = self.judge(&balances, &ledger) {
+            panic!("seed {seed}: {wrong}");
+        }
+    }
+
     /// What is wrong with these balances and this ledger.
     fn judge(&self, balances: &[i64], ledger: &[u64]) -> Result<(), String> {
         if let Some((id, sum)) = self.wrong.first_key_value() {
@@ -89,8 +97,9 @@ impl Accounts {
     }
 }
 
-fn account(number: u8) -> String {
-    format!("account:{number}")
+/// All accounts have the slot of the ledger.
+pub(super) fn account(number: u8) -> String {
+    format!("{{bank}}:{number}")
 }
 
 /// The commands of a transfer.
@@ -155,9 +164,8 @@ impl World {
         self.history.settle_open(self.time_ns);
         let members = self.member_nodes();
         let running = members.iter().find_map(|node| node.running.as_ref());
-        let (balances, ledger) = read(&running.expect("a member runs").machine);
-        if let Err(wrong) = self.history.accounts.judge(&balances, &ledger) {
-            panic!("seed {}: {wrong}", self.options.seed);
-        }
+        self.history
+            .accounts
+            .assert_explain(self.options.seed, &running.expect("a member runs").machine);
     }
 }

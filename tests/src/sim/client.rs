@@ -205,17 +205,21 @@ impl History {
         self.open.contains_key(&id)
     }
 
-    /// The keys whose history no single register explains.
-    pub(super) fn contradictions(&self) -> Vec<u8> {
-        let wrong = self
+    /// Panics unless one register explains each key's history. Operations still open count as unknown.
+    pub(super) fn assert_linearizable(&mut self, seed: u64, now: u64) {
+        self.settle_open(now);
+        if let Some((key, events)) = self
             .events
-            .iter()
-            .filter(|(_, events)| !is_linearizable(events));
-        wrong.map(|(key, _)| *key).collect()
-    }
-
-    pub(super) fn events(&self, key: u8) -> &[Event] {
-        self.events.get(&key).map_or(&[], Vec::as_slice)
+            .iter_mut()
+            .find(|(_, events)| !is_linearizable(events))
+        {
+            events.sort_by_key(|event| event.invoked);
+            let list: Vec<String> = events.iter().map(|event| format!("{event:?}")).collect();
+            panic!(
+                "seed {seed}: register {key} is not linearizable:\n{}",
+                list.join("\n")
+            );
+        }
     }
 }
 

@@ -16,7 +16,7 @@
 //!
 //! A failing seed is replayed with every step printed ([`trace`], `swarm --trace SEED`).
 //!
-//! [`Sabotage`] breaks one rule on purpose: tests prove that some seed then fails.
+//! [`Sabotage`] breaks one rule on purpose: tests prove that some seed then fails. [`sharded`] is a world of several Regions.
 
 pub mod linearizable;
 mod members;
@@ -30,6 +30,7 @@ mod network;
 mod node;
 mod power;
 mod sabotage;
+pub mod sharded;
 mod snapshots;
 pub mod swarm;
 pub mod trace;

@@ -1,7 +1,7 @@
 //! One Store of the simulated world: its disk, its clock, and what runs on it until it crashes.
 
 use std::cell::Cell;
-use std::collections::VecDeque;
+use std::collections::{BTreeMap, VecDeque};
 use std::path::Path;
 use std::sync::Arc;
 
@@ -16,7 +16,7 @@ use server::raftstore::{ApplyTask, Lease, Outbox, Peer, PeerConfig, SharedLimits
 use storage::dataset::{Checkpoint, CheckpointDone, Dataset, DatasetOptions};
 use storage::engine::memory::MemoryEngine;
 use storage::engine::{Durability, Engines};
-use storage::ids::{FIRST_REGION, LogIndex, PeerId, StoreId};
+use storage::ids::{FIRST_REGION, LogIndex, PeerId, RegionId, StoreId};
 use storage::level::{self, Level};
 use storage::peer_storage::marks::Boot;
 use storage::peer_storage::{PeerStorage, PeerStorageOptions};
@@ -88,15 +88,51 @@ pub(super) struct Running {
     pub(super) lease: Arc<Lease>,
     pub(super) tasks: VecDeque<ApplyTask>,
     pub(super) checkpoint: Option<Checkpoint>,
-    /// Of records.
-    pub(super) disk: Arc<Disk>,
+    kv: Arc<MemoryEngine>,
     /// The next command is lost on its way to the data, as by a bug or a bad memory.
     pub(super) forgets: bool,
 }
 
 impl Running {
-    /// A checkpoint is durable.
-    pub(super) fn checkpoint_done(&mut self, done: CheckpointDone) -> storage::Result<()> {
+    /// The Peer, and where its output goes.
+    pub(super) fn collect(
+        &mut self,
+        disk_ns: u64,
+        sabotage: Sabotage,
+    ) -> (&mut Peer, Collected<'_>) {
+        let collected = Collected {
+            messages: Vec::new(),
+            snapshots: Vec::new(),
+            stopped: Vec::new(),
+            tasks: &mut self.tasks,
+            checkpoint: &mut self.checkpoint,
+            machine: &self.machine,
+            kv: &self.kv,
+            applied: Vec::new(),
+            clock_ns: Cell::new(0),
+            disk_ns,
+            sabotage,
+        };
+        (&mut self.peer, collected)
+    }
+
+    /// Begins a checkpoint, unless one is under way.
+    pub(super) fn freeze(&mut self) {
+        if self.checkpoint.is_none() {
+            self.checkpoint = self.machine.dataset().write().freeze();
+        }
+    }
+
+    /// Writes the checkpoint that is under way, if any.
+    pub(super) fn finish_checkpoint(&mut self) -> Option<storage::Result<()>> {
+        let done = self
+            .checkpoint
+            .take()?
+            .run(self.peer.storage().engines().kv.as_ref());
+        Some(done.and_then(|done| self.checkpoint_done(done)))
+    }
+
+    fn checkpoint_done(&mut self, done: CheckpointDone) -> storage::Result<()> {
         let mut dataset = self.machine.dataset().write();
         dataset.checkpoint_done(done);
         let index = dataset.checkpoint_index();
@@ -108,9 +144,10 @@ impl Running {
 /// One Store.
 pub(super) struct Node {
     pub(super) store: StoreId,
-    pub(super) kv: Arc<MemoryEngine>,
+    pub(super) kv: BTreeMap<RegionId, Arc<MemoryEngine>>,
     pub(super) raft: Arc<MemoryEngine>,
     pub(super) clock: Clock,
+    /// The Root's replica. A sharded world keeps its replicas itself.
     pub(super) running: Option<Running>,
     /// Counts starts: events of an earlier one are void.
     pub(super) incarnation: u64,
@@ -151,7 +188,7 @@ impl Node {
     ) -> Self {
         Self {
             store,
-            kv: MemoryEngine::new(),
+            kv: BTreeMap::new(),
             raft: MemoryEngine::new(),
             clock: Clock::new(rng),
             running: None,
@@ -197,23 +234,39 @@ impl Node {
         sabotage: Sabotage,
     ) -> storage::Result<()> {
         assert!(self.running.is_none(), "{} runs already", self.store);
-        self.incarnation += 1;
+        self.bootstrap(sabotage)?;
+        self.running = Some(self.open(FIRST_REGION, None, time_ns, snapshots, sabotage)?);
+        Ok(())
+    }
+
+    /// The disks as a Region sees them. Its kv engine is made if there is none.
+    pub(super) fn engines(&mut self, region: RegionId, sabotage: Sabotage) -> Engines {
         let (of_records, of_log) = match sabotage {
             Sabotage::CompactBeyondCheckpoint | Sabotage::InstallWithoutMark => {
                 (sabotage, Sabotage::None)
             }
             _ => (Sabotage::None, sabotage),
         };
-        let disk = self.disk(&self.kv, of_records);
-        let engines = Engines {
-            kv: disk.clone(),
+        let kv = Arc::clone(self.kv.entry(region).or_insert_with(MemoryEngine::new));
+        Engines {
+            kv: self.disk(&kv, of_records),
             raft: self.disk(&self.raft, of_log),
-        };
+        }
+    }
+
+    /// A Region whose voters are the cluster's founders.
+    pub(super) fn founded(&self) -> storage::proto::store::Region {
         let peers: Vec<(StoreId, PeerId)> = self
             .founders
             .iter()
             .map(|store| (*store, PeerId(store.get())))
             .collect();
+        bootstrap_region(&peers)
+    }
+
+    /// The first thing that a process does.
+    pub(super) fn bootstrap(&mut self, sabotage: Sabotage) -> storage::Result<()> {
+        self.incarnation += 1;
         let ident = StoreIdent {
             line: 0,
             format: 0,
@@ -221,7 +274,22 @@ impl Node {
             store_id: self.store.get(),
             birth: self.birth,
         };
-        PeerStorage::bootstrap(&engines, &ident, &bootstrap_region(&peers))?;
+        PeerStorage::bootstrap(
+            &self.engines(FIRST_REGION, sabotage),
+            &ident,
+            &self.founded(),
+        )
+    }
+
+    /// Opens the replica of the Root, or of another Region beside that `root`.
+    pub(super) fn open(
+        &mut self,
+        region: RegionId,
+        root: Option<&Running>,
+        time_ns: u64,
+        snapshots: &Path,
+        sabotage: Sabotage,
+    ) -> storage::Result<Running> {
         let options = PeerStorageOptions {
             durability: self.durability,
             log_cache_bytes: 64 << 10,
@@ -231,17 +299,21 @@ impl Node {
                 _ => Boot::new(FIRST_BOOT + self.boots),
             },
         };
-        let storage = match PeerStorage::open(engines, FIRST_REGION, options) {
+        let storage = match PeerStorage::open(self.engines(region, sabotage), region, options) {
             Err(error) if self.fuse.has_burnt() => return Err(error),
             other => other.expect("the disk holds a consistent state"),
         };
-        let dataset = open_dataset(&self.kv).expect("the kv engine holds a consistent state");
+        let kv = Arc::clone(&self.kv[&region]);
+        let dataset = open_dataset(region, &kv).expect("the kv engine holds a consistent state");
         let first = self.seed.wrapping_add(self.incarnation << 32);
-        let machine = Machine::new(Arc::new(RwLock::new(dataset)))
-            .recognising(Outstanding::of(self.store, first));
+        let outstanding = Outstanding::of(self.store, first);
+        let machine = match root {
+            None => Machine::new(Arc::new(RwLock::new(dataset))).recognising(outstanding),
+            Some(root) => root.machine.beside(dataset, outstanding)?,
+        };
         let lease = Arc::new(Lease::default());
         let config = PeerConfig {
-            region: FIRST_REGION,
+            region,
             peer: PeerId(self.store.get()),
             store: self.store,
             tick_ms: TICK_MS,
@@ -249,7 +321,10 @@ impl Node {
             heartbeat_min_ticks: 1,
             loyalty_ticks: 8,
             election_ticks: 12,
-            seed: self.seed.wrapping_add(self.incarnation),
+            seed: self
+                .seed
+                .wrapping_mul(region.get())
+                .wrapping_add(self.incarnation),
             log_retention_bytes: self.log_retention_bytes,
             limits: SharedLimits::new(limits()),
             executes: self.executes,
@@ -260,17 +335,20 @@ impl Node {
             // As if it had started long ago.
             now.monotonic_ns = 0;
         }
-        let peer = Peer::new(config, storage, lease.clone(), now).expect("raft accepts its state");
-        self.running = Some(Running {
+        let mut peer =
+            Peer::new(config, storage, lease.clone(), now).expect("raft accepts its state");
+        if let Some(root) = root {
+            peer.share_time(root.peer.logical_time());
+        }
+        Ok(Running {
             peer,
             machine,
             lease,
             tasks: VecDeque::new(),
             checkpoint: None,
-            disk,
+            kv,
             forgets: false,
-        });
-        Ok(())
+        })
     }
 
     /// Stops at once.
@@ -279,17 +357,16 @@ impl Node {
         self.running = None;
         self.fuse.clear();
         self.paused_until_ns = 0;
-        let (of_kv, of_raft) = match end {
-            End::Killed => {
-                self.kv = self.kv.kill();
-                self.raft = self.raft.kill();
-                return;
-            }
-            End::PowerFailed => (Some(rng.random()), Some(rng.random())),
-            End::AllUnsyncedLost => (None, None),
-        };
-        self.kv = self.kv.power_cut(of_kv);
-        self.raft = self.raft.power_cut(of_raft);
+        for engine in self.kv.values_mut().chain([&mut self.raft]) {
+            *engine = match end {
+                End::Killed => engine.kill(),
+                End::PowerFailed => engine.power_cut(Some(rng.random())),
+                End::AllUnsyncedLost => engine.power_cut(None),
+            };
+        }
+        if matches!(end, End::Killed) {
+            return;
+        }
         self.boots += 1;
         self.lacks_end |= self.durability == Durability::Buffered;
     }
@@ -304,7 +381,7 @@ impl Node {
     /// A new disk, empty, in the place of one that is lost.
     pub(super) fn replace_disk(&mut self, rng: &mut ChaCha8Rng) {
         assert!(self.running.is_none(), "{} runs", self.store);
-        self.kv = MemoryEngine::new();
+        self.kv.clear();
         self.raft = MemoryEngine::new();
         self.birth = rng.random();
         self.is_lost = true;
@@ -341,13 +418,13 @@ fn bootstrap_region(peers: &[(StoreId, PeerId)]) -> storage::proto::store::Regio
     }
 }
 
-fn open_dataset(kv: &Arc<MemoryEngine>) -> storage::Result<Dataset> {
+fn open_dataset(region: RegionId, kv: &Arc<MemoryEngine>) -> storage::Result<Dataset> {
     let options = DatasetOptions {
         maxmemory_bytes: 0,
         hash_seed: HASH_SEED,
         ..DatasetOptions::default()
     };
-    Dataset::open(FIRST_REGION, kv.clone(), options)
+    Dataset::open(region, kv.clone(), options)
 }
 
 /// Collects what a Peer decides; the world sends and applies it when their time has come.
@@ -399,7 +476,9 @@ impl Outbox for Collected<'_> {
     }
 
     fn reopen(&mut self) -> storage::Result<()> {
-        *self.machine.dataset().write() = open_dataset(self.kv)?;
+        let mut dataset = self.machine.dataset().write();
+        *dataset = open_dataset(dataset.shard().region(), self.kv)?;
+        self.machine.note_replaced(&dataset)?;
         if self.sabotage != Sabotage::KeepClaims {
             self.machine.outstanding().forget();
         }

@@ -12,6 +12,7 @@ use super::world::{Happening, World};
 const SYNC_MS: u64 = 1_000;
 
 /// What a Store that stops at once leaves.
+#[derive(Debug)]
 pub(super) enum End {
     /// The system has everything.
     Killed,

@@ -10,6 +10,7 @@ use prost::Message as _;
 use storage::engine::memory::MemoryEngine;
 use storage::engine::{Durability, Engine, FallibleRecords, Reader, Scan, WriteBatch};
 use storage::ids::FIRST_REGION;
+use storage::peer_storage::SYNCED_CONTEXT;
 use storage::proto::store::{PeerState, RaftLocalState, RegionLocalState};
 use storage::{Error, Result, keys};
 
@@ -55,6 +56,22 @@ pub enum Sabotage {
     IgnoreWatch,
     /// What was watched is judged when EXEC arrives, not when the log executes it.
     JudgeAtArrival,
+    /// A move counts as committed without an entry of its source.
+    CommitOutsideTheLog,
+    /// The slots of a write are checked before it is proposed, and not at apply.
+    CheckSlotsOnlyAtArrival,
+    /// Reads see the keys of slots that their Region does not serve.
+    ReadForeignKeys,
+    /// A Store that starts makes its Peers anew, except for the Root's.
+    MakePeerTwice,
+    /// A target that waits too long for the decision gives its copy up.
+    DropCopyAfterTimeout,
+    /// Steps of sharding are synced no sooner than other entries.
+    LeaveStepsUnsynced,
+    /// EXEC takes the source's log index to the Region that its key has moved to.
+    CompareIndexesOfRegions,
+    /// The leaders are asked only once where their logs end.
+    CutWithOneQuestion,
 }
 
 /// Writes that still succeed before the power fails; shared by the disks of a Store.
@@ -153,6 +170,19 @@ fn is_log_entry(key: &[u8]) -> bool {
     keys::parse_log_entry(FIRST_REGION, key).is_some()
 }
 
+fn has_step(batch: &WriteBatch) -> bool {
+    let mut values = batch
+        .clone()
+        .into_ops()
+        .into_iter()
+        .filter_map(|(_, value)| value);
+    values.any(|value| {
+        value
+            .windows(SYNCED_CONTEXT.len())
+            .any(|bytes| bytes == SYNCED_CONTEXT)
+    })
+}
+
 fn is_mark(key: &[u8], value: &[u8]) -> bool {
     key == keys::region_state(FIRST_REGION)
         && RegionLocalState::decode(value).is_ok_and(|state| state.state() == PeerState::Applying)
@@ -182,6 +212,9 @@ impl Engine for Disk {
         }
         match self.sabotage {
             Sabotage::SkipFsync => self.engine.write(batch, Durability::Buffered),
+            Sabotage::LeaveStepsUnsynced if has_step(&batch) => {
+                self.engine.write(batch, Durability::Buffered)
+            }
             Sabotage::AcknowledgeBeforeFsync => {
                 self.engine.sync()?;
                 self.engine.write(batch, Durability::Buffered)

@@ -1,9 +1,11 @@
 //! Snapshots between the Stores of the world, in place of the transport.
 
+use std::path::Path;
+
 use rand::Rng;
-use storage::ids::{FIRST_REGION, StoreId};
+use storage::ids::{FIRST_REGION, RegionId, StoreId};
 use storage::proto::command::{RaftMessage, SnapshotArrival};
-use storage::snapshot::{SnapshotReceiver, SnapshotSource};
+use storage::snapshot::{ReceivedSnapshot, SnapshotReceiver, SnapshotSource};
 
 use super::world::World;
 
@@ -83,13 +85,13 @@ impl World {
         })
     }
 
-    /// Receives the chunks into a file, as the transport does, then steps the message and reports to the sender.
+    /// Receives the snapshot, steps the message and reports to the sender.
     pub(super) fn deliver_snapshot(&mut self, number: u64) {
         let Some(Transfer {
             from,
             to,
             message,
-            mut source,
+            source,
             ..
         }) = self.transfers.remove(&number)
         else {
@@ -98,14 +100,7 @@ impl World {
         let ok = !self.network.is_cut(from, to);
         if ok {
             let path = self.snapshots.path().join(to.to_string());
-            let mut receiver =
-                SnapshotReceiver::create(&path, FIRST_REGION, source.index(), source.term())
-                    .expect("a snapshot file");
-            while let Some(chunk) = source.next_chunk().expect("a chunk") {
-                receiver.accept(&chunk).expect("a whole chunk");
-            }
-            let file = receiver.finish().expect("a whole snapshot");
-            self.deliver(to, message, Some(file));
+            self.deliver(to, message, Some(receive(&path, FIRST_REGION, source)));
         }
         self.report_snapshot(from, to, ok);
     }
@@ -129,4 +124,18 @@ impl World {
             self.settle(from);
         }
     }
+}
+
+/// Writes the chunks into a file in `dir`, as the transport does.
+pub(super) fn receive(
+    dir: &Path,
+    region: RegionId,
+    mut source: SnapshotSource,
+) -> ReceivedSnapshot {
+    let mut receiver = SnapshotReceiver::create(dir, region, source.index(), source.term())
+        .expect("a snapshot file");
+    while let Some(chunk) = source.next_chunk().expect("a chunk") {
+        receiver.accept(&chunk).expect("a whole chunk");
+    }
+    receiver.finish().expect("a whole snapshot")
 }

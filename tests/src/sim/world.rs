@@ -1,6 +1,5 @@
 //! The world's clock and events, and the verbs that tests use.
 
-use std::cell::Cell;
 use std::cmp::Reverse;
 use std::collections::{BTreeMap, BTreeSet, BinaryHeap, VecDeque};
 
@@ -404,18 +403,8 @@ impl World {
 
     /// Panics unless every register's history is linearizable. Operations still open count as unknown.
     pub fn assert_linearizable(&mut self) {
-        self.history.settle_open(self.time_ns);
-        let wrong = self.history.contradictions();
-        if let Some(&key) = wrong.first() {
-            let mut events = self.history.events(key).to_vec();
-            events.sort_by_key(|event| event.invoked);
-            let list: Vec<String> = events.iter().map(|event| format!("{event:?}")).collect();
-            panic!(
-                "seed {}: register {key} is not linearizable:\n{}",
-                self.options.seed,
-                list.join("\n")
-            );
-        }
+        self.history
+            .assert_linearizable(self.options.seed, self.time_ns);
     }
 
     /// How an operation ended, if it has.
@@ -618,9 +607,7 @@ impl World {
         let Some(running) = self.node(store.get()).running.as_mut() else {
             return;
         };
-        if running.checkpoint.is_none() {
-            running.checkpoint = running.machine.dataset().write().freeze();
-        }
+        running.freeze();
     }
 
     fn finish_checkpoint(&mut self, store: StoreId) {
@@ -628,12 +615,9 @@ impl World {
         let Some(running) = node.running.as_mut() else {
             return;
         };
-        let Some(checkpoint) = running.checkpoint.take() else {
+        let Some(result) = running.finish_checkpoint() else {
             return;
         };
-        let result = checkpoint
-            .run(running.disk.as_ref())
-            .and_then(|done| running.checkpoint_done(done));
         match result {
             Ok(()) => self.checkpoint_configuration(store),
             Err(error) => self.power_fails(store, &error),
@@ -687,30 +671,11 @@ impl World {
     pub(super) fn settle(&mut self, store: StoreId) {
         let now = self.nodes[&store].now(self.time_ns);
         let node = self.nodes.get_mut(&store).expect("a Store of this world");
-        let Some(Running {
-            peer,
-            machine,
-            tasks,
-            checkpoint,
-            ..
-        }) = node.running.as_mut()
-        else {
+        let Some(running) = node.running.as_mut() else {
             return;
         };
-        let idle = tasks.is_empty();
-        let mut collected = Collected {
-            messages: Vec::new(),
-            snapshots: Vec::new(),
-            stopped: Vec::new(),
-            tasks,
-            checkpoint,
-            machine,
-            kv: &node.kv,
-            applied: Vec::new(),
-            clock_ns: Cell::new(0),
-            disk_ns: node.disk_ns,
-            sabotage: self.options.sabotage,
-        };
+        let idle = running.tasks.is_empty();
+        let (peer, mut collected) = running.collect(node.disk_ns, self.options.sabotage);
         peer.flush_reads();
         let result = loop {
             match peer.handle_raft_ready(now, &mut collected) {

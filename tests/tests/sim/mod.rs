@@ -11,5 +11,6 @@ mod power;
 mod roster;
 mod sabotage;
 mod scenarios;
+mod sharding;
 mod swarm;
 mod transactions;

@@ -24,7 +24,7 @@ const LONG_MS: u64 = 3_000;
 const QUOTED_CHARS: usize = 300;
 
 /// The checker of histories.
-const NOT_LINEARIZABLE: &str = "is not linearizable";
+pub(super) const NOT_LINEARIZABLE: &str = "is not linearizable";
 
 /// The checker of the one committed log.
 pub(super) const COMMITTED_TWICE: &str = "and, with another entry, in term";

@@ -1,0 +1,373 @@
+//! What must hold after every entry, for every cut, and at rest.
+
+use std::collections::BTreeMap;
+use std::rc::Rc;
+use std::sync::Arc;
+
+use prost::Message;
+use server::machine::Machine;
+use server::raftstore::cut::Cutting;
+use server::sharding::balancer;
+use storage::dataset::slot_of;
+use storage::ids::{FIRST_REGION, LogIndex, RegionId, SLOT_COUNT, Slot};
+use storage::proto::command::RaftCmdRequest;
+use storage::proto::shard::step::Action;
+use storage::shard::Shard;
+
+use super::clients::request_of;
+use super::routing::read;
+use super::store::Store;
+use super::world::Scene;
+use crate::sim::accounts::account;
+use crate::sim::node::AppliedEntry;
+
+/// It holds only the [`fixed_keys`].
+pub(super) const FIXED_DB: u32 = 1;
+
+/// Keys that are written before sharding, and never again. No power cut may lose them.
+pub(super) fn fixed_keys() -> impl Iterator<Item = String> {
+    (0..12).map(|number| format!("fixed:{number}"))
+}
+
+/// The entries of a move.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+#[expect(missing_docs, reason = "they are the actions of shard.proto")]
+pub enum MoveStep {
+    Plan,
+    Begin,
+    Purge,
+    Expect,
+    Piece,
+    Hold,
+    LastPiece,
+    Commit,
+    Release,
+    Finish,
+}
+
+impl MoveStep {
+    /// In their order.
+    pub const ALL: [Self; 10] = [
+        Self::Plan,
+        Self::Begin,
+        Self::Purge,
+        Self::Expect,
+        Self::Piece,
+        Self::Hold,
+        Self::LastPiece,
+        Self::Commit,
+        Self::Release,
+        Self::Finish,
+    ];
+
+    fn of(action: &Action) -> Option<Self> {
+        Some(match action {
+            Action::Plan(_) => Self::Plan,
+            Action::Begin(_) => Self::Begin,
+            Action::Purge(_) => Self::Purge,
+            Action::Expect(_) => Self::Expect,
+            Action::Piece(piece) if piece.total_keys.is_some() => Self::LastPiece,
+            Action::Piece(_) => Self::Piece,
+            Action::Hold(_) => Self::Hold,
+            Action::Commit(_) => Self::Commit,
+            Action::Release(_) => Self::Release,
+            Action::Finish(_) => Self::Finish,
+            _ => return None,
+        })
+    }
+}
+
+/// What runs came to.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
+pub struct Summary {
+    /// Operations that were answered.
+    pub acknowledged: u64,
+    /// Waves of commands that a Region refused.
+    pub rerouted: u64,
+    /// Moves that were planned.
+    pub planned: u64,
+    /// Moves that were committed.
+    pub moved: u64,
+    /// Regions that ended.
+    pub ended: u64,
+    /// Cuts that counted.
+    pub cuts: u64,
+    /// Snapshots that arrived.
+    pub snapshots: u64,
+}
+
+impl std::iter::Sum for Summary {
+    fn sum<I: Iterator<Item = Self>>(runs: I) -> Self {
+        runs.fold(Self::default(), |sum, run| Self {
+            acknowledged: sum.acknowledged + run.acknowledged,
+            rerouted: sum.rerouted + run.rerouted,
+            planned: sum.planned + run.planned,
+            moved: sum.moved + run.moved,
+            ended: sum.ended + run.ended,
+            cuts: sum.cuts + run.cuts,
+            snapshots: sum.snapshots + run.snapshots,
+        })
+    }
+}
+
+struct Committed {
+    entry: AppliedEntry,
+    /// When its newest request was sent.
+    sent_ns: u64,
+    /// When a replica first executed it.
+    executed_ns: u64,
+}
+
+/// What any replica has executed.
+#[derive(Default)]
+pub(super) struct Record {
+    entries: BTreeMap<(RegionId, u64), Committed>,
+    /// Each Region as of the newest entry that has changed its slots.
+    shards: BTreeMap<RegionId, (LogIndex, Arc<Shard>)>,
+    /// Since a test last cleared it.
+    pub(super) steps: Vec<MoveStep>,
+}
+
+impl Record {
+    /// Unsynced entries may be lost. Changes of slots may not.
+    pub(super) fn accept_loss(&mut self) {
+        self.entries.clear();
+    }
+}
+
+/// A slot that `shard` owns, and for which `claims` is true of another Region.
+fn common_slot(shard: &Shard, other: &Shard, claims: impl Fn(Slot) -> bool) -> Option<Slot> {
+    let mut starts = [shard, other]
+        .into_iter()
+        .flat_map(|it| it.owners().ranges())
+        .map(|owner| Slot(owner.first as u16));
+    starts
+        .find(|slot| shard.region() != other.region() && shard.slots().has(*slot) && claims(*slot))
+}
+
+fn assert_apart(shard: &Shard, other: &Shard) {
+    let common = common_slot(shard, other, |slot| other.slots().has(slot));
+    assert_eq!(
+        common,
+        None,
+        "a slot has two owners: Regions {} and {}",
+        shard.region(),
+        other.region()
+    );
+}
+
+/// Keys on their way in or out do not count, and none of its own is missing.
+fn assert_counts_own_keys(machine: &Machine) {
+    let shard = machine.shard();
+    let own = fixed_keys()
+        .filter(|key| shard.slots().has(slot_of(key.as_bytes())))
+        .count();
+    let counted = read(
+        &machine.dataset().read(),
+        &request_of(FIXED_DB, &["DBSIZE".to_owned()]),
+    );
+    assert_eq!(
+        counted,
+        format!(":{own}\r\n"),
+        "Region {} counts other keys than its own",
+        shard.region()
+    );
+}
+
+impl Scene {
+    /// Every index of a Region holds one entry, whoever executes it.
+    pub(super) fn check_entry(&self, region: RegionId, entry: AppliedEntry) {
+        let (mut record, index) = (self.record.borrow_mut(), entry.index);
+        if let Some(Committed { entry: known, .. }) = record.entries.get(&(region, index)) {
+            let (first, second) = (known.term, entry.term);
+            let is_same = first == second && known.data == entry.data;
+            return assert!(
+                is_same,
+                "index {index} of Region {region} was committed in term {first} and, with another entry, in term {second}"
+            );
+        }
+        let requests = RaftCmdRequest::decode(entry.data.clone())
+            .expect("an entry")
+            .requests;
+        for action in requests
+            .iter()
+            .filter_map(|it| it.step.as_ref()?.action.as_ref())
+        {
+            tracing::info!(target: "sim", "Region {region} executes at {index}: {:.120}", format!("{action:?}"));
+            record.steps.extend(MoveStep::of(action));
+        }
+        let sent_ns = requests.iter().map(|it| it.client).max().unwrap_or(0);
+        record.entries.insert(
+            (region, index),
+            Committed {
+                entry,
+                sent_ns,
+                executed_ns: self.tasks.time_ns(),
+            },
+        );
+    }
+
+    /// After the entry at `index`: no other Region owns a slot of this one, and no leader of one would still answer a read of it.
+    pub(super) fn check_slots(&self, machine: &Machine, index: LogIndex) {
+        let (mut record, shard) = (self.record.borrow_mut(), machine.shard());
+        let (since, before) = record
+            .shards
+            .entry(shard.region())
+            .or_insert_with(|| (index, Arc::clone(&shard)));
+        if index <= *since || before.last_commit() == shard.last_commit() {
+            return;
+        }
+        self.summary.borrow_mut().moved += u64::from(shard.slots().len() > before.slots().len());
+        (*since, *before) = (index, Arc::clone(&shard));
+        record
+            .shards
+            .values()
+            .for_each(|(_, other)| assert_apart(&shard, other));
+        for store in self.running() {
+            for (region, replica) in store
+                .replicas
+                .borrow()
+                .iter()
+                .filter(|(region, _)| store.has_lease(**region))
+            {
+                let other = replica.machine.shard();
+                let common = common_slot(&shard, &other, |slot| other.serves(slot));
+                assert_eq!(
+                    common,
+                    None,
+                    "a slot has two servers: Region {}, and Region {region} at {}",
+                    shard.region(),
+                    store.id
+                );
+            }
+        }
+        assert_counts_own_keys(machine);
+    }
+
+    /// No request inside a cut was sent after an entry outside it had been executed.
+    pub(super) fn check_cut(&self, cutting: &Cutting) {
+        let entries = &self.record.borrow().entries;
+        let inside = cutting
+            .indexes()
+            .flat_map(|(region, index)| entries.range((region, 0)..=(region, index.get())));
+        let sent_ns = inside.map(|(_, it)| it.sent_ns).max().unwrap_or(0);
+        for (region, index) in cutting.indexes() {
+            let next = entries.get(&(region, index.get() + 1));
+            assert!(
+                next.is_none_or(|it| it.executed_ns >= sent_ns),
+                "a cut lacks a possible cause: entry {} of Region {region}",
+                index.next()
+            );
+        }
+        self.summary.borrow_mut().cuts += 1;
+    }
+
+    /// Why the cluster is not at rest yet. All Stores must run.
+    pub(super) fn unrest(&self) -> Option<&'static str> {
+        let stores = self.running();
+        let root = stores[0].root();
+        if root.is_sharded() && !root.map().is_balanced {
+            return Some("the balancer has work");
+        }
+        if stores
+            .iter()
+            .any(|store| !root.map().region_ids().eq(store.regions()))
+        {
+            return Some("a Store has other Regions than the map");
+        }
+        root.map().region_ids().find_map(|region| {
+            let end = |store: &Rc<Store>| {
+                store.look(region, |it| {
+                    it.peer
+                        .leads_with_all()
+                        .then(|| it.peer.storage().last_index())
+                })?
+            };
+            let (end, machine) = (stores.iter().find_map(end), stores[0].machine(region)?);
+            let reasons = [
+                (
+                    stores
+                        .iter()
+                        .any(|store| store.look(region, |it| it.peer.applied()) != end),
+                    "a replica is behind, or has no leader",
+                ),
+                (machine.shard().open().is_some(), "a move is open"),
+                (
+                    machine.shard().catalog() != root.catalog(),
+                    "a Region lacks the catalog",
+                ),
+                (
+                    machine.dataset().read().has_leftovers(),
+                    "keys are left over",
+                ),
+            ];
+            reasons
+                .into_iter()
+                .find_map(|(holds, reason)| holds.then_some(reason))
+        })
+    }
+
+    /// Every slot has one owner, which the Root knows. Replicas are equal, and the balancer wants nothing more.
+    pub(super) fn check_rest(&self) {
+        let stores = self.running();
+        let (root, replicas) = (stores[0].root(), stores[0].replicas.borrow());
+        let shards: Vec<_> = replicas.values().map(|it| it.machine.shard()).collect();
+        shards
+            .iter()
+            .for_each(|shard| shards.iter().for_each(|other| assert_apart(shard, other)));
+        assert_eq!(
+            shards.iter().map(|it| it.slots().len()).sum::<usize>(),
+            usize::from(SLOT_COUNT),
+            "a slot has no owner"
+        );
+        let settings = |machine: &Machine| machine.dataset().read().settings().clone();
+        let state = |machine: &Machine| {
+            (
+                machine.dataset().read().digest().expect("a digest"),
+                machine.shard(),
+            )
+        };
+        for (&region, replica) in replicas.iter() {
+            let (machine, first) = (&replica.machine, state(&replica.machine));
+            assert_eq!(
+                &root.owners().slots_of(region),
+                machine.shard().slots(),
+                "the Root is wrong about Region {region}"
+            );
+            assert_eq!(
+                settings(machine),
+                settings(&replicas[&FIRST_REGION].machine),
+                "Region {region} has another catalog"
+            );
+            assert_counts_own_keys(machine);
+            for other in stores[1..].iter().filter_map(|store| store.machine(region)) {
+                assert_eq!(state(&other), first, "replicas of Region {region} differ");
+            }
+        }
+        let regions = balancer::wanted_regions(&root, stores.len(), 0);
+        assert_eq!(
+            balancer::next_step(&root, regions, u64::MAX, |_, _| 1),
+            None,
+            "the balancer does not rest"
+        );
+    }
+
+    /// Registers are linearizable. Transfers are whole and done once, unless a loss was accepted. Operations still open count as unknown.
+    pub(super) fn check_history(&self) {
+        let (mut history, store) = (self.history.borrow_mut(), &self.running()[0]);
+        history.assert_linearizable(self.options.seed, self.tasks.time_ns());
+        if self.first_register.get() == 0 {
+            let bank = RegionId(
+                store
+                    .root()
+                    .owners()
+                    .of(slot_of(account(0).as_bytes()))
+                    .region,
+            );
+            history.accounts.assert_explain(
+                self.options.seed,
+                &store.machine(bank).expect("a listed Region"),
+            );
+        }
+    }
+}

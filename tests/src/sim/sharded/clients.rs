@@ -1,0 +1,322 @@
+//! Clients that stay connected to one Store: pipelines, MSET and MGET over several slots, WATCH, and transfers between accounts.
+
+use std::collections::BTreeMap;
+use std::rc::Rc;
+
+use bytes::BytesMut;
+use prost::Message;
+use resp::{Frame, FrameDecoder};
+use server::machine::batch;
+use server::region::outcome;
+use server::region::segment::Segment;
+use storage::dataset::{Watch, slot_of};
+use storage::ids::{LogIndex, RegionId};
+use storage::proto::command::{Request, Transaction, WatchedKey};
+use storage::proto::shard::SlotRange;
+
+use super::store::Store;
+use crate::sim::accounts::{ACCOUNTS, account};
+use crate::sim::client::{self, key_name};
+use crate::sim::{Client, Outcome, Sabotage};
+
+/// Registers in use, each in a slot of its own.
+pub(super) const REGISTERS: u8 = 8;
+
+/// Of the whole cluster; but each Store has at least one.
+const CLIENTS: usize = 3;
+
+/// A pipeline of commands whose arguments have no spaces.
+pub(super) fn request_of(db: u32, lines: &[String]) -> Request {
+    let mut commands = BytesMut::new();
+    for line in lines {
+        batch::push(
+            &mut commands,
+            &line.split(' ').map(str::as_bytes).collect::<Vec<_>>(),
+        );
+    }
+    Request {
+        db,
+        protocol: 2,
+        commands: commands.freeze(),
+        ..Request::default()
+    }
+}
+
+/// A register that was watched, and then read.
+pub(super) struct Watched {
+    key: u8,
+    watch: Watch,
+    seen: Option<u64>,
+}
+
+/// What the reply to a command of a pipeline tells.
+enum Asked {
+    /// The outcome of these operations.
+    Operations(Vec<u64>),
+    /// The length of the list beside this register.
+    Position(u8),
+}
+
+impl Store {
+    pub(super) fn connect_clients(self: &Rc<Self>) {
+        for _ in 0..CLIENTS.div_ceil(self.scene.nodes.len()) {
+            self.spawn(async |store| {
+                loop {
+                    store.scene.rest_ms(1..40).await;
+                    if store.scene.has_load.get() {
+                        store.ask_anything().await;
+                    }
+                }
+            });
+        }
+    }
+
+    async fn ask_anything(self: &Rc<Self>) {
+        match self.scene.any(0..10) {
+            0..4 => self.pipeline().await,
+            4 | 5 => drop(self.perform(self.any_register(), Client::Read).await),
+            6 | 7 => {
+                let [from, to] = [(); 2].map(|()| self.scene.any(0..ACCOUNTS.into()) as u8);
+                let (amount, by_script) = (self.scene.any(1..100) as u8, self.scene.any(0..4) == 0);
+                self.perform(
+                    from,
+                    Client::Transfer {
+                        to,
+                        amount,
+                        by_script,
+                    },
+                )
+                .await;
+            }
+            8 => self.audit().await,
+            _ => {
+                if let Some(watched) = self.watch(self.any_register()).await {
+                    self.scene.rest_ms(0..60).await;
+                    self.swap(watched).await;
+                }
+            }
+        }
+    }
+
+    fn any_register(&self) -> u8 {
+        self.scene.first_register.get() + self.scene.any(0..REGISTERS.into()) as u8
+    }
+
+    fn new_value(&self) -> u64 {
+        1_000 * (self.scene.history.borrow().asked() + 1)
+    }
+
+    fn invoke(&self, key: u8, action: Client) -> u64 {
+        let id = self
+            .scene
+            .history
+            .borrow_mut()
+            .invoke(key, action, self.scene.tasks.time_ns());
+        tracing::info!(target: "sim", "operation {id}: {action:?} of register {key}, asked of {}", self.id);
+        id
+    }
+
+    fn settle(&self, id: u64, outcome: Outcome) -> Outcome {
+        tracing::info!(target: "sim", "operation {id}: {outcome:?}");
+        self.scene
+            .history
+            .borrow_mut()
+            .settle(id, outcome, self.scene.tasks.time_ns());
+        outcome
+    }
+
+    /// The `count` replies to a request.
+    pub(super) async fn ask(self: &Rc<Self>, request: Request, count: usize) -> Vec<Frame> {
+        let mut decoder = FrameDecoder::new();
+        match self.run(&Segment::own(request)).await {
+            Ok(response) => decoder.push(&response.replies),
+            Err(failure) => return vec![Frame::Error(outcome::text(&failure).into()); count],
+        }
+        let replies: Vec<_> =
+            std::iter::from_fn(|| decoder.next_frame().expect("a reply")).collect();
+        assert_eq!(replies.len(), count, "the number of replies");
+        replies
+    }
+
+    /// An operation of one command or transaction.
+    pub(super) async fn perform(self: &Rc<Self>, key: u8, action: Client) -> Outcome {
+        let id = self.invoke(key, action);
+        let request = match action {
+            Client::Read => request_of(0, &[format!("GET {}", key_name(key))]),
+            _ => client::request(id, key, action),
+        };
+        self.settle(id, outcome_of(&self.ask(request, 1).await[0]))
+    }
+
+    async fn audit(self: &Rc<Self>) {
+        let names: Vec<_> = (0..ACCOUNTS).map(account).collect();
+        let replies = self
+            .ask(request_of(0, &[format!("MGET {}", names.join(" "))]), 1)
+            .await;
+        let balances = replies[0]
+            .as_slice()
+            .unwrap_or_default()
+            .iter()
+            .filter_map(Frame::as_str);
+        assert_eq!(
+            balances
+                .map(|it| it.parse::<i64>().expect("a number"))
+                .sum::<i64>(),
+            0,
+            "the accounts are not whole"
+        );
+    }
+
+    async fn pipeline(self: &Rc<Self>) {
+        let keys = [(); 3].map(|()| self.any_register());
+        let (lines, asked): (Vec<_>, Vec<_>) = (0..self.scene.any(2..8))
+            .map(|_| self.any_command(keys))
+            .unzip();
+        let mut positions = BTreeMap::new();
+        for (asked, reply) in asked
+            .into_iter()
+            .zip(self.ask(request_of(0, &lines), lines.len()).await)
+        {
+            match (asked, reply.as_integer()) {
+                (Asked::Operations(ids), _) => {
+                    for (at, id) in ids.into_iter().enumerate() {
+                        self.settle(
+                            id,
+                            outcome_of(reply.as_slice().map_or(&reply, |values| &values[at])),
+                        );
+                    }
+                }
+                (Asked::Position(key), Some(position)) => {
+                    assert!(
+                        positions.insert(key, position) < Some(position),
+                        "a command has overtaken another one of its slot: {lines:?}"
+                    );
+                }
+                (Asked::Position(_), None) => {}
+            }
+        }
+    }
+
+    fn any_command(&self, mut keys: [u8; 3]) -> (String, Asked) {
+        keys.rotate_left(self.scene.any(0..3) as usize);
+        let ([one, other, _], value) = (keys.map(key_name), self.new_value());
+        let (line, action, count) = match self.scene.any(0..12) {
+            0..2 => (format!("INCR {one}"), Client::Increment, 1),
+            2 => (format!("SET {one} {value}"), Client::Write(value), 1),
+            3 | 4 => (format!("GET {one}"), Client::Read, 1),
+            5 => (
+                format!("MSET {one} {value} {other} {value}"),
+                Client::Write(value),
+                2,
+            ),
+            6 => (format!("MGET {one} {other}"), Client::Read, 2),
+            _ => {
+                return (
+                    format!("RPUSH {{{one}}}:list {value}"),
+                    Asked::Position(keys[0]),
+                );
+            }
+        };
+        (
+            line,
+            Asked::Operations(
+                keys[..count]
+                    .iter()
+                    .map(|key| self.invoke(*key, action))
+                    .collect(),
+            ),
+        )
+    }
+
+    /// WATCH and GET. `None` if either is refused.
+    pub(super) async fn watch(self: &Rc<Self>, key: u8) -> Option<Watched> {
+        let slot = slot_of(key_name(key).as_bytes());
+        let region = RegionId(self.owners.borrow().of(slot).region);
+        let watched = vec![WatchedKey {
+            key: key_name(key).into(),
+            ..WatchedKey::default()
+        }];
+        let transaction = Some(Box::new(Transaction {
+            watched,
+            begins: true,
+            ..Transaction::default()
+        }));
+        let question = Request {
+            region: region.get(),
+            slots: vec![SlotRange::of(slot)],
+            transaction,
+            ..Request::default()
+        };
+        let told = Transaction::decode(
+            self.run_in(region, &Segment::own(question))
+                .await
+                .ok()?
+                .replies,
+        )
+        .expect("the answer to WATCH");
+        let mut watch = None;
+        self.machine(region)?.dataset().read().watch(
+            told.watched,
+            LogIndex(told.unchanged_up_to),
+            &mut watch,
+        );
+        watch.as_mut()?.last_commit = told.last_commit;
+        match self.perform(key, Client::Read).await {
+            Outcome::Value(seen) => Some(Watched {
+                key,
+                watch: watch?,
+                seen,
+            }),
+            _ => None,
+        }
+    }
+
+    /// MULTI, SET and EXEC. Whether the key has moved is left to the log, as on a Store that lags.
+    pub(super) async fn swap(self: &Rc<Self>, Watched { key, watch, seen }: Watched) -> Outcome {
+        let Some(known) = self
+            .look(watch.region(), |it| {
+                it.machine.dataset().read().unchanged_up_to(&watch)
+            })
+            .flatten()
+        else {
+            return Outcome::Changed;
+        };
+        let last_commit = if self.breaks(Sabotage::CompareIndexesOfRegions) {
+            u64::MAX
+        } else {
+            watch.last_commit
+        };
+        let demand = Transaction {
+            unchanged_up_to: known.get(),
+            watched: watch.keys(),
+            last_commit,
+            ..Transaction::default()
+        };
+        let action = Client::Swap {
+            watch: 0,
+            seen,
+            new: self.new_value(),
+        };
+        let id = self.invoke(key, action);
+        let request = Request {
+            transaction: Some(Box::new(demand)),
+            ..client::request(id, key, action)
+        };
+        self.settle(id, outcome_of(&self.ask(request, 1).await[0]))
+    }
+}
+
+fn outcome_of(reply: &Frame) -> Outcome {
+    match reply {
+        Frame::Simple(_) => Outcome::Written,
+        Frame::Integer(number) => Outcome::Number(*number as u64),
+        Frame::Bulk(_) | Frame::Null => {
+            Outcome::Value(reply.as_str().map(|text| text.parse().expect("a number")))
+        }
+        Frame::NullArray => Outcome::Changed,
+        Frame::Array(replies) => outcome_of(replies.last().expect("a transaction has commands")),
+        Frame::Error(text) if text.starts_with(b"UNCERTAIN") => Outcome::Unknown,
+        Frame::Error(text) if text.ends_with(b"not executed") => Outcome::Refused,
+        other => panic!("unexpected reply {other:?}"),
+    }
+}

@@ -1,0 +1,263 @@
+//! What Stores do by themselves. They carry out what [`Mover`], [`balancer`] and [`Cutting`] decide, and pass the catalog on.
+
+use std::rc::Rc;
+
+use prost::Message;
+use server::raftstore::cut::{self, Cutting, Mark, STOP_LIMITS_MS, Validity};
+use server::region::segment::Segment;
+use server::route::step_request;
+use server::sharding::balancer::{self, Task};
+use server::sharding::mover::Mover;
+use storage::ids::{FIRST_REGION, LogIndex, RegionId, Term};
+use storage::proto::shard::step::Action;
+use storage::proto::shard::{Decision, Empty, Move, Owner, ShardState, StepOutcome};
+
+use super::routing::HOLD;
+use super::store::Store;
+use crate::sim::Sabotage;
+
+/// About a dozen records, so that a move takes several pieces.
+const PIECE_BYTES: usize = 2_000;
+const PURGE_KEYS: u32 = 8;
+
+impl Store {
+    /// Puts a step into a Region's log.
+    pub(super) async fn step_once(
+        self: &Rc<Self>,
+        region: RegionId,
+        action: Action,
+        revision: u64,
+    ) -> Option<StepOutcome> {
+        let response = self
+            .run_in(
+                region,
+                &Segment::step(step_request(region, action, revision)),
+            )
+            .await
+            .ok()?;
+        Some(StepOutcome::decode(response.replies).expect("the outcome of a step"))
+    }
+
+    /// The same. In foul weather a copy may follow: at once, or when its move is long over.
+    async fn step(
+        self: &Rc<Self>,
+        region: RegionId,
+        action: Action,
+        revision: u64,
+    ) -> Option<StepOutcome> {
+        if self.scene.any(0..100) < self.scene.network.borrow().weather.repeated_permille.into() {
+            let (action, most_ms) = (action.clone(), 1 << self.scene.any(2..12));
+            self.spawn(async move |store| {
+                store.scene.rest_ms(0..most_ms).await;
+                store.step_once(region, action, revision).await
+            });
+        }
+        // A step outlives the patience of its sender.
+        self.spawn(async move |store| store.step_once(region, action, revision).await)
+            .await
+            .ok()?
+    }
+
+    /// Runs as long as the Region.
+    pub(super) async fn move_out_of(self: Rc<Self>, region: RegionId) -> Option<()> {
+        let (machine, mut last_move) = (self.machine(region)?, 0);
+        loop {
+            self.scene.rest_ms(5..30).await;
+            if !self.look(region, |it| it.peer.is_leader())? {
+                continue;
+            }
+            let (own, root) = (machine.shard(), self.root());
+            let mut plans = own.outgoing().into_iter().chain(&root.map().moves);
+            if let Some(plan) =
+                plans.find(|plan| plan.source == region.get() && plan.id > last_move)
+            {
+                last_move = plan.id;
+                self.carry_out(plan).await;
+            } else if let Some(plan) = own
+                .incoming()
+                .filter(|_| own.is_held() && self.breaks(Sabotage::DropCopyAfterTimeout))
+            {
+                self.scene.rest_ms(50..51).await;
+                self.step(
+                    region,
+                    Action::Release(Decision {
+                        id: plan.id,
+                        ..Decision::default()
+                    }),
+                    0,
+                )
+                .await;
+            } else if machine.dataset().read().has_leftovers() {
+                self.step(region, Action::Purge(PURGE_KEYS), 0).await;
+            }
+        }
+    }
+
+    async fn carry_out(self: &Rc<Self>, plan: &Move) -> Option<()> {
+        let (source, mut mover) = (
+            self.machine(RegionId(plan.source))?,
+            Mover::new(plan.clone(), PIECE_BYTES),
+        );
+        while self.root().map().last_move < plan.id || self.root().map().moves.contains(plan) {
+            let (region, action) = mover.next_step(&source).expect("the engine works")?;
+            if matches!(action, Action::Expect(_)) {
+                self.send_catalog(region).await;
+            }
+            let outcome = match mover.patience(self.now().monotonic_ns) {
+                _ if matches!(action, Action::Commit(_))
+                    && self.breaks(Sabotage::CommitOutsideTheLog) =>
+                {
+                    Some(made_up_commit(plan))
+                }
+                Some(patience) => self
+                    .scene
+                    .tasks
+                    .timeout(patience, self.step(region, action, 0))
+                    .await
+                    .flatten(),
+                None => self.step(region, action, 0).await,
+            };
+            if outcome.is_none() {
+                self.scene.rest_ms(5..15).await;
+            }
+            mover.answer(outcome.as_ref(), self.now().monotonic_ns);
+            if self.root().map().is_paused {
+                mover.give_up("RAFT.SHARD PAUSE");
+            }
+        }
+        Some(())
+    }
+
+    /// One try, if the Region seems to lack something.
+    async fn send_catalog(self: &Rc<Self>, region: RegionId) -> Option<StepOutcome> {
+        self.look(region, |it| {
+            it.peer
+                .leader_store()
+                .filter(|_| it.machine.shard().catalog() < self.root().catalog())
+        })??;
+        let whole = self.machine(FIRST_REGION)?.dataset().read().catalog();
+        self.step(FIRST_REGION, Action::Look(Empty {}), 0).await?;
+        let lacking = self.machine(region)?.dataset().read().lacking_of(whole);
+        self.step(region, Action::Catalog(lacking), 0).await
+    }
+
+    /// Unlike the server, it ends an empty Region at once: safety must not depend on a grace.
+    pub(super) async fn balance(self: Rc<Self>) {
+        let mut at_rest = None;
+        loop {
+            self.scene.rest_ms(5..30).await;
+            if !self.leads(FIRST_REGION) {
+                continue;
+            }
+            for region in self.regions() {
+                self.send_catalog(region).await;
+            }
+            let (root, scene) = (self.root(), &self.scene);
+            let (revision, regions) = (
+                root.map().revision,
+                balancer::wanted_regions(&root, scene.nodes.len(), 0),
+            );
+            if at_rest == Some(revision) {
+                continue;
+            }
+            let action = match balancer::next_step(&root, regions, self.now().wall_ms, |_, _| {
+                scene.batch_slots.get()
+            }) {
+                Some(Task::AddRegion) => {
+                    Action::AddRegion(scene.nodes[&self.id].borrow().founded())
+                }
+                Some(Task::Plan(plan)) => Action::Plan(plan),
+                Some(Task::RemoveRegion(id)) => Action::RemoveRegion(id.get()),
+                Some(Task::Settle) => Action::Settle(Empty {}),
+                None => {
+                    at_rest = Some(revision);
+                    continue;
+                }
+            };
+            self.step(FIRST_REGION, action, revision).await;
+        }
+    }
+
+    /// Every Store takes cuts, so some overlap.
+    pub(super) async fn take_cuts(self: Rc<Self>) {
+        loop {
+            self.scene
+                .rest_ms(0..400 * self.scene.nodes.len() as u64)
+                .await;
+            if let Some(Some(cutting)) = self.scene.tasks.timeout(HOLD, self.cut()).await {
+                self.scene.check_cut(&cutting);
+            }
+        }
+    }
+
+    async fn cut(self: &Rc<Self>) -> Option<Cutting> {
+        let layout = || {
+            (
+                self.root().map().region_ids().collect::<Vec<_>>(),
+                self.root().map().last_region,
+            )
+        };
+        let (regions, last_region) = Some(layout()).filter(|(regions, _)| regions.len() > 1)?;
+        let asks_once = self.breaks(Sabotage::CutWithOneQuestion);
+        let first = self
+            .ask_marks(&regions, if asks_once { 0 } else { STOP_LIMITS_MS[0] })
+            .await;
+        let second = if asks_once {
+            first.clone()
+        } else {
+            self.ask_marks(&regions, 0).await
+        };
+        let cutting = Cutting::new(&regions, &first, &second)?;
+        for region in &regions {
+            self.barrier(*region).await.ok()?;
+        }
+        loop {
+            match cutting.validity(|region| self.executed(region)) {
+                Validity::Counts => return (layout() == (regions, last_region)).then_some(cutting),
+                Validity::Open => self.scene.rest_ms(2..10).await,
+                Validity::Void => return None,
+            }
+        }
+    }
+
+    /// One leader after the other, so that much can happen in between.
+    async fn ask_marks(&self, regions: &[RegionId], stop_ms: u32) -> Vec<Option<Mark>> {
+        let mut marks = Vec::new();
+        for &region in regions {
+            let ask = async {
+                let leader = self.look(region, |it| it.peer.leader_store())??;
+                let asked = self.call(leader, async move |leader| {
+                    leader.propose(region, cut::question(region, stop_ms)).await
+                });
+                Mark::of(&asked.await.ok()?.ok()?)
+            };
+            marks.push(ask.await);
+        }
+        marks
+    }
+
+    fn executed(&self, region: RegionId) -> Option<Mark> {
+        self.look(region, |it| {
+            let dataset = it.machine.dataset().read();
+            Mark {
+                index: LogIndex(dataset.apply_state().applied_index),
+                term: Term(dataset.apply_state().applied_term),
+            }
+        })
+    }
+}
+
+fn made_up_commit(plan: &Move) -> StepOutcome {
+    let owners = vec![Owner {
+        version: plan.id,
+        ..Owner::default()
+    }];
+    StepOutcome {
+        has_counted: true,
+        state: Some(ShardState {
+            owners,
+            ..ShardState::default()
+        }),
+        at_ms: 0,
+    }
+}

@@ -1,0 +1,385 @@
+//! A Store's process, from its start to its crash: its Peers, their Readies, entries and checkpoints.
+
+use std::cell::{RefCell, RefMut};
+use std::collections::{BTreeMap, BTreeSet};
+use std::rc::Rc;
+use std::sync::Arc;
+use std::time::Duration;
+
+use server::machine::Machine;
+use server::raftstore::clock::Now;
+use server::raftstore::{ApplyTask, Outbox, Peer, handle_raft_readies};
+use storage::engine::Durability;
+use storage::ids::{FIRST_REGION, RegionId, StoreId};
+use storage::peer_storage::life::{self, Life};
+use storage::proto::command::RaftMessage;
+use storage::shard::{Owners, Shard};
+use storage::snapshot::SnapshotSource;
+use tokio::sync::{Notify, oneshot};
+
+use super::tasks::Process;
+use super::world::Scene;
+use crate::sim::node::{Clock, Node, Running, entries_of};
+use crate::sim::power::End;
+use crate::sim::world::TICK_MS;
+use crate::sim::{Sabotage, snapshots};
+
+pub(super) struct Store {
+    pub(super) scene: Rc<Scene>,
+    pub(super) id: StoreId,
+    pub(super) process: Rc<Process>,
+    pub(super) replicas: RefCell<BTreeMap<RegionId, Running>>,
+    /// The newest that it knows of all slots.
+    pub(super) owners: RefCell<Owners>,
+    /// The Peers that have had an input since their last Ready.
+    stirred: RefCell<BTreeSet<RegionId>>,
+    bell: Notify,
+    clock: Clock,
+}
+
+impl Store {
+    /// Starts on what the node's disks hold.
+    pub(super) fn start(scene: &Rc<Scene>, id: StoreId) -> Rc<Self> {
+        let store = Rc::new(Self {
+            scene: Rc::clone(scene),
+            id,
+            process: Rc::default(),
+            replicas: RefCell::default(),
+            owners: RefCell::default(),
+            stirred: RefCell::default(),
+            bell: Notify::new(),
+            clock: scene.nodes[&id].borrow().clock,
+        });
+        store.open_all().expect("the disks hold a consistent state");
+        store.spawn_on_disk(Self::tick);
+        store.spawn_on_disk(Self::drive);
+        if scene.options.durability == Durability::Buffered {
+            store.spawn_on_disk(Self::sync);
+        }
+        store.spawn(Self::balance);
+        store.spawn(Self::take_cuts);
+        store.connect_clients();
+        store
+    }
+
+    pub(super) fn spawn<F: Future + 'static>(
+        self: &Rc<Self>,
+        work: impl FnOnce(Rc<Self>) -> F,
+    ) -> oneshot::Receiver<F::Output> {
+        self.scene.tasks.spawn(&self.process, work(Rc::clone(self)))
+    }
+
+    /// The same for work that writes to a disk, and ends the process if the power fails meanwhile.
+    fn spawn_on_disk<F: Future<Output = storage::Result<()>> + 'static>(
+        self: &Rc<Self>,
+        work: impl FnOnce(Rc<Self>) -> F + 'static,
+    ) {
+        self.spawn(async |store| {
+            if let Err(error) = work(Rc::clone(&store)).await {
+                assert!(
+                    store.node().fuse.has_burnt(),
+                    "the disk of {} works: {error}",
+                    store.id
+                );
+                store.scene.end(store.id, &End::PowerFailed);
+            }
+        });
+    }
+
+    pub(super) fn breaks(&self, rule: Sabotage) -> bool {
+        self.scene.options.sabotage == rule
+    }
+
+    pub(super) fn now(&self) -> Now {
+        self.clock.now(self.scene.tasks.time_ns())
+    }
+
+    /// Looks at a replica, if this Store has it.
+    pub(super) fn look<T>(&self, region: RegionId, look: impl FnOnce(&Running) -> T) -> Option<T> {
+        self.replicas.borrow().get(&region).map(look)
+    }
+
+    /// Gives a Peer an input. Its Ready is handled soon.
+    pub(super) fn stir<T>(
+        &self,
+        region: RegionId,
+        input: impl FnOnce(&mut Peer, Now) -> T,
+    ) -> Option<T> {
+        self.stirred.borrow_mut().insert(region);
+        self.bell.notify_one();
+        Some(input(&mut self.replica(region)?.peer, self.now()))
+    }
+
+    pub(super) fn regions(&self) -> Vec<RegionId> {
+        self.replicas.borrow().keys().copied().collect()
+    }
+
+    pub(super) fn machine(&self, region: RegionId) -> Option<Machine> {
+        self.look(region, |it| it.machine.clone())
+    }
+
+    pub(super) fn root(&self) -> Arc<Shard> {
+        self.replicas.borrow()[&FIRST_REGION].machine.shard()
+    }
+
+    pub(super) fn leads(&self, region: RegionId) -> bool {
+        self.look(region, |it| it.peer.is_leader()) == Some(true)
+    }
+
+    pub(super) fn has_lease(&self, region: RegionId) -> bool {
+        self.look(region, |it| it.lease.is_valid_at(self.now().monotonic_ns)) == Some(true)
+    }
+
+    fn node(&self) -> RefMut<'_, Node> {
+        self.scene.nodes[&self.id].borrow_mut()
+    }
+
+    fn replica(&self, region: RegionId) -> Option<RefMut<'_, Running>> {
+        RefMut::filter_map(self.replicas.borrow_mut(), |all| all.get_mut(&region)).ok()
+    }
+
+    fn open_all(self: &Rc<Self>) -> storage::Result<()> {
+        self.node().bootstrap(self.scene.options.sabotage)?;
+        self.open(FIRST_REGION)?;
+        let raft = Arc::clone(&self.node().raft);
+        for (region, _) in life::read(&*raft)?
+            .into_iter()
+            .filter(|(_, life)| *life == Life::Made)
+        {
+            if self.breaks(Sabotage::MakePeerTwice) {
+                life::delete_log(&*raft, region)?;
+                life::begin(&*raft, region)?;
+            } else {
+                self.open(region)?;
+            }
+        }
+        Ok(())
+    }
+
+    fn open(self: &Rc<Self>, region: RegionId) -> storage::Result<()> {
+        let (scene, mut replicas) = (&self.scene, self.replicas.borrow_mut());
+        let root = replicas.get(&FIRST_REGION);
+        let running = self.node().open(
+            region,
+            root,
+            scene.tasks.time_ns(),
+            scene.snapshots.path(),
+            scene.options.sabotage,
+        )?;
+        self.owners
+            .borrow_mut()
+            .learn(running.machine.shard().owners().ranges());
+        replicas.insert(region, running);
+        self.spawn(|store| store.move_out_of(region));
+        Ok(())
+    }
+
+    /// Makes the Regions that the Root lists, and ends those that it lists no more.
+    fn follow_map(self: &Rc<Self>) -> storage::Result<()> {
+        let (root, sabotage) = (self.root(), self.scene.options.sabotage);
+        let (map, raft) = (root.map(), self.node().engines(FIRST_REGION, sabotage).raft);
+        for region in self.regions() {
+            if region.get() <= map.last_region && map.region_ids().all(|listed| listed != region) {
+                self.stir(region, |peer, _| peer.stop());
+                self.replicas.borrow_mut().remove(&region);
+                life::end(&*raft, region)?;
+                life::delete_log(&*raft, region)?;
+                self.node().kv.remove(&region);
+            }
+        }
+        for listed in &map.regions {
+            let region = RegionId(listed.id);
+            if self.replica(region).is_none()
+                && matches!(life::read(&*raft)?.get(&region), None | Some(Life::Begun))
+            {
+                life::begin(&*raft, region)?;
+                self.node().kv.remove(&region);
+                life::make(&self.node().engines(region, sabotage), listed)?;
+                self.open(region)?;
+            }
+        }
+        Ok(())
+    }
+
+    async fn tick(self: Rc<Self>) -> storage::Result<()> {
+        loop {
+            self.scene.rest_ms(TICK_MS..TICK_MS + 2).await;
+            self.follow_map()?;
+            // Later than the server does, so that many requests go astray.
+            if self.scene.any(0..6) == 0 {
+                self.owners
+                    .borrow_mut()
+                    .learn(self.root().owners().ranges());
+            }
+            for region in self.regions() {
+                self.stir(region, Peer::tick);
+            }
+        }
+    }
+
+    async fn sync(self: Rc<Self>) -> storage::Result<()> {
+        loop {
+            self.scene.rest_ms(500..1_000).await;
+            let mut replicas = self.replicas.borrow_mut();
+            replicas.values_mut().for_each(|it| it.peer.sync_begins());
+            replicas[&FIRST_REGION]
+                .peer
+                .storage()
+                .engines()
+                .raft
+                .sync()?;
+            replicas.values_mut().for_each(|it| it.peer.sync_ended());
+        }
+    }
+
+    async fn drive(self: Rc<Self>) -> storage::Result<()> {
+        loop {
+            self.bell.notified().await;
+            // Inputs of other Regions come meanwhile, and share the write.
+            self.scene.rest_ms(0..1).await;
+            self.handle_readies()?;
+        }
+    }
+
+    fn handle_readies(self: &Rc<Self>) -> storage::Result<()> {
+        let (stirred, mut replicas, disk_ns) = (
+            self.stirred.take(),
+            self.replicas.borrow_mut(),
+            self.node().disk_ns,
+        );
+        let each = replicas
+            .iter_mut()
+            .filter(|(region, _)| stirred.contains(region));
+        let mut each: Vec<_> = each
+            .map(|(region, it)| {
+                (
+                    *region,
+                    it.tasks.is_empty(),
+                    it.collect(disk_ns, Sabotage::None),
+                )
+            })
+            .collect();
+        let mut peers: Vec<_> = each
+            .iter_mut()
+            .map(|(_, _, (peer, out))| (&mut **peer, out as &mut dyn Outbox))
+            .collect();
+        peers.iter_mut().for_each(|(peer, _)| peer.flush_reads());
+        let mut handled = Ok(true);
+        while matches!(handled, Ok(true)) {
+            handled = handle_raft_readies(&mut peers, self.now());
+        }
+        // What left before the power failed has left.
+        for (region, was_idle, (peer, out)) in each {
+            assert_eq!(peer.refusal(), None, "Region {region} of {} stops", self.id);
+            out.applied
+                .into_iter()
+                .for_each(|entry| self.scene.check_entry(region, entry));
+            out.messages
+                .into_iter()
+                .for_each(|message| self.post(region, message));
+            for (message, source) in out.snapshots {
+                self.spawn(|store| store.send_snapshot(region, message, source));
+            }
+            if was_idle && !out.tasks.is_empty() {
+                self.spawn(|store| store.apply(region));
+            }
+        }
+        handled.map(drop)
+    }
+
+    fn post(&self, region: RegionId, message: RaftMessage) {
+        let Some(to) = self.scene.store(addressee(&message)) else {
+            return;
+        };
+        for delay in self.scene.delays(self.id, to.id) {
+            let message = Box::new(message.clone());
+            to.spawn(async move |to| {
+                to.scene.tasks.sleep(delay).await;
+                to.stir(region, |peer, now| peer.step(*message, None, now));
+            });
+        }
+    }
+
+    async fn send_snapshot(
+        self: Rc<Self>,
+        region: RegionId,
+        message: RaftMessage,
+        source: SnapshotSource,
+    ) {
+        let to = addressee(&message);
+        self.scene.rest_ms(1..30).await;
+        let sent = self.call(to, async move |to| {
+            to.scene.summary.borrow_mut().snapshots += 1;
+            let path = to.scene.snapshots.path().join(to.id.to_string());
+            to.stir(region, |peer, now| {
+                peer.step(
+                    message,
+                    Some(snapshots::receive(&path, region, source)),
+                    now,
+                )
+            })
+        });
+        let ok = matches!(sent.await, Ok(Some(_)));
+        self.stir(region, |peer, _| peer.report_snapshot(to, ok));
+    }
+
+    /// Runs until no task is left.
+    async fn apply(self: Rc<Self>, region: RegionId) -> Option<()> {
+        loop {
+            // Now and then followers are far ahead of their leader.
+            let is_late =
+                self.scene.any(0..1_000) < self.scene.network.borrow().weather.late_permille.into();
+            self.scene
+                .tasks
+                .sleep(Duration::from_micros(
+                    self.scene.any(0..if is_late { 40_000 } else { 500 }),
+                ))
+                .await;
+            let machine = self.machine(region)?;
+            let task = self.replica(region)?.tasks.pop_front()?;
+            for (entry, committed) in entries_of(&task).into_iter().zip(task.entries) {
+                self.scene.check_entry(region, entry);
+                let applied = ApplyTask {
+                    entries: vec![committed],
+                }
+                .execute(&machine)
+                .expect("apply")?;
+                self.scene.check_slots(&machine, applied.index);
+                self.stir(region, |peer, now| peer.on_applied(applied, now));
+            }
+            if self.scene.any(0..15) == 0 {
+                self.checkpoint(region);
+            }
+        }
+    }
+
+    /// The checkpoints under way reach the disk, and no log is synced behind them. The power must fail next.
+    pub(super) fn write_checkpoints(&self) {
+        self.node().fuse.clear();
+        for replica in self.replicas.borrow_mut().values_mut() {
+            if let Some(checkpoint) = replica.checkpoint.take() {
+                checkpoint
+                    .run(&*replica.peer.storage().engines().kv)
+                    .expect("the disk works");
+            }
+        }
+    }
+
+    /// Begins one, unless one is under way.
+    pub(super) fn checkpoint(self: &Rc<Self>, region: RegionId) {
+        if let Some(mut replica) = self.replica(region) {
+            replica.freeze();
+        }
+        self.spawn_on_disk(async move |store| {
+            store.scene.rest_ms(0..20).await;
+            store
+                .replica(region)
+                .and_then(|mut it| it.finish_checkpoint())
+                .unwrap_or(Ok(()))
+        });
+    }
+}
+
+fn addressee(message: &RaftMessage) -> StoreId {
+    StoreId(message.to_peer.as_ref().expect("an addressee").store_id)
+}

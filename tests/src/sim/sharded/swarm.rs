@@ -1,0 +1,195 @@
+//! Random orders and random faults from one seed, while clients work.
+
+use std::collections::BTreeSet;
+
+use server::region::segment::Segment;
+use storage::engine::Durability;
+use storage::ids::{FIRST_REGION, SLOT_COUNT, StoreId};
+use storage::proto::command::{Request, SettingChange};
+use storage::proto::shard::step::Action;
+use storage::proto::shard::{Empty, Owner};
+
+use super::{MoveStep, ShardedWorld, Summary};
+use crate::sim::network::Weather;
+use crate::sim::power::End;
+use crate::sim::{Options, Sabotage};
+
+/// The number of Stores, by seed. Large clusters take long, so they are rare.
+const STORES: [u64; 19] = [3, 1, 3, 2, 3, 5, 1, 3, 4, 9, 3, 3, 6, 3, 1, 7, 3, 5, 8];
+
+/// Rounds of orders and faults.
+const ROUNDS: u32 = 100;
+
+/// One run. With an odd seed, logs are synced once a second.
+pub fn run(seed: u64, sabotage: Sabotage) -> Summary {
+    let options = Options {
+        stores: STORES[seed as usize % STORES.len()],
+        weather: Weather::FOUL,
+        log_retention_bytes: if seed.is_multiple_of(3) { 1 << 20 } else { 200 },
+        durability: if seed.is_multiple_of(2) {
+            Durability::Synced
+        } else {
+            Durability::Buffered
+        },
+        sabotage,
+        ..Options::new(seed)
+    };
+    let mut swarm = Swarm {
+        world: ShardedWorld::new(options),
+        forgetful: BTreeSet::new(),
+    };
+    swarm
+        .world
+        .scene
+        .batch_slots
+        .set(swarm.world.scene.any(2_000..9_000) as usize);
+    swarm.world.start_load();
+    swarm.world.order(swarm.turn_on());
+    for _ in 0..ROUNDS {
+        let mover = swarm.run_to_any_step();
+        swarm.operate();
+        swarm.trouble(mover.unwrap_or(swarm.any_store()));
+    }
+    swarm.world.finish()
+}
+
+struct Swarm {
+    world: ShardedWorld,
+    /// Stores whose logs may lack their ends.
+    forgetful: BTreeSet<StoreId>,
+}
+
+impl Swarm {
+    fn any_store(&self) -> StoreId {
+        StoreId(1 + self.world.scene.any(0..self.world.scene.options.stores))
+    }
+
+    /// Lets some time pass, but only up to a chosen step of a move. Answers the leader of one end of a move, if there is one.
+    fn run_to_any_step(&self) -> Option<StoreId> {
+        let scene = &self.world.scene;
+        let step = MoveStep::ALL[scene.any(0..MoveStep::ALL.len() as u64) as usize];
+        let end_ns = scene.tasks.time_ns() + scene.any(1..140) * 1_000_000;
+        scene.record.borrow_mut().steps.clear();
+        while scene.tasks.step_until(end_ns) && !scene.record.borrow().steps.contains(&step) {}
+        let root = scene.store(self.any_store())?.root();
+        let plan = root.map().moves.first()?;
+        self.world
+            .leader([plan.source, plan.target][scene.any(0..2) as usize])
+            .map(StoreId)
+    }
+
+    fn turn_on(&self) -> Action {
+        let scene = &self.world.scene;
+        Action::TurnOn(scene.any(2..4).div_ceil(scene.options.stores) as u32)
+    }
+
+    /// Now and then an operator asks any Store for something, and does not wait.
+    fn operate(&self) {
+        let scene = &self.world.scene;
+        let Some(store) = scene.store(self.any_store()) else {
+            return;
+        };
+        let (root, regions) = (store.root(), store.regions());
+        let action = match scene.any(0..100) {
+            0..30 if !root.is_sharded() => self.turn_on(),
+            0..30 if root.map().is_paused => Action::Pause(false),
+            0..2 => self.turn_on(),
+            2..4 => Action::TurnOff(Empty {}),
+            4 => Action::Pause(true),
+            roll @ 5..40 if roll < 8 || root.map().is_balanced => {
+                let [one, other] = [(); 2].map(|()| scene.any(0..SLOT_COUNT.into()) as u32);
+                let region = regions
+                    .get(scene.any(0..regions.len() as u64 + 1) as usize)
+                    .map_or(0, |id| id.get());
+                Action::Pin(Owner {
+                    first: one.min(other),
+                    last: one.max(other),
+                    region,
+                    version: 0,
+                })
+            }
+            40..44 => {
+                let settings = vec![SettingChange {
+                    name: "timeout".to_owned(),
+                    value: Some(scene.any(0..1_000).to_string()),
+                }];
+                let segment = Segment::step(Request {
+                    settings,
+                    ..Request::default()
+                });
+                store.spawn(async move |store| store.run_in(FIRST_REGION, &segment).await);
+                return;
+            }
+            _ => return,
+        };
+        store.spawn(async |store| store.step_once(FIRST_REGION, action, 0).await);
+    }
+
+    /// At most one new fault, or a repair.
+    fn trouble(&mut self, id: StoreId) {
+        let (other, scene) = (self.any_store(), &self.world.scene);
+        let cut = |from, to| {
+            tracing::info!(target: "sim", "cut from {from} to {to}");
+            scene.network.borrow_mut().cut(from, to);
+        };
+        match (scene.any(0..80), scene.store(id)) {
+            (0..3, _) => self.fail(id),
+            (3, _) => {
+                self.world.black_out();
+                self.forgetful.extend(scene.nodes.keys());
+                self.world.restart_all();
+            }
+            (4..6, _) => {
+                for &other in scene.nodes.keys().filter(|other| **other != id) {
+                    cut(id, other);
+                    cut(other, id);
+                }
+            }
+            (6..9, _) if id != other => cut(id, other),
+            (9..11, Some(store)) => {
+                let ms = scene.any(10..900);
+                tracing::info!(target: "sim", "{id} stands still for {ms} ms");
+                store
+                    .process
+                    .paused_until_ns
+                    .set(scene.tasks.time_ns() + ms * 1_000_000);
+            }
+            (11..13, Some(_)) if scene.options.durability == Durability::Synced => {
+                scene.nodes[&id].borrow().fuse.set(scene.any(1..12))
+            }
+            (13..25, Some(store)) => {
+                let regions = store.regions();
+                let region = regions[scene.any(0..regions.len() as u64) as usize];
+                store.stir(region, |peer, now| peer.transfer_leader_to(other, now));
+            }
+            (25..40, _) => {
+                tracing::info!(target: "sim", "the network is whole");
+                scene.network.borrow_mut().heal();
+            }
+            (40..60, _) => self.world.restart_all(),
+            _ => {}
+        }
+    }
+
+    /// The power fails, or, where that could lose what was acknowledged, the process is killed.
+    fn fail(&mut self, id: StoreId) {
+        let scene = &self.world.scene;
+        self.forgetful.retain(|id| {
+            scene.store(*id).is_none_or(|store| {
+                store
+                    .replicas
+                    .borrow()
+                    .values()
+                    .any(|it| it.peer.is_forgetful())
+            })
+        });
+        if scene.options.durability == Durability::Synced
+            || self.forgetful.len() < (scene.nodes.len() - 1) / 2
+        {
+            self.forgetful.insert(id);
+            scene.end(id, &End::PowerFailed);
+        } else {
+            scene.end(id, &End::Killed);
+        }
+    }
+}

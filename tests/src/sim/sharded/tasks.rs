@@ -1,0 +1,156 @@
+//! Futures that run in simulated time, in one thread and always in the same order.
+
+use std::cell::{Cell, RefCell};
+use std::collections::{BTreeMap, VecDeque};
+use std::future::poll_fn;
+use std::pin::Pin;
+use std::rc::Rc;
+use std::sync::Arc;
+use std::task::{Context, Poll, Wake, Waker};
+use std::time::Duration;
+
+use parking_lot::Mutex;
+use tokio::sync::oneshot;
+
+use crate::sim::trace;
+
+/// The owner of tasks. They stand still with it, and end with it.
+#[derive(Default)]
+pub(super) struct Process {
+    pub(super) has_ended: Cell<bool>,
+    pub(super) paused_until_ns: Cell<u64>,
+}
+
+struct Task {
+    process: Rc<Process>,
+    future: Pin<Box<dyn Future<Output = ()>>>,
+    waker: Waker,
+}
+
+struct Bell {
+    task: u64,
+    woken: Arc<Mutex<VecDeque<u64>>>,
+}
+
+impl Wake for Bell {
+    fn wake(self: Arc<Self>) {
+        self.woken.lock().push_back(self.task);
+    }
+}
+
+#[derive(Default)]
+pub(super) struct Tasks {
+    time_ns: Cell<u64>,
+    /// Numbers tasks and timers.
+    sequence: Cell<u64>,
+    all: RefCell<BTreeMap<u64, Task>>,
+    woken: Arc<Mutex<VecDeque<u64>>>,
+    timers: RefCell<BTreeMap<(u64, u64), Waker>>,
+}
+
+impl Tasks {
+    pub(super) fn time_ns(&self) -> u64 {
+        self.time_ns.get()
+    }
+
+    /// The task runs even if nobody waits for its result.
+    pub(super) fn spawn<T: 'static>(
+        &self,
+        process: &Rc<Process>,
+        work: impl Future<Output = T> + 'static,
+    ) -> oneshot::Receiver<T> {
+        let (task, (tell, told)) = (self.next_number(), oneshot::channel());
+        let waker = Waker::from(Arc::new(Bell {
+            task,
+            woken: Arc::clone(&self.woken),
+        }));
+        waker.wake_by_ref();
+        let future = Box::pin(async move { drop(tell.send(work.await)) });
+        self.all.borrow_mut().insert(
+            task,
+            Task {
+                process: Rc::clone(process),
+                future,
+                waker,
+            },
+        );
+        told
+    }
+
+    pub(super) async fn sleep(&self, time: Duration) {
+        let (end_ns, number) = (self.time_ns() + time.as_nanos() as u64, self.next_number());
+        poll_fn(|context| {
+            if self.time_ns() >= end_ns {
+                return Poll::Ready(());
+            }
+            self.timers
+                .borrow_mut()
+                .insert((end_ns, number), context.waker().clone());
+            Poll::Pending
+        })
+        .await
+    }
+
+    pub(super) async fn timeout<T>(
+        &self,
+        limit: Duration,
+        work: impl Future<Output = T>,
+    ) -> Option<T> {
+        tokio::select! {
+            biased;
+            done = work => Some(done),
+            () = self.sleep(limit) => None,
+        }
+    }
+
+    /// Lets the next thing happen. False if nothing happens before `end_ns`, which is then the time.
+    pub(super) fn step_until(&self, end_ns: u64) -> bool {
+        let woken = self.woken.lock().pop_front();
+        if let Some(task) = woken {
+            self.poll(task);
+            return true;
+        }
+        let mut timers = self.timers.borrow_mut();
+        let due = timers.first_entry().filter(|timer| timer.key().0 <= end_ns);
+        self.time_ns
+            .set(due.as_ref().map_or(end_ns, |timer| timer.key().0));
+        trace::note_time(self.time_ns());
+        due.map(|timer| timer.remove().wake()).is_some()
+    }
+
+    /// Drops the tasks of processes that have ended.
+    pub(super) fn sweep(&self) {
+        self.all
+            .borrow_mut()
+            .retain(|_, task| !task.process.has_ended.get());
+    }
+
+    fn poll(&self, number: u64) {
+        let Some(mut task) = self
+            .all
+            .borrow_mut()
+            .remove(&number)
+            .filter(|task| !task.process.has_ended.get())
+        else {
+            return;
+        };
+        let until_ns = task.process.paused_until_ns.get();
+        if until_ns > self.time_ns() {
+            self.timers
+                .borrow_mut()
+                .insert((until_ns, self.next_number()), task.waker.clone());
+        } else if task
+            .future
+            .as_mut()
+            .poll(&mut Context::from_waker(&task.waker))
+            .is_ready()
+        {
+            return;
+        }
+        self.all.borrow_mut().insert(number, task);
+    }
+
+    fn next_number(&self) -> u64 {
+        self.sequence.replace(self.sequence.get() + 1)
+    }
+}
