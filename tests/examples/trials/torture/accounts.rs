@@ -38,12 +38,12 @@ pub(crate) struct Transfer {
     entry: Push,
 }
 
-fn names(cycle: u64) -> [String; ACCOUNTS] {
-    std::array::from_fn(|account| format!("account:{cycle}:{account}"))
+fn names(tag: &str) -> [String; ACCOUNTS] {
+    std::array::from_fn(|account| format!("account:{tag}:{account}"))
 }
 
-fn ledger(cycle: u64) -> String {
-    format!("ledger:{cycle}")
+fn ledger(tag: &str) -> String {
+    format!("ledger:{tag}")
 }
 
 /// Balances as they were read; an account that is not there has nothing.
@@ -73,7 +73,7 @@ fn judge(frame: &Frame) -> Option<String> {
 impl Worker {
     /// Moves money if the account has enough; false if the connection is of no more use.
     pub(crate) fn transfer(&mut self, client: &mut Client) -> bool {
-        let names = names(self.cycle);
+        let names = names(&self.tag);
         let (from, to, amount) = self.draw_transfer();
         if !self.watch(client, &names[from]) {
             return false;
@@ -89,7 +89,7 @@ impl Worker {
         }
         self.hesitate();
         let number = self.unique();
-        let (text, ledger) = (amount.to_string(), ledger(self.cycle));
+        let (text, ledger) = (amount.to_string(), ledger(&self.tag));
         let answer = self.timed(|worker| {
             let commands: [&[&str]; 3] = [
                 &["DECRBY", &names[from], &text],
@@ -118,10 +118,10 @@ impl Worker {
 
     /// The same with a script.
     pub(crate) fn transfer_by_script(&mut self, client: &mut Client) -> bool {
-        let names = names(self.cycle);
+        let names = names(&self.tag);
         let (from, to, amount) = self.draw_transfer();
         let number = self.unique();
-        let ledger = ledger(self.cycle);
+        let ledger = ledger(&self.tag);
         let keys = [&names[from], &names[to], &ledger].map(String::as_str);
         let args = [amount.to_string(), CREDIT.to_string(), number.to_string()];
         let args = args.each_ref().map(String::as_str);
@@ -160,7 +160,7 @@ impl Worker {
 
     /// Reads all accounts, with one command, one transaction or one script.
     pub(crate) fn audit(&mut self, client: &mut Client) -> bool {
-        let names = names(self.cycle);
+        let names = names(&self.tag);
         let names = names.each_ref().map(String::as_str);
         let kind = self.random.random_range(0..3);
         let answer = self.timed(|worker| match kind {
@@ -185,8 +185,8 @@ impl Worker {
 }
 
 /// The ledger has every transfer that was acknowledged, none twice and none that was refused, and explains the balances.
-pub(crate) fn check(cycle: u64, seen: &[Seen], client: &mut Client) -> Result<(), String> {
-    let (names, ledger) = (names(cycle), ledger(cycle));
+pub(crate) fn check(tag: &str, seen: &[Seen], client: &mut Client) -> Result<(), String> {
+    let (names, ledger) = (names(tag), ledger(tag));
     let mut read = vec!["MGET"];
     read.extend(names.iter().map(String::as_str));
     // What was not answered may happen yet: all is read at one moment.

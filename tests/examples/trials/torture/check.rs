@@ -7,10 +7,15 @@ use tests::process::Client;
 use tests::sim::linearizable::{Event, is_linearizable};
 
 use crate::torture::accounts;
-use crate::torture::load::{Push, Seen};
+use crate::torture::load::{Habits, Push, Seen};
 
 /// The first thing that is wrong.
-pub(crate) fn check(cycle: u64, seen: &[Seen], client: &mut Client) -> Result<(), String> {
+pub(crate) fn check(
+    cycle: u64,
+    habits: Habits,
+    seen: &[Seen],
+    client: &mut Client,
+) -> Result<(), String> {
     if let Some(wrong) = seen.iter().find_map(|seen| seen.wrong.as_ref()) {
         return Err(wrong.clone());
     }
@@ -28,7 +33,7 @@ pub(crate) fn check(cycle: u64, seen: &[Seen], client: &mut Client) -> Result<()
             ));
         }
     }
-    accounts::check(cycle, seen, client)?;
+    accounts::check(&habits.tag(cycle), seen, client)?;
     let name = format!("list:{cycle}");
     let reply = client.call(&["LRANGE", &name, "0", "-1"]);
     let reply = reply.map_err(|error| format!("{name} cannot be read: {error}"))?;

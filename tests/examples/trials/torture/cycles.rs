@@ -22,7 +22,7 @@ use crate::torture::network::Network;
 use crate::torture::nodes::{FreePorts, Nodes};
 use crate::torture::stage::{Health, Setting, Stage, Terms};
 use crate::torture::workloads::{Phase, Workload, messages, queues};
-use crate::torture::{check, reported};
+use crate::torture::{check, reported, shards};
 
 /// Clients whose histories are judged, and writers of many keys beside them.
 const CLIENTS: u64 = 6;
@@ -58,6 +58,9 @@ pub(crate) struct Options {
     /// `unshare --net --mount` as root.
     #[arg(long)]
     namespaces: bool,
+    /// The cluster is sharded. In most cycles, slots move while the faults strike.
+    #[arg(long)]
+    sharded: bool,
 }
 
 impl Options {
@@ -89,13 +92,21 @@ pub(crate) fn run(options: &Options, dir: &Path) -> Result<(), String> {
     let free = FreePorts {
         next: options.first_port,
     };
-    let mut nodes = Nodes::start(options.nodes, dir, &network, free, Vec::new());
+    let directives = shards::OPTIONS
+        .into_iter()
+        .filter(|_| options.sharded)
+        .map(str::to_owned);
+    let mut nodes = Nodes::start(options.nodes, dir, &network, free, directives.collect());
+    if options.sharded {
+        shards::turn_on(&nodes.addresses());
+    }
     let mut random = ChaCha8Rng::seed_from_u64(options.seed);
     let mut totals = Totals::default();
     let started = Instant::now();
     let habits = Habits {
         epoch: started,
         watch: !options.ignore_watch,
+        sharded: options.sharded,
     };
     let mut result = Ok(());
     while result.is_ok()
@@ -120,6 +131,10 @@ pub(crate) fn run(options: &Options, dir: &Path) -> Result<(), String> {
         })
     });
     totals.report(started.elapsed());
+    if options.sharded {
+        let [done, given_up] = shards::logged_moves(dir);
+        println!("moves: {done} done, {given_up} given up");
+    }
     let (cycle, seed) = (totals.cycles, options.seed);
     result.map_err(|what| format!("in cycle {cycle} of seed {seed}: {what}"))
 }
@@ -137,13 +152,14 @@ fn cycle(
     let seed = random.random();
     let load = Load::start_at(WRITERS, &addresses, number);
     let clients = Clients::start(CLIENTS, &addresses, number, seed, habits);
-    let stage = stage(nodes, number);
+    let stage = stage(nodes, number, habits.sharded);
     let workloads = [
         queues::start_reliable(&stage)?,
         messages::start_plain(&stage),
     ];
     wait_for(&clients, 100, "operations before the faults");
-    let faults = Fault::draw(random, network);
+    let mut faults = Fault::draw(random, network);
+    faults.splice(..0, Fault::beside(number).filter(|_| habits.sharded));
     for fault in &faults {
         fault.strike(nodes, network, random);
         let ms = random.random_range(20..500);
@@ -154,11 +170,18 @@ fn cycle(
     network.heal();
     nodes.revive();
     nodes.settle();
+    nodes.finish_moves();
+    if faults.contains(&Fault::Unshard) {
+        shards::wait_until_off(&nodes.addresses());
+        shards::turn_on(&nodes.addresses());
+    } else if habits.sharded {
+        shards::wait_until_balanced(&nodes.addresses());
+    }
     wait_for(&clients, 100, "operations after the faults");
     let seen = clients.stop();
     let verdict = load.stop(number);
     let mut client = until("a node serves", || serving(nodes));
-    check::check(number, &seen, &mut client)?;
+    check::check(number, habits, &seen, &mut client)?;
     for gone in nodes.count()..addresses.len() {
         stage.set_health(gone, Health::Down);
     }
@@ -171,7 +194,7 @@ fn cycle(
 }
 
 /// For the workers and subscribers of a cycle. Faults come at any time, so its clients always hurry.
-fn stage(nodes: &Nodes, cycle: u64) -> Arc<Stage> {
+fn stage(nodes: &Nodes, cycle: u64, sharded: bool) -> Arc<Stage> {
     let setting = Setting {
         run: cycle,
         dir: nodes.dir().to_owned(),
@@ -181,6 +204,7 @@ fn stage(nodes: &Nodes, cycle: u64) -> Arc<Stage> {
         terms: Terms {
             patience: PATIENCE.as_secs(),
             busy: true,
+            sharded,
         },
     };
     let stage = Stage::new(setting, &nodes.addresses());

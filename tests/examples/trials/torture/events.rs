@@ -11,6 +11,7 @@ use tests::process::until;
 
 use crate::torture::network::Network;
 use crate::torture::nodes::{FreePorts, Nodes};
+use crate::torture::shards;
 use crate::torture::stage::{Blow, Health, Moment, Setting, Stage, Terms};
 use crate::torture::workloads::{Phase, Row, Verdict, Workload};
 
@@ -42,10 +43,12 @@ pub(crate) enum Event {
     Removal,
     /// It becomes the leader. If it leads, it hands over, and later leads again.
     Handover,
+    /// Every slot of a sharded cluster moves, by orders to this node.
+    Move,
 }
 
 impl Event {
-    pub(crate) const ALL: [Self; 8] = [
+    pub(crate) const ALL: [Self; 9] = [
         Self::Kill,
         Self::Stop,
         Self::Freeze,
@@ -55,6 +58,7 @@ impl Event {
         Self::Join,
         Self::Removal,
         Self::Handover,
+        Self::Move,
     ];
 
     pub(crate) fn name(self) -> &'static str {
@@ -67,11 +71,23 @@ impl Event {
             Self::Join => "join",
             Self::Removal => "removal",
             Self::Handover => "handover",
+            Self::Move => "move",
         }
     }
 
     pub(crate) fn kills(self) -> bool {
         matches!(self, Self::Kill | Self::Restart)
+    }
+
+    /// Whether an operator moves slots meanwhile.
+    fn comes_with_orders(self, terms: Terms) -> bool {
+        terms.sharded && (self == Self::Move || self.kills())
+    }
+
+    /// Whether slots move, by orders or because the members change.
+    pub(crate) fn moves_slots(self, terms: Terms) -> bool {
+        self.comes_with_orders(terms)
+            || (terms.sharded && matches!(self, Self::Join | Self::Removal))
     }
 
     pub(crate) fn freezes(self) -> bool {
@@ -86,7 +102,7 @@ impl Event {
             // Waits end after two seconds of silence, subscriptions after four.
             Self::Freeze => Duration::from_millis(4500) + slack,
             Self::Stall(time) => time,
-            Self::Stop | Self::Join | Self::Removal | Self::Handover => HURRY,
+            Self::Stop | Self::Join | Self::Removal | Self::Handover | Self::Move => HURRY,
         }
     }
 }
@@ -123,15 +139,21 @@ pub(crate) fn start_cluster(dir: &Path, rows: &[&Row], free: FreePorts, terms: T
     std::fs::create_dir_all(dir).expect("a directory");
     let patient = terms.busy.then_some("--election-hold-ms 15000");
     let options = rows.iter().map(|row| row.options).chain(patient);
-    let words = options.flat_map(str::split_whitespace);
+    let words = options
+        .flat_map(str::split_whitespace)
+        .chain(shards::OPTIONS.into_iter().filter(|_| terms.sharded));
     let options = words.map(|word| word.replace("DIR", &dir.display().to_string()));
-    Nodes::start(
+    let nodes = Nodes::start(
         FOUNDERS,
         dir,
         &Arc::new(Network::Direct),
         free,
         options.collect(),
-    )
+    );
+    if terms.sharded {
+        shards::turn_on(&nodes.addresses());
+    }
+    nodes
 }
 
 /// An event on a stage.
@@ -194,16 +216,18 @@ impl<'a> Play<'a> {
         }
         get_on(&mut all, Phase::Before);
         self.stage.lead(self.leader)?;
-        self.stage.hurry(HURRY);
-        sleep(RUN_UP);
         let blow = self.strike()?;
         self.stage.note(blow);
         sleep(self.event.grace(self.stage.setting.terms));
+        self.nodes.finish_moves();
         if !matches!(self.event, Event::Stall(_)) {
             get_on(&mut all, Phase::During);
         }
         self.stage.hurry(HURRY);
         self.repair()?;
+        if self.stage.setting.terms.sharded {
+            shards::wait_until_balanced(&self.stage.serving_addresses());
+        }
         let healed = Some(Moment::now());
         self.stage.note(Blow { healed, ..blow });
         get_on(&mut all, Phase::After);
@@ -220,7 +244,17 @@ impl<'a> Play<'a> {
     }
 
     fn strike(&mut self) -> Result<Blow, String> {
-        let (place, began) = (self.place(), Moment::now());
+        let place = self.place();
+        let first_order = self
+            .event
+            .comes_with_orders(self.stage.setting.terms)
+            .then(Moment::now);
+        if first_order.is_some() {
+            self.nodes.start_moves(place);
+        }
+        self.stage.hurry(HURRY);
+        sleep(RUN_UP);
+        let began = first_order.unwrap_or_else(Moment::now);
         let health = match self.event {
             Event::Kill | Event::Restart => {
                 self.nodes.kill(place);
@@ -250,6 +284,7 @@ impl<'a> Play<'a> {
                 self.stage.lead(heir)?;
                 Health::Serves
             }
+            Event::Move => Health::Serves,
         };
         let struck = Moment::now();
         self.stage.set_health(place, health);

@@ -8,6 +8,7 @@ use rand_chacha::ChaCha8Rng;
 
 use crate::torture::network::{Network, Rule};
 use crate::torture::nodes::Nodes;
+use crate::torture::shards;
 
 /// One kind of trouble.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
@@ -27,6 +28,10 @@ pub(crate) enum Fault {
     Replace,
     Grow,
     Shrink,
+    /// Slots move during the other faults of the cycle.
+    Move,
+    /// `RAFT.SHARD OFF` just before them, and `ON` behind them.
+    Unshard,
 }
 
 /// How often each is drawn, of their sum. Those that need a whole cluster come alone.
@@ -70,6 +75,15 @@ impl Fault {
                 .filter(|fault| *fault != Self::Replace),
         );
         all
+    }
+
+    /// What a sharded cluster does while the faults of this cycle strike. It goes by turns, so that a short run has each.
+    pub(crate) fn beside(cycle: u64) -> Option<Self> {
+        match cycle % 6 {
+            0 => None,
+            3 => Some(Self::Unshard),
+            _ => Some(Self::Move),
+        }
     }
 
     /// Does it. Returns when the nodes are as it left them; repairs come at the end of the cycle.
@@ -131,6 +145,8 @@ impl Fault {
             Self::Replace => nodes.replace(one),
             Self::Grow => nodes.grow(one),
             Self::Shrink => nodes.shrink(),
+            Self::Move => nodes.start_moves(one),
+            Self::Unshard => shards::order(&nodes.addresses(), "OFF"),
         }
     }
 }

@@ -71,6 +71,18 @@ pub(crate) struct Habits {
     pub(crate) epoch: Instant,
     /// Whether they watch what they are about to change.
     pub(crate) watch: bool,
+    /// Whether keys that are used together need a hash tag.
+    pub(crate) sharded: bool,
+}
+
+impl Habits {
+    /// The part of their names that such keys of a cycle share.
+    pub(crate) fn tag(self, cycle: u64) -> String {
+        match self.sharded {
+            true => format!("{{{cycle}}}"),
+            false => cycle.to_string(),
+        }
+    }
 }
 
 /// The clients of one cycle.
@@ -96,6 +108,7 @@ impl Clients {
                 let worker = Worker {
                     number,
                     cycle,
+                    tag: habits.tag(cycle),
                     addresses: addresses.to_vec(),
                     random: ChaCha8Rng::seed_from_u64(seed ^ (number << 48)),
                     stop: Arc::clone(&stop),
@@ -147,6 +160,8 @@ pub(crate) struct Answer {
 pub(crate) struct Worker {
     number: u64,
     pub(crate) cycle: u64,
+    /// See [`Habits::tag`].
+    pub(crate) tag: String,
     addresses: Vec<SocketAddr>,
     pub(crate) random: ChaCha8Rng,
     stop: Arc<AtomicBool>,
@@ -279,6 +294,9 @@ impl Worker {
         }
         let text = frame.as_str().unwrap_or_default().to_owned();
         let word = text.split(' ').next().unwrap_or_default().to_owned();
+        if word == "CROSSSLOT" || word == "MOVED" {
+            self.seen.wrong = Some(format!("a plain client with keys of one slot got {text}"));
+        }
         let not_done = NOT_DONE.contains(&word.as_str());
         *self.seen.errors.entry(word).or_default() += 1;
         if not_done { End::NotDone } else { End::Unknown }

@@ -27,7 +27,7 @@ pub(crate) struct Options {
     /// Cases, as WORKLOAD/EVENT/TARGET. A part may be `*`, and parts at the end may be left out. Without any, all cases run.
     ///
     /// Workloads: queues, pubsub, events, tracking, watch, backups, pauses, cache, link. Events: kill, stop, freeze, stall, restart, join,
-    /// removal, handover. Targets: leader, client, third.
+    /// removal, handover. Targets: leader, client, third. `--sharded` adds the event move, and has no workload link.
     cases: Vec<String>,
     /// Runs only this many scenes of each group of workloads, with different events.
     #[arg(long)]
@@ -86,6 +86,14 @@ pub(crate) fn run(options: &Options, dir: &Path) -> Result<(), String> {
 }
 
 impl Options {
+    fn can_meet(&self, row: &Row, event: Event) -> bool {
+        match self.terms.sharded {
+            // A sharded cluster refuses REPLICAOF.
+            true => row.name != "link",
+            false => event != Event::Move,
+        }
+    }
+
     fn scenes(&self) -> Result<Vec<Scene>, String> {
         let mut unused: Vec<&String> = self.cases.iter().collect();
         let mut random = ChaCha8Rng::seed_from_u64(self.seed);
@@ -96,11 +104,15 @@ impl Options {
                 .into_iter()
                 .flat_map(|event| Target::ALL.map(|target| (event, target)))
             {
-                let rows = group.iter().filter(|row| {
-                    let parts = [row.name, event.name(), target.name()];
-                    unused.retain(|pattern| !names(pattern, parts));
-                    self.cases.is_empty() || self.cases.iter().any(|pattern| names(pattern, parts))
-                });
+                let rows = group
+                    .iter()
+                    .filter(|row| self.can_meet(row, event))
+                    .filter(|row| {
+                        let parts = [row.name, event.name(), target.name()];
+                        unused.retain(|pattern| !names(pattern, parts));
+                        self.cases.is_empty()
+                            || self.cases.iter().any(|pattern| names(pattern, parts))
+                    });
                 let rows: Vec<&Row> = rows.collect();
                 scenes.extend((!rows.is_empty()).then_some(Scene {
                     rows,
@@ -215,11 +227,7 @@ impl Scene {
         let result = play.run(&self.rows);
         *story = stage.story();
         *verdicts = result?;
-        let serving = stage
-            .serving()
-            .into_iter()
-            .map(|place| nodes.address(place));
-        wait_for_equal_digests(&serving.collect::<Vec<_>>());
+        wait_for_equal_digests(&stage.serving_addresses());
         Ok(())
     }
 }

@@ -7,6 +7,7 @@
 //! | `queues` | How many jobs do many events lose? | [`endurance`] |
 //!
 //! All modes share [`nodes`]. [`workloads`] has the clients and checkers of the last two, and [`events`] what happens to the nodes.
+//! With `--sharded`, each mode gets a cluster with a Region for each node, and [`shards`] moves their slots.
 
 mod accounts;
 mod check;
@@ -20,6 +21,7 @@ mod matrix;
 mod network;
 mod nodes;
 mod registers;
+mod shards;
 mod stage;
 mod workloads;
 

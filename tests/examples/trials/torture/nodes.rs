@@ -9,6 +9,7 @@ use rustix::process::Signal;
 use tests::process::{Client, Server, free_port, until, wait_for_equal_digests};
 
 use crate::torture::network::{Network, Ports};
+use crate::torture::shards::Moves;
 
 const SECRET: [&str; 2] = ["--cluster-secret", "secret of the torture"];
 
@@ -64,6 +65,7 @@ pub(crate) struct Nodes {
     generation: usize,
     /// Nodes that the cluster began with.
     founders: usize,
+    moves: Option<Moves>,
 }
 
 /// Nodes that join beyond those that the cluster began with.
@@ -97,6 +99,7 @@ impl Nodes {
             options,
             generation: 0,
             founders: count,
+            moves: None,
         };
         for (place, &ports) in ports.iter().enumerate() {
             nodes.add_place(ports);
@@ -385,6 +388,18 @@ impl Nodes {
         let Ok(reply) = asked else { return false };
         let text = reply.as_str().unwrap_or_default().to_owned();
         text.contains("raft_member0:") && !text.contains(&format!("node={id},"))
+    }
+
+    /// Keeps the slots of a sharded cluster moving, at first by orders to the node at `place`.
+    pub(crate) fn start_moves(&mut self, place: usize) {
+        self.moves = Some(Moves::start(&self.addresses(), place));
+    }
+
+    /// Ends that, once every slot has moved.
+    pub(crate) fn finish_moves(&mut self) {
+        if let Some(moves) = self.moves.take() {
+            moves.finish();
+        }
     }
 
     /// Waits until all nodes have the same data.

@@ -59,8 +59,8 @@ impl Worker {
 
     /// Reads or writes both keys of the pair, with one command or one transaction.
     pub(crate) fn use_pair(&mut self, client: &mut Client) -> bool {
-        let key = format!("register:{}:{PAIR}", self.cycle);
-        let other = format!("other:{}:{PAIR}", self.cycle);
+        let key = format!("register:{}:{PAIR}", self.tag);
+        let other = format!("other:{}:{PAIR}", self.tag);
         let value = self.unique();
         let text = value.to_string();
         let (writes, in_transaction) = (self.random.random(), self.random.random());

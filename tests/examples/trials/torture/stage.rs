@@ -70,6 +70,11 @@ pub(crate) struct Blow {
 }
 
 impl Blow {
+    /// Whether nothing was done to the node at `place`.
+    pub(crate) fn spares(self, place: usize) -> bool {
+        place != self.place || self.event == Event::Move
+    }
+
     /// A kill of a node that has no clients, for forgeries.
     pub(crate) fn elsewhere(at: Moment) -> Self {
         Self {
@@ -92,6 +97,9 @@ pub(crate) struct Terms {
     /// and needless disconnections and aborted transactions are only counted.
     #[arg(long)]
     pub(crate) busy: bool,
+    /// The cluster is sharded. Slots move in the event `move`, and also during `kill` and `restart`.
+    #[arg(long)]
+    pub(crate) sharded: bool,
 }
 
 /// What does not change during a run.
@@ -155,6 +163,13 @@ impl Stage {
     pub(crate) fn serving(&self) -> Vec<usize> {
         let serves = |place: &usize| self.health(*place) == Health::Serves;
         (0..self.setting.places).filter(serves).collect()
+    }
+
+    pub(crate) fn serving_addresses(&self) -> Vec<SocketAddr> {
+        self.serving()
+            .into_iter()
+            .filter_map(|place| self.address(place))
+            .collect()
     }
 
     /// Clients make hardly any pause for this time, so that commands are under way when the event comes.

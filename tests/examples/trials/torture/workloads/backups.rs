@@ -1,7 +1,8 @@
 //! Backups to a directory, with one under way when the event comes.
 //!
 //! The log goes on being saved, and a backup can be made afterwards. The moment of the event and later ones can be restored. A restore has
-//! each write that was acknowledged until its moment, once, and none that was sent after it.
+//! each write that was acknowledged until its moment, once, and none that was sent after it. A sharded cluster goes back to its
+//! last cut before that moment, which is no older than the last `backup_log_time` that a node has told.
 
 use std::collections::BTreeSet;
 use std::io;
@@ -31,6 +32,8 @@ struct Restores {
     /// The list at each moment.
     lists: Vec<(Moment, Result<Vec<u64>, String>)>,
     clock_error: Duration,
+    /// Of a sharded cluster, the seconds in which it is known to have made a cut.
+    cuts: Option<BTreeSet<Moment>>,
 }
 
 struct Backups {
@@ -38,6 +41,8 @@ struct Backups {
     writes: Arc<Mutex<Vec<Span>>>,
     /// The whole second behind each is restored.
     moments: Vec<Moment>,
+    /// Each `backup_log_time` that a node has told.
+    saved: BTreeSet<Moment>,
     clients: Crew,
 }
 
@@ -57,6 +62,7 @@ pub(super) fn start(stage: &Arc<Stage>) -> Result<Box<dyn Workload>, String> {
         stage: Arc::clone(stage),
         writes,
         moments: Vec::new(),
+        saved: BTreeSet::new(),
         clients,
     }))
 }
@@ -76,12 +82,13 @@ fn write(line: &mut Line<'_>, writes: &Mutex<Vec<Span>>) -> io::Result<()> {
 
 impl Backups {
     /// Every node says that the writes until `moment` are saved.
-    fn wait_until_saved(&self, moment: Moment) -> Result<(), String> {
+    fn wait_until_saved(&mut self, moment: Moment) -> Result<(), String> {
         let stage = &self.stage;
         stage.serving().into_iter().try_for_each(|place| {
             stage.wait(|| {
                 let status = stage.info(place, "persistence", "backup_status")?;
                 let saved = stage.info(place, "persistence", "backup_log_time")?;
+                self.saved.extend(saved.parse().map(|seconds| Moment(Duration::from_secs(seconds))));
                 let is_saved = saved.parse().is_ok_and(|seconds: u64| seconds > moment.0.as_secs());
                 ensure(status == "ok" && is_saved, || {
                     format!("the log is not saved: node {} has backup_status:{status} and backup_log_time:{saved}", place + 1)
@@ -131,6 +138,12 @@ impl Workload for Backups {
         self.stage.ask("RAFT.BACKUP")?;
         let end = Moment::now();
         self.wait_until_saved(end)?;
+        let is_sharded = self.stage.setting.terms.sharded;
+        if let Some(&cut) = self.saved.last().filter(|_| is_sharded) {
+            // This restore must have every write until the end.
+            self.moments.push(cut);
+            self.wait_until_saved(cut)?;
+        }
         self.clients.stop();
         self.moments.push(end);
         let next_second = |at: &Moment| Moment(Duration::from_secs(at.0.as_secs() + 1));
@@ -138,6 +151,7 @@ impl Workload for Backups {
         let lists = moments.into_iter().map(|at| (at, self.restore(at)));
         let restores = Restores {
             lists: lists.collect(),
+            cuts: is_sharded.then(|| self.saved.clone()),
             writes: self.writes.lock().clone(),
             clock_error: match self.stage.setting.terms.busy {
                 true => CLOCK_ERROR_IF_BUSY,
@@ -166,7 +180,12 @@ impl Restores {
     }
 
     fn lacks(&self, moment: Moment, list: &[u64]) -> Option<String> {
-        let is_due = |span: &Span| span.succeeded_before(Moment(moment.0 - self.clock_error));
+        let moment = match &self.cuts {
+            Some(cuts) => *cuts.range(..moment).next_back()?,
+            None => moment,
+        };
+        let is_due =
+            |span: &Span| span.succeeded_before(Moment(moment.0.saturating_sub(self.clock_error)));
         let mut writes = (0..).zip(&self.writes);
         let (id, span) = writes.find(|(id, span)| is_due(span) && !list.contains(id))?;
         Some(format!(

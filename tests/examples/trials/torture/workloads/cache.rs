@@ -9,19 +9,24 @@ use std::thread::sleep;
 use std::time::Duration;
 
 use parking_lot::Mutex;
-use tests::process::Client;
 
-use super::{Forgery, History, Phase, Verdict, Workload, ensure};
-use crate::torture::crew::{Crew, Line, post};
+use super::{Forgery, History, Phase, Verdict, Workload, all_succeed, ensure};
+use crate::torture::crew::{Crew, Line};
 use crate::torture::stage::{Moment, Stage, call, number, text};
 
 /// A `volatile-` policy, because only then can memory be full for good.
 pub(super) const OPTIONS: &str = "--maxmemory 2mb --maxmemory-policy volatile-lru";
 
+/// As in [`OPTIONS`].
+const MAXMEMORY_BYTES: usize = 2 << 20;
+
+/// The index of slots that each further Region has. It counts as data, so a sharded cache needs it on top to hold as many keys.
+const REGION_BYTES: usize = 880 << 10;
+
 const VALUE_BYTES: usize = 2_000;
 
 /// More keys than this cannot fit. About half as many do.
-const CAPACITY: u64 = (2 << 20) / VALUE_BYTES as u64;
+const CAPACITY: u64 = (MAXMEMORY_BYTES / VALUE_BYTES) as u64;
 
 /// A writer sends this many keys, and pauses.
 const BURST: usize = 4;
@@ -61,6 +66,10 @@ struct Cache {
 }
 
 pub(super) fn start(stage: &Arc<Stage>) -> Result<Box<dyn Workload>, String> {
+    if stage.setting.terms.sharded {
+        let bytes = MAXMEMORY_BYTES + (stage.setting.places - 1) * REGION_BYTES;
+        stage.ask(&format!("RAFT.CLUSTER SET maxmemory {bytes}"))?;
+    }
     fill(stage, "first", CAPACITY)?;
     let usage = Arc::<Mutex<Usage>>::default();
     let mut writers = Crew::new(stage);
@@ -77,15 +86,6 @@ pub(super) fn start(stage: &Arc<Stage>) -> Result<Box<dyn Workload>, String> {
 
 fn set(key: &str) -> String {
     format!("SET {key} {} EX 3600", "v".repeat(VALUE_BYTES))
-}
-
-/// Sends commands at once, and fails if one of them does.
-fn all_succeed(client: &mut Client, commands: &[String]) -> Result<(), String> {
-    post(client, commands).map_err(|error| error.to_string())?;
-    commands.iter().try_for_each(|_| {
-        let reply = client.reply().map_err(|error| error.to_string())?;
-        ensure(!reply.is_error(), || text(&reply).to_owned())
-    })
 }
 
 fn fill(stage: &Stage, prefix: &str, count: u64) -> Result<(), String> {

@@ -13,7 +13,7 @@ use parking_lot::Mutex;
 
 use super::{Forgery, History, Phase, Span, Verdict, Workload, ensure};
 use crate::torture::crew::{Crew, Line};
-use crate::torture::stage::{Blow, Health, Moment, Stage, items, text};
+use crate::torture::stage::{Blow, Health, Moment, Setting, Stage, items, text};
 
 pub(super) const OPTIONS: &str = "--notify-keyspace-events K$x";
 
@@ -39,18 +39,24 @@ enum Way {
 
 impl Way {
     /// Only the last reply counts.
-    fn commands(self, run: u64, id: usize) -> Vec<String> {
+    fn commands(self, setting: &Setting, from: usize, id: usize) -> Vec<String> {
+        let run = setting.run;
+        // A sharded cluster keeps the order of events, and of the scripts in a pipeline, only within a slot.
+        let (prefix, keys) = match setting.terms.sharded {
+            true => (format!("news:{run}:{{{from}}}"), "1 note"),
+            false => (format!("news:{run}"), "0"),
+        };
         let publish = format!("PUBLISH news:{run} {id}");
         let by_script = format!("redis.call('PUBLISH','news:{run}',{id})");
         let set = "redis.call('SET',KEYS[1],1)";
         match self {
             Self::Publish => vec![publish],
             Self::WritingScript => vec![format!("EVAL {set};{by_script} 1 note")],
-            Self::ReadingScript => vec![format!("EVAL {by_script} 0")],
+            Self::ReadingScript => vec![format!("EVAL {by_script} {keys}")],
             Self::Transaction => vec!["MULTI".into(), "SET note 1".into(), publish, "EXEC".into()],
-            Self::Set => vec![format!("SET news:{run}:set:{id} 1")],
-            Self::SetByScript => vec![format!("EVAL {set} 1 news:{run}:set:{id}")],
-            Self::Expiry => vec![format!("SET news:{run}:expired:{id} 1 PX 100")],
+            Self::Set => vec![format!("SET {prefix}:set:{id} 1")],
+            Self::SetByScript => vec![format!("EVAL {set} 1 {prefix}:set:{id}")],
+            Self::Expiry => vec![format!("SET {prefix}:expired:{id} 1 PX 100")],
         }
     }
 }
@@ -166,7 +172,7 @@ fn publish(line: &mut Line<'_>, news: &Mutex<News>, ways: &[Way], from: usize) -
             let (messages, span) = (&mut news.lock().messages, Span::begin());
             let id = messages.len();
             messages.push(Message { from, way, span });
-            (id, way.commands(line.stage.setting.run, id))
+            (id, way.commands(&line.stage.setting, from, id))
         });
         let (ids, commands): (Vec<usize>, Vec<Vec<String>>) = pair.unzip();
         line.post(&commands.concat())?;
@@ -328,7 +334,7 @@ impl News {
     fn disturbed(&self, one: &Subscription) -> Option<String> {
         let (blow, closed) = (self.harmless?, one.closed?);
         // A node that joins may drop its first subscribers.
-        let is_bystander = one.place != blow.place && one.confirmed < blow.began;
+        let is_bystander = blow.spares(one.place) && one.confirmed < blow.began;
         (is_bystander && !one.is_visit).then(|| {
             let node = one.place + 1;
             format!("the subscriber at node {node} is disconnected at {closed}, although nothing happened to its node")

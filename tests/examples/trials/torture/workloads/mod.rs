@@ -14,7 +14,10 @@ mod watch;
 
 use std::sync::Arc;
 
-use crate::torture::stage::{Moment, Stage};
+use tests::process::Client;
+
+use crate::torture::crew::post;
+use crate::torture::stage::{Moment, Stage, text};
 
 /// Starts the clients of a workload.
 type Start = fn(&Arc<Stage>) -> Result<Box<dyn Workload>, String>;
@@ -174,4 +177,13 @@ impl Span {
 /// `Ok` if the condition holds.
 fn ensure(holds: bool, complaint: impl FnOnce() -> String) -> Result<(), String> {
     if holds { Ok(()) } else { Err(complaint()) }
+}
+
+/// Sends commands at once, and fails if one of them does.
+fn all_succeed(client: &mut Client, commands: &[String]) -> Result<(), String> {
+    post(client, commands).map_err(|error| error.to_string())?;
+    commands.iter().try_for_each(|_| {
+        let reply = client.reply().map_err(|error| error.to_string())?;
+        ensure(!reply.is_error(), || text(&reply).to_owned())
+    })
 }

@@ -12,7 +12,7 @@ use std::time::Duration;
 use parking_lot::Mutex;
 use resp::Frame;
 
-use super::{Forgery, History, Phase, Span, Verdict, Workload, ensure};
+use super::{Forgery, History, Phase, Span, Verdict, Workload, all_succeed, ensure};
 use crate::torture::crew::{Crew, Line};
 use crate::torture::events::FOUNDERS;
 use crate::torture::stage::{Blow, Health, Moment, Stage, items, number, text};
@@ -34,7 +34,7 @@ const READS: &[(&[&str], bool)] = &[
     (&["GETRANGE K 0 -1"], true),
     (&["EVAL return(redis.call('GET',KEYS[1])) 1 K"], true),
     (&["MULTI", "GET K", "EXEC"], true),
-    (&["MULTI", "SET note 1", "GET K", "EXEC"], true),
+    (&["MULTI", "SET {K}:note 1", "GET K", "EXEC"], true),
     (&["SET note 1", "GET K"], true),
     (&["EXISTS K"], false),
     (&["TYPE K"], false),
@@ -94,8 +94,8 @@ struct Tracking {
 }
 
 pub(super) fn start(stage: &Arc<Stage>) -> Result<Box<dyn Workload>, String> {
-    let pairs: String = (0..KEYS).map(|key| format!(" copy:{key} 0")).collect();
-    stage.ask(&format!("MSETNX{pairs}"))?;
+    let sets: Vec<String> = (0..KEYS).map(|key| format!("SETNX copy:{key} 0")).collect();
+    stage.wait(|| all_succeed(&mut stage.connect(stage.serving()[0])?, &sets))?;
     let copies = Arc::new(Mutex::new(Copies {
         changes: vec![Vec::new(); KEYS],
         holders: Vec::new(),
@@ -202,9 +202,9 @@ fn hold(line: &mut Line<'_>, shared: &Mutex<Copies>, me: usize, mode: &str) -> i
             continue;
         }
         let commands = missing.iter().flat_map(|&(key, way)| {
-            let name = format!(" copy:{key}");
+            let (name, tag) = (format!(" copy:{key}"), format!("{{copy:{key}}}"));
             let commands = READS[way].0.iter();
-            commands.map(move |command| command.replace(" K", &name))
+            commands.map(move |command| command.replace(" K", &name).replace("{K}", &tag))
         });
         let sent = Moment::now();
         line.post(&commands.collect::<Vec<_>>())?;
@@ -300,7 +300,7 @@ impl Copies {
 
     fn disturbed(&self) -> Option<String> {
         let blow = self.harmless?;
-        let is_bystander = |place: usize| place != blow.place && place < FOUNDERS;
+        let is_bystander = |place: usize| blow.spares(place) && place < FOUNDERS;
         let (place, at) = self
             .hangups
             .iter()

@@ -48,7 +48,7 @@ struct Vigil {
 impl Vigil {
     fn send_exec(&mut self) {
         // A connection that is closed executes nothing.
-        let set = format!("SET {}:executed 1", self.key);
+        let set = format!("SET {{{}}}:executed 1", self.key);
         let _ = post(&mut self.client, &["MULTI", &set, "EXEC"]);
     }
 }
@@ -73,6 +73,8 @@ struct Transactions {
     counter: u64,
     /// Set if needless aborts are faults.
     strict: Option<Blow>,
+    /// A move of its slot counts as a change of a watched key.
+    have_slots_moved: bool,
 }
 
 struct Watch {
@@ -150,7 +152,9 @@ impl Watch {
             let reply = (0..3).try_fold(resp::Frame::Null, |_, _| vigil.client.reply());
             let hangs = matches!(&reply, Err(error) if error.kind() == io::ErrorKind::WouldBlock);
             ensure(!hangs, || format!("EXEC hangs at node {}", vigil.place + 1))?;
-            let exists = self.stage.ask(&format!("EXISTS {}:executed", vigil.key))?;
+            let exists = self
+                .stage
+                .ask(&format!("EXISTS {{{}}}:executed", vigil.key))?;
             let was_executed = number(&exists) == Some(1);
             if was_executed || reply.is_ok_and(|reply| reply.is_null()) {
                 let vigils = &mut self.seen.lock().vigils;
@@ -194,6 +198,10 @@ impl Workload for Watch {
         let mut seen = self.seen.lock().clone();
         seen.counter = number(&self.stage.ask("GET counter")?).unwrap_or(0);
         seen.strict = self.stage.blow().filter(|_| !self.stage.setting.terms.busy);
+        seen.have_slots_moved = self
+            .stage
+            .blow()
+            .is_some_and(|blow| blow.event.moves_slots(self.stage.setting.terms));
         Ok(seen.verdict())
     }
 }
@@ -281,11 +289,10 @@ impl Transactions {
     }
 
     fn aborted_vigil(&self) -> Option<String> {
-        let blow = self.strict?;
-        let is_bystander = |place: usize| place != blow.place;
+        let blow = self.strict.filter(|_| !self.have_slots_moved)?;
         let mut vigils = self.vigils.iter();
         let (place, ..) = vigils.find(|(place, fate, was_executed)| {
-            !was_executed && *fate == Fate::Untouched && is_bystander(*place)
+            !was_executed && *fate == Fate::Untouched && blow.spares(*place)
         })?;
         Some(format!(
             "a WATCH at node {} does not outlast an event at another node",
@@ -294,6 +301,7 @@ impl Transactions {
     }
 
     fn make_strict(&mut self) {
+        self.have_slots_moved = false;
         self.strict = Some(Blow::elsewhere(Moment::now()));
     }
 }

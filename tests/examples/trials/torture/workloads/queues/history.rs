@@ -182,7 +182,7 @@ impl Queue {
 
     /// A node that joins refuses commands at first.
     fn disturbed(&self, blow: Blow) -> Option<String> {
-        let is_bystander = |one: &&Worker| one.place != blow.place && one.place < FOUNDERS;
+        let is_bystander = |one: &&Worker| blow.spares(one.place) && one.place < FOUNDERS;
         let mut bystanders = self.workers.iter().filter(is_bystander);
         let worker =
             bystanders.find(|one| !one.broken_waits.is_empty() || !one.errors.is_empty())?;

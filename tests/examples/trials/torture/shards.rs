@@ -1,0 +1,184 @@
+//! A sharded cluster: orders of `RAFT.SHARD`, and an operator who keeps its slots moving.
+
+use std::net::SocketAddr;
+use std::path::Path;
+use std::sync::Arc;
+use std::sync::atomic::{AtomicBool, AtomicUsize, Ordering};
+use std::thread::{self, JoinHandle};
+use std::time::Duration;
+
+use storage::ids::SLOT_COUNT;
+use tests::process::{Client, until};
+
+use crate::torture::stage::{call, text};
+
+/// One Region for each node, whatever cores the machine has.
+pub(crate) const OPTIONS: [&str; 2] = ["--regions-per-node", "1"];
+
+/// The slots move in this many parts, among as many Regions.
+const PARTS: usize = 3;
+
+/// After this time the operator takes a node for frozen. An order itself waits up to three seconds for nodes that lag.
+const REPLY_TIMEOUT: Duration = Duration::from_secs(5);
+
+/// Between two commands of the operator.
+const LOOK_INTERVAL: Duration = Duration::from_millis(10);
+
+fn ask(node: SocketAddr, command: &str) -> Option<String> {
+    let mut client = Client::connect_to(node).ok()?;
+    client.stream().set_read_timeout(Some(REPLY_TIMEOUT)).ok()?;
+    Some(text(&call(&mut client, command).ok()?).to_owned())
+}
+
+/// Sends `RAFT.SHARD words` until a node takes it.
+pub(crate) fn order(nodes: &[SocketAddr], words: &str) {
+    let command = format!("RAFT.SHARD {words}");
+    until(&command, || {
+        nodes.iter().find_map(|&node| ask(node, &command))
+    });
+}
+
+/// Shards a whole cluster, and waits until it is at rest.
+pub(crate) fn turn_on(nodes: &[SocketAddr]) {
+    order(nodes, "ON");
+    wait_until_balanced(nodes);
+}
+
+/// `nodes` are all members.
+pub(crate) fn wait_until_balanced(nodes: &[SocketAddr]) {
+    wait_until_all_say(nodes, "balanced", nodes.len());
+}
+
+pub(crate) fn wait_until_off(nodes: &[SocketAddr]) {
+    wait_until_all_say(nodes, "off", 1);
+}
+
+fn wait_until_all_say(nodes: &[SocketAddr], state: &str, regions: usize) {
+    let fields = [
+        format!("raft_sharding:{state}"),
+        format!("raft_regions:{regions}"),
+    ];
+    for &node in nodes {
+        until(&format!("{node} says {fields:?}"), || {
+            let info = ask(node, "INFO raft")?;
+            fields
+                .iter()
+                .all(|field| info.lines().any(|line| line == field))
+                .then_some(())
+        });
+    }
+}
+
+/// How many moves the nodes' logs in `dir` tell of: those that were done, and those that were given up.
+pub(crate) fn logged_moves(dir: &Path) -> [usize; 2] {
+    let logs: String = (1..)
+        .map_while(|node| std::fs::read_to_string(dir.join(format!("node-{node}.log"))).ok())
+        .collect();
+    [" went from Region ", " is given up: "].map(|words| logs.matches(words).count())
+}
+
+#[derive(Default)]
+struct Progress {
+    /// Parts that have arrived.
+    arrived: AtomicUsize,
+    stop: AtomicBool,
+}
+
+/// An operator who pins one part of the slots after the other to the next Region, until this is dropped.
+pub(crate) struct Moves {
+    nodes: Vec<SocketAddr>,
+    progress: Arc<Progress>,
+    thread: Option<JoinHandle<Option<()>>>,
+}
+
+impl Moves {
+    /// Returns when slots are moving. The operator uses the node at `place` until it fails, and then the next one.
+    pub(crate) fn start(nodes: &[SocketAddr], place: usize) -> Self {
+        let (mut nodes, progress) = (nodes.to_vec(), Arc::<Progress>::default());
+        nodes.rotate_left(place);
+        let operator = Operator {
+            nodes: nodes.clone(),
+            progress: Arc::clone(&progress),
+        };
+        let moves = Self {
+            nodes,
+            progress,
+            thread: Some(thread::spawn(move || operator.run())),
+        };
+        moves.wait_for(1);
+        moves
+    }
+
+    /// Goes on until every slot has moved, and then drops the pins. It needs a majority of the nodes.
+    pub(crate) fn finish(self) {
+        // The first lap may find a part in its place already.
+        let goal = (2 * PARTS).max(self.progress.arrived.load(Ordering::Relaxed) + 1);
+        (1..=goal).for_each(|parts| self.wait_for(parts));
+        let nodes = self.nodes.clone();
+        drop(self);
+        order(&nodes, &format!("MOVE 0-{} AUTO", SLOT_COUNT - 1));
+    }
+
+    fn wait_for(&self, parts: usize) {
+        until("pinned slots arrive", || {
+            (self.progress.arrived.load(Ordering::Relaxed) >= parts).then_some(())
+        });
+    }
+}
+
+impl Drop for Moves {
+    fn drop(&mut self) {
+        self.progress.stop.store(true, Ordering::Relaxed);
+        if let Some(thread) = self.thread.take() {
+            thread.join().expect("the operator lives");
+        }
+    }
+}
+
+/// Its methods return `None` when it is to stop.
+struct Operator {
+    /// The one in use comes first.
+    nodes: Vec<SocketAddr>,
+    progress: Arc<Progress>,
+}
+
+impl Operator {
+    fn run(mut self) -> Option<()> {
+        loop {
+            let step = self.progress.arrived.load(Ordering::Relaxed);
+            let (lap, part) = (step / PARTS, step % PARTS);
+            // Regions end when a node leaves, so their ids are read each time.
+            let info = self.ask("INFO raft")?;
+            let rows = info.lines().filter(|line| line.starts_with("raft_region"));
+            let ids = rows.filter_map(|row| row.split_once(":id=")?.1.split(',').next());
+            let Some(region) = ids.take(PARTS).cycle().nth((part + lap + 1) % PARTS) else {
+                continue;
+            };
+            let [first, end] = [part, part + 1].map(|part| part * usize::from(SLOT_COUNT) / PARTS);
+            if self.ask(&format!("RAFT.SHARD MOVE {first}-{} {region}", end - 1))? != "OK" {
+                continue;
+            }
+            while !has_no_slots_left(&self.ask("RAFT.SHARD STATUS")?) {}
+            self.progress.arrived.fetch_add(1, Ordering::Relaxed);
+        }
+    }
+
+    /// The reply; empty if the node has failed.
+    fn ask(&mut self, command: &str) -> Option<String> {
+        thread::sleep(LOOK_INTERVAL);
+        if self.progress.stop.load(Ordering::Relaxed) {
+            return None;
+        }
+        let reply = ask(self.nodes[0], command);
+        if reply.is_none() {
+            self.nodes.rotate_left(1);
+        }
+        Some(reply.unwrap_or_default())
+    }
+}
+
+/// `balanced` also waits for the leaders to spread, and meanwhile no fault would meet a move.
+fn has_no_slots_left(status: &str) -> bool {
+    status.contains("is balanced")
+        || (status.contains(" 0 left") && !status.contains("Move of slots"))
+}

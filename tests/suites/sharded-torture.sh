@@ -1,0 +1,23 @@
+#!/usr/bin/env bash
+# The torture and the matrix on a sharded cluster. Slots move while the faults strike.
+#
+#   tests/suites/sharded-torture.sh [CYCLES [SEED [SCENES]]]
+#
+# The default is 200 cycles. Each group of workloads meets a move, a kill during moves, and SCENES more: 4 by default, 27 at most.
+. "$(dirname "$0")/lib.sh"
+
+begin_tests
+
+# The first cycles of this seed have kills.
+TORTURE=(trials torture --sharded --seed "${2:-2}")
+# With --busy, because other suites run beside this one.
+MATRIX=(trials torture matrix --sharded --busy --patience 60 --seed "${2:-2}")
+if short_form "most cycles and cases: 4 cycles instead of 200, and one kill during moves"; then
+    "${TORTURE[@]}" --cycles "${1:-4}" || fail "in the cycles, see above"
+    "${MATRIX[@]}" {queues,pubsub,events,tracking,watch,backups}/kill/leader || fail "in the matrix, see above"
+else
+    "${TORTURE[@]}" --cycles "${1:-200}" || fail "in the cycles, see above"
+    "${MATRIX[@]}" --forge '*/move/third' || fail "with forged histories, see above"
+    "${MATRIX[@]}" '*/kill/leader' || fail "with a kill during moves, see above"
+    "${MATRIX[@]}" --sample "${3:-4}" || fail "in the sample, see above"
+fi
