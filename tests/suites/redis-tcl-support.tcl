@@ -12,8 +12,11 @@ proc limited_memory {} {
 proc empty_database {} {
     r config set maxmemory 0
     r flushall
-    r set first 1
-    r del first
+    # Each Region has its own table, so a sharded server needs keys of many slots.
+    for {set key 0} {$key < ($::cluster_mode ? 64 : 1)} {incr key} {
+        r set $key 1
+        r del $key
+    }
 }
 
 # Asserts a condition that may take a moment to become true, for ten seconds at most.
@@ -76,6 +79,21 @@ proc ::redis::__dispatch__raw__ {id method argv} {
     uplevel 1 [list ::redis::dispatch_unchanged $id $method $argv]
 }
 
+# ---- Slots move between the tests ----
+
+set ::moves 0
+
+# Moves one half of the slots to another of the four Regions, if MOVING is set. Within a test, a move would be a matter of luck: tests
+# count on milliseconds, on WATCH, and on the order of a hash's fields.
+proc move_slots {} {
+    if {$::env(MOVING) eq "" || [llength $::servers] == 0} {return}
+    set operator [redis [srv 0 host] [srv 0 port]]
+    set half [expr {[incr ::moves] % 2}]
+    $operator raft.shard move [expr {$half * 8192}]-[expr {$half * 8192 + 8191}] [expr {($::moves / 2 + 2 * $half) % 4 + 1}]
+    wait_for_condition 12000 5 {[string match "*is balanced*" [$operator raft.shard status]]} else {fail [$operator raft.shard status]}
+    $operator close
+}
+
 # ---- A test that fails does not disturb the next one ----
 
 # The value of each setting, by port and by the command that sets it. It follows the tests' commands: asking would disturb them.
@@ -128,7 +146,7 @@ proc tidy_up {way settings} {
     r deferred 0
     r readraw 0
     set ::redis::testing_resp3($id) 0
-    r select 9
+    if {!$::singledb} {r select 9}
     dict for {command value} [dict get $settings [srv 0 port]] {
         if {[dict get $::settings [srv 0 port] $command] ne $value} {catch {r {*}$command $value}}
     }
@@ -140,6 +158,7 @@ proc tidy_up {way settings} {
 # A test that fails may leave its connection blocked or in the middle of a reply, and the settings as it needed them.
 rename test test_unchanged
 proc test {args} {
+    move_slots
     set failed $::num_failed
     set settings $::settings
     if {[catch way_of_talking way]} {set way {0 0}}

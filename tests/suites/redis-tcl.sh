@@ -23,9 +23,20 @@ AT_ONCE=2
 # Other suites may run beside this one. Its servers are single nodes, which take no second port.
 NEXT_PORT=24000
 
-LEFT_OUT=$ROOT/tests/suites/redis-tcl.left-out
+LEFT_OUT=("$ROOT/tests/suites/redis-tcl.left-out")
 DOWNLOAD=$CACHE/redis-tcl-source
 LOGS=$CACHE/redis-tcl
+MODE=()
+
+# sharded-tcl.sh sets SHARDED. Slots then move before each test of these units. The others would notice the connection that orders it.
+MOVING_UNITS='^unit/(type/.*|bitfield|bitops|expire|geo|hyperloglog|keyspace|scan|sort)$'
+if [ -n "${SHARDED:-}" ]; then
+    LEFT_OUT+=("$ROOT/tests/suites/sharded-tcl.left-out")
+    LOGS=$CACHE/sharded-tcl
+    MODE=(--cluster-mode)
+    SHORT_UNITS=(unit/type/incr unit/{keyspace,multi,functions,tracking})
+    SKIPPED_TAGS+=" -repl"
+fi
 
 # ---- The tests ----
 
@@ -114,7 +125,7 @@ prepare_tests() {
 # applicable_units: prints the units of this release that redis-tcl.left-out does not name as a whole.
 applicable_units() {
     local unit pattern patterns
-    mapfile -t patterns < <(sed -n 's/^\([^#: ]*\) -- .*/\1/p' "$LEFT_OUT")
+    mapfile -t patterns < <(sed -n 's/^\([^#: ]*\) -- .*/\1/p' "${LEFT_OUT[@]}")
     for unit in $(cd "$WORK/redis" && tclsh tests/test_helper.tcl --list-tests); do
         for pattern in "${patterns[@]}"; do
             # shellcheck disable=SC2053 # It is a pattern.
@@ -128,16 +139,18 @@ applicable_units() {
 
 # left_out UNIT REASON: prints an extended regular expression for each of its lines whose reason begins like this.
 left_out() {
-    sed -n "s#^$1: \(.*\) -- $2.*#\1#p" "$LEFT_OUT" | sed -e 's/[][\.^$+?(){}|]/\\&/g' -e 's/\*/.*/g' -e 's/.*/^&$/'
+    sed -n "s#^$1: \(.*\) -- $2.*#\1#p" "${LEFT_OUT[@]}" | sed -e 's/[][\.^$+?(){}|]/\\&/g' -e 's/\*/.*/g' -e 's/.*/^&$/'
 }
 
 # run_unit UNIT PORT FOLDER LOG: its servers take ports around PORT, and keep their files in FOLDER.
 run_unit() {
+    local -x MOVING=""
+    [[ ! $1 =~ $MOVING_UNITS ]] || MOVING=${SHARDED:-}
     cp -a "$WORK/redis" "$3"
     left_out "$1" "not begun: " | sed 's#^#/#' >"$3/skipped"
     ! is_short || echo "/$SHORT_SKIPPED" >>"$3/skipped"
     (cd "$3" && TERM=dumb tclsh tests/test_helper.tcl --single "$1" --baseport "$2" --portcount 40 --clients 1 --timeout 400 \
-        --durable --no-latency --tags "$SKIPPED_TAGS" --skipfile skipped) >"$4" 2>&1 || true
+        --durable --no-latency --tags "$SKIPPED_TAGS" --skipfile skipped "${MODE[@]}") >"$4" 2>&1 || true
 }
 
 # judge_unit UNIT FOLDER LOG: prints its lines of the table. Fails if the unit does.
