@@ -11,7 +11,7 @@
 set -euo pipefail
 
 ROOT=$(cd "$(dirname "${BASH_SOURCE[0]}")/../.." && pwd)
-CACHE=$ROOT/target/suites
+CACHE=$(realpath -m "$ROOT/target/suites")
 mkdir -p "$CACHE"
 WORK=$(mktemp -d)
 PIDS=()
@@ -273,6 +273,16 @@ start_cluster() {
         sleep 0.1
     done
     fail "the three nodes elect no leader"
+}
+
+# run_on_three_nodes SCRIPT OPTION...: runs a script that uses sharding/nodes.py. If it fails, the nodes' logs are kept.
+run_on_three_nodes() {
+    local logs
+    choose_cluster_ports
+    "$PYTHON" "$ROOT/tests/suites/$1" "$TINYKV_BIN" "$WORK" "${PORTS[@]}" "${@:2}" && return
+    logs=$(mktemp -d)
+    cp "$WORK"/*.log "$logs"
+    fail "see above; the nodes' logs are in $logs"
 }
 
 # leader_now [OLD]: prints the id of the leader. Fails if there is none, or if it is the node OLD.
