@@ -28,7 +28,7 @@ pub fn pass<'r>(
     permitted(entry, shared, session, args)?;
     redirect::check(entry, shared, session, args)?;
     one_step(entry, first, shared, session, args)?;
-    memory(entry, shared)?;
+    memory(entry, first, shared, args)?;
     disk(entry, shared)?;
     replicated(entry, shared, session)?;
     writable(entry, shared)?;
@@ -138,8 +138,16 @@ fn one_step(
     }
 }
 
-fn memory(entry: &Entry, shared: &Shared) -> CommandResult {
-    if entry.spec.flags.has(Flags::DENYOOM) && shared.regions.any(Region::is_out_of_memory) {
+fn memory(entry: &Entry, first: usize, shared: &Shared, args: &[&[u8]]) -> CommandResult {
+    let is_full = || match entry.runs {
+        Runs::Data(command) => shared.regions.is_out_of_memory_for(Call {
+            command,
+            args,
+            first,
+        }),
+        _ => shared.regions.any(Region::is_out_of_memory),
+    };
+    if entry.spec.flags.has(Flags::DENYOOM) && is_full() {
         Err(CommandError::OUT_OF_MEMORY)
     } else {
         Ok(())

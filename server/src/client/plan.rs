@@ -19,6 +19,7 @@ use crate::session::{Queue, Session};
 use commands::args::Args;
 use commands::error::CommandError;
 use commands::key::db_index;
+use commands::spec::Flags;
 
 /// The data commands of a session's queue as one step, whose reply is EXEC's of these commands alone. `None` if nothing needs data. If the
 /// queue is all data, and nothing is watched, `follow` may add the next whole transaction of the connection, and answers the number of its
@@ -97,7 +98,10 @@ pub(super) fn selects(shared: &Shared, entry: &Entry, args: &[&[u8]]) -> Option<
 
 /// Refuses a transaction that needs what there is none of.
 pub(super) fn check_room(regions: &Regions, segment: &Segment) -> Result<(), CommandError> {
-    if segment.facts.needs_memory && regions.any(Region::is_out_of_memory) {
+    let is_full = |call: Call<'_>| {
+        call.command.spec.flags.has(Flags::DENYOOM) && regions.is_out_of_memory_for(call)
+    };
+    if regions.any(Region::is_out_of_memory) && Call::any(&segment.request, is_full) {
         Err(CommandError::OUT_OF_MEMORY)
     } else if segment.facts.needs_memory && regions.any(Region::is_low_on_disk) {
         Err(CommandError::DISK_FULL)

@@ -52,16 +52,19 @@ pub(super) fn check(
     let Some(slot) = one_slot(entry, args)? else {
         return Ok(());
     };
-    let leader = shared.regions.of(slot).and_then(|region| region.leader());
+    let Some(region) = shared.regions.of(slot) else {
+        return Ok(());
+    };
     // The Stores learn of a move one after the other, and would send the client back and forth.
-    match elsewhere(shared, session, leader, command, args)
+    let Some(leader) = elsewhere(shared, session, region.leader(), command, args)
         .filter(|_| !shared.regions.is_moving(slot))
-    {
-        None => Ok(()),
-        Some(leader) => Err(redirect(shared, session, leader, |address| {
-            format!("MOVED {slot} {address}")
-        })),
-    }
+    else {
+        return Ok(());
+    };
+    shared.regions.doubt(region);
+    Err(redirect(shared, session, leader, |address| {
+        format!("MOVED {slot} {address}")
+    }))
 }
 
 /// The slot of all keys; none without keys.

@@ -12,7 +12,7 @@ use std::sync::Arc;
 use std::sync::atomic::{AtomicI64, Ordering};
 
 use raft::StateRole;
-use storage::ids::PeerId;
+use storage::ids::{FIRST_REGION, PeerId};
 
 use super::clock::Now;
 use super::peer::{Peer, store_of};
@@ -23,6 +23,9 @@ const AGAIN_TICKS: u32 = 1_000;
 
 /// Ticks after which a new leader may hand over.
 const FIRST_TICKS: u32 = 100;
+
+/// A Peer with more committed entries to execute would keep its clients waiting as a leader.
+const MOST_UNAPPLIED: u64 = 64;
 
 /// A leader of last resort waits this many times less.
 const HURRY: u32 = 10;
@@ -131,6 +134,15 @@ impl Peer {
         }
         let told = self.priorities.told.get(&PeerId(voter));
         told.is_some_and(|priority| *priority != LAST_RESORT) && self.is_fit_to_lead(voter)
+    }
+
+    /// What this Peer tells its leader. Regions are handed to a Store soon after its start, so it declines while it replays their logs.
+    pub(super) fn told_priority(&self) -> i64 {
+        let is_replaying = self.raw.raft.raft_log.committed > self.applied.get() + MOST_UNAPPLIED;
+        match is_replaying && self.config.region != FIRST_REGION {
+            true => LAST_RESORT,
+            false => self.priority(),
+        }
     }
 
     fn stand_back(&mut self, own: i64) {

@@ -309,7 +309,7 @@ impl Peer {
             probe_echo_ns,
             from_address,
             round_trip_us,
-            leader_priority: self.priority(),
+            leader_priority: self.told_priority(),
             checked_index,
             checked_digest,
             executes_level: if answers { self.config.executes.0 } else { 0 },

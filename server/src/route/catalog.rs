@@ -51,7 +51,7 @@ impl Regions {
             return Ok(());
         }
         self.catch_up_in(&self.root).await?;
-        self.send_catalog(&self.all_listed().await?[1..]).await
+        self.send_catalog(&self.others_in_use().await?).await
     }
 
     /// Brings these Regions the catalog as this Store has it.

@@ -167,8 +167,8 @@ impl Regions {
         if !self.is_sharded() {
             return Ok(());
         }
-        let others = self.all_listed().await?;
-        let caught_up = join_all(others[1..].iter().map(|region| self.catch_up_in(region))).await;
+        let others = self.others_in_use().await?;
+        let caught_up = join_all(others.iter().map(|region| self.catch_up_in(region))).await;
         // A Region that has ended has nothing to tell.
         caught_up
             .into_iter()
@@ -180,6 +180,17 @@ impl Regions {
     pub async fn catch_up_in(&self, region: &Region) -> Result<(), Failure> {
         self.held_in(region, true, |_| async { Ok(region.barrier().await?) })
             .await
+    }
+
+    /// The Regions besides the Root, without those that have no slots, expect none, and have no leader: they are about to begin or end.
+    async fn others_in_use(&self) -> Result<Vec<Arc<Region>>, Failure> {
+        let (mut others, root) = (self.all_listed().await?.split_off(1), self.root.shard());
+        others.retain(|it| {
+            it.leader().is_some()
+                || !root.map().is_free(it.id())
+                || !root.owners().slots_of(it.id()).is_empty()
+        });
+        Ok(others)
     }
 
     /// The Regions that the Root lists, once this Store has made them all.

@@ -92,6 +92,15 @@ impl Regions {
             .then_some(region)
     }
 
+    /// Whether this Store leads the Region of a command, and has no room there. Any other leader decides for itself.
+    #[inline]
+    pub fn is_out_of_memory_for(&self, call: Call<'_>) -> bool {
+        self.any(Region::is_out_of_memory)
+            && self
+                .of_call(call)
+                .is_none_or(|region| region.is_out_of_memory())
+    }
+
     /// Whether this Store knows of a move of a slot that is not over.
     pub fn is_moving(&self, slot: Slot) -> bool {
         self.any(|region| {

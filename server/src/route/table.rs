@@ -6,6 +6,7 @@
 use std::collections::BTreeSet;
 use std::convert::Infallible;
 use std::sync::Arc;
+use std::sync::atomic::{AtomicBool, Ordering};
 
 use arc_swap::ArcSwap;
 use futures_util::StreamExt;
@@ -27,17 +28,14 @@ pub(super) struct Table {
     owners: ArcSwap<Owners>,
     /// Tells when a Region comes, goes or executes a step. Its lock lets one thread at a time change the table.
     changes: watch::Sender<()>,
+    /// See [`Regions::doubt`].
+    is_doubting: AtomicBool,
 }
 
 impl Regions {
     /// The Region whose log holds what concerns the whole cluster: members, level, map and catalog.
     #[inline]
     pub fn root(&self) -> &Arc<Region> {
-        &self.root
-    }
-
-    /// The Region that serves all slots, for a caller that counts on there being only one.
-    pub fn all(&self) -> &Arc<Region> {
         &self.root
     }
 
@@ -103,6 +101,9 @@ impl Regions {
         });
         let (regions, mut changes) = (self.clone(), region.subscribe_shard());
         self.learn(region.shard().owners().ranges());
+        self.store.background.spawn(
+            Arc::clone(&region).until_ended(self.clone().ask_each_leader(Arc::clone(&region))),
+        );
         self.store.background.spawn(region.until_ended(async move {
             while changes.changed().await.is_ok() {
                 let shard = Arc::clone(&changes.borrow_and_update());
@@ -134,6 +135,43 @@ impl Regions {
                 _ = changes.changed() => {}
                 Some(_) = running.next() => {}
             }
+        }
+    }
+
+    /// Asks the leader of a Region for its slots, in the background. A Store that redirects its clients gets no refusals to learn from.
+    pub fn doubt(&self, region: Arc<Region>) {
+        if self.is_sharded() && !self.table.is_doubting.swap(true, Ordering::Relaxed) {
+            let regions = self.clone();
+            tokio::spawn(async move {
+                regions.ask_leader(&region).await;
+                regions.table.is_doubting.store(false, Ordering::Relaxed);
+            });
+        }
+    }
+
+    /// After a restart, this tells where the slots are long before the log does.
+    async fn ask_each_leader(self, region: Arc<Region>) {
+        let mut leaders = region.subscribe_leader();
+        while leaders.changed().await.is_ok() {
+            if region.is_sharded() {
+                self.ask_leader(&region).await;
+            }
+        }
+    }
+
+    /// Sends a request without commands. Its refusal tells all that the leader knows.
+    async fn ask_leader(&self, region: &Region) {
+        let request = Request {
+            region: region.id().get(),
+            slots: self.owners().slots_of(region.id()).ranges(),
+            names_all_slots: true,
+            ..Request::default()
+        };
+        if let Some((transport, leader)) = self.store.transport().zip(region.leader())
+            && leader != self.store.id
+            && let Ok(response) = transport.forward(leader, request).await
+        {
+            self.learn(&response.elsewhere.unwrap_or_default().owners);
         }
     }
 

@@ -21,6 +21,9 @@ use crate::store::unreadable;
 
 /// The size of a move, unless one slot is larger. Its keys exist twice for a while, and an abort wastes it.
 const BATCH_BYTES: u64 = 64 << 20;
+/// A move has this many keys or this many slots, whatever the average says: one large value, or deleted keys on disk, distort that.
+const LEAST_KEYS: u64 = 1000;
+const LEAST_SLOTS: usize = 64;
 /// With `maxmemory`, a move takes at most one part in this many of it.
 const MEMORY_PARTS: u64 = 32;
 /// Regions end this long after the last move, so that no request is on its way to them, and all Stores have seen them emptied.
@@ -115,12 +118,12 @@ fn fitting(source: &Region, slots: &[Slot], bytes: u64) -> usize {
     let key_bytes =
         dataset.data_bytes().max(on_disk) / dataset.count_keys_in(&[SlotRange::ALL]).max(1);
     let mut keys = 0;
-    let fits = |slot: &&Slot| {
-        let is_first = keys == 0;
+    let fits = |(nth, slot): &(usize, &Slot)| {
+        let is_tiny = keys == 0 || (keys < LEAST_KEYS && *nth < LEAST_SLOTS);
         keys += dataset.count_keys_in(&[SlotRange::of(**slot)]);
-        is_first || keys * key_bytes <= bytes
+        is_tiny || keys * key_bytes <= bytes
     };
-    slots.iter().take_while(fits).count()
+    slots.iter().enumerate().take_while(fits).count()
 }
 
 /// `idle` is the time since the last move.

@@ -98,8 +98,12 @@ impl Store {
 
     /// A number for reads that choose at random; two calls differ.
     pub fn random(&self) -> u64 {
-        self.random
-            .fetch_add(0x9e37_79b9_7f4a_7c15, Ordering::Relaxed)
+        // Mixed, or the sequences that successive reads draw from it would be shifted copies of each other.
+        storage::random::next(
+            &mut self
+                .random
+                .fetch_add(0x9e37_79b9_7f4a_7c15, Ordering::Relaxed),
+        )
     }
 }
 

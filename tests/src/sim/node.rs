@@ -247,7 +247,7 @@ impl Node {
             }
             _ => (Sabotage::None, sabotage),
         };
-        let kv = Arc::clone(self.kv.entry(region).or_insert_with(MemoryEngine::new));
+        let kv = Arc::clone(self.kv.entry(region).or_default());
         Engines {
             kv: self.disk(&kv, of_records),
             raft: self.disk(&self.raft, of_log),

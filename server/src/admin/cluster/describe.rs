@@ -95,9 +95,7 @@ pub(super) fn slots(layout: &Layout, out: &mut Writer<'_>) {
             .all
             .iter()
             .filter(|member| member.store == *master);
-        let nodes: Vec<_> = master
-            .chain(layout.replicas().filter(|replica| !replica.is_lost))
-            .collect();
+        let nodes: Vec<_> = master.chain(layout.stand_ins()).collect();
         out.array(2 + nodes.len());
         ends(slots, out);
         for member in nodes {

@@ -118,6 +118,13 @@ impl Layout {
             .filter(|member| !self.is_master(member))
     }
 
+    /// The Stores that CLUSTER SLOTS lists behind a master. While one has all slots, these are the others, also in a sharded cluster:
+    /// clients forget the Stores that are not listed, and would be lost with that one.
+    pub(super) fn stand_ins(&self) -> impl Iterator<Item = &Member> {
+        let stands_in = |member: &&Member| matches!(self.ranges[..], [(_, only)] if only != member.store && !member.is_lost);
+        self.members.all.iter().filter(stands_in)
+    }
+
     pub(super) fn slots_of(&self, master: &Member) -> impl Iterator<Item = &RangeInclusive<u16>> {
         self.ranges
             .iter()

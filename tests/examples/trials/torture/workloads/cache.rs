@@ -156,7 +156,8 @@ impl Cache {
                 }
             }
             call(&mut client, "DEL backlog")?;
-            match call(&mut client, "SET next 1") {
+            // A sharded cluster promises the room only within the slot.
+            match call(&mut client, "SET {backlog}:next 1") {
                 Err(error) if error.contains("OOM") => Ok(Err(error)),
                 other => other.map(|_| Ok(())),
             }
