@@ -65,6 +65,11 @@ impl Gathered {
         self.groups.push((Arc::clone(&router.inbox), group));
     }
 
+    /// The number of Regions that they are for.
+    pub fn regions(&self) -> usize {
+        self.groups.len()
+    }
+
     /// Takes all of them, if there are any.
     pub fn take(&mut self) -> Option<Self> {
         let expected = self.groups.first()?.1.len();

@@ -20,6 +20,8 @@ const ENOUGH_BYTES_OF_MANY: usize = 8 << 10;
 
 /// See [`ENOUGH_BYTES_OF_MANY`].
 const MANY_PROPOSALS: usize = 8;
+/// Each Region makes an entry of its share, and wakes a thread for it. So the bytes count for each Region, up to this many.
+const MOST_SHARES: usize = 4;
 
 #[derive(Default)]
 struct Lap {
@@ -44,7 +46,7 @@ pub(super) fn propose(router: &RaftRouter, proposal: Proposal) {
             true => ENOUGH_BYTES,
             false => ENOUGH_BYTES_OF_MANY,
         };
-        lap.bytes >= enough_bytes
+        lap.bytes >= enough_bytes * lap.gathered.regions().min(MOST_SHARES)
     });
     if enough && let Some(gathered) = take() {
         gathered.propose_and_drive(false);
