@@ -1,7 +1,7 @@
 //! Divides a segment among the Regions, and puts the replies back in order. Nothing here does I/O: the simulation drives it too.
 //!
-//! A segment runs in *waves*. Consecutive commands of one slot each are a wave, in which every Region gets one part, and all parts run side
-//! by side. Any other command is a wave of its own. A wave begins when the one before it is answered.
+//! A segment runs in *waves*. Consecutive commands with keys are a wave, in which every Region gets one part, and all parts run side by
+//! side. A command about all keys, or about the catalog, is a wave of its own. A wave begins when the one before it is answered.
 //!
 //! A part is executed as a whole, or refused as a whole. Refused commands are divided anew only when all parts are answered. Commands of one
 //! slot are always in one part, so none overtakes another.
@@ -45,8 +45,11 @@ pub struct Part {
     items: Vec<usize>,
 }
 
-/// A command or transaction of the present wave, or a key of its only command.
+/// A command or transaction of the present wave, or one key of a command that is divided.
 struct Item {
+    unit: usize,
+    /// Which of its keys.
+    key: usize,
     slot: Option<Slot>,
     reply: Option<Bytes>,
 }
@@ -134,6 +137,7 @@ impl Division {
         }
     }
 
+    /// Of the wave's first unit.
     fn reach(&self) -> Reach {
         self.units[self.wave.start].reach
     }
@@ -143,9 +147,9 @@ impl Division {
         &self.request.commands[self.units[unit].bytes.clone()]
     }
 
-    /// The arguments of the wave's only command.
-    fn args(&self) -> batch::Arguments<'_> {
-        batch::iter(self.commands(self.wave.start))
+    /// The arguments of a unit's only command.
+    fn args(&self, unit: usize) -> batch::Arguments<'_> {
+        batch::iter(self.commands(unit))
             .flatten()
             .next()
             .unwrap_or_default()
@@ -153,19 +157,28 @@ impl Division {
 
     fn begin_wave(&mut self) {
         let start = self.wave.end;
-        self.wave = start..start + unit::wave_len(&self.units[start..]);
-        let open = |slot| Item { slot, reply: None };
-        self.items = match self.reach() {
-            Reach::Divided(join) => self.args()[1..]
-                .iter()
-                .step_by(join.args_per_key())
-                .map(|key| open(Some(slot_of(key))))
-                .collect(),
-            _ => self.units[self.wave.clone()]
-                .iter()
-                .map(|unit| open(unit.slot()))
-                .collect(),
-        };
+        self.wave = start..start + unit::wave_len(&self.units[start..], self.is_ordered);
+        let mut items = Vec::with_capacity(self.wave.len());
+        for unit in self.wave.clone() {
+            let open = |(key, slot)| Item {
+                unit,
+                key,
+                slot,
+                reply: None,
+            };
+            match self.units[unit].reach {
+                Reach::Divided(join) => {
+                    let keys = self
+                        .args(unit)
+                        .into_iter()
+                        .skip(1)
+                        .step_by(join.args_per_key());
+                    items.extend(keys.map(|key| Some(slot_of(key))).enumerate().map(open));
+                }
+                _ => items.push(open((0, self.units[unit].slot()))),
+            }
+        }
+        self.items = items;
         if let Reach::Refused(text) = self.reach() {
             self.give_up(&Failure::Refused(Refusal::Sharded(text)));
         }
@@ -192,10 +205,7 @@ impl Division {
     }
 
     fn part(&self, region: RegionId, items: Vec<usize>) -> Part {
-        let mut segment = match self.reach() {
-            Reach::Divided(join) => self.of_keys(join, &items),
-            _ => self.of_units(&items),
-        };
+        let mut segment = self.segment(&items);
         let request = &mut segment.request;
         request.region = region.get();
         request.slots = Vec::with_capacity(items.len());
@@ -213,17 +223,25 @@ impl Division {
         }
     }
 
-    fn of_units(&self, items: &[usize]) -> Segment {
-        let units = || items.iter().map(|at| self.wave.start + at);
+    fn segment(&self, items: &[usize]) -> Segment {
+        let by_unit = || {
+            items
+                .chunk_by(|a, b| self.items[*a].unit == self.items[*b].unit)
+                .map(|own| (self.items[own[0]].unit, own))
+        };
+        let whole = by_unit().filter(|(unit, _)| self.units[*unit].join().is_none());
         let mut commands =
-            BytesMut::with_capacity(units().map(|unit| self.commands(unit).len()).sum());
+            BytesMut::with_capacity(whole.map(|(unit, _)| self.commands(unit).len()).sum());
         let (mut request, mut facts, mut next) =
             (self.request.clone(), Facts::default(), Vec::new());
-        for unit in units() {
+        for (unit, own) in by_unit() {
             if request.transaction.is_some() && facts.commands > 0 {
                 next.push(facts.commands as u32);
             }
-            commands.extend_from_slice(self.commands(unit));
+            match self.units[unit].join() {
+                Some(join) => batch::push(&mut commands, &self.with_only(unit, join, own)),
+                None => commands.extend_from_slice(self.commands(unit)),
+            }
             facts.extend(self.units[unit].facts);
         }
         if let Some(transaction) = &mut request.transaction {
@@ -233,52 +251,45 @@ impl Division {
         Segment { request, facts }
     }
 
-    fn of_keys(&self, join: Join, items: &[usize]) -> Segment {
-        let (args, width, mut commands) = (self.args(), join.args_per_key(), BytesMut::new());
-        let own = items.iter().flat_map(|at| &args[1 + at * width..][..width]);
-        batch::push(
-            &mut commands,
-            &args[..1].iter().chain(own).copied().collect::<Vec<_>>(),
-        );
-        Segment {
-            request: Request {
-                commands: commands.freeze(),
-                ..self.request.clone()
-            },
-            facts: self.units[self.wave.start].facts,
-        }
+    /// A command that is divided, with only the keys of these items.
+    fn with_only(&self, unit: usize, join: Join, items: &[usize]) -> batch::Arguments<'_> {
+        let (args, width) = (self.args(unit), join.args_per_key());
+        let own = items
+            .iter()
+            .flat_map(|at| &args[1 + self.items[*at].key * width..][..width]);
+        args[..1].iter().chain(own).copied().collect()
     }
 
     /// Gives each item its reply. Where several keys have one reply, the first gets it.
     fn share_out(&mut self, items: &[usize], all: &Bytes) {
-        let has_elements = self.reach() == Reach::Divided(Join::Values) && !replies::is_error(all);
-        let (mut elements, mut whole) = (replies::of_array(all), replies::iter(all));
+        let (mut of_units, mut elements, mut last_unit) = (replies::iter(all), None, None);
         for at in items {
-            let reply = if has_elements {
-                elements.next()
-            } else {
-                whole.next()
-            };
-            self.items[*at].reply = Some(all.slice_ref(reply.unwrap_or_default()));
+            let item = &mut self.items[*at];
+            let mut reply = None;
+            if last_unit.replace(item.unit) != Some(item.unit) {
+                reply = of_units.next();
+                let has_elements = self.units[item.unit].join() == Some(Join::Values);
+                elements = reply
+                    .filter(|reply| has_elements && !replies::is_error(reply))
+                    .map(replies::of_array);
+            }
+            let own = elements.as_mut().map_or(reply, Iterator::next);
+            item.reply = Some(all.slice_ref(own.unwrap_or_default()));
         }
     }
 
     fn end_wave(&mut self) {
-        let own = self
-            .items
-            .iter()
-            .filter_map(|item| item.reply.as_deref())
-            .filter(|reply| !reply.is_empty());
         let mut out = Writer::new(&mut self.replies, machine::protocol(self.request.protocol));
-        match self.units[self.wave.clone()] {
-            [
-                Unit {
-                    reach: Reach::Divided(join),
-                    facts,
-                    ..
-                },
-            ] => write_joined(join, facts.writes, own, &mut out),
-            _ => own.for_each(|reply| out.raw(reply)),
+        for items in self.items.chunk_by(|a, b| a.unit == b.unit) {
+            let unit = &self.units[items[0].unit];
+            let own = items
+                .iter()
+                .filter_map(|item| item.reply.as_deref())
+                .filter(|reply| !reply.is_empty());
+            match unit.join() {
+                Some(join) => write_joined(join, unit.facts.writes, own, &mut out),
+                None => own.for_each(|reply| out.raw(reply)),
+            }
         }
     }
 
@@ -314,5 +325,55 @@ pub(super) fn write_joined<'r>(
         }
         (None, Join::Sum) => out.integer(parts.filter_map(replies::count).sum::<usize>() as i64),
         (None, Join::Pairs) => out.ok(),
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::{BytesMut, Division, Next, Owners, Request, Segment, batch};
+    use crate::region::outcome::{Failure, Refusal};
+    use crate::region::segment::response_of;
+    use storage::proto::shard::Owner;
+
+    #[test]
+    fn divided_commands_share_a_wave_and_a_write_done_in_part_is_uncertain() {
+        let (mut commands, mut owners) = (BytesMut::new(), Owners::default());
+        // It has `a`, and the Root has `b`.
+        owners.learn(&[Owner {
+            first: 8000,
+            last: 16383,
+            region: 2,
+            version: 1,
+        }]);
+        for line in ["MSET a 1 b 2", "INCR a", "MGET b a", "DEL a b"] {
+            batch::push(
+                &mut commands,
+                &line.split(' ').map(str::as_bytes).collect::<Vec<_>>(),
+            );
+        }
+        let mut division = Division::new(
+            &Segment::own(Request {
+                commands: commands.freeze(),
+                ..Request::default()
+            }),
+            false,
+        );
+        let Next::Parts(parts) = division.next(&owners) else {
+            panic!("no parts")
+        };
+        division.answer(
+            &parts[0],
+            Ok(response_of("+OK\r\n:2\r\n*1\r\n$1\r\n2\r\n:1\r\n".into())),
+        );
+        division.answer(&parts[1], Err(Failure::Refused(Refusal::Busy)));
+        let Next::Done(response) = division.next(&owners) else {
+            panic!("a second wave")
+        };
+        let replies = String::from_utf8_lossy(&response.replies);
+        let codes: Vec<_> = replies
+            .lines()
+            .filter_map(|line| line.split(' ').next())
+            .collect();
+        assert_eq!(codes, ["-UNCERTAIN", ":2", "-TRYAGAIN", "-UNCERTAIN"]);
     }
 }

@@ -4,6 +4,7 @@ use std::ops::Range;
 
 use commands::script::NamedBy;
 use commands::spec::DataHandler;
+use commands::spread::Join;
 use storage::dataset::slot_of;
 use storage::ids::{FIRST_REGION, RegionId, Slot};
 use storage::shard::Owners;
@@ -37,6 +38,14 @@ impl Unit {
 
     pub(super) fn slot(&self) -> Option<Slot> {
         self.reach.within(None).ok().flatten()
+    }
+
+    /// How its parts are joined, if it is divided.
+    pub(super) fn join(&self) -> Option<Join> {
+        match self.reach {
+            Reach::Divided(join) => Some(join),
+            _ => None,
+        }
     }
 
     fn push(&mut self, args: storage::Result<batch::Arguments<'_>>, in_transaction: bool) {
@@ -101,18 +110,21 @@ pub(super) fn all(segment: &Segment) -> Vec<Unit> {
     units
 }
 
-/// How many of these units may run side by side; at least the first.
-pub(super) fn wave_len(units: &[Unit]) -> usize {
+/// How many of these units may run side by side; at least the first. If the pipeline `is_ordered`, a divided command runs alone.
+pub(super) fn wave_len(units: &[Unit], is_ordered: bool) -> usize {
+    let has_keys = |unit: &Unit| {
+        matches!(unit.reach, Reach::Slot(_)) || (unit.join().is_some() && !is_ordered)
+    };
     let mut has_new_script = false;
     let joins = |unit: &&Unit| {
         // Its Region can get the script only when another one has it.
         let waits = unit.needs_script && has_new_script;
         has_new_script |= unit.brings_script;
         !waits
-            && matches!(
-                (units[0].reach, unit.reach),
-                (Reach::Slot(_), Reach::Slot(_)) | (Reach::Anywhere, Reach::Anywhere)
-            )
+            && match units[0].reach {
+                Reach::Anywhere => unit.reach == Reach::Anywhere,
+                _ => has_keys(&units[0]) && has_keys(unit),
+            }
     };
     units.iter().take_while(joins).count().max(1)
 }

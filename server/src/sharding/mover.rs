@@ -32,6 +32,8 @@ const MANY_CHANGES: usize = 256 << 10;
 const BRAKE_STEP: Duration = Duration::from_millis(1);
 const LONGEST_BRAKE: Duration = Duration::from_millis(250);
 
+const ENDED: &str = "a flush or a change of leader has ended it";
+
 /// The step that is to be sent.
 #[derive(Clone, Debug, PartialEq)]
 enum Stage {
@@ -92,7 +94,10 @@ impl Mover {
         if self.reads_keys() {
             self.stage = match self.read_piece(source)? {
                 Some(piece) => Stage::Copy(Some(piece)),
-                None => self.abort("a flush, a new leader or too many changes have ended the copy"),
+                None if source.shard().outgoing().is_none() => self.abort(ENDED),
+                None => self.abort(
+                    "this node has missed changes: there were too many, or it leads no more",
+                ),
             };
         }
         let (plan, source, target) = (
@@ -191,7 +196,7 @@ impl Mover {
             (Stage::Finish(decision) | Stage::Done(decision), _) => Stage::Done(*decision),
             (Stage::Expect, false) => self.abort("the target is not ready for it"),
             (Stage::Copy(_), false) => self.abort("the target has refused a piece"),
-            (_, false) => self.abort("a flush or a change of leader has ended it"),
+            (_, false) => self.abort(ENDED),
         }
     }
 
