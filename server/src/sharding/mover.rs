@@ -229,7 +229,7 @@ impl Mover {
         {
             self.progress.brake = (self.progress.brake + BRAKE_STEP).min(LONGEST_BRAKE);
         }
-        self.progress.copied_keys = export.visited_keys().min(self.progress.keys);
+        self.progress.copied_keys = export.copied_keys().min(self.progress.keys);
         (self.changes, self.is_close) = (changes, exported.is_complete);
         let total_keys = (is_held && self.is_close)
             .then(|| source.dataset().read().count_keys_in(&self.plan.slots));

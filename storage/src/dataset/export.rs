@@ -136,9 +136,10 @@ impl Dataset {
 }
 
 impl Export {
-    /// The keys that the pass has met so far.
-    pub fn visited_keys(&self) -> u64 {
+    /// The keys that the pass has copied whole so far.
+    pub fn copied_keys(&self) -> u64 {
         self.visited_keys
+            .saturating_sub(self.due.len() as u64 + u64::from(self.copying.is_some()))
     }
 
     /// Whether only changes are left.

@@ -48,15 +48,20 @@ fn count(client: &mut Client, prefix: &str) -> usize {
     client.lines(&["KEYS", &format!("{prefix}*")]).len()
 }
 
-/// Waits until the data in memory is within the limit, and checks that it uses most of it.
-fn until_within_limit(client: &mut Client) {
-    let bytes = until("the limit holds", || {
+/// Waits until the data in memory is within the limit. Answers its bytes.
+fn bytes_within_limit(client: &mut Client) -> usize {
+    until("the limit holds", || {
         let bytes: usize = client
             .info("memory", "used_memory_dataset")
             .parse()
             .expect("a number");
         (bytes <= LIMIT_MB * MB / 64 * 65).then_some(bytes)
-    });
+    })
+}
+
+/// The same for a cache, which uses most of its limit.
+fn until_within_limit(client: &mut Client) {
+    let bytes = bytes_within_limit(client);
     assert!(bytes > LIMIT_MB * MB * 2 / 3, "only {bytes} bytes are used");
 }
 
@@ -66,7 +71,9 @@ fn a_store_keeps_its_limit_and_its_keys_however_they_are_spread() {
     shard(&nodes, "ON");
     for prefix in ["{one}", "all"] {
         assert_eq!(write(&mut client, prefix, 14), 0);
-        until_within_limit(&mut client);
+        // A store leaves a quarter for unsaved writes, and drops half of a slot at once. That is still more than one Region's part.
+        let bytes = bytes_within_limit(&mut client);
+        assert!(bytes > LIMIT_MB * MB / 3, "only {bytes} bytes are used");
     }
     assert_eq!(count(&mut client, ""), 28 * KEYS_PER_MB);
 }
