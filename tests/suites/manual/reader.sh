@@ -96,7 +96,7 @@ becomes() {
 
 # raft_field NAME OPTIONS...: a number that INFO raft tells.
 raft_field() {
-    redis-cli "${@:2}" info raft | sed -n "s/^raft_$1:\([0-9]*\).*/\1/p"
+    redis-cli "${@:2}" info raft | sed -n "s/^raft_$1:\([0-9a-z]*\).*/\1/p"
 }
 
 # session: runs the commands of a conversation with redis-cli and compares the answers.
