@@ -3,9 +3,9 @@
 //!
 //! Both ends notice it.
 //!
-//! - **The publisher's Store** gets no answer to a message. It stops sending to that Store, so that no publisher waits for it. It then
-//!   tries to send a notice that messages were missed. Sending resumes with that attempt, behind the notice. If the notice or a message
-//!   again gets no answer, another attempt follows.
+//! - **The publisher's Store** gets no answer to a message. It stops sending to that Store, and tries to send a notice that messages were
+//!   missed. Sending resumes with that attempt, behind the notice. If the notice or a message again gets no answer, another attempt
+//!   follows. Publishers wait only until the other end would notice by itself: the notice is lost if this Store dies before that.
 //! - **The subscriber's Store** hears nothing from another Store until the link times out. Its clients may have missed messages and would
 //!   miss more. By reconnecting they may find a Store that is not cut off.
 //!
@@ -32,11 +32,16 @@ const RETRY_INTERVAL: Duration = Duration::from_millis(100);
 /// to be gone.
 const RETURN_LIMIT: Duration = Duration::from_secs(1);
 
+/// Between two looks of a publisher that waits.
+const LOOK_INTERVAL: Duration = Duration::from_millis(2);
+
 /// See the module.
 #[derive(Debug, Default)]
 pub(super) struct Contact {
     /// Stores that have missed messages of this one's clients, and do not know it yet.
     behind: Mutex<BTreeMap<StoreId, Behind>>,
+    /// Those of them that publishers wait for, with the time of the first message that they have missed.
+    unaware: Mutex<BTreeMap<StoreId, Instant>>,
     /// Stores whose link to this one is broken.
     parted: Mutex<BTreeMap<StoreId, Parted>>,
 }
@@ -66,10 +71,28 @@ impl Contact {
         others.retain(|store| behind.get(store) != Some(&Behind::Unreached));
         others
     }
+
+    /// Ready when the Stores that have missed messages know it, are gone, or have had the time to notice.
+    pub(super) async fn until_all_are_aware(&self) {
+        while self.is_any_unaware() {
+            tokio::time::sleep(LOOK_INTERVAL).await;
+        }
+    }
+
+    fn is_any_unaware(&self) -> bool {
+        let mut unaware = self.unaware.lock();
+        unaware.retain(|store, since| {
+            let is_gone = matches!(self.parted.lock().get(store), Some(Parted::Gone(_)));
+            !is_gone
+                && since.elapsed() < RETURN_LIMIT + RETRY_INTERVAL
+                && self.behind.lock().contains_key(store)
+        });
+        !unaware.is_empty()
+    }
 }
 
-/// A message may not have reached a Store: it will be told.
-pub(super) fn missed(shared: &Arc<Shared>, store: StoreId) {
+/// A message that was `sent` then may not have reached a Store: it will be told.
+pub(super) fn missed(shared: &Arc<Shared>, store: StoreId, sent: Instant) {
     let known = shared
         .pubsub
         .contact
@@ -77,6 +100,7 @@ pub(super) fn missed(shared: &Arc<Shared>, store: StoreId) {
         .lock()
         .insert(store, Behind::Unreached);
     if known.is_none() {
+        shared.pubsub.contact.unaware.lock().insert(store, sent);
         shared
             .store
             .background
@@ -112,7 +136,7 @@ async fn tell(shared: Arc<Shared>, store: StoreId) {
 pub fn others_have_missed(shared: &Arc<Shared>) {
     let others = shared.store.transport().map(|transport| transport.others());
     for store in others.unwrap_or_default() {
-        missed(shared, store);
+        missed(shared, store, Instant::now());
     }
 }
 

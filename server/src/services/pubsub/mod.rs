@@ -108,10 +108,15 @@ async fn send(
     behind: &Behind,
     reached: &mut Numbers,
 ) {
+    if shared.store.transport().is_none() {
+        return;
+    }
+    let sent = Instant::now();
     let answers = ask_others(shared, || wire::messages(messages, behind)).await;
     for store in add(reached, answers) {
-        contact::missed(shared, store);
+        contact::missed(shared, store, sent);
     }
+    shared.pubsub.contact.until_all_are_aware().await;
 }
 
 /// How many clients of all Stores a message would reach.
