@@ -148,18 +148,24 @@ fn events_of_a_key_keep_their_order_where_the_source_of_its_move_lags() {
 }
 
 #[test]
-fn a_region_that_ends_before_a_node_has_its_entries_is_a_gap() {
+fn a_region_that_ends_while_a_node_lags_loses_no_event_in_silence() {
     let (cluster, at, mut writer) = start_sharded(&["--notify-keyspace-events", "KA"]);
     let mut subscriber = subscribe(&cluster.nodes[at], "__keyspace@0__:a");
     let mut tracker = track(&cluster.nodes[at], "ON BCAST");
     let _lag = Lag::begin(&cluster.nodes[at]);
     say(&mut writer, "SET a 1");
     say(&mut writer, "RAFT.SHARD OFF");
-    assert_eq!(
-        subscriber.reply().expect_err("it is disconnected").kind(),
-        std::io::ErrorKind::UnexpectedEof
-    );
-    while hear(&mut tracker) != ["(nil)"] {}
+    // The Region's end also ends the script. So the node sometimes executes the write in time.
+    match subscriber.reply() {
+        Ok(message) => {
+            assert_eq!(last_word(&message), "set");
+            assert_eq!(hear(&mut tracker), ["a"]);
+        }
+        Err(error) => {
+            assert_eq!(error.kind(), std::io::ErrorKind::UnexpectedEof);
+            while hear(&mut tracker) != ["(nil)"] {}
+        }
+    }
 }
 
 #[test]
