@@ -22,7 +22,7 @@ trials "${TORTURE[@]}" --cycles "$CYCLES" || fail "with proxies, see above"
 if TMPDIR=$WORK trials "${TORTURE[@]}" --cycles 5 --ignore-watch >"$WORK/ignored"; then
     fail "a WATCH that is ignored is not noticed"
 fi
-grep -q "a watched balance\|is not linearizable" "$WORK/ignored" ||
+grep -q "a watched balance\|balances of accounts\|is not linearizable" "$WORK/ignored" ||
     { cat "$WORK/ignored"; fail "the run without WATCH failed for another reason"; }
 echo "a WATCH that is ignored is noticed"
 unshare --net --mount "$TINYKV_TRIALS" "${TORTURE[@]}" --cycles $((CYCLES / 2)) --namespaces || fail "in namespaces, see above"
