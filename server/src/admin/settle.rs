@@ -6,8 +6,6 @@ use storage::dataset::Dataset;
 use storage::ids::{SLOT_COUNT, Slot};
 use tokio::time::{Instant, sleep};
 
-use crate::raftstore::Error;
-use crate::region::{Pending, Region};
 use crate::services::Shared;
 use commands::error::{CommandError, CommandResult};
 
@@ -16,26 +14,21 @@ const LOOK_INTERVAL: Duration = Duration::from_millis(2);
 
 /// Waits until this Store's memory has everything that was acknowledged.
 pub(super) async fn barrier(shared: &Shared) -> CommandResult {
-    in_each(shared, Region::barrier).await
+    Ok(shared.regions.catch_up().await?)
 }
 
-/// Waits until the kv engines have everything that is in memory now.
+/// Waits until the kv engines have everything that is in memory now. A Region that has ended meanwhile had no data.
 pub(super) async fn checkpoint(shared: &Shared) -> CommandResult {
-    in_each(shared, Region::checkpoint).await
-}
-
-/// Begins something in all Regions at once, and waits for it. A Region that has ended meanwhile had no data.
-async fn in_each<T>(shared: &Shared, begin: fn(&Region) -> Pending<T>) -> CommandResult {
     let regions = shared.regions.each();
     let begun: Vec<_> = regions
         .iter()
-        .map(|region| (region, begin(region)))
+        .map(|region| (region, region.checkpoint()))
         .collect();
     for (region, pending) in begun {
         if let Err(error) = pending.await
             && !region.has_ended()
         {
-            return Err(reply(error));
+            return Err(CommandError::reply(format!("ERR {error}")));
         }
     }
     Ok(())
@@ -100,8 +93,4 @@ impl Whole<'_> {
             .map(|dataset| dataset.apply_state().applied_index)
             .sum()
     }
-}
-
-fn reply(error: Error) -> CommandError {
-    CommandError::reply(format!("ERR {error}"))
 }

@@ -217,11 +217,7 @@ fn not_sharded() -> CommandError {
 
 /// Brings this Store's map up to date. Only the Root needs a leader for that.
 async fn catch_up(shared: &Shared) -> CommandResult {
-    let root = shared.regions.root();
-    Ok(shared
-        .regions
-        .held_in(root, true, async |_| Ok(root.barrier().await?))
-        .await?)
+    Ok(shared.regions.catch_up_in(shared.regions.root()).await?)
 }
 
 /// Logs an order, and waits until every Store that answers has executed it. So no node's INFO tells the state from before.
