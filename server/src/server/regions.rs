@@ -222,9 +222,12 @@ impl Kept {
     /// Ends a Region, and deletes what is left of it. False while its engine is in use.
     fn end(&mut self, id: RegionId) -> anyhow::Result<bool> {
         if let Some(threads) = self.running.remove(&id) {
+            let mut ended = self.shared.store.stats.ended_regions.lock();
             if let Some(region) = self.shared.regions.remove(id) {
                 region.begin_to_stop();
+                ended.add_counts(&region.memory().stats());
             }
+            drop(ended);
             self.opener.links.remove(id);
             threads.stop();
             tracing::info!("Region {id} has ended");

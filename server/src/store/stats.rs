@@ -5,6 +5,7 @@ use std::sync::atomic::{AtomicU64, Ordering};
 use std::time::{Duration, Instant};
 
 use parking_lot::Mutex;
+use storage::dataset::DatasetStats;
 
 use crate::machine::{CommandFigures, error_code};
 
@@ -46,6 +47,8 @@ pub struct Stats {
     commands: Vec<CommandStats>,
     errors: Mutex<BTreeMap<String, u64>>,
     sample: Mutex<Option<Sample>>,
+    /// What Regions had counted when they ended. It is locked while one ends, so that sums never go back.
+    pub ended_regions: Mutex<DatasetStats>,
     /// Connections accepted.
     pub connections_received: AtomicU64,
     /// Connections refused because of maxclients.
@@ -172,6 +175,7 @@ impl Stats {
             }
         }
         self.errors.lock().clear();
+        *self.ended_regions.lock() = DatasetStats::default();
         for counter in [
             &self.connections_received,
             &self.rejected_connections,

@@ -74,6 +74,20 @@ pub struct DatasetStats {
     pub waiting_bytes: u64,
 }
 
+impl DatasetStats {
+    /// Adds those counts of `other` that [`Dataset::reset_stats`] sets back.
+    pub fn add_counts(&mut self, other: &Self) {
+        self.hits += other.hits;
+        self.misses += other.misses;
+        self.expired_keys += other.expired_keys;
+        self.expired_fields += other.expired_fields;
+        self.evicted_scripts += other.evicted_scripts;
+        self.loads += other.loads;
+        self.dropped += other.dropped;
+        self.evicted_keys += other.evicted_keys;
+    }
+}
+
 impl Dataset {
     /// Accounted bytes: objects, tables, indexes, the write set and the checkpoint under way.
     pub fn memory_used(&self) -> u64 {
@@ -130,6 +144,14 @@ impl Dataset {
             memory_bytes: self.memory_used(),
             waiting_bytes: self.waiting_bytes(),
         }
+    }
+
+    /// Counts the lookups and changes of keys. Moves of slots make none.
+    pub fn uses(&self) -> u64 {
+        let counters = &self.counters;
+        counters.changes
+            + counters.hits.load(Ordering::Relaxed)
+            + counters.misses.load(Ordering::Relaxed)
     }
 
     /// Sets hits, misses, expired keys, loads and drops back to 0 (CONFIG RESETSTAT).

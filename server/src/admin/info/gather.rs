@@ -21,10 +21,15 @@ use commands::script::{Kept, lua_bytes};
 /// The facts of this moment.
 pub fn facts(shared: &Shared) -> Facts {
     let settings = shared.store.config.snapshot();
-    let (root, each) = (shared.regions.root(), shared.regions.each());
+    let (each, ended) = {
+        let ended = shared.store.stats.ended_regions.lock();
+        (shared.regions.each(), ended.clone())
+    };
+    let root = shared.regions.root();
     let (raft, shard) = (root.status(), root.shard());
     let regions: Vec<_> = each.iter().map(|region| RegionFacts::of(region)).collect();
-    let data = sum(regions.iter());
+    let mut data = sum(regions.iter());
+    data.add_counts(&ended);
     let is_counted = |region: &&RegionFacts| {
         !shared.is_one_of_masters() || region.raft.leader == Some(shared.store.id)
     };

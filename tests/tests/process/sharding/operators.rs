@@ -117,6 +117,36 @@ fn figures_and_digests_cover_all_regions() {
 }
 
 #[test]
+fn what_regions_have_counted_outlasts_them() {
+    let (dir, nodes) = alone(&[]);
+    let client = &mut nodes[0].client();
+    shard(&nodes, "ON");
+    for key in 0..KEYS {
+        assert_eq!(say(client, &format!("EXISTS key:{key}")), "0");
+    }
+    shard(&nodes, "OFF");
+    until("the Regions end", || {
+        (!dir.path().join("regions").exists()).then_some(())
+    });
+    assert_eq!(client.info("stats", "keyspace_misses"), KEYS.to_string());
+    assert_eq!(say(client, "CONFIG RESETSTAT"), "OK");
+    assert_eq!(client.info("stats", "keyspace_misses"), "0");
+}
+
+#[test]
+fn a_digest_waits_for_elections() {
+    let options = ["--regions-per-node", "1", "--enable-debug-command", "yes"];
+    let mut cluster = Cluster::start(&options);
+    let client = &mut cluster.nodes[0].client();
+    fill(client);
+    shard(&cluster.nodes, "ON");
+    until_all_lead(&cluster);
+    let before = say(client, "DEBUG DIGEST");
+    cluster.nodes[2].kill();
+    assert_eq!(say(client, "DEBUG DIGEST"), before);
+}
+
+#[test]
 fn every_node_knows_an_order_when_it_is_answered() {
     let cluster = Cluster::start(&["--regions-per-node", "1"]);
     shard(&cluster.nodes, "ON");
