@@ -30,6 +30,8 @@ const WRITERS: u64 = 3;
 
 /// Cycles between two comparisons of the nodes' data.
 const DIGEST_EVERY: u64 = 10;
+/// The same when sharded. A cycle waits for moves, and meanwhile the writers add to what the next one has to move.
+const SHARDED_DIGEST_EVERY: u64 = 2;
 
 #[derive(clap::Args)]
 pub(crate) struct Options {
@@ -108,6 +110,10 @@ pub(crate) fn run(options: &Options, dir: &Path) -> Result<(), String> {
         watch: !options.ignore_watch,
         sharded: options.sharded,
     };
+    let digest_every = match options.sharded {
+        true => SHARDED_DIGEST_EVERY,
+        false => DIGEST_EVERY,
+    };
     let mut result = Ok(());
     while result.is_ok()
         && options.want_more(&totals)
@@ -115,7 +121,7 @@ pub(crate) fn run(options: &Options, dir: &Path) -> Result<(), String> {
     {
         result = reported(|| {
             cycle(&mut nodes, &network, &mut random, &mut totals, habits)?;
-            if totals.cycles.is_multiple_of(DIGEST_EVERY) {
+            if totals.cycles.is_multiple_of(digest_every) {
                 nodes.wait_for_equal_digests();
                 // All of it was asked for; with more and more data a comparison would take longer and longer.
                 let mut client = until("a node serves", || serving(&nodes));
