@@ -9,6 +9,7 @@
 //! Whatever must outlast a Store is in the logs. A leader that finds a move of its predecessor open settles it: the move is aborted unless
 //! it is committed, and the balancer plans another one.
 
+mod audience;
 pub mod balancer;
 mod balancing;
 pub mod leaders;

@@ -16,6 +16,7 @@ use storage::ids::{FIRST_REGION, RegionId};
 use storage::proto::shard::step::Action;
 use storage::proto::shard::{Decision, Move, Piece, StepOutcome};
 
+use super::audience::{Audience, GENTLE_RECORDS};
 use crate::machine::Machine;
 use crate::region::Progress;
 use crate::route::LONGEST_HOLD;
@@ -24,6 +25,8 @@ use crate::route::LONGEST_HOLD;
 pub const PIECE_BYTES: usize = 128 << 10;
 /// The keys of one purge, for the same reason.
 pub const PURGE_KEYS: u32 = 512;
+/// Pieces are gentle only while fewer changes wait. Otherwise writers would outrun the copy.
+const FEW_CHANGES: usize = 4096;
 /// How long slots may be held at the first try. Each aborted move doubles it, up to [`LONGEST_HOLD`].
 const FIRST_HOLD: Duration = Duration::from_millis(500);
 /// While the keys are copied for the first time, writers are slowed only beyond this many waiting changes.
@@ -55,6 +58,7 @@ enum Stage {
 pub struct Mover {
     plan: Move,
     piece_bytes: usize,
+    audience: Audience,
     stage: Stage,
     export: Option<Export>,
     pieces: u64,
@@ -78,6 +82,7 @@ impl Mover {
         Self {
             plan,
             piece_bytes,
+            audience: Audience::default(),
             stage: Stage::Begin,
             export: None,
             pieces: 0,
@@ -122,6 +127,13 @@ impl Mover {
     /// Whether [`Self::next_step`] will read keys.
     pub fn reads_keys(&self) -> bool {
         self.stage == Stage::Copy(None)
+    }
+
+    /// Whether the clients of the source come first. They do until only changes are left to copy.
+    pub fn is_gentle(&self) -> bool {
+        self.audience.is_any()
+            && self.changes < FEW_CHANGES
+            && !self.export.as_ref().is_some_and(Export::has_passed)
     }
 
     /// For how long the answer to the step is waited for. Only the target gets a limit, and only while clients wait.
@@ -209,6 +221,11 @@ impl Mover {
                 dataset.count_keys_in(&self.plan.slots),
             );
         }
+        self.audience.note(source.dataset().read().uses());
+        let records = match self.is_gentle() {
+            true => GENTLE_RECORDS as usize,
+            false => usize::MAX,
+        };
         // Another leader may have executed the hold. Then this replica may lack the writes before it.
         let is_held = self.hold_end_ns.is_some();
         let Some(export) = self
@@ -218,8 +235,8 @@ impl Mover {
         else {
             return Ok(None);
         };
-        let Some(exported) = export.next_piece(|| source.dataset().read(), self.piece_bytes)?
-        else {
+        let lock = || source.dataset().read();
+        let Some(exported) = export.next_piece(lock, self.piece_bytes, records)? else {
             return Ok(None);
         };
         let changes = export.changes();

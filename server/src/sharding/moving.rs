@@ -9,6 +9,7 @@ use storage::proto::shard::{Move, StepOutcome};
 use storage::shard::Slots;
 use tokio::time::{sleep, timeout};
 
+use super::audience::{Audience, GENTLE_PAUSE, GENTLE_RECORDS};
 use super::mover::{Mover, PIECE_BYTES, PURGE_KEYS};
 use super::{LOOK_INTERVAL, until_sharded};
 use crate::raftstore::clock::monotonic_ns;
@@ -23,6 +24,7 @@ const RETRY_INTERVAL: Duration = Duration::from_millis(10);
 pub(super) async fn run(shared: &Shared, region: Arc<Region>) {
     let (mut changes, mut leaders, mut last_move) =
         (shared.regions.subscribe(), region.subscribe_leader(), 0);
+    let mut audience = Audience::default();
     loop {
         until_sharded(shared).await;
         let plan = planned(shared, &region, last_move).filter(|_| region.leads());
@@ -30,8 +32,8 @@ pub(super) async fn run(shared: &Shared, region: Arc<Region>) {
         let is_urgent = plan
             .as_ref()
             .is_some_and(|plan| region.shard().has_begun(plan));
-        if region.leads() && !is_urgent && has_leftovers(&region).await {
-            purge(shared, &region).await;
+        if region.leads() && !is_urgent && has_leftovers(&region, &mut audience).await {
+            purge(shared, &region, audience).await;
         } else if let Some(plan) = plan {
             last_move = plan.id;
             carry_out(shared, &region, plan).await;
@@ -54,18 +56,24 @@ fn planned(shared: &Shared, region: &Region, last_move: u64) -> Option<Move> {
 }
 
 /// On another thread: a long entry of one Region must not hold up the moves of the others.
-async fn has_leftovers(region: &Arc<Region>) -> bool {
+async fn has_leftovers(region: &Arc<Region>, audience: &mut Audience) -> bool {
     let region = Arc::clone(region);
-    tokio::task::spawn_blocking(move || region.memory().has_leftovers())
-        .await
-        .unwrap_or(false)
+    let look = move || {
+        let dataset = region.memory();
+        (dataset.has_leftovers(), dataset.uses())
+    };
+    let (has_leftovers, uses) = tokio::task::spawn_blocking(look).await.unwrap_or_default();
+    audience.note(uses);
+    has_leftovers
 }
 
-async fn purge(shared: &Shared, region: &Region) {
-    let purged = shared
-        .regions
-        .step(region.id(), Action::Purge(PURGE_KEYS))
-        .await;
+async fn purge(shared: &Shared, region: &Region, audience: Audience) {
+    let mut keys = PURGE_KEYS;
+    if audience.is_any() {
+        keys = GENTLE_RECORDS;
+        sleep(GENTLE_PAUSE).await;
+    }
+    let purged = shared.regions.step(region.id(), Action::Purge(keys)).await;
     if !purged.is_ok_and(|outcome| outcome.has_counted) {
         sleep(LOOK_INTERVAL).await;
     }
@@ -90,6 +98,8 @@ async fn carry_out(shared: &Shared, source: &Arc<Region>, plan: Move) {
             mover.give_up("disks are nearly full");
         } else if shared.regions.root().shard().map().is_paused {
             mover.give_up("RAFT.SHARD PAUSE");
+        } else if mover.reads_keys() && mover.is_gentle() {
+            sleep(GENTLE_PAUSE).await;
         }
     }
     source.set_progress(None);

@@ -42,6 +42,7 @@ pub struct Exported {
     /// Nothing was left when the piece ended.
     pub is_complete: bool,
     bytes_left: usize,
+    records_left: usize,
 }
 
 impl Exported {
@@ -74,10 +75,11 @@ impl Exported {
         self.bytes_left = self
             .bytes_left
             .saturating_sub(RECORD_BYTES + key.len() + value.map_or(0, Bytes::len));
+        self.records_left = self.records_left.saturating_sub(1);
     }
 
     fn is_full(&self) -> bool {
-        self.bytes_left == 0
+        self.bytes_left == 0 || self.records_left == 0
     }
 }
 
@@ -152,15 +154,17 @@ impl Export {
         self.departures.lock().len()
     }
 
-    /// A piece of about `bytes`. `lock` gives the Region's memory, several times and briefly. `None` if changes were missed: the move has
-    /// ended, a snapshot has replaced the memory, or there were too many.
+    /// A piece that ends at about `bytes` or `records`. `lock` gives the Region's memory, several times and briefly. `None` if changes were
+    /// missed: the move has ended, a snapshot has replaced the memory, or there were too many.
     pub fn next_piece<D: Deref<Target = Dataset>>(
         &mut self,
         lock: impl Fn() -> D,
         bytes: usize,
+        records: usize,
     ) -> Result<Option<Exported>> {
         let mut piece = Exported {
             bytes_left: bytes,
+            records_left: records,
             ..Exported::default()
         };
         loop {
