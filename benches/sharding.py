@@ -24,6 +24,7 @@ from comparison.data import ELEMENT, NUMBER, VALUE, strings_in_bulk
 from comparison.redis_benchmark import Benchmark
 from comparison.servers import Group, Server, until
 from comparison.session import Session, arguments, start
+from comparison.sharded import LOOK_SECONDS, Span, cluster, order
 from comparison.tables import print_comparison, print_head, print_row, print_title, say
 from comparison.turns import rotations
 
@@ -43,7 +44,6 @@ SET_KEYS = 100_000
 BATCH = range(1, 513)
 # Moves and rest take turns, this many batches at a time.
 BATCHES_PER_TURN = 10
-LOOK_SECONDS = 0.005
 
 
 @dataclass(frozen=True)
@@ -58,44 +58,9 @@ class Sizes:
     batches: int = 100
 
 
-@dataclass(frozen=True)
-class Span:
-    """A command or a move, by the monotonic clock."""
-
-    began: float
-    ended: float
-
-    @property
-    def ms(self) -> float:
-        """Its length."""
-        return (self.ended - self.began) * 1e3
-
-
-def order(group: Group, *words: str | int) -> Span:
-    """Sends RAFT.SHARD, and waits until it is carried out."""
-    with group.leader.connect() as client:
-        began = time.monotonic()
-        until("the order is taken", lambda: client.call("RAFT.SHARD", *words))
-        until("the slots are balanced", lambda: client.info("raft")["raft_sharding"] == "balanced", LOOK_SECONDS)
-        return Span(began, time.monotonic())
-
-
 def move(group: Group, slots: range, region: int) -> Span:
     """Pins slots to a Region, and waits until they are there."""
     return order(group, "MOVE", f"{slots[0]}-{slots[-1]}", region)
-
-
-@contextmanager
-def cluster(session: Session, regions: int, nodes: int = 1) -> Iterator[Group]:
-    """An empty cluster. With one Region it is not sharded."""
-    with session.launcher.single(session.tinykv) if nodes == 1 else session.launcher.cluster(session.tinykv) as group:
-        if regions > 1:
-            with group.leader.connect() as client:
-                until("the setting is taken", lambda: client.call("RAFT.CLUSTER", "SET", "regions-per-node", regions // nodes))
-            order(group, "ON")
-        if (found := int(group.leader.info("raft")["raft_regions"])) != regions:
-            raise RuntimeError(f"there are {found} Regions instead of {regions}")
-        yield group
 
 
 def turns(session: Session, load: Benchmark, rounds: int) -> Iterator[tuple[str, Group]]:

@@ -1,7 +1,8 @@
 #!/usr/bin/env python3
 """The load from which the compiler learns for profile-guided optimisation. It measures nothing, and needs no other program.
 
-The compiler optimises code that never ran for size. So this has every type, small and large, in memory and on disk, on one node and three.
+The compiler optimises code that never ran for size. So this has every type, small and large, in memory and on disk, on one node and three,
+with one Region and with several.
 """
 
 import json
@@ -13,6 +14,7 @@ from contextlib import ExitStack
 from comparison.data import random_text
 from comparison.servers import Group, Server, until
 from comparison.session import Session, arguments, positive, start
+from comparison.sharded import cluster, order
 from comparison.tables import say
 from comparison.wire import encode
 
@@ -125,7 +127,7 @@ def stop(group: Group) -> None:
 def train(session: Session, laps: int) -> None:
     """Runs all loads."""
     launcher, tinykv = session.launcher, session.tinykv
-    say("1 of 3: one node, a restart, an export and an import")
+    say("1 of 4: one node, a restart, an export and an import")
     with launcher.single(tinykv, "--checkpoint-size", "8mb") as group:
         send_everything(group.servers, laps)
         stop(group)
@@ -137,15 +139,23 @@ def train(session: Session, laps: int) -> None:
             until("the import has ended", copy.leader.key_count)
             stop(copy)
         stop(group)
-    say("2 of 3: data that is larger than memory, and a cache")
+    say("2 of 4: data that is larger than memory, and a cache")
     for policy, loads in (("noeviction", FREQUENT + COLLECTIONS.lstrip().replace("<c>", "large")), ("allkeys-lru", FREQUENT)):
         with launcher.single(tinykv, "--maxmemory", "2mb", "--maxmemory-policy", policy, "--appendfsync", "everysec") as group:
             send(group.leader, loads, laps // 2)
             stop(group)
-    say("3 of 3: three nodes")
+    say("3 of 4: three nodes")
     with launcher.cluster(tinykv) as group:
         send_everything(group.servers[:2], laps // 6)
         stop(group)
+    say("4 of 4: sharding, on one node and on three")
+    in_one_slot = COLLECTIONS.replace("list:<c>", "{list}:<c>")
+    for regions, nodes, length in ((4, 1, laps), (3, 3, laps // 6)):
+        with cluster(session, regions, nodes) as group:
+            send(group.leader, FREQUENT, 2 * length)
+            send(group.leader, in_one_slot.replace("<c>", "<few>"), length // 2)
+            order(group, "MOVE", "0-16383", 2)
+            stop(group)
 
 
 def main() -> None:
