@@ -11,6 +11,7 @@ use std::ops::Range;
 use bytes::{Bytes, BytesMut};
 use commands::spread::{Cover, Join};
 use resp::Writer;
+use smallvec::{SmallVec, smallvec};
 use storage::dataset::slot_of;
 use storage::ids::{FIRST_REGION, RegionId, Slot};
 use storage::proto::command::{RaftCmdResponse, Request};
@@ -42,8 +43,11 @@ pub struct Part {
     /// It names the Region and its slots.
     pub segment: Segment,
     /// Which items of the wave it holds.
-    items: Vec<usize>,
+    items: Items,
 }
+
+/// Places in [`Division::items`].
+type Items = SmallVec<[usize; 8]>;
 
 /// A command or transaction of the present wave, or one key of a command that is divided.
 struct Item {
@@ -51,12 +55,15 @@ struct Item {
     /// Which of its keys.
     key: usize,
     slot: Option<Slot>,
-    reply: Option<Bytes>,
+    /// Which of [`Division::answers`], and where in it. A `Bytes` of its own would cost each command two atomic operations.
+    reply: Option<(usize, Range<usize>)>,
 }
 
 /// See the module's page.
 pub struct Division {
+    /// Without its commands.
     request: Request,
+    commands: Bytes,
     units: Vec<Unit>,
     /// The units of the present wave.
     wave: Range<usize>,
@@ -65,6 +72,8 @@ pub struct Division {
     is_ordered: bool,
     /// A leader has refused several transactions together, perhaps for the sake of one.
     is_one_by_one: bool,
+    /// The replies of the present wave, as they have come.
+    answers: SmallVec<[Bytes; 4]>,
     replies: BytesMut,
     response: RaftCmdResponse,
 }
@@ -72,13 +81,16 @@ pub struct Division {
 impl Division {
     /// Before the first wave.
     pub fn new(segment: &Segment, is_ordered: bool) -> Self {
+        let mut request = segment.request.clone();
         Self {
-            request: segment.request.clone(),
+            commands: std::mem::take(&mut request.commands),
+            request,
             units: unit::all(segment),
             wave: 0..0,
             items: Vec::new(),
             is_ordered,
             is_one_by_one: false,
+            answers: SmallVec::new(),
             replies: BytesMut::new(),
             response: RaftCmdResponse::default(),
         }
@@ -90,15 +102,17 @@ impl Division {
             self.end_wave();
             if self.wave.end == self.units.len() {
                 return Next::Done(RaftCmdResponse {
-                    replies: self.replies.split().freeze(),
+                    replies: std::mem::take(&mut self.replies).freeze(),
                     ..std::mem::take(&mut self.response)
                 });
             }
             self.begin_wave();
         }
         match self.reach() {
-            Reach::Everywhere(cover) => Next::Everywhere(cover, self.part(FIRST_REGION, vec![0])),
-            Reach::Catalog => Next::Catalog(self.part(FIRST_REGION, vec![0])),
+            Reach::Everywhere(cover) => {
+                Next::Everywhere(cover, self.part(FIRST_REGION, smallvec![0]))
+            }
+            Reach::Catalog => Next::Catalog(self.part(FIRST_REGION, smallvec![0])),
             _ => Next::Parts(
                 self.group(owners)
                     .into_iter()
@@ -124,7 +138,7 @@ impl Division {
             }
             Ok(response) => {
                 self.response.times = response.times.or(self.response.times);
-                self.share_out(&part.items, &response.replies);
+                self.share_out(&part.items, response.replies);
             }
         }
     }
@@ -144,7 +158,7 @@ impl Division {
 
     /// The framed commands of a unit.
     fn commands(&self, unit: usize) -> &[u8] {
-        &self.request.commands[self.units[unit].bytes.clone()]
+        &self.commands[self.units[unit].bytes.clone()]
     }
 
     /// The arguments of a unit's only command.
@@ -185,26 +199,26 @@ impl Division {
     }
 
     /// The items without a reply, by Region.
-    fn group(&self, owners: &Owners) -> Vec<(RegionId, Vec<usize>)> {
+    fn group(&self, owners: &Owners) -> SmallVec<[(RegionId, Items); 4]> {
         let is_ordered = self.is_ordered && !matches!(self.reach(), Reach::Divided(_));
         let open = self
             .items
             .iter()
             .enumerate()
             .filter(|(_, item)| item.reply.is_none());
-        let mut groups: Vec<(RegionId, Vec<usize>)> = Vec::new();
+        let mut groups: SmallVec<[(RegionId, Items); 4]> = SmallVec::new();
         for (at, item) in open.take(if self.is_one_by_one { 1 } else { usize::MAX }) {
             let region = unit::region_of(item.slot, owners);
             match groups.iter().position(|(other, _)| *other == region) {
                 Some(group) => groups[group].1.push(at),
                 None if is_ordered && !groups.is_empty() => break,
-                None => groups.push((region, vec![at])),
+                None => groups.push((region, smallvec![at])),
             }
         }
         groups
     }
 
-    fn part(&self, region: RegionId, items: Vec<usize>) -> Part {
+    fn part(&self, region: RegionId, items: Items) -> Part {
         let mut segment = self.segment(&items);
         let request = &mut segment.request;
         request.region = region.get();
@@ -261,7 +275,10 @@ impl Division {
     }
 
     /// Gives each item its reply. Where several keys have one reply, the first gets it.
-    fn share_out(&mut self, items: &[usize], all: &Bytes) {
+    fn share_out(&mut self, items: &[usize], all: Bytes) {
+        let answer = self.answers.len();
+        self.answers.push(all);
+        let all = &self.answers[answer];
         let (mut of_units, mut elements, mut last_unit) = (replies::iter(all), None, None);
         for at in items {
             let item = &mut self.items[*at];
@@ -274,33 +291,44 @@ impl Division {
                     .map(replies::of_array);
             }
             let own = elements.as_mut().map_or(reply, Iterator::next);
-            item.reply = Some(all.slice_ref(own.unwrap_or_default()));
+            let place = |own: &[u8]| {
+                let start = own.as_ptr().addr() - all.as_ptr().addr();
+                start..start + own.len()
+            };
+            item.reply = Some((answer, own.map_or(0..0, place)));
         }
     }
 
     fn end_wave(&mut self) {
+        self.replies
+            .reserve(self.answers.iter().map(Bytes::len).sum());
         let mut out = Writer::new(&mut self.replies, machine::protocol(self.request.protocol));
         for items in self.items.chunk_by(|a, b| a.unit == b.unit) {
             let unit = &self.units[items[0].unit];
             let own = items
                 .iter()
-                .filter_map(|item| item.reply.as_deref())
+                .filter_map(|item| item.reply.clone())
+                .map(|(answer, place)| &self.answers[answer][place])
                 .filter(|reply| !reply.is_empty());
             match unit.join() {
                 Some(join) => write_joined(join, unit.facts.writes, own, &mut out),
                 None => own.for_each(|reply| out.raw(reply)),
             }
         }
+        self.answers.clear();
     }
 
-    fn error(&self, failure: &Failure) -> Bytes {
+    /// Adds an error to the answers, and tells its place.
+    fn error(&mut self, failure: &Failure) -> (usize, Range<usize>) {
         let mut error = BytesMut::new();
         outcome::write(
             failure,
             1,
             &mut Writer::new(&mut error, machine::protocol(self.request.protocol)),
         );
-        error.freeze()
+        let place = (self.answers.len(), 0..error.len());
+        self.answers.push(error.freeze());
+        place
     }
 }
 

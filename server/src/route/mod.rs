@@ -93,7 +93,7 @@ impl Regions {
                 answer => return answer,
             }
         }
-        Box::pin(self.run_sharded(segment, reads)).await
+        self.run_sharded(segment, reads).await
     }
 
     /// Runs a segment in one Region.

@@ -7,7 +7,6 @@ use std::time::Duration;
 use bytes::Bytes;
 use futures_util::future::join_all;
 use storage::ids::{RegionId, Slot};
-use storage::proto::command::Request;
 use storage::proto::shard::SlotRange;
 use storage::shard::{Owners, Slots};
 use tokio::time::{Instant, timeout};
@@ -193,6 +192,7 @@ impl Regions {
         }
     }
 
+    /// Both ways are boxed, so that they add nothing to the future of a connection.
     pub(super) async fn run_sharded(&self, segment: &Segment, reads: Reads) -> Answer {
         let slot = match unit::only(segment).map(|unit| unit.reach) {
             Some(Reach::Slot(slot)) => Some(slot),
@@ -200,9 +200,9 @@ impl Regions {
             Some(Reach::Refused(text)) => return Err(Failure::Refused(Refusal::Sharded(text))),
             _ => return Box::pin(self.run_divided(segment, reads)).await,
         };
-        self.follow_slot(segment, slot, async |region, addressed| {
+        Box::pin(self.follow_slot(segment, slot, async |region, addressed| {
             self.run_addressed(region, addressed, reads).await
-        })
+        }))
         .await
     }
 
@@ -277,19 +277,9 @@ impl Regions {
         let Some(behind) = behind.filter(|entries| !entries.is_empty()) else {
             return self.run_in(region, segment, reads).await;
         };
-        let request = Request {
-            behind,
-            ..segment.request.clone()
-        };
-        self.run_in(
-            region,
-            &Segment {
-                request,
-                facts: segment.facts,
-            },
-            reads,
-        )
-        .await
+        let mut segment = Box::new(segment.clone());
+        segment.request.behind = behind;
+        self.run_in(region, &segment, reads).await
     }
 }
 
