@@ -3,18 +3,18 @@
 //! | who | decides, without I/O | acts |
 //! |---|---|---|
 //! | the Root's leader: makes and ends Regions, plans moves | [`balancer`] | `balancing` |
-//! | a Region's leader: carries out its moves, deletes what they leave behind | [`mover`] | `moving` |
+//! | a Region's leader: carries out its moves, deletes what they leave behind | [`mover`], `pace` | `moving` |
 //! | every Store: hands Regions to Stores that lead fewer | [`leaders`] | [`leaders`] |
 //!
 //! Whatever must outlast a Store is in the logs. A leader that finds a move of its predecessor open settles it: the move is aborted unless
 //! it is committed, and the balancer plans another one.
 
-mod audience;
 pub mod balancer;
 mod balancing;
 pub mod leaders;
 pub mod mover;
 mod moving;
+mod pace;
 
 use std::convert::Infallible;
 use std::sync::Arc;

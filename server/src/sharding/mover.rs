@@ -16,7 +16,7 @@ use storage::ids::{FIRST_REGION, RegionId};
 use storage::proto::shard::step::Action;
 use storage::proto::shard::{Decision, Move, Piece, StepOutcome};
 
-use super::audience::{Audience, GENTLE_RECORDS};
+use super::pace::Pace;
 use crate::machine::Machine;
 use crate::region::Progress;
 use crate::route::LONGEST_HOLD;
@@ -25,7 +25,7 @@ use crate::route::LONGEST_HOLD;
 pub const PIECE_BYTES: usize = 128 << 10;
 /// The keys of one purge, for the same reason.
 pub const PURGE_KEYS: u32 = 512;
-/// Pieces are gentle only while fewer changes wait. Otherwise writers would outrun the copy.
+/// Pieces are small only while fewer changes wait. Otherwise writers would outrun the copy.
 const FEW_CHANGES: usize = 4096;
 /// How long slots may be held at the first try. Each aborted move doubles it, up to [`LONGEST_HOLD`].
 const FIRST_HOLD: Duration = Duration::from_millis(500);
@@ -58,7 +58,9 @@ enum Stage {
 pub struct Mover {
     plan: Move,
     piece_bytes: usize,
-    audience: Audience,
+    pace: Pace,
+    /// When the last step was answered, by the monotonic clock.
+    answered_ns: u64,
     stage: Stage,
     export: Option<Export>,
     pieces: u64,
@@ -82,7 +84,8 @@ impl Mover {
         Self {
             plan,
             piece_bytes,
-            audience: Audience::default(),
+            pace: Pace::default(),
+            answered_ns: 0,
             stage: Stage::Begin,
             export: None,
             pieces: 0,
@@ -129,11 +132,12 @@ impl Mover {
         self.stage == Stage::Copy(None)
     }
 
-    /// Whether the clients of the source come first. They do until only changes are left to copy.
-    pub fn is_gentle(&self) -> bool {
-        self.audience.is_any()
-            && self.changes < FEW_CHANGES
-            && !self.export.as_ref().is_some_and(Export::has_passed)
+    /// The most records of a piece, if the clients of the source come first. They do until only changes are left to copy.
+    pub(super) fn record_limit(&self) -> Option<u32> {
+        let has_passed = self.export.as_ref().is_some_and(Export::has_passed);
+        self.pace
+            .limit()
+            .filter(|_| self.changes < FEW_CHANGES && !has_passed)
     }
 
     /// For how long the answer to the step is waited for. Only the target gets a limit, and only while clients wait.
@@ -146,6 +150,7 @@ impl Mover {
 
     /// Takes the outcome of the step. Without one, the step is sent again, unless the hold is over.
     pub fn answer(&mut self, outcome: Option<&StepOutcome>, now_ns: u64) {
+        self.answered_ns = now_ns;
         if let Some(outcome) = outcome {
             self.stage = self.stage_behind(outcome, now_ns);
         }
@@ -221,11 +226,9 @@ impl Mover {
                 dataset.count_keys_in(&self.plan.slots),
             );
         }
-        self.audience.note(source.dataset().read().uses());
-        let records = match self.is_gentle() {
-            true => GENTLE_RECORDS as usize,
-            false => usize::MAX,
-        };
+        self.pace
+            .note(source.dataset().read().uses(), self.answered_ns);
+        let records = self.record_limit().map_or(usize::MAX, |most| most as usize);
         // Another leader may have executed the hold. Then this replica may lack the writes before it.
         let is_held = self.hold_end_ns.is_some();
         let Some(export) = self

@@ -9,8 +9,8 @@ use storage::proto::shard::{Move, StepOutcome};
 use storage::shard::Slots;
 use tokio::time::{sleep, timeout};
 
-use super::audience::{Audience, GENTLE_PAUSE, GENTLE_RECORDS};
 use super::mover::{Mover, PIECE_BYTES, PURGE_KEYS};
+use super::pace::{PAUSE, Pace};
 use super::{LOOK_INTERVAL, until_sharded};
 use crate::raftstore::clock::monotonic_ns;
 use crate::region::Region;
@@ -24,7 +24,7 @@ const RETRY_INTERVAL: Duration = Duration::from_millis(10);
 pub(super) async fn run(shared: &Shared, region: Arc<Region>) {
     let (mut changes, mut leaders, mut last_move) =
         (shared.regions.subscribe(), region.subscribe_leader(), 0);
-    let mut audience = Audience::default();
+    let mut pace = Pace::default();
     loop {
         until_sharded(shared).await;
         let plan = planned(shared, &region, last_move).filter(|_| region.leads());
@@ -32,9 +32,12 @@ pub(super) async fn run(shared: &Shared, region: Arc<Region>) {
         let is_urgent = plan
             .as_ref()
             .is_some_and(|plan| region.shard().has_begun(plan));
-        if region.leads() && !is_urgent && has_leftovers(&region, &mut audience).await {
-            purge(shared, &region, audience).await;
-        } else if let Some(plan) = plan {
+        if region.leads() && !is_urgent && has_leftovers(&region, &mut pace).await {
+            purge(shared, &region, pace).await;
+            continue;
+        }
+        pace = Pace::default();
+        if let Some(plan) = plan {
             last_move = plan.id;
             carry_out(shared, &region, plan).await;
         } else {
@@ -56,22 +59,22 @@ fn planned(shared: &Shared, region: &Region, last_move: u64) -> Option<Move> {
 }
 
 /// On another thread: a long entry of one Region must not hold up the moves of the others.
-async fn has_leftovers(region: &Arc<Region>, audience: &mut Audience) -> bool {
+async fn has_leftovers(region: &Arc<Region>, pace: &mut Pace) -> bool {
     let region = Arc::clone(region);
     let look = move || {
         let dataset = region.memory();
         (dataset.has_leftovers(), dataset.uses())
     };
     let (has_leftovers, uses) = tokio::task::spawn_blocking(look).await.unwrap_or_default();
-    audience.note(uses);
+    pace.note(uses, monotonic_ns());
     has_leftovers
 }
 
-async fn purge(shared: &Shared, region: &Region, audience: Audience) {
+async fn purge(shared: &Shared, region: &Region, pace: Pace) {
     let mut keys = PURGE_KEYS;
-    if audience.is_any() {
-        keys = GENTLE_RECORDS;
-        sleep(GENTLE_PAUSE).await;
+    if let Some(most) = pace.limit() {
+        keys = keys.min(most);
+        sleep(PAUSE).await;
     }
     let purged = shared.regions.step(region.id(), Action::Purge(keys)).await;
     if !purged.is_ok_and(|outcome| outcome.has_counted) {
@@ -98,8 +101,8 @@ async fn carry_out(shared: &Shared, source: &Arc<Region>, plan: Move) {
             mover.give_up("disks are nearly full");
         } else if shared.regions.root().shard().map().is_paused {
             mover.give_up("RAFT.SHARD PAUSE");
-        } else if mover.reads_keys() && mover.is_gentle() {
-            sleep(GENTLE_PAUSE).await;
+        } else if mover.reads_keys() && mover.record_limit().is_some() {
+            sleep(PAUSE).await;
         }
     }
     source.set_progress(None);
