@@ -168,12 +168,14 @@ def delays(group: Group, sizes: Sizes) -> dict[str, str]:
     """What a client of the moving slots sees, and two others: one at each end of the move."""
     move(group, range(SLOTS - 1, SLOTS), 2)
     slots = (BATCH[0], 0, SLOTS - 1)
+    lengths: list[float] = []
     longest: list[float] = []
     moving: list[float] = []
     resting: list[float] = []
     while len(longest) < sizes.batches:
         with writers(group.leader, slots) as (own, *others):
             batches = [move(group, BATCH, 2 - nth % 2) for nth in range(BATCHES_PER_TURN)]
+        lengths += [batch.ms for batch in batches]
         longest += [max((wait.ms for wait in own if wait.began < batch.ended and batch.began < wait.ended), default=0) for batch in batches]
         moving += [wait.ms for waits in others for wait in waits]
         group.settle()
@@ -184,6 +186,7 @@ def delays(group: Group, sizes: Sizes) -> dict[str, str]:
                 time.sleep(LOOK_SECONDS)
         resting += [wait.ms for waits in others for wait in waits]
     return {
+        "keys per second, with three clients": f"{sizes.keys * len(BATCH) / SLOTS / median(lengths) * 1e3:,.0f}",
         "longest wait of a batch's client, ms: median": f"{median(longest):.1f}",
         "the same in 99 of 100 batches": f"{p99(longest):.1f}",
         "the same in the worst batch": f"{max(longest):.1f}",
