@@ -24,6 +24,8 @@ pub(super) const LEASE_MARGIN_PERCENT: u64 = 85;
 #[derive(Debug, Default)]
 pub struct Lease {
     valid_until_ns: AtomicU64,
+    /// The same, whether a transfer was begun or not.
+    in_office_until_ns: AtomicU64,
 }
 
 impl Lease {
@@ -36,7 +38,13 @@ impl Lease {
         }
     }
 
-    /// The same at a given reading of the monotonic clock.
+    /// Whether the lease holds now, or would but for a transfer. A transfer may fail, and then the leader's duties go on for the whole term.
+    /// That is good enough for what goes through the log, and never for a read.
+    pub fn is_in_office(&self) -> bool {
+        monotonic_ns() < self.in_office_until_ns.load(Ordering::Acquire)
+    }
+
+    /// [`Self::is_valid`] at a given reading of the monotonic clock.
     pub fn is_valid_at(&self, now_ns: u64) -> bool {
         now_ns < self.valid_until_ns.load(Ordering::Acquire)
     }
@@ -52,6 +60,14 @@ impl Lease {
     /// Publishes the end of the lease; 0 revokes it.
     pub(super) fn set(&self, valid_until_ns: u64) {
         self.valid_until_ns.store(valid_until_ns, Ordering::Release);
+        self.in_office_until_ns
+            .store(valid_until_ns, Ordering::Release);
+    }
+
+    /// Revokes it, and publishes when it would have ended.
+    pub(super) fn set_suspended(&self, until_ns: u64) {
+        self.valid_until_ns.store(0, Ordering::Release);
+        self.in_office_until_ns.store(until_ns, Ordering::Release);
     }
 }
 

@@ -688,13 +688,20 @@ impl Peer {
 
     /// Publishes the lease as it stands after whatever has just happened.
     pub(super) fn publish_lease(&mut self, now: Now) {
-        if !self.leads_with_all() || self.transfer_in_term || self.stopped {
-            self.lease.set(0);
-            return;
+        let until_ns = self.lease_end_ns(now);
+        match self.transfer_in_term {
+            true => self.lease.set_suspended(until_ns),
+            false => self.lease.set(until_ns),
+        }
+    }
+
+    /// 0 without a lease. It takes no account of a transfer.
+    fn lease_end_ns(&self, now: Now) -> u64 {
+        if !self.leads_with_all() || self.stopped {
+            return 0;
         }
         if self.is_alone() {
-            self.lease.set(u64::MAX);
-            return;
+            return u64::MAX;
         }
         let conf = self.raw.raft.prs().conf().to_conf_state();
         let me = self.config.peer;
@@ -707,8 +714,8 @@ impl Peer {
             .quorum_ns(&conf.voters_outgoing, me, now.monotonic_ns)
             .unwrap_or(u64::MAX);
         match incoming.min(outgoing) {
-            0 => self.lease.set(0),
-            heard_ns => self.lease.set(heard_ns + self.config.lease_ns()),
+            0 => 0,
+            heard_ns => heard_ns + self.config.lease_ns(),
         }
     }
 

@@ -41,7 +41,7 @@ pub async fn sweep(region: &Arc<Region>) -> Infallible {
             beat::SLOW
         })
         .await;
-        let leads = region.has_lease();
+        let leads = region.is_in_office();
         if !leads || !region.store.active_expire.load(Ordering::Relaxed) {
             continue;
         }
@@ -75,7 +75,7 @@ async fn remove_fields(region: &Arc<Region>, key: UnreadKey) {
         let Ok(Some(found)) = tokio::task::spawn_blocking(look).await else {
             return;
         };
-        if !region.has_lease() {
+        if !region.is_in_office() {
             return;
         }
         region.lazy_expiry.remove(&region.router, vec![found]);

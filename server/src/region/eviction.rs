@@ -81,7 +81,7 @@ impl Stand {
 impl Region {
     /// Lets a write that needs memory wait until keys have been deleted for those before it.
     pub async fn until_room(&self) {
-        if self.machine.pressure().is_high() && self.has_lease() {
+        if self.machine.pressure().is_high() && self.is_in_office() {
             // After that it goes on as it is.
             let _ = tokio::time::timeout(WRITE_PATIENCE, self.machine.pressure().relieved()).await;
         }

@@ -48,6 +48,11 @@ impl Region {
         self.router.lease().is_valid()
     }
 
+    /// Whether it has the duties of a leader, such as eviction. Unlike the lease, that outlasts a transfer that fails.
+    pub fn is_in_office(&self) -> bool {
+        self.router.lease().is_in_office()
+    }
+
     /// Whether there is no other Store that counts on hearing from this one.
     pub fn is_alone(&self) -> bool {
         self.lease_left_ns() == u64::MAX

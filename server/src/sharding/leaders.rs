@@ -5,6 +5,7 @@
 
 use std::convert::Infallible;
 use std::sync::Arc;
+use std::time::{Duration, Instant};
 
 use storage::ids::StoreId;
 
@@ -12,6 +13,9 @@ use super::{LOOK_INTERVAL, until_sharded};
 use crate::os::beat;
 use crate::region::Region;
 use crate::services::Shared;
+
+/// For so long after a transfer, a Region without the lease is left alone: its transfer is under way, or has just failed.
+const RETRY_PAUSE: Duration = Duration::from_secs(5);
 
 /// The Store among `candidates` to which `own` hands a Region, if any. `leaders` has the leader of each Region.
 pub fn successor(own: StoreId, leaders: &[StoreId], candidates: &[StoreId]) -> Option<StoreId> {
@@ -26,6 +30,7 @@ pub fn successor(own: StoreId, leaders: &[StoreId], candidates: &[StoreId]) -> O
 
 /// Runs as long as the Store.
 pub(super) async fn run(shared: &Shared) -> Infallible {
+    let mut last_transfer = Instant::now();
     loop {
         until_sharded(shared).await;
         beat::next(LOOK_INTERVAL).await;
@@ -35,10 +40,12 @@ pub(super) async fn run(shared: &Shared) -> Infallible {
         else {
             continue;
         };
-        // Without the lease, a transfer is under way or has failed.
+        let may_retry = last_transfer.elapsed() >= RETRY_PAUSE;
+        let is_settled =
+            |region: &Region| region.has_lease() || (may_retry && region.is_in_office());
         let mut free = regions[1..]
             .iter()
-            .filter(|region| region.has_lease() && root.map().is_free(region.id()));
+            .filter(|region| is_settled(region) && root.map().is_free(region.id()));
         let choose = |region| {
             Some((
                 region,
@@ -51,6 +58,7 @@ pub(super) async fn run(shared: &Shared) -> Infallible {
                 region.id()
             );
             region.transfer_leader(to);
+            last_transfer = Instant::now();
         }
     }
 }

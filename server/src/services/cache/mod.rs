@@ -42,7 +42,7 @@ pub async fn keep_room(shared: &Shared) -> Infallible {
 async fn keep_room_in(shared: &Shared, region: &Region) -> Infallible {
     let (mut keeper, mut evictor) = (Keeper::default(), Evictor::default());
     loop {
-        let leads = region.has_lease();
+        let leads = region.is_in_office();
         let is_known = match region.id() {
             FIRST_REGION => keeper.take_stand(shared, leads).await,
             _ => keeper.follow_root(shared, region, leads),
@@ -94,7 +94,7 @@ impl Keeper {
         self.is_settled = false;
         let is_over = shared
             .regions
-            .any(|region| region.is_over_limit() && region.has_lease());
+            .any(|region| region.is_over_limit() && region.is_in_office());
         self.exceeded
             .look(is_over, Instant::now(), &shared.store.stats);
         let Some(vote) = Vote::count(shared) else {

@@ -57,7 +57,7 @@ pub(super) fn run(shared: &Shared, stopped: &Receiver<()>) {
             continue;
         }
         surveys.keep_up(shared, &facts.state);
-        let is_wanted = shared.regions.root().has_lease()
+        let is_wanted = shared.regions.root().is_in_office()
             && is_due(
                 &shared.store.config.load().backup,
                 facts.state.last_ms,

@@ -103,6 +103,25 @@ fn a_full_cache_is_sharded_and_its_leaders_keep_one_limit() {
     );
 }
 
+/// Sharded nodes hand Regions over by themselves. The Root is the one for which a test can ask.
+#[test]
+fn a_leader_goes_on_evicting_after_a_transfer_has_failed() {
+    let cluster = Cluster::start(&[LIMIT, LRU].concat());
+    let mut client = until("a transfer to a frozen node is tried", || {
+        let leader = cluster.leader(None);
+        let (mut client, frozen) = (cluster.nodes[leader].client(), (leader + 1) % 3);
+        cluster.nodes[frozen].pause();
+        let reply = say(&mut client, &format!("RAFT.TRANSFER_LEADER {}", frozen + 1));
+        if reply.contains("has not become the leader") {
+            return Some(client);
+        }
+        cluster.nodes[frozen].go_on();
+        None
+    });
+    assert_eq!(write(&mut client, "key", LIMIT_MB * 3 / 2), 0);
+    until_within_limit(&mut client);
+}
+
 #[test]
 fn a_store_is_not_evicted_because_each_region_would_fit() {
     let (_dir, nodes, mut client) = start(&[]);
