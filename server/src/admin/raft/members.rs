@@ -181,6 +181,11 @@ async fn remove(call: &AdminCall, store: StoreId) -> CommandResult<bytes::BytesM
         let to = successor(&status, call.shared.store.id, None)?;
         hand_over(&call.shared, to).await?;
     }
+    if call.shared.store.config.load().backup.is_on() {
+        // The leader's log may begin just behind the saved one. The node that leaves can close that gap only up to an entry with data.
+        // A full disk may refuse it, and the node must leave all the same.
+        let _ = call.shared.regions.log(Request::default()).await;
+    }
     let address = StoreAddress {
         store_id: store.get(),
         ..StoreAddress::default()
