@@ -25,12 +25,13 @@ pub(super) enum Drives {
 
 impl Drives {
     /// Bytes of a task that the driver executes itself. For the store thread some hundred small commands: with 16 KB, INCR at -P 16 was
-    /// a sixth slower. An I/O thread has requests to parse meanwhile.
+    /// a sixth slower. An I/O thread has requests to parse meanwhile. With several Regions, about what it costs to wake a worker and
+    /// to hear from it: with 1 KB, SETs at -P 1 took a fifth more CPU time.
     fn own_max_bytes(self) -> usize {
         match self {
             Self::StoreThread => 64 << 10,
             Self::IoThread => 16 << 10,
-            Self::Several => 1 << 10,
+            Self::Several => 2_500,
         }
     }
 }

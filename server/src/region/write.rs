@@ -27,11 +27,26 @@ impl Region {
         if self.may_delay(segment.facts, &segment.request) {
             return Box::pin(self.write_admitted(segment)).await;
         }
-        self.gather(segment.facts, None, of_client(segment)).await
+        self.write_at_once(segment.clone()).await
+    }
+
+    /// Whether a segment writes, this Store leads, and the admission has nothing to do.
+    #[inline]
+    pub fn takes_at_once(&self, segment: &Segment) -> bool {
+        !segment.reads_only() && self.leads() && !self.may_delay(segment.facts, &segment.request)
+    }
+
+    /// [`Self::write`] for a segment that it [takes at once](Self::takes_at_once). It is on its way before it is awaited.
+    #[inline]
+    pub fn write_at_once(
+        &self,
+        segment: Segment,
+    ) -> impl Future<Output = Result<RaftCmdResponse>> + use<> {
+        self.gather(segment.facts, None, of_client(segment.request))
     }
 
     async fn write_admitted(self: &Arc<Self>, segment: &Segment) -> Result<RaftCmdResponse> {
-        let (mut request, mut header) = (of_client(segment), None);
+        let (mut request, mut header) = (of_client(segment.request.clone()), None);
         match self.admit(segment.facts, &mut request, &mut header).await? {
             Admitted::Ready(_preparations) => self.gather(segment.facts, header, request).await,
             Admitted::Answered(replies) => Ok(response_of(replies)),
@@ -146,10 +161,8 @@ impl Region {
     }
 }
 
-/// The segment keeps its own request, for another attempt.
 #[inline]
-fn of_client(segment: &Segment) -> Request {
-    let mut request = segment.request.clone();
+fn of_client(mut request: Request) -> Request {
     request.heeds_pause.get_or_insert(true);
     request
 }

@@ -43,11 +43,11 @@ pub struct Part {
     /// It names the Region and its slots.
     pub segment: Segment,
     /// Which items of the wave it holds.
-    items: Items,
+    pub items: Items,
 }
 
-/// Places in [`Division::items`].
-type Items = SmallVec<[usize; 8]>;
+/// Places among the commands of a wave.
+pub type Items = SmallVec<[usize; 8]>;
 
 /// A command or transaction of the present wave, or one key of a command that is divided.
 struct Item {
@@ -55,6 +55,8 @@ struct Item {
     /// Which of its keys.
     key: usize,
     slot: Option<Slot>,
+    /// That of its unit, which has left the processor's cache when the replies come.
+    join: Option<Join>,
     /// Which of [`Division::answers`], and where in it. A `Bytes` of its own would cost each command two atomic operations.
     reply: Option<(usize, Range<usize>)>,
 }
@@ -96,7 +98,7 @@ impl Division {
         }
     }
 
-    /// What is to be done, by these owners. All parts of the last call must be answered.
+    /// What is to be done, by these owners. No part of the last call may be under way.
     pub fn next(&mut self, owners: &Owners) -> Next {
         while self.items.iter().all(|item| item.reply.is_some()) {
             self.end_wave();
@@ -122,9 +124,9 @@ impl Division {
         }
     }
 
-    /// Takes what became of a part. After [`Failure::Elsewhere`] its commands come again.
-    pub fn answer(&mut self, part: &Part, answer: Answer) {
-        let are_transactions = self.request.transaction.is_some() && part.items.len() > 1;
+    /// Takes what became of the part with these items. Without an answer, or after [`Failure::Elsewhere`], its commands come again.
+    pub fn answer(&mut self, items: &Items, answer: Answer) {
+        let are_transactions = self.request.transaction.is_some() && items.len() > 1;
         match answer {
             Err(Failure::Elsewhere) => {}
             Err(Failure::Refused(Refusal::OutOfMemory | Refusal::DiskFull)) if are_transactions => {
@@ -132,13 +134,13 @@ impl Division {
             }
             Err(failure) => {
                 let error = self.error(&failure);
-                part.items
+                items
                     .iter()
                     .for_each(|at| self.items[*at].reply = Some(error.clone()));
             }
             Ok(response) => {
                 self.response.times = response.times.or(self.response.times);
-                self.share_out(&part.items, response.replies);
+                self.share_out(items, response.replies);
             }
         }
     }
@@ -178,6 +180,7 @@ impl Division {
                 unit,
                 key,
                 slot,
+                join: self.units[unit].join(),
                 reply: None,
             };
             match self.units[unit].reach {
@@ -285,7 +288,7 @@ impl Division {
             let mut reply = None;
             if last_unit.replace(item.unit) != Some(item.unit) {
                 reply = of_units.next();
-                let has_elements = self.units[item.unit].join() == Some(Join::Values);
+                let has_elements = item.join == Some(Join::Values);
                 elements = reply
                     .filter(|reply| has_elements && !replies::is_error(reply))
                     .map(replies::of_array);
@@ -304,14 +307,15 @@ impl Division {
             .reserve(self.answers.iter().map(Bytes::len).sum());
         let mut out = Writer::new(&mut self.replies, machine::protocol(self.request.protocol));
         for items in self.items.chunk_by(|a, b| a.unit == b.unit) {
-            let unit = &self.units[items[0].unit];
             let own = items
                 .iter()
                 .filter_map(|item| item.reply.clone())
                 .map(|(answer, place)| &self.answers[answer][place])
                 .filter(|reply| !reply.is_empty());
-            match unit.join() {
-                Some(join) => write_joined(join, unit.facts.writes, own, &mut out),
+            match items[0].join {
+                Some(join) => {
+                    write_joined(join, self.units[items[0].unit].facts.writes, own, &mut out)
+                }
                 None => own.for_each(|reply| out.raw(reply)),
             }
         }
@@ -390,10 +394,10 @@ mod tests {
             panic!("no parts")
         };
         division.answer(
-            &parts[0],
+            &parts[0].items,
             Ok(response_of("+OK\r\n:2\r\n*1\r\n$1\r\n2\r\n:1\r\n".into())),
         );
-        division.answer(&parts[1], Err(Failure::Refused(Refusal::Busy)));
+        division.answer(&parts[1].items, Err(Failure::Refused(Refusal::Busy)));
         let Next::Done(response) = division.next(&owners) else {
             panic!("a second wave")
         };

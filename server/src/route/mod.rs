@@ -36,7 +36,7 @@ use storage::level::Level;
 use storage::proto::command::{RaftCmdResponse, Request};
 
 use crate::machine::{self, Claim, RequestKind, Verdict, batch};
-use crate::raftstore::clock::monotonic_ns;
+use crate::raftstore::{self, clock::monotonic_ns};
 use crate::region::Region;
 use crate::region::outcome::{self, AGAIN, Failure, Refusal};
 use crate::region::segment::{self, Segment, response_of};
@@ -96,8 +96,29 @@ impl Regions {
         self.run_sharded(segment, reads).await
     }
 
-    /// Runs a segment in one Region.
+    /// Runs a segment in one Region. Nearly all writes need only the first try, so the rest is boxed: a small future stays in the cache.
     async fn run_in(&self, region: &Arc<Region>, segment: &Segment, reads: Reads) -> Answer {
+        if region.takes_at_once(segment)
+            && let Some(answer) = self.if_final(region.write_at_once(segment.clone()).await)
+        {
+            return answer;
+        }
+        Box::pin(self.run_anywhere(region, segment, reads)).await
+    }
+
+    /// The outcome of a write that its Region took at once. `None` if it has had no effect, and another try may have one.
+    #[inline]
+    fn if_final(&self, outcome: raftstore::Result<RaftCmdResponse>) -> Option<Answer> {
+        match outcome.map_err(Failure::from) {
+            Ok(response) if response.pause.is_some() => None,
+            Ok(response) => Some(self.heed_refusal(&response).map(|()| response)),
+            Err(Failure::Unknown) => Some(Err(Failure::Unknown)),
+            Err(_) => None,
+        }
+    }
+
+    /// Runs a segment here or at the Region's leader, with as many tries as it takes.
+    async fn run_anywhere(&self, region: &Arc<Region>, segment: &Segment, reads: Reads) -> Answer {
         let reads = if segment.reads_only() {
             reads
         } else {
@@ -273,7 +294,6 @@ impl Regions {
     async fn run_whole(&self, region: &Arc<Region>, segment: &Segment, reads: Reads) -> Answer {
         let attempt = async |leader| match Place::of(self.store.id, leader, reads)? {
             Place::Here if segment.reads_only() => Ok(response_of(region.read(segment).await?)),
-
             Place::Here => Ok(region.write(segment).await?),
             Place::There(leader) => self.forward(region, leader, segment).await,
         };

@@ -6,6 +6,7 @@ use std::time::Duration;
 
 use bytes::Bytes;
 use futures_util::future::join_all;
+use smallvec::SmallVec;
 use storage::ids::{RegionId, Slot};
 use storage::proto::shard::SlotRange;
 use storage::shard::{Owners, Slots};
@@ -24,6 +25,9 @@ pub const LONGEST_HOLD: Duration = Duration::from_secs(2);
 /// The first and the longest time between two tries, while this Store hears nothing new of the slot.
 const FIRST_PAUSE: Duration = Duration::from_millis(2);
 const LONGEST_PAUSE: Duration = Duration::from_millis(16);
+
+/// One for each Region of a pipeline.
+type Few<T> = SmallVec<[T; 4]>;
 
 /// The tries of a request whose slots are refused.
 pub(super) struct Search<'r> {
@@ -214,12 +218,19 @@ impl Regions {
             Reads::Stale(_) if !segment.reads_only() => Reads::Here,
             reads => reads,
         };
+        let mut may_go_at_once = !may_publish(segment);
         loop {
             let (part, answer) = match division.next(&search.owners) {
                 Next::Done(response) => return Ok(response),
                 Next::Parts(parts) => {
-                    self.run_wave(&mut division, &parts, reads, &mut search)
-                        .await;
+                    if std::mem::take(&mut may_go_at_once)
+                        && let Some(regions) = self.all_take_at_once(&parts)
+                    {
+                        self.write_wave(&mut division, parts, regions).await;
+                    } else {
+                        self.run_wave(&mut division, parts, reads, &mut search)
+                            .await;
+                    }
                     continue;
                 }
                 Next::Everywhere(cover, part) => {
@@ -232,8 +243,34 @@ impl Regions {
                 }
             };
             match answer {
-                Ok(_) => division.answer(&part, answer),
+                Ok(_) => division.answer(&part.items, answer),
                 Err(failure) => division.give_up(&failure),
+            }
+        }
+    }
+
+    /// The Region of each part, if all of them [take theirs at once](Region::takes_at_once).
+    fn all_take_at_once(&self, parts: &[Part]) -> Option<Few<Arc<Region>>> {
+        let of = |part: &Part| {
+            self.get(part.region)
+                .filter(|region| region.takes_at_once(&part.segment))
+        };
+        parts.iter().map(of).collect()
+    }
+
+    /// Tries each part once, without a copy and without a future of its own. The division brings up again what has had no effect.
+    async fn write_wave(
+        &self,
+        division: &mut Division,
+        parts: Vec<Part>,
+        regions: Few<Arc<Region>>,
+    ) {
+        let mut under_way: Few<_> = std::iter::zip(parts, regions)
+            .map(|(part, region)| (part.items, region.write_at_once(part.segment)))
+            .collect();
+        while let Some((items, outcome)) = under_way.pop() {
+            if let Some(answer) = self.if_final(outcome.await) {
+                division.answer(&items, answer);
             }
         }
     }
@@ -241,7 +278,7 @@ impl Regions {
     async fn run_wave(
         &self,
         division: &mut Division,
-        parts: &[Part],
+        parts: Vec<Part>,
         reads: Reads,
         search: &mut Search<'_>,
     ) {
@@ -252,7 +289,7 @@ impl Regions {
         parts
             .iter()
             .zip(answers)
-            .for_each(|(part, answer)| division.answer(part, answer));
+            .for_each(|(part, answer)| division.answer(&part.items, answer));
         if !is_refused {
             search.begin_anew();
         } else if let Err(failure) = Box::pin(search.go_on()).await {
@@ -272,8 +309,7 @@ impl Regions {
         if segment.facts.runs_script {
             Box::pin(self.bring_scripts(region, &segment.request)).await?;
         }
-        let may_publish = segment.facts.runs_script || segment.request.transaction.is_some();
-        let behind = may_publish.then(|| self.root.notices().newest_of_all().numbers());
+        let behind = may_publish(segment).then(|| self.root.notices().newest_of_all().numbers());
         let Some(behind) = behind.filter(|entries| !entries.is_empty()) else {
             return self.run_in(region, segment, reads).await;
         };
@@ -281,6 +317,11 @@ impl Regions {
         segment.request.behind = behind;
         self.run_in(region, &segment, reads).await
     }
+}
+
+/// Its messages must not overtake earlier ones in other Regions.
+fn may_publish(segment: &Segment) -> bool {
+    segment.facts.runs_script || segment.request.transaction.is_some()
 }
 
 fn slot_of_only(segment: &Segment) -> Result<Option<Slot>, Failure> {

@@ -59,7 +59,7 @@ impl Store {
             for running in running.collect::<Vec<_>>() {
                 let (answer, part) = running.await.expect("a task of this process");
                 is_refused |= answer == Err(Failure::Elsewhere);
-                division.answer(&part, answer);
+                division.answer(&part.items, answer);
             }
             if is_refused && waited > HOLD + LONGEST_HOLD {
                 division.give_up(&Failure::Elsewhere);
