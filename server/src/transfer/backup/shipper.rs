@@ -7,6 +7,7 @@
 //! | another leader, or other members | the leader proposes an entry and saves it at once. So a new member has the head's entry in its log |
 //! | the leader does not save | a follower does. The leader may not reach the storage, or its log may begin with a snapshot |
 //! | the leader's log begins behind the head | it waits for such a follower. If none helps, it begins a new series |
+//! | the Store is removed | it helps after a second, because it may be the only one with the older entries, and is about to be stopped |
 //! | nothing is written | the head only tells that time passes, and is written less often |
 //! | the Store stops | it saves what is left, because it may be the last one |
 //!
@@ -22,7 +23,7 @@ use storage::proto::backup::{Cut, EntryStamp, Lineage};
 use storage::proto::command::Request;
 
 use super::cutter::{self, Cutter};
-use super::place::Place;
+use super::place::{Place, Proposed};
 use super::repository::Repository;
 use super::series::Series;
 use super::{LOOK_INTERVAL, count_keys, describe, goes_on, lineage, open, survey};
@@ -196,8 +197,9 @@ impl<'a> Shipper<'a> {
         if is_wanted || has_news || wants_cut || place.is_far_behind(shared) {
             return Ok(true);
         }
-        // Until a leader has saved an entry of its term, it may need help.
-        if (waited >= interval || last.term < self.role.term) && place.is_behind(shared)? {
+        if (waited >= interval || may_need_help(shared, last, self.role))
+            && place.is_behind(shared)?
+        {
             return Ok(true);
         }
         let since = |from_ms: u64, to_ms: u64| Duration::from_millis(to_ms.saturating_sub(from_ms));
@@ -256,7 +258,9 @@ impl<'a> Shipper<'a> {
                 );
             }
             let others: u64 = place.head.regions.values().map(|end| end.index).sum();
-            if self.stalled_for(place.head.index + others) < HELP_LIMITS.0
+            // If only other logs than the Root's are lacking, followers cannot tell. They look each interval, and wait for another one.
+            let notice = place.last.map_or(Duration::ZERO, |_| 2 * interval(shared));
+            if self.stalled_for(place.head.index + others) < HELP_LIMITS.0 + notice
                 && self.role_since.elapsed() < HELP_LIMITS.1
             {
                 return Ok(None);
@@ -328,7 +332,7 @@ impl<'a> Shipper<'a> {
             return Ok(());
         };
         let is_stalled = !is_current && place.is_behind(shared)?;
-        let patience = match last.term < self.role.term {
+        let patience = match may_need_help(shared, last, self.role) {
             true => RETRY_INTERVAL,
             false => interval(self.shared) + RETRY_INTERVAL,
         };
@@ -372,7 +376,7 @@ impl<'a> Shipper<'a> {
         } else {
             interval(shared)
         };
-        if place.needs_cut(shared) && self.cutter.is_due(pause) {
+        if place.needs_cut(shared) && self.cutter.is_due(pause) && !shared.regions.was_removed() {
             self.cutter
                 .take(shared, self.round.unwrap_or_else(Instant::now));
         }
@@ -492,6 +496,11 @@ impl<'a> Shipper<'a> {
             tracing::info!("backup: the log is saved again");
         }
     }
+}
+
+/// Whether a follower looks after the leader each second: until that has saved an entry of its term, and when the follower is removed.
+fn may_need_help(shared: &Shared, last_saved: Proposed, role: Role) -> bool {
+    last_saved.term < role.term || shared.regions.was_removed()
 }
 
 /// Between two heads, when nothing was written for `quiet`. Any Store calls the log late after three intervals and 30 seconds, and a

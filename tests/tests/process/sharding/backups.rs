@@ -248,6 +248,38 @@ fn one_sharded_node_comes_back_as_three_and_as_one_file() {
 }
 
 #[test]
+fn the_history_goes_on_when_a_sharded_node_moves_to_another_machine() {
+    let dir = tempfile::tempdir().expect("a directory");
+    let url = format!("{}/backups", dir.path().display());
+    let more = [
+        "--cluster-secret",
+        "a secret of this test",
+        "--backup-log-interval",
+        "3600",
+    ];
+    let common = [saving(&url, "2"), more.to_vec()].concat();
+    let old = Server::start(&dir.path().join("old"), &common);
+    wait_for(&old, "ok");
+    shard(std::slice::from_ref(&old), "ON");
+    back_up(&old);
+    assert_eq!(say(&mut old.client(), "MSET a 1 b 2"), "OK");
+    let through = format!("127.0.0.1:{}", old.port());
+    let new = Server::start(
+        &dir.path().join("new"),
+        &[&common[..], &["--join", &through]].concat(),
+    );
+    until("the old node is removed", || {
+        (say(&mut new.client(), "RAFT.NODE REMOVE 1") == "OK").then_some(())
+    });
+    until("the new node makes a backup", || {
+        say(&mut new.client(), "RAFT.BACKUP")
+            .ends_with('Z')
+            .then_some(())
+    });
+    assert_eq!(files(&url).len(), 1);
+}
+
+#[test]
 fn lost_objects_are_named_and_ended_regions_expire() {
     let dir = tempfile::tempdir().expect("a directory");
     let (url, new) = (
