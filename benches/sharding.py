@@ -167,6 +167,8 @@ def idle_rate(group: Group, sizes: Sizes) -> float:
 def delays(group: Group, sizes: Sizes) -> dict[str, str]:
     """What a client of the moving slots sees, and two others: one at each end of the move."""
     move(group, range(SLOTS - 1, SLOTS), 2)
+    # Otherwise the first batches meet the checkpoint of all keys, which the measurement before has just moved.
+    group.settle()
     slots = (BATCH[0], 0, SLOTS - 1)
     lengths: list[float] = []
     longest: list[float] = []

@@ -9,6 +9,9 @@ use std::time::{Duration, Instant};
 /// Writes have paused when there was none for so long.
 const PAUSE: Duration = Duration::from_secs(1);
 
+/// So many bytes of entries do not end a pause. An idle cluster logs some: its checks, and the cuts of its backups.
+const TRICKLE_BYTES: usize = 4 << 10;
+
 /// One part in so many of what a checkpoint waits for under load is enough.
 const CHECKPOINT_PARTS: usize = 16;
 
@@ -73,7 +76,7 @@ impl IdleWatch {
         changed_bytes: usize,
         limit_bytes: usize,
     ) -> IdleWork {
-        if applied_bytes != self.seen_bytes {
+        if !(self.seen_bytes..=self.seen_bytes + TRICKLE_BYTES).contains(&applied_bytes) {
             // Fewer: there was a freeze.
             let more = applied_bytes.checked_sub(self.seen_bytes);
             self.untidy_bytes += more.unwrap_or(applied_bytes);
@@ -144,6 +147,20 @@ mod tests {
             idle_watch.look(now, idle, 0, 0, LIMIT),
             IdleWork::None,
             "once"
+        );
+    }
+
+    #[test]
+    fn the_checks_of_an_idle_cluster_do_not_end_a_pause() {
+        let start = Instant::now();
+        let mut idle_watch = IdleWatch::new(start);
+        let duties = [0, 1, 2].map(|checks| {
+            let (now, applied) = (start + PAUSE / 2 * checks, 2 * MB + 80 * checks as usize);
+            idle_watch.look(now, idle, applied, 2 * MB, LIMIT)
+        });
+        assert_eq!(
+            duties,
+            [IdleWork::None, IdleWork::None, IdleWork::Checkpoint]
         );
     }
 
