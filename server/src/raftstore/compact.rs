@@ -86,8 +86,8 @@ impl Peer {
         }
         let is_short = storage.log_bytes() <= self.log_retention();
         if is_short && !self.is_leader() {
-            // Only the leader knows who lags, and this Peer may have to serve them when it leads.
-            return LogIndex(0);
+            // This Peer may have to serve those who lag when it leads. What it keeps is written once more, into tables.
+            return self.all_synced();
         }
         let lagging = tracker.iter().filter(|&(&id, _)| {
             self.is_leader()

@@ -448,6 +448,7 @@ impl Peer {
             self.heed_told(message.gap);
             self.election.on_word(silent_ticks, message.round_trip_us);
             if kind == MessageType::MsgHeartbeat {
+                self.on_all_synced(message.all_synced_index);
                 self.heed_catch_ups(&message.catch_ups, now);
                 self.step_held_snapshot(now);
             }

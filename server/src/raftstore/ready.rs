@@ -317,6 +317,7 @@ impl Peer {
             has_listeners: answers && self.listeners.are_here,
             disk_low: answers && self.disks.own_room() < DiskRoom::Enough,
             synced_index: synced_index.get(),
+            all_synced_index: if beats { self.all_synced().get() } else { 0 },
             sync_wanted_index: sync_wanted_index.get(),
             gap,
             log_end,

@@ -1,4 +1,4 @@
-//! Tracks how far the logs are synced to disk, for WAITAOF.
+//! Tracks how far the logs are synced to disk, for WAITAOF and for the truncation of followers' logs.
 //!
 //! With `appendfsync always`, a log is synced to its end. In the weaker modes, an acknowledgement means only that a majority has the entry
 //! in its log. A background sync makes it durable, every second or on request. Voters report their synced index in their responses to the
@@ -22,6 +22,8 @@ pub(super) struct Synced {
     told: BTreeMap<PeerId, LogIndex>,
     /// What the leader has told of a majority that it belongs to: of committed entries, which never change.
     majority: LogIndex,
+    /// The same of all members. It falls when one joins.
+    all: LogIndex,
     /// Somebody waits for this one.
     wanted: LogIndex,
 }
@@ -114,6 +116,23 @@ impl Peer {
         least
             .min(self.synced.own)
             .min(LogIndex(self.raw.raft.raft_log.committed))
+    }
+
+    /// Up to where the logs of all members are on disks. Nobody will ask for those entries, whoever leads.
+    pub(super) fn all_synced(&self) -> LogIndex {
+        if !self.is_leader() {
+            return self.synced.all;
+        }
+        let me = self.config.peer.get();
+        let others = self.raw.raft.prs().iter().filter(|&(id, _)| *id != me);
+        others
+            .map(|(&id, progress)| self.synced.of(PeerId(id), LogIndex(progress.matched)))
+            .fold(self.synced.own, LogIndex::min)
+    }
+
+    /// What a heartbeat of the present leader tells.
+    pub(super) fn on_all_synced(&mut self, index: u64) {
+        self.synced.all = LogIndex(index);
     }
 
     /// What a message tells: up to where logs are on disks, and up to where somebody waits for that.

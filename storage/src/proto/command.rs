@@ -533,6 +533,9 @@ pub struct RaftMessage {
     pub synced_index: u64,
     /// heartbeats: up to where the logs of a majority are
     ///
+    /// in a leader's heartbeats: up to where the logs of all members are on disks
+    #[prost(uint64, tag = "33")]
+    pub all_synced_index: u64,
     /// in heartbeats and their answers: somebody waits until logs are on disks up to here
     #[prost(uint64, tag = "21")]
     pub sync_wanted_index: u64,

@@ -285,6 +285,34 @@ fn a_follower_that_fell_behind_the_log_catches_up_by_snapshot() {
     assert_eq!(world.peek(follower, 4), Some(39));
 }
 
+#[test]
+fn a_follower_keeps_only_the_log_that_another_member_lacks() {
+    let mut world = world();
+    let leader = world.elect();
+    let lagging = other_than(leader);
+    let keeping = (1..=3)
+        .find(|it| ![leader, lagging].contains(it))
+        .expect("a third");
+    let write_and_checkpoint = |world: &mut World| {
+        (0..10).for_each(|value| world.write(leader, 1, value));
+        world.run_ms(LONG_MS);
+        world.checkpoint(keeping);
+    };
+    write_and_checkpoint(&mut world);
+    let all_have = world.applied(keeping);
+    assert_eq!(world.first_log_index(keeping), all_have.next());
+    world.crash(lagging);
+    write_and_checkpoint(&mut world);
+    assert!(world.applied(keeping) > all_have);
+    assert_eq!(world.first_log_index(keeping), all_have.next());
+    world.crash(leader);
+    world.restart(lagging);
+    world.run_until(LONG_MS, "it catches up", |world| {
+        world.applied(lagging) >= world.applied(keeping)
+    });
+    assert_eq!(world.snapshots_sent(), 0);
+}
+
 /// What it proposed in its former term, and cannot tell the outcome of, is not mixed up with what it proposes now.
 #[test]
 fn a_leader_that_leads_again_answers_for_what_it_proposes_now() {

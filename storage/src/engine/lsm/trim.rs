@@ -15,7 +15,7 @@ use std::collections::BTreeSet;
 use std::sync::Arc;
 use std::sync::mpsc::{Receiver, RecvTimeoutError, Sender, channel};
 use std::thread::JoinHandle;
-use std::time::Duration;
+use std::time::{Duration, Instant};
 
 use fjall::{AbstractTree, Database, Keyspace, OwnedWriteBatch, PersistMode, Readable, UserKey};
 
@@ -24,6 +24,8 @@ use parking_lot::RwLock;
 use super::keeper::Keeper;
 use super::presync::Presync;
 use super::space::Space;
+use super::tables;
+use super::writeback::Writeback;
 use super::zeros::Zeros;
 use crate::Result;
 
@@ -34,11 +36,13 @@ const PAIRS_PER_BATCH: usize = 256;
 /// span all of the log that is kept, since the Raft state is in each of them too, and compactions would write all of it again and again.
 const MUCH_ALIVE_BYTES: u64 = 64 << 20;
 
-/// After this it looks whether the flush is done.
-const FLUSH_LOOK_INTERVAL: Duration = Duration::from_millis(20);
+/// After this it looks how far the flush is: a megabyte or two further.
+const FLUSH_LOOK_INTERVAL: Duration = Duration::from_millis(5);
 
-/// For how many of those intervals a flush waits for further logs. An idle Region's log tells nothing.
-const LOOKS_FOR_OTHER_LOGS: u32 = 10;
+/// How long a flush waits for the next log. An idle Region's log tells nothing.
+const WAIT_FOR_LOG: Duration = Duration::from_millis(200);
+/// The same while most of the memtable is alive: the checkpoint of a busy Region may take much longer than the first one.
+const WAIT_FOR_BUSY_LOG: Duration = Duration::from_secs(5);
 /// It does not wait if at most this fraction of the memtable is alive.
 const LITTLE_ALIVE_PARTS: u64 = 8;
 
@@ -57,7 +61,19 @@ pub(super) struct Forgotten {
 struct Round {
     logs: BTreeSet<Vec<u8>>,
     has_deleted: bool,
-    looks: u32,
+    /// When the last one came.
+    latest: Option<Instant>,
+}
+
+impl Round {
+    /// Whether the logs that have not come yet are waited for no longer.
+    fn has_waited(&self, now: Instant, dead_bytes: u64, memtable_bytes: u64) -> bool {
+        let wait = match dead_bytes < memtable_bytes / 2 {
+            true => WAIT_FOR_BUSY_LOG,
+            false => WAIT_FOR_LOG,
+        };
+        self.latest.is_some_and(|latest| now >= latest + wait)
+    }
 }
 
 /// The thread that trims.
@@ -134,11 +150,11 @@ pub(super) struct Worker {
 
 impl Worker {
     fn run(&self, ranges: &Receiver<Forgotten>) -> fjall::Result<()> {
-        let (mut flushing, mut round) = (false, Round::default());
+        let (mut flushing, mut round) = (None::<Writeback>, Round::default());
         // What the memtable holds for nothing.
         let mut dead_bytes = 0;
         loop {
-            let range = if flushing || !round.logs.is_empty() {
+            let range = if flushing.is_some() || !round.logs.is_empty() {
                 ranges.recv_timeout(FLUSH_LOOK_INTERVAL)
             } else {
                 ranges.recv().map_err(RecvTimeoutError::from)
@@ -148,6 +164,7 @@ impl Worker {
                     let deleted_bytes = self.delete(&range.start, &range.end)?;
                     dead_bytes += deleted_bytes;
                     round.has_deleted |= deleted_bytes > 0;
+                    round.latest = Some(Instant::now());
                     let is_mostly_dead = self.memtable_bytes().saturating_sub(dead_bytes)
                         <= self.memtable_bytes() / LITTLE_ALIVE_PARTS;
                     !round.logs.insert(range.log)
@@ -155,20 +172,24 @@ impl Worker {
                         || is_mostly_dead
                 }
                 Err(RecvTimeoutError::Timeout) => {
-                    flushing = !release_old_states(&self.database, &self.keyspace, &self.opening);
-                    self.space.keep_for_flush(&self.keyspace);
-                    round.looks += u32::from(!round.logs.is_empty());
-                    round.looks >= LOOKS_FOR_OTHER_LOGS
+                    if let Some(writeback) = &mut flushing {
+                        writeback.follow();
+                        if release_old_states(&self.database, &self.keyspace, &self.opening) {
+                            flushing = None;
+                        }
+                        self.space.keep_for_flush(&self.keyspace);
+                    }
+                    round.has_waited(Instant::now(), dead_bytes, self.memtable_bytes())
                 }
                 Err(RecvTimeoutError::Disconnected) => return Ok(()),
             };
             if is_complete {
+                flushing.get_or_insert_with(|| Writeback::new(tables(&self.keyspace)));
                 if std::mem::take(&mut round).has_deleted
                     || self.memtable_bytes() >= MUCH_ALIVE_BYTES
                 {
                     self.flush(&mut dead_bytes)?;
                 }
-                flushing = true;
             }
         }
     }
@@ -230,5 +251,23 @@ impl Worker {
             keys.push(key);
         }
         Ok((keys, bytes))
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::{Instant, Round, WAIT_FOR_BUSY_LOG, WAIT_FOR_LOG};
+
+    #[test]
+    fn a_flush_waits_longer_while_it_would_write_more_than_it_frees() {
+        let began = Instant::now();
+        let round = Round {
+            latest: Some(began),
+            ..Round::default()
+        };
+        assert!(!round.has_waited(began, 60, 100));
+        assert!(round.has_waited(began + WAIT_FOR_LOG, 60, 100));
+        assert!(!round.has_waited(began + WAIT_FOR_LOG, 40, 100));
+        assert!(round.has_waited(began + WAIT_FOR_BUSY_LOG, 40, 100));
     }
 }

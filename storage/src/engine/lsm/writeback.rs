@@ -1,6 +1,6 @@
 //! Tables go to the disk while they are written.
 //!
-//! lsm-tree syncs a table when an ingestion or a compaction completes it. The whole table would go to disk then, and delay the log's sync,
+//! lsm-tree syncs a table when an ingestion, a flush or a compaction completes it. The whole table would go to disk then, and delay the log's sync,
 //! which every acknowledgement waits for. That sync takes 22 ms instead of 0.5 ms behind a 16 MB checkpoint. So this module asks the system
 //! to start writeback after every piece. This affects only speed: the final sync still happens.
 
@@ -12,7 +12,7 @@ use std::path::{Path, PathBuf};
 /// The system is told after so many bytes of pairs: a few milliseconds' work of a disk.
 const PIECE_BYTES: usize = 1 << 20;
 
-/// The tables of one ingestion or compaction.
+/// The tables of one ingestion, flush or compaction.
 pub(super) struct Writeback {
     /// Where tables are, a file each, named by their numbers.
     tables: PathBuf,
@@ -43,9 +43,13 @@ impl Writeback {
     /// So many bytes of pairs were written to the newest table.
     pub(super) fn wrote(&mut self, bytes: usize) {
         self.untold_bytes += bytes;
-        if self.untold_bytes < PIECE_BYTES {
-            return;
+        if self.untold_bytes >= PIECE_BYTES {
+            self.follow();
         }
+    }
+
+    /// Tells the system of all that the tables have gained.
+    pub(super) fn follow(&mut self) {
         self.untold_bytes = 0;
         if let Err(error) = self.begin() {
             tracing::debug!(
