@@ -15,7 +15,7 @@ use std::collections::BTreeSet;
 use std::sync::Arc;
 use std::sync::mpsc::{Receiver, RecvTimeoutError, Sender, channel};
 use std::thread::JoinHandle;
-use std::time::{Duration, Instant};
+use std::time::Duration;
 
 use fjall::{AbstractTree, Database, Keyspace, OwnedWriteBatch, PersistMode, Readable, UserKey};
 
@@ -61,18 +61,18 @@ pub(super) struct Forgotten {
 struct Round {
     logs: BTreeSet<Vec<u8>>,
     has_deleted: bool,
-    /// When the last one came.
-    latest: Option<Instant>,
+    /// Since the last one came.
+    waited: Duration,
 }
 
 impl Round {
     /// Whether the logs that have not come yet are waited for no longer.
-    fn has_waited(&self, now: Instant, dead_bytes: u64, memtable_bytes: u64) -> bool {
+    fn has_waited(&self, dead_bytes: u64, memtable_bytes: u64) -> bool {
         let wait = match dead_bytes < memtable_bytes / 2 {
             true => WAIT_FOR_BUSY_LOG,
             false => WAIT_FOR_LOG,
         };
-        self.latest.is_some_and(|latest| now >= latest + wait)
+        !self.logs.is_empty() && self.waited >= wait
     }
 }
 
@@ -154,8 +154,12 @@ impl Worker {
         // What the memtable holds for nothing.
         let mut dead_bytes = 0;
         loop {
+            let interval = match flushing {
+                Some(_) => FLUSH_LOOK_INTERVAL,
+                None => WAIT_FOR_LOG,
+            };
             let range = if flushing.is_some() || !round.logs.is_empty() {
-                ranges.recv_timeout(FLUSH_LOOK_INTERVAL)
+                ranges.recv_timeout(interval)
             } else {
                 ranges.recv().map_err(RecvTimeoutError::from)
             };
@@ -164,7 +168,7 @@ impl Worker {
                     let deleted_bytes = self.delete(&range.start, &range.end)?;
                     dead_bytes += deleted_bytes;
                     round.has_deleted |= deleted_bytes > 0;
-                    round.latest = Some(Instant::now());
+                    round.waited = Duration::ZERO;
                     let is_mostly_dead = self.memtable_bytes().saturating_sub(dead_bytes)
                         <= self.memtable_bytes() / LITTLE_ALIVE_PARTS;
                     !round.logs.insert(range.log)
@@ -179,7 +183,8 @@ impl Worker {
                         }
                         self.space.keep_for_flush(&self.keyspace);
                     }
-                    round.has_waited(Instant::now(), dead_bytes, self.memtable_bytes())
+                    round.waited += interval;
+                    round.has_waited(dead_bytes, self.memtable_bytes())
                 }
                 Err(RecvTimeoutError::Disconnected) => return Ok(()),
             };
@@ -256,18 +261,18 @@ impl Worker {
 
 #[cfg(test)]
 mod tests {
-    use super::{Instant, Round, WAIT_FOR_BUSY_LOG, WAIT_FOR_LOG};
+    use super::{Duration, Round, WAIT_FOR_BUSY_LOG, WAIT_FOR_LOG};
 
     #[test]
     fn a_flush_waits_longer_while_it_would_write_more_than_it_frees() {
-        let began = Instant::now();
-        let round = Round {
-            latest: Some(began),
+        let after = |waited| Round {
+            logs: [b"log".to_vec()].into(),
+            waited,
             ..Round::default()
         };
-        assert!(!round.has_waited(began, 60, 100));
-        assert!(round.has_waited(began + WAIT_FOR_LOG, 60, 100));
-        assert!(!round.has_waited(began + WAIT_FOR_LOG, 40, 100));
-        assert!(round.has_waited(began + WAIT_FOR_BUSY_LOG, 40, 100));
+        assert!(!after(Duration::ZERO).has_waited(60, 100));
+        assert!(after(WAIT_FOR_LOG).has_waited(60, 100));
+        assert!(!after(WAIT_FOR_LOG).has_waited(40, 100));
+        assert!(after(WAIT_FOR_BUSY_LOG).has_waited(40, 100));
     }
 }

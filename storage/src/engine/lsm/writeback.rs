@@ -1,8 +1,8 @@
 //! Tables go to the disk while they are written.
 //!
-//! lsm-tree syncs a table when an ingestion, a flush or a compaction completes it. The whole table would go to disk then, and delay the log's sync,
-//! which every acknowledgement waits for. That sync takes 22 ms instead of 0.5 ms behind a 16 MB checkpoint. So this module asks the system
-//! to start writeback after every piece. This affects only speed: the final sync still happens.
+//! lsm-tree syncs a table when an ingestion, a flush or a compaction completes it. The whole table would go to disk then, and delay the
+//! log's sync, which every acknowledgement waits for. That sync takes 22 ms instead of 0.5 ms behind a 16 MB checkpoint. So this module asks
+//! the system to start writeback after every piece. This affects only speed: the final sync still happens.
 
 use std::collections::BTreeMap;
 use std::fs::File;
