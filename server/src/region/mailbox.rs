@@ -149,7 +149,10 @@ impl Future for Expected {
             self.slot = None;
             return Poll::Ready(answer);
         }
-        slots[slot] = Slot::Waiting(Some(context.waker().clone()));
+        // A pipeline that waits for several Regions looks again at all of them after each answer.
+        if !matches!(&slots[slot], Slot::Waiting(Some(waker)) if waker.will_wake(context.waker())) {
+            slots[slot] = Slot::Waiting(Some(context.waker().clone()));
+        }
         Poll::Pending
     }
 }

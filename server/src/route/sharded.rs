@@ -218,6 +218,7 @@ impl Regions {
             Reads::Stale(_) if !segment.reads_only() => Reads::Here,
             reads => reads,
         };
+        // Scripts and transactions need `run_addressed`. Later waves need `run_wave`, which waits between its tries.
         let mut may_go_at_once = !may_publish(segment);
         loop {
             let (part, answer) = match division.next(&search.owners) {
@@ -228,7 +229,7 @@ impl Regions {
                     {
                         self.write_wave(&mut division, parts, regions).await;
                     } else {
-                        self.run_wave(&mut division, parts, reads, &mut search)
+                        self.run_wave(&mut division, &parts, reads, &mut search)
                             .await;
                     }
                     continue;
@@ -278,7 +279,7 @@ impl Regions {
     async fn run_wave(
         &self,
         division: &mut Division,
-        parts: Vec<Part>,
+        parts: &[Part],
         reads: Reads,
         search: &mut Search<'_>,
     ) {
