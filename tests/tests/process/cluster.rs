@@ -139,6 +139,10 @@ fn waitaof_counts_who_is_there() {
 #[test]
 fn a_lock_library_finds_the_replicas_that_it_insists_on() {
     let cluster = Cluster::start(&[]);
+    let mut leader = cluster.nodes[cluster.leader(None)].client();
+    until("the new leader has heard both followers", || {
+        (leader.info("replication", "connected_slaves") == "2").then_some(())
+    });
     for node in &cluster.nodes {
         let mut client = node.client();
         let probe: u64 = client.text(&["WAIT", "0", "0"]).parse().expect("a number");
