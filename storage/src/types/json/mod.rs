@@ -1,6 +1,6 @@
 //! JSON documents.
 //!
-//! A small document is flat: one [packed] buffer, kept with its key. A large one is cut into [pages](paged), so a change costs the same in
+//! A small document is flat: one `packed` buffer, kept with its key. A large one is cut into pages (`paged`), so a change costs the same in
 //! a document of any size. Readers see both as a [`Json`]. A change names its place by a *way*: the position of a child for each level,
 //! from the root on. Paths are the commands' business.
 //!

@@ -5,7 +5,7 @@
 //! | `.name`, `["name"]`, `['one','other']` | members |
 //! | `[0]`, `[-1]`, `[0,2]`, `[start:end:stride]` | elements |
 //! | `.*`, `[*]` | all children |
-//! | `[?(filter)]` | the children that pass a [filter](Filter) |
+//! | `[?(filter)]` | the children that pass a filter |
 //! | `..` before another step | the value and all values below it |
 //!
 //! All replicas must select the same values and refuse the same paths. So work is counted, not timed, and the grammar and the limits here
