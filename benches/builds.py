@@ -46,14 +46,14 @@ def prepared(group: Group, turn: Benchmark, divisor: int) -> Group:
     return group
 
 
-def costs_ns(turns: list[tuple[Group, Benchmark]], rounds: int) -> list[list[float]]:
+def costs_ns(turns: list[tuple[Group, Benchmark]], rounds: int, at_follower: bool) -> list[list[float]]:
     """The CPU time per command of each group in each round. The first two change places every round."""
     costs: list[list[float]] = [[] for _ in turns]
     for builds in rotations([0, 1], rounds):
         for nth in [*builds, *range(2, len(turns))]:
             group, turn = turns[nth]
             before = group.cpu_seconds()
-            turn.run(group.leader)
+            turn.run(group.servers[1] if at_follower and nth in builds else group.leader)
             costs[nth].append((group.cpu_seconds() - before) * 1e9 / turn.requests)
     return costs
 
@@ -64,13 +64,14 @@ def main() -> None:
     parser.add_argument("before", type=Path, help="a tinykv-server")
     parser.add_argument("binary", metavar="after", type=Path, help="another one")
     parser.add_argument("--nodes", type=int, choices=(1, 3), default=1, help="with three, the CPU time is their sum (%(default)s)")
+    parser.add_argument("--follower", action="store_true", help="clients of the two builds use a follower; implies --nodes 3")
     parser.add_argument("--restricted", action="store_true", help="clients of the second build log in as a user with ACL rules")
     parser.add_argument("--shorter", type=positive, default=1, metavar="N", help="divides all numbers of requests by N")
     given = parser.parse_args()
     before = identify(find_program(given.before.absolute()))
     print(f"- before: {before.version_line}")
     with start(given) as session:
-        launch = session.launcher.single if given.nodes == 1 else session.launcher.three
+        launch = session.launcher.three if given.nodes == 3 or given.follower else session.launcher.single
         print_head("CPU per command, ns", "before", "after", *(rival.name for rival in session.rivals), "after / before", "quartiles")
         for name, sends, depth, requests in ROWS:
             turn = Benchmark(sends.split(), depth, max(requests // given.shorter, 1), KEYS)
@@ -81,7 +82,7 @@ def main() -> None:
                     with groups[1].leader.connect() as client:
                         client.call("ACL", "SETUSER", "app", *RULES)
                     turns[1] = groups[1], replace(turn, sends=[*LOGIN, *turn.sends])
-                costs = costs_ns(turns, given.rounds)
+                costs = costs_ns(turns, given.rounds, given.follower)
             ratios = ratios_by_round(costs[1], costs[0])
             low, middle, high = quantiles(ratios) if len(ratios) > 1 else ratios * 3
             print_row(f"{name} -P {depth}", *(f"{median(each):.0f}" for each in costs), f"{middle:.3f}", f"{low:.2f} to {high:.2f}")

@@ -59,6 +59,7 @@ use crate::acl::databases::DbCount;
 use crate::acl::{Directory, Users};
 use crate::insight::Insight;
 use crate::notify::tracking::Tracking;
+use crate::os::bell;
 use backlog::Backlog;
 use commands::effects::Effects;
 use commands::error::CommandResult;
@@ -511,7 +512,7 @@ impl Answers<'_> {
 
     fn leave(&mut self) {
         if let Some(answer) = &mut self.answer {
-            self.waiting.drain(..).for_each(answer);
+            bell::together(|| self.waiting.drain(..).for_each(answer));
         }
     }
 }

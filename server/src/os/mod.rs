@@ -1,9 +1,11 @@
-//! What the process has to do with its operating system: memory, files, signals, the log, systemd and TLS.
+//! What the process has to do with its operating system: memory, files, wake-ups, signals, the log, systemd and TLS.
 
 pub mod allocator;
 pub mod beat;
+pub(crate) mod bell;
 pub mod bootstrap;
 pub mod logging;
+pub(crate) mod mailbox;
 pub mod open_files;
 pub(crate) mod outbound;
 pub mod privacy;

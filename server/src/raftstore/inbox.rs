@@ -12,6 +12,7 @@ use super::apply::{Applied, ReadCallback};
 use super::drivers::Call;
 use super::propose::Proposal;
 use super::queue::Queue;
+use crate::os::bell::{self, Bell};
 
 /// Messages from other Stores that may wait; beyond it they are dropped, and Raft sends again.
 const MAX_WAITING_RAFT_MESSAGES: usize = 16 << 10;
@@ -80,6 +81,12 @@ impl InboxState {
     }
 }
 
+impl Bell for Queue<Call> {
+    fn ring(&self) {
+        self.push(Call::Mail);
+    }
+}
+
 /// The inbox.
 #[derive(Default)]
 pub(super) struct Inbox {
@@ -140,7 +147,7 @@ impl Inbox {
         waiting.messages.extend(messages);
         drop(waiting);
         if is_first {
-            self.calls.push(Call::Mail);
+            bell::ring(&self.calls);
         }
     }
 

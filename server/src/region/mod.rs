@@ -19,7 +19,7 @@
 //! | `loading` | large collections that are only on disk, loaded without the lock |
 //! | `long_reads`, `long_writes` | commands that go through many elements, run without the lock |
 //! | `script`, `script_in_multi` | scripts, tried as reads |
-//! | [`gather`], `mailbox`, `pending` | proposals of one I/O thread, handed over together; their answers; those for other callers |
+//! | [`gather`], `pending` | proposals of one I/O thread, handed over together; answers for other callers |
 //! | `lazy_expiry`, [`cold_expiry`], [`eviction`], `uses` | removal of keys that have expired, or do not fit |
 
 pub mod cold_expiry;
@@ -31,7 +31,6 @@ mod lazy_expiry;
 mod loading;
 mod long_reads;
 mod long_writes;
-mod mailbox;
 pub mod outcome;
 mod pending;
 mod read;

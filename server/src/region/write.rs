@@ -3,6 +3,7 @@
 //! The writes of all clients pass one *admission*, whether they are local, forwarded or blocked. It does ahead, without the lock, what
 //! would make others wait during the entry. As a rule there is nothing to do. Only pops that an entry has made due skip it.
 
+use std::rc::Rc;
 use std::sync::Arc;
 
 use bytes::Bytes;
@@ -10,8 +11,14 @@ use storage::proto::command::{Lack, RaftCmdResponse, Request, RequestHeader};
 
 use super::long_writes::{self, Preparations};
 use super::segment::{self, Facts, Segment, response_of};
-use super::{Pending, Region, gather, loading, mailbox, script_in_multi};
+use super::{Pending, Region, gather, loading, script_in_multi};
+use crate::os::mailbox::{Expected, Mailbox};
 use crate::raftstore::{Error, Proposal, Result};
+
+thread_local! {
+    /// If the thread that had to answer is gone, nobody knows what became of the proposal.
+    static ANSWERS: Rc<Mailbox<Result<RaftCmdResponse>>> = Mailbox::open(|| Err(Error::StaleCommand));
+}
 
 /// How an admission ends.
 enum Admitted {
@@ -60,9 +67,10 @@ impl Region {
         facts: Facts,
         header: Option<Box<RequestHeader>>,
         mut request: Request,
-    ) -> mailbox::Expected {
+    ) -> Expected<Result<RaftCmdResponse>> {
         self.note_lack(facts, &mut request);
-        let (callback, answer) = mailbox::expect();
+        let (letter, answer) = ANSWERS.with(Mailbox::expect);
+        let callback = Box::new(move |outcome| letter.send(outcome));
         gather::propose(&self.router, Proposal::new(header, request, callback));
         answer
     }

@@ -42,6 +42,7 @@ use crate::region::outcome::{self, AGAIN, Failure, Refusal};
 use crate::region::segment::{self, Segment, response_of};
 use crate::session::Reads;
 use crate::store::{Stop, Store, pause, unreadable};
+use crate::transport::{ForwardResult, Transport};
 use attempts::{Attempts, Place};
 
 pub use sharded::LONGEST_HOLD;
@@ -163,7 +164,10 @@ impl Regions {
         let attempt = |leader| async move {
             match Place::of(self.store.id, leader, Reads::Leader)? {
                 Place::Here => Ok(region.propose(segment.request.clone()).await?),
-                Place::There(leader) => self.forward(region, leader, segment).await,
+                Place::There(leader) => {
+                    self.forward(region, leader, segment, Transport::forward)
+                        .await
+                }
             }
         };
         self.held_in(region, false, attempt).await
@@ -295,7 +299,10 @@ impl Regions {
         let attempt = async |leader| match Place::of(self.store.id, leader, reads)? {
             Place::Here if segment.reads_only() => Ok(response_of(region.read(segment).await?)),
             Place::Here => Ok(region.write(segment).await?),
-            Place::There(leader) => self.forward(region, leader, segment).await,
+            Place::There(leader) => {
+                self.forward(region, leader, segment, Transport::forward_gathered)
+                    .await
+            }
         };
         loop {
             let response = self.held_in(region, segment.reads_only(), &attempt).await?;
@@ -339,12 +346,18 @@ impl Regions {
         replies.freeze()
     }
 
-    /// Forwards a segment to the leader. When that does not say what became of a write, the log does.
-    async fn forward(&self, region: &Region, leader: StoreId, segment: &Segment) -> Answer {
+    /// Has `send` forward a segment to the leader. When that does not say what became of a write, the log does.
+    async fn forward<'s, F: Future<Output = ForwardResult>>(
+        &'s self,
+        region: &Region,
+        leader: StoreId,
+        segment: &Segment,
+        send: fn(&'s Transport, StoreId, Request) -> F,
+    ) -> Answer {
         let transport = self.store.transport().ok_or(AGAIN)?;
         let mut request = segment.request.clone();
         if segment.reads_only() {
-            return Ok(transport.forward(leader, request).await?);
+            return Ok(send(transport, leader, request).await?);
         }
         if segment::may_be_too_long(&request) {
             // It would not fit a frame.
@@ -358,7 +371,7 @@ impl Regions {
             region.outstanding(),
         )?;
         let sent_ns = monotonic_ns();
-        match transport.forward(leader, request).await {
+        match send(transport, leader, request).await {
             Ok(mut response) => {
                 if let Some(times) = &mut response.times {
                     times.proposed_ns += sent_ns;

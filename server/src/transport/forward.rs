@@ -5,8 +5,10 @@
 //! knows the outcome. Without its answer the outcome is `Unknown`.
 
 use std::collections::{HashMap, VecDeque};
+use std::rc::Rc;
+use std::sync::Arc;
 
-use bytes::{Buf, Bytes};
+use bytes::Buf;
 use metrics::Counter;
 use parking_lot::Mutex;
 use storage::ids::StoreId;
@@ -21,6 +23,8 @@ use super::counters;
 use super::forward_wire::{push_request, request_bytes, take_response};
 use super::frame::Kind;
 use super::link::{Context, Driver};
+use crate::os::bell;
+use crate::os::mailbox::{Expected, Letter, Mailbox};
 
 /// Encoded but unwritten bytes up to which more requests are encoded. What is not encoded can still be called back.
 const BATCH_BYTES: usize = 256 * 1024;
@@ -73,7 +77,7 @@ pub(super) struct ForwardLimits {
 pub(super) struct ForwardLink {
     limits: ForwardLimits,
     queue: Mutex<Queue>,
-    wake: Notify,
+    wake: Arc<Notify>,
     forwarded: Counter,
 }
 
@@ -93,16 +97,41 @@ enum Phase {
     Down,
 }
 
+thread_local! {
+    static ANSWERS: Rc<Mailbox<ForwardResult>> = Mailbox::open(|| Err(ForwardError::Unknown));
+}
+
+/// The way of an answer to the caller.
+enum Reply {
+    Channel(oneshot::Sender<ForwardResult>),
+    Letter(Letter<ForwardResult>),
+}
+
+impl Reply {
+    fn send(self, result: ForwardResult) {
+        match self {
+            // A caller that has gone away needs no answer.
+            Self::Channel(channel) => drop(channel.send(result)),
+            Self::Letter(letter) => letter.send(result),
+        }
+    }
+
+    /// Whether the caller is known to have gone away.
+    fn is_closed(&self) -> bool {
+        matches!(self, Self::Channel(channel) if channel.is_closed())
+    }
+}
+
 struct Queued {
     request: Request,
-    reply: oneshot::Sender<ForwardResult>,
+    reply: Reply,
     deadline: Instant,
     /// Its answer may take any time, once it is sent.
     waits: bool,
 }
 
 struct InFlight {
-    reply: oneshot::Sender<ForwardResult>,
+    reply: Reply,
     /// None of a client that waits.
     deadline: Option<Instant>,
     /// Position of the frame's end in the connection's stream.
@@ -126,7 +155,7 @@ impl Flights {
             } else {
                 ForwardError::Unknown
             };
-            answer(flight.reply, Err(verdict));
+            flight.reply.send(Err(verdict));
         }
     }
 
@@ -135,7 +164,7 @@ impl Flights {
             flight.deadline.is_some_and(|deadline| deadline <= now) || flight.reply.is_closed()
         }) {
             // Even if its end is not written yet: it still may be, there is no calling back half a frame.
-            answer(flight.reply, Err(ForwardError::Unknown));
+            flight.reply.send(Err(ForwardError::Unknown));
         }
         let waiting = self
             .by_id
@@ -143,11 +172,6 @@ impl Flights {
             .filter(|flight| flight.deadline.is_none());
         self.waiting = waiting.count();
     }
-}
-
-/// A caller that has gone away needs no answer.
-fn answer(reply: oneshot::Sender<ForwardResult>, result: ForwardResult) {
-    let _ = reply.send(result);
 }
 
 impl ForwardLink {
@@ -160,7 +184,7 @@ impl ForwardLink {
         Self {
             limits,
             queue: Mutex::new(queue),
-            wake: Notify::new(),
+            wake: Arc::default(),
             forwarded: counters::forwarded(store),
         }
     }
@@ -176,33 +200,49 @@ impl ForwardLink {
         self.send(request, true).await
     }
 
+    /// [`Self::forward`] on an I/O thread. The requests of its lap share a packet, and the answers in a packet share a wake-up.
+    pub(super) fn forward_gathered(&self, request: Request) -> Expected<ForwardResult> {
+        let is_alone = ANSWERS.with(|answers| answers.is_idle());
+        let (letter, answer) = ANSWERS.with(Mailbox::expect);
+        self.enqueue(request, Reply::Letter(letter), false);
+        match is_alone {
+            // A single client would wait for nobody.
+            true => self.wake.notify_one(),
+            false => bell::ring_after_this_lap(&self.wake),
+        }
+        answer
+    }
+
     async fn send(&self, request: Request, waits: bool) -> ForwardResult {
-        let bytes = request_bytes(&request);
-        if bytes > Kind::ForwardRequest.max_bytes() {
-            return Err(ForwardError::Refused {
-                reason: format!("a request of {bytes} bytes is too large to forward"),
-            });
-        }
         let (reply, answered) = oneshot::channel();
-        let deadline = Instant::now() + self.limits.timeout;
-        {
-            let mut queue = self.queue.lock();
-            let alone = queue.requests.is_empty();
-            let fits = queue.requests.len() < self.limits.queued
-                && queue.bytes + bytes <= self.limits.queued_bytes;
-            if queue.phase == Phase::Down || !(alone || fits) {
-                return Err(ForwardError::NotSent);
-            }
-            queue.bytes += bytes;
-            queue.requests.push_back(Queued {
-                request,
-                reply,
-                deadline,
-                waits,
-            });
-        }
+        self.enqueue(request, Reply::Channel(reply), waits);
         self.wake.notify_one();
         answered.await.unwrap_or(Err(ForwardError::Unknown))
+    }
+
+    /// Queues a request, or answers why not.
+    fn enqueue(&self, request: Request, reply: Reply, waits: bool) {
+        let bytes = request_bytes(&request);
+        if bytes > Kind::ForwardRequest.max_bytes() {
+            let reason = format!("a request of {bytes} bytes is too large to forward");
+            return reply.send(Err(ForwardError::Refused { reason }));
+        }
+        let deadline = Instant::now() + self.limits.timeout;
+        let mut queue = self.queue.lock();
+        let alone = queue.requests.is_empty();
+        let fits = queue.requests.len() < self.limits.queued
+            && queue.bytes + bytes <= self.limits.queued_bytes;
+        if queue.phase == Phase::Down || !(alone || fits) {
+            drop(queue);
+            return reply.send(Err(ForwardError::NotSent));
+        }
+        queue.bytes += bytes;
+        queue.requests.push_back(Queued {
+            request,
+            reply,
+            deadline,
+            waits,
+        });
     }
 
     /// Encodes as many queued requests as one write wants and as may be in flight.
@@ -243,7 +283,7 @@ impl ForwardLink {
             && let Some(queued) = queue.requests.pop_front()
         {
             queue.bytes -= request_bytes(&queued.request);
-            answer(queued.reply, Err(ForwardError::NotSent));
+            queued.reply.send(Err(ForwardError::NotSent));
         }
     }
 
@@ -255,11 +295,7 @@ impl ForwardLink {
         loop {
             self.fill(flights, connection);
             match connection.step(&self.wake, true).await? {
-                Step::Read => {
-                    while let Some(frame) = connection.next(&[Kind::ForwardResponse, Kind::Pong])? {
-                        receive(flights, frame.payload)?;
-                    }
-                }
+                Step::Read => bell::together(|| receive(flights, connection))?,
                 Step::Tick => {
                     let now = Instant::now();
                     flights.expire(now);
@@ -278,16 +314,19 @@ impl ForwardLink {
             std::mem::take(&mut queue.requests)
         };
         for queued in requests {
-            answer(queued.reply, Err(ForwardError::NotSent));
+            queued.reply.send(Err(ForwardError::NotSent));
         }
     }
 }
 
-fn receive(flights: &mut Flights, payload: Bytes) -> Result<(), LinkError> {
-    let (id, result) = take_response(payload)?;
-    // An answer that nobody waits for any more came after its deadline.
-    if let Some(flight) = flights.by_id.remove(&id) {
-        answer(flight.reply, result);
+/// Passes on all answers that have been read.
+fn receive(flights: &mut Flights, connection: &mut Connection) -> Result<(), LinkError> {
+    while let Some(frame) = connection.next(&[Kind::ForwardResponse, Kind::Pong])? {
+        let (id, result) = take_response(frame.payload)?;
+        // An answer that nobody waits for any more came after its deadline.
+        if let Some(flight) = flights.by_id.remove(&id) {
+            flight.reply.send(result);
+        }
     }
     Ok(())
 }

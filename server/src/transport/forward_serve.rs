@@ -13,6 +13,7 @@ use super::forward::{ForwardError, ForwardResult};
 use super::forward_wire::{push_response, response_bytes, take_request};
 use super::frame::Kind;
 use super::link::{Context, FINISH_LIMIT};
+use crate::os::bell;
 
 /// Encoded but unwritten bytes up to which more answers are encoded.
 const BATCH_BYTES: usize = 256 * 1024;
@@ -21,7 +22,7 @@ const BATCH_BYTES: usize = 256 * 1024;
 #[derive(Default)]
 struct Answers {
     queue: Mutex<Queue>,
-    wake: Notify,
+    wake: Arc<Notify>,
     /// Open requests of blocked clients. The peer's `maxclients` bounds them, and they keep no other request out.
     blocked: AtomicUsize,
 }
@@ -47,7 +48,7 @@ impl Answers {
             was_empty
         };
         if was_empty {
-            self.wake.notify_one();
+            bell::ring(&self.wake);
         }
     }
 
@@ -132,22 +133,31 @@ async fn run(
         if step == Step::Tick && connection.is_quiet() {
             context.handler.out_of_reach(connection.peer);
         }
-        if step != Step::Read {
-            continue;
-        }
-        while let Some(frame) = connection.next(&[Kind::ForwardRequest, Kind::Ping])? {
-            // The other side keeps to the same bound; one that does not is told so.
-            if open.saturating_sub(answers.blocked.load(Ordering::Relaxed)) >= limits.in_flight * 2
-            {
-                let (id, _) = take_request(frame.payload)?;
-                *open += 1;
-                answers.push(id, Err(ForwardError::Busy));
-            } else {
-                *open += 1;
-                accept(context, answers, frame.payload)?;
-            }
+        if step == Step::Read {
+            bell::together(|| accept_all(context, connection, answers, open))?;
         }
     }
+}
+
+fn accept_all(
+    context: &Context,
+    connection: &mut Connection,
+    answers: &Arc<Answers>,
+    open: &mut usize,
+) -> Result<(), LinkError> {
+    // The other side keeps to the same bound; one that does not is told so.
+    let most = context.options.forward_limits().in_flight * 2;
+    while let Some(frame) = connection.next(&[Kind::ForwardRequest, Kind::Ping])? {
+        let has_room = open.saturating_sub(answers.blocked.load(Ordering::Relaxed)) < most;
+        *open += 1;
+        if has_room {
+            accept(context, answers, frame.payload)?;
+        } else {
+            let (id, _) = take_request(frame.payload)?;
+            answers.push(id, Err(ForwardError::Busy));
+        }
+    }
+    Ok(())
 }
 
 fn accept(context: &Context, answers: &Arc<Answers>, payload: Bytes) -> Result<(), LinkError> {

@@ -341,7 +341,14 @@ impl Transport {
         }
     }
 
-    /// The same for a client that waits: the answer may take any time.
+    /// The same for a connection, whose thread has a `LocalSet`. The request leaves together with those of the other connections that are
+    /// ready, even if the future is dropped.
+    pub async fn forward_gathered(&self, to: StoreId, request: Request) -> ForwardResult {
+        let links = self.links_to(to).ok_or(ForwardError::NotSent)?;
+        links.forward.forward_gathered(request).await
+    }
+
+    /// [`Self::forward`] for a client that waits: the answer may take any time.
     pub async fn forward_waiting(&self, to: StoreId, request: Request) -> ForwardResult {
         match self.links_to(to) {
             Some(links) => links.forward.forward_waiting(request).await,
