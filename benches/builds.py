@@ -26,6 +26,7 @@ ROWS = (
     ("GET", "-t get", 16, 400_000),
     ("SET", "-t set", 1, 30_000),
     ("SET", "-t set", 16, 200_000),
+    ("MSET", "-t mset", 1, 20_000),
     ("MSET", "-t mset", 16, 40_000),
     ("HSET", "-t hset", 16, 200_000),
     ("ZREMRANGEBYSCORE of nothing", "zremrangebyscore large -2 -1", 16, 100_000),

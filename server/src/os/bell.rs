@@ -121,7 +121,8 @@ mod tests {
         let bells: [Arc<Counted>; 2] = Default::default();
         let laps = async {
             for lap in 1..=2 {
-                for bell in bells.iter().cycle().take(10).cloned() {
+                for task in 0..10 {
+                    let bell = Arc::clone(&bells[task % 2]);
                     spawn_local(async move { ring_after_this_lap(&bell) });
                 }
                 while rings(&bells)[1] < lap {

@@ -58,7 +58,11 @@ impl DriverLock {
         let Some(mut drivers) = self.drivers.try_lock() else {
             return;
         };
-        let (drives, gathered) = (drives(&drivers, Drives::IoThread), groups.len());
+        let thread = match may_wait {
+            true => Drives::FreeThread,
+            false => Drives::BusyThread,
+        };
+        let (drives, gathered) = (drives(&drivers, thread), groups.len());
         for driver in drivers.iter_mut() {
             if (may_wait || !driver.peer.waits_for_disk())
                 && let Some(at) = groups
@@ -212,7 +216,7 @@ impl Rounds {
         while self.timers.ticks.take_deferred(instant) {
             self.tick(drivers, now);
         }
-        let drives = drives(drivers, Drives::StoreThread);
+        let drives = drives(drivers, Drives::FreeThread);
         drivers.retain_mut(|it| !it.is_stirred || it.dispatch(drives, self.takes_part(it), now));
         self.on_time(drivers, now);
         self.lock.settle(drivers, |driver| {

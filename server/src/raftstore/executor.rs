@@ -14,23 +14,25 @@ use super::queue::Queue;
 use super::store::fatal;
 use crate::machine::Machine;
 
-/// Whose thread drives the Peer.
+/// What else the thread that drives the Peer has to do.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) enum Drives {
-    StoreThread,
-    IoThread,
+    /// The store thread, or an I/O thread that would otherwise wait for the network.
+    FreeThread,
+    /// An I/O thread that has more requests to parse.
+    BusyThread,
     /// Either, for several Regions. Their workers execute side by side, which the one driver cannot.
     Several,
 }
 
 impl Drives {
-    /// Bytes of a task that the driver executes itself. For the store thread some hundred small commands: with 16 KB, INCR at -P 16 was
-    /// a sixth slower. An I/O thread has requests to parse meanwhile. With several Regions, about what it costs to wake a worker and
-    /// to hear from it: with 1 KB, SETs at -P 1 took a fifth more CPU time.
+    /// Bytes of a task that the driver executes itself. For a free thread some hundred small commands: with 16 KB, INCR at -P 16 was
+    /// a sixth slower. With several Regions, about what it costs to wake a worker and to hear from it: with 1 KB, SETs at -P 1 took a
+    /// fifth more CPU time.
     fn own_max_bytes(self) -> usize {
         match self {
-            Self::StoreThread => 64 << 10,
-            Self::IoThread => 16 << 10,
+            Self::FreeThread => 64 << 10,
+            Self::BusyThread => 16 << 10,
             Self::Several => 2_500,
         }
     }
@@ -81,7 +83,7 @@ impl Executor {
             machine,
             worker,
             progress,
-            drives: Drives::StoreThread,
+            drives: Drives::FreeThread,
             has_others: false,
             in_flight: 0,
             applied: None,
@@ -243,9 +245,9 @@ mod tests {
     }
 
     #[test]
-    fn an_io_thread_executes_less() {
+    fn a_busy_thread_executes_less() {
         let mut executor = executor();
-        executor.driven_by(Drives::IoThread, false);
+        executor.driven_by(Drives::BusyThread, false);
         executor.execute(task(1, &[0; MAX_BYTES / 2], false));
         assert_eq!(outcome(&mut executor).1.len(), 1);
     }
@@ -255,7 +257,7 @@ mod tests {
         let mut executor = executor();
         let machine = executor.machine.clone();
         assert!(machine.may_be_cold(), "nothing is known yet");
-        executor.driven_by(Drives::StoreThread, true);
+        executor.driven_by(Drives::FreeThread, true);
         executor.execute(task(1, b"value", false));
         assert_eq!(outcome(&mut executor).1.len(), 1);
         executor.reported();

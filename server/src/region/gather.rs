@@ -20,6 +20,13 @@ const ENOUGH_BYTES_OF_MANY: usize = 8 << 10;
 
 /// See [`ENOUGH_BYTES_OF_MANY`].
 const MANY_PROPOSALS: usize = 8;
+
+/// Fewer single commands than this are parsed too quickly for two threads to gain by working side by side, however large they are.
+const FEW_COMMANDS: usize = 64;
+
+/// So they may gather up to this. With 8 KB, SETs of 1 KB at -P 1 took a quarter more CPU time.
+const ENOUGH_BYTES_OF_FEW: usize = 64 << 10;
+
 /// Each Region makes an entry of its share, and wakes a thread for it. So the bytes count for each Region, up to this many.
 const MOST_SHARES: usize = 4;
 
@@ -27,7 +34,23 @@ const MOST_SHARES: usize = 4;
 struct Lap {
     gathered: Gathered,
     proposals: usize,
+    commands: usize,
     bytes: usize,
+}
+
+impl Lap {
+    fn has_enough(&self) -> bool {
+        let shares = self.gathered.regions().min(MOST_SHARES);
+        let has_pipeline = self.commands > self.proposals;
+        let enough_bytes = if !has_pipeline && self.commands < FEW_COMMANDS {
+            ENOUGH_BYTES_OF_FEW
+        } else if self.proposals < MANY_PROPOSALS {
+            ENOUGH_BYTES * shares
+        } else {
+            ENOUGH_BYTES_OF_MANY * shares
+        };
+        self.bytes >= enough_bytes
+    }
 }
 
 thread_local! {
@@ -36,17 +59,14 @@ thread_local! {
     static LAP: Cell<bool> = const { Cell::new(false) };
 }
 
-/// Keeps a proposal until [`hand_over`], until the end of this lap, or until there are enough. Needs a `LocalSet`.
-pub(super) fn propose(router: &RaftRouter, proposal: Proposal) {
+/// Keeps a proposal of so many commands until [`hand_over`], until the end of this lap, or until there are enough. Needs a `LocalSet`.
+pub(super) fn propose(router: &RaftRouter, proposal: Proposal, commands: usize) {
     let enough = GATHERED.with_borrow_mut(|lap| {
         lap.bytes += proposal.request.commands.len();
         lap.proposals += 1;
+        lap.commands += commands;
         lap.gathered.push(router, proposal);
-        let enough_bytes = match lap.proposals < MANY_PROPOSALS {
-            true => ENOUGH_BYTES,
-            false => ENOUGH_BYTES_OF_MANY,
-        };
-        lap.bytes >= enough_bytes * lap.gathered.regions().min(MOST_SHARES)
+        lap.has_enough()
     });
     if enough && let Some(gathered) = take() {
         gathered.propose_and_drive(false);
@@ -77,7 +97,7 @@ pub fn hand_over() {
 
 fn take() -> Option<Gathered> {
     GATHERED.with_borrow_mut(|lap| {
-        (lap.proposals, lap.bytes) = (0, 0);
+        (lap.proposals, lap.commands, lap.bytes) = (0, 0, 0);
         lap.gathered.take()
     })
 }

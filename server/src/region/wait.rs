@@ -184,7 +184,7 @@ impl Region {
         let proposal = Proposal::of_take(take, self.machine.waits());
         if proposal.header.is_none() && !self.may_delay(facts, &proposal.request) {
             // Of a client of this thread: it shares an entry with others.
-            gather::propose(&self.router, proposal);
+            gather::propose(&self.router, proposal, 1);
         } else {
             self.submit(facts, proposal);
         }

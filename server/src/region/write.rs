@@ -71,7 +71,11 @@ impl Region {
         self.note_lack(facts, &mut request);
         let (letter, answer) = ANSWERS.with(Mailbox::expect);
         let callback = Box::new(move |outcome| letter.send(outcome));
-        gather::propose(&self.router, Proposal::new(header, request, callback));
+        gather::propose(
+            &self.router,
+            Proposal::new(header, request, callback),
+            facts.commands,
+        );
         answer
     }
 
