@@ -4,5 +4,6 @@
 mod commands;
 mod common;
 mod process;
+mod redis_server;
 mod session;
 mod transport;

@@ -4,5 +4,7 @@ mod layout;
 mod licences;
 mod manual;
 mod process;
+#[path = "../../server/tests/redis_server.rs"]
+mod redis_server;
 mod redisraft_regressions;
 mod sim;

@@ -1,9 +1,8 @@
 //! The same commands on redis-server, if one is installed: replies must be equal.
 
 use std::cell::RefCell;
-use std::io::{BufRead, BufReader, Read, Write};
-use std::net::{TcpListener, TcpStream};
-use std::process::{Child, Command, Stdio};
+use std::io::{Read, Write};
+use std::net::TcpStream;
 
 use proptest::prelude::*;
 use proptest::test_runner::{Config, TestError, TestRunner};
@@ -15,52 +14,23 @@ use super::cluster::{Cluster, Mode};
 use super::golden::{name, scripts, words};
 use super::random::{command, text};
 use super::show::show;
+use crate::redis_server::RedisServer;
 
 /// A redis-server of our own on a free port, and a connection to it.
 pub(crate) struct Redis {
-    process: Child,
     stream: TcpStream,
     decoder: FrameDecoder,
+    _server: RedisServer,
 }
 
 impl Redis {
-    /// None without redis-server on this machine.
+    /// None without [`RedisServer`].
     pub(crate) fn start() -> Option<Self> {
-        let port = TcpListener::bind("127.0.0.1:0")
-            .unwrap()
-            .local_addr()
-            .unwrap()
-            .port();
-        let mut process = Command::new("redis-server")
-            .args([
-                "--port",
-                &port.to_string(),
-                "--bind",
-                "127.0.0.1",
-                "--save",
-                "",
-            ])
-            .stdout(Stdio::piped())
-            .spawn()
-            .inspect_err(|_| {
-                let required = std::env::var_os("TINYKV_COMPARE").is_some();
-                assert!(
-                    !required,
-                    "TINYKV_COMPARE is set, and there is no redis-server"
-                );
-                eprintln!("no redis-server here: nothing to compare with");
-            })
-            .ok()?;
-        let lines = BufReader::new(process.stdout.take().unwrap()).lines();
-        let ready = lines
-            .map_while(Result::ok)
-            .any(|line| line.contains("Ready to accept connections"));
-        assert!(ready, "redis-server does not start");
-        let stream = TcpStream::connect(("127.0.0.1", port)).unwrap();
+        let server = RedisServer::start(&[])?;
         Some(Self {
-            process,
-            stream,
+            stream: TcpStream::connect(("127.0.0.1", server.port)).unwrap(),
             decoder: FrameDecoder::new(),
+            _server: server,
         })
     }
 
@@ -77,13 +47,6 @@ impl Redis {
             assert!(len > 0, "redis-server closed the connection");
             self.decoder.push(&buffer[..len]);
         }
-    }
-}
-
-impl Drop for Redis {
-    fn drop(&mut self) {
-        let _ = self.process.kill();
-        let _ = self.process.wait();
     }
 }
 

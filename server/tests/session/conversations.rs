@@ -1,12 +1,10 @@
 //! Bytes that a client sends at once, and what it hears until the connection closes. The same is said to redis-server, if
 //! one is installed, and must be heard.
 
-use std::io::{BufRead, BufReader};
 use std::net::{Shutdown, TcpStream};
-use std::process::{Child, Command, Stdio};
 
 use super::node::{Client, Node};
-use crate::common::free_port;
+use crate::redis_server::RedisServer;
 
 /// What is said, and what is heard.
 const OPEN: &[(&str, &str)] = &[
@@ -173,51 +171,10 @@ fn conversations_behind_a_password() {
     assert!(differing.is_empty(), "{}", differing.join("\n"));
 }
 
-/// A redis-server of our own.
-struct Redis {
-    process: Child,
-    port: u16,
-}
-
-impl Redis {
-    /// None without redis-server on this machine.
-    fn start(options: &[&str]) -> Option<Self> {
-        let port = free_port();
-        let mut process = Command::new("redis-server")
-            .args(["--port", &port.to_string(), "--bind", "127.0.0.1"])
-            .args(["--save", ""])
-            .args(options)
-            .stdout(Stdio::piped())
-            .spawn()
-            .inspect_err(|_| {
-                let required = std::env::var_os("TINYKV_COMPARE").is_some();
-                assert!(
-                    !required,
-                    "TINYKV_COMPARE is set, and there is no redis-server"
-                );
-                eprintln!("no redis-server here: nothing to compare with");
-            })
-            .ok()?;
-        let lines = BufReader::new(process.stdout.take().expect("its output")).lines();
-        let ready = lines
-            .map_while(Result::ok)
-            .any(|line| line.contains("Ready to accept connections"));
-        assert!(ready, "redis-server does not start");
-        Some(Self { process, port })
-    }
-}
-
-impl Drop for Redis {
-    fn drop(&mut self) {
-        let _ = self.process.kill();
-        let _ = self.process.wait();
-    }
-}
-
 #[test]
 fn redis_says_the_same() {
     for (options, conversations) in [(&[][..], OPEN), (&["--requirepass", "secret"][..], LOCKED)] {
-        let Some(redis) = Redis::start(options) else {
+        let Some(redis) = RedisServer::start(options) else {
             return;
         };
         let differing = differences(redis.port, conversations);

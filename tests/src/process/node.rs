@@ -45,10 +45,14 @@ fn pid(process: u32) -> Pid {
 const FIRST_PORT: u16 = 20_000;
 const PORTS: u16 = 2_700;
 
+/// The golden section of [`PORTS`], so that its first multiples lie far apart.
+const PORTS_APART: u64 = 1_669;
+
 /// A port that nobody listens on, nor on the port that a node adds to it. Tests of one process never get the same.
 pub fn free_port() -> u16 {
     static NEXT: AtomicU16 = AtomicU16::new(0);
-    let start = (std::process::id() % u32::from(PORTS)) as u16;
+    // Processes that start together have neighbouring ids, and would try the same ports at the same time.
+    let start = (u64::from(std::process::id()) * PORTS_APART % u64::from(PORTS)) as u16;
     loop {
         let nth = NEXT.fetch_add(1, Ordering::Relaxed) % PORTS;
         let port = FIRST_PORT + (start + nth) % PORTS;

@@ -1,52 +1,16 @@
 //! RDB files between TinyKV and redis-server, as processes.
 
 use std::io::{BufRead, BufReader, Read};
-use std::net::{TcpListener, TcpStream};
+use std::net::TcpStream;
 use std::path::Path;
-use std::process::{Child, Command, Stdio};
+use std::process::Command;
 
 use bytes::BytesMut;
 use resp::encode_command;
 
 use tests::process::{Client, Server, until};
 
-/// A redis-server with its data in a directory, killed when dropped.
-struct Redis(Child, u16);
-
-impl Redis {
-    /// None without redis-server on this machine.
-    fn start(dir: &Path) -> Option<Self> {
-        let listener = TcpListener::bind("127.0.0.1:0").expect("a port");
-        let port = listener.local_addr().expect("an address").port();
-        drop(listener);
-        let mut process = Command::new("redis-server")
-            .args(["--bind", "127.0.0.1", "--save", ""])
-            .args(["--port", &port.to_string()])
-            .arg("--dir")
-            .arg(dir)
-            .stdout(Stdio::piped())
-            .spawn()
-            .inspect_err(|_| eprintln!("no redis-server here: nothing to exchange files with"))
-            .ok()?;
-        let lines = BufReader::new(process.stdout.take().expect("its output")).lines();
-        let ready = lines
-            .map_while(Result::ok)
-            .any(|line| line.contains("Ready to accept connections"));
-        assert!(ready, "redis-server does not start");
-        Some(Self(process, port))
-    }
-
-    fn client(&self) -> Client {
-        Client::connect(self.1).expect("it accepts connections")
-    }
-}
-
-impl Drop for Redis {
-    fn drop(&mut self) {
-        let _ = self.0.kill();
-        let _ = self.0.wait();
-    }
-}
+use crate::redis_server::RedisServer;
 
 /// Keys of every type, small and large, in two databases, some of which expire.
 fn fill(client: &mut Client) {
@@ -195,10 +159,10 @@ fn files_travel_both_ways() {
     check(&file);
     let expected = everything(&mut client);
     std::fs::copy(&file, redis_dir.join("dump.rdb")).expect("copied");
-    let Some(redis) = Redis::start(&redis_dir) else {
+    let Some(redis) = RedisServer::start(&["--dir", redis_dir.to_str().expect("UTF-8")]) else {
         return;
     };
-    let mut theirs = redis.client();
+    let mut theirs = Client::connect(redis.port).expect("it accepts connections");
     assert!(
         everything(&mut theirs) == expected,
         "redis-server loads something else"
