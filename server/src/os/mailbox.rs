@@ -5,6 +5,7 @@
 //! the I/O thread then hands each answer to its connection, which costs nothing.
 
 use std::cell::RefCell;
+use std::collections::BTreeSet;
 use std::future::Future;
 use std::pin::Pin;
 use std::rc::Rc;
@@ -21,6 +22,8 @@ use super::bell;
 struct Letters<T> {
     waiting: Mutex<Vec<(usize, T)>>,
     arrived: Arc<Notify>,
+    /// The slots that are [`Slot::Abandoned`].
+    abandoned: Mutex<BTreeSet<usize>>,
     /// Makes the answer of a letter that was dropped.
     lost: fn() -> T,
 }
@@ -57,6 +60,7 @@ impl<T: 'static> Mailbox<T> {
         let letters = Letters {
             waiting: Mutex::default(),
             arrived: Arc::default(),
+            abandoned: Mutex::default(),
             lost,
         };
         let mailbox = Rc::new(Self {
@@ -93,6 +97,7 @@ impl<T: 'static> Mailbox<T> {
                         }
                     }
                     Slot::Abandoned => {
+                        self.letters.abandoned.lock().remove(&slot);
                         slots.remove(slot);
                     }
                     Slot::Answered(_) => unreachable!("a letter is sent once"),
@@ -109,6 +114,12 @@ pub(crate) struct Letter<T> {
 }
 
 impl<T> Letter<T> {
+    /// Whether the connection has stopped waiting for it.
+    pub(crate) fn is_abandoned(&self) -> bool {
+        self.slot
+            .is_some_and(|slot| self.letters.abandoned.lock().contains(&slot))
+    }
+
     /// Never blocks.
     pub(crate) fn send(mut self, answer: T) {
         if let Some(slot) = self.slot.take() {
@@ -161,7 +172,10 @@ impl<T> Drop for Expected<T> {
             Slot::Answered(_) => {
                 slots.remove(slot);
             }
-            Slot::Waiting(_) | Slot::Abandoned => slots[slot] = Slot::Abandoned,
+            Slot::Waiting(_) | Slot::Abandoned => {
+                slots[slot] = Slot::Abandoned;
+                self.mailbox.letters.abandoned.lock().insert(slot);
+            }
         }
     }
 }
@@ -211,9 +225,12 @@ mod tests {
             let (late, gone) = mailbox.expect();
             drop(gone);
             let (letter, expected) = mailbox.expect();
+            assert!(late.is_abandoned() && !letter.is_abandoned());
             late.send(1);
             letter.send(2);
             assert_eq!(expected.await, 2);
+            let again = [mailbox.expect(), mailbox.expect()];
+            assert!(again.iter().all(|(letter, _)| !letter.is_abandoned()));
         })
         .await;
     }

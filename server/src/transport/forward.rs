@@ -116,9 +116,12 @@ impl Reply {
         }
     }
 
-    /// Whether the caller is known to have gone away.
+    /// Whether the caller has gone away.
     fn is_closed(&self) -> bool {
-        matches!(self, Self::Channel(channel) if channel.is_closed())
+        match self {
+            Self::Channel(channel) => channel.is_closed(),
+            Self::Letter(letter) => letter.is_abandoned(),
+        }
     }
 }
 

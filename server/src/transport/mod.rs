@@ -342,7 +342,7 @@ impl Transport {
     }
 
     /// The same for a connection, whose thread has a `LocalSet`. The request leaves together with those of the other connections that are
-    /// ready, even if the future is dropped.
+    /// ready.
     pub async fn forward_gathered(&self, to: StoreId, request: Request) -> ForwardResult {
         let links = self.links_to(to).ok_or(ForwardError::NotSent)?;
         links.forward.forward_gathered(request).await

@@ -11,7 +11,7 @@ use server::transport::{ForwardError, ForwardResult, TransportConfig};
 use storage::ids::StoreId;
 use storage::proto::command::{RaftCmdResponse, ResponseHeader};
 use tokio::io::{AsyncReadExt, AsyncWriteExt};
-use tokio::task::JoinSet;
+use tokio::task::{JoinSet, LocalSet};
 
 use super::nodes::{Node, Ports, bounded, echo, pair, request, until};
 use super::proxy::{Proxy, Rule};
@@ -402,6 +402,53 @@ async fn shutdown_answers_everybody() {
     );
     let late = bounded("late", one.transport.forward(StoreId(2), request(&[4]))).await;
     assert_eq!(late, Err(ForwardError::NotSent));
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn the_queued_request_of_a_connection_that_has_left_is_not_sent() {
+    let (one, two) = pair(|config| config.options.forward_in_flight = 1).await;
+    let ask = |commands| Box::pin(one.transport.forward_gathered(two.id, request(commands)));
+    let connections = async {
+        let [mut first, mut gone, mut last] = [b"1", b"2", b"3"].map(|it| ask(it));
+        begin(first.as_mut()).await;
+        begin(gone.as_mut()).await;
+        begin(last.as_mut()).await;
+        drop(gone);
+        for (expected, asking) in [("1", first), ("3", last)] {
+            until("it has arrived", || two.seen.kept.lock().len() == 1).await;
+            let (request, reply) = two.seen.kept.lock().remove(0);
+            assert_eq!(request.commands, expected);
+            echo(request, reply);
+            assert!(bounded("its answer", asking).await.is_ok());
+        }
+    };
+    LocalSet::new().run_until(connections).await;
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn connections_learn_what_was_sent_when_their_link_breaks() {
+    let (one, two, proxy) = pair_with_proxy(|config| config.options.forward_in_flight = 1).await;
+    let ask = || one.transport.forward_gathered(two.id, request(b"write"));
+    let connections = async {
+        let (mut sent, mut queued) = (pin!(ask()), pin!(ask()));
+        begin(sent.as_mut()).await;
+        begin(queued.as_mut()).await;
+        until("the first is in flight", || two.seen.kept.lock().len() == 1).await;
+        let closed = Rule {
+            closed: true,
+            ..Rule::default()
+        };
+        proxy.set(FOR_FORWARDING, closed);
+        assert_eq!(
+            bounded("an outcome", sent).await,
+            Err(ForwardError::Unknown)
+        );
+        assert_eq!(
+            bounded("an outcome", queued).await,
+            Err(ForwardError::NotSent)
+        );
+    };
+    LocalSet::new().run_until(connections).await;
 }
 
 /// Who asks and never listens is soon not read from any more.
