@@ -22,7 +22,7 @@ use crate::config::peers::{self, PeerAddress};
 use crate::net::forwarded;
 use crate::raftstore::{Member, Members, RaftRouter, StoreTransport, fatal, refuse_to_serve};
 use crate::services::{Shared, pubsub};
-use crate::transport::{self, ForwardReply, Transport, TransportConfig, TransportOptions};
+use crate::transport::{self, ForwardReply, Sign, Transport, TransportConfig, TransportOptions};
 
 /// The thread on which links to other Stores live. Nothing there waits for the data or for the disk: heartbeats come and go,
 /// whatever clients have the Store do.
@@ -264,15 +264,10 @@ impl transport::Handler for Arrivals {
 
     fn gone(&self, store: StoreId) {
         self.links.tell_all(|router| router.report_gone(store));
-        pubsub::gone(&self.shared, store);
     }
 
-    fn met(&self, store: StoreId) {
-        pubsub::met(&self.shared, store);
-    }
-
-    fn parted(&self, store: StoreId) {
-        pubsub::parted(&self.shared, store);
+    fn sign(&self, store: StoreId, sign: Sign) {
+        pubsub::heed(&self.shared, store, sign);
     }
 
     fn out_of_reach(&self, store: StoreId) {

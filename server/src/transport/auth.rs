@@ -29,11 +29,11 @@ const PROCESS_MARK: [u8; 8] = *b"process:";
 
 /// One start of a Store: a number that it draws when it starts, and tells with every nonce.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(super) struct Process(u64);
+pub struct Process(u64);
 
 impl Process {
     /// Of a Store that starts now.
-    pub(super) fn draw() -> Result<Self, getrandom::Error> {
+    pub fn draw() -> Result<Self, getrandom::Error> {
         let mut number = [0; 8];
         getrandom::fill(&mut number)?;
         Ok(Self(u64::from_le_bytes(number)))

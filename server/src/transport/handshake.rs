@@ -51,6 +51,8 @@ impl Identity {
 pub(super) struct Caller {
     pub(super) store: StoreId,
     pub(super) purpose: Purpose,
+    /// `None` if it does not tell.
+    pub(super) process: Option<Process>,
 }
 
 /// Why a handshake ended without a link.
@@ -297,7 +299,8 @@ async fn accept_unbounded<S: Wire>(
         });
     }
     let store = hello.from;
-    if let Some(process) = Process::of(&hello.nonce)
+    let process = Process::of(&hello.nonce);
+    if let Some(process) = process
         && let Some(address) = directory.twin_of(store, process, sign_of_life).await
     {
         let proof = auth::prove(secret, Role::Witness, &bytes, &acceptor_nonce);
@@ -309,6 +312,7 @@ async fn accept_unbounded<S: Wire>(
     Ok(Caller {
         store,
         purpose: hello.purpose,
+        process,
     })
 }
 

@@ -24,7 +24,7 @@ use super::snapshot_pace::Pace;
 use super::snapshot_receive::Incoming;
 use super::snapshot_send::Outgoing;
 use super::socket::LinkSocket;
-use super::{Handler, TransportOptions};
+use super::{Handler, Sign, TransportOptions};
 use crate::os::tls::Tls;
 
 /// An outage is logged when it begins and when it has a new cause, and then only this often.
@@ -419,7 +419,13 @@ pub(super) trait Driver: Send + Sync {
 pub(super) async fn keep<D: Driver>(context: Arc<Context>, remote: Arc<Remote>, driver: Arc<D>) {
     let mut backoff = Backoff::new(&context.options);
     let mut outage = Outage::default();
+    let tell = |sign| {
+        if D::PURPOSE == Purpose::Raft {
+            context.handler.sign(remote.store, sign);
+        }
+    };
     while !context.is_closing() && !remote.is_removed() {
+        tell(Sign::Dialed);
         let attempt = tokio::select! {
             attempt = dial(&context, &remote, D::PURPOSE) => attempt,
             () = context.closing() => break,
@@ -470,6 +476,7 @@ pub(super) async fn keep<D: Driver>(context: Arc<Context>, remote: Arc<Remote>, 
                 }
                 if D::PURPOSE == Purpose::Raft && error.is_refused_connection() {
                     context.handler.gone(remote.store);
+                    tell(Sign::Refused);
                 }
             }
         }
@@ -480,6 +487,9 @@ pub(super) async fn keep<D: Driver>(context: Arc<Context>, remote: Arc<Remote>, 
             () = context.closing() => break,
             () = remote.removed() => break,
         }
+    }
+    if remote.is_removed() {
+        tell(Sign::Removed);
     }
     remote.connected.store(false, Ordering::Relaxed);
     driver.closed();

@@ -18,7 +18,7 @@ use super::connection::{Connection, LinkError};
 use super::handshake::{self, Caller, HandshakeError};
 use super::link::{Context, FINISH_LIMIT};
 use super::socket::LinkSocket;
-use super::{counters, forward_serve, raft_link, snapshot_receive};
+use super::{Sign, counters, forward_serve, raft_link, snapshot_receive};
 use crate::os::logging::Recurring;
 use crate::os::tls;
 use crate::os::tls::Tls;
@@ -121,7 +121,7 @@ impl Gate {
                 }
                 let mut connection =
                     Connection::new(stream, peer, Role::Acceptor, purpose, context.liveness());
-                self.serve_peer(purpose, &mut connection).await;
+                self.serve_peer(&caller, &mut connection).await;
             }
             Err(HandshakeError::Left) => {
                 debug!("a connection from {address} was closed: this node was removed");
@@ -157,8 +157,8 @@ impl Gate {
     }
 
     /// A peer's newer connection takes the place of its older one, which it has given up.
-    async fn serve_peer(&self, purpose: Purpose, connection: &mut Connection) {
-        let peer = connection.peer;
+    async fn serve_peer(&self, caller: &Caller, connection: &mut Connection) {
+        let (peer, purpose) = (caller.store, caller.purpose);
         let replaced = Arc::new(Notify::new());
         // Each Region has its own connection for a snapshot: `snapshot_receive` knows which one is replaced.
         if purpose != Purpose::Snapshot
@@ -170,7 +170,7 @@ impl Gate {
             older.notify_one();
         }
         if purpose == Purpose::Forward {
-            self.context.handler.met(peer);
+            self.context.handler.sign(peer, Sign::Met(caller.process));
         }
         let remote = self.context.directory.get(peer).map(|links| links.remote);
         if purpose == Purpose::Raft
@@ -206,7 +206,11 @@ impl Gate {
         }
         let on_purpose = matches!(end, LinkError::Removed | LinkError::Shutdown);
         if purpose == Purpose::Forward && is_last && !on_purpose {
-            self.context.handler.parted(peer);
+            let silent_for = match end {
+                LinkError::Silent(time) => time,
+                _ => Duration::ZERO,
+            };
+            self.context.handler.sign(peer, Sign::Parted { silent_for });
         }
         match end {
             // The peer sent what it must not: worth knowing.

@@ -115,11 +115,11 @@ use tokio::net::TcpListener;
 use tokio::sync::watch;
 use tracing::{info, warn};
 
+pub use auth::Process;
 pub use forward::{ForwardError, ForwardResult};
 pub use options::{StartError, TransportConfig, TransportOptions};
 pub use progress::SnapshotProgress;
 
-use auth::Process;
 use directory::{Directory, PeerLinks};
 use handshake::Identity;
 use link::{Context, Driver, Tasks};
@@ -129,6 +129,24 @@ use snapshot_receive::Incoming;
 
 /// Answers a forwarded request, from any thread. Dropped without being called, it answers [`ForwardError::Unknown`].
 pub type ForwardReply = Box<dyn FnOnce(ForwardResult) + Send>;
+
+/// Tells whether the requests of a peer can arrive.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum Sign {
+    /// The link on which it forwards requests stands. An old version does not tell its process.
+    Met(Option<Process>),
+    /// That link has ended, and the peer has begun no other.
+    Parted {
+        /// For how long nothing had arrived, if that has ended it.
+        silent_for: Duration,
+    },
+    /// This Store begins to dial it. Unless its host refuses, it may live.
+    Dialed,
+    /// Its host refuses connections.
+    Refused,
+    /// It is no member any more.
+    Removed,
+}
 
 /// What arrives. Called by the links' tasks, so nothing here may block.
 pub trait Handler: Send + Sync + 'static {
@@ -140,10 +158,8 @@ pub trait Handler: Send + Sync + 'static {
     fn unreachable(&self, store: StoreId);
     /// The host of this Store refuses connections, after one that stood has broken: its process is gone, or seems to be.
     fn gone(&self, store: StoreId);
-    /// The link on which a peer forwards requests stands.
-    fn met(&self, _store: StoreId) {}
-    /// That link has ended, and the peer has begun no other.
-    fn parted(&self, _store: StoreId) {}
+    /// Something has happened that tells whether a peer is heard.
+    fn sign(&self, _store: StoreId, _sign: Sign) {}
     /// Answers to what a peer has forwarded so far may never reach it: its link has ended, or is silent.
     fn out_of_reach(&self, _store: StoreId) {}
     /// A peer forwards a request. If it was certainly not appended, say why with anything but `Unknown`.

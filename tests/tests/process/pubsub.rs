@@ -162,21 +162,22 @@ fn a_restarted_node_tells_nothing_of_its_downtime() {
     cluster.nodes[lost].kill();
     publisher.text(&["EVAL", SAYS, "0", "old"]);
     assert_eq!(publisher.text(&["SET", "old", "1"]), "OK");
-    cluster.nodes[leader].pause();
-    cluster.nodes[other].pause();
+    cluster.nodes[leader].kill();
+    cluster.nodes[other].kill();
     cluster.nodes[lost].start_again();
     cluster.nodes[lost].wait_until_it_answers();
     let node = &cluster.nodes[lost];
     let mut unsure = ["c", "__keyevent@0__:set"].map(|channel| subscriber(node, channel));
     let mut calm = subscriber(node, "calm");
-    cluster.nodes[leader].go_on();
-    cluster.nodes[other].go_on();
+    cluster.nodes[leader].start_again();
+    cluster.nodes[other].start_again();
     for subscriber in &mut unsure {
         let end = subscriber.reply().expect_err("no old message").kind();
         assert_ne!(end, ErrorKind::WouldBlock);
     }
     // Nothing was said to this one meanwhile, so it stays.
     cluster.wait_until_all_have_everything();
+    let node = &cluster.nodes[lost];
     let mut new = subscriber(node, "c");
     let both = "redis.call('publish', 'calm', 'new') return redis.call('publish', 'c', 'new')";
     assert_eq!(node.client().text(&["EVAL", both, "0"]), "0");
@@ -297,4 +298,18 @@ fn who_may_have_missed_messages_is_disconnected() {
     // Ends by itself only.
     near.stream().shutdown(Shutdown::Write).expect("it stands");
     wait_for_the_end(&mut near);
+}
+
+/// A node that is cut off may acknowledge messages, and means to tell of them later. If its process ends first, nobody does.
+#[test]
+fn who_subscribes_while_a_node_is_silent_is_disconnected_when_its_process_ends() {
+    let mut cluster = Cluster::start(&[]);
+    let here = cluster.leader(None);
+    let there = (here + 1) % 3;
+    let mut early = subscriber(&cluster.nodes[here], "c");
+    cluster.nodes[there].pause();
+    wait_for_the_end(&mut early);
+    let mut late = subscriber(&cluster.nodes[here], "c");
+    cluster.nodes[there].kill();
+    wait_for_the_end(&mut late);
 }

@@ -7,7 +7,8 @@
 //!   missed. Sending resumes with that attempt, behind the notice. If the notice or a message again gets no answer, another attempt
 //!   follows. Publishers wait only until the other end would notice by itself: the notice is lost if this Store dies before that.
 //! - **The subscriber's Store** hears nothing from another Store until the link times out. Its clients may have missed messages and would
-//!   miss more. By reconnecting they may find a Store that is not cut off.
+//!   miss more. By reconnecting they may find a Store that is not cut off. Later subscribers stay until the silence ends. If the same
+//!   process returns, it tells what they have missed. Any other end disconnects them, because that notice is lost (`hearing`).
 //!
 //! When a process ends, its host refuses connections. No message counts as missed then, because publishers on that Store get no reply. So
 //! restarts and crashes of other Stores disturb no subscriber. A Store without peers never disconnects subscribers in this way.
@@ -20,17 +21,15 @@ use parking_lot::Mutex;
 use smallvec::SmallVec;
 use storage::ids::StoreId;
 
+use super::hearing::{Hearing, RETURN_LIMIT, Verdict};
 use super::wire;
 use crate::notify::pubsub::Said;
 use crate::services::Shared;
 use crate::store::others::{self, NoAnswer};
+use crate::transport::Sign;
 
 /// Between two attempts to tell a Store what it has missed.
 const RETRY_INTERVAL: Duration = Duration::from_millis(100);
-
-/// How long a link may be broken before subscribers are disconnected: in this time the other Store is found again, or its process is known
-/// to be gone.
-const RETURN_LIMIT: Duration = Duration::from_secs(1);
 
 /// Between two looks of a publisher that waits.
 const LOOK_INTERVAL: Duration = Duration::from_millis(2);
@@ -42,8 +41,8 @@ pub(super) struct Contact {
     behind: Mutex<BTreeMap<StoreId, Behind>>,
     /// Those of them that publishers wait for, with the time of the first message that they have missed.
     unaware: Mutex<BTreeMap<StoreId, Instant>>,
-    /// Stores whose link to this one is broken.
-    parted: Mutex<BTreeMap<StoreId, Parted>>,
+    /// Whether the other Stores are heard.
+    hearing: Mutex<BTreeMap<StoreId, Hearing>>,
 }
 
 /// A Store that has missed messages.
@@ -53,15 +52,6 @@ enum Behind {
     Unreached,
     /// It is being told, and is sent those behind the notice.
     Told,
-}
-
-/// How a link has ended.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
-enum Parted {
-    /// The other Store may live.
-    Silent(Instant),
-    /// Its process is gone.
-    Gone(Instant),
 }
 
 impl Contact {
@@ -82,7 +72,7 @@ impl Contact {
     fn is_any_unaware(&self) -> bool {
         let mut unaware = self.unaware.lock();
         unaware.retain(|store, since| {
-            let is_gone = matches!(self.parted.lock().get(store), Some(Parted::Gone(_)));
+            let is_gone = self.hearing.lock().get(store).is_some_and(Hearing::is_gone);
             !is_gone
                 && since.elapsed() < RETURN_LIMIT + RETRY_INTERVAL
                 && self.behind.lock().contains_key(store)
@@ -146,43 +136,37 @@ pub fn have_missed(shared: &Shared, said: Said, reason: &str) {
     disconnect(shared, shared.pubsub.broker.clients(said), now, reason);
 }
 
-/// The link from another Store stands.
-pub fn met(shared: &Shared, store: StoreId) {
-    shared.pubsub.contact.parted.lock().remove(&store);
-}
-
-/// The process of another Store is gone.
-pub fn gone(shared: &Shared, store: StoreId) {
-    let gone = Parted::Gone(Instant::now());
-    shared.pubsub.contact.parted.lock().insert(store, gone);
-}
-
-/// The link from another Store has ended.
-pub fn parted(shared: &Arc<Shared>, store: StoreId) {
+/// Disconnects the subscribers if a sign of another Store shows that they may have missed its messages.
+pub fn heed(shared: &Arc<Shared>, store: StoreId, sign: Sign) {
     let now = Instant::now();
-    let silent = Parted::Silent(now);
-    {
-        let mut parted = shared.pubsub.contact.parted.lock();
-        if let Some(Parted::Gone(since)) = parted.get(&store)
-            && since.elapsed() < RETURN_LIMIT
-        {
-            return;
+    let verdict = (shared.pubsub.contact.hearing.lock().entry(store))
+        .or_default()
+        .note(sign, now);
+    match verdict {
+        Verdict::NothingMissed => {}
+        Verdict::MayHaveMissed => {
+            let reason = format!("node {store} has ended or left while it could not be heard");
+            have_missed(shared, Said::Now, &reason);
         }
-        parted.insert(store, silent);
+        Verdict::SilentSince(since) => {
+            let waiting = await_return(Arc::clone(shared), store, since, now);
+            shared.store.background.spawn(waiting);
+        }
     }
-    let shared = Arc::clone(shared);
-    shared.store.background.clone().spawn(async move {
-        tokio::time::sleep(RETURN_LIMIT).await;
-        let is_silent = shared.pubsub.contact.parted.lock().get(&store) == Some(&silent);
-        if is_silent {
-            // Who has come since then knows no better Store, and is told when that one is back.
-            let mut listeners = shared.pubsub.broker.clients(Said::Now);
-            // Who keeps copies would not hear of changes either.
-            listeners.extend(shared.store.tracking.all());
-            let reason = format!("node {store} cannot be heard");
-            disconnect(&shared, listeners, now, &reason);
-        }
-    });
+}
+
+/// Disconnects the clients that were there when a link ended, unless the silence that began at `since` ends in time.
+async fn await_return(shared: Arc<Shared>, store: StoreId, since: Instant, parted: Instant) {
+    tokio::time::sleep(RETURN_LIMIT).await;
+    let hearing = &shared.pubsub.contact.hearing;
+    if hearing.lock().get(&store).and_then(Hearing::silent_since) == Some(since) {
+        // Who has come since then knows no better Store, and is told when the silence ends.
+        let mut listeners = shared.pubsub.broker.clients(Said::Now);
+        // Who keeps copies would not hear of changes either.
+        listeners.extend(shared.store.tracking.all());
+        let reason = format!("node {store} cannot be heard");
+        disconnect(&shared, listeners, parted, &reason);
+    }
 }
 
 /// Closes the connections of those among `listeners` that connected before a moment.

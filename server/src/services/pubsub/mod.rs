@@ -11,7 +11,7 @@
 //! | `starts` | where in the log a subscription begins |
 //! | `order` | messages that wait for those of earlier entries |
 //! | `teller` | notices of one Region that wait for those of another |
-//! | `contact` | what happens when a Store misses messages |
+//! | `contact`, `hearing` | what happens when a Store misses messages; when it may have |
 //!
 //! # Order
 //!
@@ -38,6 +38,7 @@
 
 mod arrivals;
 mod contact;
+mod hearing;
 mod order;
 mod starts;
 mod teller;
@@ -57,7 +58,7 @@ use crate::store::others::{self, Answer, NoAnswer};
 use order::Behind;
 
 pub use arrivals::arrived;
-pub use contact::{gone, have_missed, met, others_have_missed, parted};
+pub use contact::{have_missed, heed, others_have_missed};
 pub use starts::{close_starts, start};
 pub use teller::{Teller, follow_ends};
 
