@@ -300,6 +300,7 @@ impl Node {
         };
         let storage = PeerStorage::open(engines, FIRST_REGION, options).expect("it opens");
         let config = PeerConfig {
+            seat: 0,
             region: FIRST_REGION,
             peer: PeerId(1),
             store: StoreId(1),
@@ -407,7 +408,11 @@ fn region() -> Region {
             conf_ver: 1,
             version: 1,
         }),
-        peers: vec![PeerIdent { id: 1, store_id: 1 }],
+        peers: vec![PeerIdent {
+            seat: 0,
+            id: 1,
+            store_id: 1,
+        }],
         hash_seed: b"0123456789abcdef".to_vec().into(),
     }
 }

@@ -7,7 +7,9 @@ use std::path::Path;
 use anyhow::{Context, ensure};
 
 /// The package of each file is its name below `tinykv`.
-const PACKAGES: [&str; 6] = ["backup", "command", "insight", "shard", "store", "raft"];
+const PACKAGES: [&str; 7] = [
+    "backup", "command", "insight", "remote", "shard", "store", "raft",
+];
 
 fn main() -> anyhow::Result<()> {
     let check = std::env::args().any(|arg| arg == "--check");

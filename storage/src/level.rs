@@ -21,6 +21,7 @@
 //! | 9 | the commands, options and replies of Redis 8 and Valkey 9; JSON documents and Bloom filters |
 //! | 10 | HSCAN, SSCAN and ZSCAN give a script the same cursor on all replicas |
 //! | 11 | sharding |
+//! | 12 | Regions that only some Stores have |
 
 use std::fmt;
 
@@ -32,7 +33,7 @@ pub struct Level(pub u32);
 pub const FIRST: Level = Level(0);
 
 /// The greatest level that this version executes.
-pub const NEWEST: Level = Level(11);
+pub const NEWEST: Level = Level(12);
 
 /// From here on entries hold transactions, and checkpoints what decides them.
 pub const TRANSACTIONS: Level = Level(2);
@@ -130,6 +131,9 @@ pub const COMMON_CURSORS: Level = Level(10);
 
 /// From here on the slots may be spread over several Regions.
 pub const SHARDING: Level = Level(11);
+
+/// From here on a Region may have seats, so that only some Stores have it.
+pub const PLACEMENT: Level = Level(12);
 
 impl fmt::Display for Level {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {

@@ -62,7 +62,7 @@ const MAY_USE: &[(&str, &str)] = &[
     ),
     (
         "sharding",
-        "services route region store raftstore machine os config",
+        "health services route region store raftstore machine os config",
     ),
     (
         "cluster",

@@ -69,6 +69,8 @@ async fn set_with_users(call: AdminCall) -> CommandResult<bytes::BytesMut> {
     let sets_password = names.any(|name| name.eq_ignore_ascii_case(b"requirepass"));
     let shared = std::sync::Arc::clone(&call.shared);
     let reply = subcommand_now(call, config_set).await?;
+    // It may have asked for more key events.
+    crate::services::feeds::prepare(&shared, None).await;
     if sets_password {
         super::acl::follow_requirepass(&shared).await?;
     }

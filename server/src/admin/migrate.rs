@@ -11,7 +11,7 @@ use std::time::Duration;
 
 use bytes::{Bytes, BytesMut};
 use resp::{Frame, FrameDecoder};
-use storage::dataset::{Watch, slot_of};
+use storage::dataset::slot_of;
 use storage::ids::Slot;
 use storage::level::TRANSACTIONS;
 use storage::proto::command::Request;
@@ -23,7 +23,7 @@ use crate::os::tls::Tls;
 use crate::region::segment::Segment;
 use crate::route::watch;
 use crate::services::{AdminCall, AdminCommand, AdminFuture};
-use crate::session::Reads;
+use crate::session::{Reads, Watch};
 use commands::args::Args;
 use commands::error::{CommandError, CommandResult};
 use commands::key_specs::{KeySpec, Place, TAKE};

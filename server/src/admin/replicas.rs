@@ -120,6 +120,7 @@ pub(super) mod tests {
     /// Three Stores, the first one leads, the second one answers.
     pub(crate) fn three() -> Status {
         let member = |id: u64| Member {
+            seat: 0,
             store: StoreId(id),
             host: format!("10.0.0.{id}"),
             port: 6378 + id as u16,

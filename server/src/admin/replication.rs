@@ -179,7 +179,7 @@ fn wait_aof(call: AdminCall) -> AdminFuture {
             found = written.synced(shared, &[]);
             let is_enough = |found: (u64, u64)| found.0 >= local && found.1 as i64 >= wanted;
             while !is_enough(found) && is_left(deadline) {
-                written.want_synced(shared);
+                written.want_synced(shared, deadline).await;
                 tokio::time::sleep(LOOK_INTERVAL).await;
                 found = written.synced(shared, &ask_all(shared, deadline).await);
             }

@@ -43,6 +43,11 @@ impl Whole<'_> {
         shared: &Shared,
         read: impl Fn(&Whole<'_>) -> CommandResult<T>,
     ) -> CommandResult<T> {
+        if shared.regions.is_placed() {
+            return Err(CommandError::reply(
+                "ERR this needs a node that has every Region, and with shard-replicas there may be none",
+            ));
+        }
         let deadline = Instant::now() + shared.store.election_hold();
         loop {
             barrier(shared).await?;

@@ -25,7 +25,8 @@ use crate::machine::Call;
 use crate::region::outcome::{self, Failure};
 use crate::region::segment::{Segment, response_of};
 use crate::region::{Loads, Region};
-use crate::route::replies;
+use crate::route::{Target, replies};
+use crate::services::feeds::{self, Listener};
 use crate::services::registry::{Entry, Runs, TransactionCommand};
 use crate::services::{AdminCall, AdminCommand, SessionCommand, Shared, users};
 use crate::session::{Client, Multi, Reads, ReplyMode, Session};
@@ -231,6 +232,8 @@ impl<'c> Round<'c> {
                     }
                     if command.traits.subscribes {
                         self.prepare_subscription(at, &mut subscribed).await;
+                    } else if entry.spec.name == "client|tracking" {
+                        Box::pin(feeds::prepare(shared, Some(Listener::Tracker))).await;
                     }
                     self.run_session(entry, command, first, &args);
                     // It may have been AUTH.
@@ -270,11 +273,13 @@ impl<'c> Round<'c> {
     /// Sends the invalidations for a client's own writes together with their replies, as Redis does. Otherwise its next read could come
     /// from its cache, and be older than its write.
     async fn take_own_invalidations(&mut self) {
-        let regions = self.shared.regions.each();
+        let targets = self.shared.regions.targets();
+        feeds::until_own_writes_are_told(self.shared, &targets).await;
         // Without a leader they come when this Store has executed the writes.
         join_all(
-            regions
+            targets
                 .iter()
+                .filter_map(Target::replica)
                 .filter(|region| !region.has_lease())
                 .map(|region| region.barrier()),
         )

@@ -4,7 +4,6 @@ use std::cell::LazyCell;
 
 use bytes::Bytes;
 use resp::Writer;
-use storage::dataset::Watch;
 use storage::level::TRANSACTIONS;
 
 use super::builder::Builder;
@@ -17,7 +16,7 @@ use crate::region::outcome::{self, Failure};
 use crate::route::{replies, watch};
 use crate::services::registry::{Entry, Runs, Verb};
 use crate::services::{Shared, users};
-use crate::session::{Multi, Queue, ReplyMode};
+use crate::session::{Multi, Queue, ReplyMode, Watch};
 use commands::error::{CommandError, CommandResult};
 use commands::spec::Flags;
 

@@ -42,6 +42,7 @@ fn introduce(shared: &Shared) {
         return;
     };
     let peer = |store: StoreId| Peer {
+        seat: 0,
         id: store.get(),
         store_id: store.get(),
     };
@@ -71,6 +72,7 @@ fn unknown_address(shared: &Shared) -> Option<StoreAddress> {
 /// What becomes of it shows in the next look.
 async fn tell(shared: &Arc<Shared>, address: StoreAddress) {
     let step = MemberStep {
+        seat: 0,
         action: MemberAction::SetAddress.into(),
         store: Some(address),
     };

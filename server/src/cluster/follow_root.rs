@@ -4,6 +4,9 @@
 //! leaves the Root last, because its links end with that, and a Region of two needs its vote to remove it. Meanwhile the map lists it as
 //! leaving. Nodes leave one at a time.
 //!
+//! A Region with seats follows these instead, and its leader reports each seat that is taken or vacated. The balancer moves the seats of a
+//! node that is leaving.
+//!
 //! Each leader takes the next step from what the logs say, so another one goes on where it stopped.
 
 use std::convert::Infallible;
@@ -12,12 +15,13 @@ use std::time::{Duration, Instant};
 
 use storage::ids::{FIRST_REGION, StoreId};
 use storage::proto::command::{MemberAction, MemberStep, MembershipChange, Request};
-use storage::proto::shard::Leaving;
+use storage::proto::shard::seat::State;
 use storage::proto::shard::step::Action;
+use storage::proto::shard::{Empty, Leaving, Placement};
 use storage::proto::store::StoreAddress;
 
 use crate::os::beat;
-use crate::raftstore::{Members, Role, Status};
+use crate::raftstore::{Member, Members, Role, Status};
 use crate::region::Region;
 use crate::region::outcome::Failure;
 use crate::route::{Regions, step_request};
@@ -32,7 +36,12 @@ const GIVE_UP_AFTER: Duration = Duration::from_secs(5);
 /// What a leader does next.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 enum Next {
-    Add(StoreId),
+    /// With its seat.
+    Add(StoreId, u64),
+    /// The Peer with this seat votes.
+    Seated(u64),
+    /// The Peer with this seat is no member.
+    Unseated(u64),
     Remove(StoreId),
     /// It is to leave itself.
     HandOver(StoreId),
@@ -50,7 +59,7 @@ fn next_in_region(status: &Status, root: &Members, leaving: Option<StoreId>) -> 
         .iter()
         .find(|it| belongs(it.store) && status.members.excludes(it.store))
     {
-        return Some(Next::Add(new.store));
+        return Some(Next::Add(new.store, 0));
     }
     removal(
         status,
@@ -61,6 +70,25 @@ fn next_in_region(status: &Status, root: &Members, leaving: Option<StoreId>) -> 
             .find(|it| !belongs(it.store))?
             .store,
     )
+}
+
+/// For the leader of a Region with seats.
+fn next_by_seats(status: &Status, placement: &Placement) -> Option<Next> {
+    let belongs = |member: &&Member| {
+        let seat = placement.seat_of(member.store);
+        seat.is_some_and(|seat| seat.id == member.seat && seat.state() != State::Leaving)
+    };
+    if let Some(member) = status.members.list.iter().find(|it| !belongs(it)) {
+        return removal(status, member.store);
+    }
+    placement.seats.iter().find_map(|seat| {
+        match (seat.state(), status.members.get(StoreId(seat.store))) {
+            (State::Leaving, _) => Some(Next::Unseated(seat.id)),
+            (_, None) => Some(Next::Add(StoreId(seat.store), seat.id)),
+            (State::Joining, Some(member)) if member.voter => Some(Next::Seated(seat.id)),
+            _ => None,
+        }
+    })
 }
 
 /// For the Root's leader.
@@ -94,14 +122,19 @@ fn next(regions: &Regions, status: &Status) -> Option<Next> {
     }
     let shard = regions.root().shard();
     let leaving = shard.map().leaving.first().copied().map(StoreId);
+    if let Some(placement) = shard.map().placement(status.region) {
+        return next_by_seats(status, placement);
+    }
     if status.region != FIRST_REGION {
-        return next_in_region(status, &regions.root().status().members, leaving);
+        let root = regions.root().status().members;
+        return next_in_region(status, &root, leaving).filter(|_| shard.map().has(status.region));
     }
     let leaving = leaving?;
-    let has_left = |id| {
-        regions
+    let has_left = |id| match shard.map().placement(id) {
+        Some(placement) => placement.seat_of(leaving).is_none(),
+        None => regions
             .get(id)
-            .is_some_and(|region| region.status().members.excludes(leaving))
+            .is_some_and(|region| region.status().members.excludes(leaving)),
     };
     // A node is not told of its own removal from a Region, so only another leader can see it.
     next_in_root(
@@ -122,10 +155,13 @@ pub async fn run(shared: &Shared) -> Infallible {
 async fn lead(regions: &Regions, region: Arc<Region>) -> Infallible {
     let (mut map, mut hopeful_at) = (regions.root().subscribe_shard(), Instant::now());
     loop {
-        let is_leaving = map
+        let is_changing = map
             .wait_for(|shard| shard.is_sharded())
             .await
-            .is_ok_and(|shard| !shard.map().leaving.is_empty());
+            .is_ok_and(|shard| {
+                let placement = shard.map().placement(region.id());
+                !shard.map().leaving.is_empty() || placement.is_some_and(|it| !it.is_settled())
+            });
         let status = region.status();
         let step = next(regions, &status);
         let gives_up = matches!(step, Some(Next::GiveUp(_)));
@@ -140,7 +176,7 @@ async fn lead(regions: &Regions, region: Arc<Region>) -> Infallible {
                 region.id()
             );
         }
-        if is_leaving || step.is_some() {
+        if is_changing || step.is_some() {
             tokio::time::sleep(BUSY_INTERVAL).await;
         } else {
             tokio::select! {
@@ -159,7 +195,7 @@ async fn take(
     step: Next,
 ) -> Result<(), Failure> {
     if region.id() == FIRST_REGION && matches!(step, Next::Remove(_)) {
-        for other in &regions.each()[1..] {
+        for other in regions.each()[1..].iter().filter(|it| !it.has_seats()) {
             other.barrier().await?;
             // Otherwise a start would begin with the former voters, and might need the vote of the node that is gone.
             other.checkpoint().await?;
@@ -169,9 +205,13 @@ async fn take(
     if next(regions, status) != Some(step) {
         return Ok(());
     }
-    let (action, store) = match step {
-        Next::Add(store) => (MemberAction::AddLearner, store),
-        Next::Remove(store) => (MemberAction::Remove, store),
+    let (action, store, seat) = match step {
+        Next::Add(store, seat) => (MemberAction::AddLearner, store, seat),
+        Next::Remove(store) => (MemberAction::Remove, store, 0),
+        Next::Seated(seat) => return report(regions, region, status, Action::Seated(seat)).await,
+        Next::Unseated(seat) => {
+            return report(regions, region, status, Action::Unseated(seat)).await;
+        }
         Next::HandOver(to) => {
             region.transfer_leader(to);
             return Ok(());
@@ -201,6 +241,7 @@ async fn take(
             steps: vec![MemberStep {
                 action: action.into(),
                 store,
+                seat,
             }],
         })),
         made_for: Some(Box::new(status.leadership().made_for(true))),
@@ -209,12 +250,31 @@ async fn take(
     Ok(region.propose(request).await.map(drop)?)
 }
 
+/// Tells the Root of a change of members, if that is still the newest, and will outlast a power cut.
+async fn report(
+    regions: &Regions,
+    region: &Region,
+    status: &Status,
+    news: Action,
+) -> Result<(), Failure> {
+    // A step is synced on a majority, and with it all entries before.
+    let look = Request {
+        made_for: Some(Box::new(status.leadership().made_for(true))),
+        ..step_request(region.id(), Action::Look(Empty {}), 0)
+    };
+    region.propose(look).await?;
+    // Otherwise a start would begin with the former voters, and might need the vote of a Peer that is deleted.
+    region.checkpoint().await?;
+    regions.step(FIRST_REGION, news).await.map(drop)
+}
+
 #[cfg(test)]
 mod tests {
     use storage::ids::{LogIndex, PeerId};
 
     use super::*;
-    use crate::raftstore::{Member, PeerProgress};
+    use crate::raftstore::PeerProgress;
+    use storage::proto::shard::Seat;
 
     /// Node 1 leads these voters.
     fn led(stores: &[u64]) -> Status {
@@ -225,6 +285,7 @@ mod tests {
             tls_port: 0,
             bus_port: 0,
             voter: true,
+            seat: id,
         };
         let progress = |&id| PeerProgress {
             peer: PeerId(id),
@@ -254,11 +315,41 @@ mod tests {
             next_in_region(&led(stores), &root, leaving.map(StoreId))
         };
         assert_eq!(next(&[1, 2], None), None);
-        assert_eq!(next(&[1], Some(1)), Some(Next::Add(StoreId(2))));
+        assert_eq!(next(&[1], Some(1)), Some(Next::Add(StoreId(2), 0)));
         assert_eq!(next(&[1], Some(2)), None);
         assert_eq!(next(&[1, 2], Some(2)), Some(Next::Remove(StoreId(2))));
         assert_eq!(next(&[1, 2], Some(1)), Some(Next::HandOver(StoreId(2))));
         assert_eq!(next(&[1, 2, 3], None), Some(Next::Remove(StoreId(3))));
+    }
+
+    #[test]
+    fn a_region_with_seats_gets_their_peers_and_reports_them() {
+        let next = |stores: &[u64], id: u64, state: State| {
+            let seat = |id, store, state: State| Seat {
+                id,
+                store,
+                state: state.into(),
+                ..Seat::default()
+            };
+            let seats = vec![seat(1, 1, State::Taken), seat(id, 2, state)];
+            next_by_seats(&led(stores), &Placement { seats, leader: 0 })
+        };
+        assert_eq!(
+            next(&[1], 2, State::Joining),
+            Some(Next::Add(StoreId(2), 2))
+        );
+        assert_eq!(next(&[1, 2], 2, State::Joining), Some(Next::Seated(2)));
+        assert_eq!(next(&[1, 2], 2, State::Taken), None);
+        assert_eq!(
+            next(&[1, 2], 2, State::Leaving),
+            Some(Next::Remove(StoreId(2)))
+        );
+        assert_eq!(next(&[1], 2, State::Leaving), Some(Next::Unseated(2)));
+        // The member is a former Peer of that Store.
+        assert_eq!(
+            next(&[1, 2], 9, State::Joining),
+            Some(Next::Remove(StoreId(2)))
+        );
     }
 
     #[test]

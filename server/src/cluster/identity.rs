@@ -221,8 +221,8 @@ pub(crate) fn recover(settings: &Settings, engines: &Engines) -> anyhow::Result<
         boot: boot::present(),
     };
     let ident = PeerStorage::any_ident(engines)?.context("the data directory is empty")?;
-    for (id, life) in life::read(engines.raft.as_ref())? {
-        if life == Life::Made {
+    for (id, record) in life::read(engines.raft.as_ref())? {
+        if record.life == Life::Made {
             let kv = LsmEngine::open(
                 &folders::of_region(&settings.dir, id).join("kv"),
                 LsmOptions::kv(),
@@ -314,6 +314,7 @@ fn first_region(settings: &Settings, hash_seed: &[u8; 16]) -> Region {
         peers: stores
             .iter()
             .map(|store| Peer {
+                seat: 0,
                 id: store.get(),
                 store_id: store.get(),
             })

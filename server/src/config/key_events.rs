@@ -49,7 +49,7 @@ pub struct KeyEvents(u32);
 
 impl KeyEvents {
     /// Those of these letters that exist.
-    const fn of(letters: &[u8]) -> Self {
+    pub const fn of(letters: &[u8]) -> Self {
         let (mut bits, mut at) = (0, 0);
         while at < letters.len() {
             bits |= bit(letters[at]);

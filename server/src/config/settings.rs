@@ -119,6 +119,11 @@ pub struct Settings {
     pub sharding: bool,
     /// 0: by the number of cores.
     pub regions_per_node: u32,
+    /// 0: as the cluster has it.
+    pub shard_replicas: u32,
+    pub shard_replace_after_seconds: u64,
+    /// Empty: this node shares its zone with no other.
+    pub zone: String,
     pub ordered_pipelines: bool,
     /// 0: none.
     pub sentinel_port: u16,
@@ -391,6 +396,9 @@ impl Settings {
             cluster_enabled: false,
             sharding: false,
             regions_per_node: 0,
+            shard_replicas: 0,
+            shard_replace_after_seconds: 600,
+            zone: String::new(),
             ordered_pipelines: false,
             sentinel_port: 0,
             sentinel_master_name: String::new(),

@@ -1,13 +1,26 @@
 //! The directives of sharding.
 
+use storage::level::{Level, PLACEMENT, SHARDING};
+
 use super::directives::Directive;
-use super::fields::{bool_of, int_of};
+use super::fields::{bool_of, int_of, text_of};
 use super::settings::Settings;
 
 /// Each Region costs threads, files and heartbeats on every Store.
 const MAX_REGIONS_PER_NODE: u32 = 64;
 
-/// The rows. Those that are cluster-wide need [`storage::level::SHARDING`].
+/// More copies make writes slower, and hardly safer.
+const MAX_REPLICAS: u64 = 9;
+
+/// The level that the cluster needs before one of these directives can be its setting.
+pub fn level_of(name: &str) -> Option<Level> {
+    match name {
+        "shard-replicas" | "shard-replace-after" => Some(PLACEMENT),
+        _ => ROWS.iter().any(|row| row.name == name).then_some(SHARDING),
+    }
+}
+
+/// The rows.
 pub const ROWS: &[Directive] = &[
     Directive::new(
         "sharding",
@@ -22,10 +35,38 @@ pub const ROWS: &[Directive] = &[
         "0",
         int_of!(regions_per_node, 0, MAX_REGIONS_PER_NODE as u64),
         "The number of Regions that each voter of a sharded cluster leads. One thread executes the writes of a Region. `0` means one \
-         Region for every two cores of the node that gets `RAFT.SHARD ON`, and at least one. A cluster has 256 Regions at most. Another \
-         value makes slots move.",
+         Region for every two cores of the node that gets `RAFT.SHARD ON`, and at least one. A cluster has 256 Regions at most, or 1024 \
+         with `shard-replicas`. Another value makes slots move.",
     )
     .cluster_wide()
+    .own(),
+    Directive::new(
+        "shard-replicas",
+        "0",
+        int_of!(shard_replicas, 0, MAX_REPLICAS),
+        "The number of nodes that have each Region of a sharded cluster. With `3`, a cluster of nine nodes holds three times the data of \
+         one node. `0` keeps the number that the cluster has: until another value is set, every node has every Region. It has no effect \
+         while a node has `backup-url`. See docs/placement.md.",
+    )
+    .cluster_wide()
+    .own(),
+    Directive::new(
+        "shard-replace-after",
+        "600",
+        int_of!(shard_replace_after_seconds, 1, 7 * 24 * 3600),
+        "With `shard-replicas`: the seconds after which the Regions of a node that does not answer are copied to other nodes. Keep it \
+         above the time that a restart takes.",
+    )
+    .cluster_wide()
+    .own(),
+    Directive::new(
+        "zone",
+        "\"\"",
+        text_of!(zone, "name"),
+        "With `shard-replicas`: the name of a group of nodes that may fail together, such as a rack or an availability zone. The copies \
+         of a Region are spread over the zones. Empty means that this node shares its zone with no other.",
+    )
+    .run_time()
     .own(),
     Directive::new(
         "ordered-pipelines",

@@ -1,6 +1,6 @@
 //! Load and health of the whole cluster. Each Store measures its own clients, and the Store that an operator asks collects the reports.
 //!
-//! A report does not take the Region's lock, and needs no leader: it is wanted most when something hangs.
+//! A report does not wait for a Region's lock, and needs no leader: it is wanted most when something hangs.
 
 use std::cmp::Reverse;
 use std::sync::Arc;
@@ -177,7 +177,20 @@ fn state(shared: &Shared) -> Report {
         .filter(|_| shared.regions.is_sharded())
         .map(|region| {
             let status = region.status();
+            let data = region
+                .has_seats()
+                .then(|| region.try_memory(Duration::ZERO))
+                .flatten();
+            let data = data.map(|dataset| dataset.stats());
             RegionReport {
+                leads: region.leads(),
+                keys: data.as_ref().map(|it| it.keys.iter().sum()),
+                memory_bytes: data.map(|it| it.memory_bytes),
+                disk_bytes: if region.has_seats() {
+                    region.disk_bytes().0
+                } else {
+                    0
+                },
                 id: region.id().get(),
                 commit_index: status.commit_index.get(),
                 synced_index: status.synced_index.get(),
@@ -190,7 +203,11 @@ fn state(shared: &Shared) -> Report {
                 }),
             }
         });
+    let settings = shared.store.config.load();
     Report {
+        zone: settings.zone.clone(),
+        makes_backups: settings.backup.is_on(),
+        free_disk_bytes: shared.store.reserve.headroom_bytes(),
         store_id: shared.store.id.get(),
         applied_index: root.status().applied_index.get(),
         map_revision: root.shard().map().revision,

@@ -48,6 +48,8 @@ pub struct ApplyContext<'r> {
     pub skew: ClockSkew,
     /// Somebody waits for replies: otherwise what only answers is left out.
     pub makes_replies: bool,
+    /// This Store answers a client, or may have to. Then it tells of the keys that reads miss.
+    pub tells_misses: bool,
     /// What there was none of: scripts do not begin to write what needs more.
     pub lack: Lack,
     /// The databases that commands may name.
@@ -152,7 +154,7 @@ impl<'a> Call<'a> {
     }
 
     /// Whether a client may keep its reply (CLIENT TRACKING). PFCOUNT is such a read even where it writes its estimate.
-    fn is_tracked(&self) -> bool {
+    pub fn is_tracked(&self) -> bool {
         self.command.spec.flags.has(Flags::READONLY) || !self.writes()
     }
 
@@ -307,7 +309,9 @@ impl<'a> Call<'a> {
                 if !around.makes_replies {
                     return Ok(());
                 }
-                let view = txn.view().noting_missed(txn.dataset().records_events());
+                let view = txn
+                    .view()
+                    .noting_missed(around.tells_misses && txn.dataset().records_events());
                 let mut context = ReadContext::new(view, seed, around.skew);
                 context.in_script = around.in_script;
                 answer(out, |out| handler(&context, &mut cursor, out))?;

@@ -15,6 +15,8 @@ mod call;
 mod called;
 mod caller;
 mod early_reads;
+mod history;
+mod kept_replies;
 mod loading;
 mod long_run;
 mod notices;
@@ -48,7 +50,7 @@ use storage::dataset::{Ahead, Dataset, LargeSlots, Taken, Txn, WARM_KEYS};
 use storage::ids::{DB_COUNT, DbIndex, LogIndex, Term};
 use storage::level::{self, Level};
 use storage::proto::command::{
-    ExpiredKey, Lack, RaftCmdRequest, RaftCmdResponse, Request, Upload, UsersMessage,
+    ExpiredKey, Lack, Origin, RaftCmdRequest, RaftCmdResponse, Request, Upload, UsersMessage,
 };
 use storage::proto::shard::Elsewhere;
 use storage::proto::store::{ClusterSettings, Pause};
@@ -70,6 +72,8 @@ use told::Told;
 pub use call::{ApplyContext, Call, Ran, ReadEffects};
 pub use called::{AllCalled, CommandFigures, error_code};
 pub use caller::Caller;
+pub use history::{History, Reading, Record, WISH_LASTS, Wishes};
+pub use kept_replies::KeptReplies;
 pub use long_run::{LongRead, LongRun, Running};
 pub use notices::{Notice, Notices, TakenNotices};
 pub use outstanding::{Claim, Outstanding, Verdict};
@@ -95,6 +99,7 @@ pub struct Machine {
     /// The greatest level that was seen in force.
     level: Arc<AtomicU32>,
     outstanding: Arc<Outstanding>,
+    kept_replies: Arc<KeptReplies>,
     pressure: Arc<Pressure>,
     long_run: Arc<LongRun>,
     called: Arc<AllCalled>,
@@ -123,8 +128,11 @@ impl Machine {
         let notices = Arc::new(Notices::of(&dataset.read()));
         let settings = Arc::new(dataset.read().settings().clone());
         let shard = Arc::new(shard::Published::of(&dataset.read()));
+        let kept_replies = Arc::<KeptReplies>::default();
+        kept_replies.begin_behind(&dataset.read());
         Self {
             dataset,
+            kept_replies,
             shard,
             has_primary: Arc::new(has_primary.into()),
             primary_changed: Arc::default(),
@@ -166,9 +174,14 @@ impl Machine {
     }
 
     /// The machine of another Region of this Store.
-    pub fn beside(&self, dataset: Dataset, outstanding: Outstanding) -> storage::Result<Self> {
+    pub fn beside(
+        &self,
+        dataset: Dataset,
+        outstanding: Outstanding,
+        has_seats: bool,
+    ) -> storage::Result<Self> {
         let machine = Self {
-            notices: Arc::new(self.notices.beside(&dataset)),
+            notices: Arc::new(self.notices.beside(&dataset, has_seats)),
             pressure: Arc::new(self.pressure.beside()),
             called: Arc::clone(&self.called),
             tracking: Arc::clone(&self.tracking),
@@ -200,6 +213,11 @@ impl Machine {
     /// What this Store has forwarded and waits for.
     pub fn outstanding(&self) -> &Arc<Outstanding> {
         &self.outstanding
+    }
+
+    /// What Stores without a replica have forwarded.
+    pub fn kept_replies(&self) -> &KeptReplies {
+        &self.kept_replies
     }
 
     /// How much a cache exceeds its limit.
@@ -330,6 +348,7 @@ impl Machine {
     pub fn note_replaced(&self, dataset: &Dataset) -> storage::Result<()> {
         self.tracking.replaced();
         self.notices.skip_to(dataset);
+        self.kept_replies.begin_behind(dataset);
         self.backlog.end();
         self.note_primary(dataset);
         self.note_shard(dataset);
@@ -399,15 +418,19 @@ impl Machine {
         }
         remove_keys(&mut txn, &entry)?;
         self.notices.follow(&entry.requests);
-        let told = Told::of_nobody(&self.tracking);
+        let told = Told::of_nobody(&self.tracking, self.notices.history());
         told.tell(&mut txn);
         told.announce();
         let recognised = self.outstanding.recognise(&entry.requests);
+        let is_answered = answer.is_some() || !recognised.is_empty();
+        let keeps_replies = self.notices.history().is_some()
+            && entry.requests.iter().any(|it| with_lane(it).is_some());
         Execution {
             machine: self,
             around: ApplyContext {
                 skew: ClockSkew::new(header.now_ms, header.ahead_ms),
-                makes_replies: answer.is_some() || !recognised.is_empty(),
+                makes_replies: is_answered || keeps_replies,
+                tells_misses: is_answered,
                 lack: Lack::Nothing,
                 databases: DbCount::default(),
                 long_run: &self.long_run,
@@ -642,7 +665,7 @@ impl Execution<'_, '_> {
         self.around.told.by(request.client).announce();
         if self.around.makes_replies {
             let replies = self.replies.split().freeze();
-            self.answers.push(RaftCmdResponse {
+            let mut response = RaftCmdResponse {
                 replies,
                 db: request.db,
                 still_waits: std::mem::take(&mut self.still_waits),
@@ -650,7 +673,12 @@ impl Execution<'_, '_> {
                 pause: self.pause.take().map(Box::new),
                 elsewhere: self.elsewhere.take(),
                 ..RaftCmdResponse::default()
-            });
+            };
+            if let Some(origin) = with_lane(request).filter(|_| !response.still_waits) {
+                response.index = self.txn.dataset().apply_state().applied_index;
+                self.machine.kept_replies.keep(origin, &response);
+            }
+            self.answers.push(response);
         } else {
             self.replies.clear();
         }
@@ -721,6 +749,12 @@ fn taken_by<'a>(window: &[Decoded<'a>]) -> Option<(&'a [u8], Taken)> {
     let is_same = |args: &[&[u8]]| matches!(*args, [other, of] if of == key && other.eq_ignore_ascii_case(name));
     let all = window.iter().all(|(_, args)| is_same(args));
     all.then_some((key, taken))
+}
+
+/// The origin of a request from a Store that has no replica.
+#[inline]
+fn with_lane(request: &Request) -> Option<&Origin> {
+    request.origin.as_deref().filter(|origin| origin.lane != 0)
 }
 
 /// When the leader began to rehearse a request, if it tells.

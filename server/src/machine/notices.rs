@@ -4,6 +4,8 @@
 //! hear it.
 //!
 //! Each Region has its own notices. Where their order depends on another Region, a notice says so: [`Notice::Behind`], [`Notice::Moved`].
+//!
+//! In a Region with seats, the notices of entries go into its [`History`] instead, from which all Stores get them.
 
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
@@ -15,6 +17,7 @@ use storage::ids::{LogIndex, RegionId};
 use storage::proto::command::Request;
 use tokio::sync::Notify;
 
+use super::history::{History, Record, Wishes};
 use crate::config::key_events::{KeyEvents, OVERWRITTEN, TYPE_CHANGED};
 use crate::notify::pubsub::{Places, Said, Space};
 
@@ -90,23 +93,36 @@ pub struct Notices {
     awaited: AtomicU64,
     waiting: Mutex<Vec<(Said, Notice)>>,
     arrived: Notify,
+    history: Option<History>,
+    /// The history keeps the events of the present entry. Other Stores may want any class of them.
+    keeps_all_events: AtomicBool,
 }
 
 impl Notices {
     /// Of the first Region of a Store.
     pub(super) fn of(dataset: &Dataset) -> Self {
-        Self::default().beside(dataset)
+        Self::default().beside(dataset, false)
     }
 
     /// Of a further Region.
-    pub(super) fn beside(&self, dataset: &Dataset) -> Self {
+    pub(super) fn beside(&self, dataset: &Dataset, has_seats: bool) -> Self {
         let applied = dataset.apply_state().applied_index;
-        let notices = Self {
-            region: dataset.shard().region(),
-            common: Arc::clone(&self.common),
+        let history = has_seats.then(History::default);
+        history.iter().for_each(|it| it.begin_behind(dataset));
+        Self {
             begun: applied.into(),
             executed: applied.into(),
             last_commit: dataset.shard().last_commit().into(),
+            history,
+            ..self.without_replica(dataset.shard().region())
+        }
+    }
+
+    /// Of a Region whose entries are not executed here. It knows only the [newest](Self::newest) entry with notices.
+    pub fn without_replica(&self, region: RegionId) -> Self {
+        let notices = Self {
+            region,
+            common: Arc::clone(&self.common),
             ..Self::default()
         };
         self.common
@@ -114,6 +130,12 @@ impl Notices {
             .write()
             .push((notices.region, Arc::clone(&notices.newest)));
         notices
+    }
+
+    /// Of a Region with seats.
+    #[inline]
+    pub fn history(&self) -> Option<&History> {
+        self.history.as_ref()
     }
 
     /// The Region has ended: later messages do not name it.
@@ -143,6 +165,7 @@ impl Notices {
     #[inline]
     pub(super) fn overwrites_are_wanted(&self) -> bool {
         self.common.overwrites_are_wanted.load(Ordering::Relaxed)
+            || self.keeps_all_events.load(Ordering::Relaxed)
     }
 
     /// Whether reads are to tell which keys they have not found.
@@ -198,21 +221,27 @@ impl Notices {
         self.newest.fetch_max(index.get(), Ordering::AcqRel);
     }
 
-    /// The entry at `index` is about to be executed.
+    /// The entry at `index` is about to be executed. Answers what the history keeps of it.
     #[inline]
-    pub fn prepare(&self, dataset: &mut Dataset, index: LogIndex) {
+    pub fn prepare(&self, dataset: &mut Dataset, index: LogIndex) -> Wishes {
         self.begun.store(index.get(), Ordering::Release);
         if let Some(plan) = dataset.shard().open().and_then(|open| open.plan.as_ref()) {
             self.source.store(plan.source, Ordering::Relaxed);
         }
-        let wanted = self.events_are_wanted();
+        let mut kept = Wishes::default();
+        if let Some(history) = &self.history {
+            kept = history.begin(index, self.events_are_wanted());
+            self.keeps_all_events.store(kept.events, Ordering::Relaxed);
+        }
+        let wanted = kept.events || self.events_are_wanted();
         if wanted {
             self.note_newest(index);
         }
         if dataset.records_events() != wanted {
             dataset.record_events(wanted);
         }
-        dataset.record_fields(self.common.fields_are_wanted.load(Ordering::Relaxed));
+        dataset.record_fields(kept.events || self.common.fields_are_wanted.load(Ordering::Relaxed));
+        kept
     }
 
     /// These are the requests of that entry.
@@ -256,6 +285,9 @@ impl Notices {
         if dataset.records_events() {
             self.add_events(Said::InEntry(self.region, index), dataset.take_events());
         }
+        if let Some(history) = &self.history {
+            history.finish(dataset.shard().last_commit());
+        }
         self.finish(index);
     }
 
@@ -274,7 +306,10 @@ impl Notices {
         if applied > self.executed() {
             self.begun.store(applied.get(), Ordering::Release);
             let gap = Notice::Gap("a snapshot has replaced entries that this node lacked");
-            self.add(Said::InEntry(self.region, applied), [gap]);
+            match &self.history {
+                Some(history) => history.begin_behind(dataset),
+                None => self.add(Said::InEntry(self.region, applied), [gap]),
+            }
             self.last_commit
                 .store(dataset.shard().last_commit(), Ordering::Release);
             self.finish(applied);
@@ -308,13 +343,29 @@ impl Notices {
         }
     }
 
-    fn add_events(&self, said: Said, events: Vec<Event>) {
+    fn add_events(&self, said: Said, mut events: Vec<Event>) {
+        if self.history.is_some() {
+            // Only the Store that answers a read knows of its misses.
+            let misses: Vec<_> = events.extract_if(.., |it| it.kind == MISSED).collect();
+            if !misses.is_empty() {
+                self.add_here(said, misses.into_iter().map(Notice::Event));
+            }
+        }
         if !events.is_empty() {
             self.add(said, events.into_iter().map(Notice::Event));
         }
     }
 
     fn add(&self, said: Said, notices: impl IntoIterator<Item = Notice>) {
+        match (&self.history, said) {
+            (Some(history), Said::InEntry(..)) => {
+                history.add(notices.into_iter().map(Record::Notice))
+            }
+            _ => self.add_here(said, notices),
+        }
+    }
+
+    fn add_here(&self, said: Said, notices: impl IntoIterator<Item = Notice>) {
         let mut waiting = self.waiting.lock();
         if waiting.len() >= MOST_WAITING {
             let gap = Notice::Gap("they came faster than this node could deliver them");

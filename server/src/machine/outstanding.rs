@@ -5,6 +5,8 @@
 //!
 //! If an entry of a later term is executed first, the request is not in the log and never will be. Terms only grow along the log, and the
 //! leader of a later term refuses the request. It may then be sent again.
+//!
+//! A Store without a replica sees no entry. Its requests get lanes, by which it asks the replicas ([`super::KeptReplies`]).
 
 use std::collections::HashMap;
 use std::sync::Arc;
@@ -39,6 +41,8 @@ pub struct Outstanding {
     /// Of the last entry executed.
     term: AtomicU64,
     waiting: Mutex<HashMap<u64, ForwardedRequest>>,
+    /// The lanes that carry no request; `None` on a Store with a replica.
+    free_lanes: Option<Mutex<Vec<u64>>>,
 }
 
 struct ForwardedRequest {
@@ -56,9 +60,26 @@ impl Outstanding {
         }
     }
 
+    /// The same for a Region of which this Store has no replica.
+    pub fn with_lanes(store: StoreId, first: u64) -> Self {
+        Self {
+            free_lanes: Some(Mutex::default()),
+            // Numbers in a lane must ascend, and no lane is 0.
+            ..Self::of(store, first / 2 + 1)
+        }
+    }
+
+    /// Whether an entry of a later term than this one was executed here.
+    pub fn has_passed(&self, term: Term) -> bool {
+        self.term.load(Ordering::Acquire) > term.get()
+    }
+
     /// Begins to look out for a request that may be appended in `term` only. None if that term is over.
     pub fn claim(self: &Arc<Self>, term: Term) -> Option<Claim> {
+        let free = self.free_lanes.as_ref().map(|free| free.lock().pop());
         let number = self.next.fetch_add(1, Ordering::Relaxed);
+        // A new lane is named after its first request.
+        let lane = free.map_or(0, |free| free.unwrap_or(number));
         let (verdict, told) = oneshot::channel();
         let term = term.get();
         let mut waiting = self.waiting.lock();
@@ -73,6 +94,7 @@ impl Outstanding {
                 store_id: self.store,
                 number,
                 term,
+                lane,
             },
             told,
         })
@@ -85,7 +107,7 @@ impl Outstanding {
             return;
         }
         let mut waiting = self.waiting.lock();
-        self.term.store(term, Ordering::Relaxed);
+        self.term.store(term, Ordering::Release);
         for (_, lost) in waiting.extract_if(|_, waiting| waiting.term < term) {
             tell(lost, Verdict::Lost);
         }
@@ -118,7 +140,7 @@ impl Outstanding {
         }
     }
 
-    /// A snapshot was installed: what was in the entries that it stands for was not seen here.
+    /// A snapshot was installed, or the replica has ended: some entries are never seen here.
     pub fn forget(&self) {
         for (_, skipped) in self.waiting.lock().drain() {
             tell(skipped, Verdict::Unknown);
@@ -159,6 +181,9 @@ impl Claim {
 impl Drop for Claim {
     fn drop(&mut self) {
         self.outstanding.waiting.lock().remove(&self.origin.number);
+        if let Some(free) = &self.outstanding.free_lanes {
+            free.lock().push(self.origin.lane);
+        }
     }
 }
 
@@ -220,6 +245,18 @@ mod tests {
         assert_eq!(early.try_verdict(), Some(Verdict::Lost));
         assert_eq!(late.try_verdict(), None);
         assert!(store.claim(Term(4)).is_none(), "nobody appends it any more");
+    }
+
+    #[test]
+    fn a_lane_carries_one_request_at_a_time() {
+        let store = Arc::new(Outstanding::with_lanes(StoreId(2), u64::MAX));
+        let claim = || store.claim(Term(1)).expect("not over");
+        let (first, second) = (claim(), claim());
+        let done = first.origin();
+        assert_ne!(done.lane, second.origin().lane);
+        drop(first);
+        let third = claim().origin();
+        assert!(third.lane == done.lane && third.number > done.number);
     }
 
     #[test]

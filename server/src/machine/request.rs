@@ -54,6 +54,8 @@ pub enum Question<'r> {
     Script,
     /// Where the leader's log ends, for a backup.
     Cut,
+    /// About a Region that has seats.
+    Region,
     /// A blocked client waits no more.
     GivesUp,
 }
@@ -81,6 +83,7 @@ impl<'r> RequestKind<'r> {
             about_clients,
             about_uses,
             about_scripts,
+            about_region,
             gives_up,
             stop_ms,
             behind: _,
@@ -136,6 +139,7 @@ impl<'r> RequestKind<'r> {
                 (about_clients, Question::Clients),
                 (about_uses, Question::Uses),
                 (about_scripts, Question::Script),
+                (about_region, Question::Region),
                 (gives_up, Question::GivesUp),
                 (&stop_ms.is_some(), Question::Cut),
             ];

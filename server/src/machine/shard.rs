@@ -52,8 +52,9 @@ impl Machine {
         self.shard.shard.subscribe()
     }
 
+    /// For who holds the lock, after an entry that may have changed it.
     #[inline]
-    pub(super) fn note_shard(&self, dataset: &Dataset) {
+    pub fn note_shard(&self, dataset: &Dataset) {
         self.shard.set(dataset.shard(), true);
     }
 }

@@ -5,12 +5,15 @@ use std::sync::Arc;
 use storage::dataset::Txn;
 use storage::proto::command::Request;
 
+use super::History;
 use crate::notify::tracking::{Keeper, Tracking};
 
 /// On whose behalf commands are executed.
 #[derive(Clone, Copy)]
 pub struct Told<'r> {
     tracking: &'r Arc<Tracking>,
+    /// For the clients of other Stores.
+    history: Option<&'r History>,
     /// Who has sent them, if he needs to be told apart; else 0.
     client: u64,
     /// The same, if he keeps copies of what they read.
@@ -21,9 +24,10 @@ static NOBODY: Keeper = Keeper::NOBODY;
 
 impl<'r> Told<'r> {
     /// Nobody's: what an entry does by itself.
-    pub fn of_nobody(tracking: &'r Arc<Tracking>) -> Self {
+    pub fn of_nobody(tracking: &'r Arc<Tracking>, history: Option<&'r History>) -> Self {
         Self {
             tracking,
+            history,
             client: 0,
             keeper: &NOBODY,
         }
@@ -55,7 +59,11 @@ impl<'r> Told<'r> {
     #[inline]
     pub fn tell(self, txn: &mut Txn<'_>) {
         if txn.dataset().records_changes() {
-            self.tracking.changed(txn.take_changes(), self.client);
+            let changes = txn.take_changes();
+            if let Some(history) = self.history {
+                history.add_changes(self.client, &changes);
+            }
+            self.tracking.changed(changes, self.client);
         }
     }
 

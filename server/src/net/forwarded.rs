@@ -2,11 +2,15 @@
 
 use std::sync::Arc;
 
+use prost::Message;
+use storage::ids::{RegionId, StoreId};
 use storage::proto::command::Request;
+use storage::proto::remote::{self, question::About};
 
 use crate::health::report;
 use crate::machine::{Question, RequestKind};
-use crate::services::{Shared, clients, pubsub, settings, users};
+use crate::region::segment::response_of;
+use crate::services::{Shared, clients, feeds, pubsub, settings, users};
 use crate::transport::{ForwardError, ForwardReply};
 
 /// Does not block; `reply` is called when the request is done, or at once with a refusal.
@@ -32,7 +36,9 @@ pub fn run(shared: &Arc<Shared>, request: Request, reply: ForwardReply) {
             reply(Err(ForwardError::Refused { reason }));
         }
         RequestKind::Question(question) => match question {
-            Question::Users(message) => users::arrived(shared, message.clone(), reply),
+            Question::Users(message) => {
+                users::arrived(shared, message.clone(), request.region, reply)
+            }
             Question::Settings => settings::arrived(shared, request, reply),
             Question::Report => report::arrived(shared, &request, reply),
             Question::PubSub => pubsub::arrived(shared, request, reply),
@@ -41,6 +47,7 @@ pub fn run(shared: &Arc<Shared>, request: Request, reply: ForwardReply) {
                 Some(region) => region.count_uses(request, reply),
                 None => reply(Ok(Default::default())),
             },
+            Question::Region => about_region(shared, request, reply),
             Question::Cut => regions.serve_step(request, reply),
             Question::Script => regions.serve_script_question(request, reply),
             Question::GivesUp => match regions.named_by(&request) {
@@ -49,4 +56,29 @@ pub fn run(shared: &Arc<Shared>, request: Request, reply: ForwardReply) {
             },
         },
     }
+}
+
+/// On the main thread, because an answer may take the Region's lock.
+fn about_region(shared: &Arc<Shared>, request: Request, reply: ForwardReply) {
+    let Ok(remote::Question { about: Some(about) }) = remote::Question::decode(request.commands)
+    else {
+        let reason = "this node does not know the question: update it".to_owned();
+        return reply(Err(ForwardError::Refused { reason }));
+    };
+    let from = StoreId(request.origin.unwrap_or_default().store_id);
+    let (own, region) = (Arc::clone(shared), RegionId(request.region));
+    shared.store.background.spawn(async move {
+        let answer = match about {
+            About::Poll(poll) => feeds::answer(&own, region, poll)
+                .await
+                .map(|news| news.encode_to_vec()),
+            about => own.regions.answer(from, region, about).await,
+        };
+        // Whatever has failed, the other Store looks for the leader and asks again.
+        reply(
+            answer
+                .map(|bytes| response_of(bytes.into()))
+                .map_err(|_| ForwardError::NotLeader { leader: None }),
+        );
+    });
 }

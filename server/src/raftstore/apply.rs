@@ -93,8 +93,8 @@ impl CommittedEntry {
         let (index, term) = (LogIndex(entry.index), Term(entry.term));
         let (asked, mut answered) = (callbacks.len(), 0);
         let mut callbacks = callbacks.into_iter();
-        machine.notices().prepare(dataset, index);
-        machine.tracking().prepare(dataset);
+        let recorded = machine.notices().prepare(dataset, index);
+        machine.tracking().prepare(dataset, recorded.changes);
         machine.waits().prepare(dataset);
         let mut answer = |mut response| {
             answered += 1;
@@ -107,6 +107,7 @@ impl CommittedEntry {
         match configuration {
             Some(change) => {
                 dataset.configure(index, term, change.conf_state, change.region);
+                machine.note_shard(dataset);
                 (0..asked).for_each(|_| answer(membership::answer(change.store)));
             }
             None => {

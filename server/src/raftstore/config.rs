@@ -31,6 +31,8 @@ const MAX_COMMITTED_BYTES: u64 = 4 << 20;
 /// What a Peer is told when it is made.
 #[derive(Clone, Debug)]
 pub struct PeerConfig {
+    /// This Peer's seat; 0 in a Region without seats. See [`storage::shard`].
+    pub seat: u64,
     /// The Region.
     pub region: RegionId,
     /// This Peer.

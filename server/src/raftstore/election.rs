@@ -246,6 +246,7 @@ mod tests {
 
     fn config(peer: u64) -> PeerConfig {
         PeerConfig {
+            seat: 0,
             region: RegionId(1),
             peer: PeerId(peer),
             store: StoreId(peer),

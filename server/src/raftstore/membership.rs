@@ -1,13 +1,16 @@
 //! Membership changes of the Region, from the request to the entry's effect.
 //!
-//! A Peer has the id of its Store: a Store has one Peer of each Region,
-//! and ids are never reused. Raft's ConfState lists the voters. The Region's
+//! A Peer has the id of its Store, which has at most one Peer of a Region at a time. Raft's ConfState lists the voters. The Region's
 //! descriptor lists the members and their addresses, and its `conf_ver` counts the changes. Both follow from the log alone. A change takes
 //! effect when its entry is handed over for execution, in log order, on every replica.
+//!
+//! A Store that gets a Region again has forgotten the votes of its former Peer. So the new one has another *seat*, and takes nothing that
+//! was meant for the former one ([`Peer::is_of_other_seat`]).
 //!
 //! A new member joins as a learner and gets a snapshot. The leader promotes it when it has nearly caught up ([`Peer::promote_learner`]).
 //! One change runs at a time. A change of several members uses a joint configuration, which Raft leaves by itself.
 
+use std::collections::BTreeMap;
 use std::sync::Arc;
 
 use prost::Message;
@@ -15,7 +18,8 @@ use raft::eraftpb::{ConfChangeSingle, ConfChangeType, ConfChangeV2, ConfState, E
 use raft::{ProgressState, StateRole};
 use storage::ids::{LogIndex, PeerId, StoreId};
 use storage::proto::command::{
-    MemberAction, MemberStep, MembershipChange, MembershipEntry, Origin, RaftCmdResponse, Request,
+    MemberAction, MemberStep, MembershipChange, MembershipEntry, Origin, RaftCmdResponse,
+    RaftMessage, Request,
 };
 use storage::proto::raft as proto;
 use storage::proto::store::{Peer as RegionPeer, Region, StoreAddress};
@@ -57,6 +61,8 @@ pub struct Member {
     pub bus_port: u16,
     /// It votes; otherwise it is a learner.
     pub voter: bool,
+    /// Its seat; 0 in a Region without seats.
+    pub seat: u64,
 }
 
 /// The members of the Region, ascending by Store.
@@ -83,6 +89,7 @@ impl Members {
             let address = address(peer.store_id).cloned().unwrap_or_default();
             Member {
                 store: StoreId(peer.store_id),
+                seat: peer.seat,
                 host: address.host,
                 port: port(address.port),
                 tls_port: port(address.tls_port),
@@ -116,6 +123,11 @@ impl Members {
     }
 }
 
+fn seat_in(region: &Region, peer: u64) -> u64 {
+    let member = region.peers.iter().find(|it| it.id == peer);
+    member.map_or(0, |member| member.seat)
+}
+
 /// The first id that was never given.
 fn next_store_id(region: &Region) -> u64 {
     let greatest = region.peers.iter().map(|peer| peer.store_id).max();
@@ -136,7 +148,7 @@ enum Plan {
     /// To be proposed.
     Propose {
         changes: Vec<ConfChangeSingle>,
-        stores: Vec<StoreAddress>,
+        context: Box<MembershipEntry>,
         store: StoreId,
     },
 }
@@ -162,11 +174,11 @@ impl Peer {
             }
             Ok(Plan::Propose {
                 changes,
-                stores,
+                context,
                 store,
             }) => {
                 tracing::info!("a change of members is proposed, for node {store}");
-                self.propose_changes(changes, stores, callback, now);
+                self.propose_changes(changes, *context, callback, now);
             }
             Err(reason) => callback(Err(Error::Refused { reason })),
         }
@@ -175,15 +187,12 @@ impl Peer {
     fn propose_changes(
         &mut self,
         changes: Vec<ConfChangeSingle>,
-        stores: Vec<StoreAddress>,
+        mut context: MembershipEntry,
         callback: Callback,
         now: Now,
     ) {
         let index = LogIndex(self.raw.raft.raft_log.last_index()).next();
-        let context = MembershipEntry {
-            header: Some(self.stamp(index, now)),
-            stores,
-        };
+        context.header = Some(self.stamp(index, now));
         let is_removal = |it: &&ConfChangeSingle| it.change_type == ConfChangeType::RemoveNode;
         let removed = changes.iter().filter(is_removal).map(|it| it.node_id);
         let leaving = Leaving {
@@ -229,14 +238,17 @@ impl Peer {
             );
         }
         self.check_quorum_after(change)?;
-        let (mut changes, mut stores, mut first) = (Vec::new(), Vec::new(), None);
+        let (mut changes, mut context, mut first) = (Vec::new(), MembershipEntry::default(), None);
         for step in &change.steps {
             let address = step.store.clone().unwrap_or_default();
             let (kind, store) = match step.action() {
                 MemberAction::AddLearner => match self.place_for(&address)? {
                     NewMember::Taken(store) => return Ok(Plan::Done(store)),
                     NewMember::New(store) => {
-                        stores.push(StoreAddress {
+                        context
+                            .seats
+                            .extend((step.seat > 0).then_some((store.get(), step.seat)));
+                        context.stores.push(StoreAddress {
                             store_id: store.get(),
                             ..address
                         });
@@ -263,7 +275,7 @@ impl Peer {
                     if self.raw.store().region().stores.contains(&address) {
                         return Ok(Plan::Done(member));
                     }
-                    stores.push(address);
+                    context.stores.push(address);
                     let kind = if self.is_voter(member) {
                         ConfChangeType::AddNode
                     } else {
@@ -283,7 +295,7 @@ impl Peer {
         let store = first.ok_or("the change names no node")?;
         Ok(Plan::Propose {
             changes,
-            stores,
+            context: Box::new(context),
             store,
         })
     }
@@ -414,6 +426,7 @@ impl Peer {
         }
         let step = MemberStep {
             action: MemberAction::AddVoter.into(),
+            seat: 0,
             store: Some(StoreAddress {
                 store_id: id,
                 ..StoreAddress::default()
@@ -447,7 +460,12 @@ impl Peer {
             .apply_conf_change(&change)
             .map_err(|error| corrupt(error.to_string()))?;
         self.step_down_when_removed();
-        let region = changed(self.raw.store().region(), &conf_state, context.stores);
+        let region = changed(
+            self.raw.store().region(),
+            &conf_state,
+            context.stores,
+            &context.seats,
+        );
         self.raw.mut_store().set_configuration(
             LogIndex(entry.index),
             conf_state.clone(),
@@ -512,6 +530,20 @@ impl Peer {
         !self.raw.store().region().peers.is_empty()
     }
 
+    /// The seat of a member; 0 if it has none, or is not known.
+    pub(super) fn seat_of(&self, peer: u64) -> u64 {
+        seat_in(self.raw.store().region(), peer)
+    }
+
+    /// Whether a message is for a former Peer of this Store, or from a former Peer of a member's Store.
+    pub(super) fn is_of_other_seat(&self, message: &RaftMessage) -> bool {
+        let (to, from) = (
+            message.to_peer.unwrap_or_default(),
+            message.from_peer.unwrap_or_default(),
+        );
+        ![0, self.config.seat].contains(&to.seat) || from.seat < self.seat_of(from.id)
+    }
+
     /// Whether a message may come from this Peer: a member, or one that a newer configuration has.
     pub(super) fn may_hear(&self, from: PeerId, conf_ver: u64) -> bool {
         let region = self.raw.store().region();
@@ -537,7 +569,12 @@ pub(super) fn answer(store: StoreId) -> RaftCmdResponse {
 }
 
 /// The Region after a change: its peers are those of Raft's configuration.
-fn changed(region: &Region, conf: &ConfState, stores: Vec<StoreAddress>) -> Region {
+fn changed(
+    region: &Region,
+    conf: &ConfState,
+    stores: Vec<StoreAddress>,
+    new_seats: &BTreeMap<u64, u64>,
+) -> Region {
     let lists = [
         &conf.voters,
         &conf.voters_outgoing,
@@ -555,10 +592,12 @@ fn changed(region: &Region, conf: &ConfState, stores: Vec<StoreAddress>) -> Regi
     region.stores.extend(stores);
     region.stores.retain(|store| ids.contains(&store.store_id));
     region.stores.sort_unstable_by_key(|store| store.store_id);
-    region.peers = ids
-        .iter()
-        .map(|&id| RegionPeer { id, store_id: id })
-        .collect();
+    let peer = |&id| RegionPeer {
+        id,
+        store_id: id,
+        seat: new_seats.get(&id).copied().unwrap_or(seat_in(&region, id)),
+    };
+    region.peers = ids.iter().map(peer).collect();
     let mut epoch = region.epoch.unwrap_or_default();
     epoch.conf_ver += 1;
     region.epoch = Some(epoch);

@@ -374,6 +374,9 @@ impl Peer {
         if message.to_peer.as_ref().map(|peer| peer.id) != Some(self.config.peer.get()) {
             return Step::Ignored("for another Peer");
         }
+        if self.is_of_other_seat(&message) {
+            return Step::Ignored("for or from a former Peer");
+        }
         if message.founding.is_some() {
             return self.step_founding(message);
         }

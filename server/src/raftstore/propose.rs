@@ -373,6 +373,7 @@ impl Peer {
             peer: Some(pb::Peer {
                 id: self.config.peer.get(),
                 store_id: self.config.store.get(),
+                seat: self.config.seat,
             }),
             epoch: self.raw.store().region().epoch,
             term: self.raw.raft.term,

@@ -14,6 +14,14 @@ use super::clock::Now;
 use super::disk::{DiskRoom, Unsaved};
 use super::peer::{Peer, peer_of, store_of};
 
+/// These name no seat of their receiver. A follower that lags knows only its leader's former seat, and must be able to answer.
+const RESPONSES: [MessageType; 4] = [
+    MessageType::MsgAppendResponse,
+    MessageType::MsgHeartbeatResponse,
+    MessageType::MsgRequestPreVoteResponse,
+    MessageType::MsgRequestVoteResponse,
+];
+
 /// Where a Peer's output goes. The store thread and the simulated world are its two implementations.
 pub trait Outbox {
     /// Sends a message to another Store, or loses it: Raft tolerates both.
@@ -295,7 +303,8 @@ impl Peer {
         self.heed_answer(&message);
         self.listeners.heed(&message);
         let roster = self.roster.sent_with(message.get_msg_type());
-        let envelope = RaftMessage {
+        let is_response = RESPONSES.contains(&message.get_msg_type());
+        let mut envelope = RaftMessage {
             arrival: self.transfers.told(message.get_msg_type()),
             catch_ups: if beats {
                 self.told_catch_ups(now)
@@ -325,6 +334,9 @@ impl Peer {
             is_stopping: self.roster.is_stopping,
             ..self.envelope(peer_of(to_store))
         };
+        if let Some(to) = envelope.to_peer.as_mut().filter(|_| is_response) {
+            to.seat = 0;
+        }
         match snapshot {
             Some(index) => self.send_snapshot(to_store, index, envelope, out),
             None => out.send(envelope),
@@ -338,10 +350,12 @@ impl Peer {
             from_peer: Some(pb::Peer {
                 id: self.config.peer.get(),
                 store_id: self.config.store.get(),
+                seat: self.config.seat,
             }),
             to_peer: Some(pb::Peer {
                 id: to,
                 store_id: store_of(to).get(),
+                seat: self.seat_of(to),
             }),
             epoch: self.raw.store().region().epoch,
             ..RaftMessage::default()

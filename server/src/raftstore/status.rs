@@ -121,8 +121,10 @@ pub struct Leadership {
     pub leader: Option<StoreId>,
     /// The present term.
     pub term: Term,
-    epoch: RegionEpoch,
-    region: RegionId,
+    /// The Region's epoch.
+    pub epoch: RegionEpoch,
+    /// The Region.
+    pub region: RegionId,
 }
 
 impl Leadership {

@@ -6,14 +6,19 @@ use std::time::Duration;
 
 use bytes::Bytes;
 use parking_lot::Mutex;
-use storage::ids::RegionId;
+use storage::ids::{RegionId, Slot};
 use storage::peer_storage::bootstrap;
 use storage::proto::command::Request;
+use storage::proto::shard::SlotRange;
 use storage::shard::{Shard, Slots};
 use tokio::sync::watch;
 
 use super::Region;
 use crate::machine::Machine;
+
+/// A move has this many keys or this many slots, whatever the average says: one large value, or deleted keys on disk, distort that.
+const LEAST_KEYS: u64 = 1000;
+const LEAST_SLOTS: usize = 64;
 
 /// How far a move is, on the Store that copies it.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
@@ -65,6 +70,30 @@ impl Region {
         (request.region == 0 && !self.is_sharded()) || self.shard().accepts(request)
     }
 
+    /// Whether only some Stores have it.
+    pub fn has_seats(&self) -> bool {
+        self.notices().history().is_some()
+    }
+
+    /// How many of these slots fit into `bytes`, if their keys are as large as the Region's average. Takes the lock.
+    pub fn fitting(&self, slots: &Slots, bytes: u64) -> usize {
+        let dataset = self.memory();
+        let on_disk = if dataset.has_cold_keys() {
+            self.disk_bytes().0
+        } else {
+            0
+        };
+        let key_bytes =
+            dataset.data_bytes().max(on_disk) / dataset.count_keys_in(&[SlotRange::ALL]).max(1);
+        let mut keys = 0;
+        let fits = |(nth, slot): &(usize, Slot)| {
+            let is_tiny = keys == 0 || (keys < LEAST_KEYS && *nth < LEAST_SLOTS);
+            keys += dataset.count_keys_in(&[SlotRange::of(*slot)]);
+            is_tiny || keys * key_bytes <= bytes
+        };
+        slots.iter().enumerate().take_while(fits).count()
+    }
+
     /// The seed of the order of keys, which all Regions of a cluster share.
     pub fn hash_seed(&self) -> storage::Result<Bytes> {
         Ok(bootstrap::region(&self.engines, self.id)?.hash_seed)
@@ -103,6 +132,7 @@ impl Region {
     /// The Region is removed from this Store: its tasks end.
     pub fn end(&self) {
         self.has_ended.send_replace(true);
+        self.outstanding().forget();
     }
 
     /// Whether it was removed.

@@ -3,7 +3,7 @@
 //! A change of the catalog is acknowledged when all Regions have it. If its Store dies before, the balancer passes it on.
 //!
 //! EVAL makes only its own Region keep the script. But client libraries count on EVALSHA after EVAL, for any key, also in a transaction. So
-//! a Region gets such a script from this Store's other replicas when it is first needed there.
+//! a Region gets such a script from another one when it is first needed there.
 
 use std::collections::HashSet;
 use std::sync::Arc;
@@ -16,10 +16,12 @@ use parking_lot::RwLock;
 use storage::dataset::Digest;
 use storage::ids::{FIRST_REGION, RegionId};
 use storage::proto::command::Request;
+use storage::proto::remote::Scripts;
+use storage::proto::remote::question::About;
 use storage::proto::shard::step::Action;
 use storage::proto::shard::{Catalog, Empty};
 
-use super::{Answer, Regions};
+use super::{Answer, Regions, Target};
 use crate::machine::{Call, batch};
 use crate::region::Region;
 use crate::region::outcome::Failure;
@@ -29,13 +31,18 @@ use crate::session::Reads;
 /// [`KeptScripts`] begins anew beyond this number.
 const MOST_KEPT: usize = 16 << 10;
 
-/// Scripts that a Region was seen to have, with the version of its catalog. It saves EVALSHA the Region's lock.
-pub(super) type KeptScripts = RwLock<HashSet<(RegionId, u64, Digest)>>;
+/// A script that a Region was seen to have, with the version of the catalog.
+type Mark = (RegionId, u64, Digest);
+
+/// It saves EVALSHA the Region's lock, or a question to its leader.
+pub(super) type KeptScripts = RwLock<HashSet<Mark>>;
 
 impl Regions {
     /// Runs a command in the Root, and passes the catalog on.
     pub(super) async fn change_catalog(&self, segment: &Segment) -> Answer {
-        let response = self.run_whole(&self.root, segment, Reads::Leader).await?;
+        let response = self
+            .run_whole(&self.to_root, segment, Reads::Leader)
+            .await?;
         self.pass_change_on().await?;
         Ok(response)
     }
@@ -54,25 +61,32 @@ impl Regions {
         self.send_catalog(&self.others_in_use().await?).await
     }
 
-    /// Brings these Regions the catalog as this Store has it.
-    pub async fn send_catalog(&self, regions: &[Arc<Region>]) -> Result<(), Failure> {
-        let whole = self.root.memory().catalog();
+    /// Whether a replica lags behind this Store's Root in the catalog or the level.
+    pub fn lacks_catalog(&self, region: &Region) -> bool {
+        region.shard().catalog() < self.root.shard().catalog() || region.level() < self.root.level()
+    }
+
+    /// Brings these Regions the catalog as this Store has it, or a newer one.
+    pub async fn send_catalog(&self, regions: &[Target]) -> Result<(), Failure> {
+        let whole = &self.root.memory().catalog();
         // It syncs the Root's log, so no power cut takes this version back.
         self.step_surely(FIRST_REGION, Action::Look(Empty {}))
             .await?;
-        let sent = join_all(
-            regions
-                .iter()
-                .map(|region| self.send_catalog_to(region, &whole)),
-        )
-        .await;
+        let send = |target| async move {
+            match &target {
+                Target::Replica(region) => self.send_catalog_to(region, whole).await,
+                // Only a replica can tell what it lacks.
+                Target::Remote(_) => self.ask_leader_of(&target, &About::Catalog(Empty {})).await,
+            }
+        };
+        let sent = join_all(regions.iter().map(|it| self.by_any_way(it.id(), send))).await;
         // A Region that has ended needs none.
         sent.into_iter()
             .filter(|it| *it != Err(Failure::Elsewhere))
             .collect()
     }
 
-    async fn send_catalog_to(&self, region: &Region, whole: &Catalog) -> Result<(), Failure> {
+    async fn send_catalog_to(&self, region: &Arc<Region>, whole: &Catalog) -> Result<(), Failure> {
         // Each round that does not count has met a higher version, which is still below this one.
         loop {
             let lacking = region.memory().lacking_of(whole.clone());
@@ -87,78 +101,126 @@ impl Regions {
         }
     }
 
-    /// The digest of an EVALSHA whose script this Store's replica of a Region does not have.
-    pub(super) fn lacked_script(&self, region: &Region, call: Call<'_>) -> Option<Digest> {
-        if !matches!(call.command.handler, DataHandler::Program(program) if program.named_by == NamedBy::Digest)
-        {
-            return None;
-        }
-        let digest = script::parse_digest(call.args[1])?;
+    /// Whether this Store's replica of a Region has a script.
+    pub(super) fn has_script(&self, region: &Region, digest: Digest) -> bool {
         let mark = (region.id(), region.shard().catalog(), digest);
         if self.kept_scripts.read().contains(&mark) {
-            return None;
+            return true;
         }
-        if source_in(region, &digest).is_none() {
-            return Some(digest);
+        let has_it = !sources_in(region, Some(digest)).is_empty();
+        if has_it {
+            self.note_kept(mark);
         }
+        has_it
+    }
+
+    fn note_kept(&self, mark: Mark) {
         let mut kept = self.kept_scripts.write();
         if kept.len() >= MOST_KEPT {
             kept.clear();
         }
         kept.insert(mark);
-        None
     }
 
     /// Brings a Region the scripts of a request that only other Regions have.
     pub(super) async fn bring_scripts(
         &self,
-        region: &Region,
+        target: &Target,
         request: &Request,
     ) -> Result<(), Failure> {
+        let mark = |digest| (target.id(), self.root.shard().catalog(), digest);
+        let is_lacked = |digest: &Digest| match target {
+            Target::Replica(region) => !self.has_script(region, *digest),
+            Target::Remote(_) => !self.kept_scripts.read().contains(&mark(*digest)),
+        };
         let calls = batch::iter(&request.commands).flatten();
-        let lacked: HashSet<Digest> = calls
-            .filter_map(|args| self.lacked_script(region, Call::find(&args)?))
-            .collect();
-        if lacked.is_empty() {
-            return Ok(());
-        }
-        // The replicas here may lack the EVAL, or a SCRIPT FLUSH.
-        self.catch_up().await?;
-        for digest in lacked
-            .iter()
-            .filter(|digest| source_in(region, digest).is_none())
-        {
-            if let Some(source) = self
-                .each()
-                .iter()
-                .find_map(|other| source_in(other, digest))
+        let digests = calls.filter_map(|args| digest_of(Call::find(&args)?));
+        let lacked: HashSet<Digest> = digests.filter(is_lacked).collect();
+        for digest in lacked {
+            let mark = mark(digest);
+            if let Target::Remote(_) = target
+                && !self.sources(target, Some(digest)).await?.is_empty()
             {
-                self.step_surely(region.id(), Action::Script(source))
+                self.note_kept(mark);
+                continue;
+            }
+            // The replicas here may lack the EVAL, or a SCRIPT FLUSH.
+            self.catch_up().await?;
+            if is_lacked(&digest)
+                && let Some(source) = self.find_script(digest).await
+            {
+                self.step_surely(target.id(), Action::Script(source))
                     .await?;
             }
         }
         Ok(())
     }
 
-    /// Brings the Root the scripts of a Region that is about to end.
-    pub async fn inherit_scripts(&self, region: &Region) -> Result<(), Failure> {
-        let kept: Vec<_> = region
-            .memory()
-            .programs()
-            .cached()
-            .map(|(digest, source)| (*digest, source.clone()))
-            .collect();
-        for (_, source) in kept
+    /// Looks in the replicas here first. A Region that does not answer is passed over: clients answer NOSCRIPT with EVAL.
+    async fn find_script(&self, digest: Digest) -> Option<Bytes> {
+        let (here, elsewhere): (Vec<_>, Vec<_>) = self
+            .targets()
             .into_iter()
-            .filter(|(digest, _)| source_in(&self.root, digest).is_none())
-        {
-            self.step_surely(FIRST_REGION, Action::Script(source))
-                .await?;
+            .partition(|it| it.replica().is_some());
+        for targets in [here, elsewhere] {
+            let found = join_all(targets.iter().map(|it| self.sources(it, Some(digest)))).await;
+            if let Some(source) = found.into_iter().flatten().flatten().next() {
+                return Some(source);
+            }
+        }
+        None
+    }
+
+    /// See [`sources_in`].
+    async fn sources(
+        &self,
+        target: &Target,
+        digest: Option<Digest>,
+    ) -> Result<Vec<Bytes>, Failure> {
+        if let Target::Replica(region) = target {
+            return Ok(sources_in(region, digest));
+        }
+        let about = About::Scripts(digest.iter().flatten().copied().collect());
+        Ok(self.ask_leader_of::<Scripts>(target, &about).await?.sources)
+    }
+
+    /// Brings the Root the scripts of a Region that is about to end.
+    pub async fn inherit_scripts(&self, id: RegionId) -> Result<(), Failure> {
+        let kept = |target| async move { self.sources(&target, None).await };
+        for source in self.by_any_way(id, kept).await? {
+            if sources_in(&self.root, Some(script::digest(&source))).is_empty() {
+                self.step_surely(FIRST_REGION, Action::Script(source))
+                    .await?;
+            }
         }
         Ok(())
     }
 }
 
-fn source_in(region: &Region, digest: &Digest) -> Option<Bytes> {
-    Some(region.memory().programs().script(digest)?.source.clone())
+/// The script that a command names, if it is an EVALSHA.
+pub(super) fn digest_of(call: Call<'_>) -> Option<Digest> {
+    match call.command.handler {
+        DataHandler::Program(program) if program.named_by == NamedBy::Digest => {
+            script::parse_digest(call.args[1])
+        }
+        _ => None,
+    }
+}
+
+/// The script with a digest, if a replica has it. Without a digest, all that EVAL has left there.
+pub(super) fn sources_in(region: &Region, digest: Option<Digest>) -> Vec<Bytes> {
+    let dataset = region.memory();
+    match digest {
+        Some(digest) => Vec::from_iter(
+            dataset
+                .programs()
+                .script(&digest)
+                .map(|it| it.source.clone()),
+        ),
+        None => dataset
+            .programs()
+            .cached()
+            .map(|(_, source)| source.clone())
+            .collect(),
+    }
 }

@@ -5,6 +5,7 @@
 //! | this one | runs a segment in its Region: here, or at the leader |
 //! | [`attempts`] | the decisions of that, without I/O |
 //! | `table`, `sharded` | the Region of each slot; follows a slot that moves |
+//! | `target`, `remote` | the way to a Region: by this Store's replica, or without one |
 //! | [`division`], `unit`, `replies` | divides a segment among the Regions, and joins the replies |
 //! | `everywhere`, `catalog`, `steps` | commands about all keys; users, functions and scripts for all Regions; steps of sharding |
 //! | `serve` | the other end: segments that another Store forwards |
@@ -15,12 +16,14 @@ pub mod attempts;
 mod catalog;
 pub mod division;
 mod everywhere;
+mod remote;
 pub(crate) mod replies;
 mod running_script;
 mod serve;
 mod sharded;
 mod steps;
 mod table;
+mod target;
 mod unit;
 mod wait;
 pub mod watch;
@@ -31,11 +34,12 @@ use std::time::Duration;
 use bytes::{Bytes, BytesMut};
 use futures_util::future::join_all;
 use resp::Writer;
-use storage::ids::{FIRST_REGION, StoreId};
+use storage::ids::{FIRST_REGION, LogIndex, StoreId};
 use storage::level::Level;
 use storage::proto::command::{RaftCmdResponse, Request};
+use storage::proto::remote::Outcome;
 
-use crate::machine::{self, Claim, RequestKind, Verdict, batch};
+use crate::machine::{self, Call, Claim, RequestKind, Verdict, batch};
 use crate::raftstore::{self, clock::monotonic_ns};
 use crate::region::Region;
 use crate::region::outcome::{self, AGAIN, Failure, Refusal};
@@ -43,10 +47,12 @@ use crate::region::segment::{self, Segment, response_of};
 use crate::session::Reads;
 use crate::store::{Stop, Store, pause, unreadable};
 use crate::transport::{ForwardResult, Transport};
-use attempts::{Attempts, Place};
+use attempts::{Attempts, Place, RETRY_INTERVAL};
 
+pub use remote::Remote;
 pub use sharded::LONGEST_HOLD;
 pub use steps::step_request;
+pub use target::Target;
 
 /// Between two looks at how far this Store has executed the log.
 const APPLY_LOOK_INTERVAL: Duration = Duration::from_millis(100);
@@ -62,7 +68,9 @@ pub type Answer = Result<RaftCmdResponse, Failure>;
 pub struct Regions {
     store: Arc<Store>,
     root: Arc<Region>,
+    to_root: Target,
     table: Arc<table::Table>,
+    lodgings: Arc<watch::Lodgings>,
     kept_scripts: Arc<catalog::KeptScripts>,
 }
 
@@ -72,7 +80,9 @@ impl Regions {
         let regions = Self {
             store: Arc::clone(store),
             root: Arc::clone(&root),
+            to_root: Target::Replica(Arc::clone(&root)),
             table: Arc::default(),
+            lodgings: Arc::default(),
             kept_scripts: Arc::default(),
         };
         regions.add(root);
@@ -88,7 +98,7 @@ impl Regions {
     /// Runs a segment, wherever it can.
     pub async fn run(&self, segment: &Segment, reads: Reads) -> Answer {
         if !self.is_sharded() {
-            match self.run_in(&self.root, segment, reads).await {
+            match self.run_in(&self.to_root, segment, reads).await {
                 // The leader knows more.
                 Err(Failure::Elsewhere) => {}
                 answer => return answer,
@@ -98,13 +108,14 @@ impl Regions {
     }
 
     /// Runs a segment in one Region. Nearly all writes need only the first try, so the rest is boxed: a small future stays in the cache.
-    async fn run_in(&self, region: &Arc<Region>, segment: &Segment, reads: Reads) -> Answer {
-        if region.takes_at_once(segment)
+    async fn run_in(&self, target: &Target, segment: &Segment, reads: Reads) -> Answer {
+        if let Target::Replica(region) = target
+            && region.takes_at_once(segment)
             && let Some(answer) = self.if_final(region.write_at_once(segment.clone()).await)
         {
             return answer;
         }
-        Box::pin(self.run_anywhere(region, segment, reads)).await
+        Box::pin(self.run_anywhere(target, segment, reads)).await
     }
 
     /// The outcome of a write that its Region took at once. `None` if it has had no effect, and another try may have one.
@@ -119,13 +130,14 @@ impl Regions {
     }
 
     /// Runs a segment here or at the Region's leader, with as many tries as it takes.
-    async fn run_anywhere(&self, region: &Arc<Region>, segment: &Segment, reads: Reads) -> Answer {
-        let reads = if segment.reads_only() {
+    async fn run_anywhere(&self, target: &Target, segment: &Segment, reads: Reads) -> Answer {
+        let reads = if segment.reads_only() && target.replica().is_some() {
             reads
         } else {
             Reads::Leader
         };
         if let Reads::Stale(bound) = reads
+            && let Target::Replica(region) = target
             && !region.has_lease()
         {
             let replies = region.read_stale(&segment.request, bound).await;
@@ -133,7 +145,7 @@ impl Regions {
                 replies.ok_or(Failure::Refused(Refusal::TooStale(bound)))??,
             ));
         }
-        match self.run_whole(region, segment, reads).await {
+        match self.run_whole(target, segment, reads).await {
             // The leader has refused the whole segment. Its commands are sent singly, because some may fit.
             Err(Failure::Refused(refusal)) if is_of_some_commands(&refusal, segment) => {
                 Ok(response_of(Box::pin(self.run_each(segment)).await))
@@ -148,7 +160,7 @@ impl Regions {
             RequestKind::of(&request),
             RequestKind::Users(_) | RequestKind::Settings(_)
         );
-        let response = self.log_in(&self.root, request).await?;
+        let response = self.log_in(&self.to_root, request).await?;
         if changes_catalog {
             self.pass_change_on().await?;
         }
@@ -156,21 +168,21 @@ impl Regions {
     }
 
     /// The same for the log of any Region.
-    pub async fn log_in(&self, region: &Arc<Region>, mut request: Request) -> Answer {
-        if region.id() != FIRST_REGION {
-            request.region = region.id().get();
+    async fn log_in(&self, target: &Target, mut request: Request) -> Answer {
+        if target.id() != FIRST_REGION {
+            request.region = target.id().get();
         }
         let segment = &Segment::step(request);
         let attempt = |leader| async move {
             match Place::of(self.store.id, leader, Reads::Leader)? {
-                Place::Here => Ok(region.propose(segment.request.clone()).await?),
+                Place::Here => Ok(here(target)?.propose(segment.request.clone()).await?),
                 Place::There(leader) => {
-                    self.forward(region, leader, segment, Transport::forward)
+                    self.forward(target, leader, segment, Transport::forward)
                         .await
                 }
             }
         };
-        self.held_in(region, false, attempt).await
+        self.held_in(target, false, attempt).await
     }
 
     /// Tries once to have `leader` propose the server's own request. See [`Region::propose`].
@@ -193,8 +205,14 @@ impl Regions {
             return Ok(());
         }
         let others = self.others_in_use().await?;
-        let caught_up = join_all(others.iter().map(|region| self.catch_up_in(region))).await;
-        // A Region that has ended has nothing to tell.
+        let caught_up = join_all(
+            others
+                .iter()
+                .filter_map(Target::replica)
+                .map(|region| self.catch_up_in(region)),
+        )
+        .await;
+        // A replica that has ended or leaves has nothing to tell.
         caught_up
             .into_iter()
             .filter(|it| *it != Err(Failure::Elsewhere))
@@ -202,13 +220,14 @@ impl Regions {
     }
 
     /// The same for one Region.
-    pub async fn catch_up_in(&self, region: &Region) -> Result<(), Failure> {
-        self.held_in(region, true, |_| async { Ok(region.barrier().await?) })
+    pub async fn catch_up_in(&self, region: &Arc<Region>) -> Result<(), Failure> {
+        let target = Target::Replica(Arc::clone(region));
+        self.held_in(&target, true, |_| async { Ok(region.barrier().await?) })
             .await
     }
 
     /// The Regions besides the Root, without those that have no slots, expect none, and have no leader: they are about to begin or end.
-    async fn others_in_use(&self) -> Result<Vec<Arc<Region>>, Failure> {
+    async fn others_in_use(&self) -> Result<Vec<Target>, Failure> {
         let (mut others, root) = (self.all_listed().await?.split_off(1), self.root.shard());
         others.retain(|it| {
             it.leader().is_some()
@@ -218,8 +237,8 @@ impl Regions {
         Ok(others)
     }
 
-    /// The Regions that the Root lists, once this Store has made them all.
-    pub async fn all_listed(&self) -> Result<Vec<Arc<Region>>, Failure> {
+    /// The Regions that the Root lists, once this Store has a way to each.
+    async fn all_listed(&self) -> Result<Vec<Target>, Failure> {
         let (mut changes, hold) = (self.subscribe(), self.store.election_hold());
         loop {
             let listed: Option<Vec<_>> = self
@@ -227,7 +246,7 @@ impl Regions {
                 .shard()
                 .map()
                 .region_ids()
-                .map(|id| self.get(id))
+                .map(|id| self.target(id))
                 .collect();
             if let Some(regions) = listed {
                 return Ok(regions);
@@ -266,46 +285,60 @@ impl Regions {
         reads_only: bool,
         attempt: impl Fn(Option<StoreId>) -> F,
     ) -> Result<T, Failure> {
-        self.held_in(&self.root, reads_only, attempt).await
+        self.held_in(&self.to_root, reads_only, attempt).await
     }
 
-    /// The same for the leader of any Region.
-    pub async fn held_in<T, F: Future<Output = Result<T, Failure>>>(
+    /// The same for the leader of any Region. [`Failure::Elsewhere`] if the way to it is another by now.
+    async fn held_in<T, F: Future<Output = Result<T, Failure>>>(
         &self,
-        region: &Region,
+        target: &Target,
         reads_only: bool,
         attempt: impl Fn(Option<StoreId>) -> F,
     ) -> Result<T, Failure> {
         let mut attempts = Attempts::new(reads_only);
         loop {
-            let leader = region.leader();
+            let leader = target.leader();
             attempts.begin(leader, monotonic_ns());
             let failure = match attempt(leader).await {
                 Ok(response) => return Ok(response),
                 Err(failure) => failure,
             };
-            if region.has_ended() && (reads_only || failure != Failure::Unknown) {
+            let mut changes = self.subscribe();
+            if self.is_outdated(target) && (reads_only || failure != Failure::Unknown) {
                 return Err(Failure::Elsewhere);
             }
             let hold = self.store.election_hold();
-            let wait = attempts.fail(failure, monotonic_ns(), hold, self.was_removed())?;
-            // Either another leader is announced, or it is time to try again.
-            let mut leaders = region.subscribe_leader();
-            let _ = tokio::time::timeout(wait, leaders.wait_for(|now| *now != leader)).await;
+            let mut wait = attempts.fail(failure, monotonic_ns(), hold, self.was_removed())?;
+            if target.replica().is_none() {
+                self.look_for_leader(target);
+                wait = wait.min(RETRY_INTERVAL);
+            }
+            tokio::select! {
+                () = target.until_other_leader(leader) => {}
+                _ = changes.changed(), if target.id() != FIRST_REGION => {}
+                () = tokio::time::sleep(wait) => {}
+            }
         }
     }
 
-    async fn run_whole(&self, region: &Arc<Region>, segment: &Segment, reads: Reads) -> Answer {
+    async fn run_whole(&self, target: &Target, segment: &Segment, reads: Reads) -> Answer {
         let attempt = async |leader| match Place::of(self.store.id, leader, reads)? {
-            Place::Here if segment.reads_only() => Ok(response_of(region.read(segment).await?)),
-            Place::Here => Ok(region.write(segment).await?),
+            Place::Here if segment.reads_only() => {
+                Ok(response_of(here(target)?.read(segment).await?))
+            }
+            Place::Here => Ok(here(target)?.write(segment).await?),
             Place::There(leader) => {
-                self.forward(region, leader, segment, Transport::forward_gathered)
-                    .await
+                // Before, or a change could be missed. Afterwards too, because an older change may have used that record up.
+                self.record_reads(target, &segment.request);
+                let answer = self
+                    .forward(target, leader, segment, Transport::forward_gathered)
+                    .await;
+                self.record_reads(target, &segment.request);
+                answer
             }
         };
         loop {
-            let response = self.held_in(region, segment.reads_only(), &attempt).await?;
+            let response = self.held_in(target, segment.reads_only(), &attempt).await?;
             self.heed_refusal(&response)?;
             let Some(met) = response.pause else {
                 return Ok(response);
@@ -313,6 +346,19 @@ impl Regions {
             // It has met a pause that this Store did not know of, and was not executed.
             pause::learn(&self.store, &met);
             Box::pin(self.outwait_pause()).await?;
+        }
+    }
+
+    /// Notes the keys of which a client keeps copies, if no replica here does that. Of a script, those are the declared ones.
+    #[inline]
+    fn record_reads(&self, target: &Target, request: &Request) {
+        if !request.keeps_copies || target.replica().is_some() {
+            return;
+        }
+        for args in batch::iter(&request.commands).flatten() {
+            if let Some(call) = Call::find(&args).filter(|it| it.is_tracked() || it.runs_script()) {
+                self.store.tracking.has_read(request.client, call.keys());
+            }
         }
     }
 
@@ -349,7 +395,7 @@ impl Regions {
     /// Has `send` forward a segment to the leader. When that does not say what became of a write, the log does.
     async fn forward<'s, F: Future<Output = ForwardResult>>(
         &'s self,
-        region: &Region,
+        target: &Target,
         leader: StoreId,
         segment: &Segment,
         send: fn(&'s Transport, StoreId, Request) -> F,
@@ -367,21 +413,31 @@ impl Regions {
         let claim = attempts::bind(
             &mut request,
             leader,
-            region.leadership(),
-            region.outstanding(),
+            target.leadership(),
+            target.outstanding(),
         )?;
-        let sent_ns = monotonic_ns();
+        let (since, sent_ns) = (executed_before(target), monotonic_ns());
         match send(transport, leader, request).await {
             Ok(mut response) => {
                 if let Some(times) = &mut response.times {
                     times.proposed_ns += sent_ns;
                 }
-                region.note_answer(&response);
+                target.note_answer(&response);
                 Ok(response)
             }
             Err(error) => {
                 let claim = attempts::ask_log(error, claim, &segment.request, leader)?;
-                outcome::of_verdict(self.verdict(region, claim).await)
+                outcome::of_verdict(match target {
+                    Target::Replica(region) => self.verdict(region, claim).await,
+                    Target::Remote(remote) => {
+                        let asked =
+                            Box::pin(self.ask_for_verdict(remote, outcome_of(&claim, since)));
+                        let hold = self.store.election_hold();
+                        tokio::time::timeout(hold, asked)
+                            .await
+                            .unwrap_or(Verdict::Unknown)
+                    }
+                })
             }
         }
     }
@@ -413,6 +469,30 @@ impl Regions {
             () = over => Ok(()),
             _ = stop.wait_for(|stop| *stop != Stop::No) => Err(Failure::Refused(Refusal::Stopping)),
         }
+    }
+}
+
+/// The replica in which a request runs on this Store. Without one, the leader that was heard of is an old one.
+#[inline]
+fn here(target: &Target) -> Result<&Arc<Region>, Failure> {
+    target.replica().ok_or(AGAIN)
+}
+
+/// An entry behind which a request lands that is sent now. A replica needs none, because it sees all entries.
+#[inline]
+fn executed_before(target: &Target) -> LogIndex {
+    match target {
+        Target::Replica(_) => LogIndex(0),
+        Target::Remote(remote) => remote.executed(),
+    }
+}
+
+/// The question for a request that was sent after the entry `since`.
+fn outcome_of(claim: &Claim, since: LogIndex) -> Outcome {
+    Outcome {
+        origin: Some(claim.origin()),
+        since: since.get(),
+        is_dismissed: false,
     }
 }
 

@@ -11,7 +11,7 @@ use bytes::BytesMut;
 use resp::Writer;
 use storage::proto::command::Request;
 
-use super::Regions;
+use super::{Regions, Target};
 use crate::machine::{self, batch};
 use crate::region::Region;
 use crate::region::segment::response_of;
@@ -58,11 +58,7 @@ impl Regions {
             return answer_here(&region, &request);
         }
         let without_script = answer_here(&self.root, &request);
-        let leaders: BTreeSet<_> = self
-            .each()
-            .iter()
-            .filter_map(|region| region.leader())
-            .collect();
+        let leaders: BTreeSet<_> = self.targets().iter().filter_map(Target::leader).collect();
         for leader in leaders
             .into_iter()
             .filter(|leader| *leader != self.store.id)

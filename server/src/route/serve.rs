@@ -7,7 +7,7 @@ use std::time::Duration;
 
 use bytes::{Bytes, BytesMut};
 use resp::Writer;
-use storage::ids::StoreId;
+use storage::ids::{RegionId, StoreId};
 use storage::level::Level;
 use storage::proto::command::{RaftCmdResponse, Request};
 
@@ -36,6 +36,10 @@ impl Regions {
     /// Runs data commands. `reply` is called when that is done, or at once with a refusal.
     pub fn serve(&self, request: Request, reply: ForwardReply) {
         let Some(region) = &self.named_by(&request) else {
+            let root = self.root.shard();
+            if root.map().is_placed() && !root.map().has_ended(RegionId(request.region)) {
+                return reply(Err(ForwardError::NotLeader { leader: None }));
+            }
             // If the Region has ended, the Root knows where its slots are.
             return reply(Ok(refusal(&self.root, &request)));
         };

@@ -13,7 +13,7 @@ use storage::shard::{Owners, Slots};
 use tokio::time::{Instant, timeout};
 
 use super::division::{Division, Next, Part};
-use super::{Answer, Regions, unit};
+use super::{Answer, Regions, Target, catalog, unit};
 use crate::machine::{Call, Reach};
 use crate::region::Region;
 use crate::region::outcome::{Failure, Refusal};
@@ -87,21 +87,27 @@ impl Regions {
 
     fn of_sharded_call(&self, call: Call<'_>) -> Option<Arc<Region>> {
         let region = match Reach::of(call).within(None).ok()? {
-            Some(slot) => self.of(slot)?,
+            Some(slot) => match self.of(slot)? {
+                Target::Replica(region) => region,
+                Target::Remote(_) => return None,
+            },
             None => Arc::clone(&self.root),
         };
-        self.lacked_script(&region, call)
-            .is_none()
-            .then_some(region)
+        let lacks_script = catalog::digest_of(call).is_some_and(|it| !self.has_script(&region, it));
+        (!lacks_script).then_some(region)
     }
 
     /// Whether this Store leads the Region of a command, and has no room there. Any other leader decides for itself.
     #[inline]
     pub fn is_out_of_memory_for(&self, call: Call<'_>) -> bool {
+        let is_remote = || match Reach::of(call) {
+            Reach::Slot(slot) => matches!(self.of(slot), Some(Target::Remote(_))),
+            _ => false,
+        };
         self.any(Region::is_out_of_memory)
             && self
                 .of_call(call)
-                .is_none_or(|region| region.is_out_of_memory())
+                .map_or_else(|| !is_remote(), |region| region.is_out_of_memory())
     }
 
     /// Whether this Store knows of a move of a slot that is not over.
@@ -120,12 +126,12 @@ impl Regions {
 
     /// Tries the only script of a segment as a read, if this Store is a follower. `None` if it has to go through [`Self::run`].
     pub async fn read_script_here(&self, segment: &Segment) -> Option<Bytes> {
-        let read = async |region: &Arc<Region>, segment: &Segment| {
-            if region.leads() {
+        let read = async |target: &Target, segment: &Segment| {
+            let Some(region) = target.replica().filter(|it| !it.leads()) else {
                 return Ok(None);
-            }
+            };
             if self.is_sharded() {
-                self.bring_scripts(region, &segment.request).await?;
+                self.bring_scripts(target, &segment.request).await?;
             }
             Ok(region.read_script(&segment.request).await?)
         };
@@ -134,8 +140,9 @@ impl Regions {
 
     /// The same on any Store, for a script that is known to take long.
     pub async fn read_long_script(&self, segment: &Segment) -> Option<Bytes> {
-        let read = async |region: &Arc<Region>, segment: &Segment| {
-            Ok(region.read_long_script(&segment.request).await?)
+        let read = async |target: &Target, segment: &Segment| match target {
+            Target::Replica(region) => Ok(region.read_long_script(&segment.request).await?),
+            Target::Remote(_) => Ok(None),
         };
         self.follow(segment, read).await.ok()?
     }
@@ -145,9 +152,9 @@ impl Regions {
         owners: &Owners,
         segment: &Segment,
         slot: Option<Slot>,
-    ) -> Result<(Arc<Region>, Segment), Failure> {
+    ) -> Result<(Target, Segment), Failure> {
         let (region, mut segment) = (
-            self.get(unit::region_of(slot, owners))
+            self.target(unit::region_of(slot, owners))
                 .ok_or(Failure::Elsewhere)?,
             segment.clone(),
         );
@@ -160,10 +167,10 @@ impl Regions {
     pub(super) async fn follow<T>(
         &self,
         segment: &Segment,
-        attempt: impl AsyncFn(&Arc<Region>, &Segment) -> Result<T, Failure>,
+        attempt: impl AsyncFn(&Target, &Segment) -> Result<T, Failure>,
     ) -> Result<T, Failure> {
         if !self.is_sharded() {
-            match attempt(&self.root, segment).await {
+            match attempt(&self.to_root, segment).await {
                 Err(Failure::Elsewhere) => {}
                 outcome => return outcome,
             }
@@ -176,7 +183,7 @@ impl Regions {
         &self,
         segment: &Segment,
         slot: Option<Slot>,
-        attempt: impl AsyncFn(&Arc<Region>, &Segment) -> Result<T, Failure>,
+        attempt: impl AsyncFn(&Target, &Segment) -> Result<T, Failure>,
     ) -> Result<T, Failure> {
         let mut search = Search::new(self);
         loop {
@@ -301,12 +308,12 @@ impl Regions {
     /// Runs a segment in the Region that it names.
     pub(super) async fn run_part(&self, segment: &Segment, reads: Reads) -> Answer {
         let region = self
-            .get(RegionId(segment.request.region))
+            .target(RegionId(segment.request.region))
             .ok_or(Failure::Elsewhere)?;
         self.run_addressed(&region, segment, reads).await
     }
 
-    async fn run_addressed(&self, region: &Arc<Region>, segment: &Segment, reads: Reads) -> Answer {
+    async fn run_addressed(&self, region: &Target, segment: &Segment, reads: Reads) -> Answer {
         if segment.facts.runs_script {
             Box::pin(self.bring_scripts(region, &segment.request)).await?;
         }

@@ -1,13 +1,19 @@
 //! Sends steps of sharding to their Regions, from any Store.
 
+use std::sync::Arc;
+
 use prost::Message;
 use storage::ids::{FIRST_REGION, RegionId};
-use storage::level::{FIRST, SHARDING};
+use storage::level::{FIRST, PLACEMENT, SHARDING};
 use storage::proto::command::Request;
+use storage::proto::remote::Batch;
+use storage::proto::remote::question::About;
 use storage::proto::shard::step::Action;
-use storage::proto::shard::{Step, StepOutcome};
+use storage::proto::shard::{SlotRange, Step, StepOutcome};
+use storage::shard::Slots;
 
-use super::Regions;
+use super::{Regions, Target};
+use crate::region::Region;
 use crate::region::outcome::{AGAIN, Failure, Refusal};
 
 /// How many leaders may be lost while a step is on its way.
@@ -16,10 +22,11 @@ const MOST_TRIES: usize = 4;
 /// The request for a step. The balancer's steps count only at the `revision` of the map.
 pub fn step_request(region: RegionId, action: Action, revision: u64) -> Request {
     // Any other Region exists only from that level on, and gets its own level by a step.
-    let level = if region == FIRST_REGION {
-        SHARDING
-    } else {
-        FIRST
+    let level = match action {
+        // The other steps about seats follow this one.
+        Action::Replicas(_) => PLACEMENT,
+        _ if region == FIRST_REGION => SHARDING,
+        _ => FIRST,
     };
     Request {
         region: region.get(),
@@ -34,7 +41,7 @@ pub fn step_request(region: RegionId, action: Action, revision: u64) -> Request 
 }
 
 impl Regions {
-    /// Puts a step into the log of a Region. [`Failure::Elsewhere`] if this Store does not have that Region.
+    /// Puts a step into the log of a Region. [`Failure::Elsewhere`] if this Store knows no such Region.
     pub async fn step(&self, region: RegionId, action: Action) -> Result<StepOutcome, Failure> {
         self.step_at(region, action, 0).await
     }
@@ -62,14 +69,48 @@ impl Regions {
         revision: u64,
     ) -> Result<StepOutcome, Failure> {
         let request = step_request(region, action, revision);
-        let response = self
-            .log_in(&self.get(region).ok_or(Failure::Elsewhere)?, request)
-            .await?;
+        let request = &request;
+        let log = |target| async move { self.log_in(&target, request.clone()).await };
+        let response = self.by_any_way(region, log).await?;
         let outcome = StepOutcome::decode(response.replies)
             .map_err(|error| Failure::Refused(Refusal::Remote(format!("its answer: {error}"))))?;
         if let Some(state) = &outcome.state {
             self.learn(&state.owners);
         }
         Ok(outcome)
+    }
+
+    /// The first slots of a batch, as many as fit one move out of `source`. At least one.
+    pub async fn fitting(
+        &self,
+        source: RegionId,
+        batch: &Batch,
+    ) -> Result<Vec<SlotRange>, Failure> {
+        let fit = |target| async move {
+            match target {
+                Target::Replica(region) => self.fit(region, batch.clone()).await,
+                remote => {
+                    let about = About::Batch(batch.clone());
+                    Ok(self.ask_leader_of::<Batch>(&remote, &about).await?.slots)
+                }
+            }
+        };
+        self.by_any_way(source, fit).await
+    }
+
+    /// On another thread, because it waits for the lock.
+    pub(super) async fn fit(
+        &self,
+        source: Arc<Region>,
+        batch: Batch,
+    ) -> Result<Vec<SlotRange>, Failure> {
+        let fit = move || {
+            let slots = Slots::of(&batch.slots);
+            let fitting = slots
+                .iter()
+                .take(source.fitting(&slots, batch.bytes).max(1));
+            fitting.map(SlotRange::of).collect::<Slots>().ranges()
+        };
+        tokio::task::spawn_blocking(fit).await.map_err(|_| AGAIN)
     }
 }

@@ -3,21 +3,22 @@
 //! The owners are a hint: a Region refuses what is not its own. They come from this Store's replicas, and from such refusals, so a Store
 //! whose replicas lag still finds the way.
 
-use std::collections::BTreeSet;
+use std::collections::BTreeMap;
 use std::convert::Infallible;
-use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
+use std::sync::{Arc, Weak};
 
 use arc_swap::ArcSwap;
 use futures_util::StreamExt;
 use futures_util::stream::FuturesUnordered;
-use storage::ids::{RegionId, Slot};
+use storage::ids::{FIRST_REGION, RegionId, Slot};
 use storage::proto::command::Request;
-use storage::proto::shard::Owner;
-use storage::shard::Owners;
+use storage::proto::shard::{Map, Owner};
+use storage::shard::{Owners, Shard};
 use tokio::sync::watch;
 
-use super::Regions;
+use super::remote::Remote;
+use super::{Regions, Target};
 use crate::region::Region;
 
 /// See the module's page.
@@ -25,6 +26,8 @@ use crate::region::Region;
 pub(super) struct Table {
     /// Ascending, so the Root is the first.
     regions: ArcSwap<Vec<Arc<Region>>>,
+    /// All Regions that have seats, whether this Store has one or not.
+    remotes: ArcSwap<BTreeMap<RegionId, Arc<Remote>>>,
     owners: ArcSwap<Owners>,
     /// Tells when a Region comes, goes or executes a step. Its lock lets one thread at a time change the table.
     changes: watch::Sender<()>,
@@ -54,6 +57,16 @@ impl Regions {
             .map(|at| Arc::clone(&regions[at]))
     }
 
+    /// A Region that has seats, as any Store knows it.
+    pub fn remote(&self, id: RegionId) -> Option<Arc<Remote>> {
+        self.table.remotes.load().get(&id).cloned()
+    }
+
+    /// Whether the cluster gives its Regions seats, as far as this Store knows.
+    pub fn is_placed(&self) -> bool {
+        self.is_sharded() && self.root.shard().map().is_placed()
+    }
+
     /// All Regions of this Store, the Root first.
     pub fn each(&self) -> Vec<Arc<Region>> {
         Vec::clone(&self.table.regions.load())
@@ -68,9 +81,9 @@ impl Regions {
         }
     }
 
-    /// The Region that is thought to serve a slot, if this Store has it.
-    pub fn of(&self, slot: Slot) -> Option<Arc<Region>> {
-        self.get(RegionId(self.table.owners.load().of(slot).region))
+    /// The way to the Region that is thought to serve a slot.
+    pub fn of(&self, slot: Slot) -> Option<Target> {
+        self.target(RegionId(self.table.owners.load().of(slot).region))
     }
 
     /// The Region for which another Store has made a request.
@@ -100,17 +113,39 @@ impl Regions {
             )
         });
         let (regions, mut changes) = (self.clone(), region.subscribe_shard());
-        self.learn(region.shard().owners().ranges());
+        self.follow_shard(&region.shard());
         self.store.background.spawn(
             Arc::clone(&region).until_ended(self.clone().ask_each_leader(Arc::clone(&region))),
         );
         self.store.background.spawn(region.until_ended(async move {
             while changes.changed().await.is_ok() {
                 let shard = Arc::clone(&changes.borrow_and_update());
-                regions.learn(shard.owners().ranges());
+                regions.follow_shard(&shard);
                 regions.table.changes.send_replace(());
             }
         }));
+    }
+
+    fn follow_shard(&self, shard: &Shard) {
+        self.learn(shard.owners().ranges());
+        if shard.region() == FIRST_REGION {
+            self.follow_seats(shard.map());
+        }
+    }
+
+    fn follow_seats(&self, map: &Map) {
+        let (mut ended, mut listed) =
+            (BTreeMap::clone(&self.table.remotes.load()), BTreeMap::new());
+        for (id, placement) in &map.placements {
+            let id = RegionId(*id);
+            let remote = ended
+                .remove(&id)
+                .unwrap_or_else(|| Arc::new(Remote::new(self, id)));
+            remote.follow(placement, self.store.id);
+            listed.insert(id, remote);
+        }
+        self.table.remotes.store(Arc::new(listed));
+        ended.values().for_each(|remote| remote.end());
     }
 
     /// This Store has a Region no more. Its tasks end, and requests for it are routed anew.
@@ -121,14 +156,34 @@ impl Regions {
         Some(region)
     }
 
-    /// Runs `work` for every Region, also for later ones, until it is done or its Region is removed.
+    /// Runs `work` for every replica of this Store, also for later ones, until it is done or the replica is removed.
     pub async fn for_each_region<F: Future>(&self, work: impl Fn(Arc<Region>) -> F) -> Infallible {
-        let (mut changes, mut begun, mut running) =
-            (self.subscribe(), BTreeSet::new(), FuturesUnordered::new());
+        let until_ended = |region: Arc<Region>| Arc::clone(&region).until_ended(work(region));
+        self.for_each(|| self.each(), until_ended).await
+    }
+
+    /// Runs `work` for every Region that has seats, also for later ones.
+    pub async fn for_each_remote<F: Future>(&self, work: impl Fn(Arc<Remote>) -> F) -> Infallible {
+        let all = || self.table.remotes.load().values().cloned().collect();
+        self.for_each(all, work).await
+    }
+
+    async fn for_each<T, F: Future>(
+        &self,
+        all: impl Fn() -> Vec<Arc<T>>,
+        work: impl Fn(Arc<T>) -> F,
+    ) -> Infallible {
+        let (mut changes, mut running) = (self.subscribe(), FuturesUnordered::new());
+        // By address, because a Store may get a Region again. The weak pointer keeps the address from being used again.
+        let mut begun = BTreeMap::<usize, Weak<T>>::new();
         loop {
-            for region in self.each() {
-                if begun.insert(region.id()) {
-                    running.push(Arc::clone(&region).until_ended(work(region)));
+            begun.retain(|_, it| it.strong_count() > 0);
+            for it in all() {
+                if begun
+                    .insert(Arc::as_ptr(&it).addr(), Arc::downgrade(&it))
+                    .is_none()
+                {
+                    running.push(work(it));
                 }
             }
             tokio::select! {
@@ -139,8 +194,12 @@ impl Regions {
     }
 
     /// Asks the leader of a Region for its slots, in the background. A Store that redirects its clients gets no refusals to learn from.
-    pub fn doubt(&self, region: Arc<Region>) {
-        if self.is_sharded() && !self.table.is_doubting.swap(true, Ordering::Relaxed) {
+    pub fn doubt(&self, target: Target) {
+        self.look_for_leader(&target);
+        if let Target::Replica(region) = target
+            && self.is_sharded()
+            && !self.table.is_doubting.swap(true, Ordering::Relaxed)
+        {
             let regions = self.clone();
             tokio::spawn(async move {
                 regions.ask_leader(&region).await;
@@ -153,8 +212,12 @@ impl Regions {
     async fn ask_each_leader(self, region: Arc<Region>) {
         let mut leaders = region.subscribe_leader();
         while leaders.changed().await.is_ok() {
-            if region.is_sharded() {
-                self.ask_leader(&region).await;
+            if region.has_seats() && region.leads() {
+                self.announce(&region);
+            } else if region.is_sharded() {
+                // A leader that is frozen must not hold up the announcement of the next one.
+                let (regions, region) = (self.clone(), Arc::clone(&region));
+                tokio::spawn(async move { regions.ask_leader(&region).await });
             }
         }
     }

@@ -274,6 +274,7 @@ impl transport::Handler for Arrivals {
         for region in self.shared.regions.each() {
             region.send_back(store);
         }
+        self.shared.regions.end_watches_of(store);
     }
 
     fn forwarded(&self, request: Request, reply: ForwardReply) {

@@ -103,7 +103,7 @@ pub fn run(config: Config) -> anyhow::Result<End> {
         .with_insight(insight)
         .with_users(acl::Directory::new(settings.users.clone(), commands))?;
     let opener = Opener::start(&settings, identity.store, &engines.raft, reserve)?;
-    let threads = opener.start_peer(&settings, storage, &machine, open)?;
+    let threads = opener.start_peer(&settings, (storage, 0), &machine, open)?;
     let runtime = current_thread_runtime()?;
     let router = threads.router();
     let store = Arc::new(Store {

@@ -240,11 +240,11 @@ impl Opener {
         })
     }
 
-    /// Starts a Region's Peer. The messages of other Stores reach it from now on.
+    /// Starts a Region's Peer, which has this seat. The messages of other Stores reach it from now on.
     pub(super) fn start_peer(
         &self,
         settings: &Settings,
-        storage: PeerStorage,
+        (storage, seat): (PeerStorage, u64),
         machine: &Machine,
         open: OpenDataset,
     ) -> anyhow::Result<RegionThreads> {
@@ -252,6 +252,7 @@ impl Opener {
         let ticks = |ms: u64| (ms / TICK_MS).max(1) as usize;
         let config = PeerConfig {
             region,
+            seat,
             peer: PeerId(self.store.get()),
             store: self.store,
             tick_ms: TICK_MS,

@@ -1,4 +1,4 @@
-//! Keeps the Regions that the Root's map lists on this Store: makes them, opens them at a start, ends them and deletes them.
+//! Keeps the Regions that the Root's map lists for this Store: makes them, opens them at a start, ends them and deletes them.
 //! [`storage::peer_storage::life`] makes each step safe against a crash.
 
 use std::collections::BTreeMap;
@@ -10,7 +10,7 @@ use parking_lot::Mutex;
 use storage::dataset::Obsolete;
 use storage::engine::{Engine, Engines};
 use storage::ids::{FIRST_REGION, RegionId, StoreId};
-use storage::peer_storage::life::{self, Life};
+use storage::peer_storage::life::{self, Life, Record};
 use storage::peer_storage::{bootstrap, vacant};
 use storage::proto::store as pb;
 use storage::snapshot;
@@ -39,7 +39,7 @@ struct Kept {
     kv: KvEngines,
     raft: Arc<dyn Engine>,
     /// As on disk.
-    lives: BTreeMap<RegionId, Life>,
+    lives: BTreeMap<RegionId, Record>,
     running: BTreeMap<RegionId, RegionThreads>,
     /// The kv engines that are open. That of an ended Region stays until its last user has let go.
     engines: BTreeMap<RegionId, Arc<dyn Engine>>,
@@ -67,7 +67,7 @@ impl Keeper {
         if let Some((&id, _)) = kept
             .lives
             .iter()
-            .find(|(id, life)| **life == Life::Made && !listed.contains(id))
+            .find(|(id, record)| record.life == Life::Made && !listed.contains(id))
         {
             anyhow::bail!(
                 "{} is missing, which holds Region {id}. Bring it back, or replace this node: send RAFT.NODE REMOVE {} to another one, \
@@ -79,12 +79,15 @@ impl Keeper {
         // Until then it may be given other founders, and none of its Peers takes part.
         let is_admitted = !vacant::is_new_founder(&root)?;
         for id in listed {
-            let opened = match kept.lives.get(&id) {
+            let record = kept.lives.get(&id);
+            let seat = record.map_or(0, |it| it.seat);
+            let opened = match record.map(|it| it.life) {
                 Some(Life::Begun | Life::Ended) => continue,
-                Some(Life::Made) if is_admitted => kept.start(id, None),
+                Some(Life::Made) if is_admitted => kept.start(id, seat, None),
                 // It comes from a backup.
                 Some(Life::Made) | None => kept.start(
                     id,
+                    seat,
                     Some(pb::Region {
                         id: id.get(),
                         ..bootstrap::region(&root, FIRST_REGION)?
@@ -98,10 +101,13 @@ impl Keeper {
 
     /// Follows the map for as long as it is polled.
     pub(super) async fn follow_map(self, shared: Arc<Shared>) {
-        let (mut changes, mut followed) = (shared.regions.root().subscribe_shard(), (0, 0));
+        let (mut changes, mut followed) =
+            (shared.regions.root().subscribe_shard(), Default::default());
         loop {
             let shard = Arc::clone(&changes.borrow_and_update());
-            let regions = (shard.map().last_region, shard.map().regions.len());
+            let map = shard.map();
+            let seats: usize = map.placements.values().map(|it| it.seats.len()).sum();
+            let regions = (map.last_region, map.regions.len(), map.last_seat, seats);
             if regions == followed {
                 if changes.changed().await.is_err() {
                     return;
@@ -133,27 +139,24 @@ impl Kept {
     fn adjust(&mut self) -> bool {
         let (shard, mut is_done) = (self.shared.regions.root().shard(), true);
         let map = shard.map();
-        // A Region with a greater id is not over: the Root has yet to replay the entry that lists it.
-        let is_over = |id: &RegionId| {
-            id.get() <= map.last_region && map.region_ids().all(|listed| listed != *id)
-        };
-        for id in self
-            .lives
-            .keys()
-            .copied()
-            .filter(is_over)
-            .collect::<Vec<_>>()
-        {
-            is_done &= self.end(id).unwrap_or_else(|error| {
+        let mut over = self.lives.clone();
+        over.retain(|id, record| map.is_over(*id, record.seat));
+        // Those of which something is left afterwards.
+        over.retain(|id, record| {
+            !self.end(*id, record.seat).unwrap_or_else(|error| {
                 FAILED.warn(
                     "cannot delete a Region, and tries again. Check the disk",
                     format!("Region {id}: {error:#}"),
                 );
                 false
-            });
-        }
+            })
+        });
         for listed in &map.regions {
-            if let Err(error) = self.make(listed) {
+            let id = RegionId(listed.id);
+            if let Some(seat) = map.seat_id(id, self.shared.store.id)
+                && !over.contains_key(&id)
+                && let Err(error) = self.make(listed, seat)
+            {
                 FAILED.warn(
                     "cannot make a Region, and tries again. Check the disk",
                     format!("Region {}: {error:#}", listed.id),
@@ -161,53 +164,70 @@ impl Kept {
                 is_done = false;
             }
         }
-        is_done
+        is_done && over.is_empty()
     }
 
-    fn make(&mut self, listed: &pb::Region) -> anyhow::Result<()> {
+    fn make(&mut self, listed: &pb::Region, seat: u64) -> anyhow::Result<()> {
         let id = RegionId(listed.id);
-        match self.lives.get(&id) {
-            Some(Life::Made) if !self.running.contains_key(&id) => return self.start(id, None),
-            Some(Life::Made | Life::Ended) => return Ok(()),
-            Some(Life::Begun) | None => {}
+        match self.lives.get(&id).copied() {
+            Some(Record {
+                life: Life::Made,
+                seat,
+            }) if !self.running.contains_key(&id) => {
+                return self.start(id, seat, None);
+            }
+            record if !life::is_due(record, seat) => return Ok(()),
+            _ => {}
         }
-        life::begin(self.raft.as_ref(), id)?;
-        self.lives.insert(id, Life::Begun);
+        self.lives
+            .insert(id, life::begin(self.raft.as_ref(), id, seat)?);
         folders::remove(&self.shared.store.config.load().dir, id)?;
         let members = self.shared.regions.root().status().members;
         self.start(
             id,
-            Some(first_descriptor(listed, self.shared.store.id, &members)),
+            seat,
+            Some(first_descriptor(
+                listed,
+                self.shared.store.id,
+                seat,
+                &members,
+            )),
         )?;
         tracing::info!("this node has Region {id} from now on");
         Ok(())
     }
 
     /// Opens a Region, and lets it serve. With `first`, its Peer is new and begins with that descriptor.
-    fn start(&mut self, id: RegionId, first: Option<pb::Region>) -> anyhow::Result<()> {
+    fn start(&mut self, id: RegionId, seat: u64, first: Option<pb::Region>) -> anyhow::Result<()> {
         let _named = region_span(id).entered();
         let (store, regions) = (&self.shared.store, &self.shared.regions);
         let (settings, obsolete) = (store.config.snapshot(), Obsolete::default());
         folders::make(&settings.dir, id)?;
-        let planned = regions.root().shard().map().regions_per_node as usize
-            * regions.root().status().members.list.len();
+        let root = regions.root().shard();
+        let copies = match root.map().replicas {
+            0 => regions.root().status().members.list.len(),
+            replicas => replicas as usize,
+        };
+        let planned = root.map().regions_per_node as usize * copies;
         let kv = self.kv.open(&settings, id, planned, &obsolete)?;
         let engines = Engines {
             kv,
             raft: Arc::clone(&self.raft),
         };
         if let Some(first) = first {
-            life::make(&engines, &first)?;
-            self.lives.insert(id, Life::Made);
+            self.lives.insert(id, life::make(&engines, &first, seat)?);
         }
         let storage = open_storage(id, &engines, &settings)?;
         let open = open_dataset(id, &engines, &settings, &obsolete);
         let outstanding = Outstanding::of(store.id, identity::random_u64()?);
-        let machine = regions
-            .root()
-            .machine()
-            .beside(first_dataset(&open, &settings, false)?, outstanding)?;
-        let threads = self.opener.start_peer(&settings, storage, &machine, open)?;
+        let machine = regions.root().machine().beside(
+            first_dataset(&open, &settings, false)?,
+            outstanding,
+            seat > 0,
+        )?;
+        let threads = self
+            .opener
+            .start_peer(&settings, (storage, seat), &machine, open)?;
         self.engines.insert(id, Arc::clone(&engines.kv));
         regions.add(Region::start(
             store,
@@ -219,8 +239,8 @@ impl Kept {
         Ok(())
     }
 
-    /// Ends a Region, and deletes what is left of it. False while its engine is in use.
-    fn end(&mut self, id: RegionId) -> anyhow::Result<bool> {
+    /// Ends this Store's replica of a Region, and deletes what is left of it. False while its engine is in use.
+    fn end(&mut self, id: RegionId, seat: u64) -> anyhow::Result<bool> {
         if let Some(threads) = self.running.remove(&id) {
             let mut ended = self.shared.store.stats.ended_regions.lock();
             if let Some(region) = self.shared.regions.remove(id) {
@@ -230,11 +250,14 @@ impl Kept {
             drop(ended);
             self.opener.links.remove(id);
             threads.stop();
-            tracing::info!("Region {id} has ended");
+            match self.shared.regions.root().shard().map().has(id) {
+                true => tracing::info!("this node has Region {id} no more"),
+                false => tracing::info!("Region {id} has ended"),
+            }
         }
-        if self.lives.get(&id) != Some(&Life::Ended) {
-            life::end(self.raft.as_ref(), id)?;
-            self.lives.insert(id, Life::Ended);
+        if self.lives.get(&id).is_none_or(|it| it.life != Life::Ended) {
+            self.lives
+                .insert(id, life::end(self.raft.as_ref(), id, seat)?);
         }
         if self
             .engines
@@ -257,16 +280,24 @@ impl Kept {
 }
 
 /// What a new Peer begins with: the founders, if its Store is one of them. Any other knows no members, and gets a snapshot.
-fn first_descriptor(listed: &pb::Region, own: StoreId, root: &Members) -> pb::Region {
+fn first_descriptor(listed: &pb::Region, own: StoreId, seat: u64, root: &Members) -> pb::Region {
     let mut first = listed.clone();
     let was_member = |peer: &pb::Peer| StoreId(peer.store_id) < root.next_store;
-    if matches!(&root.list[..], [only] if only.store == own) && first.peers.iter().all(was_member) {
+    if seat == 0
+        && matches!(&root.list[..], [only] if only.store == own)
+        && first.peers.iter().all(was_member)
+    {
         // After RAFT.RECOVER the log may list a Region whose other founders are lost.
         first.peers = vec![pb::Peer {
             id: own.get(),
             store_id: own.get(),
+            seat,
         }];
-    } else if first.peers.iter().all(|peer| peer.store_id != own.get()) {
+    } else if first
+        .peers
+        .iter()
+        .all(|it| (it.store_id, it.seat) != (own.get(), seat))
+    {
         (first.peers, first.epoch) = (Vec::new(), None);
     }
     first

@@ -5,7 +5,7 @@
 //!
 //! | a member | counts |
 //! |---|---|
-//! | is on the roster of every Region | yes |
+//! | is on the roster of every Region that has no seats | yes; with seats, the Region that has the fewest such members decides |
 //! | is silent, or needs a snapshot | for `min-replicas-max-lag` after it has left the roster |
 //! | is killed, stopped or removed | no, like a replica of Redis whose connection has closed |
 
@@ -68,6 +68,7 @@ fn roster(shared: &Shared) -> BTreeSet<StoreId> {
         .regions
         .each()
         .into_iter()
+        .filter(|region| !region.has_seats())
         .map(|region| region.status().roster);
     rosters
         .filter(|roster| !roster.is_empty())
@@ -99,8 +100,11 @@ pub fn count(shared: &Shared) -> Option<u64> {
         let is_waited_for = || is_recent(*at) && !has_ended();
         status.members.get(*store).is_some() && (roster.contains(store) || is_waited_for())
     });
+    let root = shared.regions.root().shard();
+    let placements = root.map().placements.values();
+    let copies = placements.map(|it| it.taken().filter(|store| seen.contains_key(store)).count());
     // One of the members leads, or is about to.
-    let counted = (seen.len().saturating_sub(1) + of_redis.count()) as u64;
+    let counted = (copies.min().unwrap_or(seen.len()).saturating_sub(1) + of_redis.count()) as u64;
     good.counted.store(counted, Ordering::Relaxed);
     Some(counted)
 }

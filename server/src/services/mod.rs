@@ -14,6 +14,7 @@
 pub mod backups;
 pub mod cache;
 pub mod clients;
+pub mod feeds;
 pub mod good_replicas;
 mod handlers;
 pub mod imports;
@@ -52,6 +53,8 @@ pub struct Shared {
     pub late: clients::Late,
     /// Who has subscribed to what.
     pub pubsub: pubsub::PubSub,
+    /// What they hear of Regions with seats.
+    pub feeds: feeds::Feeds,
     /// The leader may not evict, though the data exceeds the limit.
     pub eviction_is_held_back: AtomicBool,
     /// The settings of all Stores.
@@ -79,6 +82,7 @@ impl Shared {
     pub fn new(store: Arc<Store>, regions: Regions, registry: registry::Registry) -> Self {
         Self {
             clients: ClientRegistry::new(store.id),
+            feeds: feeds::Feeds::default(),
             store,
             regions,
             registry,

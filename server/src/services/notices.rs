@@ -1,5 +1,6 @@
 //! Keyspace notifications, and messages that entries publish. Every Store notifies its own subscribers as it executes entries. So
-//! subscribers on every node get them after the commit, without any message between nodes.
+//! subscribers on every node get them after the commit, without any message between nodes. For a Region with seats, a feed
+//! brings them from its leader instead ([`feeds`]).
 //!
 //! Only the Store that answers a read knows that a key was missed. It publishes that event to all.
 
@@ -11,8 +12,8 @@ use storage::dataset::{Event, MISSED};
 use storage::ids::LogIndex;
 use tokio::sync::mpsc::{self, Receiver};
 
-use super::Shared;
 use super::pubsub::{self, Teller};
+use super::{Shared, feeds};
 use crate::config::key_events::{Channel, KeyEvents};
 use crate::machine::Notice;
 use crate::notify::pubsub::{Message, Said, Space};
@@ -24,10 +25,13 @@ const MOST_MISSES: usize = 1 << 20;
 /// Misses that are sent together at most.
 const MISSES_AT_ONCE: usize = 4096;
 
+/// The way of misses to the other Stores.
+type Misses = mpsc::Sender<EventMessage>;
+
 /// A message that tells of an event.
-struct EventMessage {
-    channel: Vec<u8>,
-    text: Vec<u8>,
+pub(super) struct EventMessage {
+    pub(super) channel: Vec<u8>,
+    pub(super) text: Vec<u8>,
     said: Said,
 }
 
@@ -56,34 +60,37 @@ pub async fn serve(shared: Arc<Shared>) {
             misses.clone(),
         )))
     };
+    let feed = async |remote| drop(tokio::spawn(feeds::follow(Arc::clone(&shared), remote)));
     tokio::select! {
         never = shared.regions.for_each_region(begin) => match never {},
+        never = shared.regions.for_each_remote(feed) => match never {},
         never = pubsub::follow_ends(&shared) => match never {},
     }
 }
 
-async fn serve_region(
-    shared: Arc<Shared>,
-    region: Arc<Region>,
-    misses: mpsc::Sender<EventMessage>,
-) {
-    let (teller, mut has_ended) = (Teller::begin(&shared, &region), false);
+async fn serve_region(shared: Arc<Shared>, region: Arc<Region>, misses: Misses) {
+    // With seats, only the misses come this way.
+    let teller = (!region.has_seats()).then(|| Teller::begin(&shared, region.id()));
+    if let Some(teller) = &teller {
+        region.notices().await_entry(teller.awaited());
+    }
+    let mut has_ended = false;
     loop {
         let taken = region.notices().take();
-        let mut told = LogIndex(0);
-        for (said, notice) in taken.notices {
-            if let Said::InEntry(_, index) = said
-                && told.next() < index
-            {
-                told = LogIndex(index.get() - 1);
-                teller.has_told(told, 0);
+        if let Some(teller) = &teller {
+            tell_all(&shared, teller, taken.notices, Some(&misses)).await;
+            teller.has_told(taken.executed, taken.last_commit);
+        } else {
+            for (said, notice) in taken.notices {
+                match notice {
+                    Notice::Event(event) => tell_event(&shared, &event, said, Some(&misses)),
+                    _ => pubsub::have_missed(&shared, said, "reads have missed too many keys"),
+                }
             }
-            tell(&shared, &teller, said, notice, &misses).await;
         }
-        teller.has_told(taken.executed, taken.last_commit);
         if has_ended {
             region.notices().end();
-            return teller.end();
+            return teller.map_or((), Teller::end);
         }
         // Others of this thread come in between.
         tokio::task::yield_now().await;
@@ -94,29 +101,51 @@ async fn serve_region(
     }
 }
 
+/// Tells this Store's subscribers the notices of a Region, in order.
+pub(super) async fn tell_all(
+    shared: &Arc<Shared>,
+    teller: &Teller<'_>,
+    notices: Vec<(Said, Notice)>,
+    misses: Option<&Misses>,
+) {
+    let mut told = LogIndex(0);
+    for (said, notice) in notices {
+        if let Said::InEntry(_, index) = said
+            && told.next() < index
+        {
+            told = LogIndex(index.get() - 1);
+            teller.has_told(told, 0);
+        }
+        tell(shared, teller, said, notice, misses).await;
+    }
+}
+
 /// Tells this Store's subscribers, and adds what the other Stores have to hear to `misses`.
+fn tell_event(shared: &Arc<Shared>, event: &Event, said: Said, misses: Option<&Misses>) {
+    let misses = misses.filter(|_| event.kind == MISSED && shared.store.transport().is_some());
+    for mut told in messages(shared.store.config.load().key_events, event, said) {
+        pubsub::deliver(shared, &told.message());
+        let Some(misses) = misses else {
+            continue;
+        };
+        if let Said::InEntry(..) = said {
+            told.said = Said::At(Instant::now());
+        }
+        if misses.try_send(told).is_err() {
+            pubsub::others_have_missed(shared);
+        }
+    }
+}
+
 async fn tell(
     shared: &Arc<Shared>,
     teller: &Teller<'_>,
     said: Said,
     notice: Notice,
-    misses: &mpsc::Sender<EventMessage>,
+    misses: Option<&Misses>,
 ) {
     match notice {
-        Notice::Event(event) => {
-            for mut told in messages(shared.store.config.load().key_events, &event, said) {
-                pubsub::deliver(shared, &told.message());
-                if event.kind != MISSED || shared.store.transport().is_none() {
-                    continue;
-                }
-                if let Said::InEntry(..) = said {
-                    told.said = Said::At(Instant::now());
-                }
-                if misses.try_send(told).is_err() {
-                    pubsub::others_have_missed(shared);
-                }
-            }
-        }
+        Notice::Event(event) => tell_event(shared, &event, said, misses),
         Notice::Message {
             space,
             channel,
@@ -147,7 +176,11 @@ async fn send_misses(shared: Arc<Shared>, mut misses: Receiver<EventMessage>) {
 }
 
 /// The messages that tell of an event, in Redis's order.
-fn messages(wanted: KeyEvents, event: &Event, said: Said) -> SmallVec<[EventMessage; 2]> {
+pub(super) fn messages(
+    wanted: KeyEvents,
+    event: &Event,
+    said: Said,
+) -> SmallVec<[EventMessage; 2]> {
     let mut messages = SmallVec::new();
     if !wanted.has(event.kind) {
         return messages;

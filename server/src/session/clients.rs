@@ -1,5 +1,6 @@
 //! Every connection, as CLIENT LIST shows them and CLIENT KILL finds them.
 
+use super::Watch;
 use super::blocked::Blocked;
 use super::traffic::Traffic;
 use super::{Queue, ids};
@@ -18,7 +19,6 @@ use std::time::Instant;
 use parking_lot::{Mutex, RwLock};
 use resp::Protocol;
 use rustix::time::{ClockId, clock_gettime};
-use storage::dataset::Watch;
 use storage::ids::{DbIndex, StoreId};
 
 /// Where a connection comes from.

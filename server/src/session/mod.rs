@@ -8,6 +8,7 @@ mod login;
 mod queue;
 mod tracks;
 mod traffic;
+mod watch;
 
 use std::sync::Arc;
 use std::sync::atomic::Ordering;
@@ -20,8 +21,8 @@ use storage::proto::command::Request;
 pub use clients::{Address, Client, ClientRegistry};
 pub use login::Login;
 pub use queue::{Queue, Queued};
-use storage::dataset::Watch;
 pub use tracks::Tracks;
+pub use watch::{Lodged, Watch};
 
 use crate::acl::Users;
 use crate::notify::monitor::Feed;

@@ -1,15 +1,18 @@
 //! Decides which Regions there are, and which slots move next. It is a pure function of the Root's state, and comes to rest.
 //!
 //! Pinned slots go to their Regions. The others are spread evenly by number: each Region keeps its lowest ones, so only a surplus moves.
+//! Once the cluster gives seats, only Regions with seats get slots. The Root and older Regions are emptied, because every Store has them.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 
-use storage::ids::{RegionId, SLOT_COUNT, Slot};
-use storage::proto::shard::{Move, SlotRange};
+use storage::ids::{FIRST_REGION, RegionId, SLOT_COUNT, Slot};
+use storage::proto::shard::{Map, Move, SlotRange};
 use storage::shard::{Shard, Slots};
 
 /// The most Regions of a cluster. Each takes threads and files on every Store.
 pub const MOST_REGIONS: usize = 256;
+/// The same if they have seats. Each still has 16 slots.
+const MOST_PLACED_REGIONS: usize = 1024;
 
 /// What the Root's leader does next.
 #[derive(Clone, Debug, PartialEq)]
@@ -31,8 +34,13 @@ pub fn wanted_regions(root: &Shard, voters: usize, configured: u32) -> usize {
     } else {
         root.map().regions_per_node
     };
+    let most = if root.map().is_placed() {
+        MOST_PLACED_REGIONS
+    } else {
+        MOST_REGIONS
+    };
     match root.map().is_wanted {
-        true => (voters * per_node as usize).clamp(1, MOST_REGIONS),
+        true => (voters * per_node as usize).clamp(1, most),
         false => 1,
     }
 }
@@ -48,7 +56,7 @@ pub fn next_step(
     if !root.is_sharded() || map.is_paused {
         return None;
     }
-    if map.region_ids().count() < regions {
+    if eligible(map).count() < regions {
         return map.leaving.is_empty().then_some(Task::AddRegion);
     }
     let flows = flows(root, regions);
@@ -71,13 +79,19 @@ pub fn next_step(
     if !flows.is_empty() || !map.moves.is_empty() {
         return None;
     }
-    let empty = map
-        .region_ids()
-        .skip(regions)
-        .find(|region| root.owners().slots_of(*region).is_empty());
+    let wanted: BTreeSet<_> = eligible(map).take(regions).chain([FIRST_REGION]).collect();
+    let mut others = map.region_ids().filter(|region| !wanted.contains(region));
+    let empty = others.find(|region| root.owners().slots_of(*region).is_empty());
     empty
         .map(Task::RemoveRegion)
         .or((!map.is_balanced).then_some(Task::Settle))
+}
+
+/// The Regions that may get slots, ascending.
+fn eligible(map: &Map) -> impl Iterator<Item = RegionId> {
+    let needs_seats = map.is_wanted && map.is_placed();
+    map.region_ids()
+        .filter(move |id| !needs_seats || map.placement(*id).is_some())
 }
 
 /// How many slots are not yet where they belong among this number of `regions`.
@@ -95,8 +109,7 @@ fn flows(root: &Shard, regions: usize) -> BTreeMap<(RegionId, RegionId), Vec<Slo
         free -= pinned.len();
     }
     // With the Regions that are yet to be made.
-    let ids = map
-        .region_ids()
+    let ids = eligible(map)
         .chain((map.last_region.max(1) + 1..).map(RegionId))
         .take(regions);
     let mut room: BTreeMap<RegionId, usize> = ids

@@ -4,26 +4,28 @@ use std::convert::Infallible;
 use std::sync::Arc;
 use std::time::{Duration, Instant};
 
-use storage::ids::{FIRST_REGION, SLOT_COUNT, Slot};
+use storage::ids::{FIRST_REGION, RegionId, SLOT_COUNT, StoreId};
+use storage::level::PLACEMENT;
+use storage::proto::remote::Batch;
 use storage::proto::shard::step::Action;
-use storage::proto::shard::{Empty, SlotRange};
+use storage::proto::shard::{Empty, Map, Move, Placement, Reason, Reseat};
 use storage::proto::store::{self, Peer, RegionEpoch, StoreAddress};
 use storage::shard::Shard;
 use tokio::time::{sleep, timeout};
 
-use super::balancer::{self, Task};
+use super::balancer::{self, Task as Slots};
+use super::nodes::Watcher;
+use super::placement::{self, Nodes, Task};
 use super::{LOOK_INTERVAL, leaders, until_sharded};
 use crate::raftstore::Member;
 use crate::region::Region;
 use crate::region::outcome::Failure;
+use crate::route::Target;
 use crate::services::Shared;
 use crate::store::unreadable;
 
 /// The size of a move, unless one slot is larger. Its keys exist twice for a while, and an abort wastes it.
 const BATCH_BYTES: u64 = 64 << 20;
-/// A move has this many keys or this many slots, whatever the average says: one large value, or deleted keys on disk, distort that.
-const LEAST_KEYS: u64 = 1000;
-const LEAST_SLOTS: usize = 64;
 /// With `maxmemory`, a move takes at most one part in this many of it.
 const MEMORY_PARTS: u64 = 32;
 /// Regions end this long after the last move, so that no request is on its way to them, and all Stores have seen them emptied.
@@ -34,40 +36,47 @@ const LEADERS_PATIENCE: Duration = Duration::from_secs(5);
 /// Runs as long as the Store.
 pub(super) async fn run(shared: &Arc<Shared>) -> Infallible {
     let (root, mut changes) = (shared.regions.root(), shared.regions.subscribe());
-    // The revision and the number of Regions at which nothing was left to do.
-    let (mut at_rest, mut last_busy) = (None, Instant::now());
+    // The revision, the number of Regions and the Stores at which nothing was left to do.
+    let (mut at_rest, mut last_busy, mut watcher) = (None, Instant::now(), Watcher::default());
     loop {
         until_sharded(shared).await;
-        let is_quiet = timeout(LOOK_INTERVAL, changes.changed()).await.is_err();
-        let shard = root.shard();
-        if !root.leads() || shard.map().is_balanced || !shard.map().moves.is_empty() {
+        if timeout(LOOK_INTERVAL, changes.changed()).await.is_err() {
+            repair_catalogs(shared).await;
+        }
+        let (shard, settings) = (root.shard(), shared.store.config.snapshot());
+        let map = shard.map();
+        let is_busy = !map.moves.is_empty() || !map.placements.values().all(Placement::is_settled);
+        if !root.leads() || map.is_balanced || is_busy {
             last_busy = Instant::now();
         }
         if !root.leads() {
+            watcher = Watcher::default();
             continue;
         }
-        if is_quiet {
-            repair_catalogs(shared).await;
-        }
-        let regions = balancer::wanted_regions(
-            &shard,
-            root.status().voters,
-            shared.store.config.load().regions_per_node,
-        );
-        if at_rest == Some((shard.map().revision, regions)) {
+        let nodes = match map.is_placed() || settings.shard_replicas > 0 {
+            true => watcher.look(shared).await,
+            false => Nodes::new(),
+        };
+        let may_place = map.is_placed() || (root.level() >= PLACEMENT && !watcher.makes_backups());
+        if map.is_wanted && may_place && ![0, map.replicas].contains(&settings.shard_replicas) {
+            let _ = log(shared, &shard, Action::Replicas(settings.shard_replicas)).await;
             continue;
         }
-        match next_task(shared, &shard, regions).await {
+        let regions =
+            balancer::wanted_regions(&shard, root.status().voters, settings.regions_per_node);
+        let state = Some((map.revision, regions, nodes.clone()));
+        if at_rest == state {
+            continue;
+        }
+        let now_ms = shared.store.time.now_ms();
+        match placement::next_step(&shard, &nodes, regions, now_ms) {
             Some(task) => {
                 if let Err(failure) = carry_out(shared, &shard, task, last_busy.elapsed()).await {
                     tracing::debug!("the balancer tries again: {failure:?}");
                 }
             }
-            None if shard.map().is_balanced
-                && shared.store.time.now_ms()
-                    > shard.map().rest_until_ms + GRACE.as_millis() as u64 =>
-            {
-                at_rest = Some((shard.map().revision, regions));
+            None if map.is_balanced && now_ms > map.rest_until_ms + GRACE.as_millis() as u64 => {
+                at_rest = state;
             }
             None => {}
         }
@@ -76,54 +85,24 @@ pub(super) async fn run(shared: &Arc<Shared>) -> Infallible {
 
 /// The Store that has changed the catalog may have died before it passed it on.
 async fn repair_catalogs(shared: &Shared) {
-    let (root, mut behind) = (shared.regions.root(), shared.regions.each());
-    behind.retain(|it| {
-        it.leader().is_some()
-            && (it.shard().catalog() < root.shard().catalog() || it.level() < root.level())
-    });
+    let regions = &shared.regions;
+    let is_due = |it: &Arc<Region>| {
+        // Leaders of the versions before seats leave it to the Root's.
+        let is_its_duty =
+            it.leads() || (!it.has_seats() && it.leader().is_some() && regions.root().leads());
+        is_its_duty && regions.lacks_catalog(it)
+    };
+    let behind: Vec<_> = regions
+        .each()
+        .into_iter()
+        .filter(is_due)
+        .map(Target::Replica)
+        .collect();
     if !behind.is_empty()
-        && let Err(failure) = shared.regions.send_catalog(&behind).await
+        && let Err(failure) = regions.send_catalog(&behind).await
     {
         tracing::debug!("a Region still lacks the catalog: {failure:?}");
     }
-}
-
-/// On another thread, because it waits for the lock of a source.
-async fn next_task(shared: &Arc<Shared>, shard: &Arc<Shard>, regions: usize) -> Option<Task> {
-    let (shared, shard) = (Arc::clone(shared), Arc::clone(shard));
-    let decide = move || {
-        let bytes = match shared.store.config.load().maxmemory_bytes / MEMORY_PARTS {
-            0 => BATCH_BYTES,
-            part => part.min(BATCH_BYTES),
-        };
-        let batch = |source, slots: &[Slot]| {
-            shared
-                .regions
-                .get(source)
-                .map_or(0, |source| fitting(&source, slots, bytes))
-        };
-        balancer::next_step(&shard, regions, shared.store.time.now_ms(), batch)
-    };
-    tokio::task::spawn_blocking(decide).await.ok()?
-}
-
-/// How many of these slots fit into `bytes`, if their keys are as large as the Region's average.
-fn fitting(source: &Region, slots: &[Slot], bytes: u64) -> usize {
-    let dataset = source.memory();
-    let on_disk = if dataset.has_cold_keys() {
-        source.disk_bytes().0
-    } else {
-        0
-    };
-    let key_bytes =
-        dataset.data_bytes().max(on_disk) / dataset.count_keys_in(&[SlotRange::ALL]).max(1);
-    let mut keys = 0;
-    let fits = |(nth, slot): &(usize, &Slot)| {
-        let is_tiny = keys == 0 || (keys < LEAST_KEYS && *nth < LEAST_SLOTS);
-        keys += dataset.count_keys_in(&[SlotRange::of(**slot)]);
-        is_tiny || keys * key_bytes <= bytes
-    };
-    slots.iter().enumerate().take_while(fits).count()
 }
 
 /// `idle` is the time since the last move.
@@ -135,41 +114,100 @@ async fn carry_out(
 ) -> Result<(), Failure> {
     let (regions, map) = (&shared.regions, shard.map());
     let (action, news) = match task {
-        Task::AddRegion => (Action::AddRegion(founded(regions.root())), None),
-        Task::Plan(_) if regions.any(Region::is_low_on_disk) => return Ok(()),
-        Task::Plan(plan) => {
-            if map.failures.contains_key(&plan.source) {
-                sleep(LOOK_INTERVAL).await;
-            }
-            (Action::Plan(plan), None)
+        Task::Found(stores) => (
+            Action::AddRegion(founded(regions.root(), |it| stores.contains(&it))),
+            None,
+        ),
+        Task::Reseat(reseat) => (Action::Reseat(reseat), Some(describe(reseat))),
+        Task::Lead(leaders) => (Action::Leaders(leaders), None),
+        Task::Slots(Slots::AddRegion) => {
+            (Action::AddRegion(founded(regions.root(), |_| true)), None)
         }
-        Task::RemoveRegion(_) if idle < GRACE && !map.is_balanced => return Ok(()),
-        Task::RemoveRegion(id) => {
-            regions
-                .inherit_scripts(&*regions.get(id).ok_or(Failure::Elsewhere)?)
-                .await?;
+        Task::Slots(Slots::Plan(_)) if regions.any(Region::is_low_on_disk) => return Ok(()),
+        Task::Slots(Slots::Plan(plan)) => {
+            (Action::Plan(first_batch(shared, map, plan).await?), None)
+        }
+        Task::Slots(Slots::RemoveRegion(_)) if idle < GRACE && !map.is_balanced => return Ok(()),
+        Task::Slots(Slots::RemoveRegion(id)) => {
+            regions.inherit_scripts(id).await?;
             (Action::RemoveRegion(id.get()), None)
         }
-        Task::Settle if !map.is_wanted => (
-            Action::Settle(Empty {}),
-            Some("all slots are in one Region again: sharding is off"),
-        ),
-        Task::Settle if idle < LEADERS_PATIENCE && !leaders::are_spread(shared) => return Ok(()),
-        Task::Settle => (Action::Settle(Empty {}), Some("the slots are balanced")),
+        Task::Slots(Slots::Settle) => {
+            let news = match map.is_wanted {
+                false => "all slots are in one Region again: sharding is off",
+                true if idle < LEADERS_PATIENCE && !leaders::are_spread(shared) => return Ok(()),
+                true => "the slots are balanced",
+            };
+            (Action::Settle(Empty {}), Some(news.to_owned()))
+        }
     };
-    let outcome = regions.step_at(FIRST_REGION, action, map.revision).await?;
-    match news {
-        _ if !outcome.has_counted => sleep(LOOK_INTERVAL).await,
-        Some(news) => tracing::info!("{news}"),
-        None => {}
+    if let (true, Some(news)) = (log(shared, shard, action).await?, news) {
+        tracing::info!("{news}");
     }
     Ok(())
 }
 
-/// A new Region, with the Root's voters.
-fn founded(root: &Region) -> store::Region {
+/// Logs a step for the map of `shard`. If it does not count, the next one waits for a moment.
+async fn log(shared: &Shared, shard: &Shard, action: Action) -> Result<bool, Failure> {
+    let outcome = shared
+        .regions
+        .step_at(FIRST_REGION, action, shard.map().revision)
+        .await?;
+    if !outcome.has_counted {
+        sleep(LOOK_INTERVAL).await;
+    }
+    Ok(outcome.has_counted)
+}
+
+/// The same plan with as many of its slots as fit one move.
+async fn first_batch(shared: &Shared, map: &Map, plan: Move) -> Result<Move, Failure> {
+    if map.failures.contains_key(&plan.source) {
+        sleep(LOOK_INTERVAL).await;
+    }
+    let bytes = match shared.store.config.load().maxmemory_bytes / MEMORY_PARTS {
+        0 => BATCH_BYTES,
+        part => part.min(BATCH_BYTES),
+    };
+    let batch = Batch {
+        slots: plan.slots,
+        bytes,
+    };
+    let slots = shared
+        .regions
+        .fitting(RegionId(plan.source), &batch)
+        .await?;
+    Ok(Move { slots, ..plan })
+}
+
+/// A change of seats, and its reason.
+pub fn describe(reseat: Reseat) -> String {
+    let Reseat {
+        region, from, to, ..
+    } = reseat;
+    let what = match (from, to) {
+        (0, _) => format!("Region {region} is copied to node {to}"),
+        (_, 0) => format!("Region {region} leaves node {from}"),
+        _ => format!("Region {region} moves from node {from} to node {to}"),
+    };
+    let why = match reseat.reason() {
+        Reason::Even => "to even out the nodes".to_owned(),
+        Reason::Zones => "to spread its copies over the zones".to_owned(),
+        Reason::Copies => "to have shard-replicas copies".to_owned(),
+        Reason::Lost => format!("because node {from} does not answer"),
+        Reason::Removal => format!("because node {from} is being removed"),
+    };
+    format!("{what}, {why}")
+}
+
+/// A new Region, on those voters of the Root that pass `is_founder`.
+fn founded(root: &Region, is_founder: impl Fn(StoreId) -> bool) -> store::Region {
     let members = root.status().members;
-    let voters = || members.list.iter().filter(|member| member.voter);
+    let voters = || {
+        members
+            .list
+            .iter()
+            .filter(|it| it.voter && is_founder(it.store))
+    };
     let address = |member: &Member| StoreAddress {
         store_id: member.store.get(),
         host: member.host.clone(),
@@ -187,6 +225,8 @@ fn founded(root: &Region) -> store::Region {
             .map(|member| Peer {
                 id: member.store.get(),
                 store_id: member.store.get(),
+                // The Root gives it.
+                seat: 0,
             })
             .collect(),
         hash_seed: root.hash_seed().unwrap_or_else(unreadable),

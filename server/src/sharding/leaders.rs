@@ -1,7 +1,8 @@
 //! Spreads the leaders of the Regions over the Stores.
 //!
 //! A Store hands a Region to one that leads at least two fewer, so the differences shrink to one. The Root stays where priorities put it,
-//! and both ends of a move are left alone.
+//! and both ends of a move are left alone. If Regions have seats, no Store knows all leaders. Then the map names the Store that is to lead
+//! each ([`super::placement`]).
 
 use std::convert::Infallible;
 use std::sync::Arc;
@@ -12,6 +13,7 @@ use storage::ids::StoreId;
 use super::{LOOK_INTERVAL, until_sharded};
 use crate::os::beat;
 use crate::region::Region;
+use crate::route::Target;
 use crate::services::Shared;
 
 /// For so long after a transfer, a Region without the lease is left alone: its transfer is under way, or has just failed.
@@ -35,26 +37,28 @@ pub(super) async fn run(shared: &Shared) -> Infallible {
         until_sharded(shared).await;
         beat::next(LOOK_INTERVAL).await;
         let (regions, root) = (shared.regions.each(), shared.regions.root().shard());
-        let Some(leaders) =
-            all_leaders(&regions).filter(|_| root.map().is_wanted && !root.map().is_paused)
-        else {
+        if !root.map().is_wanted || root.map().is_paused {
             continue;
-        };
+        }
+        let leaders = all_leaders(&regions).filter(|_| !root.map().is_placed());
         let may_retry = last_transfer.elapsed() >= RETRY_PAUSE;
         let is_settled =
             |region: &Region| region.has_lease() || (may_retry && region.is_in_office());
         let mut free = regions[1..]
             .iter()
             .filter(|region| is_settled(region) && root.map().is_free(region.id()));
-        let choose = |region| {
-            Some((
-                region,
-                successor(shared.store.id, &leaders, &candidates(shared, region))?,
-            ))
+        let choose = |region: &Region| match root.map().placement(region.id()) {
+            Some(placement) => Some(StoreId(placement.leader))
+                .filter(|to| *to != shared.store.id && candidates(shared, region).contains(to)),
+            None => successor(
+                shared.store.id,
+                leaders.as_ref()?,
+                &candidates(shared, region),
+            ),
         };
-        if let Some((region, to)) = free.find_map(|region| choose(&**region)) {
+        if let Some((region, to)) = free.find_map(|region| Some((region, choose(region)?))) {
             tracing::info!(
-                "node {to} leads fewer Regions, and is to lead Region {}",
+                "node {to} is to lead Region {}, to even out the leaders",
                 region.id()
             );
             region.transfer_leader(to);
@@ -65,6 +69,20 @@ pub(super) async fn run(shared: &Shared) -> Infallible {
 
 /// Whether no Store has a Region to hand over, as the Root's leader sees it.
 pub(super) fn are_spread(shared: &Shared) -> bool {
+    let root = shared.regions.root().shard();
+    if root.map().is_placed() {
+        let is_misled = |target: &Target| {
+            let placement = root.map().placement(target.id());
+            placement.is_some_and(|it| target.leader() != Some(StoreId(it.leader)))
+        };
+        let mut misled = shared.regions.targets();
+        misled.retain(is_misled);
+        // An announcement may be lost.
+        misled
+            .iter()
+            .for_each(|it| shared.regions.look_for_leader(it));
+        return misled.is_empty();
+    }
     let candidates = candidates(shared, shared.regions.root());
     all_leaders(&shared.regions.each()).is_some_and(|leaders| {
         leaders

@@ -3,8 +3,9 @@
 //! | who | decides, without I/O | acts |
 //! |---|---|---|
 //! | the Root's leader: makes and ends Regions, plans moves | [`balancer`] | `balancing` |
+//! | the same: chooses the Stores and the leader of each Region | [`placement`] | `balancing`, `nodes` |
 //! | a Region's leader: carries out its moves, deletes what they leave behind | [`mover`], `pace` | `moving` |
-//! | every Store: hands Regions to Stores that lead fewer | [`leaders`] | [`leaders`] |
+//! | every Store: hands Regions to the Stores that are to lead them | [`leaders`] | [`leaders`] |
 //!
 //! Whatever must outlast a Store is in the logs. A leader that finds a move of its predecessor open settles it: the move is aborted unless
 //! it is committed, and the balancer plans another one.
@@ -14,13 +15,17 @@ mod balancing;
 pub mod leaders;
 pub mod mover;
 mod moving;
+mod nodes;
 mod pace;
+pub mod placement;
 
 use std::convert::Infallible;
 use std::sync::Arc;
 use std::time::Duration;
 
 use crate::services::Shared;
+
+pub use balancing::describe;
 
 /// Between two looks for work, unless an entry brings some sooner.
 const LOOK_INTERVAL: Duration = Duration::from_millis(250);

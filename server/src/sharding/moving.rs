@@ -127,9 +127,10 @@ async fn next_step(
 async fn send(shared: &Shared, region: RegionId, action: Action) -> Option<StepOutcome> {
     let regions = &shared.regions;
     if let Action::Expect(plan) = &action
-        && let Some(target) = regions
-            .get(region)
-            .filter(|it| it.shard().catalog() < plan.catalog || it.level() < regions.root().level())
+        && let Some(target) = regions.target(region)
+        && target.replica().is_none_or(|it| {
+            it.shard().catalog() < plan.catalog || it.level() < regions.root().level()
+        })
     {
         // If that fails, the step does not count.
         let _ = regions.send_catalog(&[target]).await;

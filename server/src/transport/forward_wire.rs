@@ -192,6 +192,7 @@ mod tests {
             error: "e".to_owned(),
         };
         let response = |length| RaftCmdResponse {
+            index: 0,
             elsewhere: None,
             header: Some(header.clone()),
             replies: vec![b'r'; length].into(),

@@ -317,7 +317,11 @@ mod tests {
             ..Entry::default()
         });
         // What every message has besides is room enough for the log's head.
-        let peer = Some(Peer { id: 1, store_id: 1 });
+        let peer = Some(Peer {
+            seat: 0,
+            id: 1,
+            store_id: 1,
+        });
         RaftMessage {
             region_id: 1,
             from_peer: peer,

@@ -335,6 +335,9 @@ impl Dataset {
         self.begin(index, term, now_ms, 0);
         self.applied.conf_state = Some(conf_state);
         self.configured = Some(region);
+        if self.shard.map().is_placed() {
+            Arc::make_mut(&mut self.shard).note_members(now_ms);
+        }
     }
 
     /// Whether an entry changed the configuration and no checkpoint was begun since: a new member waits for one.

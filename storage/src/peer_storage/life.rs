@@ -1,7 +1,8 @@
 //! The life of a Region besides the Root on one Store.
 //!
 //! The Root's map says which Regions exist, but a start replays it from an older checkpoint. So the raft engine has a record for each
-//! Region that the Store ever had. A Peer that was made a second time would have forgotten its votes.
+//! Region that the Store ever had. A Peer that was made a second time would have forgotten its votes. So a Store gets a
+//! Region again only with another seat, which the record names too.
 //!
 //! | record | the Region's kv engine | after a crash |
 //! |---|---|---|
@@ -32,38 +33,81 @@ pub enum Life {
     Ended = 3,
 }
 
+/// The life of a Store's newest Peer of a Region.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub struct Record {
+    /// How far it is.
+    pub life: Life,
+    /// Its seat; 0 in a Region without seats.
+    pub seat: u64,
+}
+
+impl Record {
+    /// One byte, and the seat unless that is 0.
+    fn encode(self) -> Vec<u8> {
+        let seat = (self.seat > 0).then_some(self.seat.to_be_bytes());
+        std::iter::once(self.life as u8)
+            .chain(seat.into_iter().flatten())
+            .collect()
+    }
+
+    fn decode(value: &[u8]) -> Option<Self> {
+        let (code, seat) = value.split_first()?;
+        let lives = [Life::Begun, Life::Made, Life::Ended];
+        Some(Self {
+            life: lives.into_iter().find(|life| *life as u8 == *code)?,
+            seat: match seat {
+                [] => 0,
+                seat => u64::from_be_bytes(seat.try_into().ok()?),
+            },
+        })
+    }
+}
+
+/// Whether a Peer with this seat is yet to be made, on a Store that has this record of its Region.
+pub fn is_due(record: Option<Record>, seat: u64) -> bool {
+    record.is_none_or(|it| match it.life {
+        Life::Begun => it.seat <= seat,
+        Life::Made => false,
+        Life::Ended => it.seat < seat,
+    })
+}
+
 /// The records of all Regions.
-pub fn read(raft: &dyn Engine) -> Result<BTreeMap<RegionId, Life>> {
+pub fn read(raft: &dyn Engine) -> Result<BTreeMap<RegionId, Record>> {
     let [start, end] = [0, u64::MAX].map(|id| keys::region_life(RegionId(id)));
     let records = raft.scan(&start, &end).map(|pair| {
         let (key, value) = pair?;
         let id = key.last_chunk().map(|id| RegionId(u64::from_be_bytes(*id)));
-        let life = [Life::Begun, Life::Made, Life::Ended]
-            .into_iter()
-            .find(|life| *value == [*life as u8]);
-        id.zip(life)
+        id.zip(Record::decode(&value))
             .ok_or_else(|| Error::corrupt("Region", "its record has an unknown form"))
     });
     records.collect()
 }
 
 /// Call it before the Region's kv engine is created.
-pub fn begin(raft: &dyn Engine, id: RegionId) -> Result<()> {
-    note(raft, id, Life::Begun, WriteBatch::new())
+pub fn begin(raft: &dyn Engine, id: RegionId, seat: u64) -> Result<Record> {
+    note(raft, id, Life::Begun, seat, WriteBatch::new())
 }
 
 /// Writes the first records of a Peer, as [`super::PeerStorage::bootstrap`] does for the Root. Restored data stays.
-pub fn make(engines: &Engines, region: &Region) -> Result<()> {
+pub fn make(engines: &Engines, region: &Region, seat: u64) -> Result<Record> {
     let (raft, kv) = first_states(engines, region)?;
     engines.kv.write(kv, Durability::Synced)?;
-    note(engines.raft.as_ref(), RegionId(region.id), Life::Made, raft)
+    note(
+        engines.raft.as_ref(),
+        RegionId(region.id),
+        Life::Made,
+        seat,
+        raft,
+    )
 }
 
 /// Call it when the Peer has stopped, and before any of its data is deleted.
-pub fn end(raft: &dyn Engine, id: RegionId) -> Result<()> {
+pub fn end(raft: &dyn Engine, id: RegionId, seat: u64) -> Result<Record> {
     let mut batch = WriteBatch::new();
     batch.delete(keys::raft_state(id));
-    note(raft, id, Life::Ended, batch)
+    note(raft, id, Life::Ended, seat, batch)
 }
 
 /// Deletes what is left of an ended Region's log.
@@ -85,7 +129,15 @@ pub fn delete_log(raft: &dyn Engine, id: RegionId) -> Result<()> {
     }
 }
 
-fn note(raft: &dyn Engine, id: RegionId, life: Life, mut batch: WriteBatch) -> Result<()> {
-    batch.put(keys::region_life(id), vec![life as u8]);
-    raft.write(batch, Durability::Synced)
+fn note(
+    raft: &dyn Engine,
+    id: RegionId,
+    life: Life,
+    seat: u64,
+    mut batch: WriteBatch,
+) -> Result<Record> {
+    let record = Record { life, seat };
+    batch.put(keys::region_life(id), record.encode());
+    raft.write(batch, Durability::Synced)?;
+    Ok(record)
 }

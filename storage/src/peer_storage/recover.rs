@@ -88,6 +88,7 @@ fn left_alone(
         .map(|peer| peer.store_id + 1)
         .fold(region.next_store_id, u64::max);
     region.peers = vec![Peer {
+        seat: 0,
         id: store,
         store_id: store,
     }];

@@ -171,6 +171,9 @@ pub struct Request {
     /// Region, index, …: entries whose messages subscribers hear before this request's
     #[prost(uint64, repeated, tag = "71")]
     pub behind: ::prost::alloc::vec::Vec<u64>,
+    /// `commands` is a tinykv.remote.Question: never in the log
+    #[prost(bool, tag = "72")]
+    pub about_region: bool,
     /// the leader proposes nothing for this long, or goes on if it is 0: never in the log
     #[prost(uint32, optional, tag = "70")]
     pub stop_ms: ::core::option::Option<u32>,
@@ -309,6 +312,7 @@ pub struct Selected {
     pub db: u32,
 }
 /// The Store that a client is connected to. `number` tells its requests apart; `term` is the only one in which this may be appended.
+/// A Store without a replica names a `lane`, and the replicas keep the response: see server::machine::kept_replies.
 #[derive(Clone, Copy, PartialEq, Eq, Hash, ::prost::Message)]
 pub struct Origin {
     #[prost(uint64, tag = "1")]
@@ -317,6 +321,8 @@ pub struct Origin {
     pub number: u64,
     #[prost(uint64, tag = "3")]
     pub term: u64,
+    #[prost(fixed64, tag = "4")]
+    pub lane: u64,
 }
 /// `store.store_id` 0 in AddLearner: the leader gives it one. Only AddLearner and SetAddress look at the address.
 #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
@@ -325,6 +331,8 @@ pub struct MemberStep {
     pub action: i32,
     #[prost(message, optional, tag = "2")]
     pub store: ::core::option::Option<super::store::StoreAddress>,
+    #[prost(uint64, tag = "3")]
+    pub seat: u64,
 }
 /// More than one step: a joint change, which takes place as a whole.
 #[derive(Clone, PartialEq, ::prost::Message)]
@@ -339,6 +347,9 @@ pub struct MembershipEntry {
     pub header: ::core::option::Option<RequestHeader>,
     #[prost(message, repeated, tag = "2")]
     pub stores: ::prost::alloc::vec::Vec<super::store::StoreAddress>,
+    /// of new members, by Store
+    #[prost(btree_map = "uint64, uint64", tag = "3")]
+    pub seats: ::prost::alloc::collections::BTreeMap<u64, u64>,
 }
 /// With `fields` the key is a hash, of which fields have expired; expire_at_ms tells when the first one did.
 #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
@@ -428,6 +439,9 @@ pub struct RaftCmdResponse {
     pub elsewhere: ::core::option::Option<
         ::prost::alloc::boxed::Box<super::shard::Elsewhere>,
     >,
+    /// of its entry, if the request has named a lane
+    #[prost(uint64, tag = "11")]
+    pub index: u64,
 }
 /// The wall clock of a member is ahead of the leader's by so much, negative if it is behind; that may be wrong by `error_ms`.
 #[derive(Clone, Copy, PartialEq, Eq, Hash, ::prost::Message)]

@@ -101,6 +101,17 @@ pub struct RegionReport {
     /// from its leader
     #[prost(message, optional, tag = "4")]
     pub outgoing: ::core::option::Option<MoveReport>,
+    #[prost(bool, tag = "5")]
+    pub leads: bool,
+    /// Of a Region with seats.
+    ///
+    /// absent while it is locked
+    #[prost(uint64, optional, tag = "6")]
+    pub keys: ::core::option::Option<u64>,
+    #[prost(uint64, optional, tag = "7")]
+    pub memory_bytes: ::core::option::Option<u64>,
+    #[prost(uint64, tag = "8")]
+    pub disk_bytes: u64,
 }
 /// How far a move is.
 #[derive(Clone, Copy, PartialEq, Eq, Hash, ::prost::Message)]
@@ -229,4 +240,10 @@ pub struct Report {
     /// if it was asked for
     #[prost(message, optional, tag = "15")]
     pub survey: ::core::option::Option<Survey>,
+    #[prost(string, tag = "16")]
+    pub zone: ::prost::alloc::string::String,
+    #[prost(bool, tag = "17")]
+    pub makes_backups: bool,
+    #[prost(uint64, tag = "18")]
+    pub free_disk_bytes: u64,
 }

@@ -19,6 +19,10 @@ pub mod insight;
 #[rustfmt::skip]
 #[allow(missing_docs, unreachable_pub, clippy::all)]
 pub mod raft;
+/// Questions about a Region that has seats.
+#[rustfmt::skip]
+#[allow(missing_docs, unreachable_pub, clippy::all)]
+pub mod remote;
 /// Which Region serves which slots.
 #[rustfmt::skip]
 #[allow(missing_docs, unreachable_pub, clippy::all)]

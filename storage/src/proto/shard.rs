@@ -127,6 +127,85 @@ pub struct Map {
     /// since then
     #[prost(uint64, tag = "15")]
     pub moved_slots: u64,
+    /// seats of each new Region; 0: it is on every Store
+    #[prost(uint32, tag = "16")]
+    pub replicas: u32,
+    /// by Region. One without a placement is on every Store
+    #[prost(btree_map = "uint64, message", tag = "17")]
+    pub placements: ::prost::alloc::collections::BTreeMap<u64, Placement>,
+    /// the greatest id that was ever given
+    #[prost(uint64, tag = "18")]
+    pub last_seat: u64,
+}
+/// The Stores that have a Region.
+#[derive(Clone, PartialEq, ::prost::Message)]
+pub struct Placement {
+    /// at most one for a Store
+    #[prost(message, repeated, tag = "1")]
+    pub seats: ::prost::alloc::vec::Vec<Seat>,
+    /// the Store that is to lead it; 0: any
+    #[prost(uint64, tag = "2")]
+    pub leader: u64,
+}
+/// A Store's place in a Region. A Store that gets a Region again gets another seat, and begins with an empty Peer.
+#[derive(Clone, Copy, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct Seat {
+    #[prost(uint64, tag = "1")]
+    pub id: u64,
+    #[prost(uint64, tag = "2")]
+    pub store: u64,
+    #[prost(enumeration = "seat::State", tag = "3")]
+    pub state: i32,
+    /// while it joins: the Store that leaves when it is taken
+    #[prost(uint64, tag = "4")]
+    pub replaces: u64,
+    /// why it joins or leaves
+    #[prost(enumeration = "Reason", tag = "5")]
+    pub reason: i32,
+}
+/// Nested message and enum types in `Seat`.
+pub mod seat {
+    #[derive(
+        Clone,
+        Copy,
+        Debug,
+        PartialEq,
+        Eq,
+        Hash,
+        PartialOrd,
+        Ord,
+        ::prost::Enumeration
+    )]
+    #[repr(i32)]
+    pub enum State {
+        /// its Peer votes
+        Taken = 0,
+        Joining = 1,
+        /// for good
+        Leaving = 2,
+    }
+    impl State {
+        /// String value of the enum field names used in the ProtoBuf definition.
+        ///
+        /// The values are not transformed in any way and thus are considered stable
+        /// (if the ProtoBuf definition does not change) and safe for programmatic use.
+        pub fn as_str_name(&self) -> &'static str {
+            match self {
+                Self::Taken => "TAKEN",
+                Self::Joining => "JOINING",
+                Self::Leaving => "LEAVING",
+            }
+        }
+        /// Creates an enum from field names used in the ProtoBuf definition.
+        pub fn from_str_name(value: &str) -> ::core::option::Option<Self> {
+            match value {
+                "TAKEN" => Some(Self::Taken),
+                "JOINING" => Some(Self::Joining),
+                "LEAVING" => Some(Self::Leaving),
+                _ => None,
+            }
+        }
+    }
 }
 /// An entry about sharding. A stale one does nothing. The reply is a StepOutcome.
 #[derive(Clone, PartialEq, ::prost::Message)]
@@ -135,7 +214,7 @@ pub struct Step {
     pub revision: u64,
     #[prost(
         oneof = "step::Action",
-        tags = "1, 2, 3, 4, 5, 6, 7, 8, 9, 10, 11, 12, 13, 14, 15, 16, 17, 18, 19, 20, 21, 22"
+        tags = "1, 2, 3, 4, 5, 6, 7, 8, 9, 10, 23, 24, 25, 26, 27, 11, 12, 13, 14, 15, 16, 17, 18, 19, 20, 21, 22"
     )]
     pub action: ::core::option::Option<step::Action>,
 }
@@ -172,6 +251,20 @@ pub mod step {
         /// nothing is left to do
         #[prost(message, tag = "10")]
         Settle(super::Empty),
+        #[prost(uint32, tag = "23")]
+        Replicas(u32),
+        #[prost(message, tag = "24")]
+        Reseat(super::Reseat),
+        #[prost(message, tag = "25")]
+        Leaders(super::Leaders),
+        /// In the Root, from a Region's leader, with the id of a seat.
+        ///
+        /// its Peer votes
+        #[prost(uint64, tag = "26")]
+        Seated(u64),
+        /// its Peer is no member
+        #[prost(uint64, tag = "27")]
+        Unseated(u64),
         /// In the Root, when both ends know the decision.
         #[prost(message, tag = "11")]
         Finish(super::Decision),
@@ -209,6 +302,24 @@ pub mod step {
 }
 #[derive(Clone, Copy, PartialEq, Eq, Hash, ::prost::Message)]
 pub struct Empty {}
+/// Gives the Store `to` a seat, and then takes that of the Store `from`. Either may be 0.
+#[derive(Clone, Copy, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct Reseat {
+    #[prost(uint64, tag = "1")]
+    pub region: u64,
+    #[prost(uint64, tag = "2")]
+    pub from: u64,
+    #[prost(uint64, tag = "3")]
+    pub to: u64,
+    #[prost(enumeration = "Reason", tag = "4")]
+    pub reason: i32,
+}
+/// The Stores that are to lead, by Region.
+#[derive(Clone, PartialEq, ::prost::Message)]
+pub struct Leaders {
+    #[prost(btree_map = "uint64, uint64", tag = "1")]
+    pub stores: ::prost::alloc::collections::BTreeMap<u64, u64>,
+}
 #[derive(Clone, Copy, PartialEq, Eq, Hash, ::prost::Message)]
 pub struct Leaving {
     #[prost(uint64, tag = "1")]
@@ -318,4 +429,45 @@ pub struct CatalogProgram {
     pub name: ::prost::bytes::Bytes,
     #[prost(bytes = "bytes", optional, tag = "2")]
     pub source: ::core::option::Option<::prost::bytes::Bytes>,
+}
+/// For operators.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Hash, PartialOrd, Ord, ::prost::Enumeration)]
+#[repr(i32)]
+pub enum Reason {
+    /// one Store has more Regions than another
+    Even = 0,
+    /// two seats are in one zone
+    Zones = 1,
+    /// the Region has more or fewer seats than it is to have
+    Copies = 2,
+    /// a Store does not answer
+    Lost = 3,
+    /// RAFT.NODE REMOVE
+    Removal = 4,
+}
+impl Reason {
+    /// String value of the enum field names used in the ProtoBuf definition.
+    ///
+    /// The values are not transformed in any way and thus are considered stable
+    /// (if the ProtoBuf definition does not change) and safe for programmatic use.
+    pub fn as_str_name(&self) -> &'static str {
+        match self {
+            Self::Even => "EVEN",
+            Self::Zones => "ZONES",
+            Self::Copies => "COPIES",
+            Self::Lost => "LOST",
+            Self::Removal => "REMOVAL",
+        }
+    }
+    /// Creates an enum from field names used in the ProtoBuf definition.
+    pub fn from_str_name(value: &str) -> ::core::option::Option<Self> {
+        match value {
+            "EVEN" => Some(Self::Even),
+            "ZONES" => Some(Self::Zones),
+            "COPIES" => Some(Self::Copies),
+            "LOST" => Some(Self::Lost),
+            "REMOVAL" => Some(Self::Removal),
+            _ => None,
+        }
+    }
 }

@@ -45,12 +45,15 @@ pub struct RegionEpoch {
     #[prost(uint64, tag = "2")]
     pub version: u64,
 }
+/// `seat` tells the Peers apart that one Store has of a Region over time: see tinykv.shard.Seat. 0 in a Region without seats.
 #[derive(Clone, Copy, PartialEq, Eq, Hash, ::prost::Message)]
 pub struct Peer {
     #[prost(uint64, tag = "1")]
     pub id: u64,
     #[prost(uint64, tag = "2")]
     pub store_id: u64,
+    #[prost(uint64, tag = "3")]
+    pub seat: u64,
 }
 #[derive(Clone, PartialEq, ::prost::Message)]
 pub struct Region {

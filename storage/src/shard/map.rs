@@ -25,14 +25,21 @@ impl Map {
                 .any(|plan| [plan.source, plan.target].contains(&region.get()))
     }
 
-    fn has(&self, region: RegionId) -> bool {
-        self.region_ids().any(|id| id == region)
+    /// Whether a Region exists.
+    pub fn has(&self, region: RegionId) -> bool {
+        let listed = self.regions.binary_search_by_key(&region.get(), |it| it.id);
+        region == FIRST_REGION || listed.is_ok()
+    }
+
+    /// Whether a Region has existed, and does no more. One with a greater id than all is yet to be listed.
+    pub fn has_ended(&self, region: RegionId) -> bool {
+        region.get() <= self.last_region && !self.has(region)
     }
 }
 
 impl Shard {
     /// Executes a step for the map that was made at `revision`.
-    pub(crate) fn change_map(&mut self, action: &Action, revision: u64, now_ms: u64) -> bool {
+    pub fn change_map(&mut self, action: &Action, revision: u64, now_ms: u64) -> bool {
         if !self.is_root() || !(self.is_sharded() || matches!(action, Action::TurnOn(_))) {
             return false;
         }
@@ -45,6 +52,11 @@ impl Shard {
             Action::Plan(plan) => is_current && self.add_move(plan, now_ms),
             Action::Settle(_) => is_current && self.settle(),
             Action::Finish(decision) => self.finish(decision),
+            Action::Replicas(replicas) => is_current && self.map.set_replicas(*replicas),
+            Action::Reseat(reseat) => is_current && self.map.reseat(*reseat),
+            Action::Leaders(leaders) => is_current && self.map.set_leaders(leaders),
+            Action::Seated(seat) => self.map.take_seat(*seat),
+            Action::Unseated(seat) => self.map.remove_seat(*seat),
             order => self.obey(order, now_ms),
         };
         self.map.revision += u64::from(counts);
@@ -54,8 +66,19 @@ impl Shard {
         counts
     }
 
+    /// The Root's members have changed. A cluster that places its Regions is not balanced until the balancer has looked at them.
+    pub(crate) fn note_members(&mut self, now_ms: u64) {
+        let map = &mut self.map;
+        map.revision += 1;
+        if std::mem::take(&mut map.is_balanced) {
+            (map.since_ms, map.moved_slots) = (now_ms, 0);
+        }
+    }
+
     pub(crate) fn forget_stores(&mut self) {
         self.map.leaving.clear();
+        self.map.placements.clear();
+        self.map.replicas = 0;
         for region in &mut self.map.regions {
             region.peers.clear();
             region.stores.clear();
@@ -109,10 +132,14 @@ impl Shard {
         let counts = map.is_wanted && map.leaving.is_empty();
         if counts {
             map.last_region = map.last_region.max(FIRST_REGION.get()) + 1;
-            map.regions.push(Region {
+            let mut region = Region {
                 id: map.last_region,
                 ..founded.clone()
-            });
+            };
+            if map.is_placed() {
+                map.seat_founders(&mut region);
+            }
+            map.regions.push(region);
             map.is_balanced = false;
         }
         counts
@@ -129,6 +156,7 @@ impl Shard {
         if counts {
             self.map.regions.retain(|region| region.id != id.get());
             self.map.failures.remove(&id.get());
+            self.map.placements.remove(&id.get());
         }
         counts
     }
@@ -189,6 +217,9 @@ impl Shard {
         if counts {
             (map.is_balanced, self.state.is_sharded) = (map.is_wanted, map.is_wanted);
             map.failures.clear();
+            if !map.is_wanted {
+                map.replicas = 0;
+            }
         }
         counts
     }

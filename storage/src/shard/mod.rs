@@ -7,6 +7,7 @@
 //! |---|---|
 //! | `slots`, `owners` | a set of slots; the Region of every slot |
 //! | `map` | steps that only the Root executes: it lists the Regions, and plans the moves |
+//! | `seats` | the same for the Stores that have each Region |
 //! | `moves` | the steps at both ends of a move |
 //! | [`survivor`] | whether the Regions of one Store can go on alone |
 //!
@@ -15,6 +16,7 @@
 mod map;
 mod moves;
 mod owners;
+mod seats;
 mod slots;
 pub mod survivor;
 

@@ -32,7 +32,7 @@ impl Shard {
     }
 
     /// Counts only once, so that only one Store ever sends pieces of a move.
-    pub(crate) fn begin(&mut self, plan: &Move) -> bool {
+    pub fn begin(&mut self, plan: &Move) -> bool {
         plan.source == self.region.get() && self.owned.has_all(&plan.slots) && self.enter(plan)
     }
 
@@ -62,7 +62,8 @@ impl Shard {
         }
     }
 
-    pub(crate) fn hold(&mut self, id: u64) -> bool {
+    /// The source refuses requests for the slots from here on.
+    pub fn hold(&mut self, id: u64) -> bool {
         let is_open = self.plan().is_some_and(|plan| plan.id == id);
         if let Some(open) = self.state.open.as_mut().filter(|_| is_open) {
             open.is_held = true;
@@ -71,7 +72,8 @@ impl Shard {
         is_open
     }
 
-    pub(crate) fn commit(&mut self, id: u64) -> bool {
+    /// The source gives the slots away, if it still holds them.
+    pub fn commit(&mut self, id: u64) -> bool {
         let Some(plan) = self
             .plan()
             .filter(|plan| plan.id == id && self.is_held())

@@ -37,7 +37,13 @@ pub(crate) fn region(peers: u64) -> Region {
         id: FIRST_REGION.get(),
         start_slot: 0,
         end_slot: SLOT_COUNT.into(),
-        peers: (1..=peers).map(|id| Peer { id, store_id: id }).collect(),
+        peers: (1..=peers)
+            .map(|id| Peer {
+                seat: 0,
+                id,
+                store_id: id,
+            })
+            .collect(),
         ..Region::default()
     }
 }

@@ -309,10 +309,11 @@ impl Node {
         let outstanding = Outstanding::of(self.store, first);
         let machine = match root {
             None => Machine::new(Arc::new(RwLock::new(dataset))).recognising(outstanding),
-            Some(root) => root.machine.beside(dataset, outstanding)?,
+            Some(root) => root.machine.beside(dataset, outstanding, false)?,
         };
         let lease = Arc::new(Lease::default());
         let config = PeerConfig {
+            seat: 0,
             region,
             peer: PeerId(self.store.get()),
             store: self.store,
@@ -410,6 +411,7 @@ fn bootstrap_region(peers: &[(StoreId, PeerId)]) -> storage::proto::store::Regio
         peers: peers
             .iter()
             .map(|(store, peer)| Peer {
+                seat: 0,
                 id: peer.get(),
                 store_id: store.get(),
             })

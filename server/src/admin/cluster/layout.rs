@@ -1,10 +1,13 @@
 //! Which Store is the master of which slots, as clients of Redis Cluster are told.
 
+use std::collections::BTreeSet;
 use std::ops::RangeInclusive;
 
 use futures_util::future::join_all;
-use storage::ids::{FIRST_REGION, RegionId, SLOT_COUNT, StoreId};
+use storage::ids::{RegionId, SLOT_COUNT, StoreId};
+use tokio::time::timeout;
 
+use crate::route::Target;
 use crate::services::Shared;
 use crate::services::members::{Member, Topology, until_confirmed};
 
@@ -28,24 +31,40 @@ pub(super) struct Layout {
 impl Layout {
     /// Waits for elections as long as a request would.
     pub(super) async fn with_leaders(shared: &Shared, is_tls: bool) -> Self {
-        let regions = shared.regions.each();
-        let serving = regions
+        let (targets, owners) = (shared.regions.targets(), shared.regions.owners());
+        let owning: BTreeSet<_> = owners
+            .ranges()
             .iter()
-            .filter(|it| it.id() == FIRST_REGION || !it.shard().slots().is_empty());
-        join_all(serving.map(|region| until_confirmed(shared, region))).await;
+            .map(|it| RegionId(it.region))
+            .collect();
+        // A Root without slots holds no client up.
+        let serving = targets.iter().filter(|it| owning.contains(&it.id()));
+        join_all(serving.map(async |target| {
+            match target {
+                Target::Replica(region) => until_confirmed(shared, region).await,
+                Target::Remote(remote) => drop(
+                    timeout(
+                        shared.store.election_hold(),
+                        shared.regions.confirm(remote, false),
+                    )
+                    .await,
+                ),
+            }
+        }))
+        .await;
         let shard = shared.regions.root().shard();
         let mut layout = Self::of_one_region(Topology::of(shared).seen_by(is_tls));
         let others = shard
             .map()
             .regions
             .iter()
-            .filter_map(|it| shared.regions.get(RegionId(it.id)));
+            .filter_map(|it| shared.regions.target(RegionId(it.id)));
         layout.epoch += shard.map().revision * EPOCHS_PER_REVISION
             + others
                 .map(|region| region.leadership().term.get())
                 .sum::<u64>();
         if shared.regions.is_sharded() {
-            let leader = |id| shared.regions.get(id)?.leader();
+            let leader = |id| shared.regions.target(id)?.leader();
             let owners = shared.regions.owners();
             layout.divide(
                 owners.ranges().iter().map(|it| {

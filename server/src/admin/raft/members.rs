@@ -52,7 +52,11 @@ pub(super) fn node(call: AdminCall) -> AdminFuture {
             let form = Form::asked_if(dry, &mut args);
             args.finish()?;
             if dry {
-                tell(&call, form, &outlook::of_removal(&call.shared, store)?)
+                tell(
+                    &call,
+                    form,
+                    &outlook::of_removal(&call.shared, store).await?,
+                )
             } else {
                 remove(&call, store).await
             }
@@ -211,6 +215,7 @@ async fn leaves_all_regions(shared: &Shared, store: StoreId) -> CommandResult<bo
         return Ok(false);
     }
     outlook::check_removal(shared, store)?;
+    outlook::check_room(shared, store).await?;
     let leaving = Action::Leaving(Leaving {
         store: store.get(),
         is_over: false,
@@ -239,7 +244,7 @@ async fn leaves_all_regions(shared: &Shared, store: StoreId) -> CommandResult<bo
         if Instant::now() >= deadline {
             return Err(CommandError::reply(format!(
                 "UNCERTAIN node {store} has not left all Regions yet, and the cluster goes on removing it. Do not stop it while RAFT.INFO \
-                 lists it. RAFT.SHARD STATUS shows whether a Region lacks a leader"
+                 lists it. RAFT.SHARD STATUS shows what is left"
             )));
         }
         tokio::time::sleep(LOOK_INTERVAL).await;
@@ -267,6 +272,7 @@ fn change_of(action: MemberAction, address: StoreAddress) -> MembershipChange {
     let step = MemberStep {
         action: action.into(),
         store: Some(address),
+        seat: 0,
     };
     MembershipChange { steps: vec![step] }
 }

@@ -1,7 +1,11 @@
 //! DRYRUN of RAFT.NODE REMOVE and RAFT.TRANSFER_LEADER: describes the effect of the change without making it.
 
+use std::fmt;
+
 use storage::ids::StoreId;
 
+use crate::admin::info::text::human;
+use crate::health::report::{Reports, Topic};
 use crate::raftstore::{Role, Status};
 use crate::services::Shared;
 use commands::args::Args;
@@ -83,7 +87,7 @@ impl Outlook {
 }
 
 /// What the removal of a node comes to.
-pub(super) fn of_removal(shared: &Shared, store: StoreId) -> CommandResult<String> {
+pub(super) async fn of_removal(shared: &Shared, store: StoreId) -> CommandResult<String> {
     let status = shared.regions.root().status();
     let Some(member) = status.members.get(store) else {
         return Err(CommandError::reply(format!(
@@ -92,8 +96,12 @@ pub(super) fn of_removal(shared: &Shared, store: StoreId) -> CommandResult<Strin
     };
     let now = Outlook::of(shared);
     let then = now.without(store);
+    let drain = Drain::of(shared, store).await;
     let verdict = match &status {
         status if status.leader.is_none() => "Now it would be refused: nobody leads.".to_owned(),
+        _ if drain.as_ref().is_some_and(|it| !it.fits()) => {
+            "It would be refused: add a node, or free disk space, before.".to_owned()
+        }
         _ if !member.voter => "It has no vote: nothing changes for the others.".to_owned(),
         _ if !then.goes_on() => {
             "It would be refused: bring a node back, or add one, before.".to_owned()
@@ -104,10 +112,75 @@ pub(super) fn of_removal(shared: &Shared, store: StoreId) -> CommandResult<Strin
         _ => "It would be done.".to_owned(),
     };
     Ok(format!(
-        "Before: {}.\nAfter the removal of node {store}: {}.\n{verdict}\n",
+        "Before: {}.\nAfter the removal of node {store}: {}.\n{}{verdict}\n",
         now.text(),
-        then.text()
+        then.text(),
+        drain.map_or_else(String::new, |it| format!("First, {it}.\n"))
     ))
+}
+
+/// The copies that other nodes have to make of a node's Regions.
+struct Drain {
+    regions: usize,
+    bytes: u64,
+    /// On the other nodes that answer.
+    free_bytes: u64,
+}
+
+impl Drain {
+    /// `None` if no copies are made, because every node that is left has every Region.
+    async fn of(shared: &Shared, store: StoreId) -> Option<Self> {
+        let (root, status) = (
+            shared.regions.root().shard(),
+            shared.regions.root().status(),
+        );
+        if !root.map().is_placed() || status.voters <= root.map().replicas as usize {
+            return None;
+        }
+        let reports = Reports::on(Topic::State, shared).await.answered;
+        let bytes_of = |id: u64| {
+            let replicas = reports
+                .iter()
+                .flat_map(|it| &it.regions)
+                .filter(|it| it.id == id);
+            replicas.map(|it| it.disk_bytes).max().unwrap_or(0)
+        };
+        let own = root
+            .map()
+            .placements
+            .iter()
+            .filter(|(_, it)| it.seat_of(store).is_some());
+        let others = reports.iter().filter(|it| it.store_id != store.get());
+        Some(Self {
+            regions: own.clone().count(),
+            bytes: own.map(|(id, _)| bytes_of(*id)).sum(),
+            free_bytes: others.fold(0, |sum, it| sum.saturating_add(it.free_disk_bytes)),
+        })
+    }
+
+    fn fits(&self) -> bool {
+        self.bytes <= self.free_bytes
+    }
+}
+
+impl fmt::Display for Drain {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        let (regions, bytes, free) = (self.regions, human(self.bytes), human(self.free_bytes));
+        write!(
+            f,
+            "its {regions} Regions with {bytes} go to the other nodes, which have {free} free"
+        )
+    }
+}
+
+/// Refuses a removal if the other nodes have no room for the node's Regions.
+pub(super) async fn check_room(shared: &Shared, store: StoreId) -> CommandResult {
+    match Drain::of(shared, store).await.filter(|it| !it.fits()) {
+        None => Ok(()),
+        Some(drain) => Err(CommandError::reply(format!(
+            "ERR node {store} stays: {drain}. Add a node, or free disk space, before"
+        ))),
+    }
 }
 
 /// Refuses what would stop writes. The leader looks itself, but it is about to hand over for this.

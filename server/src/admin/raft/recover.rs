@@ -26,6 +26,11 @@ pub(super) fn recover(call: AdminCall) -> AdminFuture {
         let form = Form::asked(&mut args);
         let word = (!args.is_empty()).then(|| args.bytes()).transpose()?;
         args.finish()?;
+        if call.shared.regions.is_placed() {
+            return Err(CommandError::reply(
+                "ERR with shard-replicas no node can go on alone. Start the lost nodes again: each Region needs a majority of its own",
+            ));
+        }
         let status = call.shared.regions.root().status();
         let outlook = Outlook::of(&call.shared, &status)?;
         let regions = call.shared.regions.each();

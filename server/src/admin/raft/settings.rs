@@ -1,7 +1,6 @@
 //! RAFT.CLUSTER SET, UNSET and GET: the settings of the cluster. See [`crate::services::settings`].
 
 use bytes::BytesMut;
-use storage::level::SHARDING;
 use storage::proto::command::SettingChange;
 
 use crate::admin::answer::{self, encode};
@@ -69,13 +68,10 @@ async fn change(call: &AdminCall, changes: Vec<SettingChange>) -> CommandResult<
         }
         names.push(name.clone());
     }
-    if sharding::ROWS
-        .iter()
-        .any(|row| names.iter().any(|name| name == row.name))
-    {
+    if let Some(level) = names.iter().filter_map(|it| sharding::level_of(it)).max() {
         call.shared
             .regions
-            .require(SHARDING, "the directives of sharding")
+            .require(level, "the directives of sharding")
             .await?;
     }
     settings::change(&call.shared, changes).await?;

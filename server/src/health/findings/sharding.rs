@@ -1,8 +1,10 @@
 //! Findings about slots that should move and do not. All Stores know the same map, so only the Root's leader reports them.
 
+use storage::level::PLACEMENT;
 use storage::proto::insight::Finding;
 
 use super::finding;
+use crate::health::report::Reports;
 use crate::services::Shared;
 
 /// An election or a flush aborts a move now and then. This many aborts in a row are a problem.
@@ -14,6 +16,47 @@ pub(super) fn of_sharding(shared: &Shared) -> Vec<Finding> {
     } else {
         Vec::new()
     }
+}
+
+/// Why Regions do not have the copies that `shard-replicas` asks for.
+pub fn of_placement(shared: &Shared, reports: &Reports) -> Vec<Finding> {
+    let (root, settings) = (shared.regions.root(), shared.store.config.load());
+    let (shard, mut found) = (root.shard(), Vec::new());
+    let map = shard.map();
+    if map.is_wanted && !map.is_placed() && settings.shard_replicas > 0 {
+        if let Some(report) = reports.answered.iter().find(|it| it.makes_backups) {
+            found.push(finding(
+                format!(
+                    "shard-replicas has no effect, because node {} has backup-url.",
+                    report.store_id
+                ),
+                "A backup needs a node that has every Region. Remove one of the two directives.",
+            ));
+        } else if root.level() < PLACEMENT {
+            found.push(finding(
+                "shard-replicas has no effect yet.",
+                "Update all nodes.",
+            ));
+        }
+    }
+    for (store, _) in &reports.missing {
+        let seats = map
+            .placements
+            .values()
+            .filter(|it| it.seat_of(*store).is_some())
+            .count();
+        if seats > 0 {
+            let advice = format!(
+                "Start it. After {} s of silence they are copied to other nodes, if there are any.",
+                settings.shard_replace_after_seconds
+            );
+            found.push(finding(
+                format!("{seats} Regions lack their copy on node {store}."),
+                &advice,
+            ));
+        }
+    }
+    found
 }
 
 /// What holds moves up, as the map tells it. A Region's aborted moves are named from `least_failures` on.

@@ -46,10 +46,14 @@ async fn ready(shared: &Shared) -> Answer {
     let root = shared.regions.root();
     let answer = ready_in(shared, root).await?;
     let (shard, owners) = (root.shard(), shared.regions.owners());
+    let votes = |id: &RegionId| {
+        let placement = shard.map().placement(*id);
+        placement.is_none_or(|it| it.taken().any(|store| store == shared.store.id))
+    };
     let others = shard.map().regions.iter().map(|it| RegionId(it.id));
     // A Region without slots is being made or ended, on all nodes at once. That must not take them all out of service.
     let others: Vec<_> = others
-        .filter(|id| !owners.slots_of(*id).is_empty())
+        .filter(|id| votes(id) && !owners.slots_of(*id).is_empty())
         .collect();
     let answers = join_all(others.into_iter().map(|id| ready_in_other(shared, id))).await;
     answers
@@ -85,7 +89,10 @@ async fn ready_in(shared: &Shared, region: &Region) -> Answer {
     if leader == shared.store.id {
         return leads(region).await;
     }
-    if let Some(progress) = shared.store.transport().and_then(|links| links.receiving()) {
+    // With seats, the snapshot may be that of a Region in which this node does not vote yet.
+    if let Some(progress) = shared.store.transport().and_then(|links| links.receiving())
+        && !shared.regions.is_placed()
+    {
         return Err(format!("this node receives a snapshot: {progress}"));
     }
     // A rolling upgrade must not count on a member that cannot vote.

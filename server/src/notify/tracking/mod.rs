@@ -21,7 +21,8 @@
 //! Any key may have changed when a snapshot replaces the data or databases are swapped. So all copies of all clients are invalidated then.
 //! A Store that is cut off disconnects its tracking clients (`services::pubsub`).
 //!
-//! All Regions of a Store tell one table. The commit of a move invalidates the copies of its slots.
+//! All Regions of a Store tell one table. The commit of a move invalidates the copies of its slots. For a Region that this Store lacks, a
+//! read is recorded before it is sent, and a feed brings the changes (`services::feeds`).
 //!
 //! One case differs from Redis: a NOLOOP client that wrote a key itself still gets an invalidation when another client changes the key.
 
@@ -159,10 +160,10 @@ impl Tracking {
         }
     }
 
-    /// An entry is about to be executed: has the data set keep what changes, if anybody wants to know it.
+    /// An entry is about to be executed: has the data set keep what changes, if anybody here or on another Store wants to know it.
     #[inline]
-    pub fn prepare(&self, dataset: &mut Dataset) {
-        let wanted = self.is_any();
+    pub fn prepare(&self, dataset: &mut Dataset, is_wanted_elsewhere: bool) {
+        let wanted = is_wanted_elsewhere || self.is_any();
         if dataset.records_changes() != wanted {
             dataset.record_changes(wanted);
         }

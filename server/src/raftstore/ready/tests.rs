@@ -52,7 +52,11 @@ impl Node {
                 kv: MemoryEngine::new(),
                 raft: raft.clone(),
             };
-            let peers = vec![pb::Peer { id: 1, store_id: 1 }];
+            let peers = vec![pb::Peer {
+                seat: 0,
+                id: 1,
+                store_id: 1,
+            }];
             life::make(
                 &engines,
                 &pb::Region {
@@ -60,6 +64,7 @@ impl Node {
                     peers,
                     ..pb::Region::default()
                 },
+                0,
             )
             .expect("made");
             let options = PeerStorageOptions {
@@ -69,6 +74,7 @@ impl Node {
                 boot: Boot::new(7),
             };
             let config = PeerConfig {
+                seat: 0,
                 region: RegionId(id),
                 peer: PeerId(1),
                 store: StoreId(1),
@@ -147,10 +153,14 @@ fn all_regions_of_a_refused_write_wait_for_room() {
 #[test]
 fn an_ended_region_leaves_only_its_record() {
     let Node { raft, .. } = Node::new(Durability::Synced);
-    life::end(&*raft, RegionId(3)).expect("ended");
+    life::end(&*raft, RegionId(3), 0).expect("ended");
     life::delete_log(&*raft, RegionId(3)).expect("deleted");
     let raft = raft.power_cut(None);
-    let lives: Vec<_> = life::read(&*raft).expect("read").into_values().collect();
+    let lives: Vec<_> = life::read(&*raft)
+        .expect("read")
+        .into_values()
+        .map(|it| it.life)
+        .collect();
     assert_eq!(lives, [Life::Made, Life::Ended, Life::Made]);
     let count = |id| {
         raft.scan(

@@ -11,15 +11,14 @@ mod put_back;
 mod there;
 
 use std::cell::Cell;
-use std::sync::Arc;
 use std::time::Duration;
 
 use tokio::time::Instant;
 
-use super::Regions;
 use super::attempts::Place;
+use super::{Regions, Target, here};
 use crate::region::segment::Segment;
-use crate::region::{Region, Served, Wait};
+use crate::region::{Served, Wait};
 use crate::session::Reads;
 
 /// An attempt that has lasted this long has been in a leader's queue.
@@ -35,7 +34,7 @@ impl Regions {
         released: impl AsyncFn(),
     ) -> Served {
         let (begun, goes_on, is_first) = (Instant::now(), Cell::new(false), Cell::new(true));
-        let attempt = async |region: &Arc<Region>, segment: &Segment, leader| {
+        let attempt = async |region: &Target, segment: &Segment, leader| {
             if !is_first.replace(false) && is_ready(released()).await {
                 return Ok(None);
             }
@@ -46,14 +45,14 @@ impl Regions {
                 left: patience.map(|patience| patience.saturating_sub(waited)),
             };
             match Place::of(self.store.id, leader, Reads::Leader)? {
-                Place::Here => region.wait(segment.clone(), wait, released()).await,
+                Place::Here => here(region)?.wait(segment.clone(), wait, released()).await,
                 Place::There(leader) => {
                     there::wait(self, region, leader, segment, wait, released()).await
                 }
             }
         };
         // `None` if the client was in a queue, and has lost its place there.
-        let in_region = async |region: &Arc<Region>, segment: &Segment| {
+        let in_region = async |region: &Target, segment: &Segment| {
             let at_leader = async |leader| {
                 let since = Instant::now();
                 match attempt(region, segment, leader).await {

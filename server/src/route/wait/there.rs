@@ -1,28 +1,43 @@
 //! A client of this Store waits in the queue of another Store, which leads.
 
 use std::pin::pin;
-use std::sync::Arc;
 use std::time::Duration;
 
-use storage::ids::StoreId;
+use storage::ids::{LogIndex, StoreId, Term};
 use storage::proto::command::{Origin, Request};
+use storage::proto::remote::Outcome;
 use tokio::time::{sleep, timeout};
 
 use crate::machine::{Claim, Verdict};
 use crate::region::outcome::{self, AGAIN, Failure};
 use crate::region::segment::Segment;
-use crate::region::{Region, Served, Wait};
-use crate::route::{Regions, attempts};
+use crate::region::{Served, Wait};
+use crate::route::{Regions, Target, attempts, executed_before, outcome_of};
 use crate::transport::ForwardError;
 
 /// The first and the longest time between two tries to reach a leader that may have the client in its queue.
 const FIRST_RETRY: Duration = Duration::from_millis(25);
 const LONGEST_RETRY: Duration = Duration::from_secs(1);
 
+/// Without a replica, a client comes anew this often, and keeps its place. Replicas that have started since it came could not tell its
+/// outcome.
+const RENEWAL_INTERVAL: Duration = Duration::from_secs(10);
+
+/// A client that was sent to a leader's queue.
+#[derive(Clone)]
+struct Sent {
+    regions: Regions,
+    target: Target,
+    leader: StoreId,
+    origin: Origin,
+    /// See [`executed_before`].
+    since: LogIndex,
+}
+
 /// Waits in the queue of `leader`.
 pub(super) async fn wait(
     regions: &Regions,
-    region: &Arc<Region>,
+    target: &Target,
     leader: StoreId,
     segment: &Segment,
     wait: Wait,
@@ -33,126 +48,163 @@ pub(super) async fn wait(
         waiting: Some(wait.to_message()),
         ..segment.request.clone()
     };
-    let (known, outstanding) = (region.leadership(), region.outstanding());
+    let (known, outstanding) = (target.leadership(), target.outstanding());
     let mut claim = attempts::bind(&mut request, leader, known, outstanding)?.ok_or(AGAIN)?;
-    let origin = claim.origin();
-    let mut answer = pin!(transport.forward_waiting(leader, request));
-    let mut released = pin!(released);
-    let mut dismissed = pin!(async {
-        dismiss(regions, region, leader, origin, async || true).await;
-        std::future::pending::<()>().await;
-    });
+    let sent = Sent {
+        regions: regions.clone(),
+        target: target.clone(),
+        leader,
+        origin: claim.origin(),
+        since: executed_before(target),
+    };
     // After a snapshot the log cannot tell the outcome any more. The client then leaves, and comes again with a new claim.
     let (mut is_released, mut is_claim_void) = (false, false);
-    let answer = loop {
-        tokio::select! {
-            biased;
-            answer = &mut answer => break answer,
-            // A leader that is frozen or cut off says nothing, but the log shows that its term is over.
-            verdict = claim.next_verdict(), if !is_claim_void => match verdict {
-                Verdict::Unknown => is_claim_void = true,
-                verdict => return outcome::of_verdict(verdict).map(Some),
-            },
-            () = &mut released, if !is_released => is_released = true,
-            () = &mut dismissed, if is_released || is_claim_void => {}
+    let answer = {
+        let mut answer = pin!(transport.forward_waiting(leader, request));
+        let mut released = pin!(released);
+        let mut dismissed = pin!(async {
+            sent.dismiss().await;
+            std::future::pending::<()>().await;
+        });
+        let mut verdict = pin!(async {
+            tokio::select! {
+                biased;
+                verdict = sent.verdict_of_log(&mut claim) => verdict,
+                () = sent.until_renewal() => Verdict::Unknown,
+            }
+        });
+        loop {
+            tokio::select! {
+                biased;
+                answer = &mut answer => break answer,
+                // A leader that is frozen or cut off says nothing, but the log shows that its term is over.
+                verdict = &mut verdict, if !is_claim_void => match verdict {
+                    Verdict::Unknown => is_claim_void = true,
+                    verdict => return outcome::of_verdict(verdict).map(Some),
+                },
+                () = &mut released, if !is_released => is_released = true,
+                () = &mut dismissed, if is_released || is_claim_void => {}
+            }
         }
     };
+    // The replicas of a remote Region may still know.
+    let can_be_asked = !is_claim_void || target.replica().is_none();
     match answer {
         Ok(response) if !response.still_waits => Ok(Some(response)),
         Ok(_) if is_claim_void && !is_released => Err(AGAIN),
         Ok(_) => Ok(None),
-        Err(ForwardError::Unknown) if !segment.reads_only() && !is_claim_void => {
-            resolve(regions, region, leader, claim, &segment.request).await
+        Err(ForwardError::Unknown) if !segment.reads_only() && can_be_asked => {
+            sent.resolve(claim, &segment.request).await
         }
         Err(error) => Err(error.into()),
     }
 }
 
-/// Asks the leader to let the client go, until it has and `is_settled` too.
-async fn dismiss(
-    regions: &Regions,
-    region: &Arc<Region>,
-    leader: StoreId,
-    origin: Origin,
-    is_settled: impl AsyncFn() -> bool,
-) {
-    let mut pause = FIRST_RETRY;
-    loop {
-        let dismissal = Request {
-            origin: Some(Box::new(origin)),
-            gives_up: true,
-            region: region.id().get(),
-            ..Request::default()
+impl Sent {
+    /// What the log says, without any help from the leader.
+    async fn verdict_of_log(&self, claim: &mut Claim) -> Verdict {
+        let Target::Remote(remote) = &self.target else {
+            return claim.next_verdict().await;
         };
-        if let Some(transport) = regions.store.transport()
-            && transport.forward(leader, dismissal).await.is_ok()
-            && is_settled().await
-        {
-            return;
+        remote
+            .until(|known| known.term > Term(self.origin.term))
+            .await;
+        self.regions
+            .ask_for_verdict(remote, outcome_of(claim, self.since))
+            .await
+    }
+
+    /// Ready when the client should come anew: see [`RENEWAL_INTERVAL`]. New seats are a reason too.
+    async fn until_renewal(&self) {
+        let Target::Remote(remote) = &self.target else {
+            return std::future::pending().await;
+        };
+        let (before, mut changes) = (remote.placement(), self.regions.subscribe());
+        let reseated = async {
+            while remote.placement().taken().eq(before.taken()) && changes.changed().await.is_ok() {
+            }
+        };
+        let _ = timeout(RENEWAL_INTERVAL, reseated).await;
+        // So the next claim begins at a recent entry.
+        let _ = self.regions.confirm(remote, false).await;
+    }
+
+    /// Asks the leader to let the client go, until it has.
+    async fn dismiss(&self) {
+        let mut pause = FIRST_RETRY;
+        loop {
+            let dismissal = Request {
+                origin: Some(Box::new(self.origin)),
+                gives_up: true,
+                region: self.target.id().get(),
+                ..Request::default()
+            };
+            if let Some(transport) = self.regions.store.transport()
+                && transport.forward(self.leader, dismissal).await.is_ok()
+            {
+                return;
+            }
+            // Another leader ends the wait too, and its announcement may be lost.
+            self.regions.look_for_leader(&self.target);
+            sleep(pause).await;
+            pause = (pause * 2).min(LONGEST_RETRY);
         }
-        sleep(pause).await;
-        pause = (pause * 2).min(LONGEST_RETRY);
     }
-}
 
-/// What became of a client in the queue of a leader to which the link has broken. If that takes too long to find out, the client is told
-/// so, and what turns out to be taken for it is put back.
-async fn resolve(
-    regions: &Regions,
-    region: &Arc<Region>,
-    leader: StoreId,
-    mut claim: Claim,
-    request: &Request,
-) -> Served {
-    let hold = regions.store.election_hold();
-    if let Ok(verdict) = timeout(hold, verdict(regions, region, leader, &mut claim)).await {
-        return outcome::of_verdict(verdict).map(Some);
-    }
-    tokio::task::spawn_local(resolve_late(
-        regions.clone(),
-        Arc::clone(region),
-        leader,
-        claim,
-        request.clone(),
-    ));
-    Err(Failure::Unknown)
-}
-
-async fn resolve_late(
-    regions: Regions,
-    region: Arc<Region>,
-    leader: StoreId,
-    mut claim: Claim,
-    request: Request,
-) {
-    let removed = async {
-        while !regions.was_removed() && !region.has_ended() {
-            sleep(LONGEST_RETRY).await;
+    /// What became of the client, after the link to the leader has broken. If that takes too long to find out, the client is told so, and
+    /// what turns out to be taken for it is put back.
+    async fn resolve(self, mut claim: Claim, request: &Request) -> Served {
+        let hold = self.regions.store.election_hold();
+        if let Ok(verdict) = timeout(hold, self.verdict(&mut claim)).await {
+            return outcome::of_verdict(verdict).map(Some);
         }
-    };
-    let verdict = tokio::select! {
-        verdict = verdict(&regions, &region, leader, &mut claim) => verdict,
-        // No entry comes any more.
-        () = removed => return,
-    };
-    if let Verdict::Executed(response) = verdict {
-        regions.put_back(&request, &response).await;
+        tokio::task::spawn_local(self.resolve_late(claim, request.clone()));
+        Err(Failure::Unknown)
     }
-}
 
-/// What the log says of a request, once nothing more can be appended for it.
-async fn verdict(
-    regions: &Regions,
-    region: &Arc<Region>,
-    leader: StoreId,
-    claim: &mut Claim,
-) -> Verdict {
-    // Behind the barrier, everything that was executed for the client has been seen here.
-    let is_seen = async || region.barrier().await.is_ok();
-    let origin = claim.origin();
-    tokio::select! {
-        biased;
-        verdict = claim.next_verdict() => verdict,
-        () = dismiss(regions, region, leader, origin, is_seen) => claim.try_verdict().unwrap_or(Verdict::Lost),
+    async fn resolve_late(self, mut claim: Claim, request: Request) {
+        let removed = async {
+            let has_ended = || match &self.target {
+                Target::Replica(region) => region.has_ended(),
+                Target::Remote(remote) => self.regions.remote(remote.id()).is_none(),
+            };
+            while !self.regions.was_removed() && !has_ended() {
+                sleep(LONGEST_RETRY).await;
+            }
+        };
+        let verdict = tokio::select! {
+            verdict = self.verdict(&mut claim) => verdict,
+            // No entry comes any more.
+            () = removed => return,
+        };
+        if let Verdict::Executed(response) = verdict {
+            self.regions.put_back(&request, &response).await;
+        }
+    }
+
+    /// What the log says of the request, once nothing more can be appended for it.
+    async fn verdict(&self, claim: &mut Claim) -> Verdict {
+        let dismissed = async {
+            self.dismiss().await;
+            // Behind a barrier, everything that was executed for the client has been seen.
+            while let Target::Replica(region) = &self.target
+                && region.barrier().await.is_err()
+            {
+                sleep(FIRST_RETRY).await;
+            }
+        };
+        tokio::select! {
+            biased;
+            verdict = self.verdict_of_log(claim) => return verdict,
+            () = dismissed => {}
+        }
+        let Target::Remote(remote) = &self.target else {
+            return claim.try_verdict().unwrap_or(Verdict::Lost);
+        };
+        let outcome = Outcome {
+            is_dismissed: true,
+            ..outcome_of(claim, self.since)
+        };
+        self.regions.ask_for_verdict(remote, outcome).await
     }
 }

@@ -143,6 +143,10 @@ async fn may_become_sharded_cache(shared: &Shared) -> bool {
         all.is_some_and(|all| all <= shared.store.config.load().maxmemory_bytes)
     };
     let is_agreed = shared.store.config.load().evict_stored_data;
+    if shared.regions.is_placed() {
+        // This Store cannot tell what the others have taken in.
+        return is_agreed;
+    }
     // This Store may lag in the Regions that it does not lead.
     shared.regions.is_sharded()
         && (is_agreed || (fits() && shared.regions.catch_up().await.is_ok() && fits()))

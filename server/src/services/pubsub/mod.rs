@@ -34,6 +34,7 @@
 //! | a Store is frozen or cut off | are disconnected on both sides (`contact`) |
 //! | their Store lags | hear messages later, in order. They are disconnected if it needs a snapshot, or 64 MB of messages wait |
 //! | their Store lags in a Region that ends, or keeps other Regions waiting for a minute | are disconnected |
+//! | a Region has seats | see [`super::feeds`] |
 //! | a Store is removed | are disconnected on both sides: its clients may publish before it knows. New ones there are, too |
 
 mod arrivals;
@@ -59,6 +60,7 @@ use order::Behind;
 
 pub use arrivals::arrived;
 pub use contact::{have_missed, heed, others_have_missed};
+pub use order::until_told;
 pub use starts::{close_starts, start};
 pub use teller::{Teller, follow_ends};
 

@@ -44,7 +44,7 @@ pub(super) struct Told {
     pub(super) last_commit: u64,
     /// More may follow.
     pub(super) goes_on: bool,
-    /// Somebody waits for this entry of a Region that is not here yet.
+    /// Somebody waits for this entry of a Region that is not here yet, or has seats.
     pub(super) awaited: LogIndex,
 }
 
@@ -159,7 +159,7 @@ pub(super) async fn place(shared: &Shared) -> Behind {
 }
 
 /// Ready when subscribers have the notices of an entry. False if they never will.
-pub(super) async fn until_told(shared: &Shared, region: RegionId, index: LogIndex) -> bool {
+pub async fn until_told(shared: &Shared, region: RegionId, index: LogIndex) -> bool {
     if shared.pubsub.order.told(region).index >= index {
         return true;
     }
@@ -187,20 +187,19 @@ pub(super) fn is_over(shared: &Shared, region: RegionId) -> bool {
     if region == FIRST_REGION || shared.pubsub.order.told(region).goes_on {
         return false;
     }
-    let root = shared.regions.root().shard();
-    region.get() <= root.map().last_region
-        && root.map().regions.iter().all(|it| it.id != region.get())
+    shared.regions.root().shard().map().has_ended(region)
 }
 
 /// Has [`told_up_to`] called when an entry is executed, even if it has no notices.
 fn await_entry(shared: &Shared, id: RegionId, index: LogIndex) {
-    let region = shared.regions.get(id).or_else(|| {
+    let replica = || shared.regions.get(id).filter(|it| !it.has_seats());
+    let region = replica().or_else(|| {
         shared
             .pubsub
             .order
             .change(id, |told| told.awaited = told.awaited.max(index));
         // It may have come meanwhile.
-        shared.regions.get(id)
+        replica()
     });
     if let Some(region) = region {
         region.notices().await_entry(index);

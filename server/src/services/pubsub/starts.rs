@@ -21,8 +21,10 @@ use super::{contact, order, wire};
 use crate::notify::pubsub::{Said, Span, Start};
 use crate::raftstore;
 use crate::region::Region;
-use crate::region::outcome::Failure;
+use crate::region::outcome::{AGAIN, Failure};
+use crate::route::Target;
 use crate::services::Shared;
+use crate::services::feeds::{self, Listener};
 use crate::store::others;
 use crate::transport::{ForwardError, ForwardReply};
 
@@ -94,6 +96,7 @@ impl Newest {
 
 /// The start of a subscription that is confirmed after this call.
 pub async fn start(shared: &Shared) -> Start {
+    feeds::prepare(shared, Some(Listener::Subscriber)).await;
     let is_unanswered = &shared.pubsub.starts.is_unanswered;
     let is_patient = !is_unanswered.load(Ordering::Relaxed);
     let committed = |region: &Region| region.status().commit_index;
@@ -102,7 +105,7 @@ pub async fn start(shared: &Shared) -> Start {
         None => {
             let known = shared
                 .regions
-                .each()
+                .targets()
                 .into_iter()
                 .skip(1)
                 .map(|region| region.id());
@@ -117,13 +120,11 @@ pub async fn start(shared: &Shared) -> Start {
         .map(|id| async move { (id, find(shared, id, is_patient).await) });
     for (id, newest) in futures_util::future::join_all(asked).await {
         let open = || {
-            Span::somewhere_after(
-                shared
-                    .regions
-                    .get(id)
-                    .as_deref()
-                    .map_or(LogIndex(0), committed),
-            )
+            Span::somewhere_after(match shared.regions.target(id) {
+                Some(Target::Replica(region)) => committed(&region),
+                Some(Target::Remote(remote)) => remote.executed(),
+                None => LogIndex(0),
+            })
         };
         start.set(
             id,
@@ -160,18 +161,16 @@ async fn find(shared: &Shared, id: RegionId, is_patient: bool) -> Option<Newest>
     let deadline = (Instant::now() + PATIENCE).into();
     let asked = async {
         loop {
-            match shared
-                .regions
-                .get(id)
-                .and_then(|region| Some((region.leader()?, region)))
+            let target = shared.regions.target(id);
+            let leader = target.as_ref().and_then(Target::leader);
+            if let Some((target, leader)) = target.as_ref().zip(leader)
+                && let Ok(newest) = ask(shared, target, leader).await
             {
-                Some((leader, region)) => {
-                    if let Ok(newest) = ask(shared, &region, leader).await {
-                        return Some(newest);
-                    }
-                }
-                None if !is_patient => return None,
-                None => {}
+                return Some(newest);
+            }
+            target.inspect(|target| shared.regions.look_for_leader(target));
+            if leader.is_none() && !is_patient {
+                return None;
             }
             if shared.regions.was_removed() || order::is_over(shared, id) {
                 return None;
@@ -186,14 +185,15 @@ async fn find(shared: &Shared, id: RegionId, is_patient: bool) -> Option<Newest>
     Some(newest)
 }
 
-async fn ask(shared: &Shared, region: &Region, leader: StoreId) -> Result<Newest, Failure> {
+async fn ask(shared: &Shared, target: &Target, leader: StoreId) -> Result<Newest, Failure> {
+    let replica = target.replica().ok_or(AGAIN);
     let told = match shared
         .store
         .transport()
         .filter(|_| leader != shared.store.id)
     {
         Some(transport) => match transport
-            .forward(leader, wire::ask_for_newest(region.id()))
+            .forward(leader, wire::ask_for_newest(target.id()))
             .await
         {
             Ok(response) => Newest::decode(wire::numbers(
@@ -202,12 +202,15 @@ async fn ask(shared: &Shared, region: &Region, leader: StoreId) -> Result<Newest
             Err(ForwardError::Refused { .. }) => None,
             Err(error) => return Err(error.into()),
         },
-        None => region.under_lease(|| Newest::of(region)),
+        None => replica
+            .as_ref()
+            .ok()
+            .and_then(|it| it.under_lease(|| Newest::of(it))),
     };
     match told {
         Some(newest) => Ok(newest),
         // This Store leads, or the leader's version does not know the question.
-        None => Ok(catch_up(region).await?),
+        None => Ok(catch_up(replica?).await?),
     }
 }
 

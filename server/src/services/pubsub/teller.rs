@@ -17,7 +17,6 @@ use tokio::time::timeout;
 use super::contact::have_missed;
 use super::order::{self, HAS_ENDED, TOO_FAR_BEHIND};
 use crate::notify::pubsub::{Places, Said};
-use crate::region::Region;
 use crate::services::Shared;
 
 /// How long notices wait for another Region.
@@ -30,16 +29,23 @@ pub struct Teller<'s> {
 }
 
 impl<'s> Teller<'s> {
-    /// Of a Region that has come to this Store.
-    pub fn begin(shared: &'s Shared, region: &Region) -> Self {
-        shared.pubsub.order.change(region.id(), |told| {
-            told.goes_on = true;
-            region.notices().await_entry(told.awaited);
-        });
-        Self {
-            shared,
-            region: region.id(),
-        }
+    /// Of a Region that this Store has come to know.
+    pub fn begin(shared: &'s Shared, region: RegionId) -> Self {
+        shared
+            .pubsub
+            .order
+            .change(region, |told| told.goes_on = true);
+        Self { shared, region }
+    }
+
+    /// The newest entry for which somebody waits, and of which no replica here was told.
+    pub fn awaited(&self) -> LogIndex {
+        self.shared.pubsub.order.told(self.region).awaited
+    }
+
+    /// Ready when that is behind `index`.
+    pub async fn until_awaited_beyond(&self, index: LogIndex) {
+        order::until(self.shared, self.region, |told| told.awaited > index).await;
     }
 
     /// Subscribers have the notices of the entries up to `index`, and of the moves up to `last_commit`.

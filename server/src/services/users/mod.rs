@@ -7,7 +7,9 @@
 //! the change waits that long. A Store without the lease asks again before it runs a data command. It fetches the users themselves, so a
 //! Store that is far behind in the log still serves its clients. The answer tells the pause, too ([`crate::store::pause`]).
 //!
-//! **Without a leader**, commands that need none run with the last known users. An operator can always reach a node that is cut off.
+//! **While the Root has no leader,** any Region that has slots renews the lease: a change is acknowledged only when all of them have it.
+//!
+//! **Without any leader**, commands that need none run with the last known users. An operator can always reach a node that is cut off.
 
 mod start;
 
@@ -16,8 +18,10 @@ use std::sync::atomic::{AtomicU64, Ordering};
 use std::time::Duration;
 
 use bytes::BytesMut;
+use futures_util::StreamExt;
+use futures_util::stream::FuturesUnordered;
 use storage::dataset::StoredUsers;
-use storage::ids::StoreId;
+use storage::ids::{FIRST_REGION, RegionId, StoreId};
 use storage::level::USERS;
 use storage::proto::command::{RaftCmdResponse, Request, UsersAction, UsersMessage};
 use tokio::time::{Instant, sleep, sleep_until, timeout};
@@ -26,7 +30,7 @@ pub use self::start::seed;
 use super::{Shared, clients};
 use crate::acl::{Refusal, Users};
 use crate::config::Secret;
-use crate::raftstore::clock::monotonic_ns;
+use crate::raftstore::{self, clock::monotonic_ns};
 use crate::region::outcome::Failure;
 use crate::session::{Client, Session};
 use crate::store::{others, pause, unreadable};
@@ -104,18 +108,62 @@ pub async fn try_confirm(shared: &Shared) -> bool {
 }
 
 async fn fetch(shared: &Shared, leader: Option<StoreId>) -> Result<(), Failure> {
+    let fetched = fetch_from(shared, FIRST_REGION, leader).await;
+    if fetched.is_ok() || !shared.regions.is_sharded() {
+        return fetched;
+    }
+    let targets = shared.regions.targets();
+    let fetches = targets[1..].iter().map(|target| async move {
+        let fetched = fetch_from(shared, target.id(), target.leader()).await;
+        fetched.inspect_err(|_| shared.regions.look_for_leader(target))
+    });
+    let mut fetches: FuturesUnordered<_> = fetches.collect();
+    while let Some(other) = fetches.next().await {
+        if other.is_ok() {
+            return other;
+        }
+    }
+    fetched
+}
+
+/// Ready when this Store has all acknowledged changes, by its replica of a Region.
+async fn catch_up_by(shared: &Shared, id: RegionId) -> Result<(), raftstore::Error> {
+    let region = shared
+        .regions
+        .get(id)
+        .ok_or(raftstore::Error::RegionNotFound)?;
+    if !region.has_lease() {
+        region.barrier().await?;
+    }
+    // A Region without slots may be passed over by a change.
+    match id == FIRST_REGION || !region.shard().slots().is_empty() {
+        true => Ok(()),
+        false => Err(raftstore::Error::RegionNotFound),
+    }
+}
+
+async fn fetch_from(
+    shared: &Shared,
+    region: RegionId,
+    leader: Option<StoreId>,
+) -> Result<(), Failure> {
     let begun_ns = monotonic_ns();
     match (leader, shared.store.transport()) {
-        (Some(leader), _) if leader == shared.store.id => shared.regions.root().barrier().await?,
+        (Some(leader), _) if leader == shared.store.id => catch_up_by(shared, region).await?,
         (Some(leader), Some(transport)) => {
             let version = shared.store.users.version();
-            let question = request(
+            let mut question = request(
                 UsersAction::Fetch,
                 StoredUsers {
                     version,
                     ..StoredUsers::default()
                 },
             );
+            question.region = if region == FIRST_REGION {
+                0
+            } else {
+                region.get()
+            };
             // A leader of an older version sees a read without commands. It has no users.
             let response = transport.forward(leader, question).await?;
             if let Some(known) = &response.pause {
@@ -159,10 +207,10 @@ fn request(action: UsersAction, StoredUsers { version, table }: StoredUsers) -> 
 }
 
 /// Answers another Store's Fetch or Announce.
-pub fn arrived(shared: &Arc<Shared>, message: UsersMessage, reply: ForwardReply) {
-    let own = Arc::clone(shared);
+pub fn arrived(shared: &Arc<Shared>, message: UsersMessage, region: u64, reply: ForwardReply) {
+    let (own, region) = (Arc::clone(shared), RegionId(region).max(FIRST_REGION));
     shared.store.background.spawn(async move {
-        let answer = answer(&own, message).await;
+        let answer = answer(&own, message, region).await;
         let respond = |answer| RaftCmdResponse {
             pause: Some(Box::new(own.store.pause.known())),
             ..others::respond(answer)
@@ -174,7 +222,8 @@ pub fn arrived(shared: &Arc<Shared>, message: UsersMessage, reply: ForwardReply)
 async fn answer(
     shared: &Shared,
     message: UsersMessage,
-) -> Result<BytesMut, crate::raftstore::Error> {
+    region: RegionId,
+) -> Result<BytesMut, raftstore::Error> {
     let mut answer = others::begin_answer();
     if message.action() == UsersAction::Announce {
         learn(
@@ -187,9 +236,7 @@ async fn answer(
         until_connections_follow(shared).await;
         return Ok(answer);
     }
-    if !shared.regions.root().has_lease() {
-        shared.regions.root().barrier().await?;
-    }
+    catch_up_by(shared, region).await?;
     let users = shared.store.users.newest();
     if users.version() > message.version {
         answer.extend_from_slice(&users.encode().encode());

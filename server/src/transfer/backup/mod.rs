@@ -78,7 +78,8 @@ pub struct Threads {
 ///
 /// `is_vacant`: this Store is a founder, and has never taken part in a cluster.
 pub fn start(shared: &Arc<Shared>, is_vacant: bool) -> anyhow::Result<Threads> {
-    open(shared).context("backup-url")?;
+    let settings = &shared.store.config.snapshot().backup;
+    Repository::open(&settings.url, settings).context("backup-url")?;
     lineage::recall(shared);
     let ((stop, stopped), (saved, log_saved)) = (bounded(0), bounded(1));
     let (own, own_stopped) = (Arc::clone(shared), stopped.clone());
@@ -122,6 +123,10 @@ pub async fn make_now(shared: &Arc<Shared>) -> anyhow::Result<String> {
 }
 
 fn open(shared: &Shared) -> anyhow::Result<Repository> {
+    ensure!(
+        !shared.regions.is_placed(),
+        "backups need a node that has every Region, and this cluster has shard-replicas. Remove backup-url, or send RAFT.SHARD OFF first"
+    );
     let settings = &shared.store.config.snapshot().backup;
     Repository::open(&settings.url, settings)
 }

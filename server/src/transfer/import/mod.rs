@@ -41,6 +41,7 @@ use tokio::task::JoinSet;
 use tokio::time::timeout;
 
 use crate::config::AppendFsync;
+use crate::health::report::{Reports, Topic};
 use crate::services::Shared;
 use crate::services::imports::{Importing, Totals};
 use feed::{Feed, Others};
@@ -69,6 +70,9 @@ const PROGRESS_INTERVAL: Duration = Duration::from_secs(2);
 
 /// Between two tries while no Store leads.
 const RETRY_INTERVAL: Duration = Duration::from_millis(20);
+
+/// How often the leaders of Regions with seats are asked for their keys.
+const MOST_COUNTS: usize = 100;
 
 /// Commands for one database, and what they are for.
 pub(crate) struct Batch {
@@ -245,7 +249,7 @@ async fn load_keys(
     // The other Stores of a cluster may have served clients meanwhile, whose keys are not to be replaced unasked.
     let goes_on = order.again && shared.regions.root().status().members.list.len() <= 1;
     let replace = order.replace || goes_on;
-    let is_empty = count_keys(shared) == 0;
+    let is_empty = count_keys(shared) == 0 && !has_keys_elsewhere(shared).await?;
     if !replace && !is_empty {
         bail!(
             "there are keys already. Ask for replacement (--import-replace yes, RAFT.IMPORT with REPLACE) to add the file's \
@@ -323,6 +327,34 @@ async fn settled(shared: &Shared) {
     while shared.regions.catch_up().await.is_err() {
         tokio::time::sleep(RETRY_INTERVAL).await;
     }
+}
+
+/// Whether a Region with seats has keys, as its leader reports.
+async fn has_keys_elsewhere(shared: &Shared) -> anyhow::Result<bool> {
+    for _ in 0..MOST_COUNTS {
+        let root = shared.regions.root().shard();
+        if !root.map().is_placed() {
+            return Ok(false);
+        }
+        let reports = Reports::on(Topic::State, shared).await.answered;
+        let led = || {
+            reports
+                .iter()
+                .flat_map(|it| &it.regions)
+                .filter(|it| it.leads)
+        };
+        let keys = |id: &u64| led().find(|it| it.id == *id)?.keys;
+        let counts: Vec<_> = root.map().placements.keys().map(keys).collect();
+        let has_any = counts.iter().flatten().any(|keys| *keys > 0);
+        // Keys at the end of a move are visible in no Region.
+        if has_any || (root.map().moves.is_empty() && counts.iter().all(Option::is_some)) {
+            return Ok(has_any);
+        }
+        tokio::time::sleep(RETRY_INTERVAL).await;
+    }
+    bail!(
+        "not all Regions tell whether they have keys. Try again when RAFT.SHARD STATUS shows a leader for each, and no move"
+    )
 }
 
 fn count_keys(shared: &Shared) -> u64 {

@@ -144,11 +144,11 @@ impl Store {
         let raft = Arc::clone(&self.node().raft);
         for (region, _) in life::read(&*raft)?
             .into_iter()
-            .filter(|(_, life)| *life == Life::Made)
+            .filter(|(_, record)| record.life == Life::Made)
         {
             if self.breaks(Sabotage::MakePeerTwice) {
                 life::delete_log(&*raft, region)?;
-                life::begin(&*raft, region)?;
+                life::begin(&*raft, region, 0)?;
             } else {
                 self.open(region)?;
             }
@@ -179,10 +179,10 @@ impl Store {
         let (root, sabotage) = (self.root(), self.scene.options.sabotage);
         let (map, raft) = (root.map(), self.node().engines(FIRST_REGION, sabotage).raft);
         for region in self.regions() {
-            if region.get() <= map.last_region && map.region_ids().all(|listed| listed != region) {
+            if map.has_ended(region) {
                 self.stir(region, |peer, _| peer.stop());
                 self.replicas.borrow_mut().remove(&region);
-                life::end(&*raft, region)?;
+                life::end(&*raft, region, 0)?;
                 life::delete_log(&*raft, region)?;
                 self.node().kv.remove(&region);
             }
@@ -190,11 +190,11 @@ impl Store {
         for listed in &map.regions {
             let region = RegionId(listed.id);
             if self.replica(region).is_none()
-                && matches!(life::read(&*raft)?.get(&region), None | Some(Life::Begun))
+                && life::is_due(life::read(&*raft)?.get(&region).copied(), 0)
             {
-                life::begin(&*raft, region)?;
+                life::begin(&*raft, region, 0)?;
                 self.node().kv.remove(&region);
-                life::make(&self.node().engines(region, sabotage), listed)?;
+                life::make(&self.node().engines(region, sabotage), listed, 0)?;
                 self.open(region)?;
             }
         }

@@ -7,6 +7,7 @@ mod members;
 mod memory;
 mod moves;
 mod operators;
+mod placement;
 
 use tests::process::{Client, Server, until};
 

@@ -5,15 +5,17 @@ use std::fmt;
 
 use storage::ids::{RegionId, StoreId};
 use storage::proto::insight::{Finding, MoveReport};
-use storage::proto::shard::{Map, Move};
+use storage::proto::shard::seat::State;
+use storage::proto::shard::{Map, Move, Placement, Reseat, Seat};
 use storage::shard::{Shard, Slots};
 
 use crate::admin::info::regions::{RegionFacts, Sharding};
 use crate::admin::info::text::human;
 use crate::health::findings;
 use crate::health::report::Reports;
+use crate::os::logging::list;
 use crate::services::Shared;
-use crate::sharding::balancer;
+use crate::sharding::{balancer, describe};
 
 /// See the module's page.
 pub struct Overview {
@@ -28,6 +30,10 @@ pub struct Overview {
     pub(super) pins: BTreeMap<u64, Slots>,
     /// Stores that are being removed.
     leaving: Vec<u64>,
+    /// The seats that join or leave, each in a sentence.
+    pub reseats: Vec<String>,
+    /// The Regions of each Store. Empty unless Regions have seats.
+    nodes: Vec<String>,
     /// Why slots do not move.
     pub(super) hindrances: Vec<Finding>,
 }
@@ -42,9 +48,11 @@ pub struct RegionRow {
     pub slots: Slots,
     /// Of all databases.
     pub keys: Option<u64>,
-    /// On this Store.
+    /// The Stores that have it, unless all do.
+    pub stores: Option<Vec<StoreId>>,
+    /// On this Store, or on its leader if it has seats.
     pub memory_bytes: Option<u64>,
-    /// On this Store, without the log.
+    /// There too, without the log.
     pub disk_bytes: Option<u64>,
 }
 
@@ -102,12 +110,18 @@ impl Overview {
         };
         let regions: Vec<_> = map
             .region_ids()
-            .map(|id| RegionRow::of(shared, id, owners.slots_of(id)))
+            .map(|id| match map.placement(id) {
+                Some(placement) => {
+                    RegionRow::of_placed(id, placement, owners.slots_of(id), reports)
+                }
+                None => RegionRow::of(shared, id, owners.slots_of(id)),
+            })
             .collect();
         let mut hindrances = findings::of_moves(shared, 1);
         hindrances.extend(regions.iter().filter(|it| it.leader.is_none()).map(|it| Finding {
 problem: format!("This node knows no leader of Region {}.", it.id),
 advice: "If that lasts, start a majority of the nodes, and check that they reach each other.".to_owned() }));
+        hindrances.extend(findings::of_placement(shared, reports));
         let mut pins = BTreeMap::<_, Slots>::new();
         for pin in &map.pins {
             pins.entry(pin.region).or_default().insert(pin.range());
@@ -119,9 +133,73 @@ advice: "If that lasts, start a majority of the nodes, and check that they reach
             moves,
             pins,
             leaving: map.leaving.clone(),
+            reseats: reseats(map),
+            nodes: nodes(shared, map, reports),
             hindrances,
         })
     }
+}
+
+fn reseats(map: &Map) -> Vec<String> {
+    let of_seat = |region: u64, seat: &Seat| {
+        let (from, to) = match seat.state() {
+            State::Taken => return None,
+            State::Joining => (seat.replaces, seat.store),
+            State::Leaving => (seat.store, 0),
+        };
+        Some(
+            describe(Reseat {
+                region,
+                from,
+                to,
+                reason: seat.reason,
+            }) + ".",
+        )
+    };
+    let all = map.placements.iter();
+    all.flat_map(|(id, it)| it.seats.iter().filter_map(|seat| of_seat(*id, seat)))
+        .collect()
+}
+
+fn nodes(shared: &Shared, map: &Map, reports: &Reports) -> Vec<String> {
+    let row = |store: StoreId| {
+        let seats = map
+            .placements
+            .values()
+            .filter(|it| it.seat_of(store).is_some())
+            .count();
+        let Some(report) = reports
+            .answered
+            .iter()
+            .find(|it| it.store_id == store.get())
+        else {
+            return format!("Node {store}: {seats} Regions, does not answer");
+        };
+        let seated = || {
+            report
+                .regions
+                .iter()
+                .filter(|it| map.placements.contains_key(&it.id))
+        };
+        let zone = if report.zone.is_empty() {
+            String::new()
+        } else {
+            format!(" in zone {}", report.zone)
+        };
+        format!(
+            "Node {store}{zone}: {seats} Regions, leads {}, {} in memory, {} on disk",
+            seated().filter(|it| it.leads).count(),
+            human(seated().filter_map(|it| it.memory_bytes).sum()),
+            human(seated().map(|it| it.disk_bytes).sum())
+        )
+    };
+    let members = shared.regions.root().status().members;
+    members
+        .list
+        .iter()
+        .filter(|_| map.is_placed())
+        .map(|it| row(it.store))
+        .collect()
 }
 
 fn slots_left(shared: &Shared, root: &Shard) -> u64 {
@@ -153,12 +231,34 @@ fn percent(part: u64, whole: u64) -> u64 {
 }
 
 impl RegionRow {
+    /// As its leader has reported it.
+    fn of_placed(id: RegionId, placement: &Placement, slots: Slots, reports: &Reports) -> Self {
+        let leaders = reports.answered.iter().filter_map(|report| {
+            let led = report
+                .regions
+                .iter()
+                .find(|it| it.id == id.get() && it.leads)?;
+            Some((StoreId(report.store_id), led))
+        });
+        let leader = leaders.max_by_key(|(_, led)| led.commit_index);
+        Self {
+            id,
+            slots,
+            stores: Some(placement.taken().collect()),
+            leader: leader.map(|(store, _)| store),
+            keys: leader.and_then(|(_, led)| led.keys),
+            memory_bytes: leader.and_then(|(_, led)| led.memory_bytes),
+            disk_bytes: leader.map(|(_, led)| led.disk_bytes),
+        }
+    }
+
     fn of(shared: &Shared, id: RegionId, slots: Slots) -> Self {
         let region = shared.regions.get(id);
         let facts = region.as_deref().map(RegionFacts::at_a_glance);
         Self {
             id,
             slots,
+            stores: None,
             leader: facts.as_ref().and_then(|it| it.raft.leader),
             keys: facts.as_ref().and_then(RegionFacts::keys),
             memory_bytes: facts.as_ref().and_then(RegionFacts::memory_bytes),
@@ -217,6 +317,16 @@ impl fmt::Display for Overview {
                 id.get(),
                 slots.len()
             )?;
+        }
+        for RegionRow { id, stores, .. } in &self.regions {
+            if let Some(stores) = stores {
+                let mut ids: Vec<_> = stores.iter().map(|store| store.get()).collect();
+                ids.sort_unstable();
+                writeln!(f, "Region {id} is on nodes {}", list(&ids))?;
+            }
+        }
+        for line in self.nodes.iter().chain(&self.reseats) {
+            writeln!(f, "{line}")?;
         }
         for (region, slots) in &self.pins {
             writeln!(f, "Pinned to Region {region}: {slots}")?;

@@ -8,24 +8,28 @@
 //! - One that only reads runs without the check, and this Store checks afterwards.
 //!
 //! A watch ends with its connection, and so with its node. It survives a change of leader. It counts as changed when its node installs a
-//! snapshot, or cannot catch up in time to check a null. It also counts as changed when its slot moves.
+//! snapshot, or cannot catch up in time to check a null. It also counts as changed when its slot moves, or its replica leaves.
+//!
+//! Without a replica, the client's Store leaves all this to another one (`lodged`).
 
-use std::sync::Arc;
+mod lodged;
+
 use std::time::Duration;
 
 use bytes::Bytes;
 use prost::Message;
-use storage::dataset::Watch;
+use storage::dataset::{self, Dataset};
 use storage::ids::{DbIndex, LogIndex};
 use storage::proto::command::{RaftCmdResponse, Request, Transaction, WatchedKey};
 use tokio::time::{Instant, sleep, timeout_at};
 
-use super::Regions;
-use crate::region::Region;
+use super::{Regions, Target};
 use crate::region::outcome::{Failure, Refusal};
 use crate::region::segment::Segment;
-use crate::session::Reads;
+use crate::session::{Reads, Watch};
 use crate::store::unreadable;
+
+pub(super) use lodged::Lodgings;
 
 /// How often a transaction that writes is sent; then EXEC answers null. Two tries are enough, unless a member is too old for pins.
 const MOST_TRIES: usize = 16;
@@ -48,59 +52,89 @@ pub async fn begin(
         key: Bytes::copy_from_slice(key),
         ..WatchedKey::default()
     });
-    let ask = async |region: &Arc<Region>, segment: &Segment| {
-        Ok((
-            Arc::clone(region),
-            ask_leader(regions, region, segment).await?,
-        ))
+    let ask = async |target: &Target, segment: &Segment| {
+        Ok((target.clone(), ask_leader(regions, target, segment).await?))
     };
     let mut asked: Vec<_> = asked.collect();
     // In a sharded cluster they must have the slot of the earlier ones.
     let earlier = watch.as_ref().filter(|_| regions.is_sharded());
     asked.extend(earlier.and_then(|watch| watch.keys().pop()));
-    let (region, told) = regions.follow(&question(asked), ask).await?;
-    let last_commit = watch
-        .as_ref()
-        .map_or(told.last_commit, |watch| watch.last_commit);
-    let begun = begin_in(regions, &region, db, watch, keys, told).await;
-    if let Some(watch) = watch {
-        watch.last_commit = last_commit;
+    let question = question(asked);
+    for tries in 1.. {
+        let (target, told) = regions.follow(&question, ask).await?;
+        let mut lodged = match (watch.take(), &target) {
+            (Some(Watch::Lodged(lodged)), _) if !lodged.keys.is_empty() => lodged,
+            (Some(Watch::Here(here)), _) => {
+                return keep(
+                    watch,
+                    begin_here(regions, &target, db, Some(here), keys, told).await,
+                );
+            }
+            (_, Target::Replica(_)) => {
+                return keep(
+                    watch,
+                    begin_here(regions, &target, db, None, keys, told).await,
+                );
+            }
+            (_, Target::Remote(_)) => lodged::new(regions, &target, &told),
+        };
+        let is_lost = lodged.region != target.id() || tries > MOST_TRIES;
+        if is_lost {
+            lodged::remember(&mut lodged, &told, None);
+        }
+        let is_done = is_lost || lodged::add(regions, &mut lodged, &told).await;
+        *watch = Some(Watch::Lodged(lodged));
+        if is_done {
+            break;
+        }
     }
-    begun
+    Ok(())
+}
+
+/// A watch, and whether WATCH has succeeded. After a failure the watch counts as changed.
+type Begun = (Option<dataset::Watch>, Result<(), Failure>);
+
+fn keep(place: &mut Option<Watch>, (watch, outcome): Begun) -> Result<(), Failure> {
+    *place = watch.map(Watch::Here);
+    outcome
 }
 
 /// Watches keys in this Store's replica of their Region, from the entry on that its leader has `told`.
-async fn begin_in(
+async fn begin_here(
     regions: &Regions,
-    region: &Arc<Region>,
+    target: &Target,
     db: DbIndex,
-    watch: &mut Option<Watch>,
+    mut watch: Option<dataset::Watch>,
     keys: &[&[u8]],
     told: Transaction,
-) -> Result<(), Failure> {
-    let (watched, looked_at) = (told.watched, LogIndex(told.unchanged_up_to));
-    let applied = {
-        let dataset = region.memory();
-        if dataset.remembers_changes_since(looked_at) {
-            dataset.watch(watched, looked_at, watch);
-            return Ok(());
-        }
-        // Too much has changed since the leader looked. WATCH is not answered yet, so it may as well begin here.
-        let look = |key: &&[u8]| dataset.watched(db, key, dataset.now_ms());
-        let watched: storage::Result<_> = keys.iter().map(look).collect();
-        let watched = watched.unwrap_or_else(unreadable);
-        let applied = LogIndex(dataset.apply_state().applied_index);
-        dataset.watch(watched, applied, watch);
-        applied
+) -> Begun {
+    let Target::Replica(region) = target else {
+        // The replica that follows the earlier keys leaves.
+        return (watch.inspect(dataset::Watch::count_as_changed), Ok(()));
     };
-    // The client's next read goes to the leader, and must not see an older value than the watched one.
-    let reached = until_leader_has(regions, region, applied).await;
-    if reached.is_err()
-        && let Some(watch) = watch
-    {
-        watch.count_as_changed();
+    let last_commit = watch.as_ref().map_or(told.last_commit, |it| it.last_commit);
+    let (mut watched, looked_at) = (told.watched, LogIndex(told.unchanged_up_to));
+    let since = {
+        let (dataset, mut since) = (region.memory(), looked_at);
+        if !dataset.remembers_changes_since(looked_at) {
+            // Too much has changed since the leader looked. WATCH is not answered yet, so it may as well begin here.
+            let look = |key: &&[u8]| dataset.watched(db, key, dataset.now_ms());
+            let found: storage::Result<_> = keys.iter().map(look).collect();
+            watched = found.unwrap_or_else(unreadable);
+            since = LogIndex(dataset.apply_state().applied_index);
+        }
+        dataset.watch(watched, since, &mut watch);
+        since
+    };
+    watch.iter_mut().for_each(|it| it.last_commit = last_commit);
+    if since == looked_at {
+        return (watch, Ok(()));
     }
-    reached
+    // The client's next read goes to the leader, and must not see an older value than the watched one.
+    match until_leader_has(regions, target, since).await {
+        Ok(()) => (watch, Ok(())),
+        failed => (watch.inspect(dataset::Watch::count_as_changed), failed),
+    }
 }
 
 fn question(watched: Vec<WatchedKey>) -> Segment {
@@ -118,7 +152,7 @@ fn question(watched: Vec<WatchedKey>) -> Segment {
 /// What keys are like in the leader's memory, which the client's reads will see, and as of which entry.
 async fn ask_leader(
     regions: &Regions,
-    region: &Arc<Region>,
+    region: &Target,
     question: &Segment,
 ) -> Result<Transaction, Failure> {
     let told = regions
@@ -132,7 +166,7 @@ async fn ask_leader(
 /// Waits until the leader has executed the entry `index`, for [`LAG_LIMIT`] at most.
 async fn until_leader_has(
     regions: &Regions,
-    region: &Arc<Region>,
+    region: &Target,
     index: LogIndex,
 ) -> Result<(), Failure> {
     let begun = Instant::now();
@@ -159,22 +193,20 @@ pub async fn run_if_unchanged(
     reads: Reads,
 ) -> Result<Option<RaftCmdResponse>, Failure> {
     let transaction = segment.request.transaction.get_or_insert_default();
-    (transaction.watched, transaction.last_commit) = (watch.keys(), watch.last_commit);
-    let mut deadline = None;
+    (transaction.watched, transaction.last_commit) = (watch.keys(), watch.last_commit());
+    let (mut unchanged, mut deadline) = (unchanged_up_to(regions, watch), None);
     for _ in 0..MOST_TRIES {
-        let Some(known) = unchanged_up_to(regions, watch) else {
+        let Some(known) = unchanged else {
             break;
         };
         if let Some(response) = send(regions, &mut segment, known, reads).await? {
             return Ok(Some(response));
         }
         let deadline = *deadline.get_or_insert_with(|| Instant::now() + LAG_LIMIT);
-        if !is_unchanged_now(regions, watch, deadline).await {
-            break;
-        }
-        if segment.reads_only() {
+        unchanged = unchanged_now(regions, watch, deadline).await;
+        if unchanged.is_some() && segment.reads_only() {
             let read = send(regions, &mut segment, LogIndex(u64::MAX), reads).await?;
-            let holds = read.is_some() && is_unchanged_now(regions, watch, deadline).await;
+            let holds = read.is_some() && unchanged_now(regions, watch, deadline).await.is_some();
             return Ok(read.filter(|_| holds));
         }
     }
@@ -197,22 +229,33 @@ async fn send(
 
 /// The entry up to which this Store knows the keys to be unchanged. `None` if one has changed, expired or moved.
 fn unchanged_up_to(regions: &Regions, watch: &Watch) -> Option<LogIndex> {
-    let region = regions.get(watch.region())?;
-    let dataset = region.memory();
+    match watch {
+        Watch::Here(watch) => unchanged_in(&regions.get(watch.region())?.memory(), watch),
+        Watch::Lodged(watch) => watch.unchanged_up_to,
+    }
+}
+
+/// The same as one replica knows it.
+fn unchanged_in(dataset: &Dataset, watch: &dataset::Watch) -> Option<LogIndex> {
     let known = dataset.unchanged_up_to(watch);
     known.filter(|_| !watch.has_expired(dataset.now_ms()) && !watch.has_moved(dataset.shard()))
 }
 
-/// Whether the keys are unchanged after all entries that any node has executed so far. False if that is not known by `deadline`.
-async fn is_unchanged_now(regions: &Regions, watch: &Watch, deadline: Instant) -> bool {
-    let Some(region) = regions.get(watch.region()) else {
-        return false;
+/// The same after all entries that any node has executed so far. `None` also if that is not known by `deadline`.
+async fn unchanged_now(regions: &Regions, watch: &Watch, deadline: Instant) -> Option<LogIndex> {
+    // A known change needs no question.
+    unchanged_up_to(regions, watch)?;
+    let asked = async {
+        match watch {
+            Watch::Lodged(lodged) => lodged::check(regions, lodged).await,
+            Watch::Here(here) => {
+                regions
+                    .catch_up_in(&regions.get(here.region())?)
+                    .await
+                    .ok()?;
+                unchanged_up_to(regions, watch)
+            }
+        }
     };
-    // A known change needs no question to the leader.
-    unchanged_up_to(regions, watch).is_some()
-        && matches!(
-            timeout_at(deadline, regions.catch_up_in(&region)).await,
-            Ok(Ok(()))
-        )
-        && unchanged_up_to(regions, watch).is_some()
+    timeout_at(deadline, asked).await.ok()?
 }

@@ -1,0 +1,69 @@
+//! The keys that a connection watches. `route::watch` begins a watch, and decides a transaction by it.
+
+use storage::dataset;
+use storage::ids::{LogIndex, RegionId, StoreId};
+use storage::proto::command::WatchedKey;
+use tokio::sync::oneshot;
+
+/// It ends when it is dropped.
+pub enum Watch {
+    /// This Store's replica follows the keys.
+    Here(dataset::Watch),
+    /// The replica of another Store does.
+    Lodged(Box<Lodged>),
+}
+
+/// A watch in a Region that this Store lacks.
+pub struct Lodged {
+    /// The Region that had the keys.
+    pub region: RegionId,
+    /// The Store that follows them.
+    pub host: StoreId,
+    /// Names the watch there.
+    pub id: u64,
+    /// As they were.
+    pub keys: Vec<WatchedKey>,
+    /// The Region's newest move when the first key was watched.
+    pub last_commit: u64,
+    /// The entry up to which the host has found them unchanged. `None` if one has changed, or the host has lost the watch.
+    pub unchanged_up_to: Option<LogIndex>,
+    /// When it is dropped, the host is told.
+    pub end: oneshot::Sender<()>,
+}
+
+impl Watch {
+    /// The keys, as they were.
+    pub fn keys(&self) -> Vec<WatchedKey> {
+        match self {
+            Self::Here(watch) => watch.keys(),
+            Self::Lodged(watch) => watch.keys.clone(),
+        }
+    }
+
+    /// The newest move of their Region when the first key was watched.
+    pub fn last_commit(&self) -> u64 {
+        match self {
+            Self::Here(watch) => watch.last_commit,
+            Self::Lodged(watch) => watch.last_commit,
+        }
+    }
+
+    /// How many keys it watches.
+    pub fn key_count(&self) -> usize {
+        match self {
+            Self::Here(watch) => watch.key_count(),
+            Self::Lodged(watch) => watch.keys.len(),
+        }
+    }
+
+    /// What it takes on this Store.
+    pub fn memory_bytes(&self) -> usize {
+        match self {
+            Self::Here(watch) => watch.memory_bytes(),
+            Self::Lodged(watch) => {
+                let bytes = |watched: &WatchedKey| size_of::<WatchedKey>() + watched.key.len();
+                watch.keys.iter().map(bytes).sum()
+            }
+        }
+    }
+}

@@ -1,0 +1,79 @@
+//! What the Root's leader knows of the Stores for [`placement`](super::placement): whether they answer, and their zones.
+//!
+//! It is only in memory. A new leader begins anew, so a Store that stays away is replaced later after an election.
+
+use std::collections::BTreeMap;
+use std::time::{Duration, Instant};
+
+use storage::ids::StoreId;
+use storage::proto::insight::Report;
+
+use super::placement::{Health, Node, Nodes};
+use crate::health::report::{Reports, Topic};
+use crate::services::Shared;
+
+/// Between two rounds of reports. A zone may change at any time.
+const ASK_INTERVAL: Duration = Duration::from_secs(5);
+/// See [`Health::LongAway`].
+const LONG_AWAY: Duration = Duration::from_secs(30);
+
+/// See the module's page.
+#[derive(Default)]
+pub(super) struct Watcher {
+    reports: BTreeMap<StoreId, Report>,
+    asked_at: Option<Instant>,
+    silent_since: BTreeMap<StoreId, Instant>,
+}
+
+impl Watcher {
+    /// The voters as of now.
+    pub(super) async fn look(&mut self, shared: &Shared) -> Nodes {
+        let mut voters = shared.regions.root().status().peers;
+        voters.retain(|peer| peer.voter);
+        let is_new = voters
+            .iter()
+            .any(|it| it.active && !self.reports.contains_key(&it.store));
+        if is_new || self.asked_at.is_none_or(|at| at.elapsed() >= ASK_INTERVAL) {
+            let reports = Reports::on(Topic::State, shared).await.answered;
+            self.reports
+                .extend(reports.into_iter().map(|it| (StoreId(it.store_id), it)));
+            self.asked_at = Some(Instant::now());
+        }
+        self.reports
+            .retain(|store, _| voters.iter().any(|it| it.store == *store));
+        let limit = Duration::from_secs(shared.store.config.load().shard_replace_after_seconds);
+        let (mut nodes, before) = (Nodes::new(), std::mem::take(&mut self.silent_since));
+        for peer in voters {
+            let zone = self
+                .reports
+                .get(&peer.store)
+                .map(|report| report.zone.clone());
+            let mut health = Health::Up;
+            if !peer.active || zone.is_none() {
+                let since = before
+                    .get(&peer.store)
+                    .copied()
+                    .unwrap_or_else(Instant::now);
+                self.silent_since.insert(peer.store, since);
+                health = match since.elapsed() {
+                    silence if silence >= limit => Health::Lost,
+                    silence if silence >= LONG_AWAY => Health::LongAway,
+                    _ => Health::Away,
+                };
+            }
+            nodes.insert(
+                peer.store,
+                Node {
+                    zone: zone.unwrap_or_default(),
+                    health,
+                },
+            );
+        }
+        nodes
+    }
+
+    /// Whether a Store has `backup-url`. A backup needs all Regions on one Store.
+    pub(super) fn makes_backups(&self) -> bool {
+        self.reports.values().any(|report| report.makes_backups)
+    }
+}

@@ -1,0 +1,338 @@
+//! Decides which Stores have each Region, and which of them leads it. It is a pure function of the Root's state and of the Stores.
+//!
+//! The first of these that has anything to do is next:
+//!
+//! 1. **Repair.** Seats of Stores that are lost or being removed go elsewhere, and each Region gets its number of seats.
+//! 2. **New Regions,** on the Stores that have the fewest.
+//! 3. **Seats of small Regions** are evened out. That costs little before their slots arrive.
+//! 4. **Leaders** (`leaders`), and then the moves of slots ([`balancer`]).
+//! 5. **Seats of all Regions** are evened out.
+//!
+//! It comes to rest: each change of seats lowers the number of seats that share a zone, or else the sum of the squares of the Stores'
+//! numbers of seats.
+
+mod leaders;
+
+use std::cmp::Reverse;
+use std::collections::{BTreeMap, BTreeSet};
+
+use storage::ids::{RegionId, SLOT_COUNT, StoreId};
+use storage::proto::shard::seat::State;
+use storage::proto::shard::{Leaders, Map, Placement, Reason, Reseat};
+use storage::shard::Shard;
+
+use super::balancer;
+
+/// Whether a Store answers the Root's leader.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
+pub enum Health {
+    /// It does.
+    Up,
+    /// It does not, and is waited for. It gets no new seats.
+    Away,
+    /// It has not for some time, so the seats that it was about to take go elsewhere.
+    LongAway,
+    /// It has not for `shard-replace-after`.
+    Lost,
+}
+
+/// A voter of the Root.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct Node {
+    /// Empty if it shares none.
+    pub zone: String,
+    /// Whether it answers.
+    pub health: Health,
+}
+
+/// All voters of the Root.
+pub type Nodes = BTreeMap<StoreId, Node>;
+
+/// What the Root's leader does next.
+#[derive(Clone, Debug, PartialEq)]
+pub enum Task {
+    /// Found an empty Region on these Stores.
+    Found(Vec<StoreId>),
+    /// Change a Region's seats.
+    Reseat(Reseat),
+    /// Name other leaders.
+    Lead(Leaders),
+    /// What the balancer says of slots. A plan has all slots that are to go that way.
+    Slots(balancer::Task),
+}
+
+/// The next task on the way to this number of `regions`. Repairs go on while moves are paused.
+pub fn next_step(root: &Shard, nodes: &Nodes, regions: usize, now_ms: u64) -> Option<Task> {
+    let map = root.map();
+    let of_slots = || balancer::next_step(root, regions, now_ms, |_, slots| slots.len());
+    if !map.is_placed() {
+        return of_slots().map(Task::Slots);
+    }
+    let cluster = Cluster::new(root, nodes);
+    if let Some(repair) = cluster.repair() {
+        return Some(Task::Reseat(repair));
+    }
+    if map.is_paused {
+        return None;
+    }
+    let of_slots = match of_slots() {
+        Some(balancer::Task::AddRegion) => return cluster.founders().map(Task::Found),
+        task @ Some(balancer::Task::RemoveRegion(_)) => return task.map(Task::Slots),
+        task if !map.is_wanted => return task.map(Task::Slots),
+        task => task,
+    };
+    let slots_move = !map.moves.is_empty() || balancer::slots_left(root, regions) > 0;
+    let small = usize::from(SLOT_COUNT) / regions / 2;
+    let is_settled = map
+        .placements
+        .values()
+        .all(|it| it.is_settled() || !cluster.has_majority(it));
+    let even = cluster.even_out(if slots_move { small } else { usize::MAX });
+    (even.map(Task::Reseat))
+        .or_else(|| leaders::choose(&cluster).map(Task::Lead))
+        .or(of_slots.filter(|_| is_settled).map(Task::Slots))
+}
+
+/// The Stores and their seats, as they will be when all changes under way are done.
+struct Cluster<'c> {
+    map: &'c Map,
+    nodes: &'c Nodes,
+    seats: BTreeMap<StoreId, usize>,
+    slots: BTreeMap<u64, usize>,
+    /// The Stores that are taking a seat. Each takes one at a time, so that its snapshot is there soon.
+    busy: BTreeSet<StoreId>,
+}
+
+impl<'c> Cluster<'c> {
+    fn new(root: &'c Shard, nodes: &'c Nodes) -> Self {
+        let mut cluster = Self {
+            map: root.map(),
+            nodes,
+            seats: BTreeMap::new(),
+            slots: BTreeMap::new(),
+            busy: BTreeSet::new(),
+        };
+        for placement in cluster.map.placements.values() {
+            for store in placement.staying() {
+                *cluster.seats.entry(store).or_default() += 1;
+            }
+            if cluster.has_majority(placement) {
+                cluster.busy.extend(joining(placement));
+            }
+        }
+        for owner in root.owners().ranges() {
+            *cluster.slots.entry(owner.region).or_default() +=
+                (owner.last - owner.first + 1) as usize;
+        }
+        cluster
+    }
+
+    fn health(&self, store: StoreId) -> Health {
+        self.nodes
+            .get(&store)
+            .map_or(Health::Lost, |node| node.health)
+    }
+
+    fn is_removed(&self, store: StoreId) -> bool {
+        self.map.leaving.contains(&store.get()) || !self.nodes.contains_key(&store)
+    }
+
+    /// Whether a Store is to keep its seats.
+    fn stays(&self, store: StoreId) -> bool {
+        !self.is_removed(store) && self.health(store) != Health::Lost
+    }
+
+    fn seats(&self, store: StoreId) -> usize {
+        self.seats.get(&store).copied().unwrap_or(0)
+    }
+
+    /// Without a majority, a Region cannot change its members.
+    fn has_majority(&self, placement: &Placement) -> bool {
+        let up = placement
+            .taken()
+            .filter(|it| self.health(*it) == Health::Up);
+        up.count() > placement.taken().count() / 2
+    }
+
+    /// How many of `others` are in the zone of a Store.
+    fn neighbours(&self, store: StoreId, others: &[StoreId]) -> usize {
+        let zone = |store: StoreId| {
+            self.nodes
+                .get(&store)
+                .map(|it| &it.zone)
+                .filter(|it| !it.is_empty())
+        };
+        let own = zone(store);
+        let is_neighbour =
+            |other: &&StoreId| **other != store && own.is_some() && zone(**other) == own;
+        others.iter().filter(is_neighbour).count()
+    }
+
+    /// The best Store for another seat beside `kept`, of those that answer and are none of `seated`.
+    fn best(&self, kept: &[StoreId], seated: &[StoreId]) -> Option<StoreId> {
+        let can = |it: &StoreId| {
+            self.health(*it) == Health::Up && self.stays(*it) && !seated.contains(it)
+        };
+        let cost = |it: &StoreId| {
+            (
+                self.neighbours(*it, kept),
+                self.seats(*it),
+                self.busy.contains(it),
+            )
+        };
+        self.nodes.keys().copied().filter(can).min_by_key(cost)
+    }
+
+    /// The Stores of a new Region. `None` while too few answer.
+    fn founders(&self) -> Option<Vec<StoreId>> {
+        let staying = || self.nodes.keys().copied().filter(|it| self.stays(*it));
+        let (mut founders, wanted) = (
+            Vec::new(),
+            staying().count().min(self.map.replicas as usize),
+        );
+        while founders.len() < wanted {
+            let best = self.best(&founders, &founders);
+            // A Store that is away begins when it is back, as long as the others are a majority.
+            let away =
+                || staying().find(|it| founders.len() > wanted / 2 && !founders.contains(it));
+            founders.push(best.or_else(away)?);
+        }
+        founders.sort_unstable();
+        Some(founders).filter(|it| !it.is_empty())
+    }
+
+    fn repair(&self) -> Option<Reseat> {
+        let able = self
+            .map
+            .placements
+            .iter()
+            .filter(|(_, it)| self.has_majority(it));
+        let mut repairs = able.filter_map(|(region, it)| self.repair_of(RegionId(*region), it));
+        repairs.find(|repair| !self.busy.contains(&StoreId(repair.to)))
+    }
+
+    fn repair_of(&self, region: RegionId, placement: &Placement) -> Option<Reseat> {
+        let reason = |store| {
+            if self.is_removed(store) {
+                Reason::Removal
+            } else {
+                Reason::Lost
+            }
+        };
+        if !placement.is_settled() {
+            let is_hopeless =
+                |it: &StoreId| self.is_removed(*it) || self.health(*it) >= Health::LongAway;
+            let store = joining(placement).find(is_hopeless)?;
+            return Some(reseat(region, Some(store), None, reason(store)));
+        }
+        let seated: Vec<_> = placement.stores().collect();
+        let (kept, mut going): (Vec<_>, Vec<_>) = seated.iter().partition(|it| self.stays(**it));
+        going.sort_by_key(|store| !self.is_removed(*store));
+        let wanted = self.map.replicas as usize;
+        let to = (kept.len() < wanted)
+            .then(|| self.best(&kept, &seated))
+            .flatten();
+        if let Some(&from) = going.first() {
+            let may_come = || {
+                self.nodes
+                    .keys()
+                    .any(|it| self.stays(*it) && !seated.contains(it))
+            };
+            // Without a successor, only a removal takes a copy away: a lost Store may return.
+            let goes =
+                to.is_some() || kept.len() >= wanted || (self.is_removed(from) && !may_come());
+            let leaves_majority = || {
+                let rest = seated
+                    .iter()
+                    .filter(|it| **it != from && self.health(**it) == Health::Up);
+                to.is_some() || rest.count() > (seated.len() - 1) / 2
+            };
+            return (goes && leaves_majority())
+                .then(|| reseat(region, Some(from), to, reason(from)));
+        }
+        if kept.len() > wanted {
+            let surplus = |it: &&StoreId| {
+                (
+                    self.health(**it),
+                    self.neighbours(**it, &kept),
+                    self.seats(**it),
+                )
+            };
+            return Some(reseat(
+                region,
+                kept.iter().max_by_key(surplus).copied(),
+                None,
+                Reason::Copies,
+            ));
+        }
+        Some(reseat(region, None, Some(to?), Reason::Copies))
+    }
+
+    /// The change that spreads the seats best, in a Region with at most `most_slots`. It waits if its Store is busy.
+    fn even_out(&self, most_slots: usize) -> Option<Reseat> {
+        let is_up = |store: &StoreId| self.health(*store) == Health::Up && self.stays(*store);
+        let fewest = self
+            .nodes
+            .keys()
+            .copied()
+            .filter(is_up)
+            .map(|it| self.seats(it))
+            .min()?;
+        let mut changes = Vec::new();
+        for (region, placement) in &self.map.placements {
+            let (slots, seated) = (
+                self.slots.get(region).copied().unwrap_or(0),
+                Vec::from_iter(placement.stores()),
+            );
+            let region = RegionId(*region);
+            if slots > most_slots || !placement.is_settled() || !seated.iter().all(is_up) {
+                continue;
+            }
+            for &from in &seated {
+                let crowd = self.neighbours(from, &seated);
+                if crowd == 0 && self.seats(from) < fewest + 2 {
+                    continue;
+                }
+                let kept: Vec<_> = seated.iter().copied().filter(|it| *it != from).collect();
+                let Some(to) = self.best(&kept, &seated) else {
+                    continue;
+                };
+                let gain = (
+                    crowd.cast_signed() - self.neighbours(to, &kept).cast_signed(),
+                    self.seats(from).cast_signed() - self.seats(to).cast_signed(),
+                );
+                if gain >= (0, 2) {
+                    let reason = if gain.0 > 0 {
+                        Reason::Zones
+                    } else {
+                        Reason::Even
+                    };
+                    let order = (Reverse(gain), self.busy.contains(&to), slots);
+                    changes.push((order, reseat(region, Some(from), Some(to), reason)));
+                }
+            }
+        }
+        let ((_, is_busy, _), best) = changes.into_iter().min_by_key(|(order, _)| *order)?;
+        (!is_busy).then_some(best)
+    }
+}
+
+fn joining(placement: &Placement) -> impl Iterator<Item = StoreId> {
+    let seats = placement
+        .seats
+        .iter()
+        .filter(|it| it.state() == State::Joining);
+    seats.map(|seat| StoreId(seat.store))
+}
+
+fn reseat(region: RegionId, from: Option<StoreId>, to: Option<StoreId>, reason: Reason) -> Reseat {
+    Reseat {
+        region: region.get(),
+        from: from.map_or(0, StoreId::get),
+        to: to.map_or(0, StoreId::get),
+        reason: reason.into(),
+    }
+}
+
+#[cfg(test)]
+mod tests;

@@ -1,0 +1,319 @@
+//! The balancer on the Root's real map, with Regions that do at once what they are told.
+
+use storage::ids::FIRST_REGION;
+use storage::proto::shard::step::Action;
+use storage::proto::shard::{Decision, Empty, Leaving};
+use storage::proto::store::{Peer, Region};
+use storage::random;
+use storage::shard::Slots;
+
+use super::*;
+
+struct World {
+    root: Shard,
+    nodes: Nodes,
+    /// In slots, once for each Store that has got them.
+    copied: usize,
+}
+
+impl World {
+    /// At rest, with three seats for each Region, and a Store in each of these zones.
+    fn new(zones: &[&str]) -> Self {
+        let mut world = Self {
+            root: Shard::new(FIRST_REGION),
+            nodes: Nodes::new(),
+            copied: 0,
+        };
+        world.order(Action::TurnOn(1));
+        world.order(Action::Replicas(3));
+        world.join(zones);
+        world.come_to_rest();
+        world.copied = 0;
+        world
+    }
+
+    fn order(&mut self, action: Action) {
+        let revision = self.root.map().revision;
+        assert!(self.root.change_map(&action, revision, 0), "{action:?}");
+    }
+
+    fn join(&mut self, zones: &[&str]) {
+        for zone in zones {
+            let id = self.nodes.keys().last().map_or(1, |last| last.get() + 1);
+            self.nodes.insert(
+                StoreId(id),
+                Node {
+                    zone: (*zone).to_owned(),
+                    health: Health::Up,
+                },
+            );
+        }
+    }
+
+    fn set(&mut self, store: u64, health: Health) {
+        self.nodes.get_mut(&StoreId(store)).expect("a Store").health = health;
+    }
+
+    fn remove(&mut self, store: u64) {
+        self.order(Action::Leaving(Leaving {
+            store,
+            is_over: false,
+        }));
+        self.come_to_rest();
+        assert_eq!(self.seats_of(store), 0);
+        self.nodes.remove(&StoreId(store));
+        self.order(Action::Leaving(Leaving {
+            store,
+            is_over: true,
+        }));
+        self.come_to_rest();
+    }
+
+    fn come_to_rest(&mut self) {
+        for _ in 0..100 * self.nodes.len() + 1000 {
+            match next_step(&self.root, &self.nodes, self.nodes.len(), 0) {
+                Some(task) => self.carry_out(task),
+                None if self.finish_seats() => {}
+                None => return,
+            }
+        }
+        panic!("it never comes to rest");
+    }
+
+    fn carry_out(&mut self, task: Task) {
+        match task {
+            Task::Found(stores) => {
+                let peer = |store: StoreId| Peer {
+                    id: store.get(),
+                    store_id: store.get(),
+                    seat: 0,
+                };
+                let peers = stores.into_iter().map(peer).collect();
+                self.order(Action::AddRegion(Region {
+                    peers,
+                    ..Region::default()
+                }));
+            }
+            Task::Reseat(reseat) => {
+                let slots = self.root.owners().slots_of(RegionId(reseat.region)).len();
+                self.copied += if reseat.to > 0 { slots } else { 0 };
+                self.order(Action::Reseat(reseat));
+            }
+            Task::Lead(leaders) => self.order(Action::Leaders(leaders)),
+            Task::Slots(balancer::Task::Plan(plan)) => {
+                let copies = self.root.map().placements[&plan.target].seats.len();
+                self.copied += copies * Slots::of(&plan.slots).len();
+                self.order(Action::Plan(plan));
+                let plan = self.root.map().moves[0].clone();
+                if plan.source == FIRST_REGION.get() {
+                    assert!(
+                        self.root.begin(&plan)
+                            && self.root.hold(plan.id)
+                            && self.root.commit(plan.id)
+                    );
+                }
+                self.order(Action::Finish(Decision {
+                    id: plan.id,
+                    is_committed: true,
+                    at_ms: 0,
+                }));
+            }
+            Task::Slots(balancer::Task::RemoveRegion(id)) => {
+                self.order(Action::RemoveRegion(id.get()))
+            }
+            Task::Slots(balancer::Task::Settle) => self.order(Action::Settle(Empty {})),
+            Task::Slots(balancer::Task::AddRegion) => panic!("a Region without seats"),
+        }
+    }
+
+    /// Reports the seats that join on a Store that answers, or leave. False if there are none.
+    fn finish_seats(&mut self) -> bool {
+        let seats = self.root.map().placements.values().flat_map(|it| &it.seats);
+        let reports: Vec<_> = seats
+            .filter_map(|seat| match seat.state() {
+                State::Joining if self.nodes[&StoreId(seat.store)].health == Health::Up => {
+                    Some(Action::Seated(seat.id))
+                }
+                State::Leaving => Some(Action::Unseated(seat.id)),
+                _ => None,
+            })
+            .collect();
+        reports.iter().for_each(|report| self.order(report.clone()));
+        !reports.is_empty()
+    }
+
+    fn placements(&self) -> impl Iterator<Item = &Placement> {
+        self.root.map().placements.values()
+    }
+
+    fn seats_of(&self, store: u64) -> usize {
+        self.placements()
+            .filter(|it| it.seat_of(StoreId(store)).is_some())
+            .count()
+    }
+
+    /// By how much the Stores that answer differ in a figure.
+    fn spread(&self, figure: impl Fn(u64) -> usize) -> usize {
+        let up = self
+            .nodes
+            .iter()
+            .filter(|(_, node)| node.health == Health::Up);
+        let figures: Vec<_> = up.map(|(store, _)| figure(store.get())).collect();
+        figures.iter().max().expect("a Store") - figures.iter().min().expect("a Store")
+    }
+
+    fn assert_even(&self) {
+        assert!(self.root.map().is_balanced && self.root.slots().is_empty());
+        assert_eq!(self.placements().count(), self.nodes.len());
+        assert!(
+            self.placements()
+                .all(|it| it.seats.len() == self.nodes.len().min(3))
+        );
+        assert!(self.spread(|store| self.seats_of(store)) <= 1);
+        assert!(
+            self.spread(|store| self.placements().filter(|it| it.leader == store).count()) <= 1
+        );
+    }
+
+    /// The most seats that a Region has in one zone.
+    fn most_in_a_zone(&self) -> usize {
+        let in_zone = |it: &Placement, zone| {
+            it.stores()
+                .filter(|store| self.nodes[store].zone == zone)
+                .count()
+        };
+        let most = self
+            .placements()
+            .flat_map(|it| ["a", "b", "c"].map(|zone| in_zone(it, zone)));
+        most.max().expect("a Region")
+    }
+}
+
+#[test]
+fn six_new_stores_get_their_share_and_no_more_is_copied() {
+    let mut world = World::new(&[""; 3]);
+    world.join(&[""; 6]);
+    world.come_to_rest();
+    world.assert_even();
+    assert!(
+        world.copied.abs_diff(2 * usize::from(SLOT_COUNT)) < 30,
+        "{}",
+        world.copied
+    );
+}
+
+#[test]
+fn it_is_even_after_each_join_and_removal() {
+    let (mut world, mut seed) = (World::new(&[""; 3]), 7);
+    for _ in 0..40 {
+        let nth = random::next(&mut seed) as usize % (2 * world.nodes.len());
+        match world
+            .nodes
+            .keys()
+            .nth(nth)
+            .filter(|_| world.nodes.len() > 1)
+        {
+            Some(store) => world.remove(store.get()),
+            None => world.join(&[""]),
+        }
+        world.come_to_rest();
+        world.assert_even();
+    }
+}
+
+#[test]
+fn a_store_is_replaced_only_when_it_is_lost_and_gets_seats_again() {
+    let mut world = World::new(&[""; 5]);
+    world.set(2, Health::LongAway);
+    world.come_to_rest();
+    assert_eq!((world.copied, world.seats_of(2)), (0, 3));
+    world.set(2, Health::Lost);
+    world.come_to_rest();
+    assert_eq!(world.seats_of(2), 0);
+    world.assert_even();
+    world.set(2, Health::Up);
+    world.come_to_rest();
+    world.assert_even();
+}
+
+#[test]
+fn a_lost_store_keeps_its_seats_if_nobody_can_take_them() {
+    let mut world = World::new(&[""; 3]);
+    world.set(2, Health::Lost);
+    world.come_to_rest();
+    assert_eq!(world.seats_of(2), 3);
+    world.remove(2);
+    world.assert_even();
+}
+
+#[test]
+fn a_removal_waits_for_a_successor_that_is_away() {
+    let mut world = World::new(&[""; 4]);
+    world.set(4, Health::Away);
+    world.order(Action::Leaving(Leaving {
+        store: 1,
+        is_over: false,
+    }));
+    world.come_to_rest();
+    assert!(world.placements().all(|it| it.taken().count() == 3));
+    assert!(world.seats_of(1) > 0);
+}
+
+#[test]
+fn no_zone_has_two_seats_of_a_region() {
+    let mut world = World::new(&["a", "a", "a"]);
+    world.join(&["b", "b", "c", "c", "b", "c"]);
+    world.come_to_rest();
+    world.assert_even();
+    assert_eq!(world.most_in_a_zone(), 1);
+    [6, 7, 9]
+        .into_iter()
+        .for_each(|store| world.set(store, Health::Lost));
+    world.come_to_rest();
+    assert_eq!(
+        world.most_in_a_zone(),
+        2,
+        "three copies come before three zones"
+    );
+    [6, 7, 9]
+        .into_iter()
+        .for_each(|store| world.set(store, Health::Up));
+    world.come_to_rest();
+    assert_eq!(world.most_in_a_zone(), 1);
+}
+
+#[test]
+fn the_number_of_seats_follows_the_setting() {
+    let mut world = World::new(&[""; 6]);
+    for replicas in [5, 1, 3] {
+        world.order(Action::Replicas(replicas));
+        world.come_to_rest();
+        assert!(
+            world
+                .placements()
+                .all(|it| it.seats.len() == replicas as usize)
+        );
+    }
+    world.assert_even();
+}
+
+#[test]
+fn a_pause_stops_all_but_repairs() {
+    let mut world = World::new(&[""; 4]);
+    world.order(Action::Pause(true));
+    world.join(&[""]);
+    world.come_to_rest();
+    assert_eq!(world.seats_of(5), 0);
+    world.set(1, Health::Lost);
+    world.come_to_rest();
+    assert_eq!(world.seats_of(1), 0);
+}
+
+#[test]
+fn a_hundred_stores_come_to_rest() {
+    let mut world = World::new(&["a", "b", "c"]);
+    world.join(&["a", "b", "c"].repeat(33));
+    world.come_to_rest();
+    world.assert_even();
+    assert_eq!(world.most_in_a_zone(), 1);
+}

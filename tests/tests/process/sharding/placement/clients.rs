@@ -1,0 +1,155 @@
+//! Clients of a node that lacks the Region of their keys.
+
+use tests::process::{Client, until};
+
+use super::super::say;
+use super::Placed;
+
+fn send(client: &mut Client, line: &str) {
+    client
+        .send(format!("{line}\r\n").as_bytes())
+        .expect("it is sent");
+}
+
+/// Whether the transaction behind a WATCH is executed.
+fn executes(client: &mut Client, key: &str) -> bool {
+    say(client, "MULTI");
+    say(client, &format!("INCR {key}"));
+    !client.call(&["EXEC"]).expect("a reply").is_null()
+}
+
+fn until_waiting(cluster: &Placed, leader: u64) {
+    let mut client = cluster.client(leader);
+    until("the client is in the leader's queue", || {
+        (client.info("clients", "total_blocking_keys") == "1").then_some(())
+    });
+}
+
+#[test]
+fn every_node_serves_every_key_and_script() {
+    let cluster = Placed::start(5, &[]);
+    let tags: Vec<_> = cluster.until_balanced().iter().map(|it| it.tag()).collect();
+    let mut first = cluster.client(1);
+    let script = "return redis.call('incr', KEYS[1])";
+    assert_eq!(first.text(&["EVAL", script, "1", &tags[0]]), "1");
+    let digest = "2bab3b661081db58bd2341920e0ba7cf5dc77b25";
+    let library = "#!lua name=own\nredis.register_function('read', function(keys) return redis.call('get', keys[1]) end)";
+    assert_eq!(first.text(&["FUNCTION", "LOAD", library]), "own");
+    assert_eq!(say(&mut first, "FLUSHALL"), "OK");
+    for (count, id) in (1..).zip(cluster.nodes.keys().rev()) {
+        let mut client = cluster.client(*id);
+        say(&mut client, "READONLY");
+        for tag in &tags {
+            assert_eq!(
+                client.text(&["EVALSHA", digest, "1", tag]),
+                count.to_string()
+            );
+            assert_eq!(client.text(&["FCALL", "read", "1", tag]), count.to_string());
+            assert_eq!(client.text(&["GET", tag]), count.to_string());
+        }
+        assert_eq!(say(&mut client, "DBSIZE"), "5");
+        assert_eq!(client.lines(&["KEYS", "*"]).len(), 5);
+        assert_eq!(say(&mut client, "WAIT 2 0"), "2");
+    }
+    let copies = say(&mut first, "WAIT 3 500");
+    assert!(["1", "2"].contains(&copies.as_str()), "{copies} copies besides the leader's");
+}
+
+#[test]
+fn a_watch_holds_through_many_writes_and_sees_a_change() {
+    let mut cluster = Placed::start(4, &[]);
+    let (lacking, region, tag) = cluster.remote();
+    let (mut client, mut other) = (cluster.client(lacking), cluster.client(region.leader));
+    // More than a Region remembers of its recent changes.
+    let flood = "for i = 1, 20000 do redis.call('set', KEYS[1] .. i, i) end";
+    for is_changed in [false, true] {
+        assert_eq!(say(&mut client, &format!("WATCH {tag}a")), "OK");
+        assert_eq!(say(&mut client, &format!("WATCH {tag}b")), "OK");
+        if is_changed {
+            say(&mut other, &format!("SET {tag}a changed"));
+        }
+        other.text(&["EVAL", flood, "1", &tag]);
+        assert_eq!(executes(&mut client, &format!("{tag}count")), !is_changed);
+    }
+    say(&mut client, &format!("WATCH {tag}a"));
+    assert_eq!(other.info("clients", "total_watched_keys"), "1");
+    drop(client);
+    until("the watch has ended at its host", || {
+        (other.info("clients", "total_watched_keys") == "0").then_some(())
+    });
+    let mut client = cluster.client(lacking);
+    say(&mut client, &format!("WATCH {tag}a"));
+    say(&mut other, &format!("SET {tag}a again"));
+    cluster.node(region.leader).kill();
+    assert!(!executes(&mut client, &format!("{tag}count")));
+}
+
+#[test]
+fn a_blocked_client_waits_on_when_the_leader_is_killed_or_freezes() {
+    let mut cluster = Placed::start(4, &[]);
+    let (lacking, region, tag) = cluster.remote();
+    let (mut worker, mut producer) = (cluster.client(lacking), cluster.client(lacking));
+    let mut gets = |worker: &mut Client, job: &str| {
+        assert_eq!(say(&mut producer, &format!("RPUSH {tag} {job}")), "1");
+        let reply = worker.reply().expect("a job");
+        assert_eq!(
+            reply.as_slice().map(|it| it[1].as_str()),
+            Some(Some(job)),
+            "{reply:?}"
+        );
+    };
+    send(&mut worker, &format!("BLPOP {tag} 0"));
+    until_waiting(&cluster, region.leader);
+    cluster.node(region.leader).kill();
+    gets(&mut worker, "first");
+    cluster.restart(region.leader);
+    until("it leads again", || {
+        (cluster.until_balanced()[0] == region).then_some(())
+    });
+    send(&mut worker, &format!("BLPOP {tag} 0"));
+    until_waiting(&cluster, region.leader);
+    cluster.node(region.leader).pause();
+    gets(&mut worker, "second");
+}
+
+/// The write reaches a leader that never answers. The replicas tell that it is lost, so it is sent again.
+#[test]
+fn a_write_to_a_frozen_leader_is_executed_once() {
+    let cluster = Placed::start(4, &[]);
+    let (lacking, region, tag) = cluster.remote();
+    let mut client = cluster.client(lacking);
+    assert_eq!(say(&mut client, &format!("INCR {tag}")), "1");
+    cluster.nodes[&region.leader].pause();
+    assert_eq!(say(&mut client, &format!("INCR {tag}")), "2");
+    cluster.nodes[&region.leader].go_on();
+    cluster.until_balanced();
+    assert_eq!(say(&mut client, &format!("INCR {tag}")), "3");
+}
+
+#[test]
+fn cluster_clients_are_sent_to_the_leaders() {
+    let cluster = Placed::start(4, &["--cluster-enabled", "yes"]);
+    let (lacking, region, tag) = cluster.remote();
+    let (mut client, port) = (
+        cluster.client(lacking),
+        cluster.nodes[&region.leader].port(),
+    );
+    let nodes = say(&mut client, "CLUSTER NODES");
+    let row = nodes
+        .lines()
+        .find(|row| row.contains(&format!(":{port}@")))
+        .expect("it is listed");
+    assert!(
+        row.contains(&format!(
+            " {}-{}",
+            region.slots[0].start(),
+            region.slots[0].end()
+        )),
+        "{nodes}"
+    );
+    let moved = say(&mut client, &format!("GET {tag}"));
+    assert!(
+        moved.starts_with("MOVED") && moved.ends_with(&format!(":{port}")),
+        "{moved}"
+    );
+}

@@ -1,0 +1,192 @@
+//! Nodes come, go and fail, and the cluster places its Regions.
+
+use std::fs;
+
+use tests::process::{Cluster, Load, Server, until};
+
+use super::super::{say, shard, until_all_say};
+use super::{OPTIONS, Placed, Region, regions, status};
+
+/// The Regions whose data a node has on its disk.
+fn folders(node: &Server) -> usize {
+    fs::read_dir(node.dir().join("regions")).map_or(0, Iterator::count)
+}
+
+/// Waits until each node has three Regions, also on its disk, and leads one.
+fn until_even(cluster: &Placed) {
+    let seats = cluster.nodes.len().min(3);
+    until("the nodes are even", || {
+        let regions = cluster.until_balanced();
+        let is_even = |(id, node): (&u64, &Server)| {
+            regions.iter().filter(|it| it.nodes.contains(id)).count() == seats
+                && regions.iter().filter(|it| it.leader == *id).count() == 1
+                && folders(node) == seats
+        };
+        cluster.nodes.iter().all(is_even).then_some(())
+    });
+}
+
+fn ports(cluster: &Placed, ids: &[u64]) -> Vec<u16> {
+    ids.iter().map(|id| cluster.nodes[id].port()).collect()
+}
+
+#[test]
+fn three_nodes_become_six_and_then_four_without_an_error() {
+    let mut cluster = Placed::start(3, &[]);
+    let load = Load::start(2, &ports(&cluster, &[1, 2]), 1);
+    load.wait_for(500);
+    for _ in 0..3 {
+        cluster.join(&[]);
+    }
+    until_even(&cluster);
+    for id in [3, 5] {
+        cluster.remove(id);
+    }
+    until_even(&cluster);
+    load.wait_for(500);
+    let verdict = load.stop(1);
+    verdict.check_undisturbed();
+    verdict.check(&mut cluster.client(6));
+}
+
+#[test]
+fn a_node_that_stays_away_is_replaced_and_gets_regions_again_when_it_returns() {
+    let mut cluster = Placed::start(4, &["--shard-replace-after", "1"]);
+    let load = Load::start(2, &ports(&cluster, &[1, 2]), 2);
+    load.wait_for(500);
+    cluster.node(4).kill();
+    let mut client = cluster.client(1);
+    until("the others have all Regions", || {
+        regions(&mut client)
+            .iter()
+            .all(|it| it.nodes == [1, 2, 3])
+            .then_some(())
+    });
+    cluster.restart(4);
+    until_even(&cluster);
+    // Its new Peers count: the Regions go on without another node.
+    cluster.node(3).kill();
+    load.wait_for(500);
+    let verdict = load.stop(2);
+    verdict.check_undisturbed();
+    verdict.check(&mut cluster.client(4));
+}
+
+#[test]
+fn all_nodes_are_killed_while_regions_move() {
+    let mut cluster = Placed::start(3, &[]);
+    let load = Load::start(2, &ports(&cluster, &[1, 2, 3]), 3);
+    load.wait_for(500);
+    cluster.join(&[]);
+    cluster.join(&[]);
+    cluster.nodes.values_mut().for_each(Server::kill);
+    cluster.nodes.values_mut().for_each(Server::start_again);
+    cluster
+        .nodes
+        .values_mut()
+        .for_each(Server::wait_until_it_answers);
+    until_even(&cluster);
+    load.wait_for(500);
+    load.stop(3).check(&mut cluster.client(5));
+}
+
+#[test]
+fn the_loss_of_a_zone_stops_nothing() {
+    let mut cluster = Placed::start(6, &[]);
+    let zone = |id: &u64| ["a", "b", "c"][(*id as usize - 1) / 2];
+    for id in cluster.nodes.keys() {
+        assert_eq!(
+            say(
+                &mut cluster.client(*id),
+                &format!("CONFIG SET zone {}", zone(id))
+            ),
+            "OK"
+        );
+    }
+    until("each Region is in all zones", || {
+        let is_spread = |region: &Region| region.nodes.iter().map(zone).eq(["a", "b", "c"]);
+        cluster.until_balanced().iter().all(is_spread).then_some(())
+    });
+    let load = Load::start(2, &ports(&cluster, &[3, 5]), 4);
+    load.wait_for(500);
+    cluster.node(1).kill();
+    cluster.node(2).kill();
+    load.wait_for(500);
+    let verdict = load.stop(4);
+    verdict.check_undisturbed();
+    verdict.check(&mut cluster.client(6));
+    let told = status(&mut cluster.client(6));
+    assert!(
+        told.contains("3 Regions lack their copy on node 1"),
+        "{told}"
+    );
+}
+
+#[test]
+fn a_region_serves_while_the_root_has_no_majority() {
+    let mut cluster = Placed::start(5, &[]);
+    let (lacking, region, tag) = cluster.remote();
+    let kept = [region.nodes[0], region.nodes[1]];
+    for (_, node) in cluster
+        .nodes
+        .iter_mut()
+        .filter(|(id, _)| !kept.contains(id))
+    {
+        node.kill();
+    }
+    let mut client = cluster.client(kept[0]);
+    until("the Root has no leader", || {
+        (client.info("raft", "raft_leader_id") == "0").then_some(())
+    });
+    // A process that starts has no lease on its users.
+    cluster.node(kept[0]).kill();
+    cluster.restart(kept[0]);
+    let mut client = cluster.client(kept[0]);
+    assert_eq!(say(&mut client, &format!("INCR {tag}")), "1");
+    cluster.restart(lacking);
+    assert_eq!(
+        say(&mut cluster.client(lacking), &format!("INCR {tag}")),
+        "2"
+    );
+}
+
+#[test]
+fn a_sharded_cluster_gets_seats_and_becomes_one_region_again() {
+    let cluster = Cluster::start(&OPTIONS[..2]);
+    shard(&cluster.nodes, "ON");
+    let load = Load::start(2, &cluster.ports(), 5);
+    load.wait_for(500);
+    let mut client = cluster.nodes[0].client();
+    assert_eq!(say(&mut client, "RAFT.CLUSTER SET shard-replicas 2"), "OK");
+    until("three Regions with seats have all slots", || {
+        let seats: Vec<_> = regions(&mut client)
+            .iter()
+            .map(|it| it.nodes.len())
+            .collect();
+        (seats == [2; 3] && client.info("raft", "raft_regions") == "4").then_some(())
+    });
+    until_all_say(&cluster.nodes, "balanced");
+    assert!(say(&mut client, "RAFT.RECOVER").contains("shard-replicas"));
+    shard(&cluster.nodes, "OFF");
+    let verdict = load.stop(5);
+    verdict.check_undisturbed();
+    verdict.check(&mut client);
+    for node in &cluster.nodes {
+        until("the Regions are deleted", || {
+            (folders(node) == 0).then_some(())
+        });
+    }
+}
+
+#[test]
+fn a_cluster_that_makes_backups_keeps_every_region_on_every_node() {
+    let backups = tempfile::tempdir().expect("a directory");
+    let url = format!("file://{}", backups.path().display());
+    let cluster = Cluster::start(&[&OPTIONS[..], &["--backup-url", &url]].concat());
+    shard(&cluster.nodes, "ON");
+    let mut client = cluster.nodes[0].client();
+    assert_eq!(regions(&mut client), []);
+    assert!(
+        status(&mut client).contains("shard-replicas has no effect, because node 1 has backup-url")
+    );
+}
