@@ -85,7 +85,7 @@ class Launcher:
             yield group
 
     @contextmanager
-    def cluster(self, tinykv: Contender, delay_seconds: float = 0) -> Iterator[Group]:
+    def cluster(self, tinykv: Contender, delay_seconds: float = 0, directives: Sequence[str] = ()) -> Iterator[Group]:
         """Three nodes of TinyKV. With a delay, they reach each other through proxies."""
         ports = free_ports(2 * NODES)
         client_ports = ports[:NODES]
@@ -94,7 +94,7 @@ class Launcher:
         peers = ",".join(f"{node}@127.0.0.1:{port}@{announced}" for node, (port, announced) in nodes)
         with self._group() as group:
             for node, (port, announced) in nodes:
-                options = ["--node-id", str(node), "--cluster-peers", peers, *SECRET]
+                options = ["--node-id", str(node), "--cluster-peers", peers, *SECRET, *directives]
                 if delay_seconds:
                     group.proxies.append(Delay(announced, port + PEER_PORT_OFFSET, delay_seconds))
                     options += ["--cluster-announce-bus-port", str(announced)]
@@ -111,6 +111,12 @@ class Launcher:
         options = [*DIRECTIVES, "--join", f"127.0.0.1:{cluster.leader.port}", *SECRET]
         cluster.servers.append(Server(cluster.leader.contender, self.directory(in_memory), free_ports(1)[0], options, low_priority=True))
         return cluster.servers[-1]
+
+    def grow(self, cluster: Group, directives: Sequence[str]) -> Server:
+        """Adds a node like the others, and waits until it votes."""
+        node = self._add(cluster, cluster.leader.contender, ["--join", f"127.0.0.1:{cluster.leader.port}", *SECRET, *directives])
+        until("the new node votes", lambda: node.info("raft")["raft_role"] == "follower", pause_seconds=0.02)
+        return node
 
     def _add(self, group: Group, contender: Contender, options: Sequence[str], port: int | None = None) -> Server:
         group.servers.append(Server(contender, self.directory(), port or free_ports(1)[0], [*DIRECTIVES, *options]))

@@ -6,6 +6,7 @@
 
 use std::time::Duration;
 
+use futures_util::future::join_all;
 use storage::ids::{LogIndex, RegionId, StoreId};
 use storage::proto::insight::{RegionReport, Report};
 use tokio::time::{Instant, sleep, timeout_at};
@@ -37,7 +38,7 @@ impl Written {
 
     /// Behind everything that was acknowledged. A leader has executed that; another Store asks it. `None` when nobody leads in time.
     pub(super) async fn acknowledged(shared: &Shared, deadline: Option<Instant>) -> Option<Self> {
-        for id in shared.regions.targets().iter().map(Target::id) {
+        let reach = |id| async move {
             loop {
                 let is_behind_all = match shared.regions.target(id) {
                     Some(Target::Replica(region)) => {
@@ -51,15 +52,19 @@ impl Written {
                     None => true,
                 };
                 if is_behind_all {
-                    break;
+                    return Some(());
                 }
                 if !is_left(deadline) {
                     return None;
                 }
                 sleep(LOOK_INTERVAL).await;
             }
-        }
-        Some(Self::applied(shared))
+        };
+        let reached = join_all(shared.regions.targets().iter().map(Target::id).map(reach)).await;
+        reached
+            .iter()
+            .all(Option::is_some)
+            .then(|| Self::applied(shared))
     }
 
     /// How many voters besides the leader have it in their logs.

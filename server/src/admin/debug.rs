@@ -174,29 +174,32 @@ async fn read(call: &AdminCall, command: &'static DataCommand) -> CommandResult<
         return Err(CommandError::reply("ERR DEBUG does not write"));
     };
     let (store, args) = (&call.shared.store, call.slices());
-    let of_key = |whole: &Whole<'_>, args: &[&[u8]]| {
+    let of_key = async |args: &[&[u8]]| {
         let key = args.get(2).copied().unwrap_or_default();
-        let view = whole.of(slot_of(key)).view(call.db, store.time.now_ms());
-        let context = ReadContext::new(view, store.random(), ClockSkew::default());
-        encode(call, |out| {
-            handler(&context, &mut Args::of_subcommand(args), out)
+        Whole::read_slot(&call.shared, slot_of(key), |dataset| {
+            let view = dataset.view(call.db, store.time.now_ms());
+            let context = ReadContext::new(view, store.random(), ClockSkew::default());
+            encode(call, |out| {
+                handler(&context, &mut Args::of_subcommand(args), out)
+            })
         })
+        .await
     };
     if command.spec.last_name() != "digest-value" {
-        return Whole::read(&call.shared, |whole| of_key(whole, &args)).await;
+        return of_key(&args).await;
     }
     // Its keys may lie in several Regions.
-    Whole::read(&call.shared, |whole| {
-        encode(call, |out| {
-            out.array(args.len() - 2);
-            for key in &args[2..] {
-                let reply = of_key(whole, &[args[0], args[1], key])?;
-                out.raw(reply.strip_prefix(b"*1\r\n").unwrap_or(&reply));
-            }
-            Ok(())
-        })
+    let mut replies = Vec::new();
+    for key in &args[2..] {
+        replies.push(of_key(&[args[0], args[1], key]).await?);
+    }
+    encode(call, |out| {
+        out.array(replies.len());
+        for reply in &replies {
+            out.raw(reply.strip_prefix(b"*1\r\n").unwrap_or(reply));
+        }
+        Ok(())
     })
-    .await
 }
 
 /// DEBUG PROTOCOL kind: a reply of each kind, for tests of clients.

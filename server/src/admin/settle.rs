@@ -3,9 +3,11 @@
 use std::time::Duration;
 
 use storage::dataset::Dataset;
-use storage::ids::{SLOT_COUNT, Slot};
+use storage::ids::{RegionId, SLOT_COUNT, Slot};
 use tokio::time::{Instant, sleep};
 
+use crate::region::outcome::Failure;
+use crate::route::Target;
 use crate::services::Shared;
 use commands::error::{CommandError, CommandResult};
 
@@ -45,7 +47,7 @@ impl Whole<'_> {
     ) -> CommandResult<T> {
         if shared.regions.is_placed() {
             return Err(CommandError::reply(
-                "ERR this needs a node that has every Region, and with shard-replicas there may be none",
+                "ERR with shard-replicas a node has only some Regions. RAFT.DIGEST with the id of a Region tells its digest",
             ));
         }
         let deadline = Instant::now() + shared.store.election_hold();
@@ -70,6 +72,46 @@ impl Whole<'_> {
         }
     }
 
+    /// The same for one Region of this Store.
+    pub(super) async fn read_region<T>(
+        shared: &Shared,
+        id: i64,
+        read: impl Fn(&Whole<'_>) -> CommandResult<T>,
+    ) -> CommandResult<T> {
+        let target = u64::try_from(id)
+            .ok()
+            .and_then(|id| shared.regions.target(RegionId(id)));
+        let Some(Target::Replica(region)) = target else {
+            return Err(CommandError::reply(format!(
+                "ERR this node has no Region {id}. RAFT.SHARD STATUS lists the Regions and their nodes"
+            )));
+        };
+        shared.regions.catch_up_in(&region).await?;
+        read(&Whole(vec![&region.memory()]))
+    }
+
+    /// The same for the Region of a slot.
+    pub(super) async fn read_slot<T>(
+        shared: &Shared,
+        slot: Slot,
+        read: impl Fn(&Dataset) -> CommandResult<T>,
+    ) -> CommandResult<T> {
+        if !shared.regions.is_placed() {
+            return Self::read(shared, |whole| read(whole.of(slot))).await;
+        }
+        let Some(Target::Replica(region)) = shared.regions.of(slot) else {
+            return Err(CommandError::reply(format!(
+                "ERR this node lacks the Region of slot {slot}. Ask one that RAFT.SHARD STATUS lists for it"
+            )));
+        };
+        shared.regions.catch_up_in(&region).await?;
+        let dataset = region.memory();
+        match dataset.shard().slots().has(slot) {
+            true => read(&dataset),
+            false => Err(Failure::Elsewhere.into()),
+        }
+    }
+
     fn owners(&self, slot: Slot) -> impl Iterator<Item = &Dataset> {
         self.0
             .iter()
@@ -78,7 +120,7 @@ impl Whole<'_> {
     }
 
     /// The memory that has a slot.
-    pub(super) fn of(&self, slot: Slot) -> &Dataset {
+    fn of(&self, slot: Slot) -> &Dataset {
         self.owners(slot)
             .next()
             .expect("each slot is in one Region")

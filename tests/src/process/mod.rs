@@ -14,7 +14,7 @@ use std::time::{Duration, Instant};
 
 pub use certificates::{Authority, Files};
 pub use client::Client;
-pub use digests::wait_for_equal_digests;
+pub use digests::{have_equal_digests, wait_for_equal_digests};
 pub use load::{Load, Verdict};
 pub use node::{Cluster, Server, free_port};
 pub use program::{build_program, program};

@@ -40,7 +40,8 @@ pub(super) static DOCS: &[Doc] = &[
         "7.2.0",
         "Returns a log index and the digest of this node's data there.",
     )
-    .complexity("O(N) where N is the number of keys in all databases"),
+    .complexity("O(N) where N is the number of keys in all databases")
+    .arguments(&[Argument::integer("region").optional()]),
     Doc::new(
         "raft.import",
         "7.2.0",

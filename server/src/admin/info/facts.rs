@@ -66,6 +66,8 @@ pub struct Facts {
     pub sharding: Sharding,
     /// The Regions of the cluster.
     pub region_count: usize,
+    /// The seats of each; 0 if every Store has every Region.
+    pub shard_replicas: u32,
     /// Those that this Store has, the Root first.
     pub regions: Vec<RegionFacts>,
     /// For how long this Store may answer reads on its own, nanoseconds; `u64::MAX` without an end.

@@ -97,6 +97,7 @@ pub fn facts(shared: &Shared) -> Facts {
         databases: databases(&sum(regions.iter().filter(is_counted))),
         sharding: Sharding::of(&shard),
         region_count: 1 + shard.map().regions.len(),
+        shard_replicas: shard.map().replicas,
         regions,
         raft,
         settings,

@@ -132,6 +132,7 @@ pub(super) fn fields(facts: &Facts, text: &mut Text) {
     if facts.sharding == Sharding::Off {
         return;
     }
+    text.field("raft_shard_replicas", facts.shard_replicas);
     for (number, region) in facts.regions.iter().enumerate() {
         let raft = &region.raft;
         let value = format!(

@@ -99,6 +99,7 @@ fn facts() -> Facts {
         raft,
         sharding: Sharding::Off,
         region_count: 1,
+        shard_replicas: 0,
         regions: Vec::new(),
         good_replicas: None,
         master: None,

@@ -21,6 +21,7 @@ use storage::ids::StoreId;
 use tokio::time::timeout;
 
 use super::answer::{encode, now};
+use super::settle::Whole;
 use super::{info, settle};
 use crate::raftstore::Status;
 use crate::services::{AdminCall, AdminCommand, AdminFuture, Shared};
@@ -59,7 +60,7 @@ pub static COMMANDS: &[AdminCommand] = &[
     AdminCommand::new("raft.backup", 1, Group::Cluster, backup)
         .flags(OPERATOR)
         .waits_on_purpose(),
-    AdminCommand::new("raft.digest", 1, Group::Cluster, digest).flags(OPERATOR),
+    AdminCommand::new("raft.digest", -1, Group::Cluster, digest).flags(OPERATOR),
 ];
 
 /// RAFT.BACKUP: answers when the backup is written and checked.
@@ -219,14 +220,19 @@ fn snapshot(call: AdminCall) -> AdminFuture {
     })
 }
 
-/// RAFT.DIGEST: a log index, and the digest of this node's data there; nodes agree at equal indexes. In a sharded cluster, both are sums
-/// over the Regions, and are comparable only while nothing is written.
+/// RAFT.DIGEST \[region\]: a log index, and the digest of this node's data there; nodes agree at equal indexes. In a sharded cluster, both
+/// are sums over all Regions unless one is named, and are comparable only while nothing is written.
 fn digest(call: AdminCall) -> AdminFuture {
     Box::pin(async move {
-        let (index, digest) = settle::Whole::read(&call.shared, |whole| {
-            Ok((whole.applied_entries(), whole.digest()?))
-        })
-        .await?;
+        let slices = call.slices();
+        let mut args = Args::new(&slices);
+        let region = (!args.is_empty()).then(|| args.int()).transpose()?;
+        args.finish()?;
+        let read = |whole: &Whole<'_>| Ok((whole.applied_entries(), whole.digest()?));
+        let (index, digest) = match region {
+            Some(id) => Whole::read_region(&call.shared, id, read).await?,
+            None => Whole::read(&call.shared, read).await?,
+        };
         encode(&call, |out| {
             out.array(2);
             out.integer(index as i64);

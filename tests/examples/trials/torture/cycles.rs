@@ -63,6 +63,9 @@ pub(crate) struct Options {
     /// The cluster is sharded. In most cycles, slots move while the faults strike.
     #[arg(long)]
     sharded: bool,
+    /// Each Region is on three of the nodes, and a node that is away for a second is replaced. Give it more than three nodes.
+    #[arg(long, requires = "sharded")]
+    placed: bool,
 }
 
 impl Options {
@@ -94,10 +97,7 @@ pub(crate) fn run(options: &Options, dir: &Path) -> Result<(), String> {
     let free = FreePorts {
         next: options.first_port,
     };
-    let directives = shards::OPTIONS
-        .into_iter()
-        .filter(|_| options.sharded)
-        .map(str::to_owned);
+    let directives = shards::options(options.sharded, options.placed).map(str::to_owned);
     let mut nodes = Nodes::start(options.nodes, dir, &network, free, directives.collect());
     if options.sharded {
         shards::turn_on(&nodes.addresses());
@@ -138,8 +138,8 @@ pub(crate) fn run(options: &Options, dir: &Path) -> Result<(), String> {
     });
     totals.report(started.elapsed());
     if options.sharded {
-        let [done, given_up] = shards::logged_moves(dir);
-        println!("moves: {done} done, {given_up} given up");
+        let [done, given_up, reseats] = shards::logged_moves(dir);
+        println!("moves: {done} done, {given_up} given up; {reseats} of a Region to another node");
     }
     let (cycle, seed) = (totals.cycles, options.seed);
     result.map_err(|what| format!("in cycle {cycle} of seed {seed}: {what}"))
@@ -211,6 +211,7 @@ fn stage(nodes: &Nodes, cycle: u64, sharded: bool) -> Arc<Stage> {
             patience: PATIENCE.as_secs(),
             busy: true,
             sharded,
+            placed: nodes.is_placed(),
         },
     };
     let stage = Stage::new(setting, &nodes.addresses());

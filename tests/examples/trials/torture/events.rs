@@ -15,9 +15,6 @@ use crate::torture::shards;
 use crate::torture::stage::{Blow, Health, Moment, Setting, Stage, Terms};
 use crate::torture::workloads::{Phase, Row, Verdict, Workload};
 
-/// Nodes of a cluster before the event.
-pub(crate) const FOUNDERS: usize = 3;
-
 /// Clients hurry for this time at the event and at its repair.
 const HURRY: Duration = Duration::from_millis(250);
 
@@ -88,6 +85,8 @@ impl Event {
     pub(crate) fn moves_slots(self, terms: Terms) -> bool {
         self.comes_with_orders(terms)
             || (terms.sharded && matches!(self, Self::Join | Self::Removal))
+            // A replica that leaves its node ends watches and copies as a move does.
+            || (terms.placed && self != Self::Handover)
     }
 
     pub(crate) fn freezes(self) -> bool {
@@ -128,23 +127,23 @@ impl Target {
         }
     }
 
-    /// Its place among three nodes.
-    pub(crate) fn place(self, leader: usize) -> usize {
-        (leader + self as usize) % FOUNDERS
+    /// Its place among the first nodes.
+    pub(crate) fn place(self, leader: usize, terms: Terms) -> usize {
+        (leader + self as usize) % terms.founders()
     }
 }
 
-/// Three nodes with the options that these workloads need.
+/// The first nodes, with the options that these workloads need.
 pub(crate) fn start_cluster(dir: &Path, rows: &[&Row], free: FreePorts, terms: Terms) -> Nodes {
     std::fs::create_dir_all(dir).expect("a directory");
     let patient = terms.busy.then_some("--election-hold-ms 15000");
     let options = rows.iter().map(|row| row.options).chain(patient);
     let words = options
         .flat_map(str::split_whitespace)
-        .chain(shards::OPTIONS.into_iter().filter(|_| terms.sharded));
+        .chain(shards::options(terms.sharded, terms.placed));
     let options = words.map(|word| word.replace("DIR", &dir.display().to_string()));
     let nodes = Nodes::start(
-        FOUNDERS,
+        terms.founders(),
         dir,
         &Arc::new(Network::Direct),
         free,
@@ -187,7 +186,7 @@ impl<'a> Play<'a> {
             run,
             dir: nodes.dir().to_owned(),
             places: addresses.len() + usize::from(event == Event::Join),
-            writers_at: [leader, Target::Client.place(leader)],
+            writers_at: [leader, Target::Client.place(leader, terms)],
             spare_port: nodes.spare_port(),
             terms,
         };
@@ -240,7 +239,7 @@ impl<'a> Play<'a> {
     }
 
     fn place(&self) -> usize {
-        self.target.place(self.leader)
+        self.target.place(self.leader, self.stage.setting.terms)
     }
 
     fn strike(&mut self) -> Result<Blow, String> {
@@ -278,7 +277,7 @@ impl<'a> Play<'a> {
             }
             Event::Handover => {
                 let heir = match self.target {
-                    Target::Leader => Target::Third.place(self.leader),
+                    Target::Leader => Target::Third.place(self.leader, self.stage.setting.terms),
                     _ => place,
                 };
                 self.stage.lead(heir)?;
@@ -294,6 +293,7 @@ impl<'a> Play<'a> {
         Ok(Blow {
             event: self.event,
             place,
+            founders: self.stage.setting.terms.founders(),
             began,
             struck,
             healed: None,

@@ -6,10 +6,12 @@ use std::process::ExitStatus;
 use std::sync::Arc;
 
 use rustix::process::Signal;
-use tests::process::{Client, Server, free_port, until, wait_for_equal_digests};
+use tests::process::{
+    Client, Server, free_port, have_equal_digests, until, wait_for_equal_digests,
+};
 
 use crate::torture::network::{Network, Ports};
-use crate::torture::shards::Moves;
+use crate::torture::shards::{self, Moves};
 
 const SECRET: [&str; 2] = ["--cluster-secret", "secret of the torture"];
 
@@ -183,6 +185,11 @@ impl Nodes {
         row.running = true;
     }
 
+    /// Whether each Region is on only some of the nodes.
+    pub(crate) fn is_placed(&self) -> bool {
+        self.options.iter().any(|word| word == "--shard-replicas")
+    }
+
     pub(crate) fn count(&self) -> usize {
         self.places.len()
     }
@@ -349,8 +356,15 @@ impl Nodes {
     /// Removes the node at `place`, as if its disk were lost, and lets an empty one join in its place. The cluster must be whole.
     pub(crate) fn replace(&mut self, place: usize) {
         let other = (place + 1) % self.count();
-        self.dismiss(place);
-        self.kill(place);
+        let id = self.id(place).to_string();
+        if self.is_placed() {
+            // Its Regions are copied from the other nodes alone.
+            self.kill(place);
+        }
+        self.remove(&id, other);
+        if self.places[place].running {
+            self.kill(place);
+        }
         self.network.open(place);
         let through = self.address(other).to_string();
         self.launch(place, &["--join", &through]);
@@ -402,9 +416,26 @@ impl Nodes {
         }
     }
 
-    /// Waits until all nodes have the same data.
+    /// Waits until all nodes that have a Region have the same data there.
     pub(crate) fn wait_for_equal_digests(&self) {
-        wait_for_equal_digests(&self.addresses());
+        if !self.is_placed() {
+            return wait_for_equal_digests(&self.addresses());
+        }
+        let ids: Vec<u64> = (0..self.count()).map(|place| self.id(place)).collect();
+        // The seats may still change, because a node that was away gets its share again.
+        until("the replicas of each Region are equal", || {
+            let is_equal = |(region, seated): &(String, Vec<u64>)| {
+                let places = (0..self.count()).filter(|place| seated.contains(&ids[*place]));
+                have_equal_digests(
+                    &places.map(|it| self.address(it)).collect::<Vec<_>>(),
+                    &[region],
+                )
+            };
+            shards::placements(self.address(0))
+                .iter()
+                .all(is_equal)
+                .then_some(())
+        });
     }
 
     fn server(&mut self, place: usize) -> &mut Server {

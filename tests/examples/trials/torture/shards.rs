@@ -13,7 +13,18 @@ use tests::process::{Client, until};
 use crate::torture::stage::{call, text};
 
 /// One Region for each node, whatever cores the machine has.
-pub(crate) const OPTIONS: [&str; 2] = ["--regions-per-node", "1"];
+const SHARDED: [&str; 2] = ["--regions-per-node", "1"];
+/// Most faults last long enough for a node to be replaced.
+const PLACED: [&str; 4] = ["--shard-replicas", "3", "--shard-replace-after", "1"];
+
+/// The directives of a cluster that is sharded, and has each Region on three nodes if it is `placed`.
+pub(crate) fn options<'o>(sharded: bool, placed: bool) -> impl Iterator<Item = &'o str> {
+    let (sharded, placed) = (sharded.then_some(SHARDED), placed.then_some(PLACED));
+    sharded
+        .into_iter()
+        .flatten()
+        .chain(placed.into_iter().flatten())
+}
 
 /// The slots move in this many parts, among as many Regions.
 const PARTS: usize = 3;
@@ -54,27 +65,46 @@ pub(crate) fn wait_until_off(nodes: &[SocketAddr]) {
 }
 
 fn wait_until_all_say(nodes: &[SocketAddr], state: &str, regions: usize) {
-    let fields = [
-        format!("raft_sharding:{state}"),
-        format!("raft_regions:{regions}"),
-    ];
     for &node in nodes {
-        until(&format!("{node} says {fields:?}"), || {
-            let info = ask(node, "INFO raft")?;
-            fields
-                .iter()
-                .all(|field| info.lines().any(|line| line == field))
-                .then_some(())
-        });
+        until(
+            &format!("{node} says {state}, with {regions} Regions"),
+            || {
+                let info = ask(node, "INFO raft")?;
+                // With seats, the Root has no slots.
+                let regions = regions + usize::from(info.contains("raft_shard_replicas:3"));
+                let fields = [
+                    format!("raft_sharding:{state}"),
+                    format!("raft_regions:{regions}"),
+                ];
+                fields
+                    .iter()
+                    .all(|field| info.lines().any(|line| line == field))
+                    .then_some(())
+            },
+        );
     }
 }
 
-/// How many moves the nodes' logs in `dir` tell of: those that were done, and those that were given up.
-pub(crate) fn logged_moves(dir: &Path) -> [usize; 2] {
+/// The Regions that have seats, with the ids of their nodes, as one node tells.
+pub(crate) fn placements(node: SocketAddr) -> Vec<(String, Vec<u64>)> {
+    let status = until("the status", || ask(node, "RAFT.SHARD STATUS"));
+    let placement = |line: &str| {
+        let (region, ids) = line.strip_prefix("Region ")?.split_once(" is on nodes ")?;
+        let ids = ids
+            .split(|it: char| !it.is_ascii_digit())
+            .filter_map(|id| id.parse().ok());
+        Some((region.to_owned(), ids.collect()))
+    };
+    status.lines().filter_map(placement).collect()
+}
+
+/// How many moves the nodes' logs in `dir` tell of: of slots that were done and given up, and of Regions to other nodes.
+pub(crate) fn logged_moves(dir: &Path) -> [usize; 3] {
     let logs: String = (1..)
         .map_while(|node| std::fs::read_to_string(dir.join(format!("node-{node}.log"))).ok())
         .collect();
-    [" went from Region ", " is given up: "].map(|words| logs.matches(words).count())
+    [" went from Region ", " is given up: ", " moves from node "]
+        .map(|words| logs.matches(words).count())
 }
 
 #[derive(Default)]
@@ -148,9 +178,15 @@ impl Operator {
             let step = self.progress.arrived.load(Ordering::Relaxed);
             let (lap, part) = (step / PARTS, step % PARTS);
             // Regions end when a node leaves, so their ids are read each time.
-            let info = self.ask("INFO raft")?;
-            let rows = info.lines().filter(|line| line.starts_with("raft_region"));
-            let ids = rows.filter_map(|row| row.split_once(":id=")?.1.split(',').next());
+            let status = self.ask("RAFT.SHARD STATUS")?;
+            let firsts = status
+                .lines()
+                .filter_map(|line| line.split_whitespace().next());
+            // A Root with slots is on every node.
+            let skipped = usize::from(status.contains(" is on nodes "));
+            let ids = firsts
+                .filter(|word| word.parse::<u64>().is_ok())
+                .skip(skipped);
             let Some(region) = ids.take(PARTS).cycle().nth((part + lap + 1) % PARTS) else {
                 continue;
             };

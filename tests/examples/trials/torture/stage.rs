@@ -61,6 +61,8 @@ pub(crate) struct Blow {
     pub(crate) event: Event,
     /// The node that it was aimed at.
     pub(crate) place: usize,
+    /// The number of nodes before it.
+    pub(crate) founders: usize,
     /// Just before it.
     pub(crate) began: Moment,
     /// Just after it: the process was gone or frozen, or the change was made.
@@ -75,11 +77,17 @@ impl Blow {
         place != self.place || self.event == Event::Move
     }
 
+    /// The same, and that node has not just joined.
+    pub(crate) fn is_bystander(self, place: usize) -> bool {
+        self.spares(place) && place < self.founders
+    }
+
     /// A kill of a node that has no clients, for forgeries.
     pub(crate) fn elsewhere(at: Moment) -> Self {
         Self {
             event: Event::Kill,
             place: usize::MAX,
+            founders: usize::MAX,
             began: at,
             struck: at,
             healed: Some(at),
@@ -100,6 +108,16 @@ pub(crate) struct Terms {
     /// The cluster is sharded. Slots move in the event `move`, and also during `kill` and `restart`.
     #[arg(long)]
     pub(crate) sharded: bool,
+    /// There are five nodes, each Region is on three, and a node that is away for a second is replaced.
+    #[arg(long, requires = "sharded")]
+    pub(crate) placed: bool,
+}
+
+impl Terms {
+    /// Nodes of a cluster before the event.
+    pub(crate) fn founders(self) -> usize {
+        if self.placed { 5 } else { 3 }
+    }
 }
 
 /// What does not change during a run.

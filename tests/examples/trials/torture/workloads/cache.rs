@@ -67,7 +67,11 @@ struct Cache {
 
 pub(super) fn start(stage: &Arc<Stage>) -> Result<Box<dyn Workload>, String> {
     if stage.setting.terms.sharded {
-        let bytes = MAXMEMORY_BYTES + (stage.setting.places - 1) * REGION_BYTES;
+        let bytes = match stage.setting.terms.placed {
+            // A node has three Regions besides the Root, and their share of the keys.
+            true => MAXMEMORY_BYTES * 3 / stage.setting.places + 3 * REGION_BYTES,
+            false => MAXMEMORY_BYTES + (stage.setting.places - 1) * REGION_BYTES,
+        };
         stage.ask(&format!("RAFT.CLUSTER SET maxmemory {bytes}"))?;
     }
     fill(stage, "first", CAPACITY)?;

@@ -14,7 +14,6 @@ use resp::Frame;
 
 use super::{Forgery, History, Phase, Span, Verdict, Workload, all_succeed, ensure};
 use crate::torture::crew::{Crew, Line};
-use crate::torture::events::FOUNDERS;
 use crate::torture::stage::{Blow, Health, Moment, Stage, items, number, text};
 
 /// Keys that change all the time. They come first.
@@ -300,11 +299,10 @@ impl Copies {
 
     fn disturbed(&self) -> Option<String> {
         let blow = self.harmless?;
-        let is_bystander = |place: usize| blow.spares(place) && place < FOUNDERS;
         let (place, at) = self
             .hangups
             .iter()
-            .find(|(place, _)| is_bystander(*place))?;
+            .find(|(place, _)| blow.is_bystander(*place))?;
         Some(format!(
             "a client at node {} is disconnected at {at}, although nothing happened to its node",
             place + 1

@@ -52,7 +52,10 @@ fn every_node_serves_every_key_and_script() {
         assert_eq!(say(&mut client, "WAIT 2 0"), "2");
     }
     let copies = say(&mut first, "WAIT 3 500");
-    assert!(["1", "2"].contains(&copies.as_str()), "{copies} copies besides the leader's");
+    assert!(
+        ["1", "2"].contains(&copies.as_str()),
+        "{copies} copies besides the leader's"
+    );
 }
 
 #[test]

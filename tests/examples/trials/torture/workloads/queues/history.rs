@@ -6,7 +6,7 @@
 
 use std::collections::BTreeSet;
 
-use crate::torture::events::{Event, FOUNDERS};
+use crate::torture::events::Event;
 use crate::torture::stage::{Blow, Moment, Terms};
 use crate::torture::workloads::{Forgery, History, Span};
 
@@ -182,7 +182,7 @@ impl Queue {
 
     /// A node that joins refuses commands at first.
     fn disturbed(&self, blow: Blow) -> Option<String> {
-        let is_bystander = |one: &&Worker| blow.spares(one.place) && one.place < FOUNDERS;
+        let is_bystander = |one: &&Worker| blow.is_bystander(one.place);
         let mut bystanders = self.workers.iter().filter(is_bystander);
         let worker =
             bystanders.find(|one| !one.broken_waits.is_empty() || !one.errors.is_empty())?;
