@@ -25,7 +25,7 @@ use crate::raftstore::{Member, Members, Role, Status};
 use crate::region::Region;
 use crate::region::outcome::Failure;
 use crate::route::{Regions, step_request};
-use crate::services::Shared;
+use crate::services::{Shared, loans};
 
 /// Between two looks while members change.
 const BUSY_INTERVAL: Duration = Duration::from_millis(50);
@@ -148,11 +148,12 @@ fn next(regions: &Regions, status: &Status) -> Option<Next> {
 pub async fn run(shared: &Shared) -> Infallible {
     shared
         .regions
-        .for_each_region(|region| lead(&shared.regions, region))
+        .for_each_region(|region| lead(shared, region))
         .await
 }
 
-async fn lead(regions: &Regions, region: Arc<Region>) -> Infallible {
+async fn lead(shared: &Shared, region: Arc<Region>) -> Infallible {
+    let regions = &shared.regions;
     let (mut map, mut hopeful_at) = (regions.root().subscribe_shard(), Instant::now());
     loop {
         let is_changing = map
@@ -169,7 +170,7 @@ async fn lead(regions: &Regions, region: Arc<Region>) -> Infallible {
             hopeful_at = Instant::now();
         }
         if let Some(step) = step.filter(|_| !gives_up || hopeful_at.elapsed() >= GIVE_UP_AFTER)
-            && let Err(failure) = take(regions, &region, &status, step).await
+            && let Err(failure) = take(shared, &region, &status, step).await
         {
             tracing::debug!(
                 "Region {}: {step:?} is tried again: {failure:?}",
@@ -189,11 +190,12 @@ async fn lead(regions: &Regions, region: Arc<Region>) -> Infallible {
 
 /// Takes a step, if it is still right when this Store has caught up. It counts only for the members and the term of `status`.
 async fn take(
-    regions: &Regions,
+    shared: &Shared,
     region: &Region,
     status: &Status,
     step: Next,
 ) -> Result<(), Failure> {
+    let regions = &shared.regions;
     if region.id() == FIRST_REGION && matches!(step, Next::Remove(_)) {
         for other in regions.each()[1..].iter().filter(|it| !it.has_seats()) {
             other.barrier().await?;
@@ -210,6 +212,7 @@ async fn take(
         Next::Remove(store) => (MemberAction::Remove, store, 0),
         Next::Seated(seat) => return report(regions, region, status, Action::Seated(seat)).await,
         Next::Unseated(seat) => {
+            loans::until_log_is_saved(shared).await;
             return report(regions, region, status, Action::Unseated(seat)).await;
         }
         Next::HandOver(to) => {

@@ -45,8 +45,8 @@ pub const ROWS: &[Directive] = &[
         "0",
         int_of!(shard_replicas, 0, MAX_REPLICAS),
         "The number of nodes that have each Region of a sharded cluster. With `3`, a cluster of nine nodes holds three times the data of \
-         one node. `0` keeps the number that the cluster has: until another value is set, every node has every Region. It has no effect \
-         while a node has `backup-url`. See docs/placement.md.",
+         one node. `0` keeps the number that the cluster has: until another value is set, every node has every Region. See \
+         docs/placement.md.",
     )
     .cluster_wide()
     .own(),

@@ -203,10 +203,8 @@ fn state(shared: &Shared) -> Report {
                 }),
             }
         });
-    let settings = shared.store.config.load();
     Report {
-        zone: settings.zone.clone(),
-        makes_backups: settings.backup.is_on(),
+        zone: shared.store.config.load().zone.clone(),
         free_disk_bytes: shared.store.reserve.headroom_bytes(),
         store_id: shared.store.id.get(),
         applied_index: root.status().applied_index.get(),

@@ -10,7 +10,7 @@ use storage::proto::remote::{self, question::About};
 use crate::health::report;
 use crate::machine::{Question, RequestKind};
 use crate::region::segment::response_of;
-use crate::services::{Shared, clients, feeds, pubsub, settings, users};
+use crate::services::{Shared, clients, feeds, loans, pubsub, settings, users};
 use crate::transport::{ForwardError, ForwardReply};
 
 /// Does not block; `reply` is called when the request is done, or at once with a refusal.
@@ -72,6 +72,7 @@ fn about_region(shared: &Arc<Shared>, request: Request, reply: ForwardReply) {
             About::Poll(poll) => feeds::answer(&own, region, poll)
                 .await
                 .map(|news| news.encode_to_vec()),
+            About::Loan(loan) => loans::answer(&own, from, region, loan).await,
             about => own.regions.answer(from, region, about).await,
         };
         // Whatever has failed, the other Store looks for the leader and asks again.

@@ -275,6 +275,7 @@ impl transport::Handler for Arrivals {
             region.send_back(store);
         }
         self.shared.regions.end_watches_of(store);
+        self.shared.loans.end_all_of(store);
     }
 
     fn forwarded(&self, request: Request, reply: ForwardReply) {

@@ -20,6 +20,7 @@ mod handlers;
 pub mod imports;
 pub mod known_scripts;
 pub mod link;
+pub mod loans;
 pub mod members;
 pub mod notices;
 pub mod pubsub;
@@ -69,6 +70,8 @@ pub struct Shared {
     pub saves: Arc<saves::Saves>,
     /// How backups are doing.
     pub backups: backups::Backups,
+    /// The checkpoints that other Stores read for a backup.
+    pub loans: loans::Loans,
     /// How REPLICAOF is doing.
     pub link: link::Link,
     /// RDB files that are loaded.
@@ -83,6 +86,7 @@ impl Shared {
         Self {
             clients: ClientRegistry::new(store.id),
             feeds: feeds::Feeds::default(),
+            loans: loans::Loans::default(),
             store,
             regions,
             registry,

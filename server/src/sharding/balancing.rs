@@ -53,19 +53,19 @@ pub(super) async fn run(shared: &Arc<Shared>) -> Infallible {
             watcher = Watcher::default();
             continue;
         }
-        let nodes = match map.is_placed() || settings.shard_replicas > 0 {
-            true => watcher.look(shared).await,
-            false => Nodes::new(),
-        };
-        let may_place = map.is_placed() || (root.level() >= PLACEMENT && !watcher.makes_backups());
-        if map.is_wanted && may_place && ![0, map.replicas].contains(&settings.shard_replicas) {
+        let is_new = ![0, map.replicas].contains(&settings.shard_replicas);
+        if map.is_wanted && is_new && root.level() >= PLACEMENT {
             let _ = log(shared, &shard, Action::Replicas(settings.shard_replicas)).await;
             continue;
         }
+        let nodes = match map.is_placed() {
+            true => watcher.look(shared).await,
+            false => Nodes::new(),
+        };
         let regions =
             balancer::wanted_regions(&shard, root.status().voters, settings.regions_per_node);
         let state = Some((map.revision, regions, nodes.clone()));
-        if at_rest == state {
+        if at_rest == state && map.is_balanced {
             continue;
         }
         let now_ms = shared.store.time.now_ms();

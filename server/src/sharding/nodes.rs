@@ -6,7 +6,6 @@ use std::collections::BTreeMap;
 use std::time::{Duration, Instant};
 
 use storage::ids::StoreId;
-use storage::proto::insight::Report;
 
 use super::placement::{Health, Node, Nodes};
 use crate::health::report::{Reports, Topic};
@@ -20,7 +19,7 @@ const LONG_AWAY: Duration = Duration::from_secs(30);
 /// See the module's page.
 #[derive(Default)]
 pub(super) struct Watcher {
-    reports: BTreeMap<StoreId, Report>,
+    zones: BTreeMap<StoreId, String>,
     asked_at: Option<Instant>,
     silent_since: BTreeMap<StoreId, Instant>,
 }
@@ -32,22 +31,22 @@ impl Watcher {
         voters.retain(|peer| peer.voter);
         let is_new = voters
             .iter()
-            .any(|it| it.active && !self.reports.contains_key(&it.store));
+            .any(|it| it.active && !self.zones.contains_key(&it.store));
         if is_new || self.asked_at.is_none_or(|at| at.elapsed() >= ASK_INTERVAL) {
             let reports = Reports::on(Topic::State, shared).await.answered;
-            self.reports
-                .extend(reports.into_iter().map(|it| (StoreId(it.store_id), it)));
+            self.zones.extend(
+                reports
+                    .into_iter()
+                    .map(|it| (StoreId(it.store_id), it.zone)),
+            );
             self.asked_at = Some(Instant::now());
         }
-        self.reports
+        self.zones
             .retain(|store, _| voters.iter().any(|it| it.store == *store));
         let limit = Duration::from_secs(shared.store.config.load().shard_replace_after_seconds);
         let (mut nodes, before) = (Nodes::new(), std::mem::take(&mut self.silent_since));
         for peer in voters {
-            let zone = self
-                .reports
-                .get(&peer.store)
-                .map(|report| report.zone.clone());
+            let zone = self.zones.get(&peer.store).cloned();
             let mut health = Health::Up;
             if !peer.active || zone.is_none() {
                 let since = before
@@ -70,10 +69,5 @@ impl Watcher {
             );
         }
         nodes
-    }
-
-    /// Whether a Store has `backup-url`. A backup needs all Regions on one Store.
-    pub(super) fn makes_backups(&self) -> bool {
-        self.reports.values().any(|report| report.makes_backups)
     }
 }

@@ -242,8 +242,6 @@ pub struct Report {
     pub survey: ::core::option::Option<Survey>,
     #[prost(string, tag = "16")]
     pub zone: ::prost::alloc::string::String,
-    #[prost(bool, tag = "17")]
-    pub makes_backups: bool,
-    #[prost(uint64, tag = "18")]
+    #[prost(uint64, tag = "17")]
     pub free_disk_bytes: u64,
 }

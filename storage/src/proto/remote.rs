@@ -2,7 +2,7 @@
 /// The comment behind each names its answer.
 #[derive(Clone, PartialEq, ::prost::Message)]
 pub struct Question {
-    #[prost(oneof = "question::About", tags = "1, 2, 3, 4, 5, 6, 7, 8, 9, 10")]
+    #[prost(oneof = "question::About", tags = "1, 2, 3, 4, 5, 6, 7, 8, 9, 10, 11")]
     pub about: ::core::option::Option<question::About>,
 }
 /// Nested message and enum types in `Question`.
@@ -39,6 +39,8 @@ pub mod question {
         /// Batch: its first slots, as many as fit
         #[prost(message, tag = "10")]
         Batch(super::Batch),
+        #[prost(message, tag = "11")]
+        Loan(super::Loan),
     }
 }
 #[derive(Clone, Copy, PartialEq, Eq, Hash, ::prost::Message)]
@@ -214,6 +216,91 @@ pub struct Changes {
 pub struct Scripts {
     #[prost(bytes = "bytes", repeated, tag = "1")]
     pub sources: ::prost::alloc::vec::Vec<::prost::bytes::Bytes>,
+}
+/// What the Store that makes backups needs of a replica. See server::services::loans.
+#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct Loan {
+    #[prost(oneof = "loan::Of", tags = "1, 2, 3, 4, 5, 6")]
+    pub of: ::core::option::Option<loan::Of>,
+}
+/// Nested message and enum types in `Loan`.
+pub mod loan {
+    #[derive(Clone, PartialEq, Eq, Hash, ::prost::Oneof)]
+    pub enum Of {
+        /// Stand; if true, behind everything that was acknowledged
+        #[prost(bool, tag = "1")]
+        Stand(bool),
+        /// Entries: the first ones, which are executed
+        #[prost(message, tag = "2")]
+        Entries(super::Span),
+        /// tinykv.store.SnapshotHeader of a new checkpoint, which has this id from now on
+        #[prost(fixed64, tag = "3")]
+        Open(u64),
+        /// Records: the next ones of that checkpoint
+        #[prost(message, tag = "4")]
+        Records(super::Cursor),
+        /// none
+        #[prost(fixed64, tag = "5")]
+        Close(u64),
+        /// none, once the Store has saved all logs up to now. It is for the Root's leader
+        #[prost(message, tag = "6")]
+        Save(super::super::shard::Empty),
+    }
+}
+/// How far a replica's log is.
+#[derive(Clone, Copy, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct Stand {
+    #[prost(uint64, tag = "1")]
+    pub first_index: u64,
+    #[prost(uint64, tag = "2")]
+    pub last_index: u64,
+    #[prost(uint64, tag = "3")]
+    pub applied_index: u64,
+    #[prost(uint64, tag = "4")]
+    pub applied_term: u64,
+    #[prost(uint64, tag = "5")]
+    pub log_bytes: u64,
+    #[prost(uint64, tag = "6")]
+    pub keys: u64,
+}
+#[derive(Clone, Copy, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct Span {
+    #[prost(uint64, tag = "1")]
+    pub first: u64,
+    #[prost(uint64, tag = "2")]
+    pub last: u64,
+}
+/// `data` is empty for a change of members.
+#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct Entry {
+    #[prost(uint64, tag = "1")]
+    pub term: u64,
+    #[prost(bytes = "bytes", tag = "2")]
+    pub data: ::prost::bytes::Bytes,
+}
+#[derive(Clone, PartialEq, ::prost::Message)]
+pub struct Entries {
+    #[prost(message, repeated, tag = "1")]
+    pub entries: ::prost::alloc::vec::Vec<Entry>,
+}
+#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct Cursor {
+    #[prost(fixed64, tag = "1")]
+    pub checkpoint: u64,
+    #[prost(bytes = "bytes", tag = "2")]
+    pub from_key: ::prost::bytes::Bytes,
+}
+#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct Record {
+    #[prost(bytes = "bytes", tag = "1")]
+    pub key: ::prost::bytes::Bytes,
+    #[prost(bytes = "bytes", tag = "2")]
+    pub value: ::prost::bytes::Bytes,
+}
+#[derive(Clone, PartialEq, ::prost::Message)]
+pub struct Records {
+    #[prost(message, repeated, tag = "1")]
+    pub records: ::prost::alloc::vec::Vec<Record>,
 }
 #[derive(Clone, PartialEq, ::prost::Message)]
 pub struct Batch {

@@ -67,9 +67,10 @@ impl Shard {
     }
 
     /// The Root's members have changed. A cluster that places its Regions is not balanced until the balancer has looked at them.
+    ///
+    /// No later step may depend on this, not even by the revision: a restore does not execute changes of members.
     pub(crate) fn note_members(&mut self, now_ms: u64) {
         let map = &mut self.map;
-        map.revision += 1;
         if std::mem::take(&mut map.is_balanced) {
             (map.since_ms, map.moved_slots) = (now_ms, 0);
         }

@@ -116,9 +116,17 @@ impl SnapshotSource {
 
     /// All records, ascending, without the stream's framing.
     pub fn scan(&self) -> impl Iterator<Item = Result<(Bytes, Bytes)>> {
-        self.ranges
+        self.scan_from(Bytes::new())
+    }
+
+    /// Those from a key on.
+    pub fn scan_from(&self, key: Bytes) -> impl Iterator<Item = Result<(Bytes, Bytes)>> {
+        let rest = self
+            .ranges
             .iter()
-            .flat_map(|(start, end)| self.view.scan(start, end))
+            .map(move |(start, end)| (start.max(&key).clone(), end));
+        rest.filter(|(start, end)| start < *end)
+            .flat_map(|(start, end)| self.view.scan(&start, end))
     }
 
     /// Goes back to the chunk with this `sequence`, or to one before it. The chunks come again exactly as they were.

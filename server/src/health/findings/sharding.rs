@@ -23,21 +23,11 @@ pub fn of_placement(shared: &Shared, reports: &Reports) -> Vec<Finding> {
     let (root, settings) = (shared.regions.root(), shared.store.config.load());
     let (shard, mut found) = (root.shard(), Vec::new());
     let map = shard.map();
-    if map.is_wanted && !map.is_placed() && settings.shard_replicas > 0 {
-        if let Some(report) = reports.answered.iter().find(|it| it.makes_backups) {
-            found.push(finding(
-                format!(
-                    "shard-replicas has no effect, because node {} has backup-url.",
-                    report.store_id
-                ),
-                "A backup needs a node that has every Region. Remove one of the two directives.",
-            ));
-        } else if root.level() < PLACEMENT {
-            found.push(finding(
-                "shard-replicas has no effect yet.",
-                "Update all nodes.",
-            ));
-        }
+    if map.is_wanted && settings.shard_replicas > 0 && root.level() < PLACEMENT {
+        found.push(finding(
+            "shard-replicas has no effect yet.",
+            "Update all nodes.",
+        ));
     }
     for (store, _) in &reports.missing {
         let seats = map

@@ -62,8 +62,8 @@ impl Regions {
                 let slots = self.fit(self.current(id).await?, batch).await?;
                 Batch { slots, bytes: 0 }.encode_to_vec()
             }
-            // `services::feeds` answers it.
-            About::Poll(_) => return Err(AGAIN),
+            // `services` answers these.
+            About::Poll(_) | About::Loan(_) => return Err(AGAIN),
         })
     }
 

@@ -2,23 +2,25 @@
 //!
 //! They are only in memory until then. If this Store ends first, their moments cannot be restored, but the next cut has all their writes.
 
-use std::sync::Arc;
+use std::collections::BTreeMap;
 use std::time::{Duration, Instant};
 
 use anyhow::{Context, anyhow, bail, ensure};
 use futures_util::future::join_all;
 use storage::ids::{FIRST_REGION, LogIndex, RegionId, Term};
 use storage::proto::backup::Cut;
+use storage::proto::remote::loan::Of;
 use storage::proto::shard::Empty;
 use storage::proto::shard::step::Action;
-use tokio::runtime;
 
+use super::borrow::{self, block_on};
 use super::describe;
 use super::layout::Layout;
-use super::log::entries;
+use super::log::Log;
 use crate::raftstore::cut::{self, Cutting, Mark, STOP_LIMITS_MS, Validity};
-use crate::region::{Region, outcome};
-use crate::services::Shared;
+use crate::region::outcome;
+use crate::route::Target;
+use crate::services::{Shared, loans};
 
 /// After a cut that does not count. Writers have the time in between to themselves.
 const RETRY_INTERVAL: Duration = Duration::from_secs(1);
@@ -62,25 +64,21 @@ impl Cutter {
     }
 }
 
-/// Blocks for `limit` at most. This Store has then executed the entries of the cut.
+/// Blocks for `limit` at most. The entries of the cut are then executed, on this Store if it has their Region.
 pub(super) fn take(shared: &Shared, limit: Duration) -> anyhow::Result<Cut> {
-    // The main thread runs no tasks while it waits for the last cut.
-    let runtime = runtime::Builder::new_current_thread()
-        .enable_time()
-        .build()?;
-    let cut = runtime.block_on(async { tokio::time::timeout(limit, cut_now(shared)).await });
+    let cut = block_on(async { tokio::time::timeout(limit, cut_now(shared)).await })?;
     cut.map_err(|_| anyhow!("a Region does not answer, or this node is far behind"))?
 }
 
 async fn cut_now(shared: &Shared) -> anyhow::Result<Cut> {
     // No leader is stopped while another one cannot answer.
-    catch_up(&shared.regions.each()).await?;
+    catch_up(shared, &shared.regions.targets()).await?;
     let layout = Layout::of(shared);
     let regions = layout.regions(shared).context("a Region is being made")?;
     let (cutting, unix_ms) = stop_together(shared, &regions).await?;
-    catch_up(&regions).await?;
     loop {
-        match cutting.validity(|id| Some(executed(&*shared.regions.get(id)?))) {
+        let executed = catch_up(shared, &regions).await?;
+        match cutting.validity(|id| executed.get(&id).copied()) {
             Validity::Counts => break,
             Validity::Open => tokio::time::sleep(LOOK_INTERVAL).await,
             Validity::Void => bail!("the leaders keep changing"),
@@ -98,16 +96,42 @@ async fn cut_now(shared: &Shared) -> anyhow::Result<Cut> {
     Ok(cut)
 }
 
-async fn catch_up(regions: &[Arc<Region>]) -> anyhow::Result<()> {
-    let barriers: Vec<_> = regions.iter().map(|it| (it.id(), it.barrier())).collect();
-    for (id, barrier) in barriers {
-        ensure!(barrier.await.is_ok(), "Region {id} has no leader");
+/// How far each Region is executed, behind a ReadIndex.
+async fn catch_up(shared: &Shared, regions: &[Target]) -> anyhow::Result<BTreeMap<RegionId, Mark>> {
+    let stand = async |target: &Target| match target {
+        Target::Replica(region) => region.barrier().await.ok().map(|()| loans::stand(region)),
+        Target::Remote(_) => {
+            let asked = async {
+                borrow::ask(shared, target.leader()?, target.id(), Of::Stand(true))
+                    .await
+                    .ok()
+            };
+            let stand = asked.await;
+            if stand.is_none() {
+                shared.regions.look_for_leader(target);
+            }
+            stand
+        }
+    };
+    let mut marks = BTreeMap::new();
+    for (target, stand) in regions
+        .iter()
+        .zip(join_all(regions.iter().map(stand)).await)
+    {
+        let stand = stand.with_context(|| format!("Region {} has no leader", target.id()))?;
+        marks.insert(
+            target.id(),
+            Mark {
+                index: LogIndex(stand.applied_index),
+                term: Term(stand.applied_term),
+            },
+        );
     }
-    Ok(())
+    Ok(marks)
 }
 
 /// Steps 1 and 2. Answers the Unix time of the moment too.
-async fn stop_together(shared: &Shared, regions: &[Arc<Region>]) -> anyhow::Result<(Cutting, u64)> {
+async fn stop_together(shared: &Shared, regions: &[Target]) -> anyhow::Result<(Cutting, u64)> {
     let ids: Vec<RegionId> = regions.iter().map(|region| region.id()).collect();
     for stop_ms in STOP_LIMITS_MS {
         let first = ask_all(shared, regions, stop_ms).await;
@@ -120,11 +144,13 @@ async fn stop_together(shared: &Shared, regions: &[Arc<Region>]) -> anyhow::Resu
     bail!("the leaders of the Regions do not answer in time")
 }
 
-async fn ask_all(shared: &Shared, regions: &[Arc<Region>], stop_ms: u32) -> Vec<Option<Mark>> {
-    let ask = async |region: &Arc<Region>| {
+async fn ask_all(shared: &Shared, regions: &[Target], stop_ms: u32) -> Vec<Option<Mark>> {
+    let ask = async |region: &Target| {
         let question = cut::question(region.id(), stop_ms);
         let response = match region.leader()? {
-            leader if leader == shared.store.id => region.propose(question).await.ok()?,
+            leader if leader == shared.store.id => {
+                region.replica()?.propose(question).await.ok()?
+            }
             leader => shared
                 .store
                 .transport()?
@@ -137,19 +163,10 @@ async fn ask_all(shared: &Shared, regions: &[Arc<Region>], stop_ms: u32) -> Vec<
     join_all(regions.iter().map(ask)).await
 }
 
-fn executed(region: &Region) -> Mark {
-    let memory = region.memory();
-    let state = memory.apply_state();
-    Mark {
-        index: LogIndex(state.applied_index),
-        term: Term(state.applied_term),
-    }
-}
-
 /// The Root's saved log never ends with an empty entry. If the one at `index` is empty, another one has to follow.
 async fn close_root(shared: &Shared, index: u64) -> anyhow::Result<()> {
     let root = shared.regions.root();
-    let last = entries(root, index, index).next().transpose()?;
+    let last = Log::root(shared).entry(index)?;
     if last.is_some_and(|(_, data)| !data.is_empty()) {
         return Ok(());
     }

@@ -1,12 +1,10 @@
 //! Which Regions a cluster has. With the Root alone, the end of any entry is a true moment. With more, only a cut is.
 
-use std::sync::Arc;
-
 use storage::ids::{FIRST_REGION, RegionId};
 use storage::proto::backup::Cut;
 use storage::proto::shard::Map;
 
-use crate::region::Region;
+use crate::route::Target;
 use crate::services::Shared;
 
 /// Ids are never given twice. So if two layouts of a cluster are equal, it had no other one between them.
@@ -48,10 +46,10 @@ impl Layout {
         !self.others.is_empty() || *self != last.map(Self::of_cut).unwrap_or_default()
     }
 
-    /// The Root first. `None` if this Store lacks one.
-    pub(super) fn regions(&self, shared: &Shared) -> Option<Vec<Arc<Region>>> {
+    /// The Root first. `None` if this Store has no way to one yet.
+    pub(super) fn regions(&self, shared: &Shared) -> Option<Vec<Target>> {
         let ids = [&FIRST_REGION].into_iter().chain(&self.others);
-        ids.map(|id| shared.regions.get(*id)).collect()
+        ids.map(|id| shared.regions.target(*id)).collect()
     }
 }
 

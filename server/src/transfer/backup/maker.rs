@@ -1,5 +1,6 @@
 //! Makes backups: on the leader when one is due, and on any Store for RAFT.BACKUP.
 
+use std::sync::Arc;
 use std::thread;
 use std::time::{Duration, Instant};
 
@@ -7,8 +8,8 @@ use anyhow::{Context, anyhow, bail};
 use crossbeam_channel::Receiver;
 use storage::ids::{FIRST_REGION, RegionId};
 use storage::proto::backup::Manifest;
-use storage::snapshot::SnapshotSource;
 
+use super::borrow::Checkpoint;
 use super::layers::{self, NoFoundation, Records};
 use super::layout::Layout;
 use super::moment::Moment;
@@ -152,9 +153,13 @@ fn prune(shared: &Shared, series: &Series<'_>, newest: BackupId) -> anyhow::Resu
 fn add_backup(shared: &Shared, series: &Series<'_>) -> anyhow::Result<BackupId> {
     for _ in 0..RESTARTS.0 {
         let layout = Layout::of(shared);
+        let own: Vec<_> = shared.regions.each().iter().map(Arc::downgrade).collect();
         let has_lost_region = || {
             let now = Layout::of(shared);
             layout.others.iter().any(|id| !now.others.contains(id))
+                || own
+                    .iter()
+                    .any(|it| it.upgrade().is_none_or(|it| it.has_ended()))
         };
         match try_backup(shared, series, &layout) {
             Ok(Some(id)) => return Ok(id),
@@ -184,7 +189,7 @@ fn try_backup(
     let Some(Moment { id, sources, cut }) = moment else {
         return Ok(None);
     };
-    let keys = count_keys(shared);
+    let keys = count_keys(shared)?;
     let shares = sources
         .into_iter()
         .map(|(region, source)| write_share(shared, series, id, region, &source));
@@ -224,7 +229,7 @@ fn write_share(
     series: &Series<'_>,
     id: BackupId,
     region: RegionId,
-    source: &SnapshotSource,
+    source: &Checkpoint<'_>,
 ) -> anyhow::Result<Manifest> {
     let layer = match region {
         FIRST_REGION => id.to_string(),
@@ -259,12 +264,12 @@ fn write(
     series: &Series<'_>,
     layer: &str,
     below: &Manifest,
-    source: &SnapshotSource,
+    source: &Checkpoint<'_>,
 ) -> anyhow::Result<Manifest> {
     let mut pace = Pace::yielding("writing a backup");
     let records = source
         .scan()
-        .map(|record| Ok(record.inspect(|(key, value)| pace.reach(key, value))?));
+        .map(|record| record.inspect(|(key, value)| pace.reach(key, value)));
     let manifest = layers::write(series, layer.to_owned(), below, records)?;
     let (mut records, mut pace) = (
         Records::of(series, &manifest),

@@ -25,11 +25,13 @@
 //! | `layers` | writes and merges the records of backups |
 //! | `lineage`, `survey` | which series are this cluster's; what the others and the gaps mean for an operator |
 //! | `shipper`, `place` | the thread that saves the log; the end of a series, and how a Store's log goes on from there |
-//! | `log`, `layout`, `cutter` | a Region's entries on this Store; which Regions there are; one moment of all of them |
+//! | `log`, `layout`, `cutter` | a Region's entries; which Regions there are; one moment of all of them |
+//! | `borrow` | the checkpoint of a Region that this Store lacks |
 //! | `maker`, `moment`, `pace` | the thread that makes backups; the checkpoints that one holds; its share of the CPU |
 //! | [`restore`] | from objects to a data directory |
 //! | `task` | `--backup list`, `check` and `export` |
 
+mod borrow;
 mod cutter;
 mod layers;
 mod layout;
@@ -58,6 +60,7 @@ use tokio::sync::oneshot;
 
 use crate::region::outcome;
 use crate::services::Shared;
+use log::Log;
 use repository::Repository;
 pub use task::Task;
 
@@ -78,8 +81,7 @@ pub struct Threads {
 ///
 /// `is_vacant`: this Store is a founder, and has never taken part in a cluster.
 pub fn start(shared: &Arc<Shared>, is_vacant: bool) -> anyhow::Result<Threads> {
-    let settings = &shared.store.config.snapshot().backup;
-    Repository::open(&settings.url, settings).context("backup-url")?;
+    open(shared).context("backup-url")?;
     lineage::recall(shared);
     let ((stop, stopped), (saved, log_saved)) = (bounded(0), bounded(1));
     let (own, own_stopped) = (Arc::clone(shared), stopped.clone());
@@ -123,20 +125,13 @@ pub async fn make_now(shared: &Arc<Shared>) -> anyhow::Result<String> {
 }
 
 fn open(shared: &Shared) -> anyhow::Result<Repository> {
-    ensure!(
-        !shared.regions.is_placed(),
-        "backups need a node that has every Region, and this cluster has shard-replicas. Remove backup-url, or send RAFT.SHARD OFF first"
-    );
     let settings = &shared.store.config.snapshot().backup;
     Repository::open(&settings.url, settings)
 }
 
-fn count_keys(shared: &Shared) -> u64 {
-    let regions = shared.regions.each();
-    regions
-        .iter()
-        .map(|it| it.memory().stats().keys.iter().sum::<u64>())
-        .sum()
+fn count_keys(shared: &Shared) -> anyhow::Result<u64> {
+    let all = Log::others(shared)?.into_iter().chain([Log::root(shared)]);
+    Ok(all.map(|log| log.stand().keys).sum())
 }
 
 /// Follows "the log" in messages. Operators of a cluster that is not sharded know of no Regions.

@@ -2,34 +2,33 @@
 
 use storage::ids::RegionId;
 use storage::proto::backup::Cut;
-use storage::snapshot::SnapshotSource;
 
+use super::borrow::Checkpoint;
 use super::layout::{self, Layout};
 use super::series::BackupId;
 use crate::services::Shared;
 
 /// See the module's page.
-pub(super) struct Moment {
+pub(super) struct Moment<'s> {
     pub(super) id: BackupId,
     /// The Root's first.
-    pub(super) sources: Vec<(RegionId, SnapshotSource)>,
+    pub(super) sources: Vec<(RegionId, Checkpoint<'s>)>,
     pub(super) cut: Option<Cut>,
 }
 
-impl Moment {
+impl<'s> Moment<'s> {
     /// Makes the checkpoints. `None` if this Store's Regions are not those of `layout` all the while.
-    pub(super) fn now(shared: &Shared, layout: &Layout) -> anyhow::Result<Option<Self>> {
+    pub(super) fn now(shared: &'s Shared, layout: &Layout) -> anyhow::Result<Option<Self>> {
         let Some(regions) = layout.regions(shared) else {
             return Ok(None);
         };
         let mut sources = Vec::new();
         for region in &regions {
-            if regions.len() > 1 {
-                // A Peer that lags could be before the start of the series.
-                region.barrier().wait()?;
-            }
-            region.checkpoint().wait()?;
-            sources.push((region.id(), region.snapshot()?));
+            // A Peer that lags could be before the start of the series.
+            sources.push((
+                region.id(),
+                Checkpoint::make(shared, region, regions.len() > 1)?,
+            ));
         }
         let id = BackupId {
             unix_ms: shared.store.time.unix_now_ms(),

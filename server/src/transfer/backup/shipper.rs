@@ -11,7 +11,8 @@
 //! | nothing is written | the head only tells that time passes, and is written less often |
 //! | the Store stops | it saves what is left, because it may be the last one |
 //!
-//! In a sharded cluster "the leader" is the Root's. It saves the logs of all Regions from its own Peers, and a cut through them.
+//! In a sharded cluster "the leader" is the Root's. It saves the logs of all Regions and a cut through them. It reads those that it lacks
+//! from the Stores that have seats.
 
 use std::time::{Duration, Instant};
 
@@ -29,6 +30,7 @@ use super::series::Series;
 use super::{LOOK_INTERVAL, count_keys, describe, goes_on, lineage, open, survey};
 use crate::cluster::identity;
 use crate::raftstore;
+use crate::route::Target;
 use crate::services::Shared;
 
 /// After a failure, and the least between two looks at the head or for backups.
@@ -237,7 +239,13 @@ impl<'a> Shipper<'a> {
         let has_log = place.last.is_some() || place.read_end(shared)?;
         if place.last.is_some() {
             // Another Store may have saved entries that are still on their way here.
-            for region in shared.regions.each().iter().skip(1) {
+            for region in shared
+                .regions
+                .targets()
+                .iter()
+                .skip(1)
+                .filter_map(Target::replica)
+            {
                 region.barrier().wait()?;
             }
             if place.continues_regions(shared)? {
@@ -289,7 +297,7 @@ impl<'a> Shipper<'a> {
 
     /// The names of all series, if this cluster has begun empty and has none of its own yet.
     fn found(&self) -> anyhow::Result<Vec<String>> {
-        let began_empty = (self.is_vacant || count_keys(self.shared) == 0)
+        let began_empty = (self.is_vacant || count_keys(self.shared)? == 0)
             && self.shared.store.config.load().backup.restore.is_empty()
             && lineage::known(self.shared).own.is_empty();
         let all = match began_empty {
@@ -300,7 +308,7 @@ impl<'a> Shipper<'a> {
     }
 
     fn begin(&self, series: Series<'a>, found: Vec<String>) -> anyhow::Result<Place<'a>> {
-        let place = Place::start(self.shared, series);
+        let place = Place::start(self.shared, series)?;
         propose_entry(self.shared)?;
         let own = vec![place.series.name.clone()];
         let all = lineage::merge(&lineage::known(self.shared), &Lineage { own, found });
@@ -327,19 +335,23 @@ impl<'a> Shipper<'a> {
             return Ok(());
         };
         place.hold_logs(shared);
-        let (until_ms, continues) = (place.head.until_ms, place.continues_regions(shared)?);
-        let Some(last) = place.last.filter(|_| continues) else {
+        let Some(last) = place.last else {
             return Ok(());
         };
+        let state = shared.backups.state.lock().clone();
+        let is_wanted = state.wanted_ms > state.saved_ms.max(place.head.until_ms);
         let is_stalled = !is_current && place.is_behind(shared)?;
+        // Only if it may have to save, because that asks other Stores.
+        if (is_stalled || is_wanted) && !place.continues_regions(shared)? {
+            return Ok(());
+        }
         let patience = match may_need_help(shared, last, self.role) {
             true => RETRY_INTERVAL,
             false => interval(self.shared) + RETRY_INTERVAL,
         };
         self.stall = self.stall.filter(|_| is_stalled);
         self.helps = is_stalled && self.stalled_for(0) >= patience;
-        let state = shared.backups.state.lock().clone();
-        if state.wanted_ms > state.saved_ms.max(until_ms) {
+        if is_wanted {
             self.save_until_now()?;
         } else if self.helps {
             // There may be no leader who could confirm a time.

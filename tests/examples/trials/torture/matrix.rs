@@ -27,7 +27,7 @@ pub(crate) struct Options {
     /// Cases, as WORKLOAD/EVENT/TARGET. A part may be `*`, and parts at the end may be left out. Without any, all cases run.
     ///
     /// Workloads: queues, pubsub, events, tracking, watch, backups, pauses, cache, link. Events: kill, stop, freeze, stall, restart, join,
-    /// removal, handover. Targets: leader, client, third. `--sharded` adds the event move, and has no workload link. `--placed` has no backups.
+    /// removal, handover. Targets: leader, client, third. `--sharded` adds the event move, and has no workload link.
     cases: Vec<String>,
     /// Runs only this many scenes of each group of workloads, with different events.
     #[arg(long)]
@@ -88,8 +88,8 @@ pub(crate) fn run(options: &Options, dir: &Path) -> Result<(), String> {
 impl Options {
     fn can_meet(&self, row: &Row, event: Event) -> bool {
         match self.terms.sharded {
-            // A sharded cluster refuses REPLICAOF, and a placed one backups too.
-            true => row.name != "link" && !(self.terms.placed && row.name == "backups"),
+            // A sharded cluster refuses REPLICAOF.
+            true => row.name != "link",
             false => event != Event::Move,
         }
     }

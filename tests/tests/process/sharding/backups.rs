@@ -44,7 +44,7 @@ fn now_ms() -> u64 {
 }
 
 /// Waits until all writes so far are saved. Answers a `restore-time` that has them.
-fn until_saved(server: &Server) -> u64 {
+pub(super) fn until_saved(server: &Server) -> u64 {
     let mut client = server.client();
     let mut after = |seconds: u64| {
         until("the log is saved", || {
@@ -61,7 +61,7 @@ fn until_saved(server: &Server) -> u64 {
 }
 
 /// Runs `tinykv-server --backup`. Answers all that it prints, as an error if it fails.
-fn task(url: &str, words: &[&str]) -> Result<String, String> {
+pub(super) fn task(url: &str, words: &[&str]) -> Result<String, String> {
     let output = Command::new(program())
         .arg("--backup")
         .args(words)
@@ -77,21 +77,21 @@ fn task(url: &str, words: &[&str]) -> Result<String, String> {
 }
 
 #[track_caller]
-fn back_up(server: &Server) -> String {
+pub(super) fn back_up(server: &Server) -> String {
     let moment = say(&mut server.client(), "RAFT.BACKUP");
     assert!(moment.ends_with('Z'), "{moment}");
     moment
 }
 
 /// A client that writes 0, 1, 2 and so on into a ring of keys, each when the one before is acknowledged.
-struct Chain {
+pub(super) struct Chain {
     acknowledged_ms: Arc<Mutex<Vec<u64>>>,
     ends: Arc<AtomicBool>,
     thread: JoinHandle<()>,
 }
 
 impl Chain {
-    fn start(mut client: Client) -> Self {
+    pub(super) fn start(mut client: Client) -> Self {
         let (acknowledged_ms, ends) = (
             Arc::<Mutex<Vec<_>>>::default(),
             Arc::<AtomicBool>::default(),
@@ -115,19 +115,19 @@ impl Chain {
         chain
     }
 
-    fn len(&self) -> usize {
+    pub(super) fn len(&self) -> usize {
         self.acknowledged_ms.lock().expect("no panic").len()
     }
 
     /// When each write was acknowledged.
-    fn end(self) -> Vec<u64> {
+    pub(super) fn end(self) -> Vec<u64> {
         self.ends.store(true, Ordering::Relaxed);
         self.thread.join().expect("no panic");
         self.acknowledged_ms.lock().expect("no panic").clone()
     }
 
     /// How many writes a server has. None may be there without the one before.
-    fn len_on(server: &Server) -> usize {
+    pub(super) fn len_on(server: &Server) -> usize {
         let mut client = server.client();
         let numbers = (0..LINKS).map(|link| say(&mut client, &format!("GET link:{link}")));
         let mut numbers: Vec<usize> = numbers.map(|text| text.parse().expect(&text)).collect();

@@ -4,6 +4,7 @@
 
 mod regions;
 
+use std::cell::RefCell;
 use std::time::{Duration, Instant};
 
 use bytes::BytesMut;
@@ -11,10 +12,10 @@ use storage::ids::{FIRST_REGION, Term};
 use storage::proto::backup::{Head, SavedEnd};
 use xxhash_rust::xxh3::xxh3_64;
 
-use self::regions::{others, saved_index};
+use self::regions::{Seen, saved_index};
 use super::layout::Layout;
 use super::lineage;
-use super::log::{self, entries, is_kept};
+use super::log::{self, Log};
 use super::repository::{KEPT_BUFFER_BYTES, OBJECT_BYTES, Repository, Unavailable};
 use super::series::Series;
 use super::shipper::unix_ms_of;
@@ -43,6 +44,7 @@ pub(super) struct Place<'r> {
     waiting: u64,
     /// For the next object.
     buffer: BytesMut,
+    seen: RefCell<Seen>,
 }
 
 impl<'r> Place<'r> {
@@ -55,18 +57,22 @@ impl<'r> Place<'r> {
             written: None,
             waiting: 0,
             buffer: BytesMut::new(),
+            seen: RefCell::default(),
         }
     }
 
     /// The start of a series, behind the entries that are executed now.
-    pub(super) fn start(shared: &Shared, series: Series<'r>) -> Self {
+    pub(super) fn start(shared: &Shared, series: Series<'r>) -> anyhow::Result<Self> {
         let mut place = Self::new(series);
         place.hold_logs(shared);
-        place.head.index = log::applied(shared.regions.root());
-        for region in others(shared) {
-            let index = log::applied(&region).max(saved_index(&place.head, region.id()));
+        place.head.index = Log::root(shared).stand().applied_index;
+        for log in Log::others(shared)? {
+            let index = log
+                .stand()
+                .applied_index
+                .max(saved_index(&place.head, log.id));
             place.head.regions.insert(
-                region.id().get(),
+                log.id.get(),
                 SavedEnd {
                     index,
                     entry_hash: 0,
@@ -74,7 +80,7 @@ impl<'r> Place<'r> {
             );
         }
         (place.stored, place.last) = (place.head.clone(), Some(Proposed::default()));
-        place
+        Ok(place)
     }
 
     /// The series that this Store's log continues. Failing that, the one that is most likely its cluster's.
@@ -110,7 +116,7 @@ impl<'r> Place<'r> {
 
     /// Whether the series ends before this Store's log begins. Another Store may have the entries in between.
     pub(super) fn is_before_log(&self, shared: &Shared) -> bool {
-        self.head.index > 0 && !is_kept(shared.regions.root(), self.head.index)
+        self.head.index > 0 && !Log::root(shared).is_kept(self.head.index)
     }
 
     /// True if another Store has written it since the last time.
@@ -125,7 +131,7 @@ impl<'r> Place<'r> {
         let Some((first, index)) = self.series.last_segment()? else {
             return Ok(false);
         };
-        if index > self.head.index && is_kept(shared.regions.root(), index) {
+        if index > self.head.index && Log::root(shared).is_kept(index) {
             let data = self.series.last_entry((first, index))?;
             if !data.is_empty() {
                 self.go_to(shared, self.head_at(shared, index, &data)?)?;
@@ -137,17 +143,13 @@ impl<'r> Place<'r> {
     fn go_to(&mut self, shared: &Shared, head: Head) -> anyhow::Result<()> {
         let is_same = (head.index, head.entry_hash) == (self.head.index, self.head.entry_hash);
         if !is_same || self.last.is_none() {
-            let entry = entries(shared.regions.root(), head.index, head.index)
-                .next()
-                .transpose()?;
+            let entry = Log::root(shared).entry(head.index)?;
             self.last = entry
                 .filter(|(_, data)| xxh3_64(data) == head.entry_hash)
                 .map(|(term, data)| proposed(term, &data))
                 .transpose()?;
         }
-        self.last = self
-            .last
-            .filter(|_| is_kept(shared.regions.root(), head.index));
+        self.last = self.last.filter(|_| Log::root(shared).is_kept(head.index));
         self.head = head;
         if self.last.is_some() {
             lineage::claim(shared, &self.series);
@@ -187,24 +189,20 @@ impl<'r> Place<'r> {
             shared.regions.root().status().applied_index,
         );
         if self.waiting < first {
-            for (index, entry) in (first..).zip(entries(shared.regions.root(), first, last.get())) {
+            for (index, entry) in (first..).zip(Log::root(shared).entries(first, last.get())) {
                 if !entry?.1.is_empty() {
                     self.waiting = index;
                     break;
                 }
             }
         }
-        Ok(
-            self.waiting >= first
-                || self.is_uncut(shared)
-                || !is_kept(shared.regions.root(), first),
-        )
+        Ok(self.waiting >= first || self.is_uncut(shared) || !Log::root(shared).is_kept(first))
     }
 
     /// Whether about an object's worth of entries waits.
     pub(super) fn is_far_behind(&self, shared: &Shared) -> bool {
-        (shared.regions.each().iter())
-            .any(|it| log::fills_object(it, saved_index(&self.head, it.id())))
+        (self.stands(shared).iter())
+            .any(|(id, stand)| log::fills_object(stand, saved_index(&self.head, *id)))
     }
 
     /// Writes the head if it has changed, unless it was written a moment ago. True if it was written.
@@ -225,10 +223,10 @@ impl<'r> Place<'r> {
         shared: &Shared,
         between: impl Fn(&mut Self) -> anyhow::Result<()>,
     ) -> anyhow::Result<()> {
-        let last = log::applied(shared.regions.root());
-        let others: Vec<_> = others(shared)
+        let last = Log::root(shared).stand().applied_index;
+        let others: Vec<_> = Log::others(shared)?
             .into_iter()
-            .map(|it| (log::applied(&it), it))
+            .map(|it| (it.stand().applied_index, it))
             .collect();
         loop {
             let mut goes_on = self.save_object(shared, last)?;
@@ -248,8 +246,7 @@ impl<'r> Place<'r> {
     /// Saves the Root's next entries, up to `last` at most. True if more may be left.
     fn save_object(&mut self, shared: &Shared, last: u64) -> anyhow::Result<bool> {
         let first = self.head.index + 1;
-        let Some((index, term, data)) =
-            log::pack(shared.regions.root(), (first, last), &mut self.buffer)?
+        let Some((index, term, data)) = Log::root(shared).pack((first, last), &mut self.buffer)?
         else {
             return Ok(false);
         };

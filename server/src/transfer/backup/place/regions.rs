@@ -3,25 +3,28 @@
 //! A new Region needs no backup: its log is saved from the first entry. Of a Region that ends, nothing behind its last cut is needed,
 //! because its keys have gone through the logs of others.
 
-use std::sync::Arc;
+use std::time::{Duration, Instant};
 
 use anyhow::ensure;
 use storage::ids::{FIRST_REGION, RegionId, Term};
 use storage::peer_storage::bootstrap::FIRST_INDEX;
 use storage::proto::backup::{Cut, Head, SavedEnd};
+use storage::proto::remote::Stand;
 use xxhash_rust::xxh3::xxh3_64_with_seed;
 
 use super::Place;
-use crate::region::Region;
 use crate::services::Shared;
 use crate::transfer::backup::layout::{self, Layout};
-use crate::transfer::backup::log;
+use crate::transfer::backup::log::{self, Log};
 
-/// The Regions of this Store that the Root's map has.
-pub(super) fn others(shared: &Shared) -> Vec<Arc<Region>> {
-    let shard = shared.regions.root().shard();
-    let ids = shard.map().regions.iter().map(|it| RegionId(it.id));
-    ids.filter_map(|id| shared.regions.get(id)).collect()
+/// Between two looks of the leader at the logs that it lacks.
+const LOOK_INTERVAL: Duration = Duration::from_secs(1);
+
+/// How far the Regions on other Stores were, and when.
+#[derive(Default)]
+pub(super) struct Seen {
+    at: Option<Instant>,
+    stands: Vec<(RegionId, Stand)>,
 }
 
 /// How far the log of any Region is saved.
@@ -38,25 +41,45 @@ fn hash(term: Term, data: &[u8]) -> u64 {
 }
 
 impl Place<'_> {
-    /// Whether this Store's logs go on from the head in all of them.
+    /// Whether the logs go on from the head in all of them.
     pub(in crate::transfer::backup) fn continues_regions(
         &self,
         shared: &Shared,
     ) -> anyhow::Result<bool> {
-        (others(shared).iter()).try_fold(true, |all, region| Ok(all && self.continues(region)?))
+        (Log::others(shared)?.iter())
+            .try_fold(true, |all, region| Ok(all && self.continues(region)?))
     }
 
     /// A power cut in the weaker fsync modes may have taken saved entries, and others have their indexes now.
-    fn continues(&self, region: &Region) -> anyhow::Result<bool> {
-        let index = saved_index(&self.head, region.id());
-        let end = self.head.regions.get(&region.id().get());
-        match end.filter(|end| end.entry_hash != 0 && log::is_kept(region, index)) {
-            Some(end) => {
-                let entry = log::entries(region, index, index).next().transpose()?;
-                Ok(entry.is_some_and(|(term, data)| hash(term, &data) == end.entry_hash))
-            }
-            None => Ok(log::is_kept(region, index + 1)),
+    fn continues(&self, log: &Log<'_>) -> anyhow::Result<bool> {
+        let index = saved_index(&self.head, log.id);
+        let end = self.head.regions.get(&log.id.get());
+        match end.filter(|end| end.entry_hash != 0 && log.is_kept(index)) {
+            Some(end) => Ok(log
+                .entry(index)?
+                .is_some_and(|(term, data)| hash(term, &data) == end.entry_hash)),
+            None => Ok(log.is_kept(index + 1)),
         }
+    }
+
+    /// How far the logs are. Any Store looks after its own replicas, and the leader also after the Regions that it lacks.
+    pub(super) fn stands(&self, shared: &Shared) -> Vec<(RegionId, Stand)> {
+        let Seen { at, stands: seen } = &mut *self.seen.borrow_mut();
+        if !shared.regions.root().leads() || !shared.regions.is_placed() {
+            seen.clear();
+        } else if at.is_none_or(|at| at.elapsed() >= LOOK_INTERVAL) {
+            let logs = Log::others(shared).unwrap_or_default();
+            (*at, *seen) = (
+                Some(Instant::now()),
+                logs.iter().map(|it| (it.id, it.stand())).collect(),
+            );
+        }
+        let own = shared
+            .regions
+            .each()
+            .into_iter()
+            .map(|it| (it.id(), log::glance(&it)));
+        own.chain(seen.iter().copied()).collect()
     }
 
     /// Whether the newest moment can only be saved by a cut.
@@ -67,8 +90,8 @@ impl Place<'_> {
     /// Whether an executed entry waits for a cut.
     pub(in crate::transfer::backup) fn is_uncut(&self, shared: &Shared) -> bool {
         let is_behind = |cut| {
-            (shared.regions.each().iter())
-                .any(|it| it.status().applied_index.get() > layout::index_in(cut, it.id()))
+            (self.stands(shared).iter())
+                .any(|(id, stand)| stand.applied_index > layout::index_in(cut, *id))
         };
         self.needs_cut(shared) && self.head.cut.as_ref().is_none_or(is_behind)
     }
@@ -77,16 +100,16 @@ impl Place<'_> {
     pub(super) fn save_object_of(
         &mut self,
         shared: &Shared,
-        region: &Region,
+        log: &Log<'_>,
         last: u64,
     ) -> anyhow::Result<bool> {
-        let (id, first) = (region.id(), saved_index(&self.head, region.id()) + 1);
+        let (id, first) = (log.id, saved_index(&self.head, log.id) + 1);
         if first > last {
             return Ok(false);
         }
         let (continues, end) = (
-            self.continues(region),
-            log::pack(region, (first, last), &mut self.buffer),
+            self.continues(log),
+            log.pack((first, last), &mut self.buffer),
         );
         if !Layout::of(shared).others.contains(&id) {
             // Its log is being deleted.

@@ -1,5 +1,6 @@
 //! Clusters with `shard-replicas`, in which each Region is on some of the nodes.
 
+mod backups;
 mod clients;
 mod listeners;
 mod nodes;

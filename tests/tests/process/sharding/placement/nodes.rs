@@ -177,16 +177,3 @@ fn a_sharded_cluster_gets_seats_and_becomes_one_region_again() {
         });
     }
 }
-
-#[test]
-fn a_cluster_that_makes_backups_keeps_every_region_on_every_node() {
-    let backups = tempfile::tempdir().expect("a directory");
-    let url = format!("file://{}", backups.path().display());
-    let cluster = Cluster::start(&[&OPTIONS[..], &["--backup-url", &url]].concat());
-    shard(&cluster.nodes, "ON");
-    let mut client = cluster.nodes[0].client();
-    assert_eq!(regions(&mut client), []);
-    assert!(
-        status(&mut client).contains("shard-replicas has no effect, because node 1 has backup-url")
-    );
-}

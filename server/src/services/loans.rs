@@ -1,0 +1,217 @@
+//! Lends the log and the checkpoints of a Region with seats to the Store that makes backups, which may lack that Region.
+//!
+//! A checkpoint is kept until the borrower closes it, or its link ends. That Store then begins its backup anew.
+
+use std::collections::BTreeMap;
+use std::sync::Arc;
+use std::time::Duration;
+
+use bytes::Bytes;
+use parking_lot::Mutex;
+use prost::Message;
+use raft::eraftpb::EntryType;
+use storage::ids::{FIRST_REGION, LogIndex, RegionId, StoreId};
+use storage::proto::remote::loan::Of;
+use storage::proto::remote::question::About;
+use storage::proto::remote::{Cursor, Entries, Entry, Loan, Record, Records, Span, Stand};
+use storage::proto::shard::Empty;
+use storage::snapshot::SnapshotSource;
+use tokio::time::{Instant, sleep, timeout};
+
+use super::Shared;
+use crate::region::Region;
+use crate::region::outcome::{AGAIN, Failure};
+
+/// An answer ends with the entry or record that exceeds this size.
+const PAGE_BYTES: usize = 1 << 20;
+
+/// How long a replica that leaves waits for its log to be saved. Then it goes, and the backups may have a gap.
+const SAVE_LIMIT: Duration = Duration::from_secs(30);
+/// How long one question for that waits, and the time between two looks.
+const SAVE_PATIENCE: Duration = Duration::from_secs(2);
+const LOOK_INTERVAL: Duration = Duration::from_millis(20);
+
+/// The checkpoints that are lent, by the borrower and their id.
+#[derive(Default)]
+pub struct Loans(Mutex<BTreeMap<(StoreId, u64), SnapshotSource>>);
+
+impl Loans {
+    /// The link from a Store has ended.
+    pub fn end_all_of(&self, store: StoreId) {
+        self.0.lock().retain(|(borrower, _), _| *borrower != store);
+    }
+}
+
+/// How far a replica's log is. Takes the lock.
+pub fn stand(region: &Region) -> Stand {
+    let (status, dataset) = (region.status(), region.memory());
+    let applied = dataset.apply_state();
+    Stand {
+        first_index: status.first_index.get(),
+        last_index: status.last_index.get(),
+        applied_index: applied.applied_index,
+        applied_term: applied.applied_term,
+        log_bytes: status.log_bytes,
+        keys: dataset.stats().keys.iter().sum(),
+    }
+}
+
+/// The first entries of a span, as far as they are executed here. None if the log does not have the first one.
+pub fn entries(region: &Region, span: Span) -> storage::Result<Entries> {
+    let last = span.last.min(region.memory().apply_state().applied_index);
+    let stored = region.entries(LogIndex(span.first), LogIndex(span.first.max(last + 1)));
+    let mut entries = page(stored, |entry| entry.data.len())?;
+    // The engine may still hold entries from before a snapshot, which were never committed.
+    if span.first < region.status().first_index.get() {
+        entries.clear();
+    }
+    // Changes of members mean nothing to a restored cluster.
+    let lent = entries
+        .into_iter()
+        .map(|entry| match entry.get_entry_type() {
+            EntryType::EntryNormal => Entry {
+                term: entry.term,
+                data: entry.data,
+            },
+            _ => Entry {
+                term: entry.term,
+                data: Bytes::new(),
+            },
+        });
+    Ok(Entries {
+        entries: lent.collect(),
+    })
+}
+
+fn records(source: &SnapshotSource, from_key: Bytes) -> storage::Result<Records> {
+    let records = page(source.scan_from(from_key), |(key, value)| {
+        key.len() + value.len()
+    })?;
+    let records = records
+        .into_iter()
+        .map(|(key, value)| Record { key, value });
+    Ok(Records {
+        records: records.collect(),
+    })
+}
+
+/// The first items, with about [`PAGE_BYTES`].
+fn page<T>(
+    items: impl Iterator<Item = storage::Result<T>>,
+    size: impl Fn(&T) -> usize,
+) -> storage::Result<Vec<T>> {
+    let (mut page, mut bytes) = (Vec::new(), 0);
+    for item in items {
+        let item = item?;
+        bytes += size_of::<T>() + size(&item);
+        page.push(item);
+        if bytes >= PAGE_BYTES {
+            break;
+        }
+    }
+    Ok(page)
+}
+
+/// The encoded answer to a question of the Store `from`.
+pub async fn answer(
+    shared: &Arc<Shared>,
+    from: StoreId,
+    id: RegionId,
+    loan: Loan,
+) -> Result<Vec<u8>, Failure> {
+    let (region, lent) = (shared.regions.get(id).ok_or(AGAIN), &shared.loans.0);
+    match loan.of.ok_or(AGAIN)? {
+        Of::Stand(confirms) => {
+            let region = region?;
+            if confirms {
+                region.barrier().await?;
+            }
+            read(move || Ok(stand(&region))).await
+        }
+        Of::Entries(span) => {
+            let region = region?;
+            read(move || entries(&region, span)).await
+        }
+        Of::Open(checkpoint) => {
+            let region = region?;
+            region.barrier().await?;
+            region.checkpoint().await?;
+            let source = region.snapshot().map_err(|_| AGAIN)?;
+            let header = source.header().encode_to_vec();
+            lent.lock().insert((from, checkpoint), source);
+            Ok(header)
+        }
+        Of::Records(Cursor {
+            checkpoint,
+            from_key,
+        }) => {
+            // The files of a replica that has ended are being deleted.
+            let source = region.and(lent.lock().get(&(from, checkpoint)).cloned().ok_or(AGAIN))?;
+            read(move || records(&source, from_key)).await
+        }
+        Of::Close(checkpoint) => {
+            lent.lock().remove(&(from, checkpoint));
+            Ok(Vec::new())
+        }
+        Of::Save(_) => save_now(shared).await.map(|()| Vec::new()),
+    }
+}
+
+/// On another thread, because it waits for the lock or the disk.
+async fn read<A: Message + 'static>(
+    read: impl FnOnce() -> storage::Result<A> + Send + 'static,
+) -> Result<Vec<u8>, Failure> {
+    let read = tokio::task::spawn_blocking(read).await.map_err(|_| AGAIN)?;
+    read.map(|answer| answer.encode_to_vec()).map_err(|error| {
+        tracing::warn!("backup: cannot read for another node: {error}");
+        AGAIN
+    })
+}
+
+/// Has this Store save all logs up to now, if it makes backups.
+async fn save_now(shared: &Shared) -> Result<(), Failure> {
+    let (now_ms, deadline) = (
+        shared.store.time.unix_now_ms(),
+        Instant::now() + SAVE_PATIENCE,
+    );
+    while shared.store.config.load().backup.is_on() {
+        {
+            let mut state = shared.backups.state.lock();
+            // The stored head counts, because the next leader goes on from there.
+            if state.log_until_ms >= now_ms {
+                break;
+            }
+            state.wanted_ms = state.wanted_ms.max(now_ms);
+        }
+        if Instant::now() >= deadline {
+            return Err(AGAIN);
+        }
+        sleep(LOOK_INTERVAL).await;
+    }
+    Ok(())
+}
+
+/// Ready when backups have all entries so far. A replica that leaves may be the last one with some of them.
+pub async fn until_log_is_saved(shared: &Shared) {
+    let saved = async {
+        loop {
+            let save = About::Loan(Loan {
+                of: Some(Of::Save(Empty {})),
+            });
+            let saved = match shared.regions.root().leader() {
+                Some(leader) if leader == shared.store.id => save_now(shared).await,
+                Some(leader) => shared.regions.ask(leader, FIRST_REGION, save).await,
+                None => Err(AGAIN),
+            };
+            if saved.is_ok() {
+                return;
+            }
+            sleep(LOOK_INTERVAL).await;
+        }
+    };
+    if timeout(SAVE_LIMIT, saved).await.is_err() {
+        tracing::warn!(
+            "backup: a Region leaves a node although its log is not saved. That may leave a gap"
+        );
+    }
+}

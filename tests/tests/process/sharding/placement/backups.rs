@@ -1,0 +1,74 @@
+//! Backups of a cluster in which no node has every Region.
+
+use tests::process::Server;
+
+use super::super::backups::{Chain, back_up, task, until_saved};
+use super::super::say;
+use super::Placed;
+use crate::process::backups::{files, wait_for};
+
+/// Writes through node 1 while `events` go on. Each moment that they note is restored, and so is a backup made at their end.
+fn restores_every_moment(
+    replicas: &str,
+    events: impl FnOnce(&mut Placed, &mut dyn FnMut(&Placed)),
+) {
+    let dir = tempfile::tempdir().expect("a directory");
+    let url = format!("{}/backups", dir.path().display());
+    let saving = [
+        "--backup-url",
+        &url,
+        "--backup-log-interval",
+        "1",
+        "--shard-replicas",
+        replicas,
+    ];
+    let mut cluster = Placed::start(
+        4,
+        &[&saving[..], &["--enable-debug-command", "yes"]].concat(),
+    );
+    wait_for(&cluster.nodes[&1], "ok");
+    // Several pages of each Region.
+    assert_eq!(
+        say(&mut cluster.client(1), "DEBUG POPULATE 600 key 10000"),
+        "OK"
+    );
+    let (chain, mut moments) = (Chain::start(cluster.client(1)), Vec::new());
+    let mut note = |cluster: &Placed| moments.push((chain.len(), until_saved(&cluster.nodes[&1])));
+    events(&mut cluster, &mut note);
+    back_up(&cluster.nodes[&1]);
+    note(&cluster);
+    chain.end();
+    drop(cluster);
+    assert_eq!(files(&url).len(), 1, "one series");
+    task(&url, &["check"]).expect("whole");
+    for (least, seconds) in moments {
+        let time = seconds.to_string();
+        let new = Server::start(
+            &dir.path().join(&time),
+            &["--restore", &url, "--restore-time", &time],
+        );
+        assert!(Chain::len_on(&new) >= least);
+        assert_eq!(new.client().lines(&["KEYS", "key:*"]).len(), 600);
+    }
+}
+
+/// With one copy, the replica that leaves is the only one with the older entries.
+#[test]
+fn the_history_goes_on_while_regions_change_their_nodes() {
+    restores_every_moment("1", |cluster, note| {
+        cluster.join(&[]);
+        cluster.remove(2);
+        note(cluster);
+        cluster.remove(3);
+        cluster.until_balanced();
+    });
+}
+
+#[test]
+fn the_history_goes_on_without_the_node_that_has_saved_it() {
+    restores_every_moment("3", |cluster, note| {
+        say(&mut cluster.client(2), "RAFT.TRANSFER_LEADER 2");
+        note(cluster);
+        cluster.node(2).kill();
+    });
+}
