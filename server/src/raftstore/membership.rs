@@ -224,9 +224,11 @@ impl Peer {
         });
     }
 
-    /// Whether a request comes from a Store whose removal this leader has appended.
+    /// Whether a request comes from a Store whose removal this leader has appended, and which relies on its replica for the outcome. One
+    /// with a lane does not: its Store has only lost a seat, and goes on serving clients.
     pub(super) fn is_of_leaving_store(&self, request: &Request) -> bool {
-        let is_leaving = |origin: &Origin| self.leaving.stores.contains(&origin.store_id);
+        let is_leaving =
+            |origin: &Origin| origin.lane == 0 && self.leaving.stores.contains(&origin.store_id);
         self.leaving.term == self.raw.raft.term && request.origin.as_deref().is_some_and(is_leaving)
     }
 

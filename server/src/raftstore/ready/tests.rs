@@ -171,3 +171,17 @@ fn an_ended_region_leaves_only_its_record() {
     };
     assert_eq!([2, 3, 4].map(count), [2, 0, 2]);
 }
+
+/// A Store that gets a Region again has a new seat. What was on its way to the former Peer must not reach the new one.
+#[test]
+fn a_message_for_a_former_seat_is_ignored() {
+    let mut node = Node::new(Durability::Synced);
+    let peer = &mut node.peers[0];
+    peer.config.seat = 2;
+    let is_of_other_seat = [1, 2, 0].map(|seat| {
+        let mut message = peer.envelope(1);
+        message.to_peer.as_mut().expect("a receiver").seat = seat;
+        peer.is_of_other_seat(&message)
+    });
+    assert_eq!(is_of_other_seat, [true, false, false]);
+}

@@ -1,9 +1,9 @@
 //! Clients of a node that lacks the Region of their keys.
 
-use tests::process::{Client, until};
+use tests::process::{Client, Server, until};
 
 use super::super::say;
-use super::Placed;
+use super::{Placed, Region};
 
 fn send(client: &mut Client, line: &str) {
     client
@@ -113,6 +113,21 @@ fn a_blocked_client_waits_on_when_the_leader_is_killed_or_freezes() {
     until_waiting(&cluster, region.leader);
     cluster.node(region.leader).pause();
     gets(&mut worker, "second");
+}
+
+/// The leader has removed their node from the Region, and still leads.
+#[test]
+fn clients_of_a_node_that_has_lost_a_seat_can_wait() {
+    let mut cluster = Placed::start(3, &[]);
+    for _ in 0..3 {
+        cluster.join(&[]);
+        for tag in cluster.until_balanced().iter().map(Region::tag) {
+            for mut client in cluster.nodes.values().map(Server::client) {
+                say(&mut client, &format!("RPUSH {tag} job"));
+                assert_eq!(client.lines(&["BLPOP", &tag, "0"]), [&tag, "job"]);
+            }
+        }
+    }
 }
 
 /// The write reaches a leader that never answers. The replicas tell that it is lost, so it is sent again.
