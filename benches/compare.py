@@ -17,6 +17,7 @@ PARTS: dict[str, Callable[[Session, Plan], Mapping[str, object]]] = {
     "large": speed.large,
     "many": speed.many,
     "cluster": cluster.replicated,
+    "six": cluster.six_nodes,
     "follower": cluster.follower,
     "idle": cluster.idle,
     "minority": cluster.minority,
@@ -34,7 +35,7 @@ def parse_arguments() -> argparse.Namespace:
     parser.add_argument("--json", type=Path, metavar="FILE", help="writes every sample there")
 
     parts = parser.add_argument_group("what to measure (one node if nothing is chosen)")
-    parts.add_argument("--nodes", type=int, choices=(1, 3), help="one node, or three beside a primary with two replicas")
+    parts.add_argument("--nodes", type=int, choices=(1, 3, 6), help="one; three beside a primary with two replicas; six beside a Redis Cluster")
     parts.add_argument("--large", action="store_true", help="one large collection of each type")
     parts.add_argument("--many", action="store_true", help="SET and GET with few keys and with many")
     parts.add_argument("--follower", action="store_true", help="three nodes, with the clients at the leader and at a follower")
@@ -72,7 +73,7 @@ def parse_arguments() -> argparse.Namespace:
 
 def chosen_parts(given: argparse.Namespace) -> list[str]:
     """The names of the parts to run."""
-    flags = vars(given) | {"single": given.nodes == 1, "cluster": given.nodes == 3, "collections": given.memory}
+    flags = vars(given) | {"single": given.nodes == 1, "cluster": given.nodes == 3, "six": given.nodes == 6, "collections": given.memory}
     return [part for part in PARTS if flags[part] or given.all or given.smoke] or ["single"]
 
 

@@ -10,26 +10,23 @@ All nodes share the machine's cores. So the figures are by node, and the cluster
 import re
 import time
 from binascii import crc_hqx
-from collections.abc import Callable, Iterator, Sequence
+from collections.abc import Callable
 from concurrent.futures import ThreadPoolExecutor
-from contextlib import contextmanager
 from dataclasses import dataclass
 from itertools import count
 from pathlib import Path
 from statistics import median
 
 from comparison.data import VALUE_BYTES, key_name, strings_in_bulk
+from comparison.launcher import CLUSTER_ENABLED, SLOTS
 from comparison.redis_benchmark import CLIENTS, Benchmark
 from comparison.servers import Group, Server, disk_bytes, until
 from comparison.session import Session, arguments, start
-from comparison.sharded import order
+from comparison.sharded import grow, placed
 from comparison.tables import print_comparison, print_head, print_row, print_title, say
 
 PARTS = ("growth", "failover")
-PLACED = ("--regions-per-node", "1", "--shard-replicas", "3")
-CLUSTER_ENABLED = ("--cluster-enabled", "yes")
 FEW, MANY = 3, 9
-SLOTS = 16384
 
 # Commands in a pipeline of a plain client. Each of nine Regions gets about 28 of them.
 LONG_PIPELINE = 256
@@ -47,27 +44,6 @@ class Sizes:
     # Of one turn at -P 1. Pipelines send ten times as many.
     requests: int = 90_000
     idle_seconds: float = 10
-
-
-@contextmanager
-def placed(session: Session, directives: Sequence[str]) -> Iterator[Group]:
-    """Three nodes, at rest."""
-    with session.launcher.cluster(session.tinykv, directives=directives) as group:
-        order(group, "ON")
-        yield group
-
-
-def until_balanced(group: Group) -> None:
-    """Waits until each node has a Region to lead."""
-    wanted = {"raft_sharding": "balanced", "raft_regions": str(len(group.servers) + 1)}
-    until("the cluster is balanced", lambda: wanted.items() <= group.leader.info("raft").items(), 0.05, patience_seconds=900)
-
-
-def grow(session: Session, group: Group, directives: Sequence[str]) -> None:
-    """Adds six nodes, one right after the other."""
-    for _ in range(MANY - FEW):
-        session.launcher.grow(group, directives)
-    until_balanced(group)
 
 
 def cpu_seconds_by_node(group: Group, work: Callable[[], object]) -> list[float]:
@@ -88,7 +64,8 @@ def pipelines_us(group: Group, sizes: Sizes) -> float:
 
 def cluster_clients_us(group: Group, sizes: Sizes, depth: int) -> float:
     """The same while cluster clients send each command to its leader."""
-    load = Benchmark(["--cluster", "-t", "set"], depth, sizes.requests * (10 if depth > 1 else 1), sizes.keys, CLIENTS + 4)
+    requests = sizes.requests * (10 if depth > 1 else 1)
+    load = Benchmark(["-t", "set"], depth, requests, sizes.keys, CLIENTS + 4).for_cluster()
     return max(cpu_seconds_by_node(group, lambda: load.run(group.leader))) * 1e6 / load.requests
 
 
@@ -103,8 +80,7 @@ def idle_percent(group: Group, sizes: Sizes) -> list[float]:
 def data_mb(group: Group) -> list[float]:
     """Of each node's Regions on disk, after a checkpoint and the compactions that follow."""
     for server in group.servers:
-        with server.connect() as client:
-            client.call("RAFT.SNAPSHOT")
+        server.call("RAFT.SNAPSHOT")
     group.settle(quiet_seconds=3, most_seconds=120)
     return [disk_bytes(server.data / "regions") / 1e6 for server in group.servers]
 
@@ -130,19 +106,19 @@ def growth(session: Session, sizes: Sizes) -> None:
         return on_disk
 
     plain_row = f"busiest node's CPU time per SET, µs: plain clients, -P {LONG_PIPELINE}"
-    with placed(session, PLACED) as group:
+    with placed(session, FEW) as group:
         group.leader.load(strings_in_bulk(sizes.keys))
         note_at_rest(group)
         note(group, plain_row, [pipelines_us(group, sizes) for _ in range(sizes.rounds)])
         began, sent = time.monotonic(), loopback_bytes()
-        grow(session, group, PLACED)
+        grow(session, group, MANY - FEW)
         seconds, sent = time.monotonic() - began, loopback_bytes() - sent
         on_disk = note_at_rest(group)
         note(group, plain_row, [pipelines_us(group, sizes) for _ in range(sizes.rounds)])
-    with placed(session, (*PLACED, *CLUSTER_ENABLED)) as group:
+    with placed(session, FEW, CLUSTER_ENABLED) as group:
         for nodes in (FEW, MANY):
             if nodes == MANY:
-                grow(session, group, (*PLACED, *CLUSTER_ENABLED))
+                grow(session, group, MANY - FEW, CLUSTER_ENABLED)
             for depth in (1, 16):
                 values = [cluster_clients_us(group, sizes, depth) for _ in range(sizes.rounds)]
                 note(group, f"the same with cluster clients, -P {depth}", values)
@@ -189,8 +165,7 @@ def placed_outage_ms(group: Group, by_id: dict[int, Server]) -> float:
 def failover(session: Session, sizes: Sizes) -> None:
     """The two clusters take turns."""
     figures: dict[str, list[float]] = {"one Region": [], "nine nodes": []}
-    with session.launcher.cluster(session.tinykv) as whole, placed(session, PLACED) as group:
-        grow(session, group, PLACED)
+    with session.launcher.cluster(session.tinykv) as whole, placed(session, MANY) as group:
         by_id = {int(server.info("raft")["raft_node_id"]): server for server in group.servers}
         for _ in range(3 * sizes.rounds):
             time.sleep(RESTART_SECONDS)

@@ -9,17 +9,22 @@ from statistics import median
 from .cases import GET, SET, SET_AND_GET_ROWS, Row, select
 from .contenders import Contender
 from .data import NUMBER, numbered, random_text, strings_in_bulk
-from .launcher import NODES
+from .launcher import CLUSTER_ENABLED, NODES
 from .plan import Plan
 from .redis_benchmark import Benchmark, Sample
 from .servers import Group, Server, until
 from .session import Session
+from .sharded import placed
 from .speed import describe_load, measure_row, print_samples
 from .tables import NOTHING, print_comparison, print_head, print_row, print_title, ratio, say
 from .turns import Results, by_turns
 
 # From one node to another, one way.
 DELAY_SECONDS = 0.001
+
+# Cluster clients fill a cluster with pipelines of this length, and this many SETs for each key.
+FILLING_DEPTH = 16
+FILLING_TIMES = 4
 
 # The size of the values that a joining node copies.
 COPIED_VALUE_BYTES = 1000
@@ -44,6 +49,22 @@ def replicated(session: Session, plan: Plan) -> Results[Sample]:
     print_samples(results)
     if leader_changes:
         print(f"\n**The leader changed during {', '.join(leader_changes)}. These rows are not comparable.**")
+    return results
+
+
+def six_nodes(session: Session, plan: Plan) -> Results[Sample]:
+    """A placed cluster of TinyKV beside a cluster of three masters and three replicas."""
+    rows = select(plan.rows, SET_AND_GET_ROWS)
+
+    def measure(contender: Contender, _: None) -> dict[str, Sample]:
+        with placed(session, 2 * NODES, CLUSTER_ENABLED) if contender.is_tinykv else session.launcher.redis_cluster(contender) as group:
+            # Nearly all keys exist afterwards.
+            Benchmark(["-t", "set"], FILLING_DEPTH, FILLING_TIMES * plan.keys, plan.random_keys).for_cluster().run_to_rest(group)
+            return {name: row.benchmark(plan.requests, plan.random_keys).for_cluster().run_to_rest(group) for name, row in rows.items()}
+
+    results = by_turns(session.contenders, {"": None}, plan.rounds, measure)
+    print_title("Six nodes", f"{describe_load(plan)} The clients are cluster clients. CPU is the sum of all six processes.")
+    print_samples(results)
     return results
 
 

@@ -15,10 +15,12 @@ from .delay import Delay
 from .servers import PATIENCE_SECONDS, Group, Server, until
 
 NODES = 3
+SLOTS = 16384
 
 # The same for every contender. A later option overrides an earlier one.
 DIRECTIVES = ("--save", "", "--appendonly", "yes", "--appendfsync", "always", "--loglevel", "warning")
 NO_LOG = ("--appendonly", "no")
+CLUSTER_ENABLED = ("--cluster-enabled", "yes")
 SECRET = ("--cluster-secret", "of-a-benchmark")
 # Otherwise a primary waits five seconds for more replicas.
 SYNC_AT_ONCE = ("--repl-diskless-sync-delay", "0")
@@ -85,6 +87,24 @@ class Launcher:
             yield group
 
     @contextmanager
+    def redis_cluster(self, contender: Contender) -> Iterator[Group]:
+        """A cluster of Redis or Valkey: three masters, and then a replica of each."""
+        with self._group() as group:
+            for _ in range(2 * NODES):
+                node = self._add(group, contender, [*CLUSTER_ENABLED, *SYNC_AT_ONCE])
+                node.wait_until_ready()
+                node.call("CLUSTER", "MEET", "127.0.0.1", group.leader.port)
+            for nth, (master, replica) in enumerate(zip(group.servers[:NODES], group.servers[NODES:], strict=True)):
+                master.call("CLUSTER", "ADDSLOTSRANGE", nth * SLOTS // NODES, (nth + 1) * SLOTS // NODES - 1)
+                with master.connect() as client:
+                    follow = partial(replica.call, "CLUSTER", "REPLICATE", client.string("CLUSTER", "MYID").decode())
+                until("the replica knows its master", follow, pause_seconds=0.05)
+                until("it follows", partial(follows, replica), pause_seconds=0.05)
+            for node in group.servers:
+                until("the node knows all slots", partial(_knows_all_slots, node), pause_seconds=0.05)
+            yield group
+
+    @contextmanager
     def cluster(self, tinykv: Contender, delay_seconds: float = 0, directives: Sequence[str] = ()) -> Iterator[Group]:
         """Three nodes of TinyKV. With a delay, they reach each other through proxies."""
         ports = free_ports(2 * NODES)
@@ -133,6 +153,11 @@ class Launcher:
                 shutil.rmtree(server.directory, ignore_errors=True)
             for proxy in group.proxies:
                 proxy.close()
+
+
+def _knows_all_slots(node: Server) -> bool:
+    with node.connect() as client:
+        return b"cluster_state:ok" in client.string("CLUSTER", "INFO") and client.string("CLUSTER", "NODES").count(b"slave") == NODES
 
 
 def follows(replica: Server) -> bool:

@@ -7,6 +7,7 @@ from dataclasses import dataclass, replace
 
 from .contenders import find_program
 from .data import VALUE_BYTES
+from .launcher import SLOTS
 from .servers import Group, Server
 
 CLIENTS = 50
@@ -40,6 +41,10 @@ class Benchmark:
     # The number of random keys or elements. `None` keeps redis-benchmark's defaults: one key, one member, values of 3 bytes.
     keys: int | None
     clients: int = CLIENTS
+
+    def for_cluster(self) -> "Benchmark":
+        """The same from cluster clients. They draw the slot apart from the key's number, so fewer numbers give as many keys."""
+        return replace(self, sends=["--cluster", *self.sends], keys=self.keys and max(self.keys // SLOTS, 1))
 
     def run(self, server: Server) -> Sample:
         """Sends the load. The CPU time ends with the last reply."""

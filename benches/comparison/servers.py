@@ -113,6 +113,11 @@ class Server:
         with self.connect() as client:
             return client.info(section)
 
+    def call(self, *words: str | int) -> object:
+        """The reply to a command."""
+        with self.connect() as client:
+            return client.call(*words)
+
     def key_count(self) -> int:
         """The reply to DBSIZE."""
         with self.connect() as client:

@@ -1,15 +1,18 @@
 """Sharded clusters, and orders to them."""
 
 import time
-from collections.abc import Iterator
+from collections.abc import Iterator, Sequence
 from contextlib import contextmanager
 from dataclasses import dataclass
 
+from .launcher import NODES
 from .servers import Group, until
 from .session import Session
 
 # Between two looks at whether an order is carried out.
 LOOK_SECONDS = 0.005
+
+PLACED = ("--regions-per-node", "1", "--shard-replicas", "3")
 
 
 @dataclass(frozen=True)
@@ -45,3 +48,20 @@ def cluster(session: Session, regions: int, nodes: int = 1) -> Iterator[Group]:
         if (found := int(group.leader.info("raft")["raft_regions"])) != regions:
             raise RuntimeError(f"there are {found} Regions instead of {regions}")
         yield group
+
+
+@contextmanager
+def placed(session: Session, nodes: int, directives: Sequence[str] = ()) -> Iterator[Group]:
+    """An empty cluster at rest. Each node leads a Region, which has three copies."""
+    with session.launcher.cluster(session.tinykv, directives=[*PLACED, *directives]) as group:
+        order(group, "ON")
+        grow(session, group, nodes - NODES, directives)
+        yield group
+
+
+def grow(session: Session, group: Group, more: int, directives: Sequence[str] = ()) -> None:
+    """Adds nodes to a placed cluster, one right after the other, and waits until it is at rest."""
+    for _ in range(more):
+        session.launcher.grow(group, [*PLACED, *directives])
+    wanted = {"raft_sharding": "balanced", "raft_regions": str(len(group.servers) + 1)}
+    until("the cluster is balanced", lambda: wanted.items() <= group.leader.info("raft").items(), 0.05, patience_seconds=900)
