@@ -122,6 +122,8 @@ pub struct Settings {
     /// 0: as the cluster has it.
     pub shard_replicas: u32,
     pub shard_replace_after_seconds: u64,
+    /// 0: slots are never weighed.
+    pub shard_weigh_interval_seconds: u64,
     /// Empty: this node shares its zone with no other.
     pub zone: String,
     pub ordered_pipelines: bool,
@@ -398,6 +400,7 @@ impl Settings {
             regions_per_node: 0,
             shard_replicas: 0,
             shard_replace_after_seconds: 600,
+            shard_weigh_interval_seconds: 60,
             zone: String::new(),
             ordered_pipelines: false,
             sentinel_port: 0,

@@ -15,7 +15,7 @@ const MAX_REPLICAS: u64 = 9;
 /// The level that the cluster needs before one of these directives can be its setting.
 pub fn level_of(name: &str) -> Option<Level> {
     match name {
-        "shard-replicas" | "shard-replace-after" => Some(PLACEMENT),
+        "shard-replicas" | "shard-replace-after" | "shard-weigh-interval" => Some(PLACEMENT),
         _ => ROWS.iter().any(|row| row.name == name).then_some(SHARDING),
     }
 }
@@ -56,6 +56,15 @@ pub const ROWS: &[Directive] = &[
         int_of!(shard_replace_after_seconds, 1, 7 * 24 * 3600),
         "With `shard-replicas`: the seconds after which the Regions of a node that does not answer are copied to other nodes. Keep it \
          above the time that a restart takes.",
+    )
+    .cluster_wide()
+    .own(),
+    Directive::new(
+        "shard-weigh-interval",
+        "60",
+        int_of!(shard_weigh_interval_seconds, 0, 24 * 3600),
+        "With `shard-replicas`: the seconds between two looks at the size and the load of all slots. Slots move if three looks in a row \
+         find the Regions uneven. With `0`, all Regions get the same number of slots.",
     )
     .cluster_wide()
     .own(),

@@ -8,7 +8,7 @@ use std::time::Duration;
 
 use bytes::BytesMut;
 use prost::Message;
-use storage::ids::StoreId;
+use storage::ids::{RegionId, StoreId};
 use storage::proto::command::Request;
 use storage::proto::insight::{HotSpots, MoveReport, RegionReport, Report, SlowCommand};
 
@@ -35,6 +35,8 @@ pub enum Topic {
     Health,
     /// Also what sharding would do to the commands of the next [`survey::DURATION`].
     Survey,
+    /// The state, the load, and the sizes of the slots that the Store leads.
+    Weights,
 }
 
 impl Topic {
@@ -43,6 +45,7 @@ impl Topic {
             Self::State => b"state",
             Self::Health => b"report",
             Self::Survey => b"survey",
+            Self::Weights => b"weights",
         }
     }
 
@@ -52,7 +55,7 @@ impl Topic {
             .next()
             .unwrap_or_default();
         let is_asked = |topic: &Self| args.first() == Some(&topic.word());
-        [Self::State, Self::Survey]
+        [Self::State, Self::Survey, Self::Weights]
             .into_iter()
             .find(is_asked)
             .unwrap_or(Self::Health)
@@ -165,7 +168,23 @@ async fn own(topic: Topic, shared: &Shared) -> Report {
             survey: Some(survey::take(shared).await),
             ..state(shared)
         },
+        Topic::Weights => weights(shared).await,
     }
+}
+
+async fn weights(shared: &Shared) -> Report {
+    let mut report = Report {
+        hot: Some(shared.store.insight.hot.report()),
+        ..state(shared)
+    };
+    for led in report.regions.iter_mut().filter(|it| it.leads) {
+        if let Some(region) = shared.regions.get(RegionId(led.id)) {
+            led.sizes = tokio::task::spawn_blocking(move || region.slot_sizes())
+                .await
+                .ok();
+        }
+    }
+    report
 }
 
 fn state(shared: &Shared) -> Report {
@@ -184,6 +203,7 @@ fn state(shared: &Shared) -> Report {
             let data = data.map(|dataset| dataset.stats());
             RegionReport {
                 leads: region.leads(),
+                sizes: None,
                 keys: data.as_ref().map(|it| it.keys.iter().sum()),
                 memory_bytes: data.map(|it| it.memory_bytes),
                 disk_bytes: if region.has_seats() {

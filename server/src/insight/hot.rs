@@ -1,10 +1,12 @@
-//! The heaviest keys and clients of the last 30 to 60 seconds, from samples. Always on.
+//! The heaviest keys, clients and slots of the last 30 to 60 seconds, from samples. Always on.
 
 use std::collections::BTreeMap;
 use std::time::{Duration, Instant};
 
 use bytes::Bytes;
 use parking_lot::Mutex;
+use storage::dataset::slot_of;
+use storage::ids::SLOT_COUNT;
 use storage::proto::insight::{HotSpots, Load};
 
 use super::top::{Amounts, Top};
@@ -14,6 +16,10 @@ const WINDOW: Duration = Duration::from_secs(30);
 
 /// Names that a report holds for each measure.
 pub const MAX_REPORTED: usize = 64;
+
+/// A slot is reported if it has this many requests in a window, and one part in `SLOT_PARTS` of all.
+const LEAST_SLOT_REQUESTS: u32 = 1000;
+const SLOT_PARTS: u64 = 2048;
 
 /// What one command has used.
 pub struct Usage<'a> {
@@ -43,6 +49,8 @@ impl Usage<'_> {
 struct Window {
     keys: Top,
     clients: Top,
+    /// Requests, by the slot of their first key. Empty until there is one.
+    slots: Vec<u32>,
     total: Amounts,
     samples: u64,
 }
@@ -55,7 +63,21 @@ impl Window {
             samples: self.samples,
             keys: self.keys.heaviest(MAX_REPORTED),
             clients: self.clients.heaviest(MAX_REPORTED),
+            slots: self.busy_slots(),
         }
+    }
+
+    fn busy_slots(&self) -> Vec<Load> {
+        let [total, ..] = self.total.0;
+        let least = (total / SLOT_PARTS).max(LEAST_SLOT_REQUESTS.into());
+        let slots = self
+            .slots
+            .iter()
+            .map(|requests| u64::from(*requests))
+            .enumerate();
+        let busy = slots.filter(|(_, requests)| *requests >= least);
+        busy.map(|(slot, requests)| Amounts([requests, 0, 0]).named(slot.to_string().into()))
+            .collect()
     }
 }
 
@@ -87,6 +109,11 @@ impl Hot {
         window.clients.add(client.as_bytes(), usage.amounts(weight));
         window.total.add(usage.amounts(weight));
         window.samples += 1;
+        if let Some(key) = usage.keys.first() {
+            window.slots.resize(SLOT_COUNT.into(), 0);
+            let requests = &mut window.slots[usize::from(slot_of(key).get())];
+            *requests = requests.saturating_add(weight as u32);
+        }
     }
 
     /// Opens the next window when it is time.
@@ -130,6 +157,7 @@ pub fn merge(mut reports: Vec<HotSpots>) -> HotSpots {
             .keys
             .iter_mut()
             .chain(&mut report.clients)
+            .chain(&mut report.slots)
             .chain(&mut report.total)
         {
             for figure in [&mut load.requests, &mut load.bytes, &mut load.time_ns] {
@@ -161,6 +189,7 @@ fn sum(reports: &[HotSpots]) -> HotSpots {
         samples: reports.iter().map(|report| report.samples).sum(),
         keys: by_name(|report| &report.keys),
         clients: by_name(|report| &report.clients),
+        slots: by_name(|report| &report.slots),
     }
 }
 

@@ -1,20 +1,30 @@
 //! A Region's slots, its outgoing move, and its end.
 
+use std::cmp::Reverse;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};
 use std::time::Duration;
 
 use bytes::Bytes;
 use parking_lot::Mutex;
+use storage::dataset::Resident;
 use storage::ids::{RegionId, Slot};
 use storage::peer_storage::bootstrap;
 use storage::proto::command::Request;
+use storage::proto::insight::SlotSizes;
 use storage::proto::shard::SlotRange;
 use storage::shard::{Shard, Slots};
 use tokio::sync::watch;
 
 use super::Region;
 use crate::machine::Machine;
+
+/// The keys by which the size of a slot is estimated: at first, and if the estimates miss the Region's bytes by one part in `MISS_PARTS`.
+/// Writers wait while a slot is looked at.
+const SAMPLES: [usize; 2] = [32, 65_536];
+const MISS_PARTS: u64 = 16;
+/// Slots whose sizes are told.
+const LARGEST_SLOTS: usize = 256;
 
 /// A move has this many keys or this many slots, whatever the average says: one large value, or deleted keys on disk, distort that.
 const LEAST_KEYS: u64 = 1000;
@@ -92,6 +102,37 @@ impl Region {
             is_tiny || keys * key_bytes <= bytes
         };
         slots.iter().enumerate().take_while(fits).count()
+    }
+
+    /// The sizes of its slots, as they are in memory. A key that is only on disk counts as an average one. Takes the lock for each slot.
+    pub fn slot_sizes(&self) -> SlotSizes {
+        let (slots, whole) = (
+            self.shard().slots().clone(),
+            self.memory().resident_in_all(),
+        );
+        let mut sizes = Vec::new();
+        for sample in SAMPLES {
+            sizes = slots
+                .iter()
+                .map(|slot| (slot, self.memory().resident_in(slot, sample)))
+                .collect();
+            let estimate: Resident = sizes.iter().map(|(_, size)| *size).sum();
+            if estimate.bytes.abs_diff(whole.bytes) <= whole.bytes / MISS_PARTS {
+                break;
+            }
+        }
+        let keys_in = |range| self.memory().count_keys_in(&[range]);
+        let key_bytes = self.disk_bytes().0 / keys_in(SlotRange::ALL).max(1);
+        let with_cold = |(slot, size): (Slot, Resident)| {
+            let cold = keys_in(SlotRange::of(slot)).saturating_sub(size.keys);
+            (u32::from(slot.get()), size.bytes + cold * key_bytes)
+        };
+        let mut sizes: Vec<_> = sizes.into_iter().map(with_cold).collect();
+        sizes.sort_unstable_by_key(|(_, bytes)| Reverse(*bytes));
+        SlotSizes {
+            bytes: sizes.iter().map(|(_, bytes)| bytes).sum(),
+            largest: sizes.into_iter().take(LARGEST_SLOTS).collect(),
+        }
     }
 
     /// The seed of the order of keys, which all Regions of a cluster share.

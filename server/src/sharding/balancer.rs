@@ -1,13 +1,15 @@
 //! Decides which Regions there are, and which slots move next. It is a pure function of the Root's state, and comes to rest.
 //!
-//! Pinned slots go to their Regions. The others are spread evenly by number: each Region keeps its lowest ones, so only a surplus moves.
+//! Pinned and [heavy](weights) slots go to their Regions. The others fill them up: each keeps its lowest ones, so only a surplus moves.
 //! Once the cluster gives seats, only Regions with seats get slots. The Root and older Regions are emptied, because every Store has them.
 
-use std::collections::{BTreeMap, BTreeSet};
+use std::collections::BTreeMap;
 
 use storage::ids::{FIRST_REGION, RegionId, SLOT_COUNT, Slot};
-use storage::proto::shard::{Map, Move, SlotRange};
+use storage::proto::shard::{Heavy, Map, Move, SlotRange};
 use storage::shard::{Shard, Slots};
+
+use super::weights;
 
 /// The most Regions of a cluster. Each takes threads and files on every Store.
 pub const MOST_REGIONS: usize = 256;
@@ -19,6 +21,8 @@ const MOST_PLACED_REGIONS: usize = 1024;
 pub enum Task {
     /// Found an empty Region.
     AddRegion,
+    /// List these heavy slots instead of the present ones.
+    Weigh(Vec<Heavy>),
     /// Plan this move.
     Plan(Move),
     /// End this Region, which has no slots.
@@ -59,6 +63,10 @@ pub fn next_step(
     if eligible(map).count() < regions {
         return map.leaving.is_empty().then_some(Task::AddRegion);
     }
+    let wanted = wanted(map, regions);
+    if let Some(heavy) = weights::spread_anew(map, &wanted) {
+        return Some(Task::Weigh(heavy));
+    }
     let flows = flows(root, regions);
     let mut free = flows
         .iter()
@@ -79,8 +87,9 @@ pub fn next_step(
     if !flows.is_empty() || !map.moves.is_empty() {
         return None;
     }
-    let wanted: BTreeSet<_> = eligible(map).take(regions).chain([FIRST_REGION]).collect();
-    let mut others = map.region_ids().filter(|region| !wanted.contains(region));
+    let mut others = map
+        .region_ids()
+        .filter(|region| *region != FIRST_REGION && !wanted.contains(region));
     let empty = others.find(|region| root.owners().slots_of(*region).is_empty());
     empty
         .map(Task::RemoveRegion)
@@ -94,6 +103,12 @@ fn eligible(map: &Map) -> impl Iterator<Item = RegionId> {
         .filter(move |id| !needs_seats || map.placement(*id).is_some())
 }
 
+/// This number of `regions` that are to have the slots, ascending. Some may be yet to be made.
+pub fn wanted(map: &Map, regions: usize) -> Vec<RegionId> {
+    let to_be_made = (map.last_region.max(1) + 1..).map(RegionId);
+    eligible(map).chain(to_be_made).take(regions).collect()
+}
+
 /// How many slots are not yet where they belong among this number of `regions`.
 pub fn slots_left(root: &Shard, regions: usize) -> usize {
     flows(root, regions).values().map(Vec::len).sum()
@@ -102,20 +117,15 @@ pub fn slots_left(root: &Shard, regions: usize) -> usize {
 /// The slots that have to move, ascending, by source and target.
 fn flows(root: &Shard, regions: usize) -> BTreeMap<(RegionId, RegionId), Vec<Slot>> {
     let map = root.map();
-    let (mut pins, mut free) = (vec![None; SLOT_COUNT.into()], usize::from(SLOT_COUNT));
+    let mut pins = vec![None; SLOT_COUNT.into()];
     for pin in &map.pins {
-        let pinned = &mut pins[pin.first as usize..=pin.last as usize];
-        pinned.fill(Some(RegionId(pin.region)));
-        free -= pinned.len();
+        pins[pin.first as usize..=pin.last as usize].fill(Some(RegionId(pin.region)));
     }
-    // With the Regions that are yet to be made.
-    let ids = eligible(map)
-        .chain((map.last_region.max(1) + 1..).map(RegionId))
-        .take(regions);
-    let mut room: BTreeMap<RegionId, usize> = ids
-        .enumerate()
-        .map(|(nth, id)| (id, (free + nth) / regions))
-        .collect();
+    for heavy in &map.heavy {
+        pins[heavy.slot as usize] = Some(RegionId(heavy.region));
+    }
+    let ordinary = pins.iter().filter(|pin| pin.is_none()).count();
+    let mut room = weights::rooms(&map.heavy, &wanted(map, regions), ordinary);
     let mut leaving = Vec::new();
     for owner in root.owners().ranges() {
         let source = RegionId(owner.region);

@@ -8,14 +8,15 @@ use storage::ids::{FIRST_REGION, RegionId, SLOT_COUNT, StoreId};
 use storage::level::PLACEMENT;
 use storage::proto::remote::Batch;
 use storage::proto::shard::step::Action;
-use storage::proto::shard::{Empty, Map, Move, Placement, Reason, Reseat};
+use storage::proto::shard::{Empty, HeavySlots, Map, Move, Placement, Reason, Reseat};
 use storage::proto::store::{self, Peer, RegionEpoch, StoreAddress};
 use storage::shard::Shard;
 use tokio::time::{sleep, timeout};
 
 use super::balancer::{self, Task as Slots};
 use super::nodes::Watcher;
-use super::placement::{self, Nodes, Task};
+use super::placement::{self, Health, Nodes, Task};
+use super::survey::Surveyor;
 use super::{LOOK_INTERVAL, leaders, until_sharded};
 use crate::raftstore::Member;
 use crate::region::Region;
@@ -38,6 +39,7 @@ pub(super) async fn run(shared: &Arc<Shared>) -> Infallible {
     let (root, mut changes) = (shared.regions.root(), shared.regions.subscribe());
     // The revision, the number of Regions and the Stores at which nothing was left to do.
     let (mut at_rest, mut last_busy, mut watcher) = (None, Instant::now(), Watcher::default());
+    let mut surveyor = Surveyor::default();
     loop {
         until_sharded(shared).await;
         if timeout(LOOK_INTERVAL, changes.changed()).await.is_err() {
@@ -48,6 +50,9 @@ pub(super) async fn run(shared: &Arc<Shared>) -> Infallible {
         let is_busy = !map.moves.is_empty() || !map.placements.values().all(Placement::is_settled);
         if !root.leads() || map.is_balanced || is_busy {
             last_busy = Instant::now();
+        }
+        if !root.leads() || !map.is_balanced {
+            surveyor = Surveyor::default();
         }
         if !root.leads() {
             watcher = Watcher::default();
@@ -66,6 +71,22 @@ pub(super) async fn run(shared: &Arc<Shared>) -> Infallible {
             balancer::wanted_regions(&shard, root.status().voters, settings.regions_per_node);
         let state = Some((map.revision, regions, nodes.clone()));
         if at_rest == state && map.is_balanced {
+            let may_weigh = map.is_placed()
+                && !map.is_paused
+                && nodes.values().all(|it| it.health == Health::Up);
+            if may_weigh
+                && let Some(slots) = surveyor
+                    .look(shared, &shard, &balancer::wanted(map, regions))
+                    .await
+            {
+                let _ = carry_out(
+                    shared,
+                    &shard,
+                    Task::Slots(Slots::Weigh(slots)),
+                    Duration::ZERO,
+                )
+                .await;
+            }
             continue;
         }
         let now_ms = shared.store.time.now_ms();
@@ -122,6 +143,13 @@ async fn carry_out(
         Task::Lead(leaders) => (Action::Leaders(leaders), None),
         Task::Slots(Slots::AddRegion) => {
             (Action::AddRegion(founded(regions.root(), |_| true)), None)
+        }
+        Task::Slots(Slots::Weigh(slots)) => {
+            let news = format!(
+                "slots move to even out size and load: {} are heavy",
+                slots.len()
+            );
+            (Action::Weigh(HeavySlots { slots }), Some(news))
         }
         Task::Slots(Slots::Plan(_)) if regions.any(Region::is_low_on_disk) => return Ok(()),
         Task::Slots(Slots::Plan(plan)) => {

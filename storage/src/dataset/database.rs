@@ -76,6 +76,11 @@ impl Database {
         self.resident == self.counts.total()
     }
 
+    /// What the entries in memory have allocated.
+    pub(super) fn entry_bytes(&self) -> usize {
+        self.entry_bytes
+    }
+
     /// Bytes of memory without the write set: entries, tables and indexes.
     pub(super) fn data_bytes(&self) -> usize {
         self.entry_bytes

@@ -117,6 +117,7 @@ pub use position::{first_cursor, slot_of, slot_of_cursor};
 pub use programs::{Digest, Program, Programs};
 pub use rehearsal::{Rehearsal, Target};
 pub use settings::CACHE_SETTING;
+pub use sharded::Resident;
 pub use stats::DatasetStats;
 pub use sweep::{SweepCursor, Swept};
 pub use touches::Touches;

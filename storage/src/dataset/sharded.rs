@@ -6,6 +6,7 @@ use std::sync::Arc;
 use super::Dataset;
 use super::cold::DiskPosition;
 use super::database::Database;
+use super::entry::Entry;
 use super::record::PhysicalDb;
 use crate::ids::{ALL_DB_COUNT, Slot};
 use crate::proto::shard::SlotRange;
@@ -18,6 +19,33 @@ pub(super) struct Moving {
     pub(super) arrived: BTreeSet<(PhysicalDb, Box<[u8]>)>,
     /// The slot of the last purge has no key before this place.
     pub(super) purged: DiskPosition,
+}
+
+/// Keys in memory.
+#[derive(Clone, Copy, Debug, Default)]
+pub struct Resident {
+    /// How many.
+    pub keys: u64,
+    /// What they take there.
+    pub bytes: u64,
+}
+
+impl Resident {
+    fn of(keys: u64, allocated_bytes: u64) -> Self {
+        Self {
+            keys,
+            bytes: allocated_bytes + keys * size_of::<Entry>() as u64,
+        }
+    }
+}
+
+impl std::iter::Sum for Resident {
+    fn sum<I: Iterator<Item = Self>>(parts: I) -> Self {
+        parts.fold(Self::default(), |sum, it| Self {
+            keys: sum.keys + it.keys,
+            bytes: sum.bytes + it.bytes,
+        })
+    }
 }
 
 impl Dataset {
@@ -62,6 +90,27 @@ impl Dataset {
             .filter(|database| database.counts.total() > 0)
             .map(count)
             .sum()
+    }
+
+    /// The keys that are in memory, and their bytes there.
+    pub fn resident_in_all(&self) -> Resident {
+        let of =
+            |database: &Database| Resident::of(database.resident, database.entry_bytes() as u64);
+        self.databases.iter().map(of).sum()
+    }
+
+    /// The same for a slot. The bytes are estimated from at most `sample` keys of each database.
+    pub fn resident_in(&self, slot: Slot, sample: usize) -> Resident {
+        let tables = self
+            .databases
+            .iter()
+            .filter_map(|database| database.slot(slot.get()));
+        let estimates = tables.filter(|table| !table.is_empty()).map(|table| {
+            let bytes: usize = table.iter().take(sample).map(Entry::allocated_bytes).sum();
+            let keys = table.len() as u64;
+            Resident::of(keys, bytes as u64 * keys / keys.min(sample as u64))
+        });
+        estimates.sum()
     }
 
     /// Whether keys wait for a purge: their slots have moved away, or their move to this Region was aborted.

@@ -49,7 +49,7 @@ pub struct Load {
     #[prost(uint64, tag = "4")]
     pub time_ns: u64,
 }
-/// The heaviest keys and clients of the last `duration_ms`.
+/// The heaviest keys, clients and slots of the last `duration_ms`.
 #[derive(Clone, PartialEq, ::prost::Message)]
 pub struct HotSpots {
     #[prost(uint64, tag = "1")]
@@ -62,6 +62,9 @@ pub struct HotSpots {
     pub keys: ::prost::alloc::vec::Vec<Load>,
     #[prost(message, repeated, tag = "5")]
     pub clients: ::prost::alloc::vec::Vec<Load>,
+    /// only their requests. The name is the slot's number
+    #[prost(message, repeated, tag = "6")]
+    pub slots: ::prost::alloc::vec::Vec<Load>,
 }
 /// One second. Times are sums over its commands.
 #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
@@ -90,7 +93,7 @@ pub struct Finding {
     pub advice: ::prost::alloc::string::String,
 }
 /// A Store's replica of a Region.
-#[derive(Clone, Copy, PartialEq, Eq, Hash, ::prost::Message)]
+#[derive(Clone, PartialEq, ::prost::Message)]
 pub struct RegionReport {
     #[prost(uint64, tag = "1")]
     pub id: u64,
@@ -112,6 +115,17 @@ pub struct RegionReport {
     pub memory_bytes: ::core::option::Option<u64>,
     #[prost(uint64, tag = "8")]
     pub disk_bytes: u64,
+    /// from its leader, if they were asked for
+    #[prost(message, optional, tag = "9")]
+    pub sizes: ::core::option::Option<SlotSizes>,
+}
+/// Estimates: the bytes of all slots of a Region, and of the largest.
+#[derive(Clone, PartialEq, ::prost::Message)]
+pub struct SlotSizes {
+    #[prost(uint64, tag = "1")]
+    pub bytes: u64,
+    #[prost(btree_map = "uint32, uint64", tag = "2")]
+    pub largest: ::prost::alloc::collections::BTreeMap<u32, u64>,
 }
 /// How far a move is.
 #[derive(Clone, Copy, PartialEq, Eq, Hash, ::prost::Message)]

@@ -136,6 +136,29 @@ pub struct Map {
     /// the greatest id that was ever given
     #[prost(uint64, tag = "18")]
     pub last_seat: u64,
+    /// ascending; none is pinned
+    #[prost(message, repeated, tag = "19")]
+    pub heavy: ::prost::alloc::vec::Vec<Heavy>,
+}
+/// A slot that is much larger or busier than the others. See server::sharding::weights.
+#[derive(Clone, Copy, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct Heavy {
+    #[prost(uint32, tag = "1")]
+    pub slot: u32,
+    /// an ordinary slot has 1
+    #[prost(uint64, tag = "2")]
+    pub weight: u64,
+    /// where it belongs
+    #[prost(uint64, tag = "3")]
+    pub region: u64,
+    /// the weight is that of its load, not of its size
+    #[prost(bool, tag = "4")]
+    pub is_hot: bool,
+}
+#[derive(Clone, PartialEq, ::prost::Message)]
+pub struct HeavySlots {
+    #[prost(message, repeated, tag = "1")]
+    pub slots: ::prost::alloc::vec::Vec<Heavy>,
 }
 /// The Stores that have a Region.
 #[derive(Clone, PartialEq, ::prost::Message)]
@@ -214,7 +237,7 @@ pub struct Step {
     pub revision: u64,
     #[prost(
         oneof = "step::Action",
-        tags = "1, 2, 3, 4, 5, 6, 7, 8, 9, 10, 23, 24, 25, 26, 27, 11, 12, 13, 14, 15, 16, 17, 18, 19, 20, 21, 22"
+        tags = "1, 2, 3, 4, 5, 6, 7, 8, 9, 10, 23, 24, 25, 28, 26, 27, 11, 12, 13, 14, 15, 16, 17, 18, 19, 20, 21, 22"
     )]
     pub action: ::core::option::Option<step::Action>,
 }
@@ -257,6 +280,8 @@ pub mod step {
         Reseat(super::Reseat),
         #[prost(message, tag = "25")]
         Leaders(super::Leaders),
+        #[prost(message, tag = "28")]
+        Weigh(super::HeavySlots),
         /// In the Root, from a Region's leader, with the id of a seat.
         ///
         /// its Peer votes

@@ -5,9 +5,9 @@
 
 use super::Shard;
 use super::owners::overwrite;
-use crate::ids::{FIRST_REGION, RegionId};
+use crate::ids::{FIRST_REGION, RegionId, Slot};
 use crate::proto::shard::step::Action;
-use crate::proto::shard::{Decision, Leaving, Map, Move, Owner, SlotRange};
+use crate::proto::shard::{Decision, Heavy, Leaving, Map, Move, Owner, SlotRange};
 use crate::proto::store::Region;
 
 impl Map {
@@ -35,6 +35,29 @@ impl Map {
     pub fn has_ended(&self, region: RegionId) -> bool {
         region.get() <= self.last_region && !self.has(region)
     }
+
+    /// Whether an operator has chosen a slot's Region.
+    pub fn is_pinned(&self, slot: Slot) -> bool {
+        let slot = u32::from(slot.get());
+        let next = self.pins.partition_point(|pin| pin.last < slot);
+        self.pins.get(next).is_some_and(|pin| pin.first <= slot)
+    }
+
+    /// How many slots are pinned.
+    pub fn pinned_slots(&self) -> usize {
+        self.pins
+            .iter()
+            .map(|pin| (pin.last - pin.first + 1) as usize)
+            .sum()
+    }
+
+    fn set_heavy(&mut self, heavy: &[Heavy]) -> bool {
+        let counts = self.is_wanted && self.is_placed();
+        if counts {
+            (self.heavy, self.is_balanced) = (heavy.to_vec(), false);
+        }
+        counts
+    }
 }
 
 impl Shard {
@@ -55,6 +78,7 @@ impl Shard {
             Action::Replicas(replicas) => is_current && self.map.set_replicas(*replicas),
             Action::Reseat(reseat) => is_current && self.map.reseat(*reseat),
             Action::Leaders(leaders) => is_current && self.map.set_leaders(leaders),
+            Action::Weigh(heavy) => is_current && self.map.set_heavy(&heavy.slots),
             Action::Seated(seat) => self.map.take_seat(*seat),
             Action::Unseated(seat) => self.map.remove_seat(*seat),
             order => self.obey(order, now_ms),
@@ -79,6 +103,7 @@ impl Shard {
     pub(crate) fn forget_stores(&mut self) {
         self.map.leaving.clear();
         self.map.placements.clear();
+        self.map.heavy.clear();
         self.map.replicas = 0;
         for region in &mut self.map.regions {
             region.peers.clear();
@@ -100,6 +125,7 @@ impl Shard {
             Action::TurnOff(_) => {
                 (map.is_wanted, map.is_balanced) = (false, false);
                 map.pins.clear();
+                map.heavy.clear();
             }
             Action::Pause(is_paused) => map.is_paused = is_paused,
             Action::RestMs(ms) => {
@@ -122,6 +148,9 @@ impl Shard {
         if counts {
             overwrite(&mut self.map.pins, Owner { version: 0, ..pin });
             self.map.pins.retain(|pin| pin.region != 0);
+            self.map
+                .heavy
+                .retain(|it| pin.region == 0 || !(pin.first..=pin.last).contains(&it.slot));
             self.map.is_balanced = false;
         }
         counts

@@ -16,7 +16,7 @@ mod leaders;
 use std::cmp::Reverse;
 use std::collections::{BTreeMap, BTreeSet};
 
-use storage::ids::{RegionId, SLOT_COUNT, StoreId};
+use storage::ids::{RegionId, SLOT_COUNT, Slot, StoreId};
 use storage::proto::shard::seat::State;
 use storage::proto::shard::{Leaders, Map, Placement, Reason, Reseat};
 use storage::shard::Shard;
@@ -98,6 +98,7 @@ struct Cluster<'c> {
     map: &'c Map,
     nodes: &'c Nodes,
     seats: BTreeMap<StoreId, usize>,
+    /// The size of each Region, in ordinary slots.
     slots: BTreeMap<u64, usize>,
     /// The Stores that are taking a seat. Each takes one at a time, so that its snapshot is there soon.
     busy: BTreeSet<StoreId>,
@@ -123,6 +124,10 @@ impl<'c> Cluster<'c> {
         for owner in root.owners().ranges() {
             *cluster.slots.entry(owner.region).or_default() +=
                 (owner.last - owner.first + 1) as usize;
+        }
+        for heavy in cluster.map.heavy.iter().filter(|it| !it.is_hot) {
+            let owner = root.owners().of(Slot(heavy.slot as u16));
+            *cluster.slots.entry(owner.region).or_default() += heavy.weight as usize;
         }
         cluster
     }

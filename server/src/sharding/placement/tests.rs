@@ -2,12 +2,13 @@
 
 use storage::ids::FIRST_REGION;
 use storage::proto::shard::step::Action;
-use storage::proto::shard::{Decision, Empty, Leaving};
+use storage::proto::shard::{Decision, Empty, HeavySlots, Leaving, Owner};
 use storage::proto::store::{Peer, Region};
 use storage::random;
 use storage::shard::Slots;
 
 use super::*;
+use crate::sharding::weights::{self, Amounts, Measured};
 
 struct World {
     root: Shard,
@@ -120,6 +121,9 @@ impl World {
             }
             Task::Slots(balancer::Task::RemoveRegion(id)) => {
                 self.order(Action::RemoveRegion(id.get()))
+            }
+            Task::Slots(balancer::Task::Weigh(slots)) => {
+                self.order(Action::Weigh(HeavySlots { slots }))
             }
             Task::Slots(balancer::Task::Settle) => self.order(Action::Settle(Empty {})),
             Task::Slots(balancer::Task::AddRegion) => panic!("a Region without seats"),
@@ -316,4 +320,119 @@ fn a_hundred_stores_come_to_rest() {
     world.come_to_rest();
     world.assert_even();
     assert_eq!(world.most_in_a_zone(), 1);
+}
+
+/// 1 GB in the ordinary slots, and these slots besides.
+fn data(large: impl IntoIterator<Item = (u32, u64)>) -> Measured {
+    let of_slots: BTreeMap<_, _> = large.into_iter().collect();
+    let bytes = Amounts {
+        total: (1 << 30) + of_slots.values().sum::<u64>(),
+        of_slots,
+    };
+    Measured {
+        bytes,
+        ..Measured::default()
+    }
+}
+
+impl World {
+    /// Follows a survey. False if it finds nothing worth a move.
+    fn weigh(&mut self, measured: &Measured) -> bool {
+        let regions = balancer::wanted(self.root.map(), self.nodes.len());
+        let Some(slots) = weights::improve(&self.root, &regions, measured) else {
+            return false;
+        };
+        self.order(Action::Weigh(HeavySlots { slots }));
+        self.come_to_rest();
+        true
+    }
+
+    fn slots_beside(&self, slot: u16) -> usize {
+        let owners = self.root.owners();
+        owners
+            .slots_of(RegionId(owners.of(Slot(slot)).region))
+            .len()
+            - 1
+    }
+
+    fn assert_even_bytes(&self, Measured { bytes, .. }: &Measured) {
+        let ordinary = (bytes.total - bytes.of_slots.values().sum::<u64>()) / u64::from(SLOT_COUNT);
+        let of_slot = |slot: Slot| *bytes.of_slots.get(&slot.get().into()).unwrap_or(&ordinary);
+        let mut of_stores = BTreeMap::<StoreId, u64>::new();
+        for (region, placement) in &self.root.map().placements {
+            let size: u64 = self
+                .root
+                .owners()
+                .slots_of(RegionId(*region))
+                .iter()
+                .map(of_slot)
+                .sum();
+            placement
+                .taken()
+                .for_each(|store| *of_stores.entry(store).or_default() += size);
+        }
+        let (least, most) = (of_stores.values().min(), of_stores.values().max());
+        assert!(
+            least
+                .zip(most)
+                .is_some_and(|(least, most)| 5 * (most - least) <= *least),
+            "{of_stores:?}"
+        );
+    }
+}
+
+#[test]
+fn large_slots_are_spread_and_stay_so_while_nodes_come_and_go() {
+    for mut seed in 0..8 {
+        let mut world = World::new(&[""; 5]);
+        // All in one Region at first.
+        let slots: Vec<_> = (0..5 + 20 * seed as u32)
+            .map(|slot| (slot, (4 + random::next(&mut seed) % 100) << 20))
+            .collect();
+        let measured = data(slots);
+        assert!(world.weigh(&measured));
+        world.assert_even_bytes(&measured);
+        assert!(!world.weigh(&measured), "it rests");
+        world.join(&[""; 4]);
+        world.come_to_rest();
+        world.assert_even_bytes(&measured);
+        world.remove(1);
+        world.remove(7);
+        world.assert_even_bytes(&measured);
+        world.weigh(&data([]));
+        world.assert_even_bytes(&data([]));
+    }
+}
+
+#[test]
+fn hot_slots_get_regions_of_their_own() {
+    let mut world = World::new(&[""; 4]);
+    let load = |rate| Measured {
+        rates: Amounts {
+            total: 2 * rate,
+            of_slots: [(7, rate), (8, rate)].into(),
+        },
+        ..data([])
+    };
+    assert!(!world.weigh(&load(2000)), "any Region bears that");
+    assert!(world.weigh(&load(50_000)));
+    assert_eq!([7, 8, 9].map(|slot| world.slots_beside(slot)), [0, 0, 8190]);
+    assert!(!world.weigh(&load(80_000)));
+}
+
+#[test]
+fn small_differences_and_pinned_slots_move_nothing() {
+    let mut world = World::new(&[""; 4]);
+    assert!(!world.weigh(&data([(7, 20 << 20)])));
+    assert!(world.weigh(&data([(7, 1 << 30)])));
+    let region = world.root.owners().of(Slot(7)).region;
+    world.order(Action::Pin(Owner {
+        first: 7,
+        last: 7,
+        region,
+        version: 0,
+    }));
+    world.come_to_rest();
+    assert_eq!(world.slots_beside(7), 4095);
+    assert!(!world.weigh(&data([(7, 1 << 30)])));
 }

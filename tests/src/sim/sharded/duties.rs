@@ -166,6 +166,7 @@ impl Store {
                 Some(Task::AddRegion) => {
                     Action::AddRegion(scene.nodes[&self.id].borrow().founded())
                 }
+                Some(Task::Weigh(_)) => unreachable!("only a placed cluster has heavy slots"),
                 Some(Task::Plan(plan)) => Action::Plan(plan),
                 Some(Task::RemoveRegion(id)) => Action::RemoveRegion(id.get()),
                 Some(Task::Settle) => Action::Settle(Empty {}),

@@ -110,7 +110,7 @@ fn form(args: &mut Args<'_>) -> CommandResult<Form> {
 }
 
 async fn status(shared: &Shared) -> String {
-    match status::Overview::of(shared, &Reports::on(Topic::State, shared).await) {
+    match status::Overview::of(shared, &Reports::collect(shared).await) {
 Some(overview) => overview.to_string(),
 None => "Sharding is off: Region 1 has all slots. RAFT.SHARD ON DRYRUN tells what sharding would change.\n".to_owned(), }
 }

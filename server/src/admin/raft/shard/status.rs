@@ -1,10 +1,12 @@
 //! A sharded cluster as this Store sees it: for RAFT.SHARD STATUS and the status page. It needs no leader, and hardly waits for a lock.
 
+use std::cmp::Reverse;
 use std::collections::BTreeMap;
 use std::fmt;
 
+use storage::dataset::slot_of;
 use storage::ids::{RegionId, StoreId};
-use storage::proto::insight::{Finding, MoveReport};
+use storage::proto::insight::{Finding, Load, MoveReport};
 use storage::proto::shard::seat::State;
 use storage::proto::shard::{Map, Move, Placement, Reseat, Seat};
 use storage::shard::{Shard, Slots};
@@ -13,9 +15,16 @@ use crate::admin::info::regions::{RegionFacts, Sharding};
 use crate::admin::info::text::human;
 use crate::health::findings;
 use crate::health::report::Reports;
+use crate::insight::Measure;
 use crate::os::logging::list;
 use crate::services::Shared;
 use crate::sharding::{balancer, describe};
+
+/// Heavy slots that are named, and as many hot keys.
+const MOST_NAMED: usize = 8;
+/// A key is hot if it has this many requests in a second, and one part in `HOT_PARTS` of all.
+const HOT_RATE: u64 = 5000;
+const HOT_PARTS: u64 = 20;
 
 /// See the module's page.
 pub struct Overview {
@@ -34,6 +43,8 @@ pub struct Overview {
     pub reseats: Vec<String>,
     /// The Regions of each Store. Empty unless Regions have seats.
     nodes: Vec<String>,
+    /// The heaviest slots and the hot keys, each in a sentence.
+    heavy: Vec<String>,
     /// Why slots do not move.
     pub(super) hindrances: Vec<Finding>,
 }
@@ -135,6 +146,10 @@ advice: "If that lasts, start a majority of the nodes, and check that they reach
             leaving: map.leaving.clone(),
             reseats: reseats(map),
             nodes: nodes(shared, map, reports),
+            heavy: heavy_slots(map)
+                .into_iter()
+                .chain(hot_keys(reports))
+                .collect(),
             hindrances,
         })
     }
@@ -158,6 +173,47 @@ fn reseats(map: &Map) -> Vec<String> {
     };
     let all = map.placements.iter();
     all.flat_map(|(id, it)| it.seats.iter().filter_map(|seat| of_seat(*id, seat)))
+        .collect()
+}
+
+fn heavy_slots(map: &Map) -> Vec<String> {
+    let mut heavy: Vec<_> = map.heavy.iter().collect();
+    heavy.sort_by_key(|it| Reverse(it.weight));
+    let named = heavy.iter().take(MOST_NAMED).map(|it| {
+        let cause = if it.is_hot { "hot" } else { "large" };
+        format!(
+            "Slot {} is {cause}, and counts as {} slots of Region {}.",
+            it.slot, it.weight, it.region
+        )
+    });
+    let more = heavy.len().saturating_sub(MOST_NAMED);
+    named
+        .chain((more > 0).then(|| format!("{more} more slots are large or hot.")))
+        .collect()
+}
+
+fn hot_keys(reports: &Reports) -> Vec<String> {
+    let hot = reports.hot_spots();
+    let (total, duration_ms) = (
+        hot.total.unwrap_or_default().requests,
+        hot.duration_ms.max(1),
+    );
+    let least = (HOT_RATE * duration_ms / 1000)
+        .max(total / HOT_PARTS)
+        .max(1);
+    let keys = Measure::Requests
+        .heaviest(&hot.keys, MOST_NAMED)
+        .into_iter();
+    let describe = |key: &Load| {
+        format!(
+            "Key \"{}\" in slot {} is hot, with {} requests a second. More nodes do not help one key: split it, or cache it in the clients.",
+            key.name.escape_ascii(),
+            slot_of(&key.name).get(),
+            key.requests * 1000 / duration_ms
+        )
+    };
+    keys.filter(|key| key.requests >= least)
+        .map(describe)
         .collect()
 }
 
@@ -325,7 +381,7 @@ impl fmt::Display for Overview {
                 writeln!(f, "Region {id} is on nodes {}", list(&ids))?;
             }
         }
-        for line in self.nodes.iter().chain(&self.reseats) {
+        for line in self.nodes.iter().chain(&self.reseats).chain(&self.heavy) {
             writeln!(f, "{line}")?;
         }
         for (region, slots) in &self.pins {

@@ -75,7 +75,9 @@ fn a_watch_holds_through_many_writes_and_sees_a_change() {
         assert_eq!(executes(&mut client, &format!("{tag}count")), !is_changed);
     }
     say(&mut client, &format!("WATCH {tag}a"));
-    assert_eq!(other.info("clients", "total_watched_keys"), "1");
+    until("only this watch is at its host", || {
+        (other.info("clients", "total_watched_keys") == "1").then_some(())
+    });
     drop(client);
     until("the watch has ended at its host", || {
         (other.info("clients", "total_watched_keys") == "0").then_some(())

@@ -4,6 +4,7 @@ mod backups;
 mod clients;
 mod listeners;
 mod nodes;
+mod weights;
 
 use std::collections::BTreeMap;
 use std::ops::RangeInclusive;
