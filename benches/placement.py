@@ -13,13 +13,13 @@ from binascii import crc_hqx
 from collections.abc import Callable
 from concurrent.futures import ThreadPoolExecutor
 from dataclasses import dataclass
-from itertools import count
+from itertools import count, product
 from pathlib import Path
 from statistics import median
 
 from comparison.data import VALUE_BYTES, key_name, strings_in_bulk
 from comparison.launcher import CLUSTER_ENABLED, SLOTS
-from comparison.redis_benchmark import CLIENTS, Benchmark
+from comparison.redis_benchmark import Benchmark
 from comparison.servers import Group, Server, disk_bytes, until
 from comparison.session import Session, arguments, start
 from comparison.sharded import grow, placed
@@ -27,6 +27,9 @@ from comparison.tables import print_comparison, print_head, print_row, print_tit
 
 PARTS = ("growth", "failover")
 FEW, MANY = 3, 9
+
+# Cluster clients. Three nodes share them evenly, and so do nine.
+CLIENTS = 54
 
 # Commands in a pipeline of a plain client. Each of nine Regions gets about 28 of them.
 LONG_PIPELINE = 256
@@ -44,6 +47,8 @@ class Sizes:
     # Of one turn at -P 1. Pipelines send ten times as many.
     requests: int = 90_000
     idle_seconds: float = 10
+    # Until the disk space of keys that have moved is given back.
+    reclaim_seconds: float = 125
 
 
 def cpu_seconds_by_node(group: Group, work: Callable[[], object]) -> list[float]:
@@ -62,10 +67,10 @@ def pipelines_us(group: Group, sizes: Sizes) -> float:
         return max(cpu_seconds_by_node(group, lambda: list(pool.map(load.run, group.servers)))) * 1e6 / (load.requests * nodes)
 
 
-def cluster_clients_us(group: Group, sizes: Sizes, depth: int) -> float:
+def cluster_clients_us(group: Group, sizes: Sizes, depth: int, clients: int) -> float:
     """The same while cluster clients send each command to its leader."""
     requests = sizes.requests * (10 if depth > 1 else 1)
-    load = Benchmark(["-t", "set"], depth, requests, sizes.keys, CLIENTS + 4).for_cluster()
+    load = Benchmark(["-t", "set"], depth, requests, sizes.keys, clients).for_cluster()
     return max(cpu_seconds_by_node(group, lambda: load.run(group.leader))) * 1e6 / load.requests
 
 
@@ -113,15 +118,16 @@ def growth(session: Session, sizes: Sizes) -> None:
         began, sent = time.monotonic(), loopback_bytes()
         grow(session, group, MANY - FEW)
         seconds, sent = time.monotonic() - began, loopback_bytes() - sent
+        time.sleep(sizes.reclaim_seconds)
         on_disk = note_at_rest(group)
         note(group, plain_row, [pipelines_us(group, sizes) for _ in range(sizes.rounds)])
     with placed(session, FEW, CLUSTER_ENABLED) as group:
         for nodes in (FEW, MANY):
             if nodes == MANY:
                 grow(session, group, MANY - FEW, CLUSTER_ENABLED)
-            for depth in (1, 16):
-                values = [cluster_clients_us(group, sizes, depth) for _ in range(sizes.rounds)]
-                note(group, f"the same with cluster clients, -P {depth}", values)
+            for depth, (among, clients) in product((1, 16), (("in all", CLIENTS), ("for each node", CLIENTS * nodes))):
+                values = [cluster_clients_us(group, sizes, depth, clients) for _ in range(sizes.rounds)]
+                note(group, f"the same with cluster clients, -P {depth}, {CLIENTS} {among}", values)
     print_title("From three nodes to nine", f"{sizes.keys:,} keys with values of {VALUE_BYTES} bytes.")
     print_comparison("", rows, form=",.2f")
     # Each of the six new nodes gets a third of the keys.
@@ -182,7 +188,7 @@ def main() -> None:
     parser.add_argument("--only", choices=PARTS, action="append", help="runs only this part; repeatable")
     parser.add_argument("--smoke", action="store_true", help="shows that it works; the figures mean nothing")
     given = parser.parse_args()
-    sizes = Sizes(1, keys=5000, requests=1000, idle_seconds=0.1) if given.smoke else Sizes(given.rounds)
+    sizes = Sizes(1, keys=5000, requests=1000, idle_seconds=0.1, reclaim_seconds=0) if given.smoke else Sizes(given.rounds)
     with start(given, given.smoke) as session:
         for name, part in zip(PARTS, (growth, failover), strict=True):
             if name in (given.only or PARTS):

@@ -9,6 +9,7 @@ use crossbeam_channel::Sender;
 use parking_lot::RwLock;
 use raft::eraftpb::Entry;
 use storage::dataset::{Checked, CheckpointDone, CleanupDone, Dataset, Garbage};
+use storage::engine::DeadPart;
 use storage::ids::{LogIndex, Term};
 use storage::level::Level;
 use storage::proto::command::{RaftCmdResponse, ResponseHeader};
@@ -252,6 +253,7 @@ pub(super) struct ApplyWorker {
     pub(super) has_clean: bool,
     /// When dead records were looked for; never before the first time, for what the last process has left.
     pub(super) last_reclaim: Option<Instant>,
+    pub(super) purges: Purges,
     pub(super) progress: Progress,
     pub(super) waiting: CheckpointWaiters,
     /// False when the memory holds every record of the kv engine.
@@ -263,6 +265,23 @@ pub(super) struct ApplyWorker {
     pub(super) idle_watch: IdleWatch,
     /// What waits until the checkpoint under way is durable, because too much would wait for the next one.
     pub(super) held: VecDeque<ApplyMessage>,
+}
+
+/// Notices when moves have ended: no key has been purged between two looks for dead records.
+#[derive(Default)]
+pub(super) struct Purges {
+    seen: LogIndex,
+    reclaimed: LogIndex,
+}
+
+impl Purges {
+    fn look(&mut self, last: LogIndex, checkpoint: LogIndex) -> DeadPart {
+        let have_ended = std::mem::replace(&mut self.seen, last) == last && last <= checkpoint;
+        match have_ended && std::mem::replace(&mut self.reclaimed, last) < last {
+            true => DeadPart::Tenth,
+            false => DeadPart::Half,
+        }
+    }
 }
 
 /// Who waits for the checkpoint under way, or for a next one.
@@ -388,7 +407,7 @@ impl ApplyWorker {
                 self.cleaning = false;
                 self.answer_quiesce();
                 if all_deleted {
-                    self.reclaim();
+                    self.reclaim(DeadPart::Half);
                 }
             }
             ApplyMessage::Checkpoint(callback) if self.checkpointing || self.replacing => {
@@ -502,15 +521,20 @@ impl ApplyWorker {
     }
 
     /// What is dead on the disk shall not stay there.
-    fn reclaim(&mut self) {
+    fn reclaim(&mut self, least: DeadPart) {
         self.last_reclaim = Some(Instant::now());
-        self.hand_over(CheckpointJob::Reclaim);
+        self.hand_over(CheckpointJob::Reclaim(least));
     }
 
     fn reclaim_now_and_then(&mut self) {
         let due = |last: Instant| last.elapsed() >= RECLAIM_INTERVAL;
         if self.last_reclaim.is_none_or(due) {
-            self.reclaim();
+            let (purge, checkpoint) = {
+                let dataset = self.dataset().read();
+                (dataset.last_purge(), dataset.checkpoint_index())
+            };
+            let least = self.purges.look(purge, checkpoint);
+            self.reclaim(least);
         }
     }
 
@@ -584,7 +608,7 @@ impl ApplyWorker {
         self.last_checkpoint = Instant::now();
         self.idle_watch.go_on(self.last_checkpoint);
         if flushed {
-            self.reclaim();
+            self.reclaim(DeadPart::Half);
         }
         self.store.push(StoreMessage::Checkpointed(index));
         self.answer_checkpoint();
@@ -676,6 +700,7 @@ mod tests {
             },
             checkpointing: false,
             last_reclaim: None,
+            purges: Purges::default(),
             cleaning: false,
             replacing: false,
             last_checkpoint: Instant::now(),
@@ -743,5 +768,15 @@ mod tests {
         let (mut worker, jobs) = worker(&Arc::default());
         worker.maybe_checkpoint();
         assert!(matches!(jobs.try_recv(), Ok(CheckpointJob::Checkpoint(_))));
+    }
+
+    #[test]
+    fn what_moves_leave_is_reclaimed_once_when_they_have_ended_and_are_on_disk() {
+        let mut purges = Purges::default();
+        let looks = [(0, 0), (5, 9), (20, 9), (20, 9), (20, 30), (20, 30)];
+        let is_thorough = looks.map(|(last, checkpoint)| {
+            purges.look(LogIndex(last), LogIndex(checkpoint)) == DeadPart::Tenth
+        });
+        assert_eq!(is_thorough, [false, false, false, false, true, false]);
     }
 }

@@ -6,7 +6,7 @@ use std::time::{Duration, Instant};
 
 use crossbeam_channel::{Receiver, RecvTimeoutError};
 use storage::dataset::{Checkpoint, Cleanup, Garbage};
-use storage::engine::Engines;
+use storage::engine::{DeadPart, Engines};
 
 use super::apply::ApplyMessage;
 use super::queue::Queue;
@@ -23,7 +23,7 @@ pub(super) enum CheckpointJob {
     /// Records that nobody can see any more, to be deleted.
     Cleanup(Cleanup),
     /// Much of what is on the disk may be dead: its space is to be given back.
-    Reclaim,
+    Reclaim(DeadPart),
 }
 
 /// How often a job that the disk has no room for is tried again.
@@ -51,8 +51,8 @@ pub(super) fn run(
                 allocator::ask_all();
                 continue;
             }
-            CheckpointJob::Reclaim => {
-                engines.kv.reclaim();
+            CheckpointJob::Reclaim(least) => {
+                engines.kv.reclaim(least);
                 continue;
             }
             CheckpointJob::Cleanup(cleanup) => {

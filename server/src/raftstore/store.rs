@@ -189,6 +189,7 @@ impl StoreThread {
             last_upkeep: Instant::now(),
             has_clean: false,
             last_reclaim: None,
+            purges: Default::default(),
             progress: progress.clone(),
             waiting: CheckpointWaiters::default(),
             loading: true,

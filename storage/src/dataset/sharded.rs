@@ -8,7 +8,7 @@ use super::cold::DiskPosition;
 use super::database::Database;
 use super::entry::Entry;
 use super::record::PhysicalDb;
-use crate::ids::{ALL_DB_COUNT, Slot};
+use crate::ids::{ALL_DB_COUNT, LogIndex, Slot};
 use crate::proto::shard::SlotRange;
 use crate::shard::{Shard, Slots};
 
@@ -19,6 +19,8 @@ pub(super) struct Moving {
     pub(super) arrived: BTreeSet<(PhysicalDb, Box<[u8]>)>,
     /// The slot of the last purge has no key before this place.
     pub(super) purged: DiskPosition,
+    /// The entry of that purge.
+    pub(super) purged_at: LogIndex,
 }
 
 /// Keys in memory.
@@ -111,6 +113,11 @@ impl Dataset {
             Resident::of(keys, bytes as u64 * keys / keys.min(sample as u64))
         });
         estimates.sum()
+    }
+
+    /// The last entry that has purged keys in this process; 0 if none has.
+    pub fn last_purge(&self) -> LogIndex {
+        self.moving.purged_at
     }
 
     /// Whether keys wait for a purge: their slots have moved away, or their move to this Region was aborted.

@@ -446,9 +446,9 @@ impl Engine for LsmEngine {
         }
     }
 
-    fn reclaim(&self) {
+    fn reclaim(&self, least: super::DeadPart) {
         if let Some(compactor) = &self.compactor {
-            compactor.reclaim();
+            compactor.reclaim(least);
         }
     }
 

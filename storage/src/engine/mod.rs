@@ -22,6 +22,15 @@ pub const MAX_KEY_BYTES: usize = 65_535;
 /// too. Whoever makes records keeps far below: a longer value is a mistake, and is refused before it can damage anything.
 pub const MAX_VALUE_BYTES: usize = u32::MAX as usize - (1 << 20);
 
+/// How much of an engine's records must be dead before all others are written anew. The values are divisors.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
+pub enum DeadPart {
+    /// That writes no more than it frees.
+    Half = 2,
+    /// For a rare occasion: nodes are added so that the others hold less.
+    Tenth = 10,
+}
+
 /// How durable a batch is when [`Engine::write`] returns.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Durability {
@@ -139,9 +148,9 @@ pub trait Engine: Reader + 'static {
     /// left leaves memory, if that is much.
     /// An empty range ends an earlier one.
     fn forget(&self, start: &[u8], end: &[u8]);
-    /// Gives the space of what was deleted, or is obsolete, back in the background if that is much of what is on disk. Returns at
-    /// once, and changes nothing that can be read.
-    fn reclaim(&self) {}
+    /// Gives the space of what was deleted, or is obsolete, back in the background if that is this part of what is on disk. Returns
+    /// at once, and changes nothing that can be read.
+    fn reclaim(&self, _least: DeadPart) {}
     /// A consistent view of the present state, unaffected by later writes. It holds back the removal of old files.
     fn view(&self) -> Arc<dyn Reader>;
     /// Bytes on disk, approximately.

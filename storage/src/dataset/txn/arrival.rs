@@ -169,6 +169,7 @@ impl Txn<'_> {
         for (db, at, key) in &keys {
             self.erase_unseen(*db, *at, key)?;
             self.dataset.moving.purged = DiskPosition::of(*db, *at);
+            self.dataset.moving.purged_at = self.index;
         }
         Ok(!keys.is_empty())
     }

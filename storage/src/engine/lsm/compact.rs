@@ -25,6 +25,7 @@ use super::obsolete::ObsoleteFilter;
 use super::space::Space;
 use super::trim::release_old_states;
 use super::{Stopwatch, engine_error, reclaim, tables, writeback};
+use crate::engine::DeadPart;
 use crate::{Error, Result};
 
 /// Runs of the first level from which on an ingestion waits for a compaction. A manifest counts up to 255.
@@ -42,7 +43,7 @@ enum Request {
     /// A run was added: perhaps there are too many.
     Level,
     /// Much may be dead.
-    Reclaim,
+    Reclaim(DeadPart),
 }
 
 /// What ingestions and compactions know of each other.
@@ -171,8 +172,8 @@ impl Compactor {
     }
 
     /// Looks soon whether much is dead, and removes it.
-    pub(super) fn reclaim(&self) {
-        self.request(Request::Reclaim);
+    pub(super) fn reclaim(&self, least: DeadPart) {
+        self.request(Request::Reclaim(least));
     }
 
     fn request(&self, request: Request) {
@@ -198,7 +199,7 @@ impl Drop for Compactor {
 #[derive(Default)]
 struct Duties {
     levels: u32,
-    reclaim: bool,
+    reclaim: Option<DeadPart>,
     /// Requests or intervals that pass before the next attempt.
     waits: u32,
 }
@@ -207,9 +208,9 @@ impl Duties {
     fn add(&mut self, request: Request) {
         match request {
             Request::Level => self.levels += 1,
-            Request::Reclaim => {
+            Request::Reclaim(least) => {
                 // What was in the way may be dead now.
-                self.reclaim = true;
+                self.reclaim = self.reclaim.max(Some(least));
                 self.waits = 0;
             }
         }
@@ -272,22 +273,21 @@ impl Worker {
     /// Does what is to be done; answers whether files were replaced.
     fn work(&self, duties: &mut Duties) -> bool {
         let before = self.keyspace.tree.current_version().id();
-        while duties.reclaim || duties.levels > 0 {
+        while duties.reclaim.is_some() || duties.levels > 0 {
             self.state.remove_abandoned(&self.keyspace);
             let done = match duties.reclaim {
-                true => self.reclaim(),
-                false => self.compact_levels(),
+                Some(least) => self.reclaim(least),
+                None => self.compact_levels(),
             };
             if let Err(error) = done {
                 duties.waits = self.failed(error);
                 // Tried again by a later request, or with the levels.
                 duties.levels = duties.levels.max(1);
-                duties.reclaim = false;
+                duties.reclaim = None;
                 break;
             }
-            match duties.reclaim {
-                true => duties.reclaim = false,
-                false => duties.levels -= 1,
+            if duties.reclaim.take().is_none() {
+                duties.levels -= 1;
             }
             if self.state.failures.swap(0, Ordering::Relaxed) > 0 {
                 self.state.is_behind.store(false, Ordering::Relaxed);

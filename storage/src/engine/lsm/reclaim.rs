@@ -2,7 +2,7 @@
 //!
 //! A flush only hides records. A deletion adds a pair on disk until a compaction merges it with the deleted pair. fjall compacts only after
 //! writes, so an idle engine would keep dead data for ever. The compaction thread therefore merges everything into the last level once half
-//! of the data is dead. That reads each dead pair once, and writes no more than it reclaims.
+//! of the data is dead. That reads each dead pair once, and writes no more than it reclaims. After moves, a tenth is enough.
 
 use std::cell::RefCell;
 use std::io::{self, ErrorKind};
@@ -12,6 +12,7 @@ use std::sync::atomic::AtomicBool;
 use fjall::{AbstractTree, UserKey};
 
 use super::compact::Worker;
+use crate::engine::DeadPart;
 
 /// Less than this on disk is not worth a compaction.
 const MIN_BYTES: u64 = 16 << 20;
@@ -48,9 +49,9 @@ pub(super) fn is_broken_off(error: &fjall::Error) -> bool {
 
 impl Worker {
     /// Compacts everything if it is worth it.
-    pub(super) fn reclaim(&self) -> fjall::Result<()> {
+    pub(super) fn reclaim(&self, least: DeadPart) -> fjall::Result<()> {
         let before = self.keyspace.disk_space();
-        if before < MIN_BYTES || !self.is_half_dead() {
+        if before < MIN_BYTES || !self.is_dead(least) {
             return Ok(());
         }
         self.run_one(|seqno| self.keyspace.tree.major_compact(TABLE_BYTES, seqno))?;
@@ -59,9 +60,9 @@ impl Worker {
         Ok(())
     }
 
-    /// Whether at least half of the pairs on disk are obsolete, deletions, or deleted by one. Obsolete ones are counted among some
+    /// Whether at least this part of the pairs on disk is obsolete, deletions, or deleted by one. Obsolete ones are counted among some
     /// pairs of every table.
-    fn is_half_dead(&self) -> bool {
+    fn is_dead(&self, least: DeadPart) -> bool {
         let (mut pairs, mut dead) = (0, 0);
         for table in self.keyspace.tree.current_version().iter_tables() {
             let (total, deletions) = (table.metadata.item_count, table.tombstone_count());
@@ -80,7 +81,7 @@ impl Worker {
             pairs += total;
             dead += 2 * deletions + total * obsolete / u64::max(seen, 1);
         }
-        dead > 0 && dead * 2 >= pairs
+        dead > 0 && dead * least as u64 >= pairs
     }
 
     fn is_obsolete(&self, key: &[u8], value: &[u8]) -> bool {
@@ -184,7 +185,7 @@ mod tests {
         assert!(full > MIN_BYTES, "{full}");
         let view = engine.view();
         flushed.store(true, Ordering::Relaxed);
-        engine.reclaim();
+        engine.reclaim(DeadPart::Half);
         assert!(
             shrinks_below(&engine, full / 10),
             "{} of {full}",
@@ -211,10 +212,16 @@ mod tests {
             space: engine.space.clone(),
             state: Arc::default(),
         };
-        worker.reclaim().unwrap();
+        worker.reclaim(DeadPart::Half).unwrap();
         assert!(tables(&engine) >= full, "a sixth is deleted");
+        worker.reclaim(DeadPart::Tenth).unwrap();
+        assert!(
+            tables(&engine) < full * 9 / 10,
+            "{} of {full}",
+            tables(&engine)
+        );
         ingest(&engine, 0, 29_000, false);
-        worker.reclaim().unwrap();
+        worker.reclaim(DeadPart::Half).unwrap();
         assert!(tables(&engine) < full / 10, "{} of {full}", tables(&engine));
         assert_eq!(engine.scan(b"", b"").count(), 1000);
     }
@@ -225,7 +232,7 @@ mod tests {
         let engine = LsmEngine::open(dir.path(), LsmOptions::kv()).unwrap();
         ingest(&engine, 0, 30_000, true);
         ingest(&engine, 0, 20_000, false);
-        engine.reclaim();
+        engine.reclaim(DeadPart::Half);
         drop(engine);
         let engine = LsmEngine::open(dir.path(), LsmOptions::kv()).unwrap();
         assert_eq!(engine.scan(b"", b"").count(), 10_000);
