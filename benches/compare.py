@@ -35,7 +35,7 @@ def parse_arguments() -> argparse.Namespace:
     parser.add_argument("--json", type=Path, metavar="FILE", help="writes every sample there")
 
     parts = parser.add_argument_group("what to measure (one node if nothing is chosen)")
-    parts.add_argument("--nodes", type=int, choices=(1, 3, 6), help="one; three beside a primary with two replicas; six beside a Redis Cluster")
+    parts.add_argument("--nodes", type=int, choices=(1, 3, 6), help="one, three beside a primary with replicas, or six beside a cluster")
     parts.add_argument("--large", action="store_true", help="one large collection of each type")
     parts.add_argument("--many", action="store_true", help="SET and GET with few keys and with many")
     parts.add_argument("--follower", action="store_true", help="three nodes, with the clients at the leader and at a follower")

@@ -20,6 +20,7 @@ use storage::proto::shard::step::Action;
 use storage::proto::shard::{Empty, Leaving, Placement};
 use storage::proto::store::StoreAddress;
 
+use crate::health::report::{Reports, Topic};
 use crate::os::beat;
 use crate::raftstore::{Member, Members, Role, Status};
 use crate::region::Region;
@@ -32,6 +33,9 @@ const BUSY_INTERVAL: Duration = Duration::from_millis(50);
 
 /// A removal is given up when it would have stopped writes for this long. It must not block the removal of the node that has failed.
 const GIVE_UP_AFTER: Duration = Duration::from_secs(5);
+
+/// The longest wait for a node without seats to take its blocked clients out of the queues. It may not reach every leader.
+const DEPARTURE_LIMIT: Duration = Duration::from_secs(5);
 
 /// What a leader does next.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -196,7 +200,11 @@ async fn take(
     step: Next,
 ) -> Result<(), Failure> {
     let regions = &shared.regions;
-    if region.id() == FIRST_REGION && matches!(step, Next::Remove(_)) {
+    if let (FIRST_REGION, Next::Remove(store)) = (region.id(), step) {
+        if regions.is_placed() {
+            let _ =
+                tokio::time::timeout(DEPARTURE_LIMIT, until_ready_to_depart(shared, store)).await;
+        }
         for other in regions.each()[1..].iter().filter(|it| !it.has_seats()) {
             other.barrier().await?;
             // Otherwise a start would begin with the former voters, and might need the vote of the node that is gone.
@@ -251,6 +259,20 @@ async fn take(
         ..Request::default()
     };
     Ok(region.propose(request).await.map(drop)?)
+}
+
+/// Also ready if the Store does not answer.
+async fn until_ready_to_depart(shared: &Shared, store: StoreId) {
+    loop {
+        let reports = Reports::on(Topic::State, shared).await.answered;
+        if reports
+            .iter()
+            .all(|it| it.store_id != store.get() || it.is_ready_to_depart)
+        {
+            return;
+        }
+        tokio::time::sleep(BUSY_INTERVAL).await;
+    }
 }
 
 /// Tells the Root of a change of members, if that is still the newest, and will outlast a power cut.

@@ -226,6 +226,7 @@ fn state(shared: &Shared) -> Report {
     Report {
         zone: shared.store.config.load().zone.clone(),
         free_disk_bytes: shared.store.reserve.headroom_bytes(),
+        is_ready_to_depart: shared.regions.is_ready_to_depart(),
         store_id: shared.store.id.get(),
         applied_index: root.status().applied_index.get(),
         map_revision: root.shard().map().revision,

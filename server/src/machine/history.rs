@@ -48,6 +48,8 @@ pub struct Reading {
     pub up_to: LogIndex,
     /// The newest move up to there, or 0.
     pub last_commit: u64,
+    /// Whether there was a move at all, up to any entry.
+    pub has_had_slots: bool,
     /// Messages and moves are whole behind this entry.
     pub messages_after: LogIndex,
     /// So are key events.
@@ -258,6 +260,7 @@ impl History {
             records: Vec::new(),
             up_to: state.executed,
             last_commit: state.last_commit,
+            has_had_slots: state.last_commit > 0,
             messages_after: state.messages_after,
             events_after: state.events.whole_after.unwrap_or(state.executed),
             changes_after: state.changes.whole_after.unwrap_or(state.executed),
@@ -307,7 +310,7 @@ mod tests {
     fn execute(history: &History, index: u64, records: impl IntoIterator<Item = Record>) {
         history.begin(LogIndex(index), false);
         history.add(records);
-        history.finish(0);
+        history.finish(1);
     }
 
     fn indexes(reading: &Reading) -> Vec<u64> {
@@ -327,6 +330,10 @@ mod tests {
         history.add([message(1)]);
         let first = history.read(LogIndex(0), false);
         assert_eq!((indexes(&first), first.up_to), (vec![1, 1], LogIndex(1)));
+        assert!(
+            first.has_had_slots && first.last_commit == 0,
+            "the move may be behind it"
+        );
         let second = history.read(first.up_to, false);
         assert_eq!((indexes(&second), second.up_to), (vec![2], LogIndex(2)));
     }

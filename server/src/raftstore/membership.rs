@@ -423,7 +423,13 @@ impl Peer {
         let Some(id) = learners.find(|id| self.has_caught_up(*id)) else {
             return;
         };
-        if self.is_changing() || self.stopped || self.room() < DiskRoom::Enough {
+        // A new seat lets a Store with a full disk go.
+        let needed = if self.config.seat > 0 {
+            DiskRoom::Low
+        } else {
+            DiskRoom::Enough
+        };
+        if self.is_changing() || self.stopped || self.room() < needed {
             return;
         }
         let step = MemberStep {

@@ -3,14 +3,18 @@
 //! Eviction runs concurrently with the commands that fill memory, and starts as soon as an entry exceeds the limit. Writers wait when it
 //! lags behind ([`Region::until_room`]), so the excess stays small. When no key may be evicted, commands that may need memory are refused
 //! ([`Region::is_out_of_memory`]).
+//!
+//! With seats, a follower's Store may have more data than the leader's. It then tells the leader its excess.
 
 use std::sync::atomic::Ordering;
 use std::time::{Duration, Instant};
 
 use bytes::Bytes;
 use storage::dataset::{Chooser, Dataset};
+use storage::ids::LogIndex;
 use storage::level::SETTINGS;
 use storage::proto::command::{EvictedKey, Request};
+use storage::proto::remote::Excess;
 
 use super::Region;
 use crate::store::stats::Stats;
@@ -97,6 +101,23 @@ impl Region {
         self.machine.pressure().is_over()
     }
 
+    /// What this follower's leader is to evict for this Store.
+    pub fn excess(&self) -> Option<Excess> {
+        let (executed, pressure) = (self.notices().executed().get(), self.machine.pressure());
+        let bytes = pressure.bytes_to_evict();
+        (bytes > 0 && pressure.is_far_over() && self.has_seats())
+            .then_some(Excess { bytes, executed })
+    }
+
+    /// A follower has told its [`Self::excess`].
+    pub fn heed_excess(&self, excess: Excess) {
+        let mut asked = self.machine.pressure().asked();
+        if LogIndex(excess.executed) >= asked.evicted_at {
+            asked.bytes = asked.bytes.max(excess.bytes);
+            self.rouse_eviction();
+        }
+    }
+
     /// Takes over the limit and the policy of the Root, unless a lock is held. CONFIG SET misses a Region that is being opened, or busy.
     pub fn follow_limit_of(&self, root: &Self) {
         let limit = |region: &Self| {
@@ -152,6 +173,7 @@ impl Evictor {
     /// This Store does not lead: nobody waits for its evictions.
     pub fn give_up(&mut self, region: &Region) {
         region.machine.pressure().give_up();
+        region.machine.pressure().asked().bytes = 0;
         self.is_over = false;
     }
 
@@ -162,11 +184,13 @@ impl Evictor {
             region.machine.pressure().give_up();
             return false;
         }
-        let Some((over, victims)) = self.victims(region) else {
+        let asked = || region.machine.pressure().asked();
+        let Some((over, victims, freed)) = self.victims(region) else {
             return false;
         };
         self.is_over = over;
         if victims.is_empty() {
+            asked().bytes = 0;
             return false;
         }
         let request = Request {
@@ -175,18 +199,24 @@ impl Evictor {
             ..Request::default()
         };
         // Refused, the keys stay, and are chosen again or not.
-        region.propose(request).await.is_ok()
+        let is_done = region.propose(request).await.is_ok();
+        let mut asked = asked();
+        if is_done && asked.bytes > 0 {
+            (asked.bytes, asked.evicted_at) =
+                (asked.bytes.saturating_sub(freed), region.notices().begun());
+        }
+        is_done
     }
 
-    /// Whether memory is full, and keys to be deleted then. None under a writer that does not let go of the lock: the next look will do.
-    fn victims(&mut self, region: &Region) -> Option<(bool, Vec<EvictedKey>)> {
+    /// Whether memory is full, keys to be deleted then, and their bytes. None while a writer holds the lock: the next look will do.
+    fn victims(&mut self, region: &Region) -> Option<(bool, Vec<EvictedKey>, u64)> {
         let dataset = || region.machine.dataset().try_read_for(LOCK_PATIENCE);
         let pressure = region.machine.pressure();
         // Keys are also loaded without an entry.
         pressure.look(&*dataset()?);
-        let over = pressure.bytes_to_evict();
+        let over = pressure.bytes_to_evict().max(pressure.asked().bytes);
         if over == 0 {
-            return Some((false, Vec::new()));
+            return Some((false, Vec::new(), 0));
         }
         let samples = region.store.config.load().maxmemory_samples as usize;
         let (mut victims, mut freed) = (Vec::new(), 0);
@@ -212,7 +242,7 @@ impl Evictor {
                 key: Bytes::from(victim.key),
             }));
         }
-        Some((true, victims))
+        Some((true, victims, freed))
     }
 }
 

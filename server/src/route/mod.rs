@@ -72,6 +72,7 @@ pub struct Regions {
     table: Arc<table::Table>,
     lodgings: Arc<watch::Lodgings>,
     kept_scripts: Arc<catalog::KeptScripts>,
+    abroad: Arc<wait::Abroad>,
 }
 
 impl Regions {
@@ -84,6 +85,7 @@ impl Regions {
             table: Arc::default(),
             lodgings: Arc::default(),
             kept_scripts: Arc::default(),
+            abroad: Arc::default(),
         };
         regions.add(root);
         regions

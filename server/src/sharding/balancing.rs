@@ -151,8 +151,10 @@ async fn carry_out(
             );
             (Action::Weigh(HeavySlots { slots }), Some(news))
         }
-        Task::Slots(Slots::Plan(_)) if regions.any(Region::is_low_on_disk) => return Ok(()),
         Task::Slots(Slots::Plan(plan)) => {
+            if regions.lacks_room_for_slots(RegionId(plan.target)).await {
+                return Ok(());
+            }
             (Action::Plan(first_batch(shared, map, plan).await?), None)
         }
         Task::Slots(Slots::RemoveRegion(_)) if idle < GRACE && !map.is_balanced => return Ok(()),

@@ -159,13 +159,17 @@ impl Mover {
         }
     }
 
-    /// Aborts the move, unless it is about to be decided.
-    pub fn give_up(&mut self, why: &'static str) {
-        if matches!(
+    /// False once the move is about to be decided.
+    pub fn may_give_up(&self) -> bool {
+        matches!(
             self.stage,
             Stage::Begin | Stage::Purge | Stage::Expect | Stage::Copy(_)
         ) && self.hold_end_ns.is_none()
-        {
+    }
+
+    /// Aborts the move, if it still may.
+    pub fn give_up(&mut self, why: &'static str) {
+        if self.may_give_up() {
             self.stage = self.abort(why);
         }
     }

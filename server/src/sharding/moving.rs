@@ -20,6 +20,9 @@ use crate::store::unreadable;
 /// Between two tries of a step.
 const RETRY_INTERVAL: Duration = Duration::from_millis(10);
 
+/// Between two looks at the target's disks, which may take a round trip.
+const DISKS_INTERVAL: Duration = Duration::from_millis(20);
+
 /// Runs as long as the Region.
 pub(super) async fn run(shared: &Shared, region: Arc<Region>) {
     let (mut changes, mut leaders, mut last_move) =
@@ -84,6 +87,7 @@ async fn purge(shared: &Shared, region: &Region, pace: Pace) {
 
 async fn carry_out(shared: &Shared, source: &Arc<Region>, plan: Move) {
     let (mut mover, begun) = (Mover::new(plan.clone(), PIECE_BYTES), Instant::now());
+    let mut looked_at_disks = begun;
     while let Some((moved_on, step)) = next_step(mover, source).await {
         mover = moved_on;
         let Some((region, action)) = step.filter(|_| !is_finished(shared, &plan)) else {
@@ -97,9 +101,17 @@ async fn carry_out(shared: &Shared, source: &Arc<Region>, plan: Move) {
             .ok()
             .flatten();
         mover.answer(outcome.as_ref(), monotonic_ns());
-        if shared.regions.any(Region::is_low_on_disk) {
-            mover.give_up("disks are nearly full");
-        } else if shared.regions.root().shard().map().is_paused {
+        if mover.may_give_up() && looked_at_disks.elapsed() >= DISKS_INTERVAL {
+            looked_at_disks = Instant::now();
+            if shared
+                .regions
+                .lacks_room_for_slots(RegionId(plan.target))
+                .await
+            {
+                mover.give_up("disks are nearly full");
+            }
+        }
+        if shared.regions.root().shard().map().is_paused {
             mover.give_up("RAFT.SHARD PAUSE");
         } else if mover.reads_keys() && mover.record_limit().is_some() {
             sleep(PAUSE).await;

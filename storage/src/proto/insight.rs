@@ -258,4 +258,7 @@ pub struct Report {
     pub zone: ::prost::alloc::string::String,
     #[prost(uint64, tag = "17")]
     pub free_disk_bytes: u64,
+    /// see server::route::wait::departure
+    #[prost(bool, tag = "18")]
+    pub is_ready_to_depart: bool,
 }

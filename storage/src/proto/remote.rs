@@ -2,7 +2,7 @@
 /// The comment behind each names its answer.
 #[derive(Clone, PartialEq, ::prost::Message)]
 pub struct Question {
-    #[prost(oneof = "question::About", tags = "1, 2, 3, 4, 5, 6, 7, 8, 9, 10, 11")]
+    #[prost(oneof = "question::About", tags = "1, 2, 3, 4, 5, 6, 7, 8, 9, 10, 11, 12")]
     pub about: ::core::option::Option<question::About>,
 }
 /// Nested message and enum types in `Question`.
@@ -41,6 +41,9 @@ pub mod question {
         Batch(super::Batch),
         #[prost(message, tag = "11")]
         Loan(super::Loan),
+        /// none
+        #[prost(message, tag = "12")]
+        Excess(super::Excess),
     }
 }
 #[derive(Clone, Copy, PartialEq, Eq, Hash, ::prost::Message)]
@@ -63,6 +66,17 @@ pub struct Sight {
     #[prost(message, optional, tag = "3")]
     pub epoch: ::core::option::Option<super::store::RegionEpoch>,
     #[prost(uint64, tag = "4")]
+    pub executed: u64,
+    /// from the leader
+    #[prost(bool, tag = "5")]
+    pub is_low_on_disk: bool,
+}
+/// The cache of a follower's Store is too full, as of the entry `executed`. The leader is to evict these bytes.
+#[derive(Clone, Copy, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct Excess {
+    #[prost(uint64, tag = "1")]
+    pub bytes: u64,
+    #[prost(uint64, tag = "2")]
     pub executed: u64,
 }
 /// What has become of a request that was sent after the entry `since` was executed.
@@ -155,6 +169,8 @@ pub struct News {
     pub changes_after: u64,
     #[prost(message, repeated, tag = "7")]
     pub items: ::prost::alloc::vec::Vec<Item>,
+    #[prost(bool, tag = "8")]
+    pub has_had_slots: bool,
 }
 #[derive(Clone, PartialEq, ::prost::Message)]
 pub struct Item {

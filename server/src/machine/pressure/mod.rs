@@ -11,8 +11,9 @@ mod parts;
 use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
 use std::sync::{Arc, OnceLock};
 
-use parking_lot::Mutex;
+use parking_lot::{Mutex, MutexGuard};
 use storage::dataset::Dataset;
+use storage::ids::LogIndex;
 use tokio::sync::{Notify, watch};
 
 use self::parts::{Division, Usage};
@@ -37,6 +38,16 @@ struct Gauge {
     is_high: AtomicBool,
     high: watch::Sender<bool>,
     risen: Notify,
+    asked: Mutex<Asked>,
+}
+
+/// What a leader evicts for Stores that have more data than its own.
+#[derive(Default)]
+pub struct Asked {
+    /// Still to be evicted.
+    pub bytes: u64,
+    /// The last entry that has evicted some. A follower that has not executed it would ask for them twice.
+    pub evicted_at: LogIndex,
 }
 
 #[derive(Default)]
@@ -44,6 +55,8 @@ struct Common {
     regions: Mutex<Vec<Member>>,
     /// The Store exceeds its limit.
     is_over: AtomicBool,
+    /// By more than the usual lag of its leaders.
+    is_far_over: AtomicBool,
     /// Has all Regions drop what does not fit.
     make_room: OnceLock<Box<dyn Fn() + Send + Sync>>,
 }
@@ -169,6 +182,9 @@ impl Pressure {
             regions.iter_mut().for_each(|it| it.usage.intake_bytes /= 2);
         }
         let over = division.over();
+        self.store
+            .is_far_over
+            .store(division.is_far_over(), Ordering::Relaxed);
         if self.store.is_over.swap(over > 0, Ordering::Relaxed) || over > 0 {
             let tolerated = if regions.iter().any(|it| it.is_moving) {
                 limit / MOVING_PARTS
@@ -190,6 +206,16 @@ impl Pressure {
     /// Whether the data of the Store exceeds the limit.
     pub fn is_over(&self) -> bool {
         self.store.is_over.load(Ordering::Relaxed)
+    }
+
+    /// Whether a Store with several Regions exceeds it by more than the usual lag of their leaders.
+    pub fn is_far_over(&self) -> bool {
+        self.store.is_far_over.load(Ordering::Relaxed)
+    }
+
+    /// What the followers ask this Region to evict.
+    pub fn asked(&self) -> MutexGuard<'_, Asked> {
+        self.own.asked.lock()
     }
 
     /// The bytes that this Region has to evict.

@@ -54,6 +54,11 @@ impl Division {
         self.all.bytes.saturating_sub(self.limit)
     }
 
+    /// Whether they are more than the slack.
+    pub(super) fn is_far_over(&self) -> bool {
+        self.over() > self.limit / SLACK_PARTS
+    }
+
     /// The bytes that a Region has to evict. All together evict `spare` more than they must.
     pub(super) fn part(&self, region: Usage, spare: u64) -> u64 {
         if self.over() == 0 {

@@ -62,6 +62,10 @@ impl Regions {
                 let slots = self.fit(self.current(id).await?, batch).await?;
                 Batch { slots, bytes: 0 }.encode_to_vec()
             }
+            About::Excess(excess) => {
+                region()?.heed_excess(excess);
+                Vec::new()
+            }
             // `services` answers these.
             About::Poll(_) | About::Loan(_) => return Err(AGAIN),
         })

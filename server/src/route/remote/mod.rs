@@ -30,7 +30,7 @@ use storage::proto::remote::verdict::Is;
 use storage::proto::remote::{self as pb, Look, Outcome, Question, Sight};
 use storage::proto::shard::Placement;
 use tokio::sync::watch;
-use tokio::time::sleep;
+use tokio::time::{sleep, timeout};
 
 use super::{Regions, Target};
 use crate::machine::{Notices, Outstanding, Verdict};
@@ -40,6 +40,9 @@ use crate::region::outcome::{AGAIN, Failure, Refusal};
 
 /// Between two questions for an outcome to a Store that does not answer.
 const RETRY_INTERVAL: Duration = Duration::from_millis(50);
+
+/// A leader that takes longer to tell of its disks may be frozen.
+const LOOK_PATIENCE: Duration = Duration::from_millis(250);
 
 /// A Region with seats, as any Store knows it.
 pub struct Remote {
@@ -163,6 +166,7 @@ fn sight_of(region: &Region) -> Sight {
         term: known.term.get(),
         epoch: Some(known.epoch),
         executed: region.notices().executed().get(),
+        is_low_on_disk: region.is_low_on_disk(),
     }
 }
 
@@ -216,6 +220,22 @@ impl Regions {
         let sight: Sight = self.ask_leader_of(&target, &About::Look(look)).await?;
         remote.learn(&sight);
         Ok(LogIndex(sight.executed))
+    }
+
+    /// Whether a Region's disks are too full to take slots. Without seats, all Regions share the disks. False if nobody tells.
+    pub async fn lacks_room_for_slots(&self, id: RegionId) -> bool {
+        let Some(target) = self.target(id).filter(|_| self.remote(id).is_some()) else {
+            return self.any(Region::is_low_on_disk);
+        };
+        match target.leader() {
+            Some(leader) if leader != self.store.id => {
+                let asked = self.ask::<Sight>(leader, id, About::Look(Look::default()));
+                matches!(timeout(LOOK_PATIENCE, asked).await, Ok(Ok(sight)) if sight.is_low_on_disk)
+            }
+            _ => target
+                .replica()
+                .is_some_and(|region| region.is_low_on_disk()),
+        }
     }
 
     /// Asks all seats for the leader, in the background. A replica needs no help.

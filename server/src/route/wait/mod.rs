@@ -7,16 +7,19 @@
 //! No element is taken twice. One that was taken for a client that cannot get it any more is put back by the client's Store. Only that
 //! Store knows whether the client has got it. So if the Store dies, the elements that were on their way to it are lost.
 
+mod departure;
 mod put_back;
 mod there;
 
 use std::cell::Cell;
 use std::time::Duration;
 
-use tokio::time::Instant;
+use tokio::time::{Instant, sleep};
 
+pub(super) use self::departure::Abroad;
 use super::attempts::Place;
 use super::{Regions, Target, here};
+use crate::region::outcome::AGAIN;
 use crate::region::segment::Segment;
 use crate::region::{Served, Wait};
 use crate::session::Reads;
@@ -38,6 +41,15 @@ impl Regions {
             if !is_first.replace(false) && is_ready(released()).await {
                 return Ok(None);
             }
+            let _permit = match region {
+                Target::Replica(_) => None,
+                Target::Remote(_) => tokio::select! {
+                    biased;
+                    permit = self.permit() => Some(permit.ok_or(AGAIN)?),
+                    () = released() => return Ok(None),
+                    () = sleep(patience.map_or(Duration::MAX, |it| it.saturating_sub(begun.elapsed()))) => return Ok(None),
+                },
+            };
             let waited = begun.elapsed();
             let wait = Wait {
                 waited,

@@ -114,15 +114,15 @@ impl Sent {
             .await
     }
 
-    /// Ready when the client should come anew: see [`RENEWAL_INTERVAL`]. New seats are a reason too.
+    /// Ready when the client should come anew: see [`RENEWAL_INTERVAL`]. New seats are a reason too, and so is this Store's departure.
     async fn until_renewal(&self) {
         let Target::Remote(remote) = &self.target else {
             return std::future::pending().await;
         };
         let (before, mut changes) = (remote.placement(), self.regions.subscribe());
         let reseated = async {
-            while remote.placement().taken().eq(before.taken()) && changes.changed().await.is_ok() {
-            }
+            let stays = || remote.placement().taken().eq(before.taken()) && !self.regions.departs();
+            while stays() && changes.changed().await.is_ok() {}
         };
         let _ = timeout(RENEWAL_INTERVAL, reseated).await;
         // So the next claim begins at a recent entry.

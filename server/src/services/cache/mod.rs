@@ -16,6 +16,7 @@ use std::time::{Duration, Instant};
 use storage::dataset::CACHE_SETTING;
 use storage::ids::FIRST_REGION;
 use storage::proto::command::SettingChange;
+use storage::proto::remote::question::About;
 
 use super::{Shared, settings};
 use crate::config::Settings;
@@ -49,18 +50,30 @@ async fn keep_room_in(shared: &Shared, region: &Region) -> Infallible {
         };
         if !leads {
             evictor.give_up(region);
+            tell_excess(shared, region).await;
         }
         if !leads || !is_known || !evictor.make_room(region).await {
-            let interval = match keeper.is_settled && !evictor.is_over() {
-                true if keeper.is_plain_store => beat::SLOW,
-                true => SETTLED_INTERVAL,
-                false => INTERVAL,
-            };
+            let interval =
+                match keeper.is_settled && !evictor.is_over() && region.excess().is_none() {
+                    true if keeper.is_plain_store => beat::SLOW,
+                    true => SETTLED_INTERVAL,
+                    false => INTERVAL,
+                };
             tokio::select! {
                 () = beat::next(interval) => {}
                 () = region.until_eviction_is_due() => {}
             }
         }
+    }
+}
+
+async fn tell_excess(shared: &Shared, region: &Region) {
+    if let Some((excess, leader)) = region.excess().zip(region.leader()) {
+        let told = shared
+            .regions
+            .ask::<()>(leader, region.id(), About::Excess(excess));
+        // It is told again at the next look.
+        let _ = tokio::time::timeout(SETTLED_INTERVAL, told).await;
     }
 }
 

@@ -57,6 +57,7 @@ pub async fn answer(shared: &Shared, id: RegionId, poll: Poll) -> Result<News, F
     Ok(News {
         up_to: reading.up_to.get(),
         last_commit: reading.last_commit,
+        has_had_slots: reading.has_had_slots,
         leads: region.leads(),
         messages_after: reading.messages_after.get(),
         events_after: reading.events_after.get(),

@@ -38,6 +38,7 @@ pub(in crate::services) async fn follow(shared: Arc<Shared>, remote: Arc<Remote>
         met: None,
         heard_at: Instant::now(),
         wished: None,
+        relied_on_replica: false,
     };
     feed.note_met(0);
     tokio::select! {
@@ -62,6 +63,8 @@ struct Feed<'f> {
     heard_at: Instant,
     /// When, for what, and of which replicas it has wished last.
     wished: Option<(Instant, Needs, Arc<Placement>)>,
+    /// Since the last answer with changes, a replica here has told them. When it ends, it may be behind `position`.
+    relied_on_replica: bool,
 }
 
 impl Feed<'_> {
@@ -78,6 +81,7 @@ impl Feed<'_> {
                 self.heard_at = Instant::now();
                 continue;
             };
+            self.relied_on_replica |= needs.changes && target.replica().is_some();
             let needs = Needs {
                 changes: needs.changes && target.replica().is_none(),
                 ..needs
@@ -176,7 +180,7 @@ impl Feed<'_> {
     /// The last entry whose messages are lost to subscribers, and whether changes are lost.
     fn gaps(&self, news: &News, needs: Needs) -> (Option<LogIndex>, bool) {
         // A Region that never had slots has nothing to tell.
-        if news.last_commit == 0 && news.items.is_empty() {
+        if !news.has_had_slots && news.items.is_empty() {
             return (None, false);
         }
         // Nobody expects the events from before they were turned on.
@@ -200,7 +204,8 @@ impl Feed<'_> {
             let reason = format!("the leader of Region {id} does not have them any more");
             pubsub::have_missed(shared, Said::InEntry(id, lost), &reason);
         }
-        if has_lost_changes {
+        let replica_has_ended = needs.changes && std::mem::take(&mut self.relied_on_replica);
+        if has_lost_changes || replica_has_ended {
             tracking.replaced();
         }
         // Invalidations come first, because messages may have to wait for another Region.

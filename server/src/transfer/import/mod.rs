@@ -34,7 +34,8 @@ use bytes::BytesMut;
 use storage::ids::{DB_COUNT, DbIndex};
 use storage::level::Level;
 use storage::proto::command::Request;
-use storage::proto::shard::SlotRange;
+use storage::proto::shard::step::Action;
+use storage::proto::shard::{Empty, SlotRange};
 use storage::rdb::file::FileReader;
 use tokio::sync::{mpsc, oneshot};
 use tokio::task::JoinSet;
@@ -42,8 +43,10 @@ use tokio::time::timeout;
 
 use crate::config::AppendFsync;
 use crate::health::report::{Reports, Topic};
+use crate::region::outcome::Failure;
 use crate::services::Shared;
 use crate::services::imports::{Importing, Totals};
+use ::commands::error::CommandError;
 use feed::{Feed, Others};
 use replay::Replay;
 use source::Source;
@@ -135,6 +138,22 @@ async fn whole(shared: &Shared, order: Order<'_>) -> anyhow::Result<()> {
     let settings = shared.store.config.snapshot();
     if settings.appendfsync != AppendFsync::Always {
         settled(shared).await;
+        for remote in shared
+            .regions
+            .targets()
+            .iter()
+            .filter(|it| it.replica().is_none())
+        {
+            // A step is synced on a majority, and with it all entries before.
+            match shared
+                .regions
+                .step_surely(remote.id(), Action::Look(Empty {}))
+                .await
+            {
+                Ok(_) | Err(Failure::Elsewhere) => {}
+                Err(failure) => return Err(CommandError::from(failure).into()),
+            }
+        }
         for region in shared.regions.each() {
             // The keys of a Region that has ended were synced when they moved.
             if let Err(error) = region.checkpoint().await

@@ -132,6 +132,44 @@ fn clients_of_a_node_that_has_lost_a_seat_can_wait() {
     }
 }
 
+/// The queue is never empty, so a job is on its way to the node at any time.
+#[test]
+fn the_removal_of_a_node_loses_no_job() {
+    const WORKERS: usize = 16;
+    let mut cluster = Placed::start(4, &[]);
+    let (lacking, region, tag) = cluster.remote();
+    let mut other = cluster.client(region.leader);
+    let fill = "for i = 1, 100000 do redis.call('rpush', KEYS[1], i) end return 100000";
+    let jobs: usize = other
+        .text(&["EVAL", fill, "1", &tag])
+        .parse()
+        .expect("a number");
+    let workers: Vec<_> = (0..WORKERS)
+        .map(|_| {
+            let (mut client, tag) = (cluster.client(lacking), tag.clone());
+            let mut gets_one = move || {
+                client
+                    .call(&["BLPOP", &tag, "0"])
+                    .is_ok_and(|reply| !reply.is_error())
+            };
+            std::thread::spawn(move || (0..).take_while(|_| gets_one()).count())
+        })
+        .collect();
+    assert_eq!(
+        say(&mut other, &format!("RAFT.NODE REMOVE {lacking}")),
+        "OK"
+    );
+    let taken: usize = workers
+        .into_iter()
+        .map(|it| it.join().expect("it ends"))
+        .sum();
+    cluster.node(lacking).kill();
+    assert_eq!(
+        say(&mut other, &format!("LLEN {tag}")),
+        (jobs - taken).to_string()
+    );
+}
+
 /// The write reaches a leader that never answers. The replicas tell that it is lost, so it is sent again.
 #[test]
 fn a_write_to_a_frozen_leader_is_executed_once() {

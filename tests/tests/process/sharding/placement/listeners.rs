@@ -1,7 +1,7 @@
 //! Subscribers and tracking clients of a node that lacks the Region of their keys.
 
 use resp::Frame;
-use tests::process::Client;
+use tests::process::{Client, until};
 
 use super::super::say;
 use super::Placed;
@@ -100,4 +100,29 @@ fn copies_are_invalidated_through_a_failover() {
         assert_eq!(invalidated(&mut reader).as_ref(), Some(key));
         assert_eq!(invalidated(&mut prefixes).as_ref(), Some(key));
     }
+}
+
+/// Its replica may not have executed the last writes. The slots stay, so nothing else invalidates the copies.
+#[test]
+fn copies_are_invalidated_when_a_region_leaves_the_node() {
+    let cluster = Placed::start(4, &[]);
+    let regions_of = |id| {
+        cluster
+            .until_balanced()
+            .iter()
+            .filter(|it| it.nodes.contains(&id))
+            .count()
+    };
+    let mut reader = cluster.client(1);
+    reader.call(&["HELLO", "3"]).expect("a reply");
+    assert_eq!(say(&mut reader, "CLIENT TRACKING ON"), "OK");
+    assert_eq!(say(&mut reader, "GET key"), "(nil)");
+    assert_eq!(
+        say(&mut cluster.client(2), "RAFT.CLUSTER SET shard-replicas 2"),
+        "OK"
+    );
+    until("the node has lost a Region", || {
+        (regions_of(1) == 2).then_some(())
+    });
+    assert_eq!(invalidated(&mut reader), None);
 }

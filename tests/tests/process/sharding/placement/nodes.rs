@@ -177,3 +177,48 @@ fn a_sharded_cluster_gets_seats_and_becomes_one_region_again() {
         });
     }
 }
+
+/// A node with more Regions than the others is in the same place as one with less memory.
+#[test]
+fn a_cache_fits_its_smallest_node_and_keeps_keys_in_all_regions() {
+    const SMALL_BYTES: usize = 8 << 20;
+    let cache = [
+        "--maxmemory",
+        "24mb",
+        "--maxmemory-policy",
+        "allkeys-lru",
+        "--evict-stored-data",
+        "yes",
+    ];
+    let cluster = Placed::start(4, &cache);
+    let (regions, mut small, mut client) = (
+        cluster.until_balanced(),
+        cluster.client(4),
+        cluster.client(1),
+    );
+    assert_eq!(
+        say(&mut small, &format!("CONFIG SET maxmemory {SMALL_BYTES}")),
+        "OK"
+    );
+    let (tags, value) = (
+        Vec::from_iter(regions.iter().map(|it| it.tag())),
+        "x".repeat(8000),
+    );
+    for (number, tag) in tags.iter().cycle().take(4000).enumerate() {
+        assert_eq!(
+            client.text(&["SET", &format!("{tag}{number}"), &value]),
+            "OK"
+        );
+    }
+    let own = regions.iter().filter(|it| it.nodes.contains(&4));
+    let kept = until("the small node's data fits", || {
+        let bytes = own
+            .clone()
+            .map(|it| client.lines(&["KEYS", &format!("{}*", it.tag())]).len() * value.len());
+        Some(bytes.collect::<Vec<_>>()).filter(|kept| kept.iter().sum::<usize>() <= SMALL_BYTES)
+    });
+    assert!(
+        kept.iter().all(|bytes| *bytes > SMALL_BYTES / 6),
+        "{kept:?}"
+    );
+}
