@@ -66,7 +66,7 @@ const MAY_USE: &[(&str, &str)] = &[
     ),
     (
         "cluster",
-        "services route region store raftstore transport os config acl",
+        "health services route region store raftstore transport os config acl",
     ),
     (
         "health",

@@ -49,7 +49,7 @@ pub struct KeyEvents(u32);
 
 impl KeyEvents {
     /// Those of these letters that exist.
-    pub const fn of(letters: &[u8]) -> Self {
+    const fn of(letters: &[u8]) -> Self {
         let (mut bits, mut at) = (0, 0);
         while at < letters.len() {
             bits |= bit(letters[at]);
@@ -86,7 +86,8 @@ impl KeyEvents {
         self.has_letter(channel as u8)
     }
 
-    fn parse(text: &str) -> Result<Self, String> {
+    /// Reads what `Display` writes.
+    pub fn parse(text: &str) -> Result<Self, String> {
         let bits = text.bytes().try_fold(0, |bits, letter| match letter {
             b'A' => Ok(bits | ALL.0),
             _ if LETTERS.contains(&letter) => Ok(bits | bit(letter)),

@@ -249,8 +249,9 @@ impl Peer {
         for message in ready.take_persisted_messages() {
             self.send(message, now, out);
         }
-        if waited {
-            // Raft has heard of another leader or term since: what follows comes with the next Ready.
+        // Raft has heard of another leader or term since, or this leader has executed its own removal and still has messages to send.
+        // What follows comes with the next Ready.
+        if waited || (!self.is_leader() && !self.raw.raft.msgs.is_empty()) {
             let number = ready.number();
             self.raw.advance_append_async(ready);
             self.raw.on_persist_ready(number);

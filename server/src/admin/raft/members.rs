@@ -215,7 +215,7 @@ async fn leaves_all_regions(shared: &Shared, store: StoreId) -> CommandResult<bo
         return Ok(false);
     }
     outlook::check_removal(shared, store)?;
-    outlook::check_room(shared, store).await?;
+    outlook::check_drain(shared, store).await?;
     let leaving = Action::Leaving(Leaving {
         store: store.get(),
         is_over: false,

@@ -97,10 +97,11 @@ pub(super) async fn of_removal(shared: &Shared, store: StoreId) -> CommandResult
     let now = Outlook::of(shared);
     let then = now.without(store);
     let drain = Drain::of(shared, store).await;
+    let obstacle = drain.as_ref().and_then(Drain::obstacle);
     let verdict = match &status {
         status if status.leader.is_none() => "Now it would be refused: nobody leads.".to_owned(),
-        _ if drain.as_ref().is_some_and(|it| !it.fits()) => {
-            "It would be refused: add a node, or free disk space, before.".to_owned()
+        _ if obstacle.is_some() => {
+            format!("It would be refused. {}.", obstacle.unwrap_or_default())
         }
         _ if !member.voter => "It has no vote: nothing changes for the others.".to_owned(),
         _ if !then.goes_on() => {
@@ -125,6 +126,8 @@ struct Drain {
     bytes: u64,
     /// On the other nodes that answer.
     free_bytes: u64,
+    /// One of them without a majority, so that it cannot be copied.
+    stopped: Option<u64>,
 }
 
 impl Drain {
@@ -151,15 +154,28 @@ impl Drain {
             .iter()
             .filter(|(_, it)| it.seat_of(store).is_some());
         let others = reports.iter().filter(|it| it.store_id != store.get());
+        let voters = Outlook::of(shared).voters;
+        let answers = |store: &StoreId| voters.contains(&(*store, true));
+        let stopped = own
+            .clone()
+            .find(|(_, it)| it.taken().filter(answers).count() <= it.taken().count() / 2);
         Some(Self {
+            stopped: stopped.map(|(id, _)| *id),
             regions: own.clone().count(),
             bytes: own.map(|(id, _)| bytes_of(*id)).sum(),
             free_bytes: others.fold(0, |sum, it| sum.saturating_add(it.free_disk_bytes)),
         })
     }
 
-    fn fits(&self) -> bool {
-        self.bytes <= self.free_bytes
+    /// What the operator has to do first.
+    fn obstacle(&self) -> Option<String> {
+        match self.stopped {
+            Some(id) => Some(format!(
+                "Region {id} has no majority, so it cannot be copied. Start its nodes again before"
+            )),
+            None => (self.bytes > self.free_bytes)
+                .then(|| "Add a node, or free disk space, before".to_owned()),
+        }
     }
 }
 
@@ -173,12 +189,15 @@ impl fmt::Display for Drain {
     }
 }
 
-/// Refuses a removal if the other nodes have no room for the node's Regions.
-pub(super) async fn check_room(shared: &Shared, store: StoreId) -> CommandResult {
-    match Drain::of(shared, store).await.filter(|it| !it.fits()) {
+/// Refuses a removal if the node's Regions cannot be copied to the others.
+pub(super) async fn check_drain(shared: &Shared, store: StoreId) -> CommandResult {
+    match Drain::of(shared, store)
+        .await
+        .and_then(|it| it.obstacle().zip(Some(it)))
+    {
         None => Ok(()),
-        Some(drain) => Err(CommandError::reply(format!(
-            "ERR node {store} stays: {drain}. Add a node, or free disk space, before"
+        Some((obstacle, drain)) => Err(CommandError::reply(format!(
+            "ERR node {store} stays: {drain}. {obstacle}"
         ))),
     }
 }

@@ -2,6 +2,7 @@
 
 use std::sync::Arc;
 
+use raft::eraftpb::{ConfChangeSingle, ConfChangeType, ConfChangeV2};
 use storage::engine::memory::MemoryEngine;
 use storage::engine::{Durability, Engines, Reader};
 use storage::ids::{PeerId, RegionId};
@@ -184,4 +185,43 @@ fn a_message_for_a_former_seat_is_ignored() {
         peer.is_of_other_seat(&message)
     });
     assert_eq!(is_of_other_seat, [true, false, false]);
+}
+
+/// It tells the others of the commit, and steps down, in one Ready.
+#[test]
+fn a_leader_survives_its_own_removal() {
+    let mut node = Node::new(Durability::Synced);
+    for (change_type, node_id) in [
+        (ConfChangeType::AddNode, 2),
+        (ConfChangeType::RemoveNode, 1),
+    ] {
+        let change = ConfChangeSingle {
+            change_type,
+            node_id,
+            ..Default::default()
+        };
+        let change = ConfChangeV2 {
+            changes: vec![change].into(),
+            ..Default::default()
+        };
+        node.peers[0]
+            .raw
+            .propose_conf_change(Vec::new(), change)
+            .expect("proposed");
+        node.round([]);
+        let applied = node.peers[0].raw.raft.raft_log.committed;
+        node.peers[0].raw.advance_apply_to(applied);
+    }
+    let raw = &mut node.peers[0].raw;
+    let mut acknowledgement = Message {
+        from: 2,
+        to: 1,
+        term: raw.raft.term,
+        index: raw.raft.raft_log.last_index(),
+        ..Default::default()
+    };
+    acknowledgement.set_msg_type(MessageType::MsgAppendResponse);
+    raw.step(acknowledgement).expect("taken");
+    assert_eq!(node.round([]).0, [1, 0, 0]);
+    assert!(!node.peers[0].is_leader());
 }

@@ -23,7 +23,7 @@ pub async fn answer(shared: &Shared, id: RegionId, poll: Poll) -> Result<News, F
     let history = region.notices().history().ok_or(AGAIN)?;
     let (after, key_events) = (
         LogIndex(poll.after),
-        KeyEvents::of(poll.key_events.as_bytes()),
+        KeyEvents::parse(&poll.key_events).unwrap_or_default(),
     );
     let unrecorded = history.want(Wishes {
         events: key_events.is_any(),

@@ -40,7 +40,7 @@ fn key_events_arrive_once_and_in_order_through_a_failover() {
     say(&mut writer, &format!("SET {tag}old 1"));
     let mut subscriber = subscriber(&cluster, lacking, "__keyevent@0__:set");
     assert_eq!(
-        say(&mut writer, "CONFIG SET notify-keyspace-events E$"),
+        say(&mut writer, "CONFIG SET notify-keyspace-events EA"),
         "OK"
     );
     for number in 0..200 {

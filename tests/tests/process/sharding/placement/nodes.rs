@@ -222,3 +222,17 @@ fn a_cache_fits_its_smallest_node_and_keeps_keys_in_all_regions() {
         "{kept:?}"
     );
 }
+
+#[test]
+fn a_node_stays_while_a_region_of_it_has_no_majority() {
+    let mut cluster = Placed::start(3, &["--shard-replicas", "1"]);
+    cluster.node(3).kill();
+    let mut client = cluster.client(1);
+    for order in ["RAFT.NODE REMOVE 3 DRYRUN", "RAFT.NODE REMOVE 3"] {
+        until("it is refused", || {
+            say(&mut client, order)
+                .contains("has no majority")
+                .then_some(())
+        });
+    }
+}
