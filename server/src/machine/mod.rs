@@ -182,7 +182,7 @@ impl Machine {
     ) -> storage::Result<Self> {
         let machine = Self {
             notices: Arc::new(self.notices.beside(&dataset, has_seats)),
-            pressure: Arc::new(self.pressure.beside()),
+            pressure: Arc::new(self.pressure.beside(has_seats)),
             called: Arc::clone(&self.called),
             tracking: Arc::clone(&self.tracking),
             users: Arc::clone(&self.users),

@@ -70,7 +70,7 @@ struct Member {
 
 impl Default for Pressure {
     fn default() -> Self {
-        Self::of(Arc::default())
+        Self::of(Arc::default(), false)
     }
 }
 
@@ -107,16 +107,17 @@ impl Gauge {
 }
 
 impl Pressure {
-    fn of(store: Arc<Common>) -> Self {
-        let member = Member::default();
+    fn of(store: Arc<Common>, has_seats: bool) -> Self {
+        let mut member = Member::default();
+        member.usage.has_seats = has_seats;
         let own = Arc::clone(&member.gauge);
         store.regions.lock().push(member);
         Self { own, store }
     }
 
     /// Of another Region of this Store.
-    pub(super) fn beside(&self) -> Self {
-        Self::of(Arc::clone(&self.store))
+    pub(super) fn beside(&self, has_seats: bool) -> Self {
+        Self::of(Arc::clone(&self.store), has_seats)
     }
 
     /// Whether the Store has other Regions.
@@ -168,6 +169,7 @@ impl Pressure {
                     bytes,
                     evictable_bytes,
                     intake_bytes,
+                    ..own.usage
                 },
                 is_moving,
             );

@@ -5,6 +5,7 @@
 //! their quotas evict. A small Region has a floor, so a flood elsewhere does not take its keys.
 //!
 //! Leaders on different Stores may disagree, and a Region may have no leader. So beyond a slack all Regions above the floor evict.
+//! A Region with seats does not. The others hear of the excess later than one that is led here, which would lose all its keys.
 
 /// The floors of all Regions together are the limit divided by this.
 const FLOOR_PARTS: u64 = 4;
@@ -18,6 +19,7 @@ pub(super) struct Usage {
     pub(super) evictable_bytes: u64,
     /// By how much it has grown lately, whatever was deleted in between.
     pub(super) intake_bytes: u64,
+    pub(super) has_seats: bool,
 }
 
 /// The sums from which each Region's part follows.
@@ -37,6 +39,7 @@ impl Division {
             limit,
             floor: limit / FLOOR_PARTS / regions.len() as u64,
             all: Usage {
+                has_seats: false,
                 bytes: sum(&|it| it.bytes),
                 evictable_bytes: sum(&|it| it.evictable_bytes),
                 intake_bytes: sum(&|it| it.intake_bytes),
@@ -71,6 +74,7 @@ impl Division {
         match self.above_quotas {
             // Those above their quotas have no key that may go.
             0 => by_size(self.over() + spare),
+            all if region.has_seats => scale(self.over() + spare, self.above_quota(region), all),
             all => scale(self.over() + spare, self.above_quota(region), all).max(by_size(
                 self.over().saturating_sub(self.limit / SLACK_PARTS),
             )),
@@ -113,6 +117,7 @@ mod tests {
             bytes,
             evictable_bytes,
             intake_bytes,
+            has_seats: false,
         });
         let division = Division::new(24_000, regions.into_iter());
         regions.map(|region| division.part(region, 0))

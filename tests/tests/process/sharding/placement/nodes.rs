@@ -218,7 +218,7 @@ fn a_cache_fits_its_smallest_node_and_keeps_keys_in_all_regions() {
         Some(bytes.collect::<Vec<_>>()).filter(|kept| kept.iter().sum::<usize>() <= SMALL_BYTES)
     });
     assert!(
-        kept.iter().all(|bytes| *bytes > SMALL_BYTES / 6),
+        kept.iter().all(|bytes| *bytes > SMALL_BYTES / 12),
         "{kept:?}"
     );
 }
