@@ -63,6 +63,9 @@ const PAUSE_RETRY_INTERVAL: Duration = Duration::from_millis(10);
 /// The response has one reply for each command, in order.
 pub type Answer = Result<RaftCmdResponse, Failure>;
 
+/// For so long a look at a Region's data waits for a writer.
+const LOCK_PATIENCE: Duration = Duration::from_millis(10);
+
 /// The Regions of a Store. Clones share them.
 #[derive(Clone)]
 pub struct Regions {
@@ -226,6 +229,29 @@ impl Regions {
         let target = Target::Replica(Arc::clone(region));
         self.held_in(&target, true, |_| async { Ok(region.barrier().await?) })
             .await
+    }
+
+    /// Whether all keys of this Store are in memory, and take no more than `limit` bytes. False also if a Region is busy.
+    pub async fn data_fits(&self, limit: u64) -> bool {
+        let bytes = |region: &Arc<Region>| {
+            let dataset = region
+                .try_memory(LOCK_PATIENCE)
+                .filter(|it| !it.has_cold_keys())?;
+            Some(if dataset.is_empty() {
+                0
+            } else {
+                dataset.data_bytes()
+            })
+        };
+        let fits = || {
+            self.each()
+                .iter()
+                .map(bytes)
+                .sum::<Option<u64>>()
+                .is_some_and(|all| all <= limit)
+        };
+        // This Store may lag in the Regions that it does not lead.
+        fits() && self.catch_up().await.is_ok() && fits()
     }
 
     /// The Regions besides the Root, without those that have no slots, expect none, and have no leader: they are about to begin or end.

@@ -2,7 +2,10 @@
 /// The comment behind each names its answer.
 #[derive(Clone, PartialEq, ::prost::Message)]
 pub struct Question {
-    #[prost(oneof = "question::About", tags = "1, 2, 3, 4, 5, 6, 7, 8, 9, 10, 11, 12")]
+    #[prost(
+        oneof = "question::About",
+        tags = "1, 2, 3, 4, 5, 6, 7, 8, 9, 10, 11, 12, 13"
+    )]
     pub about: ::core::option::Option<question::About>,
 }
 /// Nested message and enum types in `Question`.
@@ -44,6 +47,9 @@ pub mod question {
         /// none
         #[prost(message, tag = "12")]
         Excess(super::Excess),
+        /// a bool: whether all of the Store's data is in memory, within these bytes
+        #[prost(uint64, tag = "13")]
+        Fits(u64),
     }
 }
 #[derive(Clone, Copy, PartialEq, Eq, Hash, ::prost::Message)]

@@ -188,3 +188,20 @@ fn a_client_is_told_of_its_own_write_together_with_the_reply() {
         }
     }
 }
+
+#[test]
+fn a_node_that_is_removed_disconnects_its_caches() {
+    let cluster = Cluster::start(&[]);
+    let leader = cluster.leader(None);
+    let removed = (leader + 1) % 3;
+    let mut cache = Cache::of(&cluster.nodes[removed]);
+    cache.get("k", &["GET", "k"]);
+    let id = cluster.nodes[removed].client().info("raft", "raft_node_id");
+    assert_eq!(
+        cluster.nodes[leader]
+            .client()
+            .text(&["RAFT.NODE", "REMOVE", &id]),
+        "OK"
+    );
+    until("it is disconnected", || cache.client.call(&["PING"]).err());
+}

@@ -66,6 +66,7 @@ impl Regions {
                 region()?.heed_excess(excess);
                 Vec::new()
             }
+            About::Fits(limit) => self.data_fits(limit).await.encode_to_vec(),
             // `services` answers these.
             About::Poll(_) | About::Loan(_) => return Err(AGAIN),
         })

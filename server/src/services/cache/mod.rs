@@ -9,10 +9,10 @@ pub mod mark;
 mod vote;
 
 use std::convert::Infallible;
-use std::sync::Arc;
 use std::sync::atomic::Ordering;
 use std::time::{Duration, Instant};
 
+use futures_util::future::join_all;
 use storage::dataset::CACHE_SETTING;
 use storage::ids::FIRST_REGION;
 use storage::proto::command::SettingChange;
@@ -140,37 +140,43 @@ impl Keeper {
 
 /// Whether the cluster is sharded, and the operator agrees to evict or nothing that a store has taken in is lost.
 async fn may_become_sharded_cache(shared: &Shared) -> bool {
-    // All keys are in memory, within the limit.
-    let fits = || {
-        let bytes = |region: &Arc<Region>| {
-            let dataset = region
-                .try_memory(INTERVAL)
-                .filter(|it| !it.has_cold_keys())?;
-            Some(if dataset.is_empty() {
-                0
-            } else {
-                dataset.data_bytes()
-            })
-        };
-        let all: Option<u64> = shared.regions.each().iter().map(bytes).sum();
-        all.is_some_and(|all| all <= shared.store.config.load().maxmemory_bytes)
+    let (regions, settings) = (&shared.regions, shared.store.config.snapshot());
+    let limit = settings.maxmemory_bytes;
+    regions.is_sharded()
+        && (settings.evict_stored_data
+            || (regions.data_fits(limit).await && fits_on_all_others(shared, limit).await))
+}
+
+/// Without seats, all Stores have the same data.
+async fn fits_on_all_others(shared: &Shared, limit: u64) -> bool {
+    let Some(transport) = shared
+        .store
+        .transport()
+        .filter(|_| shared.regions.is_placed())
+    else {
+        return true;
     };
-    let is_agreed = shared.store.config.load().evict_stored_data;
-    if shared.regions.is_placed() {
-        // This Store cannot tell what the others have taken in.
-        return is_agreed;
+    let ask = |store| {
+        shared
+            .regions
+            .ask::<bool>(store, FIRST_REGION, About::Fits(limit))
+    };
+    let fits = join_all(transport.others().into_iter().map(ask))
+        .await
+        .iter()
+        .all(|answer| *answer == Ok(true));
+    if !fits {
+        tokio::time::sleep(SETTLED_INTERVAL).await;
     }
-    // This Store may lag in the Regions that it does not lead.
-    shared.regions.is_sharded()
-        && (is_agreed || (fits() && shared.regions.catch_up().await.is_ok() && fits()))
+    fits
 }
 
 /// Notes for the findings whether this Store leads, and may not evict data that exceeds its limit.
 fn note_held_back(shared: &Shared, stand: &Stand) {
     let leads = shared.regions.root().leads();
     let was = shared.eviction_is_held_back.load(Ordering::Relaxed);
-    // Memory falls below the limit for a moment when objects are dropped.
-    let goes_on = was
+    // Memory falls below the limit for a moment when objects are dropped. And the Root of a placed cluster has no keys.
+    let goes_on = (was || shared.regions.is_placed())
         && stand.is_meant_as_cache
         && !stand.is_cache
         && (stand.has_cold_keys || shared.regions.any(Region::may_be_cold));

@@ -142,6 +142,12 @@ pub fn heed(shared: &Arc<Shared>, store: StoreId, sign: Sign) {
     let verdict = (shared.pubsub.contact.hearing.lock().entry(store))
         .or_default()
         .note(sign, now);
+    if matches!(sign, Sign::Removed) {
+        shared
+            .store
+            .background
+            .spawn(await_own_removal(Arc::clone(shared)));
+    }
     match verdict {
         Verdict::NothingMissed => {}
         Verdict::MayHaveMissed => {
@@ -161,12 +167,27 @@ async fn await_return(shared: Arc<Shared>, store: StoreId, since: Instant, parte
     let hearing = &shared.pubsub.contact.hearing;
     if hearing.lock().get(&store).and_then(Hearing::silent_since) == Some(since) {
         // Who has come since then knows no better Store, and is told when the silence ends.
-        let mut listeners = shared.pubsub.broker.clients(Said::Now);
-        // Who keeps copies would not hear of changes either.
-        listeners.extend(shared.store.tracking.all());
-        let reason = format!("node {store} cannot be heard");
-        disconnect(&shared, listeners, parted, &reason);
+        disconnect_all(&shared, parted, &format!("node {store} cannot be heard"));
     }
+}
+
+/// A removal ends the links at both ends. The Store that was removed may learn a moment later that it is the one.
+async fn await_own_removal(shared: Arc<Shared>) {
+    tokio::time::sleep(RETURN_LIMIT).await;
+    if shared.regions.was_removed() {
+        disconnect_all(
+            &shared,
+            Instant::now(),
+            "this node was removed from the cluster",
+        );
+    }
+}
+
+/// Who keeps copies would not hear of changes either.
+fn disconnect_all(shared: &Shared, before: Instant, reason: &str) {
+    let mut listeners = shared.pubsub.broker.clients(Said::Now);
+    listeners.extend(shared.store.tracking.all());
+    disconnect(shared, listeners, before, reason);
 }
 
 /// Closes the connections of those among `listeners` that connected before a moment.

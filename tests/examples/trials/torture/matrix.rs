@@ -11,7 +11,6 @@ use parking_lot::Mutex;
 use rand::SeedableRng as _;
 use rand::seq::SliceRandom as _;
 use rand_chacha::ChaCha8Rng;
-use tests::process::wait_for_equal_digests;
 
 use crate::torture::events::{Event, Play, Target, start_cluster};
 use crate::torture::nodes::FreePorts;
@@ -227,7 +226,7 @@ impl Scene {
         let result = play.run(&self.rows);
         *story = stage.story();
         *verdicts = result?;
-        wait_for_equal_digests(&stage.serving_addresses());
+        super::shards::wait_for_equal_replicas(&stage.serving_addresses(), terms.placed);
         Ok(())
     }
 }

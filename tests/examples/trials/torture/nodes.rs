@@ -6,9 +6,7 @@ use std::process::ExitStatus;
 use std::sync::Arc;
 
 use rustix::process::Signal;
-use tests::process::{
-    Client, Server, free_port, have_equal_digests, until, wait_for_equal_digests,
-};
+use tests::process::{Client, Server, free_port, until};
 
 use crate::torture::network::{Network, Ports};
 use crate::torture::shards::{self, Moves};
@@ -418,24 +416,7 @@ impl Nodes {
 
     /// Waits until all nodes that have a Region have the same data there.
     pub(crate) fn wait_for_equal_digests(&self) {
-        if !self.is_placed() {
-            return wait_for_equal_digests(&self.addresses());
-        }
-        let ids: Vec<u64> = (0..self.count()).map(|place| self.id(place)).collect();
-        // The seats may still change, because a node that was away gets its share again.
-        until("the replicas of each Region are equal", || {
-            let is_equal = |(region, seated): &(String, Vec<u64>)| {
-                let places = (0..self.count()).filter(|place| seated.contains(&ids[*place]));
-                have_equal_digests(
-                    &places.map(|it| self.address(it)).collect::<Vec<_>>(),
-                    &[region],
-                )
-            };
-            shards::placements(self.address(0))
-                .iter()
-                .all(is_equal)
-                .then_some(())
-        });
+        shards::wait_for_equal_replicas(&self.addresses(), self.is_placed());
     }
 
     fn server(&mut self, place: usize) -> &mut Server {

@@ -8,7 +8,7 @@ use std::thread::{self, JoinHandle};
 use std::time::Duration;
 
 use storage::ids::SLOT_COUNT;
-use tests::process::{Client, until};
+use tests::process::{Client, have_equal_digests, until, wait_for_equal_digests};
 
 use crate::torture::stage::{call, text};
 
@@ -96,6 +96,31 @@ pub(crate) fn placements(node: SocketAddr) -> Vec<(String, Vec<u64>)> {
         Some((region.to_owned(), ids.collect()))
     };
     status.lines().filter_map(placement).collect()
+}
+
+/// Waits until those of these nodes that have a Region have the same data there.
+pub(crate) fn wait_for_equal_replicas(nodes: &[SocketAddr], is_placed: bool) {
+    if !is_placed {
+        return wait_for_equal_digests(nodes);
+    }
+    let id = |node: &SocketAddr| {
+        let info = until("a node tells its id", || ask(*node, "INFO raft"));
+        info.lines()
+            .find_map(|line| line.strip_prefix("raft_node_id:")?.parse().ok())
+            .expect("an id")
+    };
+    let ids: Vec<u64> = nodes.iter().map(id).collect();
+    let is_equal = |(region, seated): &(String, Vec<u64>)| {
+        let replicas = nodes.iter().zip(&ids).filter(|(_, id)| seated.contains(id));
+        have_equal_digests(
+            &replicas.map(|(node, _)| *node).collect::<Vec<_>>(),
+            &[region],
+        )
+    };
+    // The seats may still change, because a node that was away gets its share again.
+    until("the replicas of each Region are equal", || {
+        placements(nodes[0]).iter().all(is_equal).then_some(())
+    });
 }
 
 /// How many moves the nodes' logs in `dir` tell of: of slots that were done and given up, and of Regions to other nodes.

@@ -236,3 +236,26 @@ fn a_node_stays_while_a_region_of_it_has_no_majority() {
         });
     }
 }
+
+#[test]
+fn a_store_whose_data_fits_becomes_a_cache() {
+    let cluster = Placed::start(4, &[]);
+    let (mut client, value) = (cluster.client(1), "x".repeat(100_000));
+    assert_eq!(
+        say(
+            &mut client,
+            "RAFT.CLUSTER SET maxmemory 8mb maxmemory-policy allkeys-lru"
+        ),
+        "OK"
+    );
+    let is_cache = |node: &Server| node.dir().join("cache").exists();
+    until("it is a cache", || {
+        cluster.nodes.values().all(is_cache).then_some(())
+    });
+    for number in 0..300 {
+        assert_eq!(client.text(&["SET", &number.to_string(), &value]), "OK");
+    }
+    until("keys are evicted", || {
+        (client.lines(&["KEYS", "*"]).len() < 150).then_some(())
+    });
+}
