@@ -72,7 +72,10 @@ pub(super) fn start(stage: &Arc<Stage>) -> Result<Box<dyn Workload>, String> {
             true => MAXMEMORY_BYTES * 3 / stage.setting.places + 3 * REGION_BYTES,
             false => MAXMEMORY_BYTES + (stage.setting.places - 1) * REGION_BYTES,
         };
-        stage.ask(&format!("RAFT.CLUSTER SET maxmemory {bytes}"))?;
+        // The index of a fourth Region would take most of a node's room.
+        stage.ask(&format!(
+            "RAFT.CLUSTER SET maxmemory {bytes} shard-replace-after 600"
+        ))?;
     }
     fill(stage, "first", CAPACITY)?;
     let usage = Arc::<Mutex<Usage>>::default();
