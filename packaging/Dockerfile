@@ -20,7 +20,7 @@ RUN groupadd --system --gid 999 tinykv \
     && ln -s tinykv-entrypoint /usr/local/bin/redis-server \
     && ln -s tinykv-entrypoint /usr/local/bin/valkey-server \
     && apt-get update \
-    && apt-get install -y --no-install-recommends redis-tools ca-certificates \
+    && apt-get install -y --no-install-recommends redis-tools ca-certificates curl \
     && rm -rf /var/lib/apt/lists/*
 COPY --from=server --chmod=755 /tinykv-server /usr/local/bin/
 COPY --chmod=755 packaging/container/ /usr/local/bin/

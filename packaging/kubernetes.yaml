@@ -1,4 +1,4 @@
-# Three nodes. They need an image, and the Secret tinykv with the keys password and cluster-secret. See docs/installing.md.
+# Three nodes or more. They need an image, and the Secret tinykv with the keys password and cluster-secret. See docs/installing.md.
 
 # For clients. Any node that is ready serves any command.
 apiVersion: v1
@@ -36,12 +36,33 @@ spec:
     matchLabels:
       app.kubernetes.io/name: tinykv
 ---
+# A pod that stops reads the number of replicas, to tell a scale-down from a restart. It may do nothing else.
+apiVersion: v1
+kind: ServiceAccount
+metadata:
+  name: tinykv
+---
+apiVersion: rbac.authorization.k8s.io/v1
+kind: Role
+metadata:
+  name: tinykv
+rules:
+  - {apiGroups: [apps], resources: [statefulsets/scale], resourceNames: [tinykv], verbs: [get]}
+---
+apiVersion: rbac.authorization.k8s.io/v1
+kind: RoleBinding
+metadata:
+  name: tinykv
+roleRef: {apiGroup: rbac.authorization.k8s.io, kind: Role, name: tinykv}
+subjects:
+  - {kind: ServiceAccount, name: tinykv}
+---
 apiVersion: apps/v1
 kind: StatefulSet
 metadata:
   name: tinykv
 spec:
-  # As many as TINYKV_HOSTS names. Choose both before the first start.
+  # At least as many as TINYKV_HOSTS names. After kubectl scale, write the new number here: kubectl apply scales too.
   replicas: 3
   serviceName: tinykv-nodes
   # No node is ready before a majority runs.
@@ -57,9 +78,10 @@ spec:
       labels:
         app.kubernetes.io/name: tinykv
     spec:
-      automountServiceAccountToken: false
+      serviceAccountName: tinykv
       enableServiceLinks: false
-      terminationGracePeriodSeconds: 60
+      # A year. After a scale-down, a pod must run until the other nodes have its data. Other stops take a minute at most.
+      terminationGracePeriodSeconds: 31536000
       securityContext:
         runAsNonRoot: true
         runAsUser: 999
@@ -86,6 +108,9 @@ spec:
               valueFrom:
                 fieldRef:
                   fieldPath: metadata.namespace
+            - name: TINYKV_STATEFULSET
+              value: tinykv
+            # The founders: the first pods. Never change the list after the first start. Further pods join by themselves.
             - name: TINYKV_HOSTS
               value: >-
                 tinykv-0.tinykv-nodes.$(NAMESPACE).svc
@@ -101,11 +126,13 @@ spec:
             httpGet: {path: /healthz, port: metrics}
             periodSeconds: 2
             failureThreshold: 900
+            terminationGracePeriodSeconds: 60
           livenessProbe:
             httpGet: {path: /healthz, port: metrics}
             periodSeconds: 10
             timeoutSeconds: 5
             failureThreshold: 6
+            terminationGracePeriodSeconds: 60
           readinessProbe:
             httpGet: {path: /readyz, port: metrics}
             periodSeconds: 2

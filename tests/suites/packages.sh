@@ -10,7 +10,7 @@ TOOLS=$CACHE/packages-python/bin
 
 # isolated COMMAND...: its processes, mounts and network end with it.
 isolated() {
-    timeout -s KILL 600 unshare --net --mount --pid --fork --kill-child --mount-proc "$@" </dev/null
+    timeout -s KILL 1200 unshare --net --mount --pid --fork --kill-child --mount-proc "$@" </dev/null
 }
 
 # together FUNCTION...: runs them side by side, each to its end, and prints their output in order.
@@ -36,7 +36,7 @@ install_tools() {
         contents) tools=(man:man-db) ;;
         lint) tools=(lintian zsh fish) ;;
         system) tools=(mmdebstrap systemd-nspawn:systemd-container) ;;
-        containers) tools=(mmdebstrap buildah ip:iproute2 bwrap:bubblewrap) ;;
+        containers) tools=(mmdebstrap buildah ip:iproute2 bwrap:bubblewrap openssl) ;;
         *) fail "$1: the parts are contents, lint, system and containers" ;;
     esac
     for tool in python3 objdump:binutils "${tools[@]}"; do

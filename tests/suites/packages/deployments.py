@@ -2,7 +2,9 @@
 
 import os
 import re
+import signal
 from abc import ABC, abstractmethod
+from concurrent.futures import ThreadPoolExecutor
 from contextlib import closing
 from http.client import HTTPConnection
 from pathlib import Path
@@ -11,6 +13,7 @@ from typing import Any
 import redis
 import yaml
 
+from api import Api
 from engine import Container, Engine
 
 PACKAGING = Path(__file__).resolve().parents[3] / "packaging"
@@ -67,8 +70,8 @@ class Kubernetes(Deployment):
 
     def __init__(self, engine: Engine) -> None:
         super().__init__(engine)
-        documents = yaml.safe_load_all((PACKAGING / "kubernetes.yaml").read_text())
-        specs = {(document["kind"], document["metadata"]["name"]): document["spec"] for document in documents}
+        documents = {(it["kind"], it["metadata"]["name"]): it for it in yaml.safe_load_all((PACKAGING / "kubernetes.yaml").read_text())}
+        specs = {key: document["spec"] for key, document in documents.items() if "spec" in document}
         self.set = specs["StatefulSet", "tinykv"]
         self.pod = self.set["template"]["spec"]
         [self.spec] = self.pod["containers"]
@@ -83,6 +86,10 @@ class Kubernetes(Deployment):
         assert self.set["updateStrategy"]["type"] == "OnDelete" and specs["PodDisruptionBudget", "tinykv"]["maxUnavailable"] == 1
         [apart] = self.pod["affinity"]["podAntiAffinity"]["requiredDuringSchedulingIgnoredDuringExecution"]
         assert apart == {"topologyKey": "kubernetes.io/hostname", "labelSelector": self.set["selector"]}
+        account, binding = self.pod["serviceAccountName"], documents["RoleBinding", "tinykv"]
+        assert ("ServiceAccount", account) in documents and binding["subjects"] == [{"kind": "ServiceAccount", "name": account}]
+        rules = documents["Role", binding["roleRef"]["name"]]["rules"]
+        self.api = engine.cleanup.enter_context(closing(Api(engine.folder / "api", self.NAMESPACE, rules, self.set)))
 
     def volume(self, name: str, pod: str) -> Path:
         path = self.engine.folder / f"{name}-{pod}"
@@ -100,7 +107,7 @@ class Kubernetes(Deployment):
         return path
 
     def containers(self) -> list[Container]:
-        environment: dict[str, str] = {}
+        environment = self.api.variables()
         for variable in self.spec["env"]:
             text = variable.get("value") or {"metadata.namespace": self.NAMESPACE}[variable["valueFrom"]["fieldRef"]["fieldPath"]]
             environment[variable["name"]] = re.sub(r"\$\((\w+)\)", lambda it: environment[it[1]], text)
@@ -108,6 +115,9 @@ class Kubernetes(Deployment):
         containers = []
         for pod in (f"tinykv-{ordinal}" for ordinal in range(self.set["replicas"])):
             mounts = {mount["mountPath"]: self.volume(mount["name"], pod) for mount in self.spec["volumeMounts"]}
+            if self.pod.get("automountServiceAccountToken", True):
+                # /var/run is a link to /run.
+                mounts["/run/secrets/kubernetes.io/serviceaccount"] = self.api.account
             name = f"{pod}.{self.set['serviceName']}.{self.NAMESPACE}.svc"
             containers.append(Container(name, self.spec["args"], environment, mounts, user, restarts=True))
         return containers
@@ -126,3 +136,23 @@ class Kubernetes(Deployment):
     def stop(self, container: Container) -> None:
         assert container.execute(self.spec["lifecycle"]["preStop"]["exec"]["command"])
         super().stop(container)
+
+    def delete(self, pods: list[Container]) -> None:
+        """Begins to stop the pods, all at once. Their containers are not restarted, and keep their names until they end."""
+
+        def terminate(pod: Container) -> None:
+            pod.restarts = False
+            assert pod.execute(self.spec["lifecycle"]["preStop"]["exec"]["command"])
+            os.kill(pod.pid, signal.SIGTERM)
+
+        with ThreadPoolExecutor(len(pods) or 1) as pool:
+            list(pool.map(terminate, pods))
+
+
+class FixedKubernetes(Kubernetes):
+    """A manifest that does not scale: without TINYKV_STATEFULSET, and without a token."""
+
+    def __init__(self, engine: Engine) -> None:
+        super().__init__(engine)
+        self.pod["automountServiceAccountToken"] = False
+        self.spec["env"] = [variable for variable in self.spec["env"] if variable["name"] != "TINYKV_STATEFULSET"]

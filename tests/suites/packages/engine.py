@@ -10,13 +10,15 @@ import signal
 import subprocess
 import time
 from collections.abc import Callable
-from contextlib import suppress
+from contextlib import ExitStack, suppress
 from dataclasses import dataclass, field
 from pathlib import Path
 
 FILES = Path(os.environ["IMAGE_FILES"])
 IMAGE = json.loads(Path(os.environ["IMAGE_JSON"]).read_text())["OCIv1"]["config"]
 PATIENCE_S = 60
+# This process, as containers reach it.
+HUB = "10.0.0.1"
 HOST_NUMBERS = itertools.count(2)
 
 
@@ -28,7 +30,7 @@ def ip(*commands: str, namespace: str = "") -> None:
 def make_network() -> None:
     assert os.getpid() == 1, "run tests/suites/packages.sh, which makes the namespaces"
     subprocess.run(["mount", "-t", "tmpfs", "tmpfs", "/run"], check=True)
-    ip("link set lo up", "link add hub address 02:00:00:00:00:01 up type bridge", "address add 10.0.0.1/24 dev hub")
+    ip("link set lo up", "link add hub address 02:00:00:00:00:01 up type bridge", f"address add {HUB}/24 dev hub")
 
 
 @dataclass
@@ -64,6 +66,8 @@ class Engine:
     def __init__(self, folder: Path) -> None:
         self.folder = folder
         self.running: list[Container] = []
+        # Ends what a test has started besides containers.
+        self.cleanup = ExitStack()
 
     def volume(self, name: str) -> Path:
         """A volume of Docker: a new one is a copy of the image's folder."""
@@ -80,7 +84,7 @@ class Engine:
         addresses = {container.name: container.address for container in reversed(self.running)}
         (self.folder / "hosts").touch()
         with (self.folder / "hosts").open("r+") as hosts:
-            hosts.write("".join(f"{address} {name}\n" for name, address in addresses.items()).ljust(512, "\n"))
+            hosts.write("".join(f"{address} {name}\n" for name, address in addresses.items()).ljust(1024, "\n"))
 
     def start(self, container: Container) -> Container:
         number = next(HOST_NUMBERS)
@@ -93,7 +97,8 @@ class Engine:
         command += ["--hostname", container.name.split(".")[0], "--bind", str(FILES), "/", "--chdir", IMAGE["WorkingDir"]]
         command += ["--proc", "/proc", "--dev", "/dev", "--perms", "1777", "--tmpfs", "/dev/shm"]
         for inside, outside in (container.mounts | {"/etc/hosts": self.folder / "hosts", "/etc/resolv.conf": Path(os.devnull)}).items():
-            command += ["--bind", str(outside), inside]
+            # Without --dir, only root could enter the folders above a mount.
+            command += ["--dir", str(Path(inside).parent), "--bind", str(outside), inside]
         reading, writing = os.pipe()
         command += ["--remount-ro", "/", "--info-fd", str(writing), *container.launcher()]
         command += IMAGE["Entrypoint"] + (container.arguments or IMAGE["Cmd"])
