@@ -17,7 +17,7 @@ from itertools import count, product
 from pathlib import Path
 from statistics import median
 
-from comparison.data import VALUE_BYTES, key_name, strings_in_bulk
+from comparison.data import VALUE_BYTES, distinct_strings, key_name
 from comparison.launcher import CLUSTER_ENABLED, SLOTS
 from comparison.redis_benchmark import Benchmark
 from comparison.servers import Group, Server, disk_bytes, until
@@ -67,11 +67,18 @@ def pipelines_us(group: Group, sizes: Sizes) -> float:
         return max(cpu_seconds_by_node(group, lambda: list(pool.map(load.run, group.servers)))) * 1e6 / (load.requests * nodes)
 
 
-def cluster_clients_us(group: Group, sizes: Sizes, depth: int, clients: int) -> float:
-    """The same while cluster clients send each command to its leader."""
-    requests = sizes.requests * (10 if depth > 1 else 1)
+def entries(group: Group) -> int:
+    """How many entries the logs of all Regions have had."""
+    rows = (row for server in group.servers for row in server.info("raft").values())
+    return sum(int(index) for row in rows for index in re.findall(r"role=leader,.*commit_index=(\d+)", row))
+
+
+def cluster_clients(group: Group, sizes: Sizes, depth: int, clients: int) -> tuple[float, float]:
+    """The same while cluster clients send each command to its leader, and how many SETs share an entry then."""
+    requests, before = sizes.requests * (10 if depth > 1 else 1), entries(group)
     load = Benchmark(["-t", "set"], depth, requests, sizes.keys, clients).for_cluster()
-    return max(cpu_seconds_by_node(group, lambda: load.run(group.leader))) * 1e6 / load.requests
+    seconds = max(cpu_seconds_by_node(group, lambda: load.run(group.leader)))
+    return seconds * 1e6 / load.requests, load.requests / max(1, entries(group) - before)
 
 
 def idle_percent(group: Group, sizes: Sizes) -> list[float]:
@@ -112,7 +119,7 @@ def growth(session: Session, sizes: Sizes) -> None:
 
     plain_row = f"busiest node's CPU time per SET, µs: plain clients, -P {LONG_PIPELINE}"
     with placed(session, FEW) as group:
-        group.leader.load(strings_in_bulk(sizes.keys))
+        group.leader.load(distinct_strings(sizes.keys))
         note_at_rest(group)
         note(group, plain_row, [pipelines_us(group, sizes) for _ in range(sizes.rounds)])
         began, sent = time.monotonic(), loopback_bytes()
@@ -126,8 +133,9 @@ def growth(session: Session, sizes: Sizes) -> None:
             if nodes == MANY:
                 grow(session, group, MANY - FEW, CLUSTER_ENABLED)
             for depth, (among, clients) in product((1, 16), (("in all", CLIENTS), ("for each node", CLIENTS * nodes))):
-                values = [cluster_clients_us(group, sizes, depth, clients) for _ in range(sizes.rounds)]
-                note(group, f"the same with cluster clients, -P {depth}, {CLIENTS} {among}", values)
+                turns = [cluster_clients(group, sizes, depth, clients) for _ in range(sizes.rounds)]
+                note(group, f"the same with cluster clients, -P {depth}, {CLIENTS} {among}", [us for us, _ in turns])
+                note(group, f"SETs in an entry, -P {depth}, {CLIENTS} {among}", [sets for _, sets in turns])
     print_title("From three nodes to nine", f"{sizes.keys:,} keys with values of {VALUE_BYTES} bytes.")
     print_comparison("", rows, form=",.2f")
     # Each of the six new nodes gets a third of the keys.

@@ -22,6 +22,7 @@
 //! | 10 | HSCAN, SSCAN and ZSCAN give a script the same cursor on all replicas |
 //! | 11 | sharding |
 //! | 12 | Regions that only some Stores have |
+//! | 13 | REPLICAOF of a Redis Cluster; RAFT.RECOVER for one Region |
 
 use std::fmt;
 
@@ -33,7 +34,7 @@ pub struct Level(pub u32);
 pub const FIRST: Level = Level(0);
 
 /// The greatest level that this version executes.
-pub const NEWEST: Level = Level(12);
+pub const NEWEST: Level = Level(13);
 
 /// From here on entries hold transactions, and checkpoints what decides them.
 pub const TRANSACTIONS: Level = Level(2);
@@ -134,6 +135,12 @@ pub const SHARDING: Level = Level(11);
 
 /// From here on a Region may have seats, so that only some Stores have it.
 pub const PLACEMENT: Level = Level(12);
+
+/// From here on a sharded cluster may copy a Redis Cluster.
+pub const CLUSTER_COPIES: Level = Level(13);
+
+/// From here on a Region with seats may be replaced by an heir.
+pub const HEIRS: Level = Level(13);
 
 impl fmt::Display for Level {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {

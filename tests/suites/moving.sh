@@ -1,5 +1,5 @@
 #!/usr/bin/env bash
-# Data moves under load: from redis-server and back, into backups and out of them. moto's server stands in for S3.
+# Data moves under load: from redis-server and back, from a Redis Cluster, into backups and out of them. moto's server stands in for S3.
 #
 #   tests/suites/moving.sh [ARGUMENTS OF PYTEST]
 #
@@ -12,9 +12,9 @@ need openssl openssl
 need_newer_servers
 export REDIS8 VALKEY9
 selection=()
-if short_form "most tests: it moves data there and back once with each server, through cut links and lost leaders"; then
+if short_form "most tests: it moves data there and back once with each server, through cut links and lost leaders, and one cluster in"; then
     need_redis_py pytest
-    selection=(-k 'there_and_back and (yes or three)')
+    selection=(-k '(there_and_back and (yes or three)) or (moves_in and redis8)')
 else
     need_redis_py pytest 'moto[s3]==5.*' flask flask-cors
 fi

@@ -89,6 +89,8 @@ pub struct Traits {
     pub answers_with_pushes: bool,
     /// It subscribes to messages.
     pub subscribes: bool,
+    /// It may begin to track the keys that its client reads.
+    pub tracks: bool,
     /// It publishes a message: to a shard channel, if that stands where a key would.
     pub publishes: bool,
     /// Whether it may take long.
@@ -137,6 +139,7 @@ impl Traits {
         while_subscribed: false,
         answers_with_pushes: false,
         subscribes: false,
+        tracks: false,
         publishes: false,
         time: Time::AsFlagged,
         work: None,
@@ -238,6 +241,12 @@ impl<H: Copy> Command<H> {
     /// See [`Traits::answers_with_pushes`].
     pub const fn answers_with_pushes(mut self) -> Self {
         self.traits.answers_with_pushes = true;
+        self
+    }
+
+    /// See [`Traits::tracks`].
+    pub const fn tracks(mut self) -> Self {
+        self.traits.tracks = true;
         self
     }
 

@@ -8,9 +8,9 @@ use tokio::time::Instant;
 
 use super::answer::{encode, now};
 use super::copies::{LOOK_INTERVAL, Written, ask_all, is_left};
-use super::replicaof::primary;
 use super::replicas::Replicas;
 use crate::machine::backlog::Mark;
+use crate::services::link::primary;
 use crate::services::members::Topology;
 use crate::services::{AdminCall, AdminCommand, AdminFuture, Shared};
 use commands::args::Args;

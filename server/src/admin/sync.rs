@@ -14,10 +14,10 @@ use storage::rdb::Dialect;
 use tokio::sync::oneshot;
 
 use super::answer::now;
-use super::replicaof::primary;
 use super::save::{WholeSave, prepare, refuse_if_sharded, spawn};
 use crate::cluster::identity::random_hex;
 use crate::machine::backlog::{BacklogReader, Replica};
+use crate::services::link::primary;
 use crate::services::{AdminCall, AdminCommand, Shared};
 use crate::session::Client;
 use crate::transfer::replicaof::{READS_REDIS_8, own_capability};

@@ -8,7 +8,7 @@ use crate::machine::{Call, Reach};
 use crate::region::Region;
 use crate::region::outcome::{Failure, Refusal};
 use crate::services::registry::{Entry, Found, Registry, Runs, Verb};
-use crate::services::{Shared, good_replicas};
+use crate::services::{Shared, good_replicas, link};
 use crate::session::{Multi, Session};
 use commands::error::{CommandError, CommandResult};
 use commands::spec::{DataHandler, Flags};
@@ -206,22 +206,13 @@ fn fresh(entry: &Entry, shared: &Shared, session: &Session) -> CommandResult {
     if shared.regions.root().has_primary()
         && !shared.store.config.load().replication.serves_stale_data
         && involves(entry, shared, session, needs_link)
-        && !link_is_up(shared)
+        && link::primary(shared).is_some_and(|it| it.state() != LinkState::Up)
     {
         return Err(CommandError::reply(
             "MASTERDOWN Link with MASTER is down and replica-serve-stale-data is set to 'no'.",
         ));
     }
     Ok(())
-}
-
-/// The link of an earlier leader counts as down.
-fn link_is_up(shared: &Shared) -> bool {
-    let (region, known) = (shared.regions.root(), shared.regions.root().leadership());
-    let term = known.leader.map(|_| known.term);
-    region.primary().is_none_or(|primary| {
-        primary.state() == LinkState::Up && term.is_some_and(|term| primary.term >= term.get())
-    })
 }
 
 /// The state machine refuses such a write too; this keeps it out of the log.

@@ -232,7 +232,7 @@ impl<'c> Round<'c> {
                     }
                     if command.traits.subscribes {
                         self.prepare_subscription(at, &mut subscribed).await;
-                    } else if entry.spec.name == "client|tracking" {
+                    } else if command.traits.tracks {
                         Box::pin(feeds::prepare(shared, Some(Listener::Tracker))).await;
                     }
                     self.run_session(entry, command, first, &args);

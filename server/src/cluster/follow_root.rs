@@ -357,7 +357,13 @@ mod tests {
                 ..Seat::default()
             };
             let seats = vec![seat(1, 1, State::Taken), seat(id, 2, state)];
-            next_by_seats(&led(stores), &Placement { seats, leader: 0 })
+            next_by_seats(
+                &led(stores),
+                &Placement {
+                    seats,
+                    ..Placement::default()
+                },
+            )
         };
         assert_eq!(
             next(&[1], 2, State::Joining),

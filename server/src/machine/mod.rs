@@ -350,12 +350,12 @@ impl Machine {
         self.notices.skip_to(dataset);
         self.kept_replies.begin_behind(dataset);
         self.backlog.end();
-        self.note_primary(dataset);
         self.note_shard(dataset);
         self.note_catalog(dataset)
     }
 
     fn note_catalog(&self, dataset: &Dataset) -> storage::Result<()> {
+        self.note_primary(dataset);
         self.note_pause(dataset);
         self.note_settings(dataset);
         self.note_users(dataset)

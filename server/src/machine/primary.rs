@@ -7,9 +7,13 @@
 //! From [`EXACT_LINK`] on, a command that fails *stops* the link. Nothing behind it is executed, and only REPLICAOF with a new copy
 //! starts the link again. Below that level the rest of the step is executed, as older members do, and the leader stops the link.
 //!
+//! In a sharded cluster each Region has the link to one master of a Redis Cluster. The copy begins by a step of sharding, and the Root
+//! ends it for all Regions. A write to a slot of another Region fails.
+//!
 //! The reply is 1, or 0 for a step that does not count, or the first error of the step's commands.
 
 use resp::{Protocol, Writer};
+use storage::dataset::slot_of;
 use storage::ids::DbIndex;
 use storage::level::{EXACT_LINK, Level};
 use storage::proto::command::{PrimaryAction, PrimaryStep, Request};
@@ -57,16 +61,17 @@ impl<'a> Replicated<'a> {
 impl Call<'_> {
     /// Tells an operator that this command of a primary has got the reply `error`. It shows no values.
     pub fn describe_failure(&self, error: &[u8]) -> String {
-        let shown = |bytes: &[u8]| {
-            let text = String::from_utf8_lossy(&bytes[..bytes.len().min(SHOWN_BYTES)]);
-            text.replace(char::is_control, " ")
-        };
         let name = self.command.spec.name.to_uppercase().replace('|', " ");
         let key = self.keys().next();
         let key = key.map_or(String::new(), |key| format!(" of \"{}\"", shown(key)));
         let error = shown(error.trim_ascii_end());
         format!("{name}{key} fails here with \"{error}\"")
     }
+}
+
+fn shown(bytes: &[u8]) -> String {
+    let text = String::from_utf8_lossy(&bytes[..bytes.len().min(SHOWN_BYTES)]);
+    text.replace(char::is_control, " ")
 }
 
 /// The commands of a step that have failed.
@@ -77,6 +82,16 @@ struct Failures {
 }
 
 impl Failures {
+    /// A command has a key of another Region.
+    fn add_foreign(&mut self, key: &[u8]) {
+        self.count += 1;
+        self.first = Some(format!(
+            "the source moves slots: this master has sent the key \"{}\" of slot {}",
+            shown(key),
+            slot_of(key).get()
+        ));
+    }
+
     /// `call` has failed, behind `writes_before` writes of its transaction.
     fn add(&mut self, call: &Call<'_>, error: &[u8], writes_before: usize) {
         self.count += 1;
@@ -92,15 +107,11 @@ impl Failures {
     }
 }
 
-fn has_same_address(one: &Primary, other: &Primary) -> bool {
-    (&one.host, one.port) == (&other.host, other.port)
-}
-
 fn counts(action: PrimaryAction, told: &Primary, known: Option<&Primary>, level: Level) -> bool {
     let Some(known) = known else {
         return action == PrimaryAction::Follow;
     };
-    let is_same = has_same_address(known, told);
+    let is_same = known.is_same_as(told);
     let is_stopped = level >= EXACT_LINK && known.is_stopped();
     let id = |primary: &Primary| primary.handover.map(|handover| handover.id);
     match action {
@@ -117,6 +128,7 @@ fn counts(action: PrimaryAction, told: &Primary, known: Option<&Primary>, level:
         // Also one that is forgotten: its Store may have been slow, and have made the primary read-only since.
         PrimaryAction::GiveUpHandover => is_same && id(known).is_none_or(|_| id(known) == id(told)),
         PrimaryAction::ForgetHandover => id(known) == id(told),
+        PrimaryAction::Functions => is_same,
     }
 }
 
@@ -141,7 +153,8 @@ impl Execution<'_, '_> {
             step.told.clone().unwrap_or_default(),
             self.txn.dataset().primary(),
         );
-        let counts = !self.txn.dataset().shard().is_sharded()
+        let is_sharded = self.txn.dataset().shard().is_sharded();
+        let counts = !(is_sharded && step.action() == PrimaryAction::Follow)
             && counts(step.action(), &told, known, self.txn.level());
         if counts {
             let known = known.cloned().unwrap_or_default();
@@ -166,7 +179,7 @@ impl Execution<'_, '_> {
     ) -> storage::Result<Option<Primary>> {
         match action {
             PrimaryAction::Leave | PrimaryAction::FinishHandover => {
-                self.txn.clear_staging();
+                self.txn.leave_primary();
                 return Ok(None);
             }
             PrimaryAction::Follow | PrimaryAction::Connect | PrimaryAction::Disconnect => {
@@ -187,6 +200,7 @@ impl Execution<'_, '_> {
                 });
             }
             PrimaryAction::ForgetHandover => known.handover = None,
+            PrimaryAction::Functions => drop(self.run_replicated(request, DbIndex(0))?),
         }
         Ok(Some(known))
     }
@@ -200,7 +214,7 @@ impl Execution<'_, '_> {
         }
         Primary {
             term: self.txn.dataset().apply_state().applied_term,
-            handover: known.handover.filter(|_| has_same_address(&known, &told)),
+            handover: known.handover.filter(|_| known.is_same_as(&told)),
             position: known.position,
             heard_ms: known.heard_ms,
             failed_commands: known.failed_commands,
@@ -265,6 +279,11 @@ impl Execution<'_, '_> {
                     }]);
                 }
                 Some(Replicated::Data(call)) => {
+                    let shard = self.txn.dataset().shard();
+                    if let Some(key) = call.keys().find(|key| !shard.serves_key(key)) {
+                        failures.add_foreign(key);
+                        break;
+                    }
                     reply.clear();
                     self.txn.select(db);
                     let mut out = Writer::new(&mut reply, Protocol::Resp2);

@@ -69,6 +69,7 @@ impl Execution<'_, '_> {
                 drop(self.txn.keep_script(script::digest(source), source, false))
             }
             Some(Action::Catalog(_)) => self.machine.note_catalog(self.txn.dataset())?,
+            Some(Action::Follow(_)) => self.machine.note_primary(self.txn.dataset()),
             // A replica of Redis would get only a part of the writes.
             Some(Action::TurnOn(_)) => self.machine.backlog.end(),
             _ => {}

@@ -414,6 +414,19 @@ impl Peer {
         })
     }
 
+    /// A Peer has answered a heartbeat. After a snapshot or a broken link, Raft would probe it until the next entry, even if it has the
+    /// whole log. In an idle Region it would then never count as caught up.
+    pub(super) fn end_probe(&mut self, id: u64) {
+        let (is_leader, last) = (self.is_leader(), self.raw.raft.raft_log.last_index());
+        if let Some(progress) = self.raw.raft.mut_prs().get_mut(id)
+            && is_leader
+            && progress.state == ProgressState::Probe
+            && progress.matched == last
+        {
+            progress.become_replicate();
+        }
+    }
+
     /// Makes a voter of a learner whose log is nearly whole; one at a time.
     pub(super) fn promote_learner(&mut self, now: Now) {
         if !self.is_leader() || self.raw.raft.prs().conf().learners().is_empty() {

@@ -436,6 +436,9 @@ impl Peer {
         if self.raw.step(inner).is_err() {
             return Step::Ignored("refused by Raft");
         }
+        if kind == MessageType::MsgHeartbeatResponse && term == self.raw.raft.term {
+            self.end_probe(from);
+        }
         self.observe(now);
         let told = ClockReport {
             from: PeerId(from),

@@ -8,12 +8,13 @@ use std::time::Duration;
 use bytes::Bytes;
 use parking_lot::Mutex;
 use storage::dataset::Resident;
-use storage::ids::{RegionId, Slot};
+use storage::ids::{LogIndex, RegionId, Slot, StoreId};
 use storage::peer_storage::bootstrap;
 use storage::proto::command::Request;
 use storage::proto::insight::SlotSizes;
+use storage::proto::remote::Remains;
 use storage::proto::shard::SlotRange;
-use storage::shard::{Shard, Slots};
+use storage::shard::{Shard, Slots, survivor};
 use tokio::sync::watch;
 
 use super::Region;
@@ -133,6 +134,42 @@ impl Region {
             bytes: sizes.iter().map(|(_, bytes)| bytes).sum(),
             largest: sizes.into_iter().take(LARGEST_SLOTS).collect(),
         }
+    }
+
+    /// Its slots when its log is executed up to `last`. Takes the lock, and reads the log.
+    pub fn last_shard(&self, last: LogIndex) -> storage::Result<Shard> {
+        let memory = self.memory();
+        let (mut shard, applied) = (
+            Shard::clone(memory.shard()),
+            LogIndex(memory.apply_state().applied_index),
+        );
+        drop(memory);
+        for entry in self.entries(applied.next(), last.max(applied).next()) {
+            survivor::foresee(&mut shard, &entry?)?;
+        }
+        Ok(shard)
+    }
+
+    /// What this replica could go on with. `None` if it has no data yet, or cannot read its log.
+    pub async fn remains(self: Arc<Self>) -> Option<Remains> {
+        let look = move || {
+            let status = self.status();
+            let last = status.last_index;
+            let term = match self.entries(last, last.next()).next() {
+                Some(entry) => entry.ok()?.term,
+                None => self.memory().apply_state().applied_term,
+            };
+            let voters = status.members.list.iter().filter(|it| it.voter);
+            Some(Remains {
+                seat: status.members.get(self.store.id)?.seat,
+                last_term: term,
+                last_index: last.get(),
+                state: Some(self.last_shard(last).ok()?.to_state()),
+                leader: status.leader.map_or(0, StoreId::get),
+                voters: voters.map(|it| it.store.get()).collect(),
+            })
+        };
+        tokio::task::spawn_blocking(look).await.ok()?
     }
 
     /// The seed of the order of keys, which all Regions of a cluster share.

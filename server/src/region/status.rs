@@ -8,7 +8,7 @@ use storage::dataset::Dataset;
 use storage::ids::{LogIndex, StoreId};
 use storage::level::Level;
 use storage::proto::command::RaftCmdResponse;
-use storage::proto::store::{ClusterSettings, Primary};
+use storage::proto::store::{ClusterSettings, LinkState, Primary};
 use tokio::sync::watch;
 
 use super::Region;
@@ -101,6 +101,15 @@ impl Region {
     pub fn primary(&self) -> Option<Primary> {
         let read = || self.machine.dataset().read_recursive().primary().cloned();
         self.has_primary().then(read)?
+    }
+
+    /// The same, in which the link of an earlier leader counts as down.
+    pub fn link(&self) -> Option<Primary> {
+        let (mut primary, known) = (self.primary()?, self.leadership());
+        if primary.term < known.term.get() || known.leader.is_none() {
+            primary.set_state(LinkState::Down);
+        }
+        Some(primary)
     }
 
     /// The memory as it stands, under the shared lock. It may lack writes that another Store has acknowledged.

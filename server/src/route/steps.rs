@@ -4,12 +4,13 @@ use std::sync::Arc;
 
 use prost::Message;
 use storage::ids::{FIRST_REGION, RegionId};
-use storage::level::{FIRST, PLACEMENT, SHARDING};
+use storage::level::{CLUSTER_COPIES, FIRST, HEIRS, PLACEMENT, SHARDING};
 use storage::proto::command::Request;
-use storage::proto::remote::Batch;
 use storage::proto::remote::question::About;
+use storage::proto::remote::{Batch, Link};
 use storage::proto::shard::step::Action;
-use storage::proto::shard::{SlotRange, Step, StepOutcome};
+use storage::proto::shard::{Empty, SlotRange, Step, StepOutcome};
+use storage::proto::store::Primary;
 use storage::shard::Slots;
 
 use super::{Regions, Target};
@@ -25,6 +26,8 @@ pub fn step_request(region: RegionId, action: Action, revision: u64) -> Request 
     let level = match action {
         // The other steps about seats follow this one.
         Action::Replicas(_) => PLACEMENT,
+        Action::Follow(_) => CLUSTER_COPIES,
+        Action::Recover(_) => HEIRS,
         _ if region == FIRST_REGION => SHARDING,
         _ => FIRST,
     };
@@ -96,6 +99,20 @@ impl Regions {
             }
         };
         self.by_any_way(source, fit).await
+    }
+
+    /// The [link](Region::link) of any Region, as this Store's replica or the leader has it.
+    pub async fn link_of(&self, region: RegionId) -> Result<Option<Primary>, Failure> {
+        let ask = |target| async move {
+            match target {
+                Target::Replica(region) => Ok(region.link()),
+                remote => {
+                    let about = About::Link(Empty {});
+                    Ok(self.ask_leader_of::<Link>(&remote, &about).await?.primary)
+                }
+            }
+        };
+        self.by_any_way(region, ask).await
     }
 
     /// On another thread, because it waits for the lock.

@@ -99,6 +99,11 @@ impl Regions {
         }
     }
 
+    /// This Store's replica of a Region, if that is the way to it.
+    pub fn replica(&self, id: RegionId) -> Option<Arc<Region>> {
+        self.target(id)?.replica().cloned()
+    }
+
     /// The ways to all Regions that this Store knows, the Root first.
     pub fn targets(&self) -> Vec<Target> {
         let root = self.root.shard();

@@ -248,7 +248,7 @@ async fn serve(
         failed = seeding.run_until(become_ready(shared, settings, &left, addresses)) => match failed? {},
         never = admin::watch::run(shared) => match never {},
         never = sharding::run(shared) => match never {},
-        never = replicaof::keep_link(shared) => match never {},
+        never = replicaof::keep_links(shared) => match never {},
         never = shared.regions.for_each_region(async |region| cold_expiry::sweep(&region).await) => match never {},
         never = cache::keep_room(shared) => match never {},
         never = follow_root::run(shared) => match never {},

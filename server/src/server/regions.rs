@@ -12,6 +12,7 @@ use storage::engine::{Engine, Engines};
 use storage::ids::{FIRST_REGION, RegionId, StoreId};
 use storage::peer_storage::life::{self, Life, Record};
 use storage::peer_storage::{bootstrap, vacant};
+use storage::proto::shard::{Legacy, Map};
 use storage::proto::store as pb;
 use storage::snapshot;
 
@@ -23,6 +24,7 @@ use crate::os::logging::Recurring;
 use crate::raftstore::{Members, RegionThreads, region_span};
 use crate::region::Region;
 use crate::services::Shared;
+use crate::transfer::heir;
 
 /// Between two attempts while a step fails, as on a full disk, or while an ended Region is still in use.
 const RETRY_INTERVAL: Duration = Duration::from_millis(250);
@@ -85,14 +87,14 @@ impl Keeper {
                 Some(Life::Begun | Life::Ended) => continue,
                 Some(Life::Made) if is_admitted => kept.start(id, seat, None),
                 // It comes from a backup.
-                Some(Life::Made) | None => kept.start(
-                    id,
-                    seat,
-                    Some(pb::Region {
-                        id: id.get(),
-                        ..bootstrap::region(&root, FIRST_REGION)?
-                    }),
-                ),
+                Some(Life::Made) | None => {
+                    let first = restored_descriptor(shared, &root, id)?;
+                    let own = first
+                        .peers
+                        .iter()
+                        .find(|it| it.store_id == shared.store.id.get());
+                    kept.start(id, own.map_or(0, |peer| peer.seat), Some(first))
+                }
             };
             opened.with_context(|| format!("cannot open Region {id}"))?;
         }
@@ -141,6 +143,12 @@ impl Kept {
         let map = shard.map();
         let mut over = self.lives.clone();
         over.retain(|id, record| map.is_over(*id, record.seat));
+        for listed in &map.regions {
+            // The lost Region ends only when its heir is made.
+            if let Some(legacy) = self.due_legacy(map, listed) {
+                is_done &= over.remove(&RegionId(legacy.region)).is_none();
+            }
+        }
         // Those of which something is left afterwards.
         over.retain(|id, record| {
             !self.end(*id, record.seat).unwrap_or_else(|error| {
@@ -155,7 +163,7 @@ impl Kept {
             let id = RegionId(listed.id);
             if let Some(seat) = map.seat_id(id, self.shared.store.id)
                 && !over.contains_key(&id)
-                && let Err(error) = self.make(listed, seat)
+                && let Err(error) = self.make(listed, seat, self.due_legacy(map, listed))
             {
                 FAILED.warn(
                     "cannot make a Region, and tries again. Check the disk",
@@ -167,7 +175,20 @@ impl Kept {
         is_done && over.is_empty()
     }
 
-    fn make(&mut self, listed: &pb::Region, seat: u64) -> anyhow::Result<()> {
+    /// The legacy of a Region that this Store is yet to found.
+    fn due_legacy<'m>(&self, map: &'m Map, listed: &pb::Region) -> Option<&'m Legacy> {
+        let (id, founder) = (RegionId(listed.id), listed.peers.first()?);
+        let is_due = map.seat_id(id, self.shared.store.id) == Some(founder.seat)
+            && life::is_due(self.lives.get(&id).copied(), founder.seat);
+        map.placement(id)?.legacy.as_ref().filter(|_| is_due)
+    }
+
+    fn make(
+        &mut self,
+        listed: &pb::Region,
+        seat: u64,
+        legacy: Option<&Legacy>,
+    ) -> anyhow::Result<()> {
         let id = RegionId(listed.id);
         match self.lives.get(&id).copied() {
             Some(Record {
@@ -182,6 +203,9 @@ impl Kept {
         self.lives
             .insert(id, life::begin(self.raft.as_ref(), id, seat)?);
         folders::remove(&self.shared.store.config.load().dir, id)?;
+        if let Some(legacy) = legacy {
+            self.inherit(id, legacy)?;
+        }
         let members = self.shared.regions.root().status().members;
         self.start(
             id,
@@ -195,6 +219,28 @@ impl Kept {
         )?;
         tracing::info!("this node has Region {id} from now on");
         Ok(())
+    }
+
+    /// Fills the folder of an heir.
+    fn inherit(&mut self, id: RegionId, legacy: &Legacy) -> anyhow::Result<()> {
+        let _named = region_span(id).entered();
+        let (lost, settings) = (RegionId(legacy.region), self.shared.store.config.snapshot());
+        let mut replica = None;
+        if legacy.seat > 0 {
+            self.halt(lost);
+            let kv = self.engines.get(&lost).context("its data is not there")?;
+            let engines = Engines {
+                kv: Arc::clone(kv),
+                raft: Arc::clone(&self.raft),
+            };
+            replica = Some(heir::Replica {
+                last_index: open_storage(lost, &engines, &settings)?.last_index(),
+                engines,
+            });
+        }
+        folders::make(&settings.dir, id)?;
+        let kv = self.kv.open(&settings, id, 0, &Obsolete::default())?;
+        heir::make(&self.shared, (id, legacy), replica, &kv)
     }
 
     /// Opens a Region, and lets it serve. With `first`, its Peer is new and begins with that descriptor.
@@ -239,8 +285,8 @@ impl Kept {
         Ok(())
     }
 
-    /// Ends this Store's replica of a Region, and deletes what is left of it. False while its engine is in use.
-    fn end(&mut self, id: RegionId, seat: u64) -> anyhow::Result<bool> {
+    /// Stops this Store's replica of a Region, if it runs.
+    fn halt(&mut self, id: RegionId) {
         if let Some(threads) = self.running.remove(&id) {
             let mut ended = self.shared.store.stats.ended_regions.lock();
             if let Some(region) = self.shared.regions.remove(id) {
@@ -255,6 +301,11 @@ impl Kept {
                 false => tracing::info!("Region {id} has ended"),
             }
         }
+    }
+
+    /// Ends this Store's replica of a Region, and deletes what is left of it. False while its engine is in use.
+    fn end(&mut self, id: RegionId, seat: u64) -> anyhow::Result<bool> {
+        self.halt(id);
         if self.lives.get(&id).is_none_or(|it| it.life != Life::Ended) {
             self.lives
                 .insert(id, life::end(self.raft.as_ref(), id, seat)?);
@@ -276,6 +327,23 @@ impl Kept {
             allocator::ask_all();
         }
         Ok(true)
+    }
+}
+
+/// What the Peer of a restored Region begins with: its own founders if it has seats, and else the Root's.
+fn restored_descriptor(
+    shared: &Shared,
+    root: &Engines,
+    id: RegionId,
+) -> storage::Result<pb::Region> {
+    let shard = shared.regions.root().shard();
+    let listed = shard.map().regions.iter().find(|it| it.id == id.get());
+    match listed.filter(|_| shard.map().placement(id).is_some()) {
+        Some(listed) => Ok(listed.clone()),
+        None => Ok(pb::Region {
+            id: id.get(),
+            ..bootstrap::region(root, FIRST_REGION)?
+        }),
     }
 }
 

@@ -1,23 +1,32 @@
-//! The state of REPLICAOF as this Store saw it last. Findings read it without the Region's lock.
+//! The state of REPLICAOF as this Store saw it last. Findings read it without a Region's lock.
 //!
 //! It is only a copy of replicated state: a Store that starts or catches up has it again after one look. Operators change that
 //! state by [`take_step`].
 
+use std::collections::BTreeMap;
+use std::convert::Infallible;
 use std::time::{Duration, Instant};
 
+use futures_util::future::join_all;
 use parking_lot::Mutex;
+use storage::ids::RegionId;
 use storage::level::Level;
 use storage::proto::command::{PrimaryStep, Request};
-use storage::proto::store::Primary;
+use storage::proto::shard::Master;
+use storage::proto::store::{LinkState, Primary, StreamPosition};
 
 use super::Shared;
 use crate::region::Region;
 use crate::region::outcome::Failure;
 
+/// Between two questions for the links of the Regions that this Store lacks, and the longest wait for an answer.
+const ASK_INTERVAL: Duration = Duration::from_millis(200);
+const ASK_PATIENCE: Duration = Duration::from_secs(1);
+
 /// See the module's page.
 #[derive(Default)]
 pub struct Link {
-    seen: Mutex<Option<Seen>>,
+    seen: Mutex<BTreeMap<RegionId, Seen>>,
 }
 
 /// The result of one look.
@@ -39,37 +48,117 @@ impl Seen {
 
 impl Link {
     /// `None` without REPLICAOF.
-    pub fn seen(&self) -> Option<Seen> {
-        self.seen.lock().clone()
+    pub fn seen(&self, region: RegionId) -> Option<Seen> {
+        self.seen.lock().get(&region).cloned()
     }
 
-    /// Copies the record unless the Region's lock is taken, and logs a new stop.
+    /// Copies the record unless the Region's lock is taken.
     pub fn look(&self, region: &Region) {
-        let primary = match region
-            .has_primary()
-            .then(|| region.try_memory(Duration::ZERO))
-        {
-            None => None,
-            Some(Some(dataset)) => dataset.primary().cloned(),
-            Some(None) => return,
-        };
-        let before = self.seen();
-        let now = primary.map(|primary| {
-            let stop = |of: &Primary| of.is_stopped().then(|| describe_stop(of));
-            if let Some(text) = stop(&primary)
-                && before.as_ref().and_then(|it| stop(&it.primary)).as_ref() != Some(&text)
-            {
-                tracing::error!("REPLICAOF {} {}: {text}", primary.host, primary.port);
-            }
-            let id = |of: &Primary| of.handover.map(|handover| handover.id);
-            let same = before.filter(|before| id(&before.primary) == id(&primary));
-            Seen {
-                handover_since: same.map_or_else(Instant::now, |same| same.handover_since),
-                primary,
-            }
-        });
-        *self.seen.lock() = now;
+        // Its lock is shared with the next one.
+        if let Some(_free) = region.try_memory(Duration::ZERO) {
+            self.note(region.id(), region.link());
+        }
     }
+
+    /// REPLICAOF has ended.
+    pub fn forget(&self) {
+        self.seen.lock().clear();
+    }
+
+    /// Logs a new stop.
+    fn note(&self, region: RegionId, primary: Option<Primary>) {
+        let mut seen = self.seen.lock();
+        let (before, Some(primary)) = (seen.remove(&region), primary) else {
+            return;
+        };
+        let stop = |of: &Primary| of.is_stopped().then(|| describe_stop(of));
+        if let Some(text) = stop(&primary)
+            && before.as_ref().and_then(|it| stop(&it.primary)).as_ref() != Some(&text)
+        {
+            tracing::error!("REPLICAOF {} {}: {text}", primary.host, primary.port);
+        }
+        let id = |of: &Primary| of.handover.map(|handover| handover.id);
+        let same = before.filter(|before| id(&before.primary) == id(&primary));
+        let now = Seen {
+            handover_since: same.map_or_else(Instant::now, |same| same.handover_since),
+            primary,
+        };
+        seen.insert(region, now);
+    }
+
+    /// Nobody tells of this Region's link.
+    fn doubt(&self, region: RegionId) {
+        if let Some(seen) = self.seen.lock().get_mut(&region) {
+            seen.primary.set_state(LinkState::Down);
+        }
+    }
+}
+
+/// Asks for the links of the Regions that this Store lacks, for as long as it is polled.
+pub async fn ask_others(shared: &Shared) -> Infallible {
+    let ask =
+        async |id: RegionId| match tokio::time::timeout(ASK_PATIENCE, shared.regions.link_of(id))
+            .await
+        {
+            Ok(Ok(primary)) => shared.link.note(id, primary),
+            _ => shared.link.doubt(id),
+        };
+    loop {
+        let root = shared.regions.root().shard();
+        let copying = root.map().masters().iter().map(|it| RegionId(it.region));
+        let is_lacked = |id: &RegionId| shared.regions.replica(*id).is_none();
+        join_all(copying.filter(is_lacked).map(ask)).await;
+        tokio::time::sleep(ASK_INTERVAL).await;
+    }
+}
+
+/// The server that the cluster copies, as operators see it. The links to the masters of a Redis Cluster count as one: it has the
+/// address and the state of the worst, and the sums of their figures.
+pub fn primary(shared: &Shared) -> Option<Primary> {
+    let root = shared.regions.root().link()?;
+    let links: Vec<_> = masters(shared).into_iter().map(|(_, link)| link).collect();
+    let mut primary = together(&links).unwrap_or(root);
+    if primary.is_stopped() {
+        primary.set_state(LinkState::Down);
+        primary.error = describe_stop(&primary);
+    }
+    Some(primary)
+}
+
+/// The masters of the Redis Cluster that is copied, and their links.
+pub fn masters(shared: &Shared) -> Vec<(Master, Primary)> {
+    let root = shared.regions.root().shard();
+    let map = root.map();
+    let with_link = |master: &Master| {
+        let seen = shared.link.seen(RegionId(master.region));
+        let link = seen.map(|it| it.primary).filter(|it| it.copy == map.copy());
+        let mut link = link.unwrap_or_default();
+        if let Some(first) = master.nodes.first().filter(|_| link.host.is_empty()) {
+            (link.host, link.port) = (first.host.clone(), first.port);
+            if !map.is_balanced {
+                "it waits until the slots lie as in the source: see RAFT.SHARD STATUS"
+                    .clone_into(&mut link.error);
+            }
+        }
+        (master.clone(), link)
+    };
+    map.masters().iter().map(with_link).collect()
+}
+
+fn together(links: &[Primary]) -> Option<Primary> {
+    let rank = |link: &&Primary| (!link.is_stopped(), link.error.is_empty(), link.state);
+    let worst = links.iter().min_by_key(rank)?;
+    let sum = |figure: fn(&Primary) -> u64| links.iter().map(figure).sum();
+    Some(Primary {
+        position: worst.position.clone().map(|position| StreamPosition {
+            offset: sum(|it| it.position.as_ref().map_or(0, |it| it.offset)),
+            ..position
+        }),
+        copied_bytes: sum(|it| it.copied_bytes),
+        copy_bytes: sum(|it| it.copy_bytes),
+        failed_commands: sum(|it| it.failed_commands),
+        ..worst.clone()
+    })
 }
 
 /// Why a link is stopped.
@@ -92,7 +181,23 @@ pub fn advice_on_stop(primary: &Primary) -> String {
     )
 }
 
-/// Both, for INFO and the log.
+/// The source in the Root's record, for messages.
+pub fn name_of(primary: &Primary) -> String {
+    match primary.is_of_cluster() {
+        true => "the Redis Cluster".to_owned(),
+        false => format!("{} {}", primary.host, primary.port),
+    }
+}
+
+/// How an operator lets the source take writes again after RAFT.SWITCH.
+pub fn how_to_unfence(primary: &Primary) -> &'static str {
+    match primary.is_of_cluster() {
+        true => "set min-replicas-to-write back on each node of the source",
+        false => "send REPLICAOF NO ONE to the primary",
+    }
+}
+
+/// Why a link is stopped, and what to do: for INFO and the log.
 pub fn describe_stop(primary: &Primary) -> String {
     let (cause, advice) = (cause_of_stop(primary), advice_on_stop(primary));
     format!("the link is stopped: {cause}. {advice}")

@@ -59,7 +59,7 @@ pub(super) async fn run(shared: &Arc<Shared>) -> Infallible {
             continue;
         }
         let is_new = ![0, map.replicas].contains(&settings.shard_replicas);
-        if map.is_wanted && is_new && root.level() >= PLACEMENT {
+        if map.is_wanted && is_new && map.source.is_none() && root.level() >= PLACEMENT {
             let _ = log(shared, &shard, Action::Replicas(settings.shard_replicas)).await;
             continue;
         }
@@ -73,6 +73,7 @@ pub(super) async fn run(shared: &Arc<Shared>) -> Infallible {
         if at_rest == state && map.is_balanced {
             let may_weigh = map.is_placed()
                 && !map.is_paused
+                && map.source.is_none()
                 && nodes.values().all(|it| it.health == Health::Up);
             if may_weigh
                 && let Some(slots) = surveyor

@@ -9,6 +9,7 @@ use std::sync::Arc;
 use std::time::{Duration, Instant};
 
 use storage::ids::StoreId;
+use storage::proto::store::LinkState;
 
 use super::{LOOK_INTERVAL, until_sharded};
 use crate::os::beat;
@@ -44,9 +45,15 @@ pub(super) async fn run(shared: &Shared) -> Infallible {
         let may_retry = last_transfer.elapsed() >= RETRY_PAUSE;
         let is_settled =
             |region: &Region| region.has_lease() || (may_retry && region.is_in_office());
-        let mut free = regions[1..]
-            .iter()
-            .filter(|region| is_settled(region) && root.map().is_free(region.id()));
+        // Another leader would need the whole copy again.
+        let copies = |region: &Region| {
+            region
+                .link()
+                .is_some_and(|it| it.state() == LinkState::Copying)
+        };
+        let mut free = regions[1..].iter().filter(|region| {
+            is_settled(region) && root.map().is_free(region.id()) && !copies(region)
+        });
         let choose = |region: &Region| match root.map().placement(region.id()) {
             Some(placement) => Some(StoreId(placement.leader))
                 .filter(|to| *to != shared.store.id && candidates(shared, region).contains(to)),

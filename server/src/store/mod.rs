@@ -91,6 +91,11 @@ impl Store {
         self.transport.get()
     }
 
+    /// Whether that is this Store, or one to which it has a link just now.
+    pub fn reaches(&self, store: StoreId) -> bool {
+        store == self.id || self.transport().is_some_and(|it| it.is_connected(store))
+    }
+
     /// For how long a command is held during an election.
     pub fn election_hold(&self) -> Duration {
         Duration::from_millis(self.config.load().election_hold_ms)

@@ -1,4 +1,4 @@
-//! A data set without a cluster, on which one thread executes entries: those of an append-only file, or of a backup. Its memory is
+//! A data set without a cluster, on which one thread executes entries: those of an append-only file, a backup or a lost Region. Its memory is
 //! bounded; the rest lies in an engine of its own.
 
 use std::path::Path;
@@ -6,14 +6,21 @@ use std::sync::Arc;
 
 use bytes::Bytes;
 use parking_lot::RwLock;
+use prost::Message;
 use storage::dataset::{Dataset, DatasetOptions};
 use storage::engine::Engine;
 use storage::engine::lsm::{LsmEngine, LsmOptions};
 use storage::ids::{LogIndex, RegionId};
 use storage::peer_storage::bootstrap::FIRST_TERM;
-use storage::proto::command::RaftCmdResponse;
+use storage::proto::command::{RaftCmdRequest, RaftCmdResponse, RequestHeader};
+use storage::proto::shard::StepOutcome;
+use storage::proto::shard::step::Action;
 
+use crate::acl::Directory;
+use crate::config::Settings;
 use crate::machine::Machine;
+use crate::route::step_request;
+use crate::services::registry::Registry;
 
 /// What the data set keeps in memory at most, besides what waits for the disk. With `maxmemory`, one part in so many of that.
 const MEMORY_BYTES: u64 = 256 << 20;
@@ -76,6 +83,20 @@ impl Offline {
         })
     }
 
+    /// The same, in which scripts run with the permissions that their users had.
+    pub(crate) fn with_users(
+        self,
+        settings: &Settings,
+        registry: &Registry,
+    ) -> storage::Result<Self> {
+        let commands = registry.entries().iter().map(|entry| entry.profile);
+        let users = Directory::new(settings.users.clone(), commands);
+        Ok(Self {
+            machine: self.machine.with_users(users)?,
+            ..self
+        })
+    }
+
     /// The same data as of the last checkpoint, with no keys in memory.
     pub(crate) fn reopen(self) -> storage::Result<Self> {
         drop(self.machine);
@@ -107,6 +128,20 @@ impl Offline {
             self.checkpoint()?;
         }
         Ok(responses)
+    }
+
+    /// Executes a step of sharding as the next entry. Answers whether it counts.
+    pub(crate) fn step(&self, action: Action, now_ms: u64) -> anyhow::Result<bool> {
+        let entry = RaftCmdRequest {
+            header: Some(RequestHeader {
+                now_ms: now_ms.max(self.machine.dataset().read().now_ms()),
+                ..RequestHeader::default()
+            }),
+            requests: vec![step_request(self.region, action, 0)],
+            ..RaftCmdRequest::default()
+        };
+        let response = self.apply(&entry.encode_to_vec().into(), true)?.pop();
+        Ok(StepOutcome::decode(response.unwrap_or_default().replies)?.has_counted)
     }
 
     /// Brings all changes to the engine.

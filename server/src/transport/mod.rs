@@ -405,6 +405,12 @@ impl Transport {
         self.context.directory.all().iter().map(status).collect()
     }
 
+    /// Whether the link to a Store is up.
+    pub fn is_connected(&self, store: StoreId) -> bool {
+        let links = self.context.directory.get(store);
+        links.is_some_and(|it| it.remote.connected.load(Ordering::Relaxed))
+    }
+
     /// The snapshots that are on their way to this Store, all together.
     pub fn receiving(&self) -> Option<SnapshotProgress> {
         self.context.receiving.progress()

@@ -1,4 +1,4 @@
-//! The catalog: users, functions, loaded scripts, settings and the pause. Entries of every Region need it.
+//! The catalog: users, functions, loaded scripts, settings, the pause, and whether a Redis Cluster is copied. Entries of every Region need it.
 //!
 //! It changes only in the Root, which counts the changes. Each other Region has a copy, which a step brings up to date.
 
@@ -21,6 +21,7 @@ impl Dataset {
             pause: Some(self.pause),
             programs: self.programs.loaded(),
             script_flushes: self.shard.script_flushes(),
+            copy: self.shard.map().copy(),
         }
     }
 

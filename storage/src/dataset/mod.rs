@@ -337,7 +337,7 @@ impl Dataset {
         self.applied.conf_state = Some(conf_state);
         self.configured = Some(region);
         if self.shard.map().is_placed() {
-            Arc::make_mut(&mut self.shard).note_members(now_ms);
+            Arc::make_mut(&mut self.shard).disturb(now_ms);
         }
     }
 

@@ -11,6 +11,27 @@ impl Primary {
     pub fn is_stopped(&self) -> bool {
         self.failed_commands > 0
     }
+
+    /// Whether it is a master of a Redis Cluster.
+    pub fn is_of_cluster(&self) -> bool {
+        self.copy > 0
+    }
+
+    /// Whether both name the same server, or belong to the same copy of a cluster.
+    pub fn is_same_as(&self, other: &Self) -> bool {
+        self.copy == other.copy
+            && (self.is_of_cluster() || (&self.host, self.port) == (&other.host, other.port))
+    }
+
+    /// Only what names it.
+    pub fn name(&self) -> Self {
+        Self {
+            host: self.host.clone(),
+            port: self.port,
+            copy: self.copy,
+            ..Self::default()
+        }
+    }
 }
 
 impl Dataset {

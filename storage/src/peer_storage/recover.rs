@@ -1,10 +1,12 @@
-//! Turns one Store's data into a cluster of its own, after a majority is lost for good.
+//! After a majority is lost for good: turns one Store's data into a cluster of its own, or one replica's into that of a new Region.
+
+use std::collections::BTreeMap;
 
 use prost::Message;
 use raft::eraftpb::EntryType;
 
 use super::{PeerStorage, PeerStorageOptions, entry};
-use crate::engine::{Durability, Engines, WriteBatch};
+use crate::engine::{Durability, Engine, Engines, WriteBatch};
 use crate::ids::{LogIndex, RegionId, StoreId};
 use crate::proto::raft::ConfState;
 use crate::proto::store::{
@@ -87,8 +89,9 @@ fn left_alone(
         .iter()
         .map(|peer| peer.store_id + 1)
         .fold(region.next_store_id, u64::max);
+    let own = region.peers.iter().find(|peer| peer.store_id == store);
     region.peers = vec![Peer {
-        seat: 0,
+        seat: own.map_or(0, |peer| peer.seat),
         id: store,
         store_id: store,
     }];
@@ -114,6 +117,32 @@ fn left_alone(
     kv.put(keys::region_state(region_id), state.encode_to_vec());
     kv.put(keys::apply_state(region_id), applied.encode_to_vec());
     Ok((raft, kv))
+}
+
+/// Copies a Region's checkpoint into an empty kv engine.
+pub fn copy_checkpoint(from: &dyn Engine, to: &dyn Engine) -> Result<()> {
+    let view = from.view();
+    let records = view.scan(&[keys::LOCAL], &[keys::DATA + 1]);
+    to.try_ingest(&mut records.map(|pair| pair.map(|(key, value)| (key, Some(value)))))
+}
+
+/// Makes the checkpoint in a kv engine that of the Region `heir`. [`super::life::make`] then takes it as restored data.
+pub fn rename(kv: &dyn Engine, region: RegionId, heir: RegionId) -> Result<()> {
+    let mut batch = WriteBatch::new();
+    let (start, end) = keys::system_records(region);
+    for pair in kv.scan(&start, &end) {
+        let (key, value) = pair?;
+        let name = key.get(start.len()..).unwrap_or_default();
+        batch.put(keys::system_record(heir, name), value);
+        batch.delete(key);
+    }
+    let applied = kv.get(&keys::apply_state(region))?;
+    let applied = applied.ok_or_else(|| Error::corrupt("RaftApplyState", "it is missing"))?;
+    batch.put(keys::apply_state(heir), applied);
+    batch.delete(keys::apply_state(region));
+    batch.delete(keys::region_state(region));
+    let records: BTreeMap<_, _> = batch.into_ops().into_iter().collect();
+    kv.ingest(&mut records.into_iter())
 }
 
 fn decode<M: Message + Default>(bytes: bytes::Bytes, what: &'static str) -> Result<M> {

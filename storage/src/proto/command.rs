@@ -641,6 +641,10 @@ pub enum PrimaryAction {
     GiveUpHandover = 10,
     /// the primary takes writes again
     ForgetHandover = 11,
+    /// From level 13 on. In the copy of a Redis Cluster, `copy` counts instead of host and port.
+    ///
+    /// copy; commands that replace the functions. For the Root
+    Functions = 12,
 }
 impl PrimaryAction {
     /// String value of the enum field names used in the ProtoBuf definition.
@@ -661,6 +665,7 @@ impl PrimaryAction {
             Self::FinishHandover => "FinishHandover",
             Self::GiveUpHandover => "GiveUpHandover",
             Self::ForgetHandover => "ForgetHandover",
+            Self::Functions => "Functions",
         }
     }
     /// Creates an enum from field names used in the ProtoBuf definition.
@@ -678,6 +683,7 @@ impl PrimaryAction {
             "FinishHandover" => Some(Self::FinishHandover),
             "GiveUpHandover" => Some(Self::GiveUpHandover),
             "ForgetHandover" => Some(Self::ForgetHandover),
+            "Functions" => Some(Self::Functions),
             _ => None,
         }
     }

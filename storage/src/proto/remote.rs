@@ -4,7 +4,7 @@
 pub struct Question {
     #[prost(
         oneof = "question::About",
-        tags = "1, 2, 3, 4, 5, 6, 7, 8, 9, 10, 11, 12, 13"
+        tags = "1, 2, 3, 4, 5, 6, 7, 8, 9, 10, 11, 12, 13, 14, 15"
     )]
     pub about: ::core::option::Option<question::About>,
 }
@@ -50,6 +50,12 @@ pub mod question {
         /// a bool: whether all of the Store's data is in memory, within these bytes
         #[prost(uint64, tag = "13")]
         Fits(u64),
+        /// Link
+        #[prost(message, tag = "14")]
+        Link(super::super::shard::Empty),
+        /// Remains
+        #[prost(message, tag = "15")]
+        Remains(super::super::shard::Empty),
     }
 }
 #[derive(Clone, Copy, PartialEq, Eq, Hash, ::prost::Message)]
@@ -76,6 +82,29 @@ pub struct Sight {
     /// from the leader
     #[prost(bool, tag = "5")]
     pub is_low_on_disk: bool,
+}
+#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct Link {
+    #[prost(message, optional, tag = "1")]
+    pub primary: ::core::option::Option<super::store::Primary>,
+}
+/// What a replica could go on with, if its Region's majority is lost.
+#[derive(Clone, PartialEq, ::prost::Message)]
+pub struct Remains {
+    #[prost(uint64, tag = "1")]
+    pub seat: u64,
+    #[prost(uint64, tag = "2")]
+    pub last_term: u64,
+    #[prost(uint64, tag = "3")]
+    pub last_index: u64,
+    /// when all of its log is executed
+    #[prost(message, optional, tag = "4")]
+    pub state: ::core::option::Option<super::shard::ShardState>,
+    /// 0: none is known
+    #[prost(uint64, tag = "5")]
+    pub leader: u64,
+    #[prost(uint64, repeated, tag = "6")]
+    pub voters: ::prost::alloc::vec::Vec<u64>,
 }
 /// The cache of a follower's Store is too full, as of the entry `executed`. The leader is to evict these bytes.
 #[derive(Clone, Copy, PartialEq, Eq, Hash, ::prost::Message)]

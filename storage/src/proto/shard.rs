@@ -139,6 +139,35 @@ pub struct Map {
     /// ascending; none is pinned
     #[prost(message, repeated, tag = "19")]
     pub heavy: ::prost::alloc::vec::Vec<Heavy>,
+    /// while it is there, the pins are its slots
+    #[prost(message, optional, tag = "20")]
+    pub source: ::core::option::Option<Source>,
+}
+/// The Redis Cluster that is copied (REPLICAOF). The Root gives `copy`, which is never the same twice.
+#[derive(Clone, PartialEq, ::prost::Message)]
+pub struct Source {
+    #[prost(uint64, tag = "1")]
+    pub copy: u64,
+    #[prost(message, repeated, tag = "2")]
+    pub masters: ::prost::alloc::vec::Vec<Master>,
+}
+/// A master of that cluster, and the Region that copies it.
+#[derive(Clone, PartialEq, ::prost::Message)]
+pub struct Master {
+    #[prost(uint64, tag = "1")]
+    pub region: u64,
+    #[prost(message, repeated, tag = "2")]
+    pub slots: ::prost::alloc::vec::Vec<SlotRange>,
+    /// itself and its replicas, when the copy began
+    #[prost(message, repeated, tag = "3")]
+    pub nodes: ::prost::alloc::vec::Vec<Address>,
+}
+#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct Address {
+    #[prost(string, tag = "1")]
+    pub host: ::prost::alloc::string::String,
+    #[prost(uint32, tag = "2")]
+    pub port: u32,
 }
 /// A slot that is much larger or busier than the others. See server::sharding::weights.
 #[derive(Clone, Copy, PartialEq, Eq, Hash, ::prost::Message)]
@@ -169,6 +198,34 @@ pub struct Placement {
     /// the Store that is to lead it; 0: any
     #[prost(uint64, tag = "2")]
     pub leader: u64,
+    /// if RAFT.RECOVER has made the Region
+    #[prost(message, optional, tag = "3")]
+    pub legacy: ::core::option::Option<Legacy>,
+}
+/// The only founder of the Region begins with its replica of `region` that has this seat, or without keys if `seat` is 0.
+#[derive(Clone, PartialEq, ::prost::Message)]
+pub struct Legacy {
+    #[prost(uint64, tag = "1")]
+    pub region: u64,
+    #[prost(uint64, tag = "2")]
+    pub seat: u64,
+    /// of all slots, right behind the recovery
+    #[prost(message, repeated, tag = "3")]
+    pub owners: ::prost::alloc::vec::Vec<Owner>,
+}
+/// Ends a Region that has lost its majority. Its heir gets the slots, and is founded by `store`.
+#[derive(Clone, Copy, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct Recovery {
+    #[prost(uint64, tag = "1")]
+    pub region: u64,
+    #[prost(uint64, tag = "2")]
+    pub store: u64,
+    /// see Legacy
+    #[prost(uint64, tag = "3")]
+    pub seat: u64,
+    /// of the Region's listed move, if it has one. The other end knows it, or is lost too
+    #[prost(message, optional, tag = "4")]
+    pub decision: ::core::option::Option<Decision>,
 }
 /// A Store's place in a Region. A Store that gets a Region again gets another seat, and begins with an empty Peer.
 #[derive(Clone, Copy, PartialEq, Eq, Hash, ::prost::Message)]
@@ -237,7 +294,7 @@ pub struct Step {
     pub revision: u64,
     #[prost(
         oneof = "step::Action",
-        tags = "1, 2, 3, 4, 5, 6, 7, 8, 9, 10, 23, 24, 25, 28, 26, 27, 11, 12, 13, 14, 15, 16, 17, 18, 19, 20, 21, 22"
+        tags = "1, 2, 3, 4, 5, 6, 29, 31, 7, 8, 9, 10, 23, 24, 25, 28, 26, 27, 11, 12, 13, 14, 15, 16, 17, 18, 19, 20, 21, 22"
     )]
     pub action: ::core::option::Option<step::Action>,
 }
@@ -261,6 +318,11 @@ pub mod step {
         RestMs(u64),
         #[prost(message, tag = "6")]
         Leaving(super::Leaving),
+        /// it counts only at `revision`
+        #[prost(message, tag = "29")]
+        Follow(super::Source),
+        #[prost(message, tag = "31")]
+        Recover(super::Recovery),
         /// In the Root, from the balancer. They count only at `revision`.
         ///
         /// the Root gives the id
@@ -446,6 +508,9 @@ pub struct Catalog {
     pub programs: ::prost::alloc::vec::Vec<CatalogProgram>,
     #[prost(uint64, tag = "8")]
     pub script_flushes: u64,
+    /// of the Root's Source; 0 without one
+    #[prost(uint64, tag = "9")]
+    pub copy: u64,
 }
 /// By the name of its system record. No source: it is gone.
 #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]

@@ -235,6 +235,9 @@ pub struct Primary {
     /// from level 8 on
     #[prost(message, optional, tag = "13")]
     pub handover: ::core::option::Option<Handover>,
+    /// names the copy of a Redis Cluster, whose masters may change their addresses. 0: of one server
+    #[prost(uint64, tag = "14")]
+    pub copy: u64,
 }
 /// RAFT.SWITCH is under way, and may have made the primary read-only. After `limit_ms` the leader takes it back.
 #[derive(Clone, Copy, PartialEq, Eq, Hash, ::prost::Message)]

@@ -69,6 +69,13 @@ impl Shard {
         let was_at_rest = self.map.is_balanced || !self.is_sharded();
         let is_current = revision == self.map.revision;
         let counts = match action {
+            Action::Pin(_) | Action::TurnOff(_) | Action::Replicas(_) | Action::Weigh(_)
+                if self.map.source.is_some() =>
+            {
+                false
+            }
+            Action::Follow(source) => is_current && self.follow(source),
+            Action::Recover(recovery) => self.recover(recovery),
             Action::Pin(pin) => self.pin(*pin),
             Action::AddRegion(region) => is_current && self.add_region(region),
             Action::RemoveRegion(id) => is_current && self.remove_region(RegionId(*id)),
@@ -90,10 +97,10 @@ impl Shard {
         counts
     }
 
-    /// The Root's members have changed. A cluster that places its Regions is not balanced until the balancer has looked at them.
+    /// The cluster is not balanced until the balancer has looked at it again, as after a change of the Root's members.
     ///
     /// No later step may depend on this, not even by the revision: a restore does not execute changes of members.
-    pub(crate) fn note_members(&mut self, now_ms: u64) {
+    pub(crate) fn disturb(&mut self, now_ms: u64) {
         let map = &mut self.map;
         if std::mem::take(&mut map.is_balanced) {
             (map.since_ms, map.moved_slots) = (now_ms, 0);
@@ -101,6 +108,7 @@ impl Shard {
     }
 
     pub(crate) fn forget_stores(&mut self) {
+        self.end_copy(self.map.since_ms);
         self.map.leaving.clear();
         self.map.placements.clear();
         self.map.heavy.clear();
@@ -212,7 +220,7 @@ impl Shard {
         counts
     }
 
-    fn finish(&mut self, decision: &Decision) -> bool {
+    pub(super) fn finish(&mut self, decision: &Decision) -> bool {
         let Some(at) = self
             .map
             .moves

@@ -8,16 +8,19 @@
 //! | `slots`, `owners` | a set of slots; the Region of every slot |
 //! | `map` | steps that only the Root executes: it lists the Regions, and plans the moves |
 //! | `seats` | the same for the Stores that have each Region |
+//! | `source`, `heirs` | the same for the copy of a Redis Cluster, and for Regions that do not begin empty |
 //! | `moves` | the steps at both ends of a move |
-//! | [`survivor`] | whether the Regions of one Store can go on alone |
+//! | [`survivor`] | what is left when a majority is lost |
 //!
 //! Every step may come late, or twice. It names its move or the map's revision, and does nothing when that is stale.
 
+mod heirs;
 mod map;
 mod moves;
 mod owners;
 mod seats;
 mod slots;
+mod source;
 pub mod survivor;
 
 use bytes::Bytes;

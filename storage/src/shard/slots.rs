@@ -110,6 +110,16 @@ impl Slots {
         self.0.get(at).copied().unwrap_or(0)
     }
 
+    /// Those that `others` lacks.
+    pub fn without(&self, others: &Self) -> Self {
+        let mut rest = self.clone();
+        others
+            .ranges()
+            .into_iter()
+            .for_each(|range| rest.remove(range));
+        rest
+    }
+
     fn change(&mut self, range: SlotRange, change: impl Fn(u64, u64) -> u64) {
         for (at, bits) in range.words() {
             if let Some(word) = self.0.get_mut(at) {

@@ -1,4 +1,4 @@
-//! Whether the Regions of one Store can go on alone, after a majority is lost for good.
+//! What is left when a majority is lost for good: whether the Regions of one Store can go on alone, and how an open move ends.
 //!
 //! Each step of a move waits until a majority has the step before, but that majority need not include this Store. So its logs may end at
 //! different moments: a source has given slots away that the target never got, or both have them.
@@ -51,6 +51,18 @@ pub fn foresee(shard: &mut Shard, entry: &Entry) -> Result<()> {
     Ok(())
 }
 
+/// Whether a listed move counts as committed, if the state of one end or both may be behind that of a lost majority.
+///
+/// A target that holds has all keys as of the source's hold. So it takes them, unless the source is known to have aborted.
+pub fn is_committed(plan: &Move, source: &Shard, target: &Shard) -> bool {
+    let is_open = |end: &Shard| end.open().and_then(|it| it.plan.as_ref()) == Some(plan);
+    let is_decided = source.has_begun(plan) && !is_open(source);
+    [source, target]
+        .iter()
+        .any(|end| end.last_commit() == plan.id)
+        || (is_open(target) && target.is_held() && !is_decided)
+}
+
 /// A Region that disagrees with the Root once the open moves are settled. `None` means that every slot gets exactly one owner. A Region
 /// that is not among `shards` is taken to be new.
 pub fn misfit(shards: Vec<Shard>) -> Option<RegionId> {
@@ -90,8 +102,8 @@ pub fn misfit(shards: Vec<Shard>) -> Option<RegionId> {
         shard.open().is_some()
             || shard.state.last_move > map.last_move
             // It would take the Root's next change of the catalog for one that it has.
-|| shard.catalog() > root.catalog
-|| shard.owned != owners.slots_of(id)
+            || shard.catalog() > root.catalog
+            || shard.owned != owners.slots_of(id)
             || shard
                 .owned
                 .iter()
@@ -157,6 +169,38 @@ mod tests {
             ])
         };
         assert_eq!([1, 2].map(with), [None, Some(RegionId(2))]);
+    }
+
+    #[test]
+    fn a_target_that_holds_takes_the_slots_unless_the_source_has_aborted() {
+        let plan = Move {
+            id: 1,
+            source: 1,
+            target: 2,
+            slots: vec![SlotRange { first: 0, last: 9 }],
+            ..Move::default()
+        };
+        let last = Action::Piece(Piece {
+            id: 1,
+            total_keys: Some(0),
+            ..Piece::default()
+        });
+        let (on, begin) = (Action::TurnOn(2), Action::Begin(plan.clone()));
+        let copying = after(2, &[Action::Expect(plan.clone())]);
+        let holding = after(2, &[Action::Expect(plan.clone()), last]);
+        for (source, decisions) in [
+            (vec![], [false, true]),
+            (vec![begin.clone(), Action::Hold(1)], [false, true]),
+            (vec![begin.clone(), Action::Abort(1)], [false, false]),
+            (
+                vec![begin, Action::Hold(1), Action::Commit(1)],
+                [true, true],
+            ),
+        ] {
+            let source = after(1, &[vec![on.clone()], source].concat());
+            let decide = |target| is_committed(&plan, &source, target);
+            assert_eq!([&copying, &holding].map(decide), decisions, "{source:?}");
+        }
     }
 
     #[test]

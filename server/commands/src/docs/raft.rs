@@ -78,10 +78,10 @@ pub(super) static DOCS: &[Doc] = &[
     Doc::new(
         "raft.recover",
         "7.2.0",
-        "Tells what is lost if this node goes on without the lost majority, or does it.",
+        "Tells what is lost if this node or a Region goes on without the lost majority, or does it.",
     )
     .complexity("O(N) where N is the number of entries since the last checkpoint")
-    .arguments(&[Argument::oneof(
+    .arguments(&[Argument::integer("region").after("REGION").optional(), Argument::oneof(
         "what",
         &[
             Argument::token("lose-writes", "LOSE-WRITES"),

@@ -4,6 +4,7 @@ use std::sync::Arc;
 
 use storage::ids::StoreId;
 use storage::level::Level;
+use storage::proto::shard::Master;
 use storage::proto::store::Primary;
 
 use super::regions::{RegionFacts, Sharding};
@@ -90,6 +91,10 @@ pub struct Facts {
     pub master: Option<(String, u16)>,
     /// The Redis server that the cluster copies.
     pub primary: Option<Primary>,
+    /// The links, if that is a Redis Cluster.
+    pub masters: Vec<(Master, Primary)>,
+    /// Seats of Regions on Stores to which this one has no link.
+    pub missing_copies: usize,
     /// The stream for replicas of Redis.
     pub backlog: Option<BacklogFacts>,
     /// How backups are doing.

@@ -7,15 +7,15 @@ use storage::dataset::{CACHE_SETTING, DatasetStats};
 
 use super::facts::{Clients, CommandCounters, Counters, Database, Facts, Persistence};
 use super::regions::{RegionFacts, Sharding, sum};
-use crate::admin::replicaof::primary;
 use crate::admin::replicas::Replicas;
+use crate::health::findings;
 use crate::insight::process;
 use crate::notify::pubsub::Space;
 use crate::raftstore::Status;
-use crate::services::Shared;
 use crate::services::backups::BackupFacts;
 use crate::services::members::Topology;
 use crate::services::settings::differences;
+use crate::services::{Shared, link};
 use commands::script::{Kept, lua_bytes};
 
 /// The facts of this moment.
@@ -88,7 +88,8 @@ pub fn facts(shared: &Shared) -> Facts {
         replicas: Replicas::listed(shared, &raft),
         good_replicas: crate::services::good_replicas::count(shared),
         master: shared.says_replica().then(|| master(shared)),
-        primary: primary(shared),
+        primary: link::primary(shared),
+        masters: link::masters(shared),
         backlog: root.backlog().facts(),
         backups: BackupFacts::of(shared),
         store_id: shared.store.id,
@@ -98,6 +99,7 @@ pub fn facts(shared: &Shared) -> Facts {
         sharding: Sharding::of(&shard),
         region_count: 1 + shard.map().regions.len(),
         shard_replicas: shard.map().replicas,
+        missing_copies: findings::missing_copies(shared),
         regions,
         raft,
         settings,

@@ -133,6 +133,7 @@ pub(super) fn fields(facts: &Facts, text: &mut Text) {
         return;
     }
     text.field("raft_shard_replicas", facts.shard_replicas);
+    text.field("raft_missing_copies", facts.missing_copies);
     for (number, region) in facts.regions.iter().enumerate() {
         let raft = &region.raft;
         let value = format!(

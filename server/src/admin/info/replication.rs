@@ -4,6 +4,7 @@
 //! replicas of Redis, the section describes that instead, with offsets in bytes.
 
 use storage::proto::store::{LinkState, Primary};
+use storage::shard::Slots;
 
 use super::facts::Facts;
 use super::text::Text;
@@ -147,6 +148,22 @@ fn link(facts: &Facts, primary: &Primary, text: &mut Text) {
         }
     }
     text.field("master_failed_commands", primary.failed_commands);
+    for (number, (master, link)) in facts.masters.iter().enumerate() {
+        let status = match link.state() {
+            LinkState::Down => "down",
+            LinkState::Copying => "sync",
+            LinkState::Up => "up",
+        };
+        let line = format!(
+            "host={},port={},region={},slots={},link_status={status},offset={}",
+            link.host,
+            link.port,
+            master.region,
+            Slots::of(&master.slots).len(),
+            link.position.as_ref().map_or(0, |it| it.offset)
+        );
+        text.field(&format!("master{number}"), line);
+    }
 }
 
 fn replica_line(

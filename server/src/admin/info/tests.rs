@@ -105,6 +105,8 @@ fn facts() -> Facts {
         master: None,
         backups: BackupFacts::default(),
         primary: None,
+        masters: Vec::new(),
+        missing_copies: 0,
         backlog: None,
         store_id: StoreId(1),
         commands: vec![CommandCounters {

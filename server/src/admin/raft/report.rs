@@ -27,6 +27,7 @@ impl Grade {
     }
 }
 
+#[derive(Clone, PartialEq)]
 struct Line {
     grade: Grade,
     subject: &'static str,
@@ -42,6 +43,24 @@ pub(super) struct Report {
 }
 
 impl Report {
+    /// The reports about several servers, each with its name. What is the same for all stands once.
+    pub(super) fn of_several(reports: &[(String, Self)]) -> Self {
+        let mut lines: Vec<Line> = Vec::new();
+        for (name, report) in reports {
+            for line in &report.lines {
+                let mut line = line.clone();
+                if !reports.iter().all(|(_, other)| other.lines.contains(&line)) {
+                    line.text = format!("{name}: {}", line.text);
+                }
+                if !lines.contains(&line) {
+                    let last = lines.iter().rposition(|it| it.subject == line.subject);
+                    lines.insert(last.map_or(lines.len(), |at| at + 1), line);
+                }
+            }
+        }
+        Self { lines, subject: "" }
+    }
+
     /// Sets the subject of the results that follow.
     pub(super) fn turn_to(&mut self, subject: &'static str) {
         self.subject = subject;
@@ -96,7 +115,10 @@ impl fmt::Display for Report {
         if !open.is_empty() {
             writeln!(f, "\nWhat to do:")?;
         }
-        for line in &open {
+        for same in open
+            .chunk_by(|a, b| (a.grade, &a.advice) == (b.grade, &b.advice) && a.subject == b.subject)
+        {
+            let line = same[0];
             let grade = line.grade.name();
             writeln!(f, "- {} ({grade}): {}", line.subject, line.advice)?;
         }

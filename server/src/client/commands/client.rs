@@ -39,6 +39,7 @@ pub static COMMANDS: &[SessionCommand] = &[row("client", -2, help).subcommands(&
     row("client|staleness", 3, staleness).flags(OWN),
     row("client|tracking", -3, tracking::tracking)
         .flags(OWN)
+        .tracks()
         .since(CLIENTS),
     row("client|trackinginfo", 2, tracking::trackinginfo).flags(OWN),
 ])];

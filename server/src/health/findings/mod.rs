@@ -16,7 +16,7 @@ mod slow;
 use storage::proto::insight::{Finding, SlowCommand};
 
 pub use self::memory::of_memory;
-pub use self::sharding::{of_moves, of_placement};
+pub use self::sharding::{missing_copies, of_moves, of_placement};
 use super::report::Reports;
 use crate::services::Shared;
 use crate::store::others::NoAnswer;

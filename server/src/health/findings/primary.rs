@@ -1,27 +1,28 @@
-//! Findings about the link of REPLICAOF. The leader reports them.
+//! Findings about the link of REPLICAOF. The leader of its Region reports them.
 
 use storage::proto::insight::Finding;
 use storage::proto::store::Primary;
 
 use super::finding;
 use crate::services::Shared;
-use crate::services::link::{Seen, advice_on_stop, cause_of_stop};
+use crate::services::link::{Seen, advice_on_stop, cause_of_stop, how_to_unfence, name_of};
 
 pub(super) fn of_primary(shared: &Shared) -> Vec<Finding> {
-    let leads = shared.regions.root().leads();
-    let Some(seen) = shared.link.seen().filter(|_| leads) else {
-        return Vec::new();
-    };
-    let found = [of_switch(&seen), of_link(&seen.primary)];
-    found.into_iter().flatten().collect()
+    let led = shared.regions.each().into_iter().filter(|it| it.leads());
+    let seen = led.filter_map(|region| shared.link.seen(region.id()));
+    let found = seen.flat_map(|seen| [of_switch(&seen), of_link(&seen.primary)]);
+    found.flatten().collect()
 }
 
 fn of_switch(seen: &Seen) -> Option<Finding> {
-    let Primary { host, port, .. } = &seen.primary;
+    let source = name_of(&seen.primary);
     seen.has_broken_switch().then(|| {
         finding(
-            format!("RAFT.SWITCH has broken off, and may have left {host} {port} read-only."),
-            "The leader makes that server writable as soon as it reaches it. To do so by hand, send REPLICAOF NO ONE to that server.",
+            format!("RAFT.SWITCH has broken off, and may have left {source} read-only."),
+            &format!(
+                "The leader makes it writable as soon as it reaches it. To do so by hand, {}.",
+                how_to_unfence(&seen.primary)
+            ),
         )
     })
 }

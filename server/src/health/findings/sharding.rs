@@ -1,7 +1,9 @@
 //! Findings about slots that should move and do not. All Stores know the same map, so only the Root's leader reports them.
 
+use storage::ids::StoreId;
 use storage::level::PLACEMENT;
 use storage::proto::insight::Finding;
+use storage::proto::shard::Placement;
 
 use super::finding;
 use crate::health::report::Reports;
@@ -16,6 +18,13 @@ pub(super) fn of_sharding(shared: &Shared) -> Vec<Finding> {
     } else {
         Vec::new()
     }
+}
+
+/// How many copies of Regions are on Stores that this one does not reach.
+pub fn missing_copies(shared: &Shared) -> usize {
+    let shard = shared.regions.root().shard();
+    let taken = shard.map().placements.values().flat_map(Placement::taken);
+    taken.filter(|store| !shared.store.reaches(*store)).count()
 }
 
 /// Why Regions do not have the copies that `shard-replicas` asks for.
@@ -43,6 +52,17 @@ pub fn of_placement(shared: &Shared, reports: &Reports) -> Vec<Finding> {
             found.push(finding(
                 format!("{seats} Regions lack their copy on node {store}."),
                 &advice,
+            ));
+        }
+    }
+    let answers = |store: &StoreId| reports.missing.iter().all(|(other, _)| other != store);
+    for (region, placement) in &map.placements {
+        if placement.taken().filter(answers).count() <= placement.taken().count() / 2 {
+            found.push(finding(
+                format!("Region {region} has no majority."),
+                &format!(
+                    "Start its nodes. If they are lost for good, see RAFT.RECOVER REGION {region}."
+                ),
             ));
         }
     }

@@ -7,7 +7,7 @@ use prost::Message;
 use storage::ids::{LogIndex, RegionId, StoreId, Term};
 use storage::proto::remote::question::About;
 use storage::proto::remote::verdict::Is;
-use storage::proto::remote::{self as pb, Batch, Look, Outcome, Scripts, Sight};
+use storage::proto::remote::{self as pb, Batch, Link, Look, Outcome, Scripts, Sight};
 use tokio::time::{Instant, sleep};
 
 use super::sight_of;
@@ -67,6 +67,11 @@ impl Regions {
                 Vec::new()
             }
             About::Fits(limit) => self.data_fits(limit).await.encode_to_vec(),
+            About::Link(_) => {
+                let primary = region()?.link();
+                Link { primary }.encode_to_vec()
+            }
+            About::Remains(_) => region()?.remains().await.ok_or(AGAIN)?.encode_to_vec(),
             // `services` answers these.
             About::Poll(_) | About::Loan(_) => return Err(AGAIN),
         })
@@ -74,9 +79,7 @@ impl Regions {
 
     /// This Store's replica, once it has everything that was acknowledged.
     async fn current(&self, id: RegionId) -> Result<Arc<Region>, Failure> {
-        let Some(Target::Replica(region)) = self.target(id) else {
-            return Err(AGAIN);
-        };
+        let region = self.replica(id).ok_or(AGAIN)?;
         if !region.has_lease() {
             region.barrier().await?;
         }

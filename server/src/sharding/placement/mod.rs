@@ -69,7 +69,7 @@ pub fn next_step(root: &Shard, nodes: &Nodes, regions: usize, now_ms: u64) -> Op
         return of_slots().map(Task::Slots);
     }
     let cluster = Cluster::new(root, nodes);
-    if let Some(repair) = cluster.repair() {
+    if let Some(repair) = cluster.vacate().or_else(|| cluster.repair()) {
         return Some(Task::Reseat(repair));
     }
     if map.is_paused {
@@ -204,6 +204,19 @@ impl<'c> Cluster<'c> {
         }
         founders.sort_unstable();
         Some(founders).filter(|it| !it.is_empty())
+    }
+
+    /// Takes a seat from a Store that is no member. Only RAFT.RECOVER leaves such seats, and their Peers are no members either.
+    fn vacate(&self) -> Option<Reseat> {
+        self.map.placements.iter().find_map(|(region, placement)| {
+            let is_member = |store: StoreId| self.nodes.contains_key(&store);
+            let mut seats = placement.seats.iter();
+            let seat =
+                seats.find(|it| it.state() != State::Leaving && !is_member(StoreId(it.store)))?;
+            let from = Some(StoreId(seat.store));
+            (placement.taken().any(is_member) && !self.has_majority(placement))
+                .then(|| reseat(RegionId(*region), from, None, Reason::Removal))
+        })
     }
 
     fn repair(&self) -> Option<Reseat> {

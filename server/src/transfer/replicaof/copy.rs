@@ -13,12 +13,10 @@ use storage::proto::store::{Primary, StreamPosition};
 use storage::rdb::file::{FileError, FilePart, FileReader};
 use tokio::sync::mpsc;
 
-use super::precheck::Precheck;
+use super::functions::Functions;
 use super::steps::Steps;
 use super::{Stuck, UNKNOWN_STREAM};
-use crate::machine::{Call, batch};
 use crate::os::outbound::Outbound;
-use crate::services::Shared;
 use crate::transfer::import::feed::Feed;
 use crate::transfer::import::{BATCHES_AHEAD, Batch, batches_under_way};
 use commands::number::parse_i64;
@@ -33,20 +31,18 @@ pub(super) struct Failed;
 /// What a file has besides keys.
 #[derive(Default)]
 struct Extras {
-    /// Commands that replace all functions.
-    functions: BytesMut,
+    functions: Functions,
     /// Where the stream begins, as far as the file tells. A primary that is itself a replica sends no SELECT first.
     position: StreamPosition,
 }
 
 /// Receives the copy that stands for `position`, which is `None` after SYNC. Answers where the stream begins.
 pub(super) fn run(
-    shared: &Shared,
     server: &mut Outbound<'_>,
     steps: &mut Steps<'_>,
     position: Option<StreamPosition>,
 ) -> anyhow::Result<StreamPosition> {
-    let settings = shared.store.config.snapshot();
+    let settings = steps.shared.store.config.snapshot();
     steps.propose(PrimaryAction::Copy, Primary::default(), 0, BytesMut::new())?;
     let header = server.reply()?.map_err(|error| match position {
         Some(_) => anyhow!(error),
@@ -60,7 +56,7 @@ pub(super) fn run(
         None => (Some(header.parse().context("the length of the file")?), ""),
     };
     // As for an import: memory fills faster than its budget adapts.
-    let mut headroom = shared.regions.root().memory().headroom();
+    let mut headroom = steps.region.memory().headroom();
     headroom.set(settings.maxmemory_bytes / 2);
     let (batches, arriving) = mpsc::channel(BATCHES_AHEAD);
     let feed = Feed::of_copy(batches, settings.import_skip_unreadable);
@@ -89,27 +85,24 @@ pub(super) fn run(
         position: Some(position.clone()),
         ..Primary::default()
     };
-    steps.propose(PrimaryAction::Switch, told, 0, extras.functions)?;
+    let functions = match steps.primary.is_of_cluster() {
+        // They belong to the Root: see `functions`.
+        true => BytesMut::new(),
+        false => extras.functions.commands(),
+    };
+    steps.propose(PrimaryAction::Switch, told, 0, functions)?;
     steps.wait(0)?;
     Ok(position)
 }
 
 fn read(file: impl BufRead, mut feed: Feed) -> anyhow::Result<Extras> {
     let mut reader = FileReader::of_log(file).map_err(unread)?;
-    let (mut extras, mut precheck) = (Extras::default(), Precheck::default());
+    let mut extras = Extras::default();
     UNKNOWN_STREAM.clone_into(&mut extras.position.id);
-    batch::push(&mut extras.functions, &[b"FUNCTION", b"FLUSH"]);
     while let Some(part) = reader.next_part().map_err(unread)? {
         match part {
             FilePart::Function(source) => {
-                let args: [&[u8]; 3] = [b"FUNCTION", b"LOAD", &source];
-                let call = Call::find(&args).context("FUNCTION LOAD is no data command")?;
-                precheck.check(&call, 0).map_err(|error| {
-                    let head = source.split(|byte| *byte == b'\n').next();
-                    let head = head.unwrap_or_default().escape_ascii();
-                    Stuck::at(format!("the library \"{head}\" cannot be copied: {error}"))
-                })?;
-                batch::push(&mut extras.functions, &args);
+                extras.functions.add(&source).map_err(Stuck::at)?;
             }
             FilePart::Aux(name, value) => note_position(&name, &value, &mut extras.position)?,
             part => {

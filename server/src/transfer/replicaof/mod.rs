@@ -4,6 +4,8 @@
 //! its own: after a broken connection, a restart or an election, the leader reads the position and asks the primary for the rest.
 //! What cannot be executed here stops the link, and that is replicated too.
 //!
+//! A sharded cluster copies a Redis Cluster. Then the leader of each Region has such a link to one master.
+//!
 //! | module | what it does |
 //! |---|---|
 //! | `login` | connects and logs in; RAFT.SOURCE CHECK uses it too |
@@ -11,16 +13,26 @@
 //! | `copy` | the RDB file of a full sync, into the staging databases |
 //! | `stream` | the writes behind it |
 //! | `precheck` | finds out ahead of the log that a command fails |
-//! | `switch`, `source` | RAFT.SWITCH; what it asks of the primary |
+//! | `functions` | the libraries of the source |
+//! | `switch`, `fences` | RAFT.SWITCH; how it stops the writers of the source |
+//! | `source` | questions to one server, beside the link |
+//! | `cluster`, `nodes` | the nodes of a Redis Cluster; one reply to CLUSTER NODES |
+//! | `locator` | finds a master through failovers, and notices that it moves slots |
 
+pub(crate) mod cluster;
 mod copy;
+mod fences;
+mod functions;
+mod locator;
 pub(crate) mod login;
+pub(crate) mod nodes;
 mod precheck;
 mod source;
 mod steps;
 mod stream;
 pub(crate) mod switch;
 
+use std::collections::BTreeMap;
 use std::convert::Infallible;
 use std::fmt::Display;
 use std::sync::Arc;
@@ -28,13 +40,19 @@ use std::thread::JoinHandle;
 use std::time::{Duration, Instant};
 
 use anyhow::{Context, bail, ensure};
+use storage::ids::RegionId;
 use storage::level::REDIS_8;
+use storage::proto::shard::Master;
 use storage::proto::store::{Primary, StreamPosition};
 
 use crate::os::beat;
 use crate::os::outbound::Outbound;
-use crate::services::Shared;
+use crate::raftstore::region_span;
+use crate::region::Region;
+use crate::route::Target;
+use crate::services::{Shared, link};
 use crate::store::Stop;
+use locator::Locator;
 use steps::Steps;
 use stream::Sign;
 
@@ -75,29 +93,56 @@ pub(crate) fn own_capability(shared: &Shared) -> String {
     )
 }
 
-/// Has the link whenever this Store leads a Region with a primary, and takes back a switch that has broken off.
-pub(crate) async fn keep_link(shared: &Arc<Shared>) -> Infallible {
-    let (mut link, mut repair) = (None, None);
+/// The threads of this Store: a link for each Region that it leads, and one that takes a switch back.
+#[derive(Default)]
+struct Threads {
+    links: BTreeMap<RegionId, Option<JoinHandle<()>>>,
+    repair: Option<JoinHandle<()>>,
+}
+
+/// Has the links of the Regions that this Store leads, and takes back a switch that has broken off.
+pub(crate) async fn keep_links(shared: &Arc<Shared>) -> Infallible {
+    let (root, mut threads) = (shared.regions.root(), Threads::default());
     loop {
-        if shared.link.seen().is_none() {
-            shared.regions.root().until_primary().await;
-        }
-        beat::next(LOOK_INTERVAL).await;
-        shared.link.look(shared.regions.root());
-        let Some(seen) = shared.link.seen().filter(|_| leads(shared)) else {
-            continue;
+        root.until_primary().await;
+        let while_it_copies = async {
+            while root.has_primary() {
+                threads.look(shared);
+                beat::next(LOOK_INTERVAL).await;
+            }
         };
-        if !seen.primary.is_stopped() {
-            keep_running(&mut link, shared, follow);
+        tokio::select! {
+            () = while_it_copies => shared.link.forget(),
+            never = link::ask_others(shared) => match never {},
         }
-        if seen.has_broken_switch() {
-            keep_running(&mut repair, shared, switch::repair);
+    }
+}
+
+impl Threads {
+    fn look(&mut self, shared: &Arc<Shared>) {
+        let targets = shared.regions.targets();
+        for region in targets.iter().filter_map(Target::replica) {
+            shared.link.look(region);
+            let Some(seen) = shared.link.seen(region.id()) else {
+                continue;
+            };
+            if is_due(shared, region, &seen.primary) {
+                let (thread, region) = (self.links.entry(region.id()), Arc::clone(region));
+                keep_running(thread.or_default(), shared, move |it| follow(it, &region));
+            }
+            if seen.has_broken_switch() && leads(shared, region) {
+                keep_running(&mut self.repair, shared, switch::repair);
+            }
         }
     }
 }
 
 /// Starts `work` on a thread, unless `thread` still runs.
-fn keep_running(thread: &mut Option<JoinHandle<()>>, shared: &Arc<Shared>, work: fn(&Shared)) {
+fn keep_running(
+    thread: &mut Option<JoinHandle<()>>,
+    shared: &Arc<Shared>,
+    work: impl FnOnce(&Shared) + Send + 'static,
+) {
     if thread.as_ref().is_some_and(|thread| !thread.is_finished()) {
         return;
     }
@@ -109,40 +154,56 @@ fn keep_running(thread: &mut Option<JoinHandle<()>>, shared: &Arc<Shared>, work:
     }
 }
 
-fn leads(shared: &Shared) -> bool {
-    shared.regions.root().leads() && *shared.store.stop.borrow() == Stop::No
+fn leads(shared: &Shared, region: &Region) -> bool {
+    region.leads() && !region.has_ended() && *shared.store.stop.borrow() == Stop::No
 }
 
-/// The primary, as of the last entry that this Store has executed.
-fn known(shared: &Shared) -> Option<Primary> {
-    shared.regions.root().primary()
+/// Whether this Store is to have a Region's link.
+fn is_due(shared: &Shared, region: &Region, primary: &Primary) -> bool {
+    leads(shared, region)
+        && !primary.is_stopped()
+        && (!primary.is_of_cluster() || master_of(shared, region, primary).is_some())
 }
 
-/// The primary, if this Store is to connect to it.
-fn wanted(shared: &Shared) -> Option<Primary> {
-    known(shared).filter(|primary| leads(shared) && !primary.is_stopped())
+/// The master that a Region copies. Its first copy waits until slots and leaders are where they belong.
+fn master_of(shared: &Shared, region: &Region, primary: &Primary) -> Option<Master> {
+    let root = shared.regions.root().shard();
+    let (map, has_begun) = (root.map(), primary.link != 0 || primary.position.is_some());
+    let master = map.master_of(region.id()).cloned();
+    master.filter(|_| map.copy() == primary.copy && (has_begun || map.is_balanced))
+}
+
+/// The primary as of the last entry that this Store has executed, if this Store is to connect to it.
+fn wanted(shared: &Shared, region: &Region) -> Option<Primary> {
+    region.primary().filter(|it| is_due(shared, region, it))
 }
 
 /// Connects again and again, until the link is stopped, another server is wanted or another Store leads.
-fn follow(shared: &Shared) {
-    let Some(primary) = &wanted(shared) else {
+fn follow(shared: &Shared, region: &Region) {
+    let _named = region_span(region.id()).entered();
+    let Some(primary) = &wanted(shared, region) else {
         return;
     };
-    let (host, port) = (&primary.host, primary.port);
-    let current = || wanted(shared).filter(|now| (&now.host, now.port) == (host, port));
+    let mut locator =
+        master_of(shared, region, primary).map(|it| Locator::new(shared, &it, primary));
+    let current = || wanted(shared, region).filter(|now| now.is_same_as(primary));
     let is_wanted = || current().is_some();
     let mut interval = RETRY_INTERVAL;
-    while is_wanted() {
-        let (started, mut steps) = (Instant::now(), Steps::new(shared, primary));
-        let Err(error) = run_link(shared, primary, &mut steps, &is_wanted);
+    while let Some(known) = current() {
+        let (started, mut steps) = (Instant::now(), Steps::new(shared, region, &known));
+        let Err(error) = match &mut locator {
+            Some(locator) => locator.run_link(&mut steps, &is_wanted),
+            None => run_link(&mut steps, &is_wanted),
+        };
         interval = match error.is::<copy::Failed>() || error.is::<Stuck>() {
             true => (interval * 2).min(MAX_RETRY_INTERVAL),
             false => RETRY_INTERVAL,
         };
         let text = format!("{error:#}").replace(char::is_control, " ");
         match error.downcast() {
-            Ok(Stuck(cause)) => stop(shared, steps, cause),
+            Ok(Stuck(cause)) => stop(steps, cause),
             Err(_) if current().is_some_and(|now| now.error != text) => {
+                let Primary { host, port, .. } = &steps.primary;
                 tracing::warn!("REPLICAOF {host} {port}: {text}");
                 steps.disconnect(text);
             }
@@ -159,10 +220,14 @@ fn follow(shared: &Shared) {
 }
 
 /// Stops the link for all members, as far as their level allows.
-fn stop(shared: &Shared, steps: Steps<'_>, cause: String) {
+fn stop(steps: Steps<'_>, cause: String) {
     if steps.are_exact() {
         steps.stop(cause);
-    } else if known(shared).is_some_and(|primary| primary.is_stopped()) {
+    } else if steps
+        .region
+        .primary()
+        .is_some_and(|primary| primary.is_stopped())
+    {
         steps.disconnect(format!("{cause}, and later writes may be executed"));
     } else {
         // The record cannot say so yet. The position is still right, so every new connection ends at the same place.
@@ -176,11 +241,10 @@ fn stop(shared: &Shared, steps: Steps<'_>, cause: String) {
 
 /// One connection, until it fails.
 fn run_link(
-    shared: &Shared,
-    primary: &Primary,
     steps: &mut Steps<'_>,
     is_wanted: &(dyn Fn() -> bool + Sync),
 ) -> anyhow::Result<Infallible> {
+    let (shared, primary) = (steps.shared, steps.primary.clone());
     let (host, port) = (primary.host.as_str(), u16::try_from(primary.port)?);
     ensure!(
         port != NO_PORT,
@@ -193,14 +257,14 @@ fn run_link(
         Start::Resume(position) => position,
         Start::Copy(position) => {
             tracing::info!("REPLICAOF {host} {port}: copying all data");
-            copy::run(shared, &mut server, steps, position).context(copy::Failed)?
+            copy::run(&mut server, steps, position).context(copy::Failed)?
         }
     };
     tracing::info!(
         "REPLICAOF {host} {port}: following from offset {}",
         position.offset
     );
-    stream::run(&mut server, steps, position, sign, timeout)
+    stream::run(&mut server, steps, position, sign, timeout, is_wanted)
 }
 
 /// What the primary sends first.

@@ -51,6 +51,16 @@ impl Precheck {
         Ok(())
     }
 
+    /// The first error of `commands`, which run one after the other and answer no arrays.
+    pub(super) fn first_error(commands: Bytes) -> anyhow::Result<Option<String>> {
+        let replies = Scratch::open(MemoryEngine::new(), 0, 0)?.execute(0, commands)?;
+        let text = String::from_utf8_lossy(&replies);
+        Ok(text
+            .lines()
+            .find_map(|line| line.strip_prefix('-'))
+            .map(str::to_owned))
+    }
+
     /// Executes `call`, and deletes what it has made. The replies begin with that of `call`.
     fn execute(&mut self, call: &Call<'_>, db: u32) -> anyhow::Result<Bytes> {
         let mut commands = BytesMut::new();

@@ -11,23 +11,26 @@ use storage::proto::store::{Primary, StreamPosition};
 use super::Stuck;
 use crate::cluster::identity;
 use crate::machine::batch;
-use crate::region::Pending;
+use crate::region::{Pending, Region};
 use crate::services::Shared;
 
 /// See the module's page.
 pub(super) struct Steps<'a> {
-    shared: &'a Shared,
-    primary: &'a Primary,
+    pub(super) shared: &'a Shared,
+    pub(super) region: &'a Region,
+    /// Its [name](Primary::name).
+    pub(super) primary: Primary,
     link: u64,
     proposed: u64,
     under_way: VecDeque<Pending<RaftCmdResponse>>,
 }
 
 impl<'a> Steps<'a> {
-    pub(super) fn new(shared: &'a Shared, primary: &'a Primary) -> Self {
+    pub(super) fn new(shared: &'a Shared, region: &'a Region, primary: &Primary) -> Self {
         Self {
             shared,
-            primary,
+            region,
+            primary: primary.name(),
             link: 0,
             proposed: 0,
             under_way: VecDeque::new(),
@@ -39,17 +42,18 @@ impl<'a> Steps<'a> {
         self.link = identity::random_u64()?.max(1);
         let told = Primary {
             link: self.link,
-            ..self.address()
+            ..self.primary.name()
         };
         self.send(PrimaryAction::Connect, told, 0, BytesMut::new());
         self.wait(0)?;
-        let primary = super::wanted(self.shared).context("the link is not wanted any more")?;
+        let primary =
+            super::wanted(self.shared, self.region).context("the link is not wanted any more")?;
         Ok(primary.position)
     }
 
     /// The level in force. No step may hold a command that needs a higher one.
     pub(super) fn level(&self) -> Level {
-        self.shared.regions.root().level()
+        self.region.level()
     }
 
     /// Whether all members stop at a command that fails.
@@ -61,7 +65,7 @@ impl<'a> Steps<'a> {
     pub(super) fn disconnect(self, error: String) {
         let told = Primary {
             error,
-            ..self.address()
+            ..self.primary.name()
         };
         self.end(PrimaryAction::Disconnect, told);
     }
@@ -85,8 +89,8 @@ impl<'a> Steps<'a> {
 
     /// Whether this is still the link, and this Store leads in the term in which it connected.
     pub(super) fn are_wanted(&self) -> bool {
-        let term = self.shared.regions.root().status().term.get();
-        super::wanted(self.shared)
+        let term = self.region.status().term.get();
+        super::wanted(self.shared, self.region)
             .is_some_and(|primary| primary.link == self.link && primary.term >= term)
     }
 
@@ -98,10 +102,7 @@ impl<'a> Steps<'a> {
         db: u32,
         commands: BytesMut,
     ) -> anyhow::Result<()> {
-        ensure!(
-            !self.shared.regions.root().is_low_on_disk(),
-            "the disk is nearly full"
-        );
+        ensure!(!self.region.is_low_on_disk(), "the disk is nearly full");
         ensure!(
             commands.len() <= batch::MAX_BYTES,
             Stuck::at("a write is larger than 1 GB")
@@ -131,14 +132,6 @@ impl<'a> Steps<'a> {
         Ok(())
     }
 
-    fn address(&self) -> Primary {
-        Primary {
-            host: self.primary.host.clone(),
-            port: self.primary.port,
-            ..Primary::default()
-        }
-    }
-
     fn send(&mut self, action: PrimaryAction, told: Primary, db: u32, commands: BytesMut) {
         let step = PrimaryStep {
             action: action.into(),
@@ -149,10 +142,15 @@ impl<'a> Steps<'a> {
             commands: commands.freeze(),
             takes_long: true,
             needs_level: REPLICATION.0,
+            region: if self.primary.is_of_cluster() {
+                self.region.id().get()
+            } else {
+                0
+            },
             primary: Some(Box::new(step)),
             ..Request::default()
         };
-        let answer = self.shared.regions.root().propose(request);
+        let answer = self.region.propose(request);
         self.under_way.push_back(answer);
     }
 }

@@ -26,6 +26,12 @@ const STEP_BYTES: usize = 512 << 10;
 /// Between two acknowledgements while nothing arrives. A primary without a disk begins its stream at one.
 const ACK_INTERVAL: Duration = Duration::from_millis(200);
 
+/// Commands of a cluster's master that are left out. Its [functions](super::functions) take another way, and no scripts are copied.
+const OF_CATALOG: &[&str] = &["FUNCTION", "SCRIPT"];
+
+/// Commands that a master sends only while it gets or loses slots.
+const OF_SLOT_MOVES: &[&str] = &["RESTORE-ASKING", "CLUSTER", "TRIMSLOTS"];
+
 /// How the primary hears that this replica is alive.
 #[derive(Clone, Copy)]
 pub(super) enum Sign {
@@ -42,8 +48,10 @@ pub(super) fn run(
     mut executed: StreamPosition,
     sign: Sign,
     timeout: Duration,
+    is_wanted: &dyn Fn() -> bool,
 ) -> anyhow::Result<Infallible> {
     let mut splitter = Splitter::new(executed.clone());
+    splitter.is_of_cluster = steps.primary.is_of_cluster();
     let (mut heard, mut acknowledged) = (Instant::now(), None::<Instant>);
     loop {
         splitter.level = steps.level();
@@ -82,7 +90,10 @@ pub(super) fn run(
             heard.elapsed() < timeout,
             "the primary is silent for longer than repl-timeout"
         );
-        ensure!(steps.are_wanted(), "another link has taken over");
+        ensure!(
+            steps.are_wanted() && is_wanted(),
+            "another link has taken over"
+        );
     }
 }
 
@@ -101,6 +112,7 @@ struct Splitter {
     /// See [`Steps::level`].
     level: Level,
     precheck: Precheck,
+    is_of_cluster: bool,
 }
 
 impl Splitter {
@@ -120,6 +132,7 @@ impl Splitter {
             in_transaction: false,
             level: level::FIRST,
             precheck: Precheck::default(),
+            is_of_cluster: false,
         }
     }
 
@@ -147,6 +160,20 @@ impl Splitter {
         let Some(name) = args.first() else {
             return Ok(());
         };
+        let is_among = |names: &[&str]| {
+            self.is_of_cluster
+                && names
+                    .iter()
+                    .any(|it| name.eq_ignore_ascii_case(it.as_bytes()))
+        };
+        if is_among(OF_CATALOG) {
+            return Ok(());
+        }
+        ensure!(
+            !is_among(OF_SLOT_MOVES),
+            "the source moves slots: this master has sent {}",
+            name.escape_ascii()
+        );
         let is_exact = self.level >= EXACT_LINK;
         if let Some(command) = Replicated::of(&args) {
             match command {

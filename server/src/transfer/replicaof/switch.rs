@@ -8,6 +8,9 @@
 //! 4. It checks again that the copy has everything. So nothing depends on how long the pause has held.
 //! 5. It finishes the handover in the log, which makes the cluster writable, and lifts the pause.
 //!
+//! With a Redis Cluster, each step is taken for all masters, and the handover is in the Root's log. The other Regions learn of its end by
+//! the catalog.
+//!
 //! The fence comes first, so the two never take writes at the same time. It is lifted only after the log has given the handover up, because
 //! an entry that finishes it may still be on its way.
 //!
@@ -23,14 +26,17 @@ use std::sync::Arc;
 use std::time::{Duration, Instant};
 
 use anyhow::{Context, anyhow, bail, ensure};
+use storage::ids::{FIRST_REGION, RegionId};
 use storage::level::EXACT_LINK;
 use storage::proto::command::{PrimaryAction, PrimaryStep};
+use storage::proto::shard::Master;
 use storage::proto::store::{Handover, LinkState, Primary};
 use tokio::sync::oneshot;
 use tokio::task::LocalSet;
+use tokio::time::sleep;
 
-use super::source::{Refused, Source, Standing};
-use super::{RETRY_INTERVAL, UNKNOWN_STREAM, known};
+use super::fences::Fences;
+use super::{RETRY_INTERVAL, UNKNOWN_STREAM, functions};
 use crate::cluster::identity;
 use crate::region::gather;
 use crate::region::outcome::Failure;
@@ -89,14 +95,17 @@ pub(crate) async fn run(shared: &Arc<Shared>, wishes: Wishes) -> CommandResult {
 
 /// Takes back the handover of a Store that has not ended it.
 pub(super) fn repair(shared: &Shared) {
-    let seen = shared.link.seen().filter(link::Seen::has_broken_switch);
+    let seen = shared
+        .link
+        .seen(FIRST_REGION)
+        .filter(link::Seen::has_broken_switch);
     let Some((handover, primary)) = seen.and_then(|it| Some((it.primary.handover?, it.primary)))
     else {
         return;
     };
-    let mut switch = Switch::new(shared, &primary, handover);
+    let take_back = async { Switch::new(shared, &primary, handover)?.take_back().await };
     // A finding tells of a failure, and this is tried again.
-    if on_this_thread(switch.take_back()).is_ok_and(|is_taken_back| is_taken_back) {
+    if on_this_thread(take_back).is_ok_and(|is_taken_back| is_taken_back) {
         tracing::warn!("RAFT.SWITCH has broken off, and is taken back: the primary takes writes");
     }
     std::thread::sleep(RETRY_INTERVAL);
@@ -115,8 +124,21 @@ async fn switch(
     is_wanted: &dyn Fn() -> bool,
 ) -> anyhow::Result<()> {
     in_time(wishes.timeout, shared.regions.catch_up()).await?;
-    let primary = known(shared).context("the cluster copies no server, and takes writes")?;
-    check_copy(&primary)?;
+    let root = shared.regions.root();
+    let primary = root
+        .primary()
+        .context("the cluster copies no server, and takes writes")?;
+    let mut regions: Vec<_> = root
+        .shard()
+        .map()
+        .masters()
+        .iter()
+        .map(|it| RegionId(it.region))
+        .collect();
+    regions.extend((!primary.is_of_cluster()).then_some(FIRST_REGION));
+    for region in regions {
+        whole_copy(shared, &primary, region).await?;
+    }
     ensure!(primary.handover.is_none(), ANOTHER);
     ensure!(
         !good_replicas::count_too_few(shared),
@@ -127,25 +149,43 @@ async fn switch(
         limit_ms: (wishes.timeout + GRACE).as_millis() as u64,
         is_given_up: false,
     };
-    let mut switch = Switch::new(shared, &primary, handover);
-    let standing = switch.check_source()?;
-    switch.until_copied(&standing, Instant::now() + wishes.timeout, is_wanted)?;
-    ensure!(switch.log(PrimaryAction::BeginHandover).await?, ANOTHER);
+    let mut switch = Switch::new(shared, &primary, handover)?;
+    switch
+        .fences
+        .check(&switch.masters, !wishes.writers_are_stopped)?;
+    switch
+        .until_copied(Instant::now() + wishes.timeout, is_wanted)
+        .await?;
+    ensure!(
+        switch.log.step(PrimaryAction::BeginHandover).await?,
+        ANOTHER
+    );
     let began = Instant::now();
-    let outcome = match switch.stop_writers(wishes, is_wanted) {
+    let outcome = match switch.stop_writers(wishes, is_wanted).await {
         Ok(()) => switch.finish().await,
         Err(error) => Err(switch.give_up(error).await),
     };
-    switch.unpause();
+    if outcome.is_ok() {
+        // A Region without a leader gets it from its next one.
+        let _ = in_time(LOG_WAIT, shared.regions.spread_catalog()).await;
+    }
+    switch.fences.unpause();
     outcome?;
-    let (host, port, took_ms) = (&primary.host, primary.port, began.elapsed().as_millis());
-    tracing::info!("RAFT.SWITCH: the cluster has taken over from {host} {port} in {took_ms} ms");
+    let (source, took_ms) = (link::name_of(&primary), began.elapsed().as_millis());
+    tracing::info!("RAFT.SWITCH: the cluster has taken over from {source} in {took_ms} ms");
     Ok(())
 }
 
-/// Refuses a copy that differs, or that cannot be compared with the primary.
-fn check_copy(primary: &Primary) -> anyhow::Result<()> {
-    ensure!(!primary.is_stopped(), link::describe_stop(primary));
+/// A Region's link to `source`. Refuses a copy that differs, or that cannot be compared with the primary.
+async fn whole_copy(
+    shared: &Shared,
+    source: &Primary,
+    region: RegionId,
+) -> anyhow::Result<Primary> {
+    let primary = in_time(LOG_WAIT, shared.regions.link_of(region)).await?;
+    let primary = primary.filter(|it| it.copy == source.copy);
+    let primary = primary.context("REPLICAOF has ended or changed the link")?;
+    ensure!(!primary.is_stopped(), link::describe_stop(&primary));
     let is_whole = primary.state() != LinkState::Copying;
     let Some(position) = primary.position.as_ref().filter(|_| is_whole) else {
         bail!("the copy is not complete. Wait until INFO replication has master_link_status:up");
@@ -154,7 +194,7 @@ fn check_copy(primary: &Primary) -> anyhow::Result<()> {
         position.id != UNKNOWN_STREAM,
         "the primary has not told its offset. Stop all writers, wait until their last write is here, and send REPLICAOF NO ONE"
     );
-    Ok(())
+    Ok(primary)
 }
 
 /// Waits for the log for `limit`, but at least for [`LOG_WAIT`].
@@ -169,173 +209,148 @@ async fn in_time<T>(
     Ok(outcome.map_err(CommandError::from)?)
 }
 
-/// One handover, and what it has done to the primary.
+/// One handover, and what it has done to the source.
 struct Switch<'a> {
-    shared: &'a Shared,
-    primary: &'a Primary,
-    handover: Handover,
-    source: Source<'a>,
-    may_be_paused: bool,
-    may_be_fenced: bool,
+    log: Log<'a>,
+    fences: Fences<'a>,
+    /// Those that are copied, if the source is a cluster.
+    masters: Vec<Master>,
     may_be_finished: bool,
 }
 
 impl<'a> Switch<'a> {
-    fn new(shared: &'a Shared, primary: &'a Primary, handover: Handover) -> Self {
-        Self {
-            shared,
-            primary,
-            handover,
-            source: Source::new(shared, primary),
-            may_be_paused: false,
-            may_be_fenced: false,
+    fn new(shared: &'a Shared, primary: &'a Primary, handover: Handover) -> anyhow::Result<Self> {
+        Ok(Self {
+            log: Log {
+                shared,
+                primary,
+                handover,
+            },
+            fences: Fences::find(shared, primary)?,
+            masters: shared.regions.root().shard().map().masters().to_vec(),
             may_be_finished: false,
-        }
+        })
     }
 
-    /// Refuses a primary that would get writes after the switch.
-    fn check_source(&mut self) -> anyhow::Result<Standing> {
-        let sentinels = self.source.sentinels()?;
-        ensure!(
-            sentinels == 0,
-            "{sentinels} Sentinels watch the primary, and would undo the switch. Send SENTINEL REMOVE to each of them first"
-        );
-        let standing = self.source.standing()?;
-        ensure!(
-            !standing.is_fenced,
-            "an earlier switch has left the primary read-only. Send REPLICAOF NO ONE to the primary, and try again"
-        );
-        ensure!(
-            !standing.is_replica,
-            "the primary is itself a replica. Send REPLICAOF here with the address of its master, and try again"
-        );
-        Ok(standing)
-    }
-
-    /// Ready when the primary takes no writes, and the copy has all that it took.
-    fn stop_writers(&mut self, wishes: Wishes, is_wanted: &dyn Fn() -> bool) -> anyhow::Result<()> {
+    /// Ready when the source takes no writes, and the copy has all that it took.
+    async fn stop_writers(
+        &mut self,
+        wishes: Wishes,
+        is_wanted: &dyn Fn() -> bool,
+    ) -> anyhow::Result<()> {
         let deadline = Instant::now() + wishes.timeout;
-        let may_have_effect =
-            |result: &anyhow::Result<()>| !result.as_ref().is_err_and(anyhow::Error::is::<Refused>);
         if !wishes.writers_are_stopped {
-            let paused = self.source.pause(wishes.timeout);
-            self.may_be_paused = may_have_effect(&paused);
-            paused?;
+            self.fences.pause(wishes.timeout)?;
+            self.until_copied(deadline, is_wanted).await?;
+            self.fences.close()?;
         }
-        let standing = self.source.standing()?;
-        self.until_copied(&standing, deadline, is_wanted)?;
-        if wishes.writers_are_stopped {
-            return Ok(());
+        self.until_copied(deadline, is_wanted).await?;
+        self.fences.check_again(&self.masters)?;
+        let Log {
+            shared, primary, ..
+        } = self.log;
+        if primary.is_of_cluster() {
+            functions::replace(shared, primary.copy, self.fences.functions()?).await?;
         }
-        let fenced = self.source.fence();
-        self.may_be_fenced = may_have_effect(&fenced);
-        fenced?;
-        let standing = self.source.standing()?;
-        ensure!(
-            standing.is_fenced && standing.is_read_only,
-            "the primary would still take writes as a replica. Set replica-read-only yes there"
-        );
-        self.until_copied(&standing, deadline, is_wanted)
+        Ok(())
     }
 
-    /// Waits until the copy has all that the primary had at `standing`.
-    fn until_copied(
-        &self,
-        standing: &Standing,
+    /// Waits until the copy has all that the source has now.
+    async fn until_copied(
+        &mut self,
         deadline: Instant,
         is_wanted: &dyn Fn() -> bool,
     ) -> anyhow::Result<()> {
-        loop {
-            ensure!(is_wanted(), "the client has left, or the node is stopping");
-            let now = known(self.shared).context("REPLICAOF NO ONE has ended the link")?;
-            check_copy(&now)?;
-            let position = now.position.filter(|it| it.id == standing.stream_id);
-            let lag = position.map(|position| standing.offset.saturating_sub(position.offset));
-            match lag {
-                Some(0) => return Ok(()),
-                _ if Instant::now() < deadline => std::thread::sleep(LOOK_INTERVAL),
-                _ if !now.error.is_empty() => bail!("the link is down: {}", now.error),
-                Some(lag) => bail!(
-                    "the copy still lacks {lag} bytes. Try again with fewer writes, or with a longer TIMEOUT"
-                ),
-                None => bail!(
-                    "the primary has another replication id than the copy. Try again when the link has caught up"
-                ),
+        for (region, standing) in self.fences.standings()? {
+            loop {
+                ensure!(is_wanted(), "the client has left, or the node is stopping");
+                let now = whole_copy(self.log.shared, self.log.primary, region).await?;
+                let position = now.position.filter(|it| it.id == standing.stream_id);
+                match position.map(|position| standing.offset.saturating_sub(position.offset)) {
+                    Some(0) => break,
+                    _ if Instant::now() < deadline => sleep(LOOK_INTERVAL).await,
+                    _ if !now.error.is_empty() => bail!("the link is down: {}", now.error),
+                    Some(lag) => bail!(
+                        "the copy still lacks {lag} bytes. Try again with fewer writes, or with a longer TIMEOUT"
+                    ),
+                    None => bail!(
+                        "the primary has another replication id than the copy. Try again when the link has caught up"
+                    ),
+                }
             }
         }
+        Ok(())
     }
 
     /// Makes the cluster writable.
     async fn finish(&mut self) -> anyhow::Result<()> {
+        let regions = &self.log.shared.regions;
         self.may_be_finished = true;
-        let error = match self.log(PrimaryAction::FinishHandover).await {
+        let error = match self.log.step(PrimaryAction::FinishHandover).await {
             Ok(true) => return Ok(()),
             Ok(false) => anyhow!("the switch took too long, or the link has changed"),
             Err(error) => error,
         };
         let error = self.give_up(error).await;
         // The entry may have been executed although its reply was lost.
-        let _ = in_time(LOG_WAIT, self.shared.regions.catch_up()).await;
-        match self.shared.regions.root().has_primary() {
+        let _ = in_time(LOG_WAIT, regions.catch_up_in(regions.root())).await;
+        match regions.root().has_primary() {
             true => Err(error),
             false => Ok(()),
         }
     }
 
-    /// Lets the primary take writes again after `error`. Answers what the client is told.
+    /// Lets the source take writes again after `error`. Answers what the client is told.
     async fn give_up(&mut self, error: anyhow::Error) -> anyhow::Error {
-        if !self.may_be_fenced {
+        let may_be_fenced = self.fences.may_be_closed();
+        if !may_be_fenced {
             // First, because the log may be what has failed.
-            self.unpause();
+            self.fences.unpause();
         }
-        let outcome = match self.may_be_fenced {
+        let outcome = match may_be_fenced {
             true => self.take_back().await,
-            false => self.log(PrimaryAction::ForgetHandover).await,
+            false => self.log.step(PrimaryAction::ForgetHandover).await,
         };
         let advice = match outcome {
-            Ok(false) if self.may_be_fenced => {
-                "Another command has changed the link, and the primary is read-only. REPLICAOF NO ONE there ends that"
-            }
-            Err(_) if self.may_be_fenced || self.may_be_finished => {
-                "Once there is a leader, the switch is done if this cluster takes writes. If not, the leader makes the primary writable again"
+            Ok(false) if may_be_fenced => format!(
+                "Another command has changed the link, and the primary is read-only. To end that, {}",
+                link::how_to_unfence(self.log.primary)
+            ),
+            Err(_) if may_be_fenced || self.may_be_finished => {
+                "Once there is a leader, the switch is done if this cluster takes writes. If not, the leader makes the primary writable again".to_owned()
             }
             _ => return error,
         };
         anyhow!(Uncertain(format!("{error:#}. {advice}")))
     }
 
-    /// Gives the handover up, and lifts its fence. False if the cluster has left this primary, or another handover is under way.
+    /// Gives the handover up, and lifts its fences. False if the cluster has left this source, or another handover is under way.
     async fn take_back(&mut self) -> anyhow::Result<bool> {
-        if !self.log(PrimaryAction::GiveUpHandover).await? {
+        let log = self.log;
+        let give_up = async || log.step(PrimaryAction::GiveUpHandover).await;
+        if !give_up().await? || !self.fences.open(give_up).await? {
             return Ok(false);
         }
-        if self.source.standing()?.is_fenced {
-            // Connecting may have taken long, and the fence be that of a later switch.
-            if !self.log(PrimaryAction::GiveUpHandover).await? {
-                return Ok(false);
-            }
-            self.source.unfence()?;
-        }
-        self.unpause();
-        self.log(PrimaryAction::ForgetHandover).await?;
+        self.fences.unpause();
+        log.step(PrimaryAction::ForgetHandover).await?;
         Ok(true)
     }
+}
 
-    fn unpause(&mut self) {
-        if std::mem::take(&mut self.may_be_paused)
-            && let Err(error) = self.source.unpause()
-        {
-            tracing::warn!("RAFT.SWITCH: the pause lasts until its time is over: {error:#}");
-        }
-    }
+/// A handover in the Root's log.
+#[derive(Clone, Copy)]
+struct Log<'a> {
+    shared: &'a Shared,
+    primary: &'a Primary,
+    handover: Handover,
+}
 
-    /// Sends a step of the handover through the log. Answers whether it counts.
-    async fn log(&self, action: PrimaryAction) -> anyhow::Result<bool> {
+impl Log<'_> {
+    /// Answers whether the step counts.
+    async fn step(self, action: PrimaryAction) -> anyhow::Result<bool> {
         let told = Primary {
-            host: self.primary.host.clone(),
-            port: self.primary.port,
             handover: Some(self.handover),
-            ..Primary::default()
+            ..self.primary.name()
         };
         let step = PrimaryStep {
             action: action.into(),

@@ -12,6 +12,27 @@ impl Txn<'_> {
         self.dataset.judge_cache();
     }
 
+    /// Ends REPLICAOF. The Root of a sharded cluster ends it for all Regions.
+    pub fn leave_primary(&mut self) {
+        self.clear_staging();
+        self.set_primary(None);
+        if self.dataset.shard.map().source.is_some() {
+            let now_ms = self.now_ms;
+            self.shard().end_copy(now_ms);
+        }
+    }
+
+    /// Takes part in this copy of a Redis Cluster from now on, or in none if it is 0.
+    pub(super) fn take_part_in_copy(&mut self, copy: u64) {
+        if copy != self.dataset.primary().map_or(0, |primary| primary.copy) {
+            self.clear_staging();
+            self.set_primary((copy > 0).then(|| Primary {
+                copy,
+                ..Primary::default()
+            }));
+        }
+    }
+
     /// Sets whether commands find keys and fields whose time has passed, as those of a primary must.
     pub fn hold_expiry(&mut self, holds: bool) {
         self.unfocus();

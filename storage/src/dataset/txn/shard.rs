@@ -5,9 +5,10 @@ use std::sync::Arc;
 use super::Txn;
 use crate::Result;
 use crate::dataset::changed::Changed;
+use crate::ids::{RegionId, StoreId};
 use crate::level::Level;
 use crate::proto::shard::step::Action;
-use crate::proto::shard::{Decision, Piece, Step};
+use crate::proto::shard::{Decision, Owner, Piece, Step};
 use crate::shard::{Shard, Slots};
 
 impl Txn<'_> {
@@ -21,6 +22,12 @@ impl Txn<'_> {
             None => false,
             // The server keeps the script, because it knows its digest.
             Some(Action::Look(_) | Action::Script(_)) => true,
+            // Its link may still write to these slots, or have a part of a copy.
+            Some(Action::Begin(plan))
+                if self.dataset.primary.is_some() && before.catalog() < plan.catalog =>
+            {
+                false
+            }
             Some(Action::Begin(plan)) => self.shard().begin(plan),
             Some(Action::Hold(id)) => self.shard().hold(*id),
             Some(Action::Commit(id)) => self.shard().commit(*id),
@@ -33,11 +40,18 @@ impl Txn<'_> {
             Some(Action::Purge(keys)) => self.purge(*keys as usize)?,
             Some(Action::Catalog(catalog)) => {
                 self.raise_level(Level(catalog.level))?;
-                self.dataset.adopt_catalog(catalog)?
+                let counts = self.dataset.adopt_catalog(catalog)?;
+                if self.dataset.shard.catalog() != before.catalog() {
+                    self.take_part_in_copy(catalog.copy);
+                }
+                counts
             }
             Some(Action::TurnOn(_)) if self.dataset.primary.is_some() => false,
             Some(action) => self.shard().change_map(action, step.revision, now_ms),
         };
+        if counts && matches!(step.action, Some(Action::Follow(_))) {
+            self.take_part_in_copy(self.dataset.shard.map().copy());
+        }
         if before.open().is_some() && self.dataset.shard.open().is_none() {
             self.end_move(&before);
         }
@@ -49,7 +63,17 @@ impl Txn<'_> {
         self.shard().forget_stores();
     }
 
-    fn shard(&mut self) -> &mut Shard {
+    /// Gives the Regions of restored data these founders, and this number of `replicas` from now on.
+    pub fn place(&mut self, replicas: u32, founders: impl Fn(usize) -> Vec<StoreId>) {
+        self.shard().place(replicas, founders);
+    }
+
+    /// The data goes to the heir of this Region. It must have no open move, and no keys of slots that it does not own.
+    pub fn bequeath(&mut self, heir: RegionId, owners: &[Owner]) {
+        self.shard().bequeath(heir, owners);
+    }
+
+    pub(super) fn shard(&mut self) -> &mut Shard {
         Arc::make_mut(&mut self.dataset.shard)
     }
 

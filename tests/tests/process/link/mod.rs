@@ -1,5 +1,6 @@
 //! REPLICAOF and RAFT.SWITCH against an imitation of Redis, which sends and refuses what a test wants.
 
+mod cluster;
 mod primary;
 mod stops;
 mod streams;

@@ -6,6 +6,7 @@ use std::sync::Arc;
 
 use bytes::BytesMut;
 use parking_lot::{Mutex, MutexGuard};
+use storage::rdb::dump_functions;
 use tests::process::until;
 
 const STREAM_ID: &str = "0123456789012345678901234567890123456789";
@@ -22,6 +23,10 @@ pub(super) struct State {
     pub(super) is_paused: bool,
     pub(super) is_fenced: bool,
     pub(super) takes_writes_as_replica: bool,
+    /// The reply to CLUSTER NODES.
+    pub(super) cluster_nodes: String,
+    pub(super) min_replicas: u64,
+    pub(super) libraries: Vec<String>,
     /// The greatest offset that a replica has acknowledged.
     pub(super) acknowledged: usize,
     /// All commands but acknowledgements. An empty line is an empty command.
@@ -141,6 +146,22 @@ impl State {
             ["PSYNC", ..] | ["SYNC"] => return self.attach(command, socket),
             ["INFO", _] => return Ok(self.info()),
             ["PUBSUB", ..] => return Ok(format!("*2\r\n$1\r\nc\r\n:{}\r\n", self.sentinels).into()),
+            ["CLUSTER", "NODES"] => return Ok(bulk(self.cluster_nodes.as_bytes())),
+            ["FUNCTION", "DUMP"] => {
+                return Ok(bulk(&dump_functions(
+                    self.libraries.iter().map(String::as_bytes),
+                )));
+            }
+            ["CONFIG", "GET", name] => {
+                let value = if name.ends_with("lag") {
+                    10
+                } else {
+                    self.min_replicas
+                };
+                let pair = [bulk(name.as_bytes()), bulk(value.to_string().as_bytes())];
+                return Ok([b"*2\r\n".to_vec(), pair.concat()].concat());
+            }
+            ["CONFIG", "SET", _, value] => self.min_replicas = value.parse().expect("a number"),
             ["CLIENT", verb, ..] => self.is_paused = verb == "PAUSE",
             ["REPLICAOF", _, port] => self.is_fenced = port == "0",
             _ => {}
@@ -178,6 +199,10 @@ impl State {
             u8::from(!self.takes_writes_as_replica),
             self.stream.len()
         );
-        format!("${}\r\n{text}\r\n", text.len()).into()
+        bulk(text.as_bytes())
     }
+}
+
+fn bulk(bytes: &[u8]) -> Vec<u8> {
+    [format!("${}\r\n", bytes.len()).as_bytes(), bytes, b"\r\n"].concat()
 }

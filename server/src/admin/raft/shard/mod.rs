@@ -135,7 +135,7 @@ fn obstacles(shared: &Shared, reports: &Reports) -> Vec<Finding> {
             advice: advice.to_owned(),
         })
     };
-    if shared.regions.root().has_primary() {
+    if shared.regions.root().has_primary() && !shared.regions.is_sharded() {
         add(
             "the cluster copies a Redis server, which a sharded one cannot".to_owned(),
             "End that first, with RAFT.SWITCH or REPLICAOF NO ONE",
@@ -164,6 +164,7 @@ async fn turn_off(shared: &Shared) -> CommandResult {
     if !shared.regions.is_sharded() {
         return Ok(());
     }
+    check_not_copying(shared)?;
     order(shared, Action::TurnOff(Empty {})).await
 }
 
@@ -189,6 +190,7 @@ async fn pin(shared: &Shared, args: &mut Args<'_>) -> CommandResult {
     if !shard.map().is_wanted {
         return Err(not_sharded());
     }
+    check_not_copying(shared)?;
     let exists = |id: u64| shard.map().region_ids().any(|it| it.get() == id);
     if let Some(id) = region.filter(|id| !u64::try_from(*id).is_ok_and(exists)) {
         return Err(CommandError::reply(format!(
@@ -209,6 +211,15 @@ fn slot_range(text: &[u8]) -> Option<RangeInclusive<u16>> {
     let (first, last) = text.split_once('-').unwrap_or((text, text));
     let (first, last) = (first.parse().ok()?, last.parse().ok()?);
     (first <= last && last < SLOT_COUNT).then_some(first..=last)
+}
+
+fn check_not_copying(shared: &Shared) -> CommandResult {
+    match shared.regions.root().has_primary() {
+        true => Err(CommandError::reply(
+            "ERR the slots stay as in the Redis Cluster that is copied. End that first, with RAFT.SWITCH or REPLICAOF NO ONE",
+        )),
+        false => Ok(()),
+    }
 }
 
 fn not_sharded() -> CommandError {

@@ -8,7 +8,8 @@ use storage::dataset::slot_of;
 use storage::ids::{RegionId, StoreId};
 use storage::proto::insight::{Finding, Load, MoveReport};
 use storage::proto::shard::seat::State;
-use storage::proto::shard::{Map, Move, Placement, Reseat, Seat};
+use storage::proto::shard::{Map, Master, Move, Placement, Reseat, Seat};
+use storage::proto::store::{LinkState, Primary};
 use storage::shard::{Shard, Slots};
 
 use crate::admin::info::regions::{RegionFacts, Sharding};
@@ -17,7 +18,7 @@ use crate::health::findings;
 use crate::health::report::Reports;
 use crate::insight::Measure;
 use crate::os::logging::list;
-use crate::services::Shared;
+use crate::services::{Shared, link};
 use crate::sharding::{balancer, describe};
 
 /// Heavy slots that are named, and as many hot keys.
@@ -43,6 +44,8 @@ pub struct Overview {
     pub reseats: Vec<String>,
     /// The Regions of each Store. Empty unless Regions have seats.
     nodes: Vec<String>,
+    /// The masters of a Redis Cluster that is copied, each in a sentence.
+    links: Vec<String>,
     /// The heaviest slots and the hot keys, each in a sentence.
     heavy: Vec<String>,
     /// Why slots do not move.
@@ -134,7 +137,7 @@ problem: format!("This node knows no leader of Region {}.", it.id),
 advice: "If that lasts, start a majority of the nodes, and check that they reach each other.".to_owned() }));
         hindrances.extend(findings::of_placement(shared, reports));
         let mut pins = BTreeMap::<_, Slots>::new();
-        for pin in &map.pins {
+        for pin in map.pins.iter().filter(|_| map.source.is_none()) {
             pins.entry(pin.region).or_default().insert(pin.range());
         }
         Some(Self {
@@ -146,6 +149,7 @@ advice: "If that lasts, start a majority of the nodes, and check that they reach
             leaving: map.leaving.clone(),
             reseats: reseats(map),
             nodes: nodes(shared, map, reports),
+            links: link::masters(shared).iter().map(describe_link).collect(),
             heavy: heavy_slots(map)
                 .into_iter()
                 .chain(hot_keys(reports))
@@ -153,6 +157,22 @@ advice: "If that lasts, start a majority of the nodes, and check that they reach
             hindrances,
         })
     }
+}
+
+fn describe_link((master, link): &(Master, Primary)) -> String {
+    let state = match link.state() {
+        LinkState::Up => "up".to_owned(),
+        LinkState::Copying => format!("copying, {} so far", human(link.copied_bytes)),
+        LinkState::Down if link.error.is_empty() => "down".to_owned(),
+        LinkState::Down => format!("down: {}", link.error),
+    };
+    format!(
+        "Region {} copies the slots {} of {} {}. The link is {state}.",
+        master.region,
+        Slots::of(&master.slots),
+        link.host,
+        link.port
+    )
 }
 
 fn reseats(map: &Map) -> Vec<String> {
@@ -381,7 +401,10 @@ impl fmt::Display for Overview {
                 writeln!(f, "Region {id} is on nodes {}", list(&ids))?;
             }
         }
-        for line in self.nodes.iter().chain(&self.reseats).chain(&self.heavy) {
+        for line in [&self.nodes, &self.reseats, &self.links, &self.heavy]
+            .into_iter()
+            .flatten()
+        {
             writeln!(f, "{line}")?;
         }
         for (region, slots) in &self.pins {

@@ -1,4 +1,4 @@
-//! RAFT.SOURCE CHECK: tells whether this cluster can copy a Redis server and replace it.
+//! RAFT.SOURCE CHECK: tells whether this cluster can copy a Redis server and replace it. A sharded one checks each master of a Redis Cluster.
 //!
 //! The check changes nothing on either side, and keeps no state. It runs on the node that was asked, and needs no leader. It ends by
 //! itself within [`TIME_LIMIT`] and the time of its sample, also if its client leaves. Its report holds no keys, values, code or
@@ -20,10 +20,12 @@ mod settings;
 mod support;
 mod usage;
 
+use std::panic::resume_unwind;
 use std::sync::Arc;
 use std::time::Duration;
 
 use storage::level::{self, Level};
+use storage::proto::shard::Address;
 use tokio::sync::Semaphore;
 
 use super::report::{self, Report};
@@ -41,6 +43,9 @@ const TIME_LIMIT: Duration = Duration::from_secs(30);
 const SAMPLE_SECONDS: u64 = 3;
 const MAX_SAMPLE_SECONDS: u64 = 300;
 
+/// Of a Redis Cluster. Each takes a thread, and the memory of its sample.
+const MASTERS_AT_ONCE: usize = 8;
+
 /// One check at a time, so that a client that repeats the command adds no load. Another one is refused.
 static TURN: Semaphore = Semaphore::const_new(1);
 
@@ -57,7 +62,7 @@ const STEPS: &[(&str, Step, &str)] = &[
     (
         "mode",
         server::mode,
-        "Make sure that the source is a primary, and no part of a Redis Cluster.",
+        "Make sure that the source is a primary. Only a sharded cluster copies a whole Redis Cluster, and nothing else.",
     ),
     (
         "replication",
@@ -138,12 +143,54 @@ struct Check<'a> {
     /// The source's INFO at the start.
     info: Answer<Arc<Info>>,
     sample: Duration,
+    /// Of the Redis Cluster that is copied as a whole, or 0.
+    masters: u64,
     /// Whether the type of each key of the source is known.
     saw_all_keys: bool,
     report: Report,
 }
 
-impl Check<'_> {
+impl<'a> Check<'a> {
+    fn open(
+        shared: &'a Shared,
+        Address { host, port }: &'a Address,
+        sample: Duration,
+        is_wanted: &'a (dyn Fn() -> bool + Sync),
+    ) -> Answer<Self> {
+        let address = (host.as_str(), *port as u16);
+        let mut source = Connection::open(shared, address, TIME_LIMIT + sample, is_wanted)?;
+        Ok(Self {
+            shared,
+            info: source.info(&["INFO"]).map(Arc::new),
+            source,
+            sample,
+            masters: 0,
+            saw_all_keys: false,
+            report: Report::default(),
+        })
+    }
+
+    fn run(mut self) -> Report {
+        for (subject, step, advice) in STEPS {
+            self.report.turn_to(subject);
+            if let Err(why) = step(&mut self) {
+                self.report.unchecked(why.to_string(), *advice);
+            }
+        }
+        self.report
+    }
+
+    /// What a node here gets, if the source or each of its masters has these `bytes`.
+    fn for_each_node(&self, bytes: u64) -> u64 {
+        let root = self.shared.regions.root();
+        let (nodes, masters) = (root.status().voters.max(1) as u64, self.masters.max(1));
+        let copies = match root.shard().map().replicas {
+            0 => nodes,
+            replicas => nodes.min(replicas.into()),
+        };
+        bytes.saturating_mul((masters * copies).div_ceil(nodes))
+    }
+
     fn info(&self) -> Answer<Arc<Info>> {
         self.info.clone()
     }
@@ -166,8 +213,7 @@ impl Check<'_> {
 
 /// The arguments of the command.
 struct Order {
-    host: String,
-    port: u16,
+    address: Address,
     sample: Duration,
 }
 
@@ -211,8 +257,10 @@ fn parse(args: &mut Args<'_>) -> CommandResult<(Order, Form)> {
     let form = Form::asked(args);
     args.finish()?;
     let order = Order {
-        host: String::from_utf8_lossy(host).into_owned(),
-        port,
+        address: Address {
+            host: String::from_utf8_lossy(host).into_owned(),
+            port: port.into(),
+        },
         sample: Duration::from_secs(seconds),
     };
     Ok((order, form))
@@ -220,26 +268,44 @@ fn parse(args: &mut Args<'_>) -> CommandResult<(Order, Form)> {
 
 fn run(shared: &Shared, order: &Order) -> CommandResult<Report> {
     let is_wanted = || *shared.store.stop.borrow() == Stop::No;
-    let address = (order.host.as_str(), order.port);
-    let mut source = Connection::open(shared, address, TIME_LIMIT + order.sample, &is_wanted)
+    let mut check = Check::open(shared, &order.address, order.sample, &is_wanted)
         .map_err(|why| CommandError::reply(format!("ERR {why}")))?;
-    let info = source.info(&["INFO"]).map(Arc::new);
-    if let Ok(info) = &info {
+    if let Ok(info) = &check.info {
         server::refuse_sentinel(info)?;
     }
-    let mut check = Check {
-        shared,
-        source,
-        info,
-        sample: order.sample,
-        saw_all_keys: false,
-        report: Report::default(),
-    };
-    for (subject, step, advice) in STEPS {
-        check.report.turn_to(subject);
-        if let Err(why) = step(&mut check) {
-            check.report.unchecked(why.to_string(), *advice);
-        }
+    let masters = server::masters(&mut check, &order.address);
+    if masters.is_empty() {
+        return Ok(check.run());
     }
-    Ok(check.report)
+    let check_master = |address: &Address| {
+        let report = match Check::open(shared, address, order.sample, &is_wanted) {
+            Ok(check) => Check {
+                masters: masters.len() as u64,
+                ..check
+            }
+            .run(),
+            Err(why) => {
+                let mut report = Report::default();
+                report.turn_to("mode");
+                report.obstacle(why.to_string(), "Every node here must reach each master at the address that CLUSTER NODES tells.");
+                report
+            }
+        };
+        (
+            format!("{} {}", connection::shown(&address.host), address.port),
+            report,
+        )
+    };
+    let mut reports = Vec::new();
+    for some in masters.chunks(MASTERS_AT_ONCE) {
+        std::thread::scope(|scope| {
+            let threads: Vec<_> = some
+                .iter()
+                .map(|it| scope.spawn(|| check_master(it)))
+                .collect();
+            let joined = threads.into_iter().map(|thread| thread.join());
+            reports.extend(joined.map(|it| it.unwrap_or_else(|panic| resume_unwind(panic))));
+        });
+    }
+    Ok(Report::of_several(&reports))
 }

@@ -4,16 +4,22 @@
 //! they exist.
 
 use resp::Frame;
+use storage::ids::SLOT_COUNT;
 use storage::level;
+use storage::proto::shard::Address;
 use storage::rdb::{self, PayloadError};
 
 use super::Check;
 use super::connection::{Answer, Info, Unanswered, part, shown};
 use super::report::listed;
+use crate::transfer::replicaof::nodes::Nodes;
 use crate::transfer::replicaof::own_capability;
 use commands::error::{CommandError, CommandResult};
 
 const BY_FILE: &str = "Stop the writers, export an RDB file and import it: see docs/migration.md.";
+
+const AS_CLUSTER: &str =
+    "Start the nodes with cluster-enabled yes, so that its clients can stay as they are.";
 
 /// The major version of Redis that the source is compatible with.
 pub(super) fn major_version(info: &Info) -> Answer<u32> {
@@ -76,19 +82,62 @@ pub(super) fn version(check: &mut Check<'_>) -> Answer<()> {
     Ok(())
 }
 
+/// The masters that REPLICAOF would copy. None unless this cluster is sharded, and the source at `address` names them.
+pub(super) fn masters(check: &mut Check<'_>, address: &Address) -> Vec<Address> {
+    let nodes = check
+        .shared
+        .regions
+        .is_sharded()
+        .then(|| nodes(check, address));
+    let nodes = nodes.and_then(Result::ok);
+    let mut masters: Vec<_> = nodes.iter().flat_map(Nodes::all).collect();
+    masters.retain(|it| !it.slots.is_empty());
+    masters.sort_by_key(|it| it.slots.iter().next());
+    masters.iter().map(|it| it.address.clone()).collect()
+}
+
+fn nodes(check: &mut Check<'_>, address: &Address) -> Answer<Nodes> {
+    let reply = check.source.ask(&["CLUSTER", "NODES"])?;
+    Nodes::parse(reply.as_str().unwrap_or_default(), address)
+        .map_err(|_| Unanswered::strange("CLUSTER NODES"))
+}
+
+/// For a master of a cluster that is copied as a whole.
+fn master(check: &mut Check<'_>) -> Answer<()> {
+    let nodes = nodes(check, &Address::default())?;
+    let slots: usize = nodes.all().map(|it| it.slots.len()).sum();
+    if nodes.own.moves_slots || slots != usize::from(SLOT_COUNT) {
+        check.report.obstacle(
+            "slots are open, or have no master",
+            "Let the resharding end, until redis-cli --cluster check finds no fault.",
+        );
+    }
+    let text = format!("a Redis Cluster of {} masters", check.masters);
+    match check.shared.store.cluster_enabled {
+        true => check.report.fine(text),
+        false => check.report.warning(text, AS_CLUSTER),
+    }
+    Ok(())
+}
+
 pub(super) fn mode(check: &mut Check<'_>) -> Answer<()> {
     let info = check.info()?;
-    if info.get("cluster_enabled") == Some("1") {
+    let is_cluster = info.get("cluster_enabled") == Some("1");
+    if check.shared.regions.is_sharded() && is_cluster {
+        return master(check);
+    } else if check.shared.regions.is_sharded() {
+        check.report.obstacle(
+            "this cluster is sharded, so it copies only a Redis Cluster",
+            "Send RAFT.SHARD OFF, and shard it again after the switch.",
+        );
+    } else if is_cluster {
         let shards = check.source.info(&["CLUSTER", "INFO"]);
         match shards.and_then(|cluster| cluster.number("cluster_size")) {
             Ok(1) if check.shared.store.cluster_enabled => {}
-            Ok(1) => check.report.warning(
-                "the source is a Redis Cluster of one shard",
-                "Start the nodes with cluster-enabled yes, so that its clients can stay as they are.",
-            ),
+            Ok(1) => check.report.warning("the source is a Redis Cluster of one shard", AS_CLUSTER),
             _ => check.report.obstacle(
                 "the source is part of a Redis Cluster, and REPLICAOF would copy only its shard",
-                "Stop the writers, and import an RDB file of each primary: see docs/migration.md.",
+                "Send RAFT.SHARD ON here. A sharded cluster copies all masters: see docs/migration.md.",
             ),
         }
     }

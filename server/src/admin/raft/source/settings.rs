@@ -27,17 +27,32 @@ fn describe(cache: Option<&Cache>) -> String {
     }
 }
 
+/// Behind a figure of [`Check::for_each_node`].
+fn of_node(check: &Check<'_>) -> &'static str {
+    if check.masters > 1 {
+        " for each node here"
+    } else {
+        ""
+    }
+}
+
 pub(super) fn eviction(check: &mut Check<'_>) -> Answer<()> {
     let (info, settings) = (check.info()?, check.shared.store.config.snapshot());
-    let theirs = cache(info.text("maxmemory_policy")?, info.number("maxmemory")?);
+    let theirs = cache(
+        info.text("maxmemory_policy")?,
+        check.for_each_node(info.number("maxmemory")?),
+    );
     let ours = cache(settings.maxmemory_policy.name(), settings.maxmemory_bytes);
     let (there, here) = (describe(theirs.as_ref()), describe(ours.as_ref()));
-    let text = format!("the source {there}, and this cluster {here}");
+    let text = format!(
+        "the source {there}{}, and this cluster {here}",
+        theirs.as_ref().map_or("", |_| of_node(check))
+    );
     match (theirs, ours) {
         (None, None) => check.report.fine("neither side evicts keys"),
         (None, Some((_, bytes))) => {
             let advice = "Set maxmemory-policy noeviction for this cluster, or it deletes keys that the source keeps. See docs/sizing.md.";
-            match info.number("used_memory")? > bytes {
+            match check.for_each_node(info.number("used_memory")?) > bytes {
                 true => check.report.obstacle(text, advice),
                 false => check.report.warning(text, advice),
             }
@@ -61,12 +76,6 @@ pub(super) fn eviction(check: &mut Check<'_>) -> Answer<()> {
 }
 
 pub(super) fn size(check: &mut Check<'_>) -> Answer<()> {
-    if check.shared.regions.is_sharded() {
-        check.report.obstacle(
-            "this cluster is sharded, so it refuses REPLICAOF",
-            "Send RAFT.SHARD OFF, and shard it again after the switch.",
-        );
-    }
     let regions = check.shared.regions.each();
     let own_keys: u64 = regions
         .iter()
@@ -83,12 +92,13 @@ pub(super) fn size(check: &mut Check<'_>) -> Answer<()> {
             "Make sure that nobody needs them, or back them up first.",
         );
     }
-    let used = check.info()?.number("used_memory")?;
+    let used = check.for_each_node(check.info()?.number("used_memory")?);
     let free = check.shared.store.reserve.look();
     let free = free.map_err(|error| Unanswered::Other(format!("this node's disk: {error}")))?;
     let text = format!(
-        "the source uses {} of memory, and this node has {} of free disk",
+        "the source uses {} of memory{}, and this node has {} of free disk",
         human(used),
+        of_node(check),
         human(free)
     );
     // The data passes through the log.

@@ -7,6 +7,7 @@
 //! |---|---|
 //! | `choice`, `goal` | choose the series, and where its logs end |
 //! | `whole` | has each Region built, and checks that they have all slots |
+//! | `share` | with `shard-replicas`, chooses the Regions of each founder |
 //! | `rebuild` | for one Region, reads a backup and executes the log; takes an older backup if one is damaged |
 //! | `bookmark` | tells the next start how far the work has come |
 //! | `progress` | tells the operator |
@@ -16,6 +17,7 @@ mod choice;
 mod goal;
 mod progress;
 mod rebuild;
+mod share;
 mod whole;
 
 use std::fs::{self, File};

@@ -18,7 +18,6 @@ use storage::proto::store::{RaftApplyState, RegionLocalState};
 use super::bookmark;
 use super::goal::Goal;
 use super::progress::Progress;
-use crate::acl::Directory;
 use crate::cluster::folders;
 use crate::config::Settings;
 use crate::services::registry::Registry;
@@ -67,11 +66,8 @@ impl Job<'_> {
             progress,
             saved: Instant::now(),
         };
-        let mut data = work.read_any(self.goal.backups.clone())?;
-        // Scripts run with the permissions that their users had.
-        let commands = self.registry.entries().iter().map(|entry| entry.profile);
-        let users = Directory::new(self.settings.users.clone(), commands);
-        data.machine = data.machine.with_users(users)?;
+        let data = work.read_any(self.goal.backups.clone())?;
+        let mut data = data.with_users(self.settings, self.registry)?;
         if let Err(error) = work.replay(&data) {
             if error.is::<Damaged>() {
                 // The operator may mend a newer backup, so the next start chooses again.

@@ -1,10 +1,11 @@
 //! Backups of a cluster in which no node has every Region.
 
-use tests::process::Server;
+use tests::process::{Cluster, Server};
 
 use super::super::backups::{Chain, back_up, task, until_saved};
-use super::super::say;
+use super::super::{say, until_all_say};
 use super::Placed;
+use super::nodes::folders;
 use crate::process::backups::{files, wait_for};
 
 /// Writes through node 1 while `events` go on. Each moment that they note is restored, and so is a backup made at their end.
@@ -50,6 +51,39 @@ fn restores_every_moment(
         assert!(Chain::len_on(&new) >= least);
         assert_eq!(new.client().lines(&["KEYS", "key:*"]).len(), 600);
     }
+}
+
+#[test]
+fn each_founder_restores_only_its_share() {
+    let dir = tempfile::tempdir().expect("a directory");
+    let url = format!("{}/backups", dir.path().display());
+    let old = Placed::start(4, &["--backup-url", &url, "--enable-debug-command", "yes"]);
+    wait_for(&old.nodes[&1], "ok");
+    for order in ["DEBUG POPULATE 1000", "RAFT.SHARD PAUSE"] {
+        assert_eq!(say(&mut old.client(1), order), "OK");
+    }
+    back_up(&old.nodes[&1]);
+    drop(old);
+
+    let options = [
+        "--restore",
+        &url,
+        "--shard-replicas",
+        "2",
+        "--election-hold-ms",
+        "30000",
+    ];
+    let mut new = Cluster::start(&options);
+    // Nothing has moved, because the pause is restored too.
+    assert_eq!(Vec::from_iter(new.nodes.iter().map(folders)), [3, 3, 2]);
+    let mut client = new.nodes[2].client();
+    assert_eq!(say(&mut client, "DBSIZE"), "1000");
+    new.nodes[0].kill();
+    new.nodes[0].start_again();
+    new.nodes[0].wait_until_it_answers();
+    assert_eq!(say(&mut client, "RAFT.SHARD RESUME"), "OK");
+    until_all_say(&new.nodes, "balanced");
+    assert_eq!(client.lines(&["KEYS", "key:*"]).len(), 1000);
 }
 
 /// With one copy, the replica that leaves is the only one with the older entries.

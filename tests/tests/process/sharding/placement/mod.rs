@@ -4,6 +4,7 @@ mod backups;
 mod clients;
 mod listeners;
 mod nodes;
+mod recover;
 mod weights;
 
 use std::collections::BTreeMap;
@@ -29,6 +30,7 @@ struct Placed {
 /// A Region, as RAFT.SHARD STATUS tells it.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 struct Region {
+    id: u64,
     leader: u64,
     nodes: Vec<u64>,
     slots: Vec<RangeInclusive<u16>>,
@@ -164,6 +166,7 @@ fn regions(client: &mut Client) -> Vec<Region> {
                 Some(*ends.first()? as u16..=*ends.last()? as u16)
             };
             let region = regions.entry(id).or_default();
+            region.id = id;
             region.leader = leader.parse().unwrap_or(0);
             region.slots = words[6..]
                 .iter()

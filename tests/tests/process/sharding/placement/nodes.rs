@@ -2,13 +2,15 @@
 
 use std::fs;
 
-use tests::process::{Cluster, Load, Server, until};
+use rustix::process::Signal;
+use tests::process::{Cluster, Load, Server, free_port, until};
 
 use super::super::{say, shard, until_all_say};
 use super::{OPTIONS, Placed, Region, regions, status};
+use crate::process::metrics::ask;
 
 /// The Regions whose data a node has on its disk.
-fn folders(node: &Server) -> usize {
+pub(super) fn folders(node: &Server) -> usize {
     fs::read_dir(node.dir().join("regions")).map_or(0, Iterator::count)
 }
 
@@ -90,6 +92,26 @@ fn all_nodes_are_killed_while_regions_move() {
     load.stop(3).check(&mut cluster.client(5));
 }
 
+/// As an upgrade does it: the next node stops as soon as the last one is ready.
+#[test]
+fn readiness_paces_a_restart_of_all_nodes() {
+    let mut cluster = Placed::start(5, &[]);
+    let load = Load::start(2, &ports(&cluster, &[1, 2, 3, 4, 5]), 6);
+    for id in 1..=5 {
+        let (node, port) = (cluster.node(id), free_port());
+        node.signal(Signal::TERM);
+        assert!(node.wait().success());
+        load.wait_for(500);
+        node.add_options(&["--metrics-port", &port.to_string()]);
+        cluster.restart(id);
+        until("it is ready", || ask(port, "/readyz").0.then_some(()));
+    }
+    let verdict = load.stop(6);
+    let is_outage = |error: &&str| error.starts_with("CLUSTERDOWN");
+    assert_eq!(verdict.errors().find(is_outage), None);
+    verdict.check(&mut cluster.client(1));
+}
+
 #[test]
 fn the_loss_of_a_zone_stops_nothing() {
     let mut cluster = Placed::start(6, &[]);
@@ -166,7 +188,7 @@ fn a_sharded_cluster_gets_seats_and_becomes_one_region_again() {
         (seats == [2; 3] && client.info("raft", "raft_regions") == "4").then_some(())
     });
     until_all_say(&cluster.nodes, "balanced");
-    assert!(say(&mut client, "RAFT.RECOVER").contains("shard-replicas"));
+    assert!(say(&mut client, "RAFT.RECOVER").contains("RAFT.RECOVER REGION"));
     shard(&cluster.nodes, "OFF");
     let verdict = load.stop(5);
     verdict.check_undisturbed();
@@ -218,7 +240,7 @@ fn a_cache_fits_its_smallest_node_and_keeps_keys_in_all_regions() {
         Some(bytes.collect::<Vec<_>>()).filter(|kept| kept.iter().sum::<usize>() <= SMALL_BYTES)
     });
     assert!(
-        kept.iter().all(|bytes| *bytes > SMALL_BYTES / 12),
+        kept.iter().all(|bytes| *bytes > SMALL_BYTES / 6),
         "{kept:?}"
     );
 }

@@ -1,9 +1,12 @@
-//! RAFT.RECOVER: a majority is lost for good, and this node goes on alone.
+//! RAFT.RECOVER: a majority is lost for good, and this node goes on alone. If it is only that of one Region, see [`region`].
+
+mod region;
 
 use std::sync::Arc;
 
-use storage::ids::{FIRST_REGION, LogIndex, StoreId};
-use storage::shard::{Shard, survivor};
+use bytes::BytesMut;
+use storage::ids::{FIRST_REGION, RegionId, StoreId};
+use storage::shard::survivor;
 
 use super::super::answer::encode;
 use super::{Form, tell};
@@ -16,45 +19,67 @@ use commands::args::Args;
 use commands::error::{CommandError, CommandResult};
 
 /// What must be written to go on.
-const WORD: &[u8] = b"LOSE-WRITES";
+const WORD: &str = "LOSE-WRITES";
 
-/// RAFT.RECOVER [LOSE-WRITES | TEXT]: without the word, what would be lost; with it, this node starts again as a cluster of its own.
+/// RAFT.RECOVER [REGION id] [LOSE-WRITES | TEXT]. Without the word, it tells what would be lost.
 pub(super) fn recover(call: AdminCall) -> AdminFuture {
     Box::pin(async move {
         let slices = call.slices();
         let mut args = Args::new(&slices);
+        let region = args.flag("REGION").then(|| args.int()).transpose()?;
         let form = Form::asked(&mut args);
         let word = (!args.is_empty()).then(|| args.bytes()).transpose()?;
         args.finish()?;
-        if call.shared.regions.is_placed() {
-            return Err(CommandError::reply(
-                "ERR with shard-replicas no node can go on alone. Start the lost nodes again: each Region needs a majority of its own",
-            ));
+        if word.is_some_and(|it| form != Form::Whole || !it.eq_ignore_ascii_case(WORD.as_bytes())) {
+            return Err(CommandError::reply(format!(
+                "ERR to go on write RAFT.RECOVER {WORD}; RAFT.RECOVER alone tells what may be lost"
+            )));
         }
-        let status = call.shared.regions.root().status();
-        let outlook = Outlook::of(&call.shared, &status)?;
-        let regions = call.shared.regions.each();
-        let checked = tokio::task::spawn_blocking(move || check_regions(&regions)).await;
-        let of_regions = checked.map_err(|error| CommandError::reply(format!("ERR {error}")))??;
-        match word {
-            None => tell(&call, form, &(outlook.text(&status) + &of_regions)),
-            Some(word) if form == Form::Whole && word.eq_ignore_ascii_case(WORD) => {
-                tracing::warn!(
-                    "RAFT.RECOVER by client {}: this node becomes a cluster of its own",
-                    call.client_id
-                );
-                restart(&call, &NextStart::Recover)
-            }
-            Some(_) => Err(CommandError::reply(format!(
-                "ERR to go on write RAFT.RECOVER {}; RAFT.RECOVER alone tells what may be lost",
-                String::from_utf8_lossy(WORD)
-            ))),
+        let outlook = word.is_none().then_some(form);
+        match region {
+            Some(id) => recover_region(&call, RegionId(id.try_into().unwrap_or(0)), outlook).await,
+            None => go_on_alone(&call, outlook).await,
         }
     })
 }
 
+/// With `outlook`, it only tells.
+async fn recover_region(
+    call: &AdminCall,
+    id: RegionId,
+    outlook: Option<Form>,
+) -> CommandResult<BytesMut> {
+    let loss = region::Loss::of(&call.shared, id).await?;
+    if let Some(form) = outlook {
+        return tell(call, form, &loss.outlook(&call.shared).await?);
+    }
+    let done = loss.recover(&call.shared).await?;
+    tracing::warn!("RAFT.RECOVER by client {}: {done}", call.client_id);
+    encode(call, |out| {
+        out.simple(&format!("OK {done}"));
+        Ok(())
+    })
+}
+
+/// This node starts again as a cluster of its own. With `outlook`, it only tells.
+async fn go_on_alone(call: &AdminCall, outlook: Option<Form>) -> CommandResult<BytesMut> {
+    let status = call.shared.regions.root().status();
+    let of_root = Outlook::of(&call.shared, &status)?;
+    let (regions, own) = (call.shared.regions.each(), call.shared.store.id);
+    let checked = tokio::task::spawn_blocking(move || check_regions(&regions, own)).await;
+    let of_regions = checked.map_err(|error| CommandError::reply(format!("ERR {error}")))??;
+    if let Some(form) = outlook {
+        return tell(call, form, &(of_root.text(&status) + &of_regions));
+    }
+    tracing::warn!(
+        "RAFT.RECOVER by client {}: this node becomes a cluster of its own",
+        call.client_id
+    );
+    restart(call, &NextStart::Recover)
+}
+
 /// Refuses unless the logs of all Regions fit together. Tells where those besides the Root's end.
-fn check_regions(regions: &[Arc<Region>]) -> CommandResult<String> {
+fn check_regions(regions: &[Arc<Region>], own: StoreId) -> CommandResult<String> {
     let refusal = |why: String| {
         CommandError::reply(format!(
             "ERR this node cannot go on alone: {why}. Send RAFT.RECOVER to another node that is left, or restore a backup"
@@ -66,12 +91,17 @@ fn check_regions(regions: &[Arc<Region>]) -> CommandResult<String> {
         if status.members.list.is_empty() {
             return Err(refusal(format!("it has no data of Region {id} yet")));
         }
-        shards.push(last_shard(region, status.last_index)?);
+        shards.push(region.last_shard(status.last_index)?);
         if id != FIRST_REGION {
             text += &format!(
                 "Region {id} goes on too, with its log up to index {} (term {}).\n",
                 status.last_index, status.term
             );
+        }
+    }
+    for (id, placement) in &shards[0].map().placements {
+        if placement.taken().all(|it| it != own) || regions.iter().all(|it| it.id().get() != *id) {
+            return Err(refusal(format!("it lacks Region {id}")));
         }
     }
     match survivor::misfit(shards) {
@@ -82,22 +112,8 @@ fn check_regions(regions: &[Arc<Region>]) -> CommandResult<String> {
     }
 }
 
-/// A Region's slots when all of its log is executed.
-fn last_shard(region: &Region, last: LogIndex) -> storage::Result<Shard> {
-    let memory = region.memory();
-    let (mut shard, applied) = (
-        Shard::clone(memory.shard()),
-        LogIndex(memory.apply_state().applied_index),
-    );
-    drop(memory);
-    for entry in region.entries(applied.next(), last.max(applied).next()) {
-        survivor::foresee(&mut shard, &entry?)?;
-    }
-    Ok(shard)
-}
-
 /// Answers OK, and lets the process start again with something to do first.
-pub(super) fn restart(call: &AdminCall, next: &NextStart) -> CommandResult<bytes::BytesMut> {
+pub(super) fn restart(call: &AdminCall, next: &NextStart) -> CommandResult<BytesMut> {
     let settings = call.shared.store.config.load();
     next_start::note(&settings.dir, next).map_err(|error| {
         CommandError::reply(format!(
@@ -126,8 +142,12 @@ impl Outlook {
     fn of(shared: &Shared, status: &Status) -> CommandResult<Self> {
         let own = shared.store.id;
         if let Some(leader) = status.leader {
+            let of_region = match shared.regions.is_placed() {
+                true => ". For a Region without a majority, send RAFT.RECOVER REGION id",
+                false => "",
+            };
             return Err(CommandError::reply(format!(
-                "ERR node {leader} leads, so no majority is lost: remove nodes that are lost with RAFT.NODE REMOVE"
+                "ERR node {leader} leads, so no majority is lost: remove nodes that are lost with RAFT.NODE REMOVE{of_region}"
             )));
         }
         if status.members.list.is_empty() {
@@ -135,23 +155,16 @@ impl Outlook {
                 "ERR this node has joined and has no data yet: there is nothing to go on with",
             ));
         }
-        let links = shared
-            .store
-            .transport()
-            .map_or_else(Vec::new, |transport| transport.links());
-        let answers = |store: StoreId| {
-            store == own
-                || links
-                    .iter()
-                    .any(|link| link.store == store && link.connected)
-        };
         let members = &status.members.list;
         let voters: Vec<StoreId> = members
             .iter()
             .filter(|member| member.voter)
             .map(|member| member.store)
             .collect();
-        let answering = voters.iter().filter(|store| answers(**store)).count();
+        let answering = voters
+            .iter()
+            .filter(|store| shared.store.reaches(**store))
+            .count();
         if answering > voters.len() / 2 {
             return Err(CommandError::reply(format!(
                 "ERR {answering} of {} voters answer, which is a majority: it elects a leader by itself, see RAFT.INFO",
@@ -188,7 +201,7 @@ impl Outlook {
             status.term,
             status.commit_index,
             status.last_index,
-            String::from_utf8_lossy(WORD)
+            WORD
         )
     }
 }

@@ -1,0 +1,133 @@
+//! One reply to CLUSTER NODES. A node is right about itself; what it tells of the others may be old.
+
+use anyhow::{Context, ensure};
+use storage::proto::shard::{Address, SlotRange};
+use storage::shard::Slots;
+
+/// A node of a Redis Cluster.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub(crate) struct Node {
+    pub(super) id: String,
+    /// Where clients reach it.
+    pub(crate) address: Address,
+    /// The id of its master, if it is a replica.
+    pub(super) master: Option<String>,
+    /// A majority of the masters takes it for dead.
+    pub(super) has_failed: bool,
+    /// Empty for a replica.
+    pub(crate) slots: Slots,
+    /// A slot is open: its keys are on their way in or out.
+    pub(crate) moves_slots: bool,
+}
+
+/// See the module's page.
+pub(crate) struct Nodes {
+    /// The node that has answered.
+    pub(crate) own: Node,
+    /// Without those that have no address yet, or no more.
+    pub(crate) others: Vec<Node>,
+}
+
+impl Nodes {
+    /// Reads the reply of the node at `asked`.
+    pub(crate) fn parse(text: &str, asked: &Address) -> anyhow::Result<Self> {
+        let (mut own, mut others) = (None, Vec::new());
+        for line in text.lines().filter(|line| !line.is_empty()) {
+            let words: Vec<_> = line.split(' ').collect();
+            let flags = words.get(2).unwrap_or(&"").split(',');
+            let has = |flag| flags.clone().any(|it| it == flag);
+            let mut node = node(&words).context("the reply to CLUSTER NODES is not understood")?;
+            node.has_failed = has("fail");
+            if has("myself") {
+                node.address = asked.clone();
+                own = Some(node);
+            } else if !has("noaddr") && !has("handshake") {
+                others.push(node);
+            }
+        }
+        let own = own.context("the reply to CLUSTER NODES lacks the node itself")?;
+        Ok(Self { own, others })
+    }
+
+    /// The node itself first.
+    pub(crate) fn all(&self) -> impl Iterator<Item = &Node> {
+        std::iter::once(&self.own).chain(&self.others)
+    }
+}
+
+impl Node {
+    /// An error unless it has exactly these slots, and keeps them.
+    pub(super) fn check_slots(&self, expected: &Slots) -> anyhow::Result<()> {
+        let (Address { host, port }, slots) = (&self.address, &self.slots);
+        ensure!(
+            !self.moves_slots,
+            "the source moves slots: {host} {port} has an open one"
+        );
+        ensure!(
+            slots == expected,
+            "the source has moved slots: {host} {port} has {slots} instead of {expected}"
+        );
+        Ok(())
+    }
+}
+
+/// `id ip:port@bus[,hostname,…] flags master ping pong epoch link slots…`
+fn node(words: &[&str]) -> Option<Node> {
+    let [id, address, _, master, _, _, _, _, slots @ ..] = words else {
+        return None;
+    };
+    let mut parts = address.split(',');
+    let (ip, port) = parts.next()?.split('@').next()?.rsplit_once(':')?;
+    // A certificate is made out to the name.
+    let host = parts.next().filter(|it| !it.is_empty()).unwrap_or(ip);
+    let (open, owned): (Vec<&str>, _) = slots.iter().partition(|it| it.starts_with('['));
+    Some(Node {
+        id: (*id).to_owned(),
+        address: Address {
+            host: host.to_owned(),
+            port: port.parse::<u16>().ok()?.into(),
+        },
+        master: (*master != "-").then(|| (*master).to_owned()),
+        has_failed: false,
+        slots: owned.into_iter().map(range).collect::<Option<_>>()?,
+        moves_slots: !open.is_empty(),
+    })
+}
+
+fn range(text: &str) -> Option<SlotRange> {
+    let (first, last) = text.split_once('-').unwrap_or((text, text));
+    let (first, last) = (first.parse().ok()?, last.parse().ok()?);
+    (first <= last && last <= SlotRange::ALL.last).then_some(SlotRange { first, last })
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn names_win_over_addresses_and_nodes_without_one_are_left_out() {
+        let text = "a :7000@17000 myself,master - 0 0 1 connected 0-99 200 [100-<-b]\n\
+                    b ::1:7001@17001,,shard-id=s master,fail? - 0 0 2 connected 100-199\n\
+                    c 10.0.0.3:7002@17002,redis-c slave,fail b 0 0 2 disconnected\n\
+                    d :0@0 master,noaddr - 0 0 0 disconnected\n";
+        let asked = Address {
+            host: "door".to_owned(),
+            port: 1,
+        };
+        let nodes = Nodes::parse(text, &asked).expect("a reply");
+        let told = nodes.all().map(|it| {
+            let Address { host, port } = &it.address;
+            let flags = (it.master.is_some(), it.has_failed, it.moves_slots);
+            (format!("{host} {port}"), it.slots.len(), flags)
+        });
+        let expected = [
+            ("door 1".to_owned(), 101, (false, false, true)),
+            ("::1 7001".to_owned(), 100, (false, false, false)),
+            ("redis-c 7002".to_owned(), 0, (true, true, false)),
+        ];
+        assert_eq!(told.collect::<Vec<_>>(), expected);
+        for wrong in ["a b", "a :1@2 myself - 0 0 1 connected 0-16384", ""] {
+            assert!(Nodes::parse(wrong, &asked).is_err(), "{wrong}");
+        }
+    }
+}
