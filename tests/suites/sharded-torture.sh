@@ -22,5 +22,5 @@ else
     "${MATRIX[@]}" '*/kill/leader' || fail "with a kill during moves, see above"
     "${MATRIX[@]}" --sample "${3:-4}" || fail "in the sample, see above"
     "${TORTURE[@]}" --placed --nodes 7 --cycles "${1:-200}" || fail "in the cycles of a placed cluster, see above"
-    "${MATRIX[@]}" --placed --sample "${3:-4}" || fail "in the sample of a placed cluster, see above"
+    "${MATRIX[@]}" --placed --nodes 7 --sample "${3:-4}" || fail "in the sample of a placed cluster, see above"
 fi

@@ -167,6 +167,15 @@ async fn begin_copy(shared: &Shared, mut masters: Vec<Master>) -> CommandResult<
                 "ERR the slots cannot move to where the source has them. Send RAFT.SHARD ON, or RAFT.SHARD RESUME",
             ));
         }
+        if regions
+            .root()
+            .primary()
+            .is_some_and(|it| it.handover.is_some())
+        {
+            return Err(CommandError::reply(
+                "ERR a switch is under way, or is being taken back. Try again in a few seconds, or see LATENCY DOCTOR",
+            ));
+        }
         let wanted = balancer::wanted(map, masters.len());
         for (master, region) in masters.iter_mut().zip(wanted) {
             master.region = region.get();

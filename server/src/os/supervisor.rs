@@ -114,12 +114,12 @@ fn send(socket: &OsStr, lines: &str) -> io::Result<()> {
 }
 
 /// Does blocking `work` before the Store runs, and meanwhile reports `status`. The tasks that `beside` spawns run until the work ends.
-pub fn starting_while(
+pub fn starting_while<T: Send>(
     settings: &Settings,
     status: impl Fn() -> String,
     beside: impl FnOnce() -> io::Result<()>,
-    work: impl FnOnce() -> anyhow::Result<()> + Send,
-) -> anyhow::Result<()> {
+    work: impl FnOnce() -> anyhow::Result<T> + Send,
+) -> anyhow::Result<T> {
     let runtime = tokio::runtime::Builder::new_current_thread()
         .enable_all()
         .build()?;

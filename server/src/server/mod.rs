@@ -23,6 +23,7 @@ use tokio::runtime::Runtime;
 use tokio::sync::watch;
 use tracing::Instrument;
 
+use crate::cluster::next_start::NextStart;
 use crate::cluster::{announce, follow_root, identity, next_start, rejoin};
 use crate::config::{Config, Settings};
 use crate::insight::Insight;
@@ -83,6 +84,9 @@ pub fn run(config: Config) -> anyhow::Result<End> {
     let engines = open_engines(&settings, &obsolete, &kv)?;
     next_start::run(&settings, &engines, next)?;
     if let Some(next) = rejoin::reconsider(&settings, &tls, &engines)? {
+        if matches!(next, NextStart::Found) {
+            backup::restore::check_share(&settings)?;
+        }
         next_start::note(&settings.dir, &next)?;
         return Ok(End::Restart);
     }

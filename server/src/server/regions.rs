@@ -146,7 +146,8 @@ impl Kept {
         for listed in &map.regions {
             // The lost Region ends only when its heir is made.
             if let Some(legacy) = self.due_legacy(map, listed) {
-                is_done &= over.remove(&RegionId(legacy.region)).is_none();
+                over.remove(&RegionId(legacy.region));
+                is_done = false;
             }
         }
         // Those of which something is left afterwards.
@@ -227,6 +228,9 @@ impl Kept {
         let (lost, settings) = (RegionId(legacy.region), self.shared.store.config.snapshot());
         let mut replica = None;
         if legacy.seat > 0 {
+            if self.running.contains_key(&lost) {
+                tracing::info!("copying what is left of Region {lost}");
+            }
             self.halt(lost);
             let kv = self.engines.get(&lost).context("its data is not there")?;
             let engines = Engines {

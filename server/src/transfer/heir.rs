@@ -18,6 +18,7 @@ use storage::shard::Owners;
 
 use super::offline::Offline;
 use crate::services::Shared;
+use crate::store::Stop;
 
 /// The keys of one purge. They are in memory together.
 const PURGE_KEYS: u32 = 1 << 16;
@@ -38,8 +39,8 @@ pub(crate) fn make(
     let (lost, root) = (RegionId(legacy.region), shared.regions.root());
     let (settings, now_ms) = (shared.store.config.snapshot(), shared.store.time.now_ms());
     if let Some(replica) = &replica {
-        tracing::info!("copying what is left of Region {lost}");
-        recover::copy_checkpoint(&*replica.engines.kv, &**kv)?;
+        let is_wanted = || *shared.store.stop.borrow() == Stop::No;
+        recover::copy_checkpoint(&*replica.engines.kv, &**kv, is_wanted)?;
     }
     let hash_seed = root.hash_seed()?.as_ref().try_into()?;
     let data = Offline::open(lost, Arc::clone(kv), hash_seed, settings.maxmemory_bytes)?

@@ -119,11 +119,19 @@ fn left_alone(
     Ok((raft, kv))
 }
 
-/// Copies a Region's checkpoint into an empty kv engine.
-pub fn copy_checkpoint(from: &dyn Engine, to: &dyn Engine) -> Result<()> {
+/// Copies a Region's checkpoint into an empty kv engine, as long as it `is_wanted`. It does not begin without room on the disk.
+pub fn copy_checkpoint(
+    from: &dyn Engine,
+    to: &dyn Engine,
+    is_wanted: impl Fn() -> bool,
+) -> Result<()> {
+    to.check_room(from.disk_bytes())?;
     let view = from.view();
     let records = view.scan(&[keys::LOCAL], &[keys::DATA + 1]);
-    to.try_ingest(&mut records.map(|pair| pair.map(|(key, value)| (key, Some(value)))))
+    to.try_ingest(&mut records.map(|pair| match is_wanted() {
+        true => pair.map(|(key, value)| (key, Some(value))),
+        false => Err(Error::Engine("the copy was broken off".to_owned())),
+    }))
 }
 
 /// Makes the checkpoint in a kv engine that of the Region `heir`. [`super::life::make`] then takes it as restored data.

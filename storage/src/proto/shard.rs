@@ -213,19 +213,25 @@ pub struct Legacy {
     #[prost(message, repeated, tag = "3")]
     pub owners: ::prost::alloc::vec::Vec<Owner>,
 }
-/// Ends a Region that has lost its majority. Its heir gets the slots, and is founded by `store`.
-#[derive(Clone, Copy, PartialEq, Eq, Hash, ::prost::Message)]
+/// Ends Regions that have lost their majority. Each gets an heir, which has its slots.
+#[derive(Clone, PartialEq, ::prost::Message)]
 pub struct Recovery {
+    /// one Region, or both ends of a move
+    #[prost(message, repeated, tag = "1")]
+    pub lost: ::prost::alloc::vec::Vec<Lost>,
+    /// of their listed move, if there is one. An end that is not lost knows it already
+    #[prost(message, optional, tag = "2")]
+    pub decision: ::core::option::Option<Decision>,
+}
+/// `store` founds the heir of `region`. For `seat`, see Legacy.
+#[derive(Clone, Copy, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct Lost {
     #[prost(uint64, tag = "1")]
     pub region: u64,
     #[prost(uint64, tag = "2")]
     pub store: u64,
-    /// see Legacy
     #[prost(uint64, tag = "3")]
     pub seat: u64,
-    /// of the Region's listed move, if it has one. The other end knows it, or is lost too
-    #[prost(message, optional, tag = "4")]
-    pub decision: ::core::option::Option<Decision>,
 }
 /// A Store's place in a Region. A Store that gets a Region again gets another seat, and begins with an empty Peer.
 #[derive(Clone, Copy, PartialEq, Eq, Hash, ::prost::Message)]

@@ -248,6 +248,9 @@ pub struct Handover {
     pub limit_ms: u64,
     #[prost(bool, tag = "3")]
     pub is_given_up: bool,
+    /// WRITERS-STOPPED for a Redis Cluster, which may forbid even a look at its fences
+    #[prost(bool, tag = "4")]
+    pub spares_cluster: bool,
 }
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash, PartialOrd, Ord, ::prost::Enumeration)]
 #[repr(i32)]

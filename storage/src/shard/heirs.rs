@@ -5,7 +5,7 @@
 
 use super::Shard;
 use crate::ids::{RegionId, StoreId};
-use crate::proto::shard::{Legacy, Move, Owner, Recovery};
+use crate::proto::shard::{Legacy, Lost, Move, Owner, Recovery};
 use crate::proto::store::{Peer, Region, RegionEpoch};
 
 impl Shard {
@@ -15,42 +15,45 @@ impl Shard {
         self.map.moves.iter().find(takes_part)
     }
 
-    /// It counts only with the decision of the Region's listed move.
+    /// It counts only with the decision of the listed move, and with seats that are still there.
     pub(super) fn recover(&mut self, recovery: &Recovery) -> bool {
-        let lost = RegionId(recovery.region);
-        let (Some(placement), Some(at)) = (
-            self.map.placement(lost),
-            self.map.regions.iter().position(|it| it.id == lost.get()),
-        ) else {
-            return false;
+        let is_current = |lost: &Lost| {
+            let (region, store) = (RegionId(lost.region), StoreId(lost.store));
+            self.map.placement(region).is_some()
+                && (lost.seat == 0 || self.map.seat_id(region, store) == Some(lost.seat))
+                && self.move_of(region).map(|it| it.id) == recovery.decision.map(|it| it.id)
         };
-        let seat = placement.seat_of(StoreId(recovery.store));
-        if (recovery.seat > 0 && seat.map(|it| it.id) != Some(recovery.seat))
-            || self.move_of(lost).map(|it| it.id) != recovery.decision.map(|it| it.id)
-        {
+        if !recovery.lost.iter().all(is_current) {
             return false;
         }
         if let Some(decision) = &recovery.decision {
             self.finish(decision);
         }
+        recovery.lost.iter().for_each(|lost| self.replace(lost));
+        true
+    }
+
+    fn replace(&mut self, lost: &Lost) {
+        let Some(at) = self.map.regions.iter().position(|it| it.id == lost.region) else {
+            return;
+        };
         let mut heir = self.map.regions.remove(at);
-        self.map.placements.remove(&lost.get());
-        self.map.failures.remove(&lost.get());
+        self.map.placements.remove(&lost.region);
+        self.map.failures.remove(&lost.region);
         self.map.last_region += 1;
         heir.id = self.map.last_region;
-        found(&mut heir, &[StoreId(recovery.store)]);
+        found(&mut heir, &[StoreId(lost.store)]);
         self.map.seat_founders(&mut heir);
-        self.hand_down(lost, RegionId(heir.id));
+        self.hand_down(RegionId(lost.region), RegionId(heir.id));
         if let Some(placement) = self.map.placements.get_mut(&heir.id) {
             placement.legacy = Some(Legacy {
-                region: lost.get(),
-                seat: recovery.seat,
+                region: lost.region,
+                seat: lost.seat,
                 owners: self.owners.ranges().to_vec(),
             });
         }
         self.map.regions.push(heir);
         self.map.is_balanced = false;
-        true
     }
 
     /// Gives the heir all that the map has given to the lost Region. The slots get a new version, as in a move.
@@ -67,8 +70,13 @@ impl Shard {
         let named = (map.pins.iter_mut().map(|it| &mut it.region))
             .chain(map.heavy.iter_mut().map(|it| &mut it.region))
             .chain(masters.map(|it| &mut it.region));
-        for region in named.filter(|it| **it == lost.get()) {
-            *region = heir.get();
+        for region in named {
+            if *region == lost.get() {
+                *region = heir.get();
+            } else if *region >= heir.get() {
+                // A master waits for a Region that is yet to be made, and the heir has taken the next id.
+                *region += 1;
+            }
         }
     }
 
@@ -110,4 +118,93 @@ fn found(region: &mut Region, founders: &[StoreId]) {
         conf_ver: 1,
         version: 1,
     });
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::ids::{FIRST_REGION, Slot};
+    use crate::proto::shard::step::Action;
+    use crate::proto::shard::{Decision, Master, SlotRange, Source};
+
+    const SLOTS: SlotRange = SlotRange { first: 0, last: 9 };
+
+    fn counts(root: &mut Shard, action: Action) -> bool {
+        root.change_map(&action, root.map.revision, 0)
+    }
+
+    /// Regions 2 and 3 are on Store 1. The first has [`SLOTS`].
+    fn root() -> Shard {
+        let (mut root, mut region) = (Shard::new(FIRST_REGION), Region::default());
+        found(&mut region, &[StoreId(1)]);
+        let add = Action::AddRegion(region);
+        for action in [Action::TurnOn(1), Action::Replicas(1), add.clone(), add] {
+            assert!(counts(&mut root, action));
+        }
+        root.map.last_move = 1;
+        root.owners.commit(&Move {
+            id: 1,
+            ..plan(1, 2)
+        });
+        root.derive_slots();
+        root
+    }
+
+    fn plan(source: u64, target: u64) -> Move {
+        Move {
+            source,
+            target,
+            slots: vec![SLOTS],
+            ..Move::default()
+        }
+    }
+
+    fn recovery(regions: &[u64], decision: Option<Decision>) -> Action {
+        let lost = regions.iter().map(|&region| Lost {
+            region,
+            store: 7,
+            seat: 0,
+        });
+        Action::Recover(Recovery {
+            lost: lost.collect(),
+            decision,
+        })
+    }
+
+    #[test]
+    fn both_ends_of_a_move_get_heirs_only_with_its_decision() {
+        let mut root = root();
+        assert!(counts(&mut root, Action::Plan(plan(2, 3))));
+        assert!(!counts(&mut root, recovery(&[2, 3], None)));
+        let decision = Some(Decision {
+            id: 2,
+            is_committed: true,
+            at_ms: 0,
+        });
+        assert!(counts(&mut root, recovery(&[2, 3], decision)));
+        assert!(
+            !counts(&mut root, recovery(&[2, 3], decision)),
+            "it is late"
+        );
+        assert!(root.map.region_ids().eq([1, 4, 5].map(RegionId)));
+        let owner = root.owners.of(Slot(0));
+        assert!(owner.region == 5 && owner.version > 2 && root.map.moves.is_empty());
+    }
+
+    #[test]
+    fn an_heir_takes_no_region_that_a_master_waits_for() {
+        let mut root = root();
+        let masters = (2..=4)
+            .map(|region| Master {
+                region,
+                ..Master::default()
+            })
+            .collect();
+        assert!(counts(
+            &mut root,
+            Action::Follow(Source { copy: 0, masters })
+        ));
+        assert!(counts(&mut root, recovery(&[2], None)));
+        assert!(root.map.masters().iter().map(|it| it.region).eq([4, 3, 5]));
+    }
 }

@@ -110,6 +110,11 @@ impl Slots {
         self.0.get(at).copied().unwrap_or(0)
     }
 
+    /// Those of both.
+    pub fn with(&self, others: &Self) -> Self {
+        self.ranges().into_iter().chain(others.ranges()).collect()
+    }
+
     /// Those that `others` lacks.
     pub fn without(&self, others: &Self) -> Self {
         let mut rest = self.clone();

@@ -56,11 +56,12 @@ pub fn foresee(shard: &mut Shard, entry: &Entry) -> Result<()> {
 /// A target that holds has all keys as of the source's hold. So it takes them, unless the source is known to have aborted.
 pub fn is_committed(plan: &Move, source: &Shard, target: &Shard) -> bool {
     let is_open = |end: &Shard| end.open().and_then(|it| it.plan.as_ref()) == Some(plan);
-    let is_decided = source.has_begun(plan) && !is_open(source);
-    [source, target]
-        .iter()
-        .any(|end| end.last_commit() == plan.id)
-        || (is_open(target) && target.is_held() && !is_decided)
+    let has_ended = |end: &Shard| end.has_begun(plan) && !is_open(end);
+    // The target first: it was told the true decision, and the source's log may end with an entry that was never committed.
+    match [target, source].into_iter().find(|end| has_ended(end)) {
+        Some(end) => end.last_commit() == plan.id,
+        None => is_open(target) && target.is_held(),
+    }
 }
 
 /// A Region that disagrees with the Root once the open moves are settled. `None` means that every slot gets exactly one owner. A Region
@@ -188,6 +189,7 @@ mod tests {
         let (on, begin) = (Action::TurnOn(2), Action::Begin(plan.clone()));
         let copying = after(2, &[Action::Expect(plan.clone())]);
         let holding = after(2, &[Action::Expect(plan.clone()), last]);
+        let aborted = after(2, &[Action::Abort(1)]);
         for (source, decisions) in [
             (vec![], [false, true]),
             (vec![begin.clone(), Action::Hold(1)], [false, true]),
@@ -200,6 +202,7 @@ mod tests {
             let source = after(1, &[vec![on.clone()], source].concat());
             let decide = |target| is_committed(&plan, &source, target);
             assert_eq!([&copying, &holding].map(decide), decisions, "{source:?}");
+            assert!(!decide(&aborted));
         }
     }
 

@@ -418,6 +418,22 @@ fn leadership_goes_to_the_store_of_the_highest_priority_and_comes_back_to_it() {
 }
 
 #[test]
+fn a_follower_whose_link_broke_can_take_over_without_another_entry() {
+    let mut world = world();
+    let leader = world.elect();
+    let better = other_than(leader);
+    world.converge();
+    world.disconnect(leader, better);
+    let last = world.applied(leader);
+    world.prefer(better, 1);
+    world.run_until(30_000, "the better one leads", |world| {
+        let has_led = world.leader() == Some(better);
+        assert!(has_led || world.leader() != Some(leader) || world.applied(leader) == last);
+        has_led
+    });
+}
+
+#[test]
 fn a_follower_with_a_full_disk_waits_and_then_has_everything() {
     let mut world = world();
     let leader = world.elect();

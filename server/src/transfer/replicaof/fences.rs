@@ -70,27 +70,28 @@ impl<'a> Fences<'a> {
     }
 
     /// Refuses a source that would get writes after the switch. `masters` are those that are copied, if it is a cluster.
-    pub(super) fn check(&mut self, masters: &[Master], will_fence: bool) -> anyhow::Result<()> {
-        if self.primary.is_of_cluster() {
-            self.servers
-                .retain_mut(|it| !it.has_failed || it.source.nodes().is_ok());
-            let regions = self.regions(masters)?;
-            for (server, region) in self.servers.iter_mut().zip(regions) {
-                server.region = region;
-            }
+    pub(super) fn check(&mut self, masters: &[Master]) -> anyhow::Result<()> {
+        if !self.primary.is_of_cluster() {
+            return check_plain(&mut self.servers[0].source);
         }
-        // WRITERS-STOPPED is also for a cluster that forbids CONFIG.
-        let looks = will_fence || !self.primary.is_of_cluster();
-        for Server { source, .. } in self.servers.iter_mut().filter(|_| looks) {
+        self.servers
+            .retain_mut(|it| !it.has_failed || it.source.nodes().is_ok());
+        let regions = self.regions(masters)?;
+        for (server, region) in self.servers.iter_mut().zip(regions) {
+            server.region = region;
+        }
+        Ok(())
+    }
+
+    /// Refuses a source that is fenced already.
+    pub(super) fn check_open(&mut self) -> anyhow::Result<()> {
+        for Server { source, .. } in &mut self.servers {
             ensure!(
                 source.look_at_fence()? == Fence::Open,
                 "an earlier switch has left {} read-only: {}, and try again",
                 source.name(),
                 link::how_to_unfence(self.primary)
             );
-        }
-        if let (false, [only]) = (self.primary.is_of_cluster(), &mut self.servers[..]) {
-            check_plain(&mut only.source)?;
         }
         Ok(())
     }
@@ -196,7 +197,13 @@ impl<'a> Fences<'a> {
                 // Connecting may have taken long, and the fence be that of a later switch.
                 Ok(_) if !is_allowed().await? => return Ok(false),
                 Ok(_) => server.source.unfence(),
-                Err(_) if server.has_failed => Ok(()),
+                Err(_) if server.has_failed => {
+                    let name = server.source.name();
+                    tracing::warn!(
+                        "RAFT.SWITCH: {name} has failed, and may be fenced. If it returns, check its min-replicas-to-write"
+                    );
+                    Ok(())
+                }
                 Err(error) => Err(error),
             };
             outcome = lifted.and(outcome);

@@ -4,11 +4,10 @@
 //! successor, and a slot that leaves shows only as deletions.
 
 use std::convert::Infallible;
-use std::sync::OnceLock;
+use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::Duration;
 
 use anyhow::{Context, anyhow, ensure};
-use crossbeam_channel::RecvTimeoutError;
 use storage::proto::shard::{Address, Master};
 use storage::proto::store::Primary;
 use storage::shard::Slots;
@@ -53,37 +52,40 @@ impl<'a> Locator<'a> {
         steps: &mut Steps<'_>,
         is_wanted: &(dyn Fn() -> bool + Sync),
     ) -> anyhow::Result<Infallible> {
-        let master = match self.locate() {
+        let located = self.locate();
+        if located.as_ref().is_err_and(anyhow::Error::is::<Stuck>) {
             // Only the newest link can stop.
-            Err(error) if error.is::<Stuck>() => return steps.connect().and(Err(error)),
-            master => master?,
-        };
+            steps.connect()?;
+        }
+        let master = located?;
         (steps.primary.host, steps.primary.port) = (master.host.clone(), master.port);
-        let (mut verdict, (running, ended)) =
-            (OnceLock::new(), crossbeam_channel::bounded::<()>(0));
-        let Err(error) = std::thread::scope(|scope| {
-            let _running = running;
-            scope.spawn(|| {
-                while ended.recv_timeout(WATCH_INTERVAL) == Err(RecvTimeoutError::Timeout) {
-                    if let Some(objection) = self.objection(&master) {
-                        return drop(verdict.set(objection));
-                    }
-                }
-            });
-            super::run_link(steps, &|| verdict.get().is_none() && is_wanted())
-        });
-        Err(verdict
-            .take()
-            .filter(|_| !error.is::<Stuck>())
-            .unwrap_or(error))
+        let has_ended = AtomicBool::new(false);
+        std::thread::scope(|scope| {
+            let watcher = scope.spawn(|| self.watch(&master, &has_ended));
+            let Err(error) = super::run_link(steps, &|| !watcher.is_finished() && is_wanted());
+            has_ended.store(true, Ordering::Relaxed);
+            watcher.thread().unpark();
+            match watcher.join() {
+                Ok(Some(objection)) if !error.is::<Stuck>() => Err(objection),
+                _ => Err(error),
+            }
+        })
     }
 
-    /// Why the link to `master` must end. Silence is no reason: the link has a timeout of its own.
-    fn objection(&mut self, master: &Address) -> Option<anyhow::Error> {
-        match self.locate() {
-            Ok(now) if now == *master => None,
-            Ok(Address { host, port }) => Some(anyhow!("{host} {port} is the master now")),
-            Err(error) => error.is::<Stuck>().then_some(error),
+    /// Asks until the link to `master` has ended, or must end. Silence is no reason for that: the link has a timeout of its own.
+    fn watch(&mut self, master: &Address, has_ended: &AtomicBool) -> Option<anyhow::Error> {
+        loop {
+            std::thread::park_timeout(WATCH_INTERVAL);
+            if has_ended.load(Ordering::Relaxed) {
+                return None;
+            }
+            match self.locate() {
+                Ok(now) if now != *master => {
+                    return Some(anyhow!("{} {} is the master now", now.host, now.port));
+                }
+                Err(error) if error.is::<Stuck>() => return Some(error),
+                _ => {}
+            }
         }
     }
 

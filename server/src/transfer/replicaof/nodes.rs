@@ -39,7 +39,10 @@ impl Nodes {
             let mut node = node(&words).context("the reply to CLUSTER NODES is not understood")?;
             node.has_failed = has("fail");
             if has("myself") {
-                node.address = asked.clone();
+                // A node that has met no other does not know its address.
+                if node.address.host.is_empty() {
+                    node.address = asked.clone();
+                }
                 own = Some(node);
             } else if !has("noaddr") && !has("handshake") {
                 others.push(node);

@@ -148,11 +148,13 @@ async fn switch(
         id: identity::random_u64()?,
         limit_ms: (wishes.timeout + GRACE).as_millis() as u64,
         is_given_up: false,
+        spares_cluster: wishes.writers_are_stopped && primary.is_of_cluster(),
     };
     let mut switch = Switch::new(shared, &primary, handover)?;
-    switch
-        .fences
-        .check(&switch.masters, !wishes.writers_are_stopped)?;
+    if !handover.spares_cluster {
+        switch.fences.check_open()?;
+    }
+    switch.fences.check(&switch.masters)?;
     switch
         .until_copied(Instant::now() + wishes.timeout, is_wanted)
         .await?;
@@ -328,7 +330,7 @@ impl<'a> Switch<'a> {
     async fn take_back(&mut self) -> anyhow::Result<bool> {
         let log = self.log;
         let give_up = async || log.step(PrimaryAction::GiveUpHandover).await;
-        if !give_up().await? || !self.fences.open(give_up).await? {
+        if !give_up().await? || !(log.handover.spares_cluster || self.fences.open(give_up).await?) {
             return Ok(false);
         }
         self.fences.unpause();

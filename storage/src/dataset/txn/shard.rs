@@ -47,6 +47,15 @@ impl Txn<'_> {
                 counts
             }
             Some(Action::TurnOn(_)) if self.dataset.primary.is_some() => false,
+            // Nobody would lift the fences of that switch.
+            Some(Action::Follow(_))
+                if self
+                    .dataset
+                    .primary()
+                    .is_some_and(|it| it.handover.is_some()) =>
+            {
+                false
+            }
             Some(action) => self.shard().change_map(action, step.revision, now_ms),
         };
         if counts && matches!(step.action, Some(Action::Follow(_))) {

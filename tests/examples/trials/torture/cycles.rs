@@ -212,6 +212,7 @@ fn stage(nodes: &Nodes, cycle: u64, sharded: bool) -> Arc<Stage> {
             busy: true,
             sharded,
             placed: nodes.is_placed(),
+            nodes: nodes.count(),
         },
     };
     let stage = Stage::new(setting, &nodes.addresses());

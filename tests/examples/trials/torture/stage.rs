@@ -108,15 +108,18 @@ pub(crate) struct Terms {
     /// The cluster is sharded. Slots move in the event `move`, and also during `kill` and `restart`.
     #[arg(long)]
     pub(crate) sharded: bool,
-    /// There are five nodes, each Region is on three, and a node that is away for a second is replaced.
+    /// Each Region is on three nodes, and a node that is away for a second is replaced.
     #[arg(long, requires = "sharded")]
     pub(crate) placed: bool,
+    /// Nodes of a placed cluster.
+    #[arg(long, requires = "placed", default_value_t = 5)]
+    pub(crate) nodes: usize,
 }
 
 impl Terms {
     /// Nodes of a cluster before the event.
     pub(crate) fn founders(self) -> usize {
-        if self.placed { 5 } else { 3 }
+        if self.placed { self.nodes } else { 3 }
     }
 }
 

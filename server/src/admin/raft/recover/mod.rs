@@ -1,5 +1,6 @@
 //! RAFT.RECOVER: a majority is lost for good, and this node goes on alone. If it is only that of one Region, see [`region`].
 
+mod loss;
 mod region;
 
 use std::sync::Arc;
@@ -49,11 +50,11 @@ async fn recover_region(
     id: RegionId,
     outlook: Option<Form>,
 ) -> CommandResult<BytesMut> {
-    let loss = region::Loss::of(&call.shared, id).await?;
+    let rescue = region::Rescue::of(&call.shared, id).await?;
     if let Some(form) = outlook {
-        return tell(call, form, &loss.outlook(&call.shared).await?);
+        return tell(call, form, &rescue.outlook().await?);
     }
-    let done = loss.recover(&call.shared).await?;
+    let done = rescue.carry_out().await?;
     tracing::warn!("RAFT.RECOVER by client {}: {done}", call.client_id);
     encode(call, |out| {
         out.simple(&format!("OK {done}"));

@@ -23,7 +23,7 @@ mod whole;
 use std::fs::{self, File};
 use std::io;
 
-use anyhow::{Context, ensure};
+use anyhow::{Context, bail, ensure};
 use storage::dirs;
 use tokio::sync::watch;
 
@@ -32,6 +32,7 @@ use self::rebuild::KV;
 pub(super) use self::whole::rebuild;
 use crate::cluster::folders::REGIONS;
 use crate::config::Settings;
+use crate::os::logging::list;
 use crate::os::supervisor;
 use crate::services::registry::Registry;
 
@@ -40,6 +41,33 @@ const UNFINISHED: &str = "restoring";
 
 /// Tells what the data directory was restored from, so that `restore` may stay in the configuration.
 const MARK: &str = "restored";
+
+/// If only a share of the Regions was restored, it tells for whom.
+const SHARE: &str = "restored-share";
+
+/// What the share of a founder follows from, as one line.
+fn founders(settings: &Settings) -> String {
+    let mut ids: Vec<_> = settings
+        .cluster_peers
+        .iter()
+        .map(|it| it.store_id.get())
+        .collect();
+    ids.sort_unstable();
+    format!("node {} of {}\n", settings.store_id(), list(&ids))
+}
+
+/// For a founder whose configuration was corrected. An error if it has restored another share than it is to have now.
+pub fn check_share(settings: &Settings) -> anyhow::Result<()> {
+    let restored = fs::read_to_string(settings.dir.join(SHARE)).ok();
+    let Some(other) = restored.filter(|it| *it != founders(settings)) else {
+        return Ok(());
+    };
+    bail!(
+        "{} has the Regions of {}, which node-id and cluster-peers no longer name. Restore again, into an empty dir",
+        settings.dir.display(),
+        other.trim_end()
+    )
+}
 
 /// What the operator has asked for, as one line.
 fn order(url: &str, settings: &Settings) -> String {
@@ -67,9 +95,16 @@ pub fn at_first_start(
         settings,
         || line.borrow().clone(),
         || answer_probes(line.clone()),
-        || rebuild(url, settings, registry, &place, &mut progress).map(drop),
+        || {
+            let regions = rebuild(url, settings, registry, &place, &mut progress)?;
+            let root = regions[0].machine.dataset().read();
+            Ok(root.shard().map().is_placed())
+        },
     );
-    restored.context("cannot restore")?;
+    if restored.context("cannot restore")? {
+        fs::write(dir.join(SHARE), founders(settings))?;
+        File::open(dir.join(SHARE))?.sync_all()?;
+    }
     fs::write(dir.join(MARK), order(url, settings))?;
     File::open(dir.join(MARK))?.sync_all()?;
     // The Root comes last, and with it the restore counts. An earlier start may have ended in between.

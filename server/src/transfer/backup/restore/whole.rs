@@ -4,6 +4,7 @@ use std::path::Path;
 use std::sync::Arc;
 
 use anyhow::ensure;
+use prost::Message;
 use storage::ids::{FIRST_REGION, RegionId, SLOT_COUNT, Slot};
 use storage::peer_storage::bootstrap::FIRST_TERM;
 use storage::proto::shard::Decision;
@@ -127,7 +128,8 @@ fn leave_cluster(data: &Offline, goal: &Goal, share: Option<&Share>) {
     if let Some(share) = share.filter(|_| txn.dataset().shard().is_root()) {
         txn.place(share.replicas, |nth| share.founders(nth));
         // Founders that share the Regions out otherwise must not find each other.
-        txn.note_reply(&share.replicas.to_le_bytes());
+        let map = txn.dataset().shard().map().encode_to_vec();
+        txn.note_reply(&map);
     }
     if txn.dataset().pause().until_ms > 0 {
         txn.end_pause();

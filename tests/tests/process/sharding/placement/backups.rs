@@ -1,6 +1,8 @@
 //! Backups of a cluster in which no node has every Region.
 
-use tests::process::{Cluster, Server};
+use std::path::Path;
+
+use tests::process::{Cluster, Server, free_port};
 
 use super::super::backups::{Chain, back_up, task, until_saved};
 use super::super::{say, until_all_say};
@@ -73,6 +75,7 @@ fn each_founder_restores_only_its_share() {
         "--election-hold-ms",
         "30000",
     ];
+    refuses_another_share(&dir.path().join("mistaken"), &options);
     let mut new = Cluster::start(&options);
     // Nothing has moved, because the pause is restored too.
     assert_eq!(Vec::from_iter(new.nodes.iter().map(folders)), [3, 3, 2]);
@@ -84,6 +87,32 @@ fn each_founder_restores_only_its_share() {
     assert_eq!(say(&mut client, "RAFT.SHARD RESUME"), "OK");
     until_all_say(&new.nodes, "balanced");
     assert_eq!(client.lines(&["KEYS", "key:*"]).len(), 1000);
+}
+
+/// A founder restores as node 1, and is then told that it is node 2.
+fn refuses_another_share(dir: &Path, options: &[&str]) {
+    let ports = [(); 3].map(|()| free_port());
+    let peers = format!(
+        "1@127.0.0.1:{},2@127.0.0.1:{},3@127.0.0.1:{}",
+        ports[0], ports[1], ports[2]
+    );
+    let own = [
+        "--cluster-secret",
+        "secret of the tests",
+        "--cluster-peers",
+        &peers,
+        "--node-id",
+        "1",
+    ];
+    let mut node = Server::start_on(ports[0], dir, &[options, &own].concat());
+    node.kill();
+    node.set_option("--node-id", "2");
+    node.move_to(ports[1]);
+    let said = node.refuses_to_start_again();
+    assert!(
+        said.contains("has the Regions of node 1 of 1, 2, 3"),
+        "{said}"
+    );
 }
 
 /// With one copy, the replica that leaves is the only one with the older entries.
