@@ -245,6 +245,18 @@ impl Peer {
         }
     }
 
+    /// A member has answered a heartbeat. Raft ends its probing only when it acknowledges a new entry, and an idle Region has none. So after
+    /// a snapshot or a broken connection, a member with the whole log would never count as caught up.
+    pub(super) fn end_probing(&mut self, member: u64) {
+        let last = self.raw.raft.raft_log.last_index();
+        if let Some(progress) = self.raw.raft.mut_prs().get_mut(member)
+            && progress.state == ProgressState::Probe
+            && progress.matched == last
+        {
+            progress.become_replicate();
+        }
+    }
+
     fn limit_appends(&mut self) {
         let (progresses, storage) = (self.raw.raft.prs().iter(), self.raw.store());
         let others = progresses.filter(|(id, _)| **id != self.config.peer.get());

@@ -462,6 +462,7 @@ impl Peer {
             self.note_answer(from, message.is_stopping);
             if kind == MessageType::MsgHeartbeatResponse {
                 self.heed_voter_gap(PeerId(from), message.gap, commit);
+                self.end_probing(from);
                 let ns = now.monotonic_ns.saturating_sub(message.probe_echo_ns);
                 self.election.on_round_trip(PeerId(from), ns);
                 self.priorities

@@ -418,6 +418,20 @@ fn leadership_goes_to_the_store_of_the_highest_priority_and_comes_back_to_it() {
 }
 
 #[test]
+fn a_follower_whose_connection_broke_may_lead_although_nothing_is_written() {
+    let mut world = world();
+    let leader = world.elect();
+    let better = other_than(leader);
+    // Until the leader has stopped comparing the replicas.
+    world.run_ms(30_000);
+    world.disconnect(leader, better);
+    world.prefer(better, 1);
+    world.run_until(LONG_MS, "the better one leads", |world| {
+        world.leader() == Some(better)
+    });
+}
+
+#[test]
 fn a_follower_with_a_full_disk_waits_and_then_has_everything() {
     let mut world = world();
     let leader = world.elect();
