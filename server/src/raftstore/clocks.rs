@@ -209,13 +209,16 @@ impl Clocks {
         })
     }
 
+    fn is_look_due(&self, now: Now) -> bool {
+        now.monotonic_ns / MS >= self.next_look_ms
+    }
+
     /// Looks, once a second; answers the clocks of which it is to be said now that they are apart, or are no more.
     fn look(&mut self, now: Now) -> Vec<ClockApart> {
-        let monotonic_ms = now.monotonic_ns / MS;
-        if monotonic_ms < self.next_look_ms {
+        if !self.is_look_due(now) {
             return Vec::new();
         }
-        self.next_look_ms = monotonic_ms + LOOK_MS;
+        self.next_look_ms = now.monotonic_ns / MS + LOOK_MS;
         self.seen = self.apart(now).collect();
         let looks_apart = &mut self.looks_apart;
         let is_news = |clock: &ClockApart| {
@@ -293,7 +296,10 @@ impl Peer {
             return;
         }
         let me = self.config.peer;
-        self.clocks.retain(&self.members);
+        // Not at every tick: it searches the members for each clock. The median takes only the voters anyway.
+        if self.clocks.is_look_due(now) {
+            self.clocks.retain(&self.members);
+        }
         self.follow_clocks(now);
         for clock in self.clocks.look(now) {
             let ClockApart { peer, ahead_ms, .. } = clock;

@@ -227,7 +227,9 @@ impl Peer {
             return Vec::new();
         }
         let tracker = self.raw.raft.prs();
-        let voters = self.voters();
+        let mut voters = self.voters();
+        voters.sort_unstable();
+        let votes = |id| voters.binary_search(&id).is_ok();
         let mut peers: Vec<PeerProgress> = tracker
             .iter()
             .map(|(&id, progress)| PeerProgress {
@@ -236,8 +238,8 @@ impl Peer {
                 matched: LogIndex(progress.matched),
                 synced: self.synced.of(PeerId(id), LogIndex(progress.matched)),
                 active: self.is_active(id),
-                voter: voters.contains(&id),
-                may_lead: voters.contains(&id) && self.may_lead(id),
+                voter: votes(id),
+                may_lead: votes(id) && self.may_lead(id),
                 snapshot: progress.state == raft::ProgressState::Snapshot,
             })
             .collect();

@@ -102,10 +102,15 @@ impl Peer {
         let tracker = self.raw.raft.prs();
         let voters = self.voters();
         let me = self.config.peer.get();
-        let mut others: Vec<LogIndex> = tracker
+        let mut others: Vec<LogIndex> = voters
             .iter()
-            .filter(|&(id, _)| *id != me && voters.contains(id))
-            .map(|(&id, progress)| self.synced.of(PeerId(id), LogIndex(progress.matched)))
+            .filter(|&&id| id != me)
+            .filter_map(|&id| {
+                Some(
+                    self.synced
+                        .of(PeerId(id), LogIndex(tracker.get(id)?.matched)),
+                )
+            })
             .collect();
         others.sort_unstable();
         // With the leader itself, so many others make a majority.
