@@ -102,6 +102,8 @@ struct Cluster<'c> {
     slots: BTreeMap<u64, usize>,
     /// The Stores that are taking a seat. Each takes one at a time, so that its snapshot is there soon.
     busy: BTreeSet<StoreId>,
+    /// The Stores that answer and stay, by zone and then by rank. So choosing one does not look at all of them.
+    takers: BTreeMap<&'c str, Vec<StoreId>>,
 }
 
 impl<'c> Cluster<'c> {
@@ -112,6 +114,7 @@ impl<'c> Cluster<'c> {
             seats: BTreeMap::new(),
             slots: BTreeMap::new(),
             busy: BTreeSet::new(),
+            takers: BTreeMap::new(),
         };
         for placement in cluster.map.placements.values() {
             for store in placement.staying() {
@@ -128,6 +131,12 @@ impl<'c> Cluster<'c> {
         for heavy in cluster.map.heavy.iter().filter(|it| !it.is_hot) {
             let owner = root.owners().of(Slot(heavy.slot as u16));
             *cluster.slots.entry(owner.region).or_default() += heavy.weight as usize;
+        }
+        let mut takers: Vec<_> = nodes.iter().collect();
+        takers.retain(|(store, node)| node.health == Health::Up && cluster.stays(**store));
+        takers.sort_by_cached_key(|(store, _)| cluster.rank(**store));
+        for (store, node) in takers {
+            cluster.takers.entry(&node.zone).or_default().push(*store);
         }
         cluster
     }
@@ -175,17 +184,14 @@ impl<'c> Cluster<'c> {
 
     /// The best Store for another seat beside `kept`, of those that answer and are none of `seated`.
     fn best(&self, kept: &[StoreId], seated: &[StoreId]) -> Option<StoreId> {
-        let can = |it: &StoreId| {
-            self.health(*it) == Health::Up && self.stays(*it) && !seated.contains(it)
-        };
-        let cost = |it: &StoreId| {
-            (
-                self.neighbours(*it, kept),
-                self.seats(*it),
-                self.busy.contains(it),
-            )
-        };
-        self.nodes.keys().copied().filter(can).min_by_key(cost)
+        let first = |zone: &Vec<StoreId>| zone.iter().copied().find(|it| !seated.contains(it));
+        let firsts = self.takers.values().filter_map(first);
+        firsts.min_by_key(|it| (self.neighbours(*it, kept), self.rank(*it)))
+    }
+
+    /// Of two Stores in one zone, the one with the lower rank gets a seat first.
+    fn rank(&self, store: StoreId) -> (usize, bool, StoreId) {
+        (self.seats(store), self.busy.contains(&store), store)
     }
 
     /// The Stores of a new Region. `None` while too few answer.
