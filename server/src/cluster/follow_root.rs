@@ -13,12 +13,13 @@ use std::convert::Infallible;
 use std::sync::Arc;
 use std::time::{Duration, Instant};
 
-use storage::ids::{FIRST_REGION, StoreId};
+use storage::ids::{FIRST_REGION, RegionId, StoreId};
 use storage::proto::command::{MemberAction, MemberStep, MembershipChange, Request};
 use storage::proto::shard::seat::State;
 use storage::proto::shard::step::Action;
 use storage::proto::shard::{Empty, Leaving, Placement};
 use storage::proto::store::StoreAddress;
+use storage::shard::Shard;
 
 use crate::health::report::{Reports, Topic};
 use crate::os::beat;
@@ -39,13 +40,14 @@ const DEPARTURE_LIMIT: Duration = Duration::from_secs(5);
 
 /// What a leader does next.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-enum Next {
-    /// With its seat.
+pub enum Next {
+    /// Add this Store as a learner, with its seat.
     Add(StoreId, u64),
     /// The Peer with this seat votes.
     Seated(u64),
     /// The Peer with this seat is no member.
     Unseated(u64),
+    /// Remove this member.
     Remove(StoreId),
     /// It is to leave itself.
     HandOver(StoreId),
@@ -121,24 +123,31 @@ fn removal(status: &Status, store: StoreId) -> Option<Next> {
 
 /// The decision by what this Store knows now.
 fn next(regions: &Regions, status: &Status) -> Option<Next> {
+    let members_of = |id| regions.get(id).map(|region| region.status().members);
+    next_step(&regions.root().shard(), status, members_of)
+}
+
+/// What the Peer with this `status` does next. `shard` is the Root's, and `members_of` tells the members of a replica of the same Store.
+pub fn next_step(
+    shard: &Shard,
+    status: &Status,
+    members_of: impl Fn(RegionId) -> Option<Arc<Members>>,
+) -> Option<Next> {
     if status.role != Role::Leader {
         return None;
     }
-    let shard = regions.root().shard();
     let leaving = shard.map().leaving.first().copied().map(StoreId);
     if let Some(placement) = shard.map().placement(status.region) {
         return next_by_seats(status, placement);
     }
     if status.region != FIRST_REGION {
-        let root = regions.root().status().members;
+        let root = members_of(FIRST_REGION)?;
         return next_in_region(status, &root, leaving).filter(|_| shard.map().has(status.region));
     }
     let leaving = leaving?;
     let has_left = |id| match shard.map().placement(id) {
         Some(placement) => placement.seat_of(leaving).is_none(),
-        None => regions
-            .get(id)
-            .is_some_and(|region| region.status().members.excludes(leaving)),
+        None => members_of(id).is_some_and(|members| members.excludes(leaving)),
     };
     // A node is not told of its own removal from a Region, so only another leader can see it.
     next_in_root(
@@ -243,11 +252,17 @@ async fn take(
                 .map(drop)?);
         }
     };
+    let request = change_request(status, action, store, seat);
+    Ok(region.propose(request).await.map(drop)?)
+}
+
+/// The request that changes one member. It counts only for the members and the term of `status`.
+pub fn change_request(status: &Status, action: MemberAction, store: StoreId, seat: u64) -> Request {
     let store = Some(StoreAddress {
         store_id: store.get(),
         ..StoreAddress::default()
     });
-    let request = Request {
+    Request {
         membership: Some(Box::new(MembershipChange {
             steps: vec![MemberStep {
                 action: action.into(),
@@ -257,8 +272,7 @@ async fn take(
         })),
         made_for: Some(Box::new(status.leadership().made_for(true))),
         ..Request::default()
-    };
-    Ok(region.propose(request).await.map(drop)?)
+    }
 }
 
 /// Also ready if the Store does not answer.

@@ -46,6 +46,8 @@ use links::LinkThread;
 use open::{Opener, first_dataset, open_dataset, open_engines, open_reserve, open_storage};
 use regions::Keeper;
 
+pub use regions::first_descriptor;
+
 /// How long a stopping Store waits for its last checkpoint; the log has everything anyway.
 const LAST_CHECKPOINT: Duration = Duration::from_secs(10);
 

@@ -280,7 +280,12 @@ impl Kept {
 }
 
 /// What a new Peer begins with: the founders, if its Store is one of them. Any other knows no members, and gets a snapshot.
-fn first_descriptor(listed: &pb::Region, own: StoreId, seat: u64, root: &Members) -> pb::Region {
+pub fn first_descriptor(
+    listed: &pb::Region,
+    own: StoreId,
+    seat: u64,
+    root: &Members,
+) -> pb::Region {
     let mut first = listed.clone();
     let was_member = |peer: &pb::Peer| StoreId(peer.store_id) < root.next_store;
     if seat == 0

@@ -4,6 +4,7 @@ use std::convert::Infallible;
 use std::sync::Arc;
 use std::time::{Duration, Instant};
 
+use bytes::Bytes;
 use storage::ids::{FIRST_REGION, RegionId, SLOT_COUNT, StoreId};
 use storage::level::PLACEMENT;
 use storage::proto::remote::Batch;
@@ -18,7 +19,7 @@ use super::nodes::Watcher;
 use super::placement::{self, Health, Nodes, Task};
 use super::survey::Surveyor;
 use super::{LOOK_INTERVAL, leaders, until_sharded};
-use crate::raftstore::Member;
+use crate::raftstore::{Member, Members};
 use crate::region::Region;
 use crate::region::outcome::Failure;
 use crate::route::Target;
@@ -134,16 +135,16 @@ async fn carry_out(
     idle: Duration,
 ) -> Result<(), Failure> {
     let (regions, map) = (&shared.regions, shard.map());
+    let add_region = |is_founder: &dyn Fn(StoreId) -> bool| {
+        let root = regions.root();
+        let hash_seed = root.hash_seed().unwrap_or_else(unreadable);
+        Action::AddRegion(founded(&root.status().members, hash_seed, is_founder))
+    };
     let (action, news) = match task {
-        Task::Found(stores) => (
-            Action::AddRegion(founded(regions.root(), |it| stores.contains(&it))),
-            None,
-        ),
+        Task::Found(stores) => (add_region(&|it| stores.contains(&it)), None),
         Task::Reseat(reseat) => (Action::Reseat(reseat), Some(describe(reseat))),
         Task::Lead(leaders) => (Action::Leaders(leaders), None),
-        Task::Slots(Slots::AddRegion) => {
-            (Action::AddRegion(founded(regions.root(), |_| true)), None)
-        }
+        Task::Slots(Slots::AddRegion) => (add_region(&|_| true), None),
         Task::Slots(Slots::Weigh(slots)) => {
             let news = format!(
                 "slots move to even out size and load: {} are heavy",
@@ -229,9 +230,12 @@ pub fn describe(reseat: Reseat) -> String {
     format!("{what}, {why}")
 }
 
-/// A new Region, on those voters of the Root that pass `is_founder`.
-fn founded(root: &Region, is_founder: impl Fn(StoreId) -> bool) -> store::Region {
-    let members = root.status().members;
+/// A new Region, on those voters among the Root's `members` that pass `is_founder`.
+pub fn founded(
+    members: &Members,
+    hash_seed: Bytes,
+    is_founder: impl Fn(StoreId) -> bool,
+) -> store::Region {
     let voters = || {
         members
             .list
@@ -259,7 +263,7 @@ fn founded(root: &Region, is_founder: impl Fn(StoreId) -> bool) -> store::Region
                 seat: 0,
             })
             .collect(),
-        hash_seed: root.hash_seed().unwrap_or_else(unreadable),
+        hash_seed,
         stores: voters()
             .filter(|member| !member.host.is_empty())
             .map(address)

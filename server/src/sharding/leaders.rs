@@ -9,9 +9,11 @@ use std::sync::Arc;
 use std::time::{Duration, Instant};
 
 use storage::ids::StoreId;
+use storage::proto::shard::Map;
 
 use super::{LOOK_INTERVAL, until_sharded};
 use crate::os::beat;
+use crate::raftstore::Status;
 use crate::region::Region;
 use crate::route::Target;
 use crate::services::Shared;
@@ -28,6 +30,12 @@ pub fn successor(own: StoreId, leaders: &[StoreId], candidates: &[StoreId]) -> O
         .copied()
         .min_by_key(|store| (count(*store), store.get().wrapping_sub(own.get())))?;
     (count(best) + 2 <= count(own)).then_some(best)
+}
+
+/// The Store to which the leader with this `status` hands a Region with seats, if any: the one that the map names.
+pub fn named_successor(map: &Map, status: &Status) -> Option<StoreId> {
+    let named = StoreId(map.placement(status.region)?.leader);
+    (status.leader != Some(named) && candidates(map, status).contains(&named)).then_some(named)
 }
 
 /// Runs as long as the Store.
@@ -48,12 +56,12 @@ pub(super) async fn run(shared: &Shared) -> Infallible {
             .iter()
             .filter(|region| is_settled(region) && root.map().is_free(region.id()));
         let choose = |region: &Region| match root.map().placement(region.id()) {
-            Some(placement) => Some(StoreId(placement.leader))
-                .filter(|to| *to != shared.store.id && candidates(shared, region).contains(to)),
+            Some(placement) if placement.leader == shared.store.id.get() => None,
+            Some(_) => named_successor(root.map(), &region.status()),
             None => successor(
                 shared.store.id,
                 leaders.as_ref()?,
-                &candidates(shared, region),
+                &candidates(root.map(), &region.status()),
             ),
         };
         if let Some((region, to)) = free.find_map(|region| Some((region, choose(region)?))) {
@@ -83,7 +91,7 @@ pub(super) fn are_spread(shared: &Shared) -> bool {
             .for_each(|it| shared.regions.look_for_leader(it));
         return misled.is_empty();
     }
-    let candidates = candidates(shared, shared.regions.root());
+    let candidates = candidates(root.map(), &shared.regions.root().status());
     all_leaders(&shared.regions.each()).is_some_and(|leaders| {
         leaders
             .iter()
@@ -96,14 +104,9 @@ fn all_leaders(regions: &[Arc<Region>]) -> Option<Vec<StoreId>> {
 }
 
 /// The Stores that could lead a Region which this one leads.
-fn candidates(shared: &Shared, region: &Region) -> Vec<StoreId> {
-    let root = shared.regions.root().shard();
-    let able = region
-        .status()
-        .peers
-        .into_iter()
-        .filter(|peer| peer.may_lead);
+fn candidates(map: &Map, status: &Status) -> Vec<StoreId> {
+    let able = status.peers.iter().filter(|peer| peer.may_lead);
     able.map(|peer| peer.store)
-        .filter(|store| !root.map().leaving.contains(&store.get()))
+        .filter(|store| !map.leaving.contains(&store.get()))
         .collect()
 }

@@ -28,7 +28,7 @@ use std::time::Duration;
 
 use crate::services::Shared;
 
-pub use balancing::describe;
+pub use balancing::{describe, founded};
 
 /// Between two looks for work, unless an entry brings some sooner.
 const LOOK_INTERVAL: Duration = Duration::from_millis(250);
