@@ -7,6 +7,7 @@
 mod differential;
 mod failover;
 mod powercut;
+mod scale;
 mod swarm;
 mod torture;
 
@@ -20,6 +21,7 @@ enum Trial {
     Differential(differential::Options),
     Failover(failover::Options),
     Powercut(powercut::Options),
+    Scale(scale::Options),
     Swarm(swarm::Options),
     Torture(torture::Options),
 }
@@ -27,7 +29,7 @@ enum Trial {
 fn main() -> ExitCode {
     let trial = Trial::parse();
     // The simulation starts no process.
-    if !matches!(trial, Trial::Swarm(_)) {
+    if !matches!(trial, Trial::Scale(_) | Trial::Swarm(_)) {
         tests::process::build_program();
     }
     match trial {
@@ -35,6 +37,7 @@ fn main() -> ExitCode {
         Trial::Powercut(options) => return powercut::run(options),
         Trial::Torture(options) => return torture::run(&options),
         Trial::Failover(options) => failover::run(options),
+        Trial::Scale(options) => scale::run(&options),
         Trial::Swarm(options) => swarm::run(options),
     }
     ExitCode::SUCCESS

@@ -22,6 +22,9 @@ pub(crate) struct Options {
     /// Runs sharded clusters of 1 to 9 Stores.
     #[arg(long)]
     sharded: bool,
+    /// Runs placed clusters of 3 to 9 Stores, which come and go.
+    #[arg(long)]
+    placed: bool,
 }
 
 pub(crate) fn run(options: Options) {
@@ -30,9 +33,13 @@ pub(crate) fn run(options: Options) {
         count,
         trace,
         sharded,
+        placed,
     } = options;
+    if placed {
+        return run_sharded(sharded::swarm::run_placed, first..first + count, trace);
+    }
     if sharded {
-        return run_sharded(first..first + count, trace);
+        return run_sharded(sharded::swarm::run, first..first + count, trace);
     }
     if let Some(seed) = trace {
         trace::print();
@@ -63,16 +70,17 @@ pub(crate) fn run(options: Options) {
     );
 }
 
-fn run_sharded(mut seeds: Range<u64>, traced: Option<u64>) {
+fn run_sharded(
+    run: fn(u64, Sabotage) -> sharded::Summary,
+    mut seeds: Range<u64>,
+    traced: Option<u64>,
+) {
     if let Some(seed) = traced {
         trace::print();
         seeds = seed..seed + 1;
     }
     let started = Instant::now();
-    let sum: sharded::Summary = seeds
-        .clone()
-        .map(|seed| sharded::swarm::run(seed, Sabotage::None))
-        .sum();
+    let sum: sharded::Summary = seeds.clone().map(|seed| run(seed, Sabotage::None)).sum();
     println!(
         "seeds {seeds:?} passed in {:.1?}: {sum:?}",
         started.elapsed()

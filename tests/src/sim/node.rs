@@ -74,6 +74,25 @@ impl Clock {
     }
 }
 
+/// When a Store's Peers tick, beat and campaign. See [`PeerConfig`].
+#[derive(Clone, Copy, Debug)]
+pub(super) struct Timing {
+    pub(super) tick_ms: u64,
+    pub(super) heartbeat_ticks: usize,
+    pub(super) loyalty_ticks: usize,
+    pub(super) election_ticks: usize,
+}
+
+impl Timing {
+    /// Few ticks, and quick elections.
+    const QUICK: Self = Self {
+        tick_ms: TICK_MS,
+        heartbeat_ticks: 2,
+        loyalty_ticks: 8,
+        election_ticks: 12,
+    };
+}
+
 /// What an apply changed, for the checker of the one history.
 pub(super) struct AppliedEntry {
     pub(super) index: u64,
@@ -84,6 +103,8 @@ pub(super) struct AppliedEntry {
 /// What runs on a Store between its start and its crash.
 pub(super) struct Running {
     pub(super) peer: Peer,
+    /// 0 in a Region without seats.
+    pub(super) seat: u64,
     pub(super) machine: Machine,
     pub(super) lease: Arc<Lease>,
     pub(super) tasks: VecDeque<ApplyTask>,
@@ -147,6 +168,7 @@ pub(super) struct Node {
     pub(super) kv: BTreeMap<RegionId, Arc<MemoryEngine>>,
     pub(super) raft: Arc<MemoryEngine>,
     pub(super) clock: Clock,
+    pub(super) timing: Timing,
     /// The Root's replica. A sharded world keeps its replicas itself.
     pub(super) running: Option<Running>,
     /// Counts starts: events of an earlier one are void.
@@ -191,6 +213,7 @@ impl Node {
             kv: BTreeMap::new(),
             raft: MemoryEngine::new(),
             clock: Clock::new(rng),
+            timing: Timing::QUICK,
             running: None,
             incarnation: 0,
             paused_until_ns: 0,
@@ -235,7 +258,7 @@ impl Node {
     ) -> storage::Result<()> {
         assert!(self.running.is_none(), "{} runs already", self.store);
         self.bootstrap(sabotage)?;
-        self.running = Some(self.open(FIRST_REGION, None, time_ns, snapshots, sabotage)?);
+        self.running = Some(self.open(FIRST_REGION, 0, None, time_ns, snapshots, sabotage)?);
         Ok(())
     }
 
@@ -255,7 +278,7 @@ impl Node {
     }
 
     /// A Region whose voters are the cluster's founders.
-    pub(super) fn founded(&self) -> storage::proto::store::Region {
+    fn founded(&self) -> storage::proto::store::Region {
         let peers: Vec<(StoreId, PeerId)> = self
             .founders
             .iter()
@@ -285,6 +308,7 @@ impl Node {
     pub(super) fn open(
         &mut self,
         region: RegionId,
+        seat: u64,
         root: Option<&Running>,
         time_ns: u64,
         snapshots: &Path,
@@ -309,19 +333,19 @@ impl Node {
         let outstanding = Outstanding::of(self.store, first);
         let machine = match root {
             None => Machine::new(Arc::new(RwLock::new(dataset))).recognising(outstanding),
-            Some(root) => root.machine.beside(dataset, outstanding, false)?,
+            Some(root) => root.machine.beside(dataset, outstanding, seat > 0)?,
         };
         let lease = Arc::new(Lease::default());
         let config = PeerConfig {
-            seat: 0,
+            seat,
             region,
             peer: PeerId(self.store.get()),
             store: self.store,
-            tick_ms: TICK_MS,
-            heartbeat_ticks: 2,
+            tick_ms: self.timing.tick_ms,
+            heartbeat_ticks: self.timing.heartbeat_ticks,
             heartbeat_min_ticks: 1,
-            loyalty_ticks: 8,
-            election_ticks: 12,
+            loyalty_ticks: self.timing.loyalty_ticks,
+            election_ticks: self.timing.election_ticks,
             seed: self
                 .seed
                 .wrapping_mul(region.get())
@@ -343,6 +367,7 @@ impl Node {
         }
         Ok(Running {
             peer,
+            seat,
             machine,
             lease,
             tasks: VecDeque::new(),

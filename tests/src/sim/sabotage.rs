@@ -72,6 +72,8 @@ pub enum Sabotage {
     CompareIndexesOfRegions,
     /// The leaders are asked only once where their logs end.
     CutWithOneQuestion,
+    /// A Peer takes the messages that are meant for a former Peer of its Store.
+    IgnoreSeats,
 }
 
 /// Writes that still succeed before the power fails; shared by the disks of a Store.

@@ -7,6 +7,7 @@ mod founding;
 mod golden;
 mod levels;
 mod members;
+mod placement;
 mod power;
 mod roster;
 mod sabotage;

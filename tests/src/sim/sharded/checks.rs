@@ -1,23 +1,21 @@
-//! What must hold after every entry, for every cut, and at rest.
+//! What must hold after every entry, for every cut, when a Peer is deleted, and of what clients were told.
 
 use std::collections::BTreeMap;
-use std::rc::Rc;
 use std::sync::Arc;
 
 use prost::Message;
 use server::machine::Machine;
+use server::raftstore::Members;
 use server::raftstore::cut::Cutting;
-use server::sharding::balancer;
 use storage::dataset::slot_of;
-use storage::ids::{FIRST_REGION, LogIndex, RegionId, SLOT_COUNT, Slot};
+use storage::ids::{LogIndex, RegionId, Slot, StoreId};
 use storage::proto::command::RaftCmdRequest;
 use storage::proto::shard::step::Action;
 use storage::shard::Shard;
 
 use super::clients::request_of;
 use super::routing::read;
-use super::store::Store;
-use super::world::Scene;
+use super::scene::Scene;
 use crate::sim::accounts::account;
 use crate::sim::node::AppliedEntry;
 
@@ -94,6 +92,18 @@ pub struct Summary {
     pub cuts: u64,
     /// Snapshots that arrived.
     pub snapshots: u64,
+    /// Peers that were made for a seat in a Region that was there before.
+    pub seats: u64,
+    /// Of those, the ones that replace a lost Store.
+    pub replacements: u64,
+    /// Of those, the ones on a Store that has had the Region before.
+    pub returns: u64,
+    /// Writes of a Store without a replica whose outcome the replicas told.
+    pub verdicts: u64,
+    /// Stores that were added.
+    pub joined: u64,
+    /// Stores that were removed.
+    pub removed: u64,
 }
 
 impl std::iter::Sum for Summary {
@@ -106,6 +116,12 @@ impl std::iter::Sum for Summary {
             ended: sum.ended + run.ended,
             cuts: sum.cuts + run.cuts,
             snapshots: sum.snapshots + run.snapshots,
+            seats: sum.seats + run.seats,
+            replacements: sum.replacements + run.replacements,
+            returns: sum.returns + run.returns,
+            verdicts: sum.verdicts + run.verdicts,
+            joined: sum.joined + run.joined,
+            removed: sum.removed + run.removed,
         })
     }
 }
@@ -124,6 +140,8 @@ pub(super) struct Record {
     entries: BTreeMap<(RegionId, u64), Committed>,
     /// Each Region as of the newest entry that has changed its slots.
     shards: BTreeMap<RegionId, (LogIndex, Arc<Shard>)>,
+    /// The newest members of each Region.
+    members: BTreeMap<RegionId, Arc<Members>>,
     /// Since a test last cleared it.
     pub(super) steps: Vec<MoveStep>,
 }
@@ -132,6 +150,7 @@ impl Record {
     /// Unsynced entries may be lost. Changes of slots may not.
     pub(super) fn accept_loss(&mut self) {
         self.entries.clear();
+        self.members.clear();
     }
 }
 
@@ -157,7 +176,7 @@ fn assert_apart(shard: &Shard, other: &Shard) {
 }
 
 /// Keys on their way in or out do not count, and none of its own is missing.
-fn assert_counts_own_keys(machine: &Machine) {
+pub(super) fn assert_counts_own_keys(machine: &Machine) {
     let shard = machine.shard();
     let own = fixed_keys()
         .filter(|key| shard.slots().has(slot_of(key.as_bytes())))
@@ -244,6 +263,25 @@ impl Scene {
         assert_counts_own_keys(machine);
     }
 
+    /// A replica has these members.
+    pub(super) fn note_members(&self, region: RegionId, members: Arc<Members>) {
+        let mut record = self.record.borrow_mut();
+        let newest = record.members.entry(region).or_default();
+        if members.conf_ver > newest.conf_ver {
+            *newest = members;
+        }
+    }
+
+    /// No Store deletes a Peer whose vote the Region still counts on.
+    pub(super) fn check_deletion(&self, region: RegionId, store: StoreId, seat: u64) {
+        let record = self.record.borrow();
+        let member = record.members.get(&region).and_then(|it| it.get(store));
+        assert!(
+            !member.is_some_and(|it| it.voter && it.seat == seat),
+            "{store} deletes a voter of Region {region}"
+        );
+    }
+
     /// No request inside a cut was sent after an entry outside it had been executed.
     pub(super) fn check_cut(&self, cutting: &Cutting) {
         let entries = &self.record.borrow().entries;
@@ -262,96 +300,6 @@ impl Scene {
         self.summary.borrow_mut().cuts += 1;
     }
 
-    /// Why the cluster is not at rest yet. All Stores must run.
-    pub(super) fn unrest(&self) -> Option<&'static str> {
-        let stores = self.running();
-        let root = stores[0].root();
-        if root.is_sharded() && !root.map().is_balanced {
-            return Some("the balancer has work");
-        }
-        if stores
-            .iter()
-            .any(|store| !root.map().region_ids().eq(store.regions()))
-        {
-            return Some("a Store has other Regions than the map");
-        }
-        root.map().region_ids().find_map(|region| {
-            let end = |store: &Rc<Store>| {
-                store.look(region, |it| {
-                    it.peer
-                        .leads_with_all()
-                        .then(|| it.peer.storage().last_index())
-                })?
-            };
-            let (end, machine) = (stores.iter().find_map(end), stores[0].machine(region)?);
-            let reasons = [
-                (
-                    stores
-                        .iter()
-                        .any(|store| store.look(region, |it| it.peer.applied()) != end),
-                    "a replica is behind, or has no leader",
-                ),
-                (machine.shard().open().is_some(), "a move is open"),
-                (
-                    machine.shard().catalog() != root.catalog(),
-                    "a Region lacks the catalog",
-                ),
-                (
-                    machine.dataset().read().has_leftovers(),
-                    "keys are left over",
-                ),
-            ];
-            reasons
-                .into_iter()
-                .find_map(|(holds, reason)| holds.then_some(reason))
-        })
-    }
-
-    /// Every slot has one owner, which the Root knows. Replicas are equal, and the balancer wants nothing more.
-    pub(super) fn check_rest(&self) {
-        let stores = self.running();
-        let (root, replicas) = (stores[0].root(), stores[0].replicas.borrow());
-        let shards: Vec<_> = replicas.values().map(|it| it.machine.shard()).collect();
-        shards
-            .iter()
-            .for_each(|shard| shards.iter().for_each(|other| assert_apart(shard, other)));
-        assert_eq!(
-            shards.iter().map(|it| it.slots().len()).sum::<usize>(),
-            usize::from(SLOT_COUNT),
-            "a slot has no owner"
-        );
-        let settings = |machine: &Machine| machine.dataset().read().settings().clone();
-        let state = |machine: &Machine| {
-            (
-                machine.dataset().read().digest().expect("a digest"),
-                machine.shard(),
-            )
-        };
-        for (&region, replica) in replicas.iter() {
-            let (machine, first) = (&replica.machine, state(&replica.machine));
-            assert_eq!(
-                &root.owners().slots_of(region),
-                machine.shard().slots(),
-                "the Root is wrong about Region {region}"
-            );
-            assert_eq!(
-                settings(machine),
-                settings(&replicas[&FIRST_REGION].machine),
-                "Region {region} has another catalog"
-            );
-            assert_counts_own_keys(machine);
-            for other in stores[1..].iter().filter_map(|store| store.machine(region)) {
-                assert_eq!(state(&other), first, "replicas of Region {region} differ");
-            }
-        }
-        let regions = balancer::wanted_regions(&root, stores.len(), 0);
-        assert_eq!(
-            balancer::next_step(&root, regions, u64::MAX, |_, _| 1),
-            None,
-            "the balancer does not rest"
-        );
-    }
-
     /// Registers are linearizable. Transfers are whole and done once, unless a loss was accepted. Operations still open count as unknown.
     pub(super) fn check_history(&self) {
         let (mut history, store) = (self.history.borrow_mut(), &self.running()[0]);
@@ -364,10 +312,10 @@ impl Scene {
                     .of(slot_of(account(0).as_bytes()))
                     .region,
             );
-            history.accounts.assert_explain(
-                self.options.seed,
-                &store.machine(bank).expect("a listed Region"),
-            );
+            let machine = self.running().iter().find_map(|it| it.machine(bank));
+            history
+                .accounts
+                .assert_explain(self.options.seed, &machine.expect("a listed Region"));
         }
     }
 }

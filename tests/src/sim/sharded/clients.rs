@@ -25,6 +25,9 @@ pub(super) const REGISTERS: u8 = 8;
 /// Of the whole cluster; but each Store has at least one.
 const CLIENTS: usize = 3;
 
+/// Stores with greater ids have no clients. Even quiet ones would slow a large cluster down.
+const LAST_WITH_CLIENTS: u64 = 16;
+
 /// A pipeline of commands whose arguments have no spaces.
 pub(super) fn request_of(db: u32, lines: &[String]) -> Request {
     let mut commands = BytesMut::new();
@@ -59,7 +62,10 @@ enum Asked {
 
 impl Store {
     pub(super) fn connect_clients(self: &Rc<Self>) {
-        for _ in 0..CLIENTS.div_ceil(self.scene.nodes.len()) {
+        if self.id.get() > LAST_WITH_CLIENTS {
+            return;
+        }
+        for _ in 0..CLIENTS.div_ceil(self.scene.options.stores as usize) {
             self.spawn(async |store| {
                 loop {
                     store.scene.rest_ms(1..40).await;
@@ -228,7 +234,7 @@ impl Store {
         )
     }
 
-    /// WATCH and GET. `None` if either is refused.
+    /// WATCH and GET. `None` if either is refused, or if this Store lacks the Region.
     pub(super) async fn watch(self: &Rc<Self>, key: u8) -> Option<Watched> {
         let slot = slot_of(key_name(key).as_bytes());
         let region = RegionId(self.owners.borrow().of(slot).region);

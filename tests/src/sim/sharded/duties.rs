@@ -1,4 +1,4 @@
-//! What Stores do by themselves. They carry out what [`Mover`], [`balancer`] and [`Cutting`] decide, and pass the catalog on.
+//! What Stores do by themselves. They carry out what [`Mover`] and [`Cutting`] decide, and pass the catalog on.
 
 use std::rc::Rc;
 
@@ -6,7 +6,6 @@ use prost::Message;
 use server::raftstore::cut::{self, Cutting, Mark, STOP_LIMITS_MS, Validity};
 use server::region::segment::Segment;
 use server::route::step_request;
-use server::sharding::balancer::{self, Task};
 use server::sharding::mover::Mover;
 use storage::ids::{FIRST_REGION, LogIndex, RegionId, Term};
 use storage::proto::shard::step::Action;
@@ -39,7 +38,7 @@ impl Store {
     }
 
     /// The same. In foul weather a copy may follow: at once, or when its move is long over.
-    async fn step(
+    pub(super) async fn step(
         self: &Rc<Self>,
         region: RegionId,
         action: Action,
@@ -58,11 +57,11 @@ impl Store {
             .ok()?
     }
 
-    /// Runs as long as the Region.
+    /// Runs as long as the replica.
     pub(super) async fn move_out_of(self: Rc<Self>, region: RegionId) -> Option<()> {
         let (machine, mut last_move) = (self.machine(region)?, 0);
         loop {
-            self.scene.rest_ms(5..30).await;
+            self.scene.until_next_look().await;
             if !self.look(region, |it| it.peer.is_leader())? {
                 continue;
             }
@@ -101,7 +100,7 @@ impl Store {
         while self.root().map().last_move < plan.id || self.root().map().moves.contains(plan) {
             let (region, action) = mover.next_step(&source).expect("the engine works")?;
             if matches!(action, Action::Expect(_)) {
-                self.send_catalog(region).await;
+                self.bring_catalog(region).await;
             }
             let outcome = match mover.patience(self.now().monotonic_ns) {
                 _ if matches!(action, Action::Commit(_))
@@ -128,8 +127,18 @@ impl Store {
         Some(())
     }
 
+    /// Only a replica can tell what a Region lacks. Without one, its leader is asked to.
+    async fn bring_catalog(self: &Rc<Self>, region: RegionId) -> Option<StepOutcome> {
+        let way = self.way(region)?;
+        if !way.is_remote() {
+            return self.send_catalog(region).await;
+        }
+        let send = async move |leader: Rc<Self>| leader.send_catalog(region).await;
+        self.call(way.known.leader?, send).await.ok()?
+    }
+
     /// One try, if the Region seems to lack something.
-    async fn send_catalog(self: &Rc<Self>, region: RegionId) -> Option<StepOutcome> {
+    pub(super) async fn send_catalog(self: &Rc<Self>, region: RegionId) -> Option<StepOutcome> {
         self.look(region, |it| {
             it.peer
                 .leader_store()
@@ -141,50 +150,10 @@ impl Store {
         self.step(region, Action::Catalog(lacking), 0).await
     }
 
-    /// Unlike the server, it ends an empty Region at once: safety must not depend on a grace.
-    pub(super) async fn balance(self: Rc<Self>) {
-        let mut at_rest = None;
-        loop {
-            self.scene.rest_ms(5..30).await;
-            if !self.leads(FIRST_REGION) {
-                continue;
-            }
-            for region in self.regions() {
-                self.send_catalog(region).await;
-            }
-            let (root, scene) = (self.root(), &self.scene);
-            let (revision, regions) = (
-                root.map().revision,
-                balancer::wanted_regions(&root, scene.nodes.len(), 0),
-            );
-            if at_rest == Some(revision) {
-                continue;
-            }
-            let action = match balancer::next_step(&root, regions, self.now().wall_ms, |_, _| {
-                scene.batch_slots.get()
-            }) {
-                Some(Task::AddRegion) => {
-                    Action::AddRegion(scene.nodes[&self.id].borrow().founded())
-                }
-                Some(Task::Weigh(_)) => unreachable!("only a placed cluster has heavy slots"),
-                Some(Task::Plan(plan)) => Action::Plan(plan),
-                Some(Task::RemoveRegion(id)) => Action::RemoveRegion(id.get()),
-                Some(Task::Settle) => Action::Settle(Empty {}),
-                None => {
-                    at_rest = Some(revision);
-                    continue;
-                }
-            };
-            self.step(FIRST_REGION, action, revision).await;
-        }
-    }
-
     /// Every Store takes cuts, so some overlap.
     pub(super) async fn take_cuts(self: Rc<Self>) {
         loop {
-            self.scene
-                .rest_ms(0..400 * self.scene.nodes.len() as u64)
-                .await;
+            self.scene.rest_ms(0..400 * self.scene.options.stores).await;
             if let Some(Some(cutting)) = self.scene.tasks.timeout(HOLD, self.cut()).await {
                 self.scene.check_cut(&cutting);
             }

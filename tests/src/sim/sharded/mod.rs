@@ -1,26 +1,41 @@
-//! The simulated world of a sharded cluster: every Store has a Peer of each Region, and they share its raft engine.
+//! The simulated world of a sharded cluster: a Store has Peers of several Regions, and they share its raft engine. It has every Region,
+//! unless the world is [placed](ShardedWorld::placed).
 //!
-//! The server's own code decides: Peers and their shared Ready, machines, `Mover`, the balancer, `Division`, `attempts` and `Cutting`.
-//! The loops that wait and send between those decisions are the world's, because the server's use threads, sockets and clocks.
-//! Nodes, disks, the network and the checkers of histories are those of the [world of one Region](super::World).
+//! The server's own code decides: Peers and their shared Ready, machines, `Mover`, the balancer, placement, `follow_root`, the life of a
+//! replica, `Division`, `attempts` and `Cutting`. The loops that wait and send between those decisions are the world's, because the server's
+//! use threads, sockets and clocks. Nodes, disks, the network and the checkers of histories are those of the
+//! [world of one Region](super::World).
 //!
 //! | file | what it holds |
 //! |---|---|
-//! | `tasks` | futures that run in simulated time |
-//! | `store` | a Store's process: its Peers, their Readies, entries and checkpoints |
-//! | `routing`, `clients` | the way of a request; what clients ask for |
-//! | `duties` | moves, the balancer, the catalog and cuts |
-//! | `checks` | what must hold after every entry, and at rest |
-//! | `world`, [`swarm`] | the verbs of tests; random runs |
+//! | `tasks`, `scene` | futures that run in simulated time; what all Stores share |
+//! | `store`, `keeper` | a Store's process: its Peers, their Readies, entries and checkpoints; how it makes and deletes them |
+//! | `routing`, `remote`, `clients` | the way of a request; the same without a replica; what clients ask for |
+//! | `balancing`, `members`, `duties` | the Root's leader; members and leaders that follow the map; moves, the catalog and cuts |
+//! | `checks`, `rest` | what must hold after every entry; what must hold at rest |
+//! | `world`, `placed`, [`swarm`] | the verbs of tests; those of placed clusters; random runs |
+//! | `large`, `meter` | clusters of hundreds of Stores; what an idle Store costs |
 
+mod balancing;
 mod checks;
 mod clients;
 mod duties;
+mod keeper;
+mod large;
+mod members;
+mod meter;
+mod placed;
+mod remote;
+mod rest;
 mod routing;
+mod scene;
 mod store;
 pub mod swarm;
 mod tasks;
 mod world;
 
 pub use checks::{MoveStep, Summary};
+pub use large::Layout;
+pub use meter::{Cost, IdleCosts};
+pub use placed::Placing;
 pub use world::ShardedWorld;

@@ -22,6 +22,7 @@ use storage::proto::command::{RaftCmdResponse, Request, Transaction};
 use storage::skew::ClockSkew;
 use tokio::sync::oneshot;
 
+use super::remote::Way;
 use super::store::Store;
 use crate::sim::Sabotage;
 
@@ -76,11 +77,13 @@ impl Store {
     pub(super) async fn run_in(self: &Rc<Self>, region: RegionId, segment: &Segment) -> Answer {
         let mut attempts = Attempts::new(segment.reads_only() || self.breaks(Sabotage::SendTwice));
         loop {
-            let leader = self
-                .look(region, |it| it.peer.leader_store())
-                .ok_or(Failure::Elsewhere)?;
-            attempts.begin(leader, self.now().monotonic_ns);
-            let failure = match self.attempt(region, leader, segment.clone()).await {
+            let way = self.way(region).ok_or(Failure::Elsewhere)?;
+            attempts.begin(way.known.leader, self.now().monotonic_ns);
+            let answer = self.attempt(&way, segment.clone()).await;
+            if !answer.as_ref().is_ok_and(|it| it.elsewhere.is_none()) {
+                self.look_for_leader(&way);
+            }
+            let failure = match answer {
                 Ok(RaftCmdResponse {
                     elsewhere: Some(elsewhere),
                     ..
@@ -96,26 +99,16 @@ impl Store {
         }
     }
 
-    async fn attempt(
-        self: &Rc<Self>,
-        region: RegionId,
-        leader: Option<StoreId>,
-        mut segment: Segment,
-    ) -> Answer {
+    async fn attempt(self: &Rc<Self>, way: &Way, mut segment: Segment) -> Answer {
+        let (region, since) = (way.known.region, way.executed());
         // The checker of cuts reads from the log when a request was sent.
         segment.request.client = self.scene.tasks.time_ns();
-        let Place::There(leader) = Place::of(self.id, leader, Reads::Leader)? else {
+        let Place::There(leader) = Place::of(self.id, way.known.leader, Reads::Leader)? else {
             return Ok(self.serve(region, segment).await?);
         };
         let (request, mut claim) = (segment.request.clone(), None);
         if !segment.reads_only() {
-            let replica = &self.replicas.borrow()[&region];
-            claim = attempts::bind(
-                &mut segment.request,
-                leader,
-                replica.peer.status().leadership(),
-                replica.machine.outstanding(),
-            )?;
+            claim = attempts::bind(&mut segment.request, leader, way.known, &way.outstanding)?;
         }
         let error = match self
             .call(leader, async move |leader| {
@@ -123,7 +116,10 @@ impl Store {
             })
             .await
         {
-            Ok(Ok(response)) => return Ok(response),
+            Ok(Ok(response)) => {
+                way.note_answer(&response);
+                return Ok(response);
+            }
             Ok(Err(error)) => error.into(),
             Err(error) => error,
         };
@@ -133,13 +129,14 @@ impl Store {
             &request,
             leader,
         )?;
-        outcome::of_verdict(
-            self.scene
-                .tasks
-                .timeout(HOLD, claim.next_verdict())
-                .await
-                .unwrap_or(Verdict::Unknown),
-        )
+        let verdict = async {
+            match way.is_remote() {
+                true => self.ask_for_verdict(way, claim.origin(), since).await,
+                false => claim.next_verdict().await,
+            }
+        };
+        let verdict = self.scene.tasks.timeout(HOLD, verdict).await;
+        outcome::of_verdict(verdict.unwrap_or(Verdict::Unknown))
     }
 
     /// Runs `work` in another Store's process. The question or the answer may be late, or lost.

@@ -1,6 +1,6 @@
 //! A Store's process, from its start to its crash: its Peers, their Readies, entries and checkpoints.
 
-use std::cell::{RefCell, RefMut};
+use std::cell::{Cell, RefCell, RefMut};
 use std::collections::{BTreeMap, BTreeSet};
 use std::rc::Rc;
 use std::sync::Arc;
@@ -8,21 +8,24 @@ use std::time::Duration;
 
 use server::machine::Machine;
 use server::raftstore::clock::Now;
-use server::raftstore::{ApplyTask, Outbox, Peer, handle_raft_readies};
+use server::raftstore::{ApplyTask, Members, Outbox, Peer, handle_raft_readies};
 use storage::engine::Durability;
 use storage::ids::{FIRST_REGION, RegionId, StoreId};
-use storage::peer_storage::life::{self, Life};
 use storage::proto::command::RaftMessage;
 use storage::shard::{Owners, Shard};
 use storage::snapshot::SnapshotSource;
 use tokio::sync::{Notify, oneshot};
 
+use super::keeper::Kept;
+use super::remote::Remote;
+use super::scene::Scene;
 use super::tasks::Process;
-use super::world::Scene;
 use crate::sim::node::{Clock, Node, Running, entries_of};
 use crate::sim::power::End;
-use crate::sim::world::TICK_MS;
 use crate::sim::{Sabotage, snapshots};
+
+/// The most by which a tick is late.
+const LATE_TICK_PERCENT: u64 = 8;
 
 pub(super) struct Store {
     pub(super) scene: Rc<Scene>,
@@ -31,24 +34,36 @@ pub(super) struct Store {
     pub(super) replicas: RefCell<BTreeMap<RegionId, Running>>,
     /// The newest that it knows of all slots.
     pub(super) owners: RefCell<Owners>,
+    /// The Regions that it has reached without a replica.
+    pub(super) remotes: RefCell<BTreeMap<RegionId, Rc<RefCell<Remote>>>>,
+    pub(super) kept: RefCell<Kept>,
+    /// The revision of the Root's map whose owners it has learnt.
+    learnt: Cell<u64>,
     /// The Peers that have had an input since their last Ready.
     stirred: RefCell<BTreeSet<RegionId>>,
     bell: Notify,
     clock: Clock,
+    node: Rc<RefCell<Node>>,
 }
 
 impl Store {
     /// Starts on what the node's disks hold.
     pub(super) fn start(scene: &Rc<Scene>, id: StoreId) -> Rc<Self> {
+        let node = scene.node(id);
+        let clock = node.borrow().clock;
         let store = Rc::new(Self {
             scene: Rc::clone(scene),
             id,
             process: Rc::default(),
             replicas: RefCell::default(),
             owners: RefCell::default(),
+            remotes: RefCell::default(),
+            kept: RefCell::default(),
+            learnt: Cell::default(),
             stirred: RefCell::default(),
             bell: Notify::new(),
-            clock: scene.nodes[&id].borrow().clock,
+            clock,
+            node,
         });
         store.open_all().expect("the disks hold a consistent state");
         store.spawn_on_disk(Self::tick);
@@ -57,7 +72,11 @@ impl Store {
             store.spawn_on_disk(Self::sync);
         }
         store.spawn(Self::balance);
-        store.spawn(Self::take_cuts);
+        if scene.placing.is_some() {
+            store.spawn(Self::join);
+        } else {
+            store.spawn(Self::take_cuts);
+        }
         store.connect_clients();
         store
     }
@@ -107,7 +126,8 @@ impl Store {
     ) -> Option<T> {
         self.stirred.borrow_mut().insert(region);
         self.bell.notify_one();
-        Some(input(&mut self.replica(region)?.peer, self.now()))
+        let (peer, now) = (&mut self.replica(region)?.peer, self.now());
+        Some(self.scene.meter.charge(self.id, || input(peer, now)))
     }
 
     pub(super) fn regions(&self) -> Vec<RegionId> {
@@ -122,6 +142,16 @@ impl Store {
         self.replicas.borrow()[&FIRST_REGION].machine.shard()
     }
 
+    /// The members of a Region, if this Store has it.
+    pub(super) fn members(&self, region: RegionId) -> Option<Arc<Members>> {
+        self.look(region, |it| Arc::clone(it.peer.members()))
+    }
+
+    /// Empty until a Store that joins has its first snapshot.
+    pub(super) fn root_members(&self) -> Arc<Members> {
+        self.members(FIRST_REGION).expect("the Root")
+    }
+
     pub(super) fn leads(&self, region: RegionId) -> bool {
         self.look(region, |it| it.peer.is_leader()) == Some(true)
     }
@@ -130,90 +160,42 @@ impl Store {
         self.look(region, |it| it.lease.is_valid_at(self.now().monotonic_ns)) == Some(true)
     }
 
-    fn node(&self) -> RefMut<'_, Node> {
-        self.scene.nodes[&self.id].borrow_mut()
+    pub(super) fn node(&self) -> RefMut<'_, Node> {
+        self.node.borrow_mut()
     }
 
     fn replica(&self, region: RegionId) -> Option<RefMut<'_, Running>> {
         RefMut::filter_map(self.replicas.borrow_mut(), |all| all.get_mut(&region)).ok()
     }
 
-    fn open_all(self: &Rc<Self>) -> storage::Result<()> {
-        self.node().bootstrap(self.scene.options.sabotage)?;
-        self.open(FIRST_REGION)?;
-        let raft = Arc::clone(&self.node().raft);
-        for (region, _) in life::read(&*raft)?
-            .into_iter()
-            .filter(|(_, record)| record.life == Life::Made)
-        {
-            if self.breaks(Sabotage::MakePeerTwice) {
-                life::delete_log(&*raft, region)?;
-                life::begin(&*raft, region, 0)?;
-            } else {
-                self.open(region)?;
-            }
-        }
-        Ok(())
-    }
-
-    fn open(self: &Rc<Self>, region: RegionId) -> storage::Result<()> {
-        let (scene, mut replicas) = (&self.scene, self.replicas.borrow_mut());
-        let root = replicas.get(&FIRST_REGION);
-        let running = self.node().open(
-            region,
-            root,
-            scene.tasks.time_ns(),
-            scene.snapshots.path(),
-            scene.options.sabotage,
-        )?;
-        self.owners
-            .borrow_mut()
-            .learn(running.machine.shard().owners().ranges());
-        replicas.insert(region, running);
-        self.spawn(|store| store.move_out_of(region));
-        Ok(())
-    }
-
-    /// Makes the Regions that the Root lists, and ends those that it lists no more.
-    fn follow_map(self: &Rc<Self>) -> storage::Result<()> {
-        let (root, sabotage) = (self.root(), self.scene.options.sabotage);
-        let (map, raft) = (root.map(), self.node().engines(FIRST_REGION, sabotage).raft);
-        for region in self.regions() {
-            if map.has_ended(region) {
-                self.stir(region, |peer, _| peer.stop());
-                self.replicas.borrow_mut().remove(&region);
-                life::end(&*raft, region, 0)?;
-                life::delete_log(&*raft, region)?;
-                self.node().kv.remove(&region);
-            }
-        }
-        for listed in &map.regions {
-            let region = RegionId(listed.id);
-            if self.replica(region).is_none()
-                && life::is_due(life::read(&*raft)?.get(&region).copied(), 0)
-            {
-                life::begin(&*raft, region, 0)?;
-                self.node().kv.remove(&region);
-                life::make(&self.node().engines(region, sabotage), listed, 0)?;
-                self.open(region)?;
-            }
-        }
-        Ok(())
-    }
-
     async fn tick(self: Rc<Self>) -> storage::Result<()> {
+        let tick_ns = self.node().timing.tick_ms * 1_000_000;
         loop {
-            self.scene.rest_ms(TICK_MS..TICK_MS + 2).await;
+            let late_ns = self.scene.any(0..tick_ns * LATE_TICK_PERCENT / 100);
+            self.scene
+                .tasks
+                .sleep(Duration::from_nanos(tick_ns + late_ns))
+                .await;
             self.follow_map()?;
             // Later than the server does, so that many requests go astray.
             if self.scene.any(0..6) == 0 {
-                self.owners
-                    .borrow_mut()
-                    .learn(self.root().owners().ranges());
+                self.learn_owners();
             }
             for region in self.regions() {
                 self.stir(region, Peer::tick);
+                // A new member waits for a snapshot that lists it.
+                let is_new = |it: &Running| it.machine.dataset().read().has_new_configuration();
+                if self.look(region, is_new) == Some(true) {
+                    self.checkpoint(region);
+                }
             }
+        }
+    }
+
+    fn learn_owners(&self) {
+        let root = self.root();
+        if self.learnt.replace(root.map().revision) != root.map().revision {
+            self.owners.borrow_mut().learn(root.owners().ranges());
         }
     }
 
@@ -264,10 +246,12 @@ impl Store {
             .map(|(_, _, (peer, out))| (&mut **peer, out as &mut dyn Outbox))
             .collect();
         peers.iter_mut().for_each(|(peer, _)| peer.flush_reads());
-        let mut handled = Ok(true);
-        while matches!(handled, Ok(true)) {
-            handled = handle_raft_readies(&mut peers, self.now());
-        }
+        let (mut handled, now) = (Ok(true), self.now());
+        self.scene.meter.charge(self.id, || {
+            while matches!(handled, Ok(true)) {
+                handled = handle_raft_readies(&mut peers, now);
+            }
+        });
         // What left before the power failed has left.
         for (region, was_idle, (peer, out)) in each {
             assert_eq!(peer.refusal(), None, "Region {region} of {} stops", self.id);
@@ -287,10 +271,18 @@ impl Store {
         handled.map(drop)
     }
 
-    fn post(&self, region: RegionId, message: RaftMessage) {
+    fn post(&self, region: RegionId, mut message: RaftMessage) {
         let Some(to) = self.scene.store(addressee(&message)) else {
             return;
         };
+        if let Some(peer) = message
+            .to_peer
+            .as_mut()
+            .filter(|_| self.breaks(Sabotage::IgnoreSeats))
+        {
+            peer.seat = 0;
+        }
+        self.scene.meter.count(self.id, to.id, &message);
         for delay in self.scene.delays(self.id, to.id) {
             let message = Box::new(message.clone());
             to.spawn(async move |to| {
@@ -337,13 +329,14 @@ impl Store {
                 .await;
             let machine = self.machine(region)?;
             let task = self.replica(region)?.tasks.pop_front()?;
+            self.scene.note_members(region, self.members(region)?);
             for (entry, committed) in entries_of(&task).into_iter().zip(task.entries) {
                 self.scene.check_entry(region, entry);
-                let applied = ApplyTask {
+                let task = ApplyTask {
                     entries: vec![committed],
-                }
-                .execute(&machine)
-                .expect("apply")?;
+                };
+                let applied = self.scene.meter.charge(self.id, || task.execute(&machine));
+                let applied = applied.expect("apply")?;
                 self.scene.check_slots(&machine, applied.index);
                 self.stir(region, |peer, now| peer.on_applied(applied, now));
             }
@@ -363,6 +356,16 @@ impl Store {
                     .expect("the disk works");
             }
         }
+    }
+
+    /// Ready when a checkpoint has all that the replica has executed by now.
+    pub(super) async fn save(self: &Rc<Self>, region: RegionId) -> Option<()> {
+        let applied = self.look(region, |it| it.peer.applied())?;
+        while self.look(region, |it| it.peer.storage().checkpoint_index())? < applied {
+            self.checkpoint(region);
+            self.scene.rest_ms(5..20).await;
+        }
+        Some(())
     }
 
     /// Begins one, unless one is under way.

@@ -1,15 +1,16 @@
 //! Random orders and random faults from one seed, while clients work.
 
 use std::collections::BTreeSet;
+use std::ops::RangeInclusive;
 
 use server::region::segment::Segment;
 use storage::engine::Durability;
 use storage::ids::{FIRST_REGION, SLOT_COUNT, StoreId};
 use storage::proto::command::{Request, SettingChange};
 use storage::proto::shard::step::Action;
-use storage::proto::shard::{Empty, Owner};
+use storage::proto::shard::{Empty, Leaving, Owner};
 
-use super::{MoveStep, ShardedWorld, Summary};
+use super::{MoveStep, Placing, ShardedWorld, Summary};
 use crate::sim::network::Weather;
 use crate::sim::power::End;
 use crate::sim::{Options, Sabotage};
@@ -20,10 +21,56 @@ const STORES: [u64; 19] = [3, 1, 3, 2, 3, 5, 1, 3, 4, 9, 3, 3, 6, 3, 1, 7, 3, 5,
 /// Rounds of orders and faults.
 const ROUNDS: u32 = 100;
 
+/// The same for placed clusters: their first Stores, and their rounds. A replacement alone takes a second.
+const PLACED_STORES: [u64; 7] = [4, 5, 3, 4, 6, 9, 7];
+const PLACED_ROUNDS: u32 = 200;
+
+/// Joins and removals keep the number of Stores within these bounds.
+const STORES_RANGE: RangeInclusive<usize> = 3..=9;
+
 /// One run. With an odd seed, logs are synced once a second.
 pub fn run(seed: u64, sabotage: Sabotage) -> Summary {
-    let options = Options {
-        stores: STORES[seed as usize % STORES.len()],
+    let options = options(seed, STORES[seed as usize % STORES.len()], sabotage);
+    let mut swarm = Swarm::begin(ShardedWorld::new(options));
+    for _ in 0..ROUNDS {
+        let mover = swarm.run_to_any_step();
+        swarm.operate();
+        swarm.trouble(mover.unwrap_or(swarm.any_store()));
+    }
+    swarm.world.finish()
+}
+
+/// The same for a cluster that places its Regions. Besides, Stores stay away, join and are removed, and `shard-replicas` changes.
+pub fn run_placed(seed: u64, sabotage: Sabotage) -> Summary {
+    let stores = PLACED_STORES[seed as usize % PLACED_STORES.len()];
+    let placing = Placing {
+        // Some are sharded first, and get seats later.
+        replicas: if seed % 11 == 10 { 0 } else { 3 },
+        zones: [0, 0, 3, 0, 2][seed as usize % 5],
+        replace_after_ms: 300,
+    };
+    let mut swarm = Swarm::begin(ShardedWorld::placed(
+        options(seed, stores, sabotage),
+        placing,
+    ));
+    for _ in 0..PLACED_ROUNDS {
+        let mover = swarm.run_to_any_step();
+        // Seats move only while the balancer has time for them.
+        if swarm.world.scene.any(0..4) == 0 {
+            swarm.operate();
+        }
+        swarm.change_stores();
+        swarm.trouble(mover.unwrap_or(swarm.any_store()));
+    }
+    swarm.world.come_to_rest();
+    // A removal may still be on its way.
+    swarm.world.run_ms(500);
+    swarm.world.finish()
+}
+
+fn options(seed: u64, stores: u64, sabotage: Sabotage) -> Options {
+    Options {
+        stores,
         weather: Weather::FOUL,
         log_retention_bytes: if seed.is_multiple_of(3) { 1 << 20 } else { 200 },
         durability: if seed.is_multiple_of(2) {
@@ -33,35 +80,37 @@ pub fn run(seed: u64, sabotage: Sabotage) -> Summary {
         },
         sabotage,
         ..Options::new(seed)
-    };
-    let mut swarm = Swarm {
-        world: ShardedWorld::new(options),
-        forgetful: BTreeSet::new(),
-    };
-    swarm
-        .world
-        .scene
-        .batch_slots
-        .set(swarm.world.scene.any(2_000..9_000) as usize);
-    swarm.world.start_load();
-    swarm.world.order(swarm.turn_on());
-    for _ in 0..ROUNDS {
-        let mover = swarm.run_to_any_step();
-        swarm.operate();
-        swarm.trouble(mover.unwrap_or(swarm.any_store()));
     }
-    swarm.world.finish()
 }
 
 struct Swarm {
     world: ShardedWorld,
     /// Stores whose logs may lack their ends.
     forgetful: BTreeSet<StoreId>,
+    /// Stores whose removal was asked for.
+    dismissed: BTreeSet<StoreId>,
+    /// When the Store that stays away may return.
+    away_until_ns: u64,
 }
 
 impl Swarm {
+    fn begin(world: ShardedWorld) -> Self {
+        let swarm = Self {
+            world,
+            forgetful: BTreeSet::new(),
+            dismissed: BTreeSet::new(),
+            away_until_ns: 0,
+        };
+        let scene = &swarm.world.scene;
+        scene.batch_slots.set(scene.any(2_000..9_000) as usize);
+        swarm.world.start_load();
+        swarm.world.order(swarm.turn_on());
+        swarm
+    }
+
     fn any_store(&self) -> StoreId {
-        StoreId(1 + self.world.scene.any(0..self.world.scene.options.stores))
+        let ids = self.world.scene.ids();
+        ids[self.world.scene.any(0..ids.len() as u64) as usize]
     }
 
     /// Lets some time pass, but only up to a chosen step of a move. Answers the leader of one end of a move, if there is one.
@@ -125,6 +174,54 @@ impl Swarm {
         store.spawn(async |store| store.step_once(FIRST_REGION, action, 0).await);
     }
 
+    /// Now and then a Store stays away, joins or is removed, or Regions get another number of seats.
+    fn change_stores(&mut self) {
+        self.world.retire_removed();
+        let (id, scene) = (self.any_store(), &self.world.scene);
+        if scene.tasks.time_ns() >= self.away_until_ns {
+            scene.absent.borrow_mut().clear();
+        }
+        let ids = scene.ids();
+        let staying = ids.iter().filter(|it| !self.dismissed.contains(it)).count();
+        let knows_members = |id: &StoreId| {
+            scene
+                .store(*id)
+                .is_some_and(|it| !it.root_members().list.is_empty())
+        };
+        match scene.any(0..200) {
+            0..8 if scene.absent.borrow().is_empty() => {
+                tracing::info!(target: "sim", "{id} stays away");
+                scene.absent.borrow_mut().insert(id);
+                self.away_until_ns = scene.tasks.time_ns() + scene.any(500..3_500) * 1_000_000;
+                self.fail(id);
+            }
+            // Ids are given in ascending order, so the last Store must be a member first.
+            8..11 if ids.len() < *STORES_RANGE.end() && ids.last().is_some_and(knows_members) => {
+                self.world.add_store();
+            }
+            11..14 if staying > *STORES_RANGE.start() && knows_members(&id) => {
+                let Some(asked) = scene.store(self.any_store()) else {
+                    return;
+                };
+                self.dismissed.insert(id);
+                let leaving = Action::Leaving(Leaving {
+                    store: id.get(),
+                    is_over: false,
+                });
+                asked.spawn(async |store| store.step_once(FIRST_REGION, leaving, 0).await);
+            }
+            roll @ 14..20 if roll < 16 || scene.replicas.get() == 0 => {
+                // With fewer copies, one power cut may lose what was not synced.
+                let least = match scene.options.durability {
+                    Durability::Synced => 1,
+                    _ => 3,
+                };
+                scene.replicas.set(scene.any(least..6) as u32);
+            }
+            _ => {}
+        }
+    }
+
     /// At most one new fault, or a repair.
     fn trouble(&mut self, id: StoreId) {
         let (other, scene) = (self.any_store(), &self.world.scene);
@@ -136,11 +233,11 @@ impl Swarm {
             (0..3, _) => self.fail(id),
             (3, _) => {
                 self.world.black_out();
-                self.forgetful.extend(scene.nodes.keys());
+                self.forgetful.extend(scene.ids());
                 self.world.restart_all();
             }
             (4..6, _) => {
-                for &other in scene.nodes.keys().filter(|other| **other != id) {
+                for other in scene.ids().into_iter().filter(|other| *other != id) {
                     cut(id, other);
                     cut(other, id);
                 }
@@ -155,7 +252,7 @@ impl Swarm {
                     .set(scene.tasks.time_ns() + ms * 1_000_000);
             }
             (11..13, Some(_)) if scene.options.durability == Durability::Synced => {
-                scene.nodes[&id].borrow().fuse.set(scene.any(1..12))
+                scene.node(id).borrow().fuse.set(scene.any(1..12))
             }
             (13..25, Some(store)) => {
                 let regions = store.regions();
@@ -174,6 +271,8 @@ impl Swarm {
     /// The power fails, or, where that could lose what was acknowledged, the process is killed.
     fn fail(&mut self, id: StoreId) {
         let scene = &self.world.scene;
+        let ids = scene.ids();
+        self.forgetful.retain(|id| ids.contains(id));
         self.forgetful.retain(|id| {
             scene.store(*id).is_none_or(|store| {
                 store
@@ -183,8 +282,12 @@ impl Swarm {
                     .any(|it| it.peer.is_forgetful())
             })
         });
-        if scene.options.durability == Durability::Synced
-            || self.forgetful.len() < (scene.nodes.len() - 1) / 2
+        let copies = if scene.placing.is_some() {
+            3
+        } else {
+            ids.len()
+        };
+        if scene.options.durability == Durability::Synced || self.forgetful.len() < (copies - 1) / 2
         {
             self.forgetful.insert(id);
             scene.end(id, &End::PowerFailed);

@@ -1,26 +1,19 @@
-//! What all Stores share, and the verbs that tests use.
+//! The verbs that tests use.
 
-use std::cell::{Cell, RefCell};
-use std::collections::BTreeMap;
-use std::ops::{Range, RangeInclusive};
+use std::ops::RangeInclusive;
 use std::rc::Rc;
-use std::time::Duration;
 
-use rand::{Rng, SeedableRng};
-use rand_chacha::ChaCha8Rng;
 use storage::engine::Durability;
-use storage::ids::{FIRST_REGION, RegionId, SLOT_COUNT, StoreId};
+use storage::ids::{FIRST_REGION, RegionId, StoreId};
 use storage::level;
 use storage::proto::shard::Owner;
 use storage::proto::shard::step::Action;
 
-use super::checks::{FIXED_DB, MoveStep, Record, Summary, fixed_keys};
+use super::checks::{FIXED_DB, MoveStep, Summary, fixed_keys};
 use super::clients::{REGISTERS, request_of};
+use super::scene::Scene;
 use super::store::Store;
-use super::tasks::Tasks;
-use crate::sim::client::History;
 use crate::sim::network::{Network, Weather};
-use crate::sim::node::Node;
 use crate::sim::power::End;
 use crate::sim::{Client, Options, Outcome};
 
@@ -30,76 +23,6 @@ const PATIENCE_MS: u64 = 20_000;
 /// Between two looks at whether the cluster rests.
 const LOOK_MS: u64 = 20;
 
-/// What all Stores share.
-pub(super) struct Scene {
-    pub(super) options: Options,
-    pub(super) tasks: Tasks,
-    pub(super) network: RefCell<Network>,
-    pub(super) nodes: BTreeMap<StoreId, RefCell<Node>>,
-    pub(super) snapshots: tempfile::TempDir,
-    pub(super) history: RefCell<History>,
-    pub(super) record: RefCell<Record>,
-    pub(super) summary: RefCell<Summary>,
-    /// Clients ask for things.
-    pub(super) has_load: Cell<bool>,
-    /// Clients take new registers after each accepted loss.
-    pub(super) first_register: Cell<u8>,
-    /// The most slots of a move.
-    pub(super) batch_slots: Cell<usize>,
-    /// Those that run.
-    stores: RefCell<BTreeMap<StoreId, Rc<Store>>>,
-    rng: RefCell<ChaCha8Rng>,
-}
-
-impl Scene {
-    pub(super) fn any(&self, range: Range<u64>) -> u64 {
-        self.rng.borrow_mut().random_range(range)
-    }
-
-    pub(super) async fn rest_ms(&self, ms: Range<u64>) {
-        self.tasks
-            .sleep(Duration::from_nanos(
-                self.any(ms.start * 1_000_000..ms.end * 1_000_000),
-            ))
-            .await;
-    }
-
-    pub(super) fn store(&self, id: StoreId) -> Option<Rc<Store>> {
-        self.stores.borrow().get(&id).cloned()
-    }
-
-    pub(super) fn running(&self) -> Vec<Rc<Store>> {
-        self.stores.borrow().values().cloned().collect()
-    }
-
-    /// When a message arrives: never, once or twice.
-    pub(super) fn delays(&self, from: StoreId, to: StoreId) -> impl Iterator<Item = Duration> {
-        self.network
-            .borrow()
-            .delays_ns(from, to, &mut self.rng.borrow_mut())
-            .into_iter()
-            .map(Duration::from_nanos)
-    }
-
-    /// Waits while a message is on a connection. `None` if that breaks.
-    pub(super) async fn travel(&self, from: StoreId, to: StoreId) -> Option<()> {
-        self.tasks.sleep(self.delays(from, to).next()?).await;
-        Some(())
-    }
-
-    /// The Store stops at once, if it runs.
-    pub(super) fn end(&self, id: StoreId, end: &End) {
-        tracing::info!(target: "sim", "{id} ends: {end:?}");
-        if let Some(store) = self.stores.borrow_mut().remove(&id) {
-            store.process.has_ended.set(true);
-        }
-        self.tasks.sweep();
-        self.nodes[&id]
-            .borrow_mut()
-            .end(end, &mut self.rng.borrow_mut());
-    }
-}
-
 /// Several Stores with several Regions, their network, clocks and disks.
 pub struct ShardedWorld {
     pub(super) scene: Rc<Scene>,
@@ -108,44 +31,32 @@ pub struct ShardedWorld {
 impl ShardedWorld {
     /// A cluster with a leader and some keys. It is not sharded yet, and its clients are quiet.
     pub fn new(options: Options) -> Self {
-        let mut rng = ChaCha8Rng::seed_from_u64(options.seed);
-        let ids: Vec<_> = (1..=options.stores).map(StoreId).collect();
-        let mut node = |id| {
-            Node::new(
-                id,
-                ids.clone(),
-                options.log_retention_bytes,
-                options.durability,
-                &mut rng,
-            )
+        Self::found(Scene::new(options, None))
+    }
+
+    pub(super) fn found(scene: Scene) -> Self {
+        let world = Self {
+            scene: Rc::new(scene),
         };
-        let scene = Rc::new(Scene {
-            options,
-            tasks: Tasks::default(),
-            network: Network::new(Weather::FAIR).into(),
-            nodes: ids.iter().map(|&id| (id, node(id).into())).collect(),
-            snapshots: tempfile::tempdir().expect("a temporary directory"),
-            history: RefCell::default(),
-            record: RefCell::default(),
-            summary: RefCell::default(),
-            has_load: false.into(),
-            first_register: 0.into(),
-            batch_slots: Cell::new(SLOT_COUNT.into()),
-            stores: RefCell::default(),
-            rng: rng.into(),
-        });
-        let world = Self { scene };
         world.restart_all();
-        let root = world.scene.running()[0]
+        world.until_level_of_sharding();
+        world.write_fixed_keys();
+        world.scene.network.borrow_mut().weather = world.scene.options.weather;
+        world
+    }
+
+    fn until_level_of_sharding(&self) {
+        let root = self.scene.running()[0]
             .machine(FIRST_REGION)
             .expect("the Root");
-        world.run_until("the level of sharding", || root.level() >= level::SHARDING);
+        self.run_until("the level of sharding", || root.level() >= level::SHARDING);
+    }
+
+    pub(super) fn write_fixed_keys(&self) {
         let lines: Vec<_> = fixed_keys().map(|key| format!("SET {key} 1")).collect();
-        world.complete(async move |store| {
+        self.complete(async move |store| {
             store.ask(request_of(FIXED_DB, &lines), lines.len()).await
         });
-        world.scene.network.borrow_mut().weather = options.weather;
-        world
     }
 
     /// Lets `ms` milliseconds pass.
@@ -154,7 +65,7 @@ impl ShardedWorld {
         while self.scene.tasks.step_until(end_ns) {}
     }
 
-    fn run_until(&self, what: &str, mut condition: impl FnMut() -> bool) {
+    pub(super) fn run_until(&self, what: &str, mut condition: impl FnMut() -> bool) {
         let end_ns = self.scene.tasks.time_ns() + PATIENCE_MS * 1_000_000;
         while !condition() {
             assert!(
@@ -166,8 +77,22 @@ impl ShardedWorld {
     }
 
     /// Runs `work` on the first Store that is up, and waits for it.
-    fn complete<F: Future + 'static>(&self, work: impl FnOnce(Rc<Store>) -> F) -> F::Output {
-        let mut done = self.scene.running()[0].spawn(work);
+    pub(super) fn complete<F: Future + 'static>(
+        &self,
+        work: impl FnOnce(Rc<Store>) -> F,
+    ) -> F::Output {
+        let is_frozen =
+            |it: &Rc<Store>| it.process.paused_until_ns.get() > self.scene.tasks.time_ns();
+        let first = self.scene.running().into_iter().min_by_key(is_frozen);
+        self.complete_at(&first.expect("a Store runs"), work)
+    }
+
+    pub(super) fn complete_at<F: Future + 'static>(
+        &self,
+        store: &Rc<Store>,
+        work: impl FnOnce(Rc<Store>) -> F,
+    ) -> F::Output {
+        let mut done = store.spawn(work);
         self.run_until("an answer", || !done.is_empty());
         done.try_recv().expect("it is there")
     }
@@ -184,8 +109,20 @@ impl ShardedWorld {
                 );
                 let (id, slots, open, moves) =
                     (store.id, shard.slots(), shard.open(), &shard.map().moves);
-                lines.push(format!("{id}, Region {region}: leader {leader:?}, applied {applied} of {last}, {slots:?} {open:?} {moves:?}"));
+                let members = peer.members().list.iter();
+                let members: Vec<_> = members
+                    .map(|it| (it.store.get(), it.seat, it.voter))
+                    .collect();
+                let (seat, gap) = (it.seat, peer.is_forgetful());
+                lines.push(format!(
+                    "{id}, Region {region}: seat {seat}, members {members:?}, leader {leader:?}, applied {applied} of {last}, gap {gap}, \
+                     {slots:?} {open:?} {moves:?}"
+                ));
             }
+        }
+        if let Some(root) = self.scene.running().first().map(|it| it.root()) {
+            let map = root.map();
+            lines.push(format!("leaving: {:?}, {:?}", map.leaving, map.placements));
         }
         lines.join("\n")
     }
@@ -277,7 +214,7 @@ impl ShardedWorld {
             .running()
             .iter()
             .for_each(|store| store.write_checkpoints());
-        scene.nodes.keys().for_each(|id| scene.end(*id, &end));
+        scene.ids().into_iter().for_each(|id| scene.end(id, &end));
         if scene.options.durability == Durability::Buffered {
             let mut history = scene.history.borrow_mut();
             history.assert_linearizable(scene.options.seed, scene.tasks.time_ns());
@@ -289,17 +226,12 @@ impl ShardedWorld {
         }
     }
 
-    /// Starts the Stores that are down.
+    /// Starts the Stores that are down, unless they stay away.
     pub fn restart_all(&self) {
-        for &id in self
-            .scene
-            .nodes
-            .keys()
-            .filter(|id| self.scene.store(**id).is_none())
-        {
-            tracing::info!(target: "sim", "{id} starts");
-            let store = Store::start(&self.scene, id);
-            self.scene.stores.borrow_mut().insert(id, store);
+        for id in self.scene.ids() {
+            if self.scene.store(id).is_none() && !self.scene.absent.borrow().contains(&id) {
+                self.scene.start(id);
+            }
         }
     }
 
@@ -307,13 +239,18 @@ impl ShardedWorld {
     pub fn come_to_rest(&self) {
         let scene = &self.scene;
         *scene.network.borrow_mut() = Network::new(Weather::FAIR);
-        scene
-            .nodes
-            .values()
-            .for_each(|node| node.borrow().fuse.clear());
+        for id in scene.ids() {
+            scene.node(id).borrow().fuse.clear();
+        }
         scene.has_load.set(false);
+        scene.absent.borrow_mut().clear();
         self.restart_all();
-        let mut waited_ms = 0;
+        self.until_rest();
+        scene.check_rest();
+    }
+
+    pub(super) fn until_rest(&self) {
+        let (scene, mut waited_ms) = (&self.scene, 0);
         while let Some(why) = scene.unrest() {
             assert!(
                 waited_ms < PATIENCE_MS,
@@ -324,9 +261,9 @@ impl ShardedWorld {
                 self.order(Action::Pause(false));
             }
             self.run_ms(LOOK_MS);
+            self.retire_removed();
             waited_ms += LOOK_MS;
         }
-        scene.check_rest();
     }
 
     /// Comes to rest, writes every register once more, and checks all that clients were told.
@@ -363,11 +300,6 @@ impl Drop for ShardedWorld {
                 self.scene.tasks.time_ns() / 1_000_000
             );
         }
-        self.scene
-            .stores
-            .take()
-            .values()
-            .for_each(|store| store.process.has_ended.set(true));
-        self.scene.tasks.sweep();
+        self.scene.clear();
     }
 }

@@ -1,0 +1,57 @@
+//! Runs large placed clusters in the simulated world, and prints what an idle Store costs: `trials scale 9 100 1000`.
+
+use clap::Args;
+use tests::sim::sharded::{Cost, Layout, ShardedWorld};
+
+/// After the last write, leaders compare their replicas once more.
+const CALM_MS: u64 = 1_000;
+
+/// The seconds that are measured, for all Stores together. A small cluster is measured for longer.
+const STORE_SECONDS: u64 = 300;
+
+/// Simulates large placed clusters, and measures idle Stores.
+#[derive(Args)]
+pub(crate) struct Options {
+    /// The sizes of the clusters.
+    #[arg(default_values_t = [9, 100, 1_000], value_parser = clap::value_parser!(u64).range(4..=1_024))]
+    stores: Vec<u64>,
+}
+
+pub(crate) fn run(options: &Options) {
+    for &stores in &options.stores {
+        let layout = Layout::plan(stores);
+        println!(
+            "{stores} Stores\n  the balancer rests after {} decisions, in {:.1?} of CPU time",
+            layout.decisions, layout.cpu
+        );
+        let world = ShardedWorld::laid_out(&layout);
+        println!("  at {:.1?}: each Region has its leader", world.age());
+        world.run_ms(CALM_MS);
+        let costs = world.measure_idle(STORE_SECONDS.div_ceil(stores) as u32);
+        print("the Root's leader", costs.root_leader);
+        print("another Store", costs.other);
+        // Store 1 leads the Root.
+        world.lose(stores);
+        println!("  at {:.1?}: Store {stores} is replaced", world.age());
+        world.come_to_rest();
+        println!(
+            "  at {:.1?}: it is back, and the cluster rests. The slowest decision took {:.1?}",
+            world.age(),
+            world.slowest_decision()
+        );
+        println!("  {:?}", world.finish());
+    }
+}
+
+fn print(
+    who: &str,
+    Cost {
+        messages,
+        bytes,
+        cpu,
+    }: Cost,
+) {
+    println!(
+        "  {who}, in an idle second: {messages} messages, {bytes} bytes, {cpu:.1?} of CPU time"
+    );
+}

@@ -1,0 +1,115 @@
+//! What the Root's leader does: it tells [`placement`] which Stores answer, and logs the tasks that it gets.
+
+use std::collections::BTreeMap;
+use std::rc::Rc;
+
+use server::raftstore::Status;
+use server::sharding::placement::{self, Health, Node, Nodes, Task};
+use server::sharding::{balancer, founded};
+use storage::ids::{FIRST_REGION, StoreId};
+use storage::proto::shard::step::Action;
+use storage::proto::shard::{Empty, Move, SlotRange};
+use storage::shard::Slots;
+
+use super::placed::Placing;
+use super::store::Store;
+use crate::sim::node::HASH_SEED;
+
+/// Since when each voter has been silent, by the leader's monotonic clock.
+#[derive(Default)]
+struct Silences(BTreeMap<StoreId, u64>);
+
+impl Silences {
+    /// The voters as of now. A Store is long away after half the time that makes it lost.
+    fn look(&mut self, status: &Status, placing: Placing, now_ns: u64) -> Nodes {
+        let (mut nodes, before) = (Nodes::new(), std::mem::take(&mut self.0));
+        for peer in status.peers.iter().filter(|it| it.voter) {
+            let mut node = placing.node(peer.store);
+            if !peer.active {
+                let since_ns = before.get(&peer.store).copied().unwrap_or(now_ns);
+                self.0.insert(peer.store, since_ns);
+                node = Node {
+                    health: match (now_ns - since_ns) / 1_000_000 {
+                        ms if ms >= placing.replace_after_ms => Health::Lost,
+                        ms if ms >= placing.replace_after_ms / 2 => Health::LongAway,
+                        _ => Health::Away,
+                    },
+                    ..node
+                };
+            }
+            nodes.insert(peer.store, node);
+        }
+        nodes
+    }
+}
+
+impl Store {
+    /// Unlike the server, it ends an empty Region at once: safety must not depend on a grace.
+    pub(super) async fn balance(self: Rc<Self>) -> Option<()> {
+        let (scene, mut at_rest, mut silences) = (&self.scene, None, Silences::default());
+        loop {
+            scene.until_next_look().await;
+            if !self.leads(FIRST_REGION) {
+                silences = Silences::default();
+                continue;
+            }
+            for region in self.regions() {
+                if self.look(region, |it| it.seat) == Some(0) {
+                    self.send_catalog(region).await;
+                }
+            }
+            let (root, replicas) = (self.root(), scene.replicas.get());
+            let revision = root.map().revision;
+            if root.map().is_wanted && ![0, root.map().replicas].contains(&replicas) {
+                self.step(FIRST_REGION, Action::Replicas(replicas), revision)
+                    .await;
+                continue;
+            }
+            let (status, now) = (self.look(FIRST_REGION, |it| it.peer.status())?, self.now());
+            let nodes = scene
+                .placing
+                .map(|placing| silences.look(&status, placing, now.monotonic_ns));
+            let regions = balancer::wanted_regions(&root, status.voters, 0);
+            let state = (revision, regions, nodes.unwrap_or_default());
+            if at_rest.as_ref() == Some(&state) {
+                continue;
+            }
+            let decide = || placement::next_step(&root, &state.2, regions, now.wall_ms);
+            match scene.meter.time_decision(decide) {
+                Some(task) => {
+                    let action = action_of(task, &status, scene.batch_slots.get());
+                    self.step(FIRST_REGION, action, revision).await;
+                }
+                None => at_rest = Some(state),
+            }
+        }
+    }
+}
+
+/// The step for a task of the Root's leader with this `status`. A move gets `batch_slots` at most.
+pub(super) fn action_of(task: Task, status: &Status, batch_slots: usize) -> Action {
+    let add_region = |is_founder: &dyn Fn(StoreId) -> bool| {
+        Action::AddRegion(founded(
+            &status.members,
+            HASH_SEED.to_vec().into(),
+            is_founder,
+        ))
+    };
+    match task {
+        Task::Found(stores) => add_region(&|it| stores.contains(&it)),
+        Task::Reseat(reseat) => Action::Reseat(reseat),
+        Task::Lead(leaders) => Action::Leaders(leaders),
+        Task::Slots(balancer::Task::AddRegion) => add_region(&|_| true),
+        Task::Slots(balancer::Task::Weigh(_)) => unreachable!("no slot is weighed"),
+        Task::Slots(balancer::Task::Plan(plan)) => {
+            let all = Slots::of(&plan.slots);
+            let batch: Slots = all.iter().take(batch_slots).map(SlotRange::of).collect();
+            Action::Plan(Move {
+                slots: batch.ranges(),
+                ..plan
+            })
+        }
+        Task::Slots(balancer::Task::RemoveRegion(id)) => Action::RemoveRegion(id.get()),
+        Task::Slots(balancer::Task::Settle) => Action::Settle(Empty {}),
+    }
+}

@@ -1,0 +1,154 @@
+//! A Store keeps the replicas that the Root's map lists for it. The map, [`life`] and [`first_descriptor`] decide.
+
+use std::collections::BTreeMap;
+use std::rc::Rc;
+use std::sync::Arc;
+
+use server::server::first_descriptor;
+use storage::engine::Engine;
+use storage::ids::{FIRST_REGION, RegionId};
+use storage::peer_storage::life::{self, Life, Record};
+use storage::proto::shard::{Map, Reason};
+use storage::proto::store::Region;
+use tokio::sync::watch;
+
+use super::store::Store;
+use crate::sim::Sabotage;
+
+/// What a process remembers of that.
+#[derive(Default)]
+pub(super) struct Kept {
+    /// The revision of the map that it has followed last.
+    followed: Option<u64>,
+    /// The duties of a replica end when its sender is dropped. They must not go on with the Store's next replica of that Region.
+    alive: BTreeMap<RegionId, watch::Sender<()>>,
+}
+
+impl Store {
+    pub(super) fn open_all(self: &Rc<Self>) -> storage::Result<()> {
+        self.node().bootstrap(self.scene.options.sabotage)?;
+        self.open(FIRST_REGION, 0)?;
+        let raft = Arc::clone(&self.node().raft);
+        for (region, record) in life::read(&*raft)? {
+            if record.life != Life::Made {
+                continue;
+            }
+            if self.breaks(Sabotage::MakePeerTwice) {
+                life::delete_log(&*raft, region)?;
+                life::begin(&*raft, region, record.seat)?;
+            } else {
+                self.open(region, record.seat)?;
+            }
+        }
+        Ok(())
+    }
+
+    fn open(self: &Rc<Self>, region: RegionId, seat: u64) -> storage::Result<()> {
+        let (scene, mut replicas) = (&self.scene, self.replicas.borrow_mut());
+        let running = self.node().open(
+            region,
+            seat,
+            replicas.get(&FIRST_REGION),
+            scene.tasks.time_ns(),
+            scene.snapshots.path(),
+            scene.options.sabotage,
+        )?;
+        self.owners
+            .borrow_mut()
+            .learn(running.machine.shard().owners().ranges());
+        replicas.insert(region, running);
+        let alive = watch::Sender::new(());
+        self.spawn(|store| until_ended(alive.subscribe(), store.move_out_of(region)));
+        if scene.placing.is_some() {
+            self.spawn(|store| until_ended(alive.subscribe(), store.lead(region)));
+        }
+        self.kept.borrow_mut().alive.insert(region, alive);
+        Ok(())
+    }
+
+    /// Deletes the replicas whose Region or seat is over, and makes those that are due.
+    pub(super) fn follow_map(self: &Rc<Self>) -> storage::Result<()> {
+        let (root, sabotage) = (self.root(), self.scene.options.sabotage);
+        let map = root.map();
+        if self.kept.borrow_mut().followed.replace(map.revision) == Some(map.revision) {
+            return Ok(());
+        }
+        let raft = self.node().engines(FIRST_REGION, sabotage).raft;
+        for (region, record) in life::read(&*raft)? {
+            if map.is_over(region, record.seat) {
+                self.delete(&*raft, map, region, record)?;
+            }
+        }
+        let records = life::read(&*raft)?;
+        for listed in &map.regions {
+            let region = RegionId(listed.id);
+            let record = records.get(&region).copied();
+            if let Some(seat) = map.seat_id(region, self.id)
+                && life::is_due(record, seat)
+            {
+                self.make(&*raft, listed, seat)?;
+                self.count_seat(map, region, record);
+            }
+        }
+        Ok(())
+    }
+
+    fn make(self: &Rc<Self>, raft: &dyn Engine, listed: &Region, seat: u64) -> storage::Result<()> {
+        let (region, id) = (RegionId(listed.id), self.id);
+        tracing::info!(target: "sim", "{id} makes Region {region}, with seat {seat}");
+        life::begin(raft, region, seat)?;
+        self.node().kv.remove(&region);
+        let first = first_descriptor(listed, id, seat, &self.root_members());
+        let engines = self.node().engines(region, self.scene.options.sabotage);
+        life::make(&engines, &first, seat)?;
+        self.open(region, seat)
+    }
+
+    /// Also deletes what a crash has left.
+    fn delete(
+        &self,
+        raft: &dyn Engine,
+        map: &Map,
+        region: RegionId,
+        Record { life, seat }: Record,
+    ) -> storage::Result<()> {
+        if let Some(machine) = self.machine(region) {
+            tracing::info!(target: "sim", "{} deletes Region {region}, with seat {seat}", self.id);
+            if map.has(region) {
+                self.scene.check_deletion(region, self.id, seat);
+            }
+            self.stir(region, |peer, _| peer.stop());
+            machine.outstanding().forget();
+            self.replicas.borrow_mut().remove(&region);
+            self.kept.borrow_mut().alive.remove(&region);
+        }
+        if life != Life::Ended {
+            life::end(raft, region, seat)?;
+        }
+        if self.node().kv.contains_key(&region) {
+            life::delete_log(raft, region)?;
+            self.node().kv.remove(&region);
+        }
+        Ok(())
+    }
+
+    /// Counts a new replica that is no founder. The Store had the record `before`.
+    fn count_seat(&self, map: &Map, region: RegionId, before: Option<Record>) {
+        let seat = map.placement(region).and_then(|it| it.seat_of(self.id));
+        let is_empty = self.members(region).is_some_and(|it| it.list.is_empty());
+        if let Some(seat) = seat.filter(|_| is_empty) {
+            let mut summary = self.scene.summary.borrow_mut();
+            summary.seats += 1;
+            summary.replacements += u64::from(seat.reason() == Reason::Lost);
+            summary.returns += u64::from(before.is_some_and(|it| it.life == Life::Ended));
+        }
+    }
+}
+
+async fn until_ended(mut alive: watch::Receiver<()>, duty: impl Future) {
+    tokio::select! {
+        biased;
+        _ = alive.changed() => {}
+        _ = duty => {}
+    }
+}

@@ -1,0 +1,199 @@
+//! Placed clusters of hundreds of Stores, with the server's default timing.
+//!
+//! Every entry of the Root is executed by every Store, so sharding 1,000 Stores step by step would take hours. The balancer therefore
+//! runs on one map first, and the Stores start on disks that hold its result. They count as admitted, and Store 1 campaigns first.
+
+use std::rc::Rc;
+use std::sync::Arc;
+use std::time::Duration;
+
+use prost::Message;
+use server::raftstore::{Member, Members, Status};
+use server::server::first_descriptor;
+use server::sharding::{balancer, placement};
+use storage::engine::{Durability, Engines, WriteBatch};
+use storage::ids::{FIRST_REGION, RegionId, SLOT_COUNT, StoreId};
+use storage::keys;
+use storage::peer_storage::life;
+use storage::proto::shard::step::Action;
+use storage::proto::shard::{Decision, ShardState};
+use storage::proto::store::FoundingState;
+use storage::shard::Shard;
+
+use super::balancing::action_of;
+use super::meter::timed;
+use super::placed::Placing;
+use super::scene::Scene;
+use super::world::ShardedWorld;
+use crate::sim::node::{Node, Timing};
+use crate::sim::{Options, Sabotage};
+
+/// The server's defaults.
+const TIMING: Timing = Timing {
+    tick_ms: 10,
+    heartbeat_ticks: 5,
+    loyalty_ticks: 25,
+    election_ticks: 50,
+};
+
+const PLACING: Placing = Placing {
+    replicas: 3,
+    zones: 0,
+    replace_after_ms: 100,
+};
+
+/// The name of the system record that holds a [`ShardState`].
+const SHARD_RECORD: &[u8] = b"m";
+
+/// The map at which the balancer rests, with one Region for each Store and three copies.
+pub struct Layout {
+    /// The decisions that led to it.
+    pub decisions: u32,
+    /// Their CPU time.
+    pub cpu: Duration,
+    root: Shard,
+    members: Arc<Members>,
+}
+
+impl Layout {
+    /// Turns sharding on, and executes the balancer's tasks until it has none. Every move succeeds at once.
+    pub fn plan(stores: u64) -> Self {
+        let ids = || (1..=stores).map(StoreId);
+        let status = Status {
+            members: Arc::new(Members {
+                list: ids().map(voter).collect(),
+                ..Members::default()
+            }),
+            ..Status::default()
+        };
+        let mut layout = Self {
+            decisions: 0,
+            cpu: Duration::ZERO,
+            root: Shard::new(FIRST_REGION),
+            members: Arc::clone(&status.members),
+        };
+        layout.execute(&Action::TurnOn(1));
+        layout.execute(&Action::Replicas(PLACING.replicas));
+        let nodes = ids().map(|id| (id, PLACING.node(id))).collect();
+        let regions = balancer::wanted_regions(&layout.root, stores as usize, 0);
+        loop {
+            let (task, cpu) = timed(|| placement::next_step(&layout.root, &nodes, regions, 0));
+            (layout.decisions, layout.cpu) = (layout.decisions + 1, layout.cpu + cpu);
+            let Some(task) = task else {
+                return layout;
+            };
+            layout.execute(&action_of(task, &status, SLOT_COUNT.into()));
+        }
+    }
+
+    fn execute(&mut self, action: &Action) {
+        let root = &mut self.root;
+        assert!(
+            root.change_map(action, root.map().revision, 0),
+            "{action:?} counts"
+        );
+        if let Some(plan) = root.map().moves.first().cloned() {
+            assert!(
+                root.begin(&plan) && root.hold(plan.id) && root.commit(plan.id),
+                "the Root gives its slots away"
+            );
+            self.execute(&Action::Finish(Decision {
+                id: plan.id,
+                is_committed: true,
+                at_ms: 0,
+            }));
+        }
+    }
+
+    /// Writes the Root, and the Regions in which a Store has a seat.
+    fn write(&self, node: &mut Node) -> storage::Result<()> {
+        node.bootstrap(Sabotage::None)?;
+        let root = node.engines(FIRST_REGION, Sabotage::None);
+        let admitted = FoundingState {
+            admitted: true,
+            ..FoundingState::default()
+        };
+        let mut batch = WriteBatch::new();
+        batch.put(keys::founding_state(), admitted.encode_to_vec());
+        root.raft.write(batch, Durability::Synced)?;
+        write_state(&root, FIRST_REGION, &self.root.to_state())?;
+        for listed in &self.root.map().regions {
+            let region = RegionId(listed.id);
+            if let Some(seat) = self.root.map().seat_id(region, node.store) {
+                let engines = node.engines(region, Sabotage::None);
+                let first = first_descriptor(listed, node.store, seat, &self.members);
+                life::make(&engines, &first, seat)?;
+                write_state(&engines, region, &self.state_of(region))?;
+            }
+        }
+        Ok(())
+    }
+
+    /// The state of a Region that has got its slots and the catalog.
+    fn state_of(&self, region: RegionId) -> ShardState {
+        let mut owners = self.root.owners().ranges().to_vec();
+        owners.retain(|it| it.region == region.get());
+        let last_move = owners.iter().map(|it| it.version).max().unwrap_or(0);
+        ShardState {
+            is_sharded: true,
+            owners,
+            last_move,
+            last_commit: last_move,
+            catalog: self.root.catalog(),
+            ..ShardState::default()
+        }
+    }
+}
+
+impl ShardedWorld {
+    /// Starts all Stores of a layout, and waits until each Region has the leader that the map names. Then it writes some keys.
+    pub fn laid_out(layout: &Layout) -> Self {
+        let options = Options {
+            stores: layout.members.list.len() as u64,
+            ..Options::new(0)
+        };
+        let mut scene = Scene::new(options, Some(PLACING));
+        scene.look_ms = 50..100;
+        for id in scene.ids() {
+            let node = scene.node(id);
+            let mut node = node.borrow_mut();
+            node.timing = TIMING;
+            if id == StoreId(1) {
+                node.timing.election_ticks = TIMING.loyalty_ticks;
+            }
+            layout.write(&mut node).expect("the disks work");
+        }
+        let world = Self {
+            scene: Rc::new(scene),
+        };
+        world.restart_all();
+        assert!(
+            *world.scene.running()[0].root() == layout.root,
+            "the Root has the layout"
+        );
+        world.until_rest();
+        world.write_fixed_keys();
+        world
+    }
+}
+
+fn voter(store: StoreId) -> Member {
+    Member {
+        store,
+        host: String::new(),
+        port: 0,
+        tls_port: 0,
+        bus_port: 0,
+        voter: true,
+        seat: 0,
+    }
+}
+
+fn write_state(engines: &Engines, region: RegionId, state: &ShardState) -> storage::Result<()> {
+    let mut batch = WriteBatch::new();
+    batch.put(
+        keys::system_record(region, SHARD_RECORD),
+        state.encode_to_vec(),
+    );
+    engines.kv.write(batch, Durability::Synced)
+}

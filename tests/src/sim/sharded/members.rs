@@ -1,0 +1,126 @@
+//! How the members and the leaders of Regions follow the Root's map. [`follow_root`] and [`leaders`] decide. A new Store asks to be added.
+
+use std::rc::Rc;
+
+use server::cluster::follow_root::{self, Next};
+use server::raftstore::Status;
+use server::region::segment::Segment;
+use server::route::step_request;
+use server::sharding::leaders;
+use storage::ids::{FIRST_REGION, RegionId};
+use storage::proto::command::{MemberAction, MemberStep, MembershipChange, Request};
+use storage::proto::shard::step::Action;
+use storage::proto::shard::{Empty, Leaving};
+use storage::proto::store::StoreAddress;
+
+use super::store::Store;
+
+/// A transfer that fails costs the lease, so the next one waits.
+const TRANSFER_PAUSE_NS: u64 = 300_000_000;
+
+impl Store {
+    /// The duties of a Region's leader. Runs as long as the replica.
+    pub(super) async fn lead(self: Rc<Self>, region: RegionId) -> Option<()> {
+        let mut next_transfer_ns = 0;
+        loop {
+            self.scene.until_next_look().await;
+            if !self.leads(region) {
+                continue;
+            }
+            let (status, root) = (self.look(region, |it| it.peer.status())?, self.root());
+            let (map, now_ns) = (root.map(), self.now().monotonic_ns);
+            let may_hand_over = || map.is_wanted && !map.is_paused && map.is_free(region);
+            if let Some(step) = self.next_for_members(&status) {
+                self.take(&status, step).await;
+            } else if let Some(to) = leaders::named_successor(map, &status)
+                && may_hand_over()
+                && now_ns >= next_transfer_ns
+            {
+                self.stir(region, |peer, now| peer.transfer_leader_to(to, now));
+                next_transfer_ns = now_ns + TRANSFER_PAUSE_NS;
+            }
+            if map.placement(region).is_some() {
+                self.send_catalog(region).await;
+            }
+        }
+    }
+
+    fn next_for_members(&self, status: &Status) -> Option<Next> {
+        follow_root::next_step(&self.root(), status, |region| self.members(region))
+    }
+
+    /// Takes a step, if it is still right when this Store has caught up. Unlike the server, it gives a removal up at once.
+    async fn take(self: &Rc<Self>, status: &Status, step: Next) -> Option<()> {
+        let region = status.region;
+        if let (FIRST_REGION, Next::Remove(_)) = (region, step) {
+            for other in self.regions().split_off(1) {
+                if self.look(other, |it| it.seat)? == 0 {
+                    self.barrier(other).await.ok()?;
+                    self.save(other).await?;
+                }
+            }
+        }
+        self.barrier(FIRST_REGION).await.ok()?;
+        self.next_for_members(status).filter(|it| *it == step)?;
+        tracing::info!(target: "sim", "{} leads Region {region}: {step:?}", self.id);
+        let request = match step {
+            Next::Add(store, seat) => {
+                follow_root::change_request(status, MemberAction::AddLearner, store, seat)
+            }
+            Next::Remove(store) => {
+                follow_root::change_request(status, MemberAction::Remove, store, 0)
+            }
+            Next::Seated(seat) => return self.report(status, Action::Seated(seat)).await,
+            Next::Unseated(seat) => return self.report(status, Action::Unseated(seat)).await,
+            Next::HandOver(to) => {
+                return self.stir(region, |peer, now| peer.transfer_leader_to(to, now));
+            }
+            Next::Finish(store) | Next::GiveUp(store) => {
+                let over = Leaving {
+                    store: store.get(),
+                    is_over: true,
+                };
+                step_request(FIRST_REGION, Action::Leaving(over), 0)
+            }
+        };
+        self.propose(region, request).await.ok().map(drop)
+    }
+
+    /// Tells the Root of a change of members, once that is synced and in a checkpoint.
+    async fn report(self: &Rc<Self>, status: &Status, news: Action) -> Option<()> {
+        let look = Request {
+            made_for: Some(Box::new(status.leadership().made_for(true))),
+            ..step_request(status.region, Action::Look(Empty {}), 0)
+        };
+        self.propose(status.region, look).await.ok()?;
+        self.save(status.region).await?;
+        self.step(FIRST_REGION, news, 0).await.map(drop)
+    }
+
+    /// A Store that knows no members asks any other one to add it, until its first snapshot is there.
+    pub(super) async fn join(self: Rc<Self>) {
+        let step = MemberStep {
+            action: MemberAction::AddLearner.into(),
+            store: Some(StoreAddress {
+                store_id: self.id.get(),
+                host: format!("store-{}", self.id),
+                port: 6379,
+                bus_port: 16379,
+                tls_port: 0,
+            }),
+            seat: 0,
+        };
+        let segment = Segment::step(Request {
+            membership: Some(Box::new(MembershipChange { steps: vec![step] })),
+            ..Request::default()
+        });
+        while self.root_members().list.is_empty() {
+            let (ids, segment) = (self.scene.ids(), segment.clone());
+            let other = ids[self.scene.any(0..ids.len() as u64) as usize];
+            let add = async move |other: Rc<Self>| other.run_in(FIRST_REGION, &segment).await;
+            // The snapshot tells whether it has worked.
+            let _ = self.call(other, add).await;
+            self.scene.rest_ms(50..150).await;
+        }
+    }
+}

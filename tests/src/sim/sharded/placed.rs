@@ -1,0 +1,161 @@
+//! The verbs of a world whose Regions have seats, and whose Stores come and go.
+
+use std::rc::Rc;
+
+use server::sharding::placement::{Health, Node};
+use storage::dataset::slot_of;
+use storage::ids::{FIRST_REGION, RegionId, StoreId};
+use storage::proto::shard::step::Action;
+use storage::proto::shard::{Placement, Reseat};
+
+use super::scene::Scene;
+use super::store::Store;
+use super::world::ShardedWorld;
+use crate::sim::client::key_name;
+use crate::sim::{Client, Options, Outcome};
+
+/// The settings of a placed cluster.
+#[derive(Clone, Copy, Debug)]
+pub struct Placing {
+    /// `shard-replicas` at first.
+    pub replicas: u32,
+    /// The Stores take turns in this number of zones. 0: they have none.
+    pub zones: u64,
+    /// `shard-replace-after`.
+    pub replace_after_ms: u64,
+}
+
+impl Placing {
+    /// A Store that answers, as the balancer sees it.
+    pub(super) fn node(self, store: StoreId) -> Node {
+        let zone = store.get().checked_rem(self.zones);
+        Node {
+            zone: zone.map(|it| it.to_string()).unwrap_or_default(),
+            health: Health::Up,
+        }
+    }
+}
+
+impl ShardedWorld {
+    /// Like [`Self::new`], but the Regions get seats once the cluster is sharded. It takes no cuts.
+    pub fn placed(options: Options, placing: Placing) -> Self {
+        Self::found(Scene::new(options, Some(placing)))
+    }
+
+    /// Starts a new Store, which asks to be added.
+    pub(super) fn add_store(&self) {
+        self.scene.start(self.scene.add_node(Vec::new()));
+        self.scene.summary.borrow_mut().joined += 1;
+    }
+
+    /// Stops for good the Stores whose removal is over, as an operator does.
+    pub(super) fn retire_removed(&self) {
+        let Some(leader) = self.leader(FIRST_REGION.get()).map(|id| self.store(id)) else {
+            return;
+        };
+        // Otherwise the members may be newer than the map.
+        let has_executed_all = leader.look(FIRST_REGION, |it| {
+            it.peer.applied() == it.peer.storage().last_index()
+        });
+        let (members, root) = (leader.root_members(), leader.root());
+        for id in self.scene.ids() {
+            if has_executed_all == Some(true)
+                && id < members.next_store
+                && members.excludes(id)
+                && !root.map().leaving.contains(&id.get())
+            {
+                self.scene.remove_node(id);
+                self.scene.summary.borrow_mut().removed += 1;
+            }
+        }
+    }
+
+    /// The power of a Store fails. Waits until other Stores have all its seats. It is back when the cluster comes to rest.
+    pub fn lose(&self, store: u64) {
+        self.crash(store);
+        let has_seat = |it: &Placement| it.seat_of(StoreId(store)).is_some();
+        let witness = Rc::clone(&self.scene.running()[0]);
+        let mut looked_at = None;
+        self.run_until("a Store is replaced", || {
+            let root = witness.root();
+            looked_at.replace(root.map().revision) != Some(root.map().revision)
+                && !root.map().placements.values().any(has_seat)
+        });
+    }
+
+    /// The Region that has a register.
+    pub fn region_of(&self, key: u8) -> u64 {
+        let slot = slot_of(key_name(key).as_bytes());
+        self.scene.running()[0].root().owners().of(slot).region
+    }
+
+    /// The Stores that have a replica of a Region.
+    pub fn stores_with(&self, region: u64) -> Vec<u64> {
+        let mut stores = self.scene.running();
+        stores.retain(|it| it.machine(RegionId(region)).is_some());
+        stores.iter().map(|it| it.id.get()).collect()
+    }
+
+    /// Lists a seat for the Store `to` in the place of `from`, as the balancer would. Waits until the Root has executed that.
+    pub fn reseat(&self, region: u64, from: u64, to: u64) {
+        let action = Action::Reseat(Reseat {
+            region,
+            from,
+            to,
+            reason: 0,
+        });
+        // It counts once the last change of this Region is over.
+        self.complete(async move |store| {
+            loop {
+                let revision = store.root().map().revision;
+                match store
+                    .step_once(FIRST_REGION, action.clone(), revision)
+                    .await
+                {
+                    Some(outcome) if outcome.has_counted => return,
+                    _ => store.scene.until_next_look().await,
+                }
+            }
+        });
+    }
+
+    /// Lets a Store lead a Region.
+    pub fn hand_over(&self, region: u64, to: u64) {
+        self.store(self.leader(region).expect("a leader"))
+            .stir(RegionId(region), |peer, now| {
+                peer.transfer_leader_to(StoreId(to), now)
+            });
+        self.run_until("a transfer", || self.leader(region) == Some(to));
+    }
+
+    /// Nothing gets through between a Store and these others, until the cluster comes to rest.
+    pub fn separate(&self, store: u64, others: &[u64]) {
+        let mut network = self.scene.network.borrow_mut();
+        for other in others {
+            network.cut(StoreId(store), StoreId(*other));
+            network.cut(StoreId(*other), StoreId(store));
+        }
+    }
+
+    /// A Store stands still while `meanwhile` runs, which must take less than `ms`. Lets the rest of that time pass.
+    pub fn freeze(&self, store: u64, ms: u64, meanwhile: impl FnOnce()) {
+        let (tasks, process) = (&self.scene.tasks, &self.store(store).process);
+        process
+            .paused_until_ns
+            .set(tasks.time_ns() + ms * 1_000_000);
+        meanwhile();
+        let left_ns = process.paused_until_ns.get().checked_sub(tasks.time_ns());
+        self.run_ms(left_ns.expect("the Store still stands still") / 1_000_000);
+    }
+
+    /// GET of a register, by a client of this Store.
+    pub fn read_at(&self, store: u64, key: u8) -> Outcome {
+        self.complete_at(&self.store(store), async move |store| {
+            store.perform(key, Client::Read).await
+        })
+    }
+
+    fn store(&self, id: u64) -> Rc<Store> {
+        self.scene.store(StoreId(id)).expect("it runs")
+    }
+}

@@ -1,0 +1,219 @@
+//! When a cluster is at rest, and what must hold then. All Stores must run.
+
+use std::collections::{BTreeMap, BTreeSet};
+use std::rc::Rc;
+
+use server::machine::Machine;
+use server::sharding::{balancer, placement};
+use storage::ids::{FIRST_REGION, RegionId, SLOT_COUNT, StoreId};
+use storage::proto::shard::Map;
+use storage::shard::Shard;
+
+use super::checks::assert_counts_own_keys;
+use super::placed::Placing;
+use super::scene::Scene;
+use super::store::Store;
+
+const BALANCER_HAS_WORK: &str = "the balancer has work";
+
+/// The Stores that have a replica of each Region, ascending.
+type Holders = BTreeMap<RegionId, Vec<Rc<Store>>>;
+
+impl Scene {
+    fn holders(&self) -> Holders {
+        let mut holders = Holders::new();
+        for store in self.running() {
+            for region in store.regions() {
+                holders.entry(region).or_default().push(Rc::clone(&store));
+            }
+        }
+        holders
+    }
+
+    /// Why the cluster is not at rest yet.
+    pub(super) fn unrest(&self) -> Option<&'static str> {
+        let (root, ids) = (self.running()[0].root(), self.ids());
+        if root.is_sharded() && !root.map().is_balanced {
+            return Some(BALANCER_HAS_WORK);
+        }
+        let holders = self.holders();
+        if !root.map().region_ids().eq(holders.keys().copied()) {
+            return Some("the Stores have other Regions than the map");
+        }
+        let mut regions = holders.iter();
+        regions
+            .find_map(|(region, stores)| unrest_of(*region, stores, &root, &ids))
+            .or_else(|| self.unrest_of_placement(&root, self.placing?))
+    }
+
+    /// The map stays balanced until the Root's leader has noticed a change of the Stores.
+    fn unrest_of_placement(&self, root: &Shard, placing: Placing) -> Option<&'static str> {
+        let (map, ids) = (root.map(), self.ids());
+        let nodes = ids.iter().map(|id| (*id, placing.node(*id))).collect();
+        let regions = balancer::wanted_regions(root, ids.len(), 0);
+        let has_work = map.is_paused
+            || !map.leaving.is_empty()
+            || (map.is_wanted && map.replicas != self.replicas.get())
+            || placement::next_step(root, &nodes, regions, u64::MAX).is_some();
+        has_work.then_some(BALANCER_HAS_WORK)
+    }
+
+    /// Every slot has one owner, which the Root knows. Replicas are equal, and the balancer wants nothing more.
+    pub(super) fn check_rest(&self) {
+        let (stores, holders) = (self.running(), self.holders());
+        let (root, root_machine) = (stores[0].root(), stores[0].machine(FIRST_REGION));
+        let machines = |region: RegionId| {
+            holders[&region]
+                .iter()
+                .filter_map(move |it| it.machine(region))
+        };
+        assert_one_owner(holders.keys().filter_map(|region| machines(*region).next()));
+        let settings = |machine: &Machine| machine.dataset().read().settings().clone();
+        let state = |machine: &Machine| {
+            (
+                machine.dataset().read().digest().expect("a digest"),
+                machine.shard(),
+            )
+        };
+        for &region in holders.keys() {
+            let machine = machines(region).next().expect("a replica");
+            assert_eq!(
+                &root.owners().slots_of(region),
+                machine.shard().slots(),
+                "the Root is wrong about Region {region}"
+            );
+            assert_eq!(
+                Some(settings(&machine)),
+                root_machine.as_ref().map(settings),
+                "Region {region} has another catalog"
+            );
+            assert_counts_own_keys(&machine);
+            let first = state(&machine);
+            for other in machines(region).skip(1) {
+                assert_eq!(state(&other), first, "replicas of Region {region} differ");
+            }
+        }
+        let regions = balancer::wanted_regions(&root, stores.len(), 0);
+        assert_eq!(
+            balancer::next_step(&root, regions, u64::MAX, |_, _| 1),
+            None,
+            "the balancer does not rest"
+        );
+        if let Some(placing) = self.placing.filter(|_| root.map().is_placed()) {
+            self.check_spread(root.map(), &holders, placing);
+        }
+    }
+
+    /// Each Region has its number of copies, in as many zones as it can. Without zones, Stores differ by one at most in the Regions that
+    /// they have and lead. It looks at the replicas, not at the seats.
+    fn check_spread(&self, map: &Map, holders: &Holders, placing: Placing) {
+        let ids = self.ids();
+        let zones = |stores: &[StoreId]| {
+            let zones = stores.iter().map(|it| placing.node(*it).zone);
+            zones.collect::<BTreeSet<_>>().len()
+        };
+        let (copies, all_zones) = (ids.len().min(self.replicas.get() as usize), zones(&ids));
+        let mut had: BTreeMap<_, _> = ids.iter().map(|id| (*id, 0)).collect();
+        let mut led = had.clone();
+        for (&region, stores) in holders
+            .iter()
+            .filter(|(id, _)| map.placement(**id).is_some())
+        {
+            let ids: Vec<_> = stores.iter().map(|it| it.id).collect();
+            assert_eq!(ids.len(), copies, "the copies of Region {region}");
+            assert_eq!(
+                zones(&ids),
+                all_zones.min(copies),
+                "the zones of Region {region}"
+            );
+            for store in stores {
+                *had.entry(store.id).or_default() += 1;
+                *led.entry(store.id).or_default() += usize::from(store.leads(region));
+            }
+        }
+        for (what, counts) in [("seats", had), ("leaders", led)] {
+            let (least, most) = (counts.values().min(), counts.values().max());
+            assert!(
+                placing.zones > 0 || most.copied() <= least.map(|it| it + 1),
+                "the {what} are uneven: {counts:?}"
+            );
+        }
+    }
+}
+
+/// Why a Region that these `stores` have is not at rest yet. `all` are the Stores of the cluster.
+fn unrest_of(
+    region: RegionId,
+    stores: &[Rc<Store>],
+    root: &Shard,
+    all: &[StoreId],
+) -> Option<&'static str> {
+    let leads =
+        |store: &&Rc<Store>| store.look(region, |it| it.peer.leads_with_all()) == Some(true);
+    let Some(leader) = stores.iter().find(leads) else {
+        return Some("a Region has no leader");
+    };
+    let placement = root.map().placement(region);
+    let listed: BTreeSet<_> = match placement {
+        Some(placement) => placement
+            .seats
+            .iter()
+            .map(|it| (StoreId(it.store), it.id))
+            .collect(),
+        None => all.iter().map(|store| (*store, 0)).collect(),
+    };
+    let there = stores
+        .iter()
+        .filter_map(|store| store.look(region, |it| (store.id, it.seat)));
+    let (members, machine) = (leader.members(region)?, leader.machine(region)?);
+    let end = leader.look(region, |it| it.peer.storage().last_index());
+    let reasons = [
+        (
+            !there.eq(listed.iter().copied()),
+            "other Stores have a Region than the map lists",
+        ),
+        (
+            !members.list.iter().map(|it| (it.store, it.seat)).eq(listed)
+                || members.list.iter().any(|it| !it.voter),
+            "a Region has other voters than the map lists",
+        ),
+        (
+            placement.is_some_and(|it| !it.is_settled() || it.leader != leader.id.get()),
+            "a seat or the lead is yet to be handed over",
+        ),
+        (
+            stores
+                .iter()
+                .any(|store| store.look(region, |it| it.peer.applied()) != end),
+            "a replica is behind",
+        ),
+        (machine.shard().open().is_some(), "a move is open"),
+        (
+            machine.shard().catalog() != root.catalog(),
+            "a Region lacks the catalog",
+        ),
+        (
+            machine.dataset().read().has_leftovers(),
+            "keys are left over",
+        ),
+    ];
+    reasons
+        .into_iter()
+        .find_map(|(holds, reason)| holds.then_some(reason))
+}
+
+/// Every slot belongs to exactly one of these Regions.
+fn assert_one_owner(regions: impl Iterator<Item = Machine>) {
+    let mut owners = vec![None; SLOT_COUNT.into()];
+    for shard in regions.map(|it| it.shard()) {
+        for slot in shard.slots().iter() {
+            if let Some(other) = owners[usize::from(slot.get())].replace(shard.region()) {
+                panic!(
+                    "a slot has two owners: Regions {other} and {}",
+                    shard.region()
+                );
+            }
+        }
+    }
+    assert!(!owners.contains(&None), "a slot has no owner");
+}

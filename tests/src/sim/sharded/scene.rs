@@ -1,0 +1,181 @@
+//! What all Stores share: time, chance, the network, their machines, and the records of the checkers.
+
+use std::cell::{Cell, RefCell};
+use std::collections::{BTreeMap, BTreeSet};
+use std::ops::Range;
+use std::rc::Rc;
+use std::time::Duration;
+
+use rand::{Rng, SeedableRng};
+use rand_chacha::ChaCha8Rng;
+use storage::ids::{SLOT_COUNT, StoreId};
+
+use super::checks::{Record, Summary};
+use super::meter::Meter;
+use super::placed::Placing;
+use super::store::Store;
+use super::tasks::Tasks;
+use crate::sim::Options;
+use crate::sim::client::History;
+use crate::sim::network::{Network, Weather};
+use crate::sim::node::Node;
+use crate::sim::power::End;
+
+/// See the module's page.
+pub(super) struct Scene {
+    pub(super) options: Options,
+    /// `None` in a world without seats and without changes of members.
+    pub(super) placing: Option<Placing>,
+    /// `shard-replicas`, as it is set now.
+    pub(super) replicas: Cell<u32>,
+    pub(super) tasks: Tasks,
+    pub(super) network: RefCell<Network>,
+    pub(super) snapshots: tempfile::TempDir,
+    pub(super) history: RefCell<History>,
+    pub(super) record: RefCell<Record>,
+    pub(super) summary: RefCell<Summary>,
+    pub(super) meter: Meter,
+    /// Clients ask for things.
+    pub(super) has_load: Cell<bool>,
+    /// Clients take new registers after each accepted loss.
+    pub(super) first_register: Cell<u8>,
+    /// The most slots of a move.
+    pub(super) batch_slots: Cell<usize>,
+    /// Between two looks of a Store for work.
+    pub(super) look_ms: Range<u64>,
+    /// Stores that are down, and are not started with the others.
+    pub(super) absent: RefCell<BTreeSet<StoreId>>,
+    nodes: RefCell<BTreeMap<StoreId, Rc<RefCell<Node>>>>,
+    /// The greatest id that was ever given.
+    last_store: Cell<u64>,
+    /// Those that run.
+    stores: RefCell<BTreeMap<StoreId, Rc<Store>>>,
+    rng: RefCell<ChaCha8Rng>,
+}
+
+impl Scene {
+    /// With the empty disks of the founders. Nothing runs yet.
+    pub(super) fn new(options: Options, placing: Option<Placing>) -> Self {
+        let scene = Self {
+            options,
+            placing,
+            replicas: placing.map_or(0, |it| it.replicas).into(),
+            tasks: Tasks::default(),
+            network: Network::new(Weather::FAIR).into(),
+            snapshots: tempfile::tempdir().expect("a temporary directory"),
+            history: RefCell::default(),
+            record: RefCell::default(),
+            summary: RefCell::default(),
+            meter: Meter::default(),
+            has_load: false.into(),
+            first_register: 0.into(),
+            batch_slots: Cell::new(SLOT_COUNT.into()),
+            look_ms: 5..30,
+            absent: RefCell::default(),
+            nodes: RefCell::default(),
+            last_store: Cell::default(),
+            stores: RefCell::default(),
+            rng: ChaCha8Rng::seed_from_u64(options.seed).into(),
+        };
+        let founders: Vec<_> = (1..=options.stores).map(StoreId).collect();
+        for _ in &founders {
+            scene.add_node(founders.clone());
+        }
+        scene
+    }
+
+    pub(super) fn any(&self, range: Range<u64>) -> u64 {
+        self.rng.borrow_mut().random_range(range)
+    }
+
+    pub(super) async fn rest_ms(&self, ms: Range<u64>) {
+        self.tasks
+            .sleep(Duration::from_nanos(
+                self.any(ms.start * 1_000_000..ms.end * 1_000_000),
+            ))
+            .await;
+    }
+
+    pub(super) async fn until_next_look(&self) {
+        self.rest_ms(self.look_ms.clone()).await;
+    }
+
+    /// All Stores, whether they run or not.
+    pub(super) fn ids(&self) -> Vec<StoreId> {
+        self.nodes.borrow().keys().copied().collect()
+    }
+
+    pub(super) fn node(&self, id: StoreId) -> Rc<RefCell<Node>> {
+        Rc::clone(&self.nodes.borrow()[&id])
+    }
+
+    /// A machine with the next id. One that joins has no `founders`.
+    pub(super) fn add_node(&self, founders: Vec<StoreId>) -> StoreId {
+        self.last_store.set(self.last_store.get() + 1);
+        let id = StoreId(self.last_store.get());
+        let node = Node::new(
+            id,
+            founders,
+            self.options.log_retention_bytes,
+            self.options.durability,
+            &mut self.rng.borrow_mut(),
+        );
+        self.nodes.borrow_mut().insert(id, Rc::new(node.into()));
+        id
+    }
+
+    /// The Store stops for good.
+    pub(super) fn remove_node(&self, id: StoreId) {
+        self.end(id, &End::Killed);
+        self.nodes.borrow_mut().remove(&id);
+    }
+
+    pub(super) fn store(&self, id: StoreId) -> Option<Rc<Store>> {
+        self.stores.borrow().get(&id).cloned()
+    }
+
+    pub(super) fn running(&self) -> Vec<Rc<Store>> {
+        self.stores.borrow().values().cloned().collect()
+    }
+
+    /// When a message arrives: never, once or twice.
+    pub(super) fn delays(&self, from: StoreId, to: StoreId) -> impl Iterator<Item = Duration> {
+        self.network
+            .borrow()
+            .delays_ns(from, to, &mut self.rng.borrow_mut())
+            .into_iter()
+            .map(Duration::from_nanos)
+    }
+
+    /// Waits while a message is on a connection. `None` if that breaks.
+    pub(super) async fn travel(&self, from: StoreId, to: StoreId) -> Option<()> {
+        self.tasks.sleep(self.delays(from, to).next()?).await;
+        Some(())
+    }
+
+    pub(super) fn start(self: &Rc<Self>, id: StoreId) {
+        tracing::info!(target: "sim", "{id} starts");
+        let store = Store::start(self, id);
+        self.stores.borrow_mut().insert(id, store);
+    }
+
+    /// The Store stops at once, if it runs.
+    pub(super) fn end(&self, id: StoreId, end: &End) {
+        tracing::info!(target: "sim", "{id} ends: {end:?}");
+        if let Some(store) = self.stores.borrow_mut().remove(&id) {
+            store.process.has_ended.set(true);
+        }
+        self.tasks.sweep();
+        self.node(id)
+            .borrow_mut()
+            .end(end, &mut self.rng.borrow_mut());
+    }
+
+    /// Drops all Stores and tasks.
+    pub(super) fn clear(&self) {
+        for store in self.stores.take().values() {
+            store.process.has_ended.set(true);
+        }
+        self.tasks.sweep();
+    }
+}

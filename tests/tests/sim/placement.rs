@@ -1,0 +1,92 @@
+//! Placed clusters: swarms, a sabotage of the check of seats, and the cost of an idle Store.
+//!
+//! More seeds: `cargo run --release -p tests --example trials -- swarm --placed 100 1000` (first seed, number of seeds).
+
+use storage::proto::shard::step::Action;
+use tests::sim::sharded::{Layout, Placing, ShardedWorld, Summary, swarm};
+use tests::sim::{Options, Outcome, Sabotage};
+
+use super::sabotage::{NOT_LINEARIZABLE, assert_noticed};
+
+/// Seeds of an ordinary test run.
+const SEEDS: u64 = 4;
+
+const ROOT: u64 = 1;
+
+#[test]
+fn no_seed_breaks_a_promise() {
+    let sum: Summary = (0..SEEDS)
+        .map(|seed| swarm::run_placed(seed, Sabotage::None))
+        .sum();
+    assert!(
+        sum.acknowledged > SEEDS * 100 && sum.moved > SEEDS && sum.verdicts > 0,
+        "little got through: {sum:?}"
+    );
+    let changes = [sum.replacements, sum.returns, sum.joined, sum.removed];
+    assert!(
+        sum.seats > SEEDS && !changes.contains(&0),
+        "little happened: {sum:?}"
+    );
+}
+
+/// A leader stands still while its Region moves on. Then it reaches only a former follower, which has an empty Peer with a new seat.
+fn wake_a_former_leader(sabotage: Sabotage) {
+    let options = Options {
+        stores: 5,
+        sabotage,
+        ..Options::new(0)
+    };
+    let placing = Placing {
+        replicas: 3,
+        zones: 0,
+        replace_after_ms: 600_000,
+    };
+    let world = ShardedWorld::placed(options, placing);
+    assert!(world.order(Action::TurnOn(1)));
+    world.come_to_rest();
+    assert!(world.order(Action::Pause(true)));
+
+    let region = world.region_of(0);
+    let former = world.leader(region).expect("a leader");
+    let seated = world.stores_with(region);
+    let mut stores: Vec<_> = (1..=5).filter(|it| *it != former).collect();
+    stores.sort_by_key(|it| !seated.contains(it));
+    let [returning, staying, new, outside] = stores[..] else {
+        unreachable!("there are five Stores");
+    };
+    world.hand_over(ROOT, outside);
+    world.separate(former, &[staying, new, outside]);
+    world.freeze(former, 4_000, || {
+        world.reseat(region, returning, new);
+        world.run_ms(1_500);
+        assert!(!world.stores_with(region).contains(&returning));
+        assert_eq!(world.increment(0), Outcome::Number(1));
+        world.separate(returning, &[staying, new]);
+        world.reseat(region, former, returning);
+    });
+    assert!(world.stores_with(region).contains(&returning));
+    world.read_at(former, 0);
+    world.finish();
+}
+
+#[test]
+fn a_peer_that_ignores_seats_is_noticed() {
+    assert_noticed(
+        wake_a_former_leader,
+        Sabotage::IgnoreSeats,
+        NOT_LINEARIZABLE,
+    );
+}
+
+#[test]
+fn an_idle_store_has_no_more_messages_in_a_larger_cluster() {
+    let [small, large] = [4, 12].map(|stores| {
+        let world = ShardedWorld::laid_out(&Layout::plan(stores));
+        world.run_ms(1_000);
+        world.measure_idle(1).other.messages
+    });
+    assert!(
+        small > 0 && large < small + small / 10,
+        "{small} and {large}"
+    );
+}
