@@ -8,17 +8,19 @@
 //! ignored if its clock is not known yet, or its release does not report it. A node uses its own clock if that is within the error of the
 //! estimate, so that time does not jitter.
 //!
+//! Of more than [`TIMEKEEPERS`] voters, only those with the lowest ids count, and only the leader knows the other clocks.
+//!
 //! Each clock is stored as an offset from this node's monotonic clock. So setting the local wall clock does not move the others.
 
 use std::collections::BTreeMap;
 
-use raft::prelude::MessageType;
+use raft::prelude::{Message, MessageType};
 use storage::ids::PeerId;
 use storage::proto::command::ClockReading;
 
 use super::clock::Now;
 use super::membership::Members;
-use super::peer::{Peer, store_of};
+use super::peer::{Peer, peer_of, store_of};
 use super::time::Bounds;
 
 /// Clocks that are further apart are reported.
@@ -36,6 +38,9 @@ const ONE_WAY_MS: u64 = 1_000;
 
 /// By one part in so many two monotonic clocks may differ in speed, with room to spare.
 const DRIFT: u64 = 1_000;
+
+/// The most voters whose clocks count. Every heartbeat carries them.
+const TIMEKEEPERS: usize = 9;
 
 const MS: u64 = 1_000_000;
 
@@ -55,6 +60,14 @@ impl KnownClock {
     /// The error by now.
     fn error_ms(&self, monotonic_ms: u64) -> u64 {
         self.error_ms + monotonic_ms.saturating_sub(self.at_ms) / DRIFT
+    }
+
+    fn apart(&self, peer: PeerId, now: Now) -> ClockApart {
+        ClockApart {
+            peer,
+            ahead_ms: self.base_ms.saturating_sub(own_base_ms(now)),
+            error_ms: self.error_ms(now.monotonic_ns / MS),
+        }
     }
 }
 
@@ -94,6 +107,8 @@ pub(super) struct Clocks {
     /// As of the last look.
     seen: Vec<ClockApart>,
     next_look_ms: u64,
+    /// The voters whose clocks count.
+    timekeepers: Vec<u64>,
 }
 
 impl Clocks {
@@ -155,11 +170,18 @@ impl Clocks {
         }
     }
 
-    /// Who is no member any more has no clock.
-    fn retain(&mut self, members: &Members) {
-        let is_member = |peer: &PeerId| members.get(store_of(peer.get())).is_some();
-        self.known.retain(|peer, _| is_member(peer));
-        self.looks_apart.retain(|peer, _| is_member(peer));
+    /// Forgets the other clocks.
+    fn retain(&mut self, is_kept: impl Fn(PeerId) -> bool) {
+        self.known.retain(|peer, _| is_kept(*peer));
+        self.looks_apart.retain(|peer, _| is_kept(*peer));
+    }
+
+    /// The members have changed.
+    pub(super) fn on_members(&mut self, members: &Members) {
+        let voters = members.list.iter().filter(|it| it.voter);
+        self.timekeepers = voters.map(|it| peer_of(it.store)).collect();
+        self.timekeepers.sort_unstable();
+        self.timekeepers.truncate(TIMEKEEPERS);
     }
 
     /// How far the others are from the own one, as of the last second.
@@ -169,12 +191,17 @@ impl Clocks {
 
     /// How far each of the others is from the own one.
     fn apart(&self, now: Now) -> impl Iterator<Item = ClockApart> {
-        let (own_ms, monotonic_ms) = (own_base_ms(now), now.monotonic_ns / MS);
-        self.known.iter().map(move |(&peer, known)| ClockApart {
-            peer,
-            ahead_ms: known.base_ms.saturating_sub(own_ms),
-            error_ms: known.error_ms(monotonic_ms),
-        })
+        self.known
+            .iter()
+            .map(move |(&peer, known)| known.apart(peer, now))
+    }
+
+    /// The same of the timekeepers, and of the member that is told.
+    fn told_to(&self, member: u64, now: Now) -> Vec<ClockReading> {
+        let own = Some(&member).filter(|it| !self.timekeepers.contains(it));
+        let peers = self.timekeepers.iter().chain(own).map(|id| PeerId(*id));
+        let told = peers.filter_map(|peer| Some(self.known.get(&peer)?.apart(peer, now)));
+        told.map(ClockReading::from).collect()
     }
 
     /// Where the median of the voters' clocks lies, as far as it is known; `None` while no other one is.
@@ -249,17 +276,14 @@ pub(super) struct ClockReport<'a> {
 }
 
 impl Peer {
-    /// What a message of this kind tells of clocks: the own one, and those that a leader knows.
-    pub(super) fn told_clocks(&self, kind: MessageType, now: Now) -> (u64, Vec<ClockReading>) {
-        match kind {
+    /// What a message tells of clocks: the own one, and those that a leader knows.
+    pub(super) fn told_clocks(&self, message: &Message, now: Now) -> (u64, Vec<ClockReading>) {
+        match message.get_msg_type() {
             _ if !self.is_root() => (0, Vec::new()),
             MessageType::MsgAppend | MessageType::MsgAppendResponse | MessageType::MsgSnapshot => {
                 (0, Vec::new())
             }
-            MessageType::MsgHeartbeat => {
-                let readings = self.clocks.apart(now).map(ClockReading::from);
-                (now.wall_ms, readings.collect())
-            }
+            MessageType::MsgHeartbeat => (now.wall_ms, self.clocks.told_to(message.to, now)),
             _ => (now.wall_ms, Vec::new()),
         }
     }
@@ -284,8 +308,21 @@ impl Peer {
         self.follow_clocks(now);
     }
 
+    /// A follower hears only of its leader's clock, and of the timekeepers'.
+    fn forget_stale_clocks(&mut self) {
+        let (members, leader) = (&self.members, self.leader_store());
+        let (is_leader, timekeepers) = (self.is_leader(), self.clocks.timekeepers.clone());
+        self.clocks.retain(|peer| {
+            let store = store_of(peer.get());
+            (is_leader || leader == Some(store) || timekeepers.contains(&peer.get()))
+                && members.get(store).is_some()
+        });
+    }
+
     fn follow_clocks(&mut self, now: Now) {
-        let median = self.clocks.median(&self.voters(), self.config.peer, now);
+        let median = self
+            .clocks
+            .median(&self.clocks.timekeepers, self.config.peer, now);
         self.time.bound(median);
         self.time.steer(now);
     }
@@ -296,9 +333,8 @@ impl Peer {
             return;
         }
         let me = self.config.peer;
-        // Not at every tick: it searches the members for each clock. The median takes only the voters anyway.
         if self.clocks.is_look_due(now) {
-            self.clocks.retain(&self.members);
+            self.forget_stale_clocks();
         }
         self.follow_clocks(now);
         for clock in self.clocks.look(now) {

@@ -130,6 +130,11 @@ impl Election {
         }
     }
 
+    /// False if [`Self::is_due`] certainly is.
+    pub(super) fn has_reason(&self) -> bool {
+        self.reason.is_some()
+    }
+
     /// Whether to campaign now, out of turn, as one of `voters`. Raft campaigns by itself when the time-out of
     /// [`Election::timeout_ticks`] has passed.
     pub(super) fn is_due(&self, config: &PeerConfig, voters: &[u64], now: Moment) -> bool {

@@ -512,6 +512,7 @@ impl Peer {
     /// The configuration in force is another one, or has been read.
     pub(super) fn note_members(&mut self) {
         self.members = Arc::new(Members::of(self.raw.store().region(), &self.conf_state()));
+        self.clocks.on_members(&self.members);
     }
 
     /// Who belongs to the Region.

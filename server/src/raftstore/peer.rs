@@ -432,7 +432,11 @@ impl Peer {
             }
         }
         self.heed_arrival(&inner, message.arrival, now);
-        self.heed_roster(&inner, &message.roster, message.is_stopping);
+        self.heed_roster(
+            &inner,
+            (&message.roster, message.roster_digest),
+            message.is_stopping,
+        );
         if self.raw.step(inner).is_err() {
             return Step::Ignored("refused by Raft");
         }
@@ -501,6 +505,7 @@ impl Peer {
     /// The last message to this Store could not be delivered.
     pub fn report_unreachable(&mut self, store: StoreId) {
         self.raw.report_unreachable(peer_of(store));
+        self.roster.on_unreachable(store);
         if let Some(lagging) = self.catch_ups.get_mut(&store) {
             lagging.is_lost = true;
         }
@@ -531,7 +536,7 @@ impl Peer {
     fn campaign_if_due(&mut self, now: Now) {
         self.election.tick();
         let raft = &self.raw.raft;
-        if raft.state == StateRole::Leader || !raft.promotable() {
+        if raft.state == StateRole::Leader || !raft.promotable() || !self.election.has_reason() {
             return;
         }
         let moment = Moment {

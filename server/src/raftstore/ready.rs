@@ -120,6 +120,14 @@ fn report_full_disk() {
     );
 }
 
+/// What all heartbeats of one Ready tell alike. Each figure looks at all members, so it is made once.
+#[derive(Clone, Copy, Default)]
+struct Beat {
+    round_trip_us: u64,
+    majority_synced: LogIndex,
+    all_synced: LogIndex,
+}
+
 impl Peer {
     /// Handles one Ready; false if there was none, or the disk has no room for it: then the next calls try it again. What is asked
     /// and answered about the founding leaves first.
@@ -165,9 +173,7 @@ impl Peer {
         let mut ready = self.raw.ready();
         // A leader's messages may leave before its own fsync: its vote for an entry is counted only after
         // `advance_append` (Raft thesis, section 10.2.1). Raft keeps everybody else's in `persisted_messages`.
-        for message in ready.take_messages() {
-            self.send(message, now, out);
-        }
+        self.send_all(ready.take_messages(), now, out);
         self.on_read_states(ready.take_read_states());
         // These were persisted by an earlier Ready and committed since: they need not wait for this one's fsync.
         self.hand_over(ready.take_committed_entries(), now, out)?;
@@ -246,9 +252,7 @@ impl Peer {
             out.reopen()?;
         }
         // Only now: an acknowledgement or a vote must not leave before what it promises is on the disk.
-        for message in ready.take_persisted_messages() {
-            self.send(message, now, out);
-        }
+        self.send_all(ready.take_persisted_messages(), now, out);
         // Raft has heard of another leader or term since, or this leader has executed its own removal and still has messages to send.
         // What follows comes with the next Ready.
         if waited || (!self.is_leader() && !self.raw.raft.msgs.is_empty()) {
@@ -257,9 +261,7 @@ impl Peer {
             self.raw.on_persist_ready(number);
         } else {
             let mut light = self.raw.advance_append(ready);
-            for message in light.take_messages() {
-                self.send(message, now, out);
-            }
+            self.send_all(light.take_messages(), now, out);
             self.hand_over(light.take_committed_entries(), now, out)?;
         }
         if installs {
@@ -282,28 +284,41 @@ impl Peer {
         self.publish_lease(now);
     }
 
-    fn send(&mut self, message: Message, now: Now, out: &mut dyn Outbox) {
+    fn send_all(&mut self, messages: Vec<Message>, now: Now, out: &mut dyn Outbox) {
+        let is_beat = |message: &Message| message.get_msg_type() == MessageType::MsgHeartbeat;
+        let beat = messages.iter().any(is_beat).then(|| self.beat());
+        for message in messages {
+            let beat = beat.filter(|_| is_beat(&message));
+            self.send(message, beat, now, out);
+        }
+    }
+
+    fn beat(&self) -> Beat {
+        let measured_us = self.election.round_trip_us(&self.voters());
+        Beat {
+            round_trip_us: measured_us.max(self.large.round_trip_us()),
+            majority_synced: self.majority_synced(),
+            all_synced: self.all_synced(),
+        }
+    }
+
+    /// `beat` comes with a heartbeat.
+    fn send(&mut self, message: Message, beat: Option<Beat>, now: Now, out: &mut dyn Outbox) {
         let to_store = store_of(message.to);
         let (probe_ns, probe_echo_ns) = self.stamps(&message, now);
-        let (wall_ms, clocks) = self.told_clocks(message.get_msg_type(), now);
+        let (wall_ms, clocks) = self.told_clocks(&message, now);
         let snapshot = (message.get_msg_type() == MessageType::MsgSnapshot)
             .then(|| LogIndex(message.get_snapshot().get_metadata().index));
-        let beats = message.get_msg_type() == MessageType::MsgHeartbeat;
+        let (beats, beat) = (beat.is_some(), beat.unwrap_or_default());
         let from_address = beats.then(|| self.own_address().cloned()).flatten();
-        let round_trip_us = match beats {
-            true => {
-                let measured_us = self.election.round_trip_us(&self.voters());
-                measured_us.max(self.large.round_trip_us())
-            }
-            false => 0,
-        };
         let answers = message.get_msg_type() == MessageType::MsgHeartbeatResponse;
         let (checked_index, checked_digest) = if answers { self.found() } else { (0, 0) };
-        let (synced_index, sync_wanted_index) = self.synced_stamps(message.get_msg_type());
+        let (synced_index, sync_wanted_index) =
+            self.synced_stamps(message.get_msg_type(), beat.majority_synced);
         let (gap, log_end) = self.gap_stamps(&message);
         self.heed_answer(&message);
         self.listeners.heed(&message);
-        let roster = self.roster.sent_with(message.get_msg_type());
+        let (roster, roster_digest) = self.roster.sent_with(&message);
         let is_response = RESPONSES.contains(&message.get_msg_type());
         let mut envelope = RaftMessage {
             arrival: self.transfers.told(message.get_msg_type()),
@@ -318,7 +333,7 @@ impl Peer {
             probe_ns,
             probe_echo_ns,
             from_address,
-            round_trip_us,
+            round_trip_us: beat.round_trip_us,
             leader_priority: self.told_priority(),
             checked_index,
             checked_digest,
@@ -327,11 +342,12 @@ impl Peer {
             has_listeners: answers && self.listeners.are_here,
             disk_low: answers && self.disks.own_room() < DiskRoom::Enough,
             synced_index: synced_index.get(),
-            all_synced_index: if beats { self.all_synced().get() } else { 0 },
+            all_synced_index: beat.all_synced.get(),
             sync_wanted_index: sync_wanted_index.get(),
             gap,
             log_end,
             roster,
+            roster_digest,
             is_stopping: self.roster.is_stopping,
             ..self.envelope(peer_of(to_store))
         };

@@ -1,5 +1,5 @@
-//! The roster: the members to which clients may be sent. The leader keeps it and sends it with every heartbeat, so all Stores tell clients
-//! the same (`services::members`).
+//! The roster: the members to which clients may be sent. The leader keeps it and sends it with its heartbeats, so all Stores tell clients
+//! the same (`services::members`). It leaves the roster out for a member that has answered with its digest.
 //!
 //! | a member | on the roster |
 //! |---|---|
@@ -13,7 +13,7 @@
 //!
 //! Nothing here matters for safety. The leader also goes by it when it chooses a successor, and when it refuses a removal.
 
-use std::collections::BTreeSet;
+use std::collections::{BTreeMap, BTreeSet};
 
 use raft::ProgressState;
 use raft::eraftpb::{Message, MessageType};
@@ -25,6 +25,10 @@ use super::peer::{Peer, peer_of, store_of};
 #[derive(Debug, Default)]
 pub(super) struct Roster {
     stores: BTreeSet<StoreId>,
+    /// Of `stores`; 0 if there are none.
+    digest: u64,
+    /// On a leader: the digest with which each member has answered last.
+    digests: BTreeMap<StoreId, u64>,
     /// The leader that sent it.
     sender: Option<StoreId>,
     /// This Store stops.
@@ -38,10 +42,14 @@ impl Roster {
     }
 
     fn set(&mut self, store: StoreId, serves: bool) {
-        self.has_changed |= match serves {
+        let changes = match serves {
             true => self.stores.insert(store),
             false => self.stores.remove(&store),
         };
+        if changes {
+            self.digest ^= digest_of(store);
+            self.has_changed = true;
+        }
     }
 
     /// This Peer asks for votes because it hears no leader.
@@ -54,25 +62,38 @@ impl Roster {
     /// This Peer leads from now on.
     pub(super) fn on_lead(&mut self, own: StoreId) {
         self.sender = None;
+        self.digests.clear();
         self.set(own, !self.is_stopping);
     }
 
-    /// What a message of this kind carries.
-    pub(super) fn sent_with(&self, kind: MessageType) -> Vec<u64> {
-        match carries_roster(kind) {
-            true => self.stores.iter().map(|store| store.get()).collect(),
-            false => Vec::new(),
+    /// A message to this Store was lost. It may start again, with an empty roster.
+    pub(super) fn on_unreachable(&mut self, store: StoreId) {
+        self.digests.remove(&store);
+    }
+
+    /// What a message carries: the roster or its digest.
+    pub(super) fn sent_with(&self, message: &Message) -> (Vec<u64>, u64) {
+        let is_known = || self.digests.get(&store_of(message.to)) == Some(&self.digest);
+        match message.get_msg_type() {
+            MessageType::MsgHeartbeatResponse => (Vec::new(), self.digest),
+            MessageType::MsgHeartbeat if is_known() => (Vec::new(), self.digest),
+            kind if carries_roster(kind) => (self.stores.iter().map(|it| it.get()).collect(), 0),
+            _ => (Vec::new(), 0),
         }
     }
 
-    fn replace(&mut self, sender: StoreId, ids: &[u64]) {
-        self.sender = Some(sender);
+    fn replace(&mut self, ids: &[u64]) {
         let stores = || ids.iter().map(|&id| StoreId(id));
         if !self.stores.iter().copied().eq(stores()) {
             self.stores = stores().collect();
+            self.digest = stores().fold(0, |digest, store| digest ^ digest_of(store));
             self.has_changed = true;
         }
     }
+}
+
+fn digest_of(store: StoreId) -> u64 {
+    storage::random::next(&mut store.get())
 }
 
 /// A leader that hands over sends it too, so its successor knows at once whether it stops.
@@ -93,14 +114,24 @@ impl Peer {
     }
 
     /// Takes note of a message and of what came with it. Call it before Raft sees the message, which may begin another term.
-    pub(super) fn heed_roster(&mut self, message: &Message, roster: &[u64], is_stopping: bool) {
+    pub(super) fn heed_roster(
+        &mut self,
+        message: &Message,
+        (roster, digest): (&[u64], u64),
+        is_stopping: bool,
+    ) {
         let (from, kind) = (store_of(message.from), message.get_msg_type());
         let votes = [
             MessageType::MsgRequestPreVoteResponse,
             MessageType::MsgRequestVoteResponse,
         ];
         if carries_roster(kind) && message.term >= self.raw.raft.term {
-            self.roster.replace(from, roster);
+            self.roster.sender = Some(from);
+            if digest == 0 {
+                self.roster.replace(roster);
+            }
+        } else if kind == MessageType::MsgHeartbeatResponse && self.is_leader() {
+            self.roster.digests.insert(from, digest);
         } else if votes.contains(&kind) && self.leader_store().is_none() {
             self.roster.set(from, !is_stopping);
         }

@@ -140,10 +140,14 @@ impl Peer {
         self.synced.all = LogIndex(index);
     }
 
-    /// What a message tells: up to where logs are on disks, and up to where somebody waits for that.
-    pub(super) fn synced_stamps(&self, kind: MessageType) -> (LogIndex, LogIndex) {
+    /// What a message tells: up to where logs are on disks, and up to where somebody waits for that. A heartbeat tells of the `majority`.
+    pub(super) fn synced_stamps(
+        &self,
+        kind: MessageType,
+        majority: LogIndex,
+    ) -> (LogIndex, LogIndex) {
         match kind {
-            MessageType::MsgHeartbeat => (self.majority_synced(), self.synced.wanted),
+            MessageType::MsgHeartbeat => (majority, self.synced.wanted),
             MessageType::MsgHeartbeatResponse => (self.synced.own, self.synced.wanted),
             MessageType::MsgAppendResponse => (self.synced.own, LogIndex(0)),
             _ => (LogIndex(0), LogIndex(0)),

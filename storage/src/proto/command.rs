@@ -571,6 +571,9 @@ pub struct RaftMessage {
     /// in a leader's heartbeats and when it hands over: the Stores to which clients may be sent, ascending
     #[prost(uint64, repeated, tag = "31")]
     pub roster: ::prost::alloc::vec::Vec<u64>,
+    /// in answers to heartbeats: of the sender's roster. In a heartbeat it stands for that roster, which is left out
+    #[prost(fixed64, tag = "34")]
+    pub roster_digest: u64,
     /// the sender takes no new clients
     #[prost(bool, tag = "32")]
     pub is_stopping: bool,

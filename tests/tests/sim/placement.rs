@@ -79,14 +79,15 @@ fn a_peer_that_ignores_seats_is_noticed() {
 }
 
 #[test]
-fn an_idle_store_has_no_more_messages_in_a_larger_cluster() {
-    let [small, large] = [4, 12].map(|stores| {
+fn an_idle_store_has_no_more_traffic_in_a_larger_cluster() {
+    let [small, large] = [12, 24].map(|stores| {
         let world = ShardedWorld::laid_out(&Layout::plan(stores));
         world.run_ms(1_000);
-        world.measure_idle(1).other.messages
+        world.measure_idle(1).other
     });
+    let is_flat = |small: u64, large: u64| small > 0 && large < small + small / 20;
     assert!(
-        small > 0 && large < small + small / 10,
-        "{small} and {large}"
+        is_flat(small.messages, large.messages) && is_flat(small.bytes, large.bytes),
+        "{small:?} and {large:?}"
     );
 }
