@@ -55,9 +55,10 @@ pub(super) async fn run(shared: &Shared) -> Infallible {
             |region: &Region| region.has_lease() || (may_retry && region.is_in_office());
         // Another leader would need the whole copy again.
         let copies = |region: &Region| {
-            region
-                .link()
-                .is_some_and(|it| it.state() == LinkState::Copying)
+            shared
+                .link
+                .seen(region.id())
+                .is_some_and(|it| it.primary.state() == LinkState::Copying)
         };
         let mut free = regions[1..].iter().filter(|region| {
             is_settled(region) && root.map().is_free(region.id()) && !copies(region)

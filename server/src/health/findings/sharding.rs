@@ -55,7 +55,8 @@ pub fn of_placement(shared: &Shared, reports: &Reports) -> Vec<Finding> {
             ));
         }
     }
-    let answers = |store: &StoreId| reports.missing.iter().all(|(other, _)| other != store);
+    // Not by the reports: a node that is only busy must not look lost.
+    let answers = |store: &StoreId| shared.store.reaches(*store);
     for (region, placement) in &map.placements {
         if placement.taken().filter(answers).count() <= placement.taken().count() / 2 {
             found.push(finding(

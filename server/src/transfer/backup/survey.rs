@@ -146,8 +146,8 @@ impl Gap {
     fn warning(&self) -> Warning {
         Warning {
             problem: format!("The backups have a gap: {} cannot be restored.", self.moments()),
-            advice: "No node had kept the log for that long. See that every node has backup-url and reaches it. To outlast longer \
-                     outages, raise raft-log-retention."
+            advice: "After RAFT.RECOVER that is normal. Otherwise no node had kept the log for that long. See that every node has \
+                     backup-url and reaches it. To outlast longer outages, raise raft-log-retention."
                 .to_owned(),
             since_ms: self.until_ms,
         }

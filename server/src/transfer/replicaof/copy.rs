@@ -120,7 +120,8 @@ fn read(file: impl BufRead, mut feed: Feed) -> anyhow::Result<Extras> {
 /// A broken connection is worth another try. The next file would have the same content, though.
 fn unread(error: FileError) -> anyhow::Error {
     match error {
-        FileError::Io(_) | FileError::Truncated { .. } => error.into(),
+        FileError::Io(error) => error.into(),
+        FileError::Truncated { .. } => error.into(),
         _ => Stuck::at(format!("the primary's file cannot be read: {error}")).into(),
     }
 }

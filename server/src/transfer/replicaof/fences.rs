@@ -69,13 +69,17 @@ impl<'a> Fences<'a> {
         Ok(Self { primary, servers })
     }
 
+    /// Forgets the nodes that have failed, unless they answer all the same.
+    pub(super) fn leave_out_dead(&mut self) {
+        self.servers
+            .retain_mut(|it| !it.has_failed || it.source.nodes().is_ok());
+    }
+
     /// Refuses a source that would get writes after the switch. `masters` are those that are copied, if it is a cluster.
     pub(super) fn check(&mut self, masters: &[Master]) -> anyhow::Result<()> {
         if !self.primary.is_of_cluster() {
             return check_plain(&mut self.servers[0].source);
         }
-        self.servers
-            .retain_mut(|it| !it.has_failed || it.source.nodes().is_ok());
         let regions = self.regions(masters)?;
         for (server, region) in self.servers.iter_mut().zip(regions) {
             server.region = region;

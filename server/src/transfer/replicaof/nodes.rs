@@ -68,7 +68,7 @@ impl Node {
         );
         ensure!(
             slots == expected,
-            "the source has moved slots: {host} {port} has {slots} instead of {expected}"
+            "the source has moved slots: {host} {port} has {slots}, but {expected} had one master when the copy began"
         );
         Ok(())
     }

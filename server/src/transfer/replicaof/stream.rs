@@ -171,7 +171,7 @@ impl Splitter {
         }
         ensure!(
             !is_among(OF_SLOT_MOVES),
-            "the source moves slots: this master has sent {}",
+            "the source moves slots, as its command {} shows",
             name.escape_ascii()
         );
         let is_exact = self.level >= EXACT_LINK;

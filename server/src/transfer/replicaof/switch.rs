@@ -151,6 +151,7 @@ async fn switch(
         spares_cluster: wishes.writers_are_stopped && primary.is_of_cluster(),
     };
     let mut switch = Switch::new(shared, &primary, handover)?;
+    switch.fences.leave_out_dead();
     if !handover.spares_cluster {
         switch.fences.check_open()?;
     }

@@ -35,13 +35,15 @@ fn lay_out(nodes: &[Primary; 3], slots: [&str; 3]) {
                 },
             );
             let role = match slots {
+                "" if node.state().has_failed => "slave,fail -".to_owned(),
                 "" => format!("slave id{}", nodes[1].port),
                 _ => "master -".to_owned(),
             };
             let line = format!("id{port} 127.0.0.1:{port}@1 {own}{role} 0 0 1 connected {slots}");
             format!("{}\n", line.trim_end())
         };
-        asked.state().cluster_nodes = nodes.iter().zip(slots).map(line).collect();
+        let lines = nodes.iter().zip(slots).map(line).collect();
+        asked.state().cluster_nodes = lines;
     }
 }
 
@@ -136,6 +138,15 @@ fn the_copy_goes_on_through_failovers_on_both_sides() {
         node.start_again();
         node.wait_until_it_answers();
     }
+    // A node that does not answer holds the switch up until its cluster takes it for dead.
+    source[1].state().refuses.push("");
+    becomes(
+        copy,
+        "RAFT.SWITCH TIMEOUT 60000",
+        &source[1].port.to_string(),
+    );
+    source[1].state().has_failed = true;
+    lay_out(&source, [SLOTS[0], "", SLOTS[1]]);
     becomes(copy, "RAFT.SWITCH TIMEOUT 60000", "OK");
     assert_eq!(copy.lines(&["MGET", "a", "b"]), ["2", "4"]);
     assert_eq!(

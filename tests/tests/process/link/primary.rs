@@ -25,6 +25,8 @@ pub(super) struct State {
     pub(super) takes_writes_as_replica: bool,
     /// The reply to CLUSTER NODES.
     pub(super) cluster_nodes: String,
+    /// The other nodes take it for dead.
+    pub(super) has_failed: bool,
     pub(super) min_replicas: u64,
     pub(super) libraries: Vec<String>,
     /// The greatest offset that a replica has acknowledged.

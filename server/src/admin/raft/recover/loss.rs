@@ -29,7 +29,10 @@ impl Loss {
     pub(super) async fn of(shared: &Shared, region: RegionId) -> Result<Self, String> {
         let root = shared.regions.root().shard();
         let placement = root.map().placement(region).ok_or_else(|| {
-            format!("no Region {region} is placed on some of the nodes. RAFT.SHARD STATUS lists the Regions")
+            match root.map().has(region) {
+    true => format!("Region {region} is on every node, so it has the majority of the cluster. For that, send RAFT.RECOVER alone"),
+    false => format!("there is no Region {region}, or it was recovered already. RAFT.SHARD STATUS lists the Regions"),
+}
         })?;
         let ask = async |store| (store, remains(shared, store, region).await);
         let (mut silent, mut replicas) = (Vec::new(), Vec::new());

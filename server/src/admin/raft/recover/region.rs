@@ -79,7 +79,7 @@ impl<'a> Rescue<'a> {
         }
         Ok(format!(
             "{text}\
-             Nothing is lost yet. To go on means that {}.\n\
+             While those nodes may return, nothing is lost. To go on means that {}.\n\
              Before that:\n\
              - If any of these nodes can be started again with its data, start it instead.\n\
              - Make sure that none of them runs. They could serve the old Region to their own clients, and those writes would be lost too.\n\

@@ -70,6 +70,9 @@ fn keyspace(info: &Info) -> Vec<(u64, u64)> {
 
 /// How many databases this node has.
 pub(super) fn own_databases(check: &Check<'_>) -> u64 {
+    if check.shared.store.cluster_enabled {
+        return 1;
+    }
     let configured = check.own_setting("databases").parse();
     configured.unwrap_or(DB_COUNT.into())
 }
@@ -83,6 +86,10 @@ pub(super) fn databases(check: &mut Check<'_>) -> Answer<()> {
             let text = format!("keys: {keys}, databases in use: {}", used.len());
             check.report.fine(text);
         }
+        beyond if check.shared.store.cluster_enabled => check.report.obstacle(
+            format!("with cluster-enabled, clients reach only database 0, and the source has keys in {beyond}"),
+            "Move those keys to database 0. Or start the nodes without cluster-enabled, and use plain clients.",
+        ),
         beyond => check.report.obstacle(
             format!("this cluster has {own} databases, and the source has keys in {beyond}"),
             format!("Move those keys to a database below {own} (SWAPDB, MOVE), and change their clients."),

@@ -93,6 +93,10 @@ pub(super) fn commands(check: &mut Check<'_>) -> Answer<()> {
 
 /// False only if the source tells that the command neither reads nor writes keys.
 fn may_use_data(source: &mut Connection<'_>, name: &str) -> bool {
+    // Every cluster was made with these.
+    if name.starts_with("cluster|") {
+        return false;
+    }
     let reply = source.list(&["COMMAND", "INFO", name]).unwrap_or_default();
     let facts = reply.first().and_then(Frame::as_slice);
     let Some(flags) = facts.and_then(|facts| facts.get(2)?.as_slice()) else {

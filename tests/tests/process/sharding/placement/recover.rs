@@ -103,6 +103,13 @@ fn the_last_copy_goes_on_and_so_do_the_backups() {
 
     // A node that returns all the same gives its old copies up.
     cluster.restart(lost[0]);
+    until("it knows who else runs", || {
+        let outlook = say(
+            &mut cluster.client(lost[0]),
+            &format!("RAFT.NODE REMOVE {} DRYRUN", lost[1]),
+        );
+        outlook.contains("4 of them answer").then_some(())
+    });
     cluster.remove(lost[1]);
     let after = cluster.until_balanced();
     until_copied(&cluster, &after);
