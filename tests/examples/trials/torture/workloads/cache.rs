@@ -25,6 +25,10 @@ const REGION_BYTES: usize = 880 << 10;
 
 const VALUE_BYTES: usize = 2_000;
 
+/// In a placed cluster, the limit and the values are this many times as large. A node has four or five Regions at times, and their indexes
+/// must leave room for keys.
+const PLACED_SCALE: usize = 8;
+
 /// More keys than this cannot fit. About half as many do.
 const CAPACITY: u64 = (MAXMEMORY_BYTES / VALUE_BYTES) as u64;
 
@@ -69,20 +73,17 @@ pub(super) fn start(stage: &Arc<Stage>) -> Result<Box<dyn Workload>, String> {
     if stage.setting.terms.sharded {
         let bytes = match stage.setting.terms.placed {
             // A node has three Regions besides the Root, and their share of the keys.
-            true => MAXMEMORY_BYTES * 3 / stage.setting.places + 3 * REGION_BYTES,
+            true => PLACED_SCALE * MAXMEMORY_BYTES * 3 / stage.setting.places + 3 * REGION_BYTES,
             false => MAXMEMORY_BYTES + (stage.setting.places - 1) * REGION_BYTES,
         };
-        // The index of a fourth Region would take most of a node's room.
-        stage.ask(&format!(
-            "RAFT.CLUSTER SET maxmemory {bytes} shard-replace-after 600"
-        ))?;
+        stage.ask(&format!("RAFT.CLUSTER SET maxmemory {bytes}"))?;
     }
     fill(stage, "first", CAPACITY)?;
     let usage = Arc::<Mutex<Usage>>::default();
-    let mut writers = Crew::new(stage);
+    let (mut writers, scale) = (Crew::new(stage), scale(stage));
     for place in stage.setting.writers_at {
         let usage = Arc::clone(&usage);
-        writers.at(place, move |line| write(line, &usage, place));
+        writers.at(place, move |line| write(line, &usage, place, scale));
     }
     Ok(Box::new(Cache {
         stage: Arc::clone(stage),
@@ -91,22 +92,32 @@ pub(super) fn start(stage: &Arc<Stage>) -> Result<Box<dyn Workload>, String> {
     }))
 }
 
-fn set(key: &str) -> String {
-    format!("SET {key} {} EX 3600", "v".repeat(VALUE_BYTES))
+fn scale(stage: &Stage) -> usize {
+    if stage.setting.terms.placed {
+        PLACED_SCALE
+    } else {
+        1
+    }
+}
+
+fn set(key: &str, scale: usize) -> String {
+    format!("SET {key} {} EX 3600", "v".repeat(scale * VALUE_BYTES))
 }
 
 fn fill(stage: &Stage, prefix: &str, count: u64) -> Result<(), String> {
-    let commands: Vec<String> = (0..count).map(|n| set(&format!("{prefix}:{n}"))).collect();
+    let commands: Vec<String> = (0..count)
+        .map(|n| set(&format!("{prefix}:{n}"), scale(stage)))
+        .collect();
     commands.chunks(50).try_for_each(|chunk| {
         stage.wait(|| all_succeed(&mut stage.connect(stage.serving()[0])?, chunk))
     })
 }
 
-fn write(line: &mut Line<'_>, usage: &Mutex<Usage>, place: usize) -> io::Result<()> {
+fn write(line: &mut Line<'_>, usage: &Mutex<Usage>, place: usize, scale: usize) -> io::Result<()> {
     loop {
         let now = Moment::now();
         let commands: Vec<String> = (0..BURST)
-            .map(|n| set(&format!("{place}:{now}:{n}")))
+            .map(|n| set(&format!("{place}:{now}:{n}"), scale))
             .collect();
         line.post(&commands)?;
         for _ in 0..BURST {
@@ -149,7 +160,7 @@ impl Cache {
 
     /// Fills memory with a key that may not be evicted, deletes it, and writes.
     fn make_room(&self, place: usize) -> Result<(), String> {
-        let push = format!("RPUSH backlog {}", "x".repeat(700_000));
+        let push = format!("RPUSH backlog {}", "x".repeat(scale(&self.stage) * 700_000));
         let answer = self.stage.wait(|| {
             let mut client = self.stage.connect(place)?;
             match call(&mut client, &push) {
@@ -158,7 +169,7 @@ impl Cache {
                 Ok(length) => {
                     let (node, length) = (place + 1, number(&length).unwrap_or(0));
                     return Err(format!(
-                        "node {node} takes {length} values of 700 KB that may not be evicted"
+                        "node {node} takes {length} large values that may not be evicted"
                     ));
                 }
             }
