@@ -2,6 +2,7 @@
 
 import random
 import threading
+from abc import ABC, abstractmethod
 from collections.abc import Sequence
 from typing import Any, Self
 
@@ -54,11 +55,11 @@ def fill(server: Server) -> None:
     server.call("FUNCTION LOAD", LIBRARY)
 
 
-class Load:
-    """Writes until its block ends, to the next server whenever one is gone."""
+class Writer(ABC):
+    """Writes on a thread of its own, until its block ends."""
 
-    def __init__(self, servers: list[Server], more_writes: Sequence[str] = ()) -> None:
-        self.servers, self.writes, self.rounds = servers, [*WRITES, *more_writes], 0
+    def __init__(self) -> None:
+        self.rounds = 0
         self.stops = threading.Event()
         self.thread = threading.Thread(target=self.run)
 
@@ -74,6 +75,18 @@ class Load:
     def go_on(self) -> None:
         goal = self.rounds + 30
         until("the load goes on", lambda: self.rounds >= goal)
+
+    @abstractmethod
+    def run(self) -> None:
+        """Counts its rounds, until it stops."""
+
+
+class Load(Writer):
+    """Writes of all types, to the next server whenever one is gone."""
+
+    def __init__(self, servers: list[Server], more_writes: Sequence[str] = ()) -> None:
+        super().__init__()
+        self.servers, self.writes = servers, [*WRITES, *more_writes]
 
     def run(self) -> None:
         draw = random.Random(2)

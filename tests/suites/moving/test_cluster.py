@@ -2,15 +2,14 @@
 
 import itertools
 import os
-import threading
 import time
-from typing import Any, Self
+from typing import Any
 
 import pytest
 import redis
 from redis.crc import key_slot
 
-from content import LIBRARY, value
+from content import LIBRARY, Writer, value
 from servers import REDIS, Server, Servers, until
 
 PROGRAMS = {"debian": REDIS, "redis8": os.environ["REDIS8"], "valkey9": os.environ["VALKEY9"]}
@@ -64,27 +63,13 @@ def contents(server: Server) -> dict[bytes, Any]:
         return {key: (client.execute_command("PEXPIRETIME", key), value(client, key)) for key in keys}
 
 
-class Counting:
+class Counting(Writer):
     """Counts up keys of all masters, also by a script, and notes the last value of each that was acknowledged."""
 
     def __init__(self, source: RedisCluster) -> None:
-        self.source, self.rounds = source, 0
+        super().__init__()
+        self.source = source
         self.acknowledged: dict[str, int] = {}
-        self.stops = threading.Event()
-        self.thread = threading.Thread(target=self.run)
-
-    def __enter__(self) -> Self:
-        self.thread.start()
-        self.go_on()
-        return self
-
-    def __exit__(self, *_: object) -> None:
-        self.stops.set()
-        self.thread.join()
-
-    def go_on(self) -> None:
-        goal = self.rounds + 10
-        until("the load goes on", lambda: self.rounds >= goal)
 
     def run(self) -> None:
         clients = {node: node.connect() for node in self.source.nodes}
