@@ -154,3 +154,26 @@ def test_a_source_that_moves_a_slot_stops_the_copy(servers: Servers, program: st
     follow(nodes, source)
     assert nodes[1].call("RAFT.SWITCH TIMEOUT 30000") == b"OK"
     assert_holds(nodes, source)
+
+
+def test_a_cluster_that_forbids_config_needs_its_writers_stopped(servers: Servers) -> None:
+    source, nodes = RedisCluster(servers, PROGRAMS["redis8"]), servers.tinykv(3, TARGET)
+    source.fill()
+    for node in source.nodes:
+        node.call("ACL SETUSER default -config")
+    follow(nodes, source)
+    with pytest.raises(redis.ResponseError, match="WRITERS-STOPPED"):
+        nodes[0].call("RAFT.SWITCH")
+    assert nodes[0].call("RAFT.SWITCH WRITERS-STOPPED") == b"OK"
+    assert_holds(nodes, source)
+
+
+def test_a_database_that_cluster_clients_cannot_reach_is_an_obstacle(servers: Servers) -> None:
+    source = servers.redis("--cluster-enabled yes --cluster-databases 4", PROGRAMS["valkey9"])
+    source.call("CLUSTER ADDSLOTSRANGE 0 16383")
+    until("it serves", lambda: b"cluster_state:ok" in source.call("CLUSTER INFO"))
+    with source.connect(3) as client:
+        client.set("b", 1)
+    nodes = servers.tinykv(3, TARGET)
+    nodes[0].wait_for("raft_sharding", "balanced")
+    assert b"OBSTACLE  databases" in nodes[0].call("RAFT.SOURCE CHECK 127.0.0.1", source.port, "SAMPLE", 0)
