@@ -1,5 +1,5 @@
 //! How far a cache exceeds its memory limit, as seen by the thread that executes an entry. Eviction starts as soon as the limit is
-//! exceeded, and writers wait when eviction lags behind. Memory is *full* when no key may be evicted.
+//! exceeded, and writers wait when eviction lags behind. Memory is *full* when eviction cannot make room.
 //!
 //! It is derived from the Region's memory before an entry's answers leave, on every replica. So it is never older than a reply, and a new
 //! leader knows it from its first entry on.
@@ -193,7 +193,7 @@ impl Pressure {
             } else {
                 0
             };
-            let is_full = over > tolerated && division.all.evictable_bytes == 0;
+            let is_full = division.is_full(tolerated);
             for region in regions.iter() {
                 region.gauge.set(
                     limit,
@@ -247,7 +247,7 @@ impl Pressure {
         self.own.risen.notified().await;
     }
 
-    /// Whether the limit is exceeded and no key may be evicted.
+    /// Whether the limit is exceeded, and eviction cannot make room.
     #[inline]
     pub fn is_full(&self) -> bool {
         self.own.is_full.load(Ordering::Relaxed)

@@ -11,6 +11,8 @@
 const FLOOR_PARTS: u64 = 4;
 /// The slack is the limit divided by this. Writers begin to wait only above it.
 const SLACK_PARTS: u64 = 256;
+/// While any key may be evicted, memory is full only if the others exceed the limit by the limit divided by this.
+const DOUBT_PARTS: u64 = 8;
 
 /// What one Region takes.
 #[derive(Clone, Copy, Debug, Default)]
@@ -60,6 +62,16 @@ impl Division {
     /// Whether they are more than the slack.
     pub(super) fn is_far_over(&self) -> bool {
         self.over() > self.limit / SLACK_PARTS
+    }
+
+    /// Whether eviction cannot bring the data within the limit and this many `tolerated` bytes more.
+    pub(super) fn is_full(&self, tolerated: u64) -> bool {
+        // A Region that lags, or has no leader, keeps its evictable keys for any time. Their size is an estimate.
+        let doubt = match self.all.evictable_bytes {
+            0 => 0,
+            bytes => bytes + self.limit / DOUBT_PARTS,
+        };
+        self.over() > tolerated + doubt
     }
 
     /// The bytes that a Region has to evict. All together evict `spare` more than they must.
@@ -112,13 +124,17 @@ mod tests {
     use super::*;
 
     /// With a limit of 24,000. A Region is its bytes, those that may go, and its intake.
-    fn parts(regions: [(u64, u64, u64); 3]) -> [u64; 3] {
-        let regions = regions.map(|(bytes, evictable_bytes, intake_bytes)| Usage {
+    fn usages(regions: [(u64, u64, u64); 3]) -> [Usage; 3] {
+        regions.map(|(bytes, evictable_bytes, intake_bytes)| Usage {
             bytes,
             evictable_bytes,
             intake_bytes,
             has_seats: false,
-        });
+        })
+    }
+
+    fn parts(regions: [(u64, u64, u64); 3]) -> [u64; 3] {
+        let regions = usages(regions);
         let division = Division::new(24_000, regions.into_iter());
         regions.map(|region| division.part(region, 0))
     }
@@ -134,6 +150,16 @@ mod tests {
             parts([(9_000, 9_000, 0), (14_050, 14_050, 9), (1_000, 1_000, 0)]),
             [50, 0, 0]
         );
+    }
+
+    #[test]
+    fn keys_that_are_never_evicted_do_not_let_the_others_grow_for_ever() {
+        let is_full = |kept: u64, evictable: u64| {
+            let regions = usages([(kept, 0, 9), (evictable, evictable, 0), (0, 0, 0)]);
+            Division::new(24_000, regions.into_iter()).is_full(0)
+        };
+        assert!(is_full(24_001, 0) && !is_full(24_000, 0));
+        assert!(is_full(27_001, 5_000) && !is_full(27_000, 5_000));
     }
 
     #[test]

@@ -246,6 +246,41 @@ fn a_cache_fits_its_smallest_node_and_keeps_keys_in_all_regions() {
 }
 
 #[test]
+fn a_region_that_cannot_evict_does_not_let_the_others_fill_the_node() {
+    let cache = "--maxmemory 8mb --maxmemory-policy volatile-lru --evict-stored-data yes";
+    let mut cluster = Placed::start(5, &Vec::from_iter(cache.split(' ')));
+    let regions = cluster.until_balanced();
+    // Two of its nodes go, and the third one leads a Region that keeps its majority.
+    let pairs = regions
+        .iter()
+        .flat_map(|it| regions.iter().map(move |other| (it, other)));
+    let (stuck, open) = pairs
+        .filter(|(stuck, open)| stuck.nodes.contains(&open.leader))
+        .find(|(stuck, open)| open.nodes.iter().any(|it| !stuck.nodes.contains(it)))
+        .expect("Regions that overlap");
+    let (mut client, value) = (cluster.client(open.leader), "x".repeat(100_000));
+    assert_eq!(
+        say(&mut client, &format!("SET {} 1 EX 1000", stuck.tag())),
+        "OK"
+    );
+    until("the node has the key", || {
+        say(&mut client, "INFO keyspace")
+            .contains("expires=1")
+            .then_some(())
+    });
+    for id in stuck.nodes.iter().filter(|it| **it != open.leader) {
+        cluster.node(*id).kill();
+    }
+    let tag = open.tag();
+    let mut replies = (0..120).map(|it| client.text(&["SET", &format!("{tag}{it}"), &value]));
+    let refusal = replies.find(|reply| reply != "OK");
+    assert!(
+        refusal.as_ref().is_some_and(|it| it.starts_with("OOM")),
+        "{refusal:?}"
+    );
+}
+
+#[test]
 fn a_node_stays_while_a_region_of_it_has_no_majority() {
     let mut cluster = Placed::start(3, &["--shard-replicas", "1"]);
     cluster.node(3).kill();
