@@ -151,6 +151,17 @@ mod tests {
         shard
     }
 
+    /// From the Root to Region 2.
+    fn plan() -> Move {
+        Move {
+            id: 1,
+            source: 1,
+            target: 2,
+            slots: vec![SlotRange { first: 0, last: 9 }],
+            ..Move::default()
+        }
+    }
+
     #[test]
     fn a_catalog_that_is_newer_than_the_roots_does_not_fit() {
         let root = after(
@@ -174,13 +185,7 @@ mod tests {
 
     #[test]
     fn a_target_that_holds_takes_the_slots_unless_the_source_has_aborted() {
-        let plan = Move {
-            id: 1,
-            source: 1,
-            target: 2,
-            slots: vec![SlotRange { first: 0, last: 9 }],
-            ..Move::default()
-        };
+        let plan = plan();
         let last = Action::Piece(Piece {
             id: 1,
             total_keys: Some(0),
@@ -208,13 +213,7 @@ mod tests {
 
     #[test]
     fn logs_fit_unless_one_lacks_what_the_other_has_acted_on() {
-        let plan = Move {
-            id: 1,
-            source: 1,
-            target: 2,
-            slots: vec![SlotRange { first: 0, last: 9 }],
-            ..Move::default()
-        };
+        let plan = plan();
         let decision = Decision {
             id: 1,
             is_committed: true,

@@ -13,14 +13,16 @@ use storage::proto::store::Primary;
 use storage::shard::Slots;
 
 use super::cluster;
+use super::fence::{Fence, ReplicaOfNobody, State, TooFewReplicas};
 use super::locator::address_of;
 use super::nodes::Node;
-use super::source::{Fence, Refused, Source, Standing};
+use super::source::{Refused, Source, Standing};
 use crate::services::{Shared, link};
 
 /// See the module's page.
 pub(super) struct Fences<'a> {
     primary: &'a Primary,
+    fence: &'static dyn Fence,
     servers: Vec<Server<'a>>,
 }
 
@@ -50,7 +52,7 @@ impl<'a> Fences<'a> {
     /// The servers behind the Root's record. Which of a cluster's nodes are masters is left to [`Self::check`].
     pub(super) fn find(shared: &'a Shared, primary: &'a Primary) -> anyhow::Result<Self> {
         let mut servers = Vec::new();
-        if primary.is_of_cluster() {
+        let fence: &dyn Fence = if primary.is_of_cluster() {
             let masters = link::masters(shared);
             let linked = masters.iter().map(|(_, link)| address_of(link));
             let first = masters.iter().flat_map(|(master, _)| master.nodes.clone());
@@ -62,11 +64,17 @@ impl<'a> Fences<'a> {
                     node.has_failed,
                 )
             }));
+            &TooFewReplicas
         } else {
             let source = Source::plain(shared, address_of(primary));
             servers.push(Server::new(source, Some(FIRST_REGION), false));
-        }
-        Ok(Self { primary, servers })
+            &ReplicaOfNobody
+        };
+        Ok(Self {
+            primary,
+            fence,
+            servers,
+        })
     }
 
     /// Forgets the nodes that have failed, unless they answer all the same.
@@ -91,9 +99,9 @@ impl<'a> Fences<'a> {
     pub(super) fn check_open(&mut self) -> anyhow::Result<()> {
         for Server { source, .. } in &mut self.servers {
             ensure!(
-                source.look_at_fence()? == Fence::Open,
+                self.fence.state(source)? == State::Open,
                 "an earlier switch has left {} read-only: {}, and try again",
-                source.name(),
+                source.name,
                 link::how_to_unfence(self.primary)
             );
         }
@@ -171,14 +179,14 @@ impl<'a> Fences<'a> {
     /// Ready when no server takes writes.
     pub(super) fn close(&mut self) -> anyhow::Result<()> {
         for server in &mut self.servers {
-            let fenced = server.source.fence();
+            let fenced = self.fence.close(&mut server.source);
             server.may_be_fenced = may_have_effect(&fenced);
             fenced?;
-            let name = server.source.name();
-            match server.source.look_at_fence()? {
-                Fence::Closed => {}
-                Fence::Open => bail!("somebody has made {name} writable again"),
-                Fence::Leaks(how) => bail!("{name} would still take writes {how}"),
+            let name = server.source.name.clone();
+            match self.fence.state(&mut server.source)? {
+                State::Closed => {}
+                State::Open => bail!("somebody has made {name} writable again"),
+                State::Leaks(how) => bail!("{name} would still take writes {how}"),
             }
         }
         Ok(())
@@ -196,13 +204,13 @@ impl<'a> Fences<'a> {
     ) -> anyhow::Result<bool> {
         let mut outcome = Ok(true);
         for server in &mut self.servers {
-            let lifted = match server.source.look_at_fence() {
-                Ok(Fence::Open) => Ok(()),
+            let lifted = match self.fence.state(&mut server.source) {
+                Ok(State::Open) => Ok(()),
                 // Connecting may have taken long, and the fence be that of a later switch.
                 Ok(_) if !is_allowed().await? => return Ok(false),
-                Ok(_) => server.source.unfence(),
+                Ok(_) => self.fence.open(&mut server.source),
                 Err(_) if server.has_failed => {
-                    let name = server.source.name();
+                    let name = &server.source.name;
                     tracing::warn!(
                         "RAFT.SWITCH: {name} has failed, and may be fenced. If it returns, check its min-replicas-to-write"
                     );

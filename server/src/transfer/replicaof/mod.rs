@@ -21,6 +21,7 @@
 
 pub(crate) mod cluster;
 mod copy;
+mod fence;
 mod fences;
 mod functions;
 mod locator;

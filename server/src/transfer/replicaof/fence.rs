@@ -1,0 +1,90 @@
+//! A *fence* makes a server of the source refuse writes for good, and leaves its data alone. Every call blocks.
+
+use anyhow::Context;
+
+use super::NO_PORT;
+use super::source::{OR_BY_HAND, OR_STOP_WRITERS, Source, field};
+
+const MIN_REPLICAS: &str = "min-replicas-to-write";
+
+/// [`TooFewReplicas`] adds this to [`MIN_REPLICAS`]. So any Store can lift it, without knowing the value before.
+const MORE_REPLICAS: u64 = 1_000_000;
+
+/// Whether a server is as [`Fence::close`] leaves it.
+#[derive(Clone, Copy, PartialEq, Eq)]
+pub(super) enum State {
+    Open,
+    Closed,
+    /// It takes writes all the same. With the reason, and what to do.
+    Leaks(&'static str),
+}
+
+/// One way to stop a server's writes.
+pub(super) trait Fence {
+    fn close(&self, server: &mut Source<'_>) -> anyhow::Result<()>;
+    fn open(&self, server: &mut Source<'_>) -> anyhow::Result<()>;
+    fn state(&self, server: &mut Source<'_>) -> anyhow::Result<State>;
+}
+
+/// A plain server becomes a replica of no server.
+pub(super) struct ReplicaOfNobody;
+
+impl Fence for ReplicaOfNobody {
+    fn close(&self, server: &mut Source<'_>) -> anyhow::Result<()> {
+        server.order(&["REPLICAOF", "127.0.0.1", &NO_PORT.to_string()])
+    }
+
+    fn open(&self, server: &mut Source<'_>) -> anyhow::Result<()> {
+        server.order(&["REPLICAOF", "NO", "ONE"])
+    }
+
+    fn state(&self, server: &mut Source<'_>) -> anyhow::Result<State> {
+        let info = server.ask(&["INFO", "replication"], OR_BY_HAND)?;
+        Ok(match field(&info, "slave_read_only") {
+            _ if field(&info, "master_port") != Some(&NO_PORT.to_string()) => State::Open,
+            Some("1") => State::Closed,
+            _ => State::Leaks("as a replica. Set replica-read-only yes there"),
+        })
+    }
+}
+
+/// A node of a Redis Cluster refuses REPLICAOF, so it is told to need more replicas than it can have.
+pub(super) struct TooFewReplicas;
+
+impl Fence for TooFewReplicas {
+    fn close(&self, server: &mut Source<'_>) -> anyhow::Result<()> {
+        add_to_min_replicas(server, MORE_REPLICAS)
+    }
+
+    fn open(&self, server: &mut Source<'_>) -> anyhow::Result<()> {
+        add_to_min_replicas(server, 0)
+    }
+
+    fn state(&self, server: &mut Source<'_>) -> anyhow::Result<State> {
+        Ok(if setting(server, MIN_REPLICAS)? < MORE_REPLICAS {
+            State::Open
+        } else if setting(server, "min-replicas-max-lag")? == 0 {
+            State::Leaks("without replicas. Set min-replicas-max-lag above 0 there")
+        } else if !server.is_redis_7()? {
+            State::Leaks(
+                "from scripts, because it is older than Redis 7. Stop all writers yourself, and send RAFT.SWITCH WRITERS-STOPPED",
+            )
+        } else {
+            State::Closed
+        })
+    }
+}
+
+/// Sets [`MIN_REPLICAS`] to the operator's own value, plus `more`.
+fn add_to_min_replicas(server: &mut Source<'_>, more: u64) -> anyhow::Result<()> {
+    let value = setting(server, MIN_REPLICAS)? % MORE_REPLICAS + more;
+    server.order(&["CONFIG", "SET", MIN_REPLICAS, &value.to_string()])
+}
+
+fn setting(server: &mut Source<'_>, name: &str) -> anyhow::Result<u64> {
+    let reply = server.ask(&["CONFIG", "GET", name], OR_STOP_WRITERS)?;
+    let value = reply
+        .as_slice()
+        .and_then(|pair| pair.get(1)?.as_str()?.parse().ok());
+    value.with_context(|| format!("{} does not tell its {name}", server.name))
+}
