@@ -103,7 +103,7 @@ def loopback_bytes() -> int:
 
 
 def growth(session: Session, sizes: Sizes) -> None:
-    """Measures a cluster before and after it grows: once for plain clients, and once for cluster clients."""
+    """Measures a cluster before and after it grows: once at rest, once for plain clients, and once for cluster clients."""
     rows: dict[str, dict[str, list[float]]] = {}
 
     def note(group: Group, row: str, values: list[float]) -> None:
@@ -118,15 +118,19 @@ def growth(session: Session, sizes: Sizes) -> None:
         return on_disk
 
     plain_row = f"busiest node's CPU time per SET, µs: plain clients, -P {LONG_PIPELINE}"
+    # Without redis-benchmark. Its values are all alike, so they would take less room in the Regions that happen to be compacted.
     with placed(session, FEW) as group:
         group.leader.load(distinct_strings(sizes.keys))
         note_at_rest(group)
-        note(group, plain_row, [pipelines_us(group, sizes) for _ in range(sizes.rounds)])
         began, sent = time.monotonic(), loopback_bytes()
         grow(session, group, MANY - FEW)
         seconds, sent = time.monotonic() - began, loopback_bytes() - sent
         time.sleep(sizes.reclaim_seconds)
         on_disk = note_at_rest(group)
+    with placed(session, FEW) as group:
+        group.leader.load(distinct_strings(sizes.keys))
+        note(group, plain_row, [pipelines_us(group, sizes) for _ in range(sizes.rounds)])
+        grow(session, group, MANY - FEW)
         note(group, plain_row, [pipelines_us(group, sizes) for _ in range(sizes.rounds)])
     with placed(session, FEW, CLUSTER_ENABLED) as group:
         for nodes in (FEW, MANY):
