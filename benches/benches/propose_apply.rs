@@ -401,6 +401,7 @@ fn region() -> Region {
     Region {
         stores: Vec::new(),
         next_store_id: 0,
+        observers: Vec::new(),
         id: FIRST_REGION.get(),
         start_slot: 0,
         end_slot: SLOT_COUNT.into(),

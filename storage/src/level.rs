@@ -23,6 +23,7 @@
 //! | 11 | sharding |
 //! | 12 | Regions that only some Stores have |
 //! | 13 | REPLICAOF of a Redis Cluster; RAFT.RECOVER for one Region |
+//! | 14 | members of the Root that do not vote |
 
 use std::fmt;
 
@@ -34,7 +35,7 @@ pub struct Level(pub u32);
 pub const FIRST: Level = Level(0);
 
 /// The greatest level that this version executes.
-pub const NEWEST: Level = Level(13);
+pub const NEWEST: Level = Level(14);
 
 /// From here on entries hold transactions, and checkpoints what decides them.
 pub const TRANSACTIONS: Level = Level(2);
@@ -141,6 +142,9 @@ pub const CLUSTER_COPIES: Level = Level(13);
 
 /// From here on a Region with seats may be replaced by an heir.
 pub const HEIRS: Level = Level(13);
+
+/// From here on a voter of the Root may become an observer.
+pub const OBSERVERS: Level = Level(14);
 
 impl fmt::Display for Level {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {

@@ -13,7 +13,7 @@ TORTURE=(trials torture --sharded --seed "${2:-2}")
 # With --busy, because other suites run beside this one.
 MATRIX=(trials torture matrix --sharded --busy --patience 60 --seed "${2:-2}")
 if short_form "most cycles and cases: 4 cycles instead of 200, and one kill during moves"; then
-    "${TORTURE[@]}" --placed --nodes 5 --cycles "${1:-4}" || fail "in the cycles of a placed cluster, see above"
+    "${TORTURE[@]}" --placed --nodes 5 --root-voters 3 --cycles "${1:-4}" || fail "in the cycles of a placed cluster, see above"
     "${TORTURE[@]}" --cycles "${1:-4}" || fail "in the cycles, see above"
     "${MATRIX[@]}" {queues,pubsub,events,tracking,watch,backups}/kill/leader || fail "in the matrix, see above"
 else
@@ -21,6 +21,6 @@ else
     "${MATRIX[@]}" --forge '*/move/third' || fail "with forged histories, see above"
     "${MATRIX[@]}" '*/kill/leader' || fail "with a kill during moves, see above"
     "${MATRIX[@]}" --sample "${3:-4}" || fail "in the sample, see above"
-    "${TORTURE[@]}" --placed --nodes 7 --cycles "${1:-200}" || fail "in the cycles of a placed cluster, see above"
+    "${TORTURE[@]}" --placed --nodes 7 --root-voters 3 --cycles "${1:-200}" || fail "in the cycles of a placed cluster, see above"
     "${MATRIX[@]}" --placed --nodes 7 --sample "${3:-4}" || fail "in the sample of a placed cluster, see above"
 fi

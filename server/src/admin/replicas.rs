@@ -127,6 +127,7 @@ pub(super) mod tests {
             tls_port: 0,
             bus_port: 16378 + id as u16,
             voter: true,
+            observer: false,
         };
         let members = Members {
             list: (1..=3).map(member).collect(),
@@ -140,7 +141,7 @@ pub(super) mod tests {
             synced: LogIndex(matched - 1),
             active,
             voter: true,
-            snapshot: false,
+            ..PeerProgress::default()
         };
         let peers = vec![
             progress(1, 9, true),
@@ -153,6 +154,7 @@ pub(super) mod tests {
             leader,
             peers,
             voters: 3,
+            nodes: 3,
             members: Arc::new(members),
             ..Status::default()
         }

@@ -14,11 +14,10 @@ use std::sync::Arc;
 use std::time::{Duration, Instant};
 
 use storage::ids::{FIRST_REGION, RegionId, StoreId};
-use storage::proto::command::{MemberAction, MemberStep, MembershipChange, Request};
+use storage::proto::command::{MemberAction, Request};
 use storage::proto::shard::seat::State;
 use storage::proto::shard::step::Action;
 use storage::proto::shard::{Empty, Leaving, Placement};
-use storage::proto::store::StoreAddress;
 use storage::shard::Shard;
 
 use crate::health::report::{Reports, Topic};
@@ -252,27 +251,8 @@ async fn take(
                 .map(drop)?);
         }
     };
-    let request = change_request(status, action, store, seat);
+    let request = status.change_request(action, store, seat);
     Ok(region.propose(request).await.map(drop)?)
-}
-
-/// The request that changes one member. It counts only for the members and the term of `status`.
-pub fn change_request(status: &Status, action: MemberAction, store: StoreId, seat: u64) -> Request {
-    let store = Some(StoreAddress {
-        store_id: store.get(),
-        ..StoreAddress::default()
-    });
-    Request {
-        membership: Some(Box::new(MembershipChange {
-            steps: vec![MemberStep {
-                action: action.into(),
-                store,
-                seat,
-            }],
-        })),
-        made_for: Some(Box::new(status.leadership().made_for(true))),
-        ..Request::default()
-    }
 }
 
 /// Also ready if the Store does not answer.
@@ -324,6 +304,7 @@ mod tests {
             tls_port: 0,
             bus_port: 0,
             voter: true,
+            observer: false,
             seat: id,
         };
         let progress = |&id| PeerProgress {
@@ -333,8 +314,8 @@ mod tests {
             synced: LogIndex(1),
             active: true,
             voter: true,
-            snapshot: false,
             may_lead: true,
+            ..PeerProgress::default()
         };
         Status {
             leader: Some(StoreId(1)),

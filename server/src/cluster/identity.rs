@@ -322,6 +322,7 @@ fn first_region(settings: &Settings, hash_seed: &[u8; 16]) -> Region {
         hash_seed: hash_seed.to_vec().into(),
         stores: settings.cluster_peers.iter().map(Into::into).collect(),
         next_store_id: 0,
+        observers: Vec::new(),
     }
 }
 

@@ -185,8 +185,8 @@ pub(super) const ROWS: &[Directive] = &[
         "heartbeat-interval-ms",
         "50",
         int_of!(heartbeat_interval_ms, 5, 60_000),
-        "The longest time between two heartbeats of the leader. The leader sends them more often if the round trip takes a large part \
-         of `election-timeout-min-ms`. Use the same value on every node.",
+        "The time between two heartbeats of the leader. It sends them more often if the round trip takes a large part of \
+         `election-timeout-min-ms`. An idle leader sends only every third one, if that keeps its lease. Use the same value on every node.",
     )
     .own(),
     Directive::new(

@@ -124,6 +124,7 @@ pub struct Settings {
     pub shard_replace_after_seconds: u64,
     /// 0: slots are never weighed.
     pub shard_weigh_interval_seconds: u64,
+    pub root_voters: u32,
     /// Empty: this node shares its zone with no other.
     pub zone: String,
     pub ordered_pipelines: bool,
@@ -401,6 +402,7 @@ impl Settings {
             shard_replicas: 0,
             shard_replace_after_seconds: 600,
             shard_weigh_interval_seconds: 60,
+            root_voters: 9,
             zone: String::new(),
             ordered_pipelines: false,
             sentinel_port: 0,

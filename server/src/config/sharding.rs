@@ -1,6 +1,6 @@
 //! The directives of sharding.
 
-use storage::level::{Level, PLACEMENT, SHARDING};
+use storage::level::{Level, OBSERVERS, PLACEMENT, SHARDING};
 
 use super::directives::Directive;
 use super::fields::{bool_of, int_of, text_of};
@@ -16,6 +16,7 @@ const MAX_REPLICAS: u64 = 9;
 pub fn level_of(name: &str) -> Option<Level> {
     match name {
         "shard-replicas" | "shard-replace-after" | "shard-weigh-interval" => Some(PLACEMENT),
+        "root-voters" => Some(OBSERVERS),
         _ => ROWS.iter().any(|row| row.name == name).then_some(SHARDING),
     }
 }
@@ -34,7 +35,7 @@ pub const ROWS: &[Directive] = &[
         "regions-per-node",
         "0",
         int_of!(regions_per_node, 0, MAX_REGIONS_PER_NODE as u64),
-        "The number of Regions that each voter of a sharded cluster leads. One thread executes the writes of a Region. `0` means one \
+        "The number of Regions that each node of a sharded cluster leads. One thread executes the writes of a Region. `0` means one \
          Region for every two cores of the node that gets `RAFT.SHARD ON`, and at least one. A cluster has 256 Regions at most, or 1024 \
          with `shard-replicas`. Another value makes slots move.",
     )
@@ -65,6 +66,16 @@ pub const ROWS: &[Directive] = &[
         int_of!(shard_weigh_interval_seconds, 0, 24 * 3600),
         "With `shard-replicas`: the seconds between two looks at the size and the load of all slots. Slots move if three looks in a row \
          find the Regions uneven. With `0`, all Regions get the same number of slots.",
+    )
+    .cluster_wide()
+    .own(),
+    Directive::new(
+        "root-voters",
+        "9",
+        int_of!(root_voters, 3, 1024),
+        "With `shard-replicas`: the most nodes that vote in the Root, which keeps the members, users and settings. The other nodes observe \
+         it, and serve clients and Regions all the same. More voters survive more failures at once, and give the Root's leader more work. A \
+         value below `shard-replicas` counts as that.",
     )
     .cluster_wide()
     .own(),

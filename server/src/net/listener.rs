@@ -25,7 +25,7 @@ use super::sentinel::Sentinel;
 use crate::acl::Users;
 use crate::config::Settings;
 use crate::os::logging::Recurring;
-use crate::os::{allocator, tls};
+use crate::os::{allocator, beat, tls};
 use crate::region::gather;
 use crate::services::Shared;
 use crate::session::clients::{OpenSocket, is_loopback};
@@ -209,9 +209,8 @@ enum Stream {
 
 /// A thread without connections looks too whether it was asked to give memory back.
 async fn wake_now_and_then() {
-    let mut interval = tokio::time::interval(WAKE_INTERVAL);
     loop {
-        interval.tick().await;
+        beat::next(WAKE_INTERVAL).await;
     }
 }
 

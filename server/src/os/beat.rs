@@ -1,14 +1,19 @@
 //! A common beat for periodic work. Waking a thread costs more than most of that work, so tasks that wake together keep an idle node idle.
 
 use std::sync::LazyLock;
-use std::time::Duration;
+use std::time::{Duration, SystemTime};
 
 use tokio::time::{Instant, sleep_until};
 
 /// The period of a task that has nothing to do, and does not expect to.
 pub const SLOW: Duration = Duration::from_millis(500);
 
-static ORIGIN: LazyLock<Instant> = LazyLock::new(Instant::now);
+/// A whole second of the wall clock. So the pings and questions of other nodes arrive while this one is awake anyway.
+static ORIGIN: LazyLock<Instant> = LazyLock::new(|| {
+    let (now, wall) = (Instant::now(), SystemTime::UNIX_EPOCH.elapsed());
+    let into_second = Duration::from_nanos(wall.unwrap_or_default().subsec_nanos().into());
+    now.checked_sub(into_second).unwrap_or(now)
+});
 
 /// Sleeps until the next whole multiple of `period`, which is at most `period` away.
 pub async fn next(period: Duration) {
@@ -19,6 +24,11 @@ pub async fn next(period: Duration) {
 pub fn next_time(period: Duration) -> Instant {
     let (origin, now) = (*ORIGIN, Instant::now());
     now + left(now - origin, period)
+}
+
+/// The time until then.
+pub fn until_next(period: Duration) -> Duration {
+    left(ORIGIN.elapsed(), period)
 }
 
 fn left(elapsed: Duration, period: Duration) -> Duration {

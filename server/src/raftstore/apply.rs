@@ -28,7 +28,7 @@ use super::queue::Queue;
 use super::store::{StoreOptions, fatal};
 use super::timeline::Timeline;
 use crate::machine::Machine;
-use crate::os::allocator;
+use crate::os::{allocator, beat};
 
 /// Told the outcome of a proposal, exactly once, on the store thread or the thread that executes the entry: it must not block.
 pub type Callback = Box<dyn FnOnce(Result<RaftCmdResponse>) + Send>;
@@ -42,8 +42,11 @@ const UPKEEP_BUDGET: usize = 256;
 /// Objects that are dropped at once.
 const DROP_BUDGET: usize = 1024;
 
-/// How often an idle worker looks at the age of the write set.
+/// How often an idle worker looks at the age of the write set, and for keys that reads have loaded.
 const IDLE: Duration = Duration::from_millis(100);
+
+/// After this long without work, it looks only at each [`beat::SLOW`], unless keys are only on disk.
+const DOZE_AFTER: Duration = Duration::from_secs(2);
 
 /// How often a worker that is never idle does a slice of upkeep.
 const UPKEEP_INTERVAL: Duration = Duration::from_millis(5);
@@ -132,6 +135,7 @@ impl CommittedEntry {
             now_ms: dataset.now_ms(),
             checked: dataset.checked(),
             level: dataset.level(),
+            has_slots: !dataset.shard().slots().is_empty(),
         })
     }
 }
@@ -153,6 +157,8 @@ pub struct Applied {
     pub checked: Option<Checked>,
     /// What entries may ask for from there on.
     pub level: Level,
+    /// Whether the Region serves any slot there.
+    pub has_slots: bool,
 }
 
 impl ApplyTask {
@@ -296,8 +302,7 @@ pub(super) struct CheckpointWaiters {
 impl ApplyWorker {
     pub(super) fn run(mut self) {
         let mut messages = Vec::new();
-        let mut idle = IDLE;
-
+        let (mut idle, mut worked_at, mut seen_bytes) = (IDLE, Instant::now(), 0);
         loop {
             self.inbox.take(&mut messages, idle);
             let waited = messages.is_empty();
@@ -318,7 +323,18 @@ impl ApplyWorker {
             self.reclaim_now_and_then();
             // Upkeep goes on while nothing else is to be done, a slice at a time, and otherwise gets one now and then.
             let busy = (waited || self.upkeep_is_due()) && self.upkeep();
-            idle = if busy { Duration::ZERO } else { IDLE };
+            // The driver executes small entries without a word.
+            let bytes = self.progress.bytes.load(Ordering::Relaxed);
+            if std::mem::replace(&mut seen_bytes, bytes) != bytes || busy || !waited {
+                worked_at = Instant::now();
+            }
+            idle = if busy {
+                Duration::ZERO
+            } else if worked_at.elapsed() < DOZE_AFTER || self.machine.may_be_cold() {
+                IDLE
+            } else {
+                beat::until_next(beat::SLOW)
+            };
             allocator::collect_if_asked();
         }
     }

@@ -275,9 +275,8 @@ impl Peer {
 
     /// A learner that has data may fall behind before it is promoted.
     fn list_learners(&mut self, now: Now) {
-        let tracker = self.raw.raft.prs();
-        for &id in tracker.conf().learners() {
-            if let Some(progress) = tracker.get(id)
+        for &id in &self.roles.joining {
+            if let Some(progress) = self.raw.raft.prs().get(id)
                 && progress.state == ProgressState::Replicate
                 && self.answers(id)
                 && !self.has_caught_up(id)

@@ -12,7 +12,7 @@
 //!
 //! Each clock is stored as an offset from this node's monotonic clock. So setting the local wall clock does not move the others.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 
 use raft::prelude::{Message, MessageType};
 use storage::ids::PeerId;
@@ -182,6 +182,8 @@ impl Clocks {
         self.timekeepers = voters.map(|it| peer_of(it.store)).collect();
         self.timekeepers.sort_unstable();
         self.timekeepers.truncate(TIMEKEEPERS);
+        let ids: BTreeSet<_> = members.list.iter().map(|it| peer_of(it.store)).collect();
+        self.retain(|peer| ids.contains(&peer.get()));
     }
 
     /// How far the others are from the own one, as of the last second.
@@ -310,12 +312,9 @@ impl Peer {
 
     /// A follower hears only of its leader's clock, and of the timekeepers'.
     fn forget_stale_clocks(&mut self) {
-        let (members, leader) = (&self.members, self.leader_store());
-        let (is_leader, timekeepers) = (self.is_leader(), self.clocks.timekeepers.clone());
+        let (leader, timekeepers) = (self.leader_store(), self.clocks.timekeepers.clone());
         self.clocks.retain(|peer| {
-            let store = store_of(peer.get());
-            (is_leader || leader == Some(store) || timekeepers.contains(&peer.get()))
-                && members.get(store).is_some()
+            leader == Some(store_of(peer.get())) || timekeepers.contains(&peer.get())
         });
     }
 
@@ -333,7 +332,7 @@ impl Peer {
             return;
         }
         let me = self.config.peer;
-        if self.clocks.is_look_due(now) {
+        if self.clocks.is_look_due(now) && !self.is_leader() {
             self.forget_stale_clocks();
         }
         self.follow_clocks(now);

@@ -28,6 +28,9 @@ const MAX_UNCOMMITTED_BYTES: u64 = 256 << 20;
 /// Bytes of committed entries that one Ready hands to the apply worker.
 const MAX_COMMITTED_BYTES: u64 = 4 << 20;
 
+/// A leader at rest sends one heartbeat in this many, at least.
+const REST_BEATS: usize = 3;
+
 /// What a Peer is told when it is made.
 #[derive(Clone, Debug)]
 pub struct PeerConfig {
@@ -41,7 +44,7 @@ pub struct PeerConfig {
     pub store: StoreId,
     /// Length of one tick; `tick` is called at most once for each such time.
     pub tick_ms: u64,
-    /// Ticks between heartbeats, at most.
+    /// Ticks between the heartbeats of a leader that has work, at most.
     pub heartbeat_ticks: usize,
     /// Ticks between heartbeats where the round trip is long, at least.
     pub heartbeat_min_ticks: usize,
@@ -144,6 +147,12 @@ impl PeerConfig {
         (self.lease_ns() / (self.tick_ms * 1_000_000)) as usize
     }
 
+    /// Ticks between the heartbeats of a leader at rest. Each leaves one ordinary interval before the lease would end.
+    pub(super) fn rest_ticks(&self) -> usize {
+        let beats = (self.lease_ticks() / self.heartbeat_ticks).saturating_sub(1);
+        beats.clamp(1, REST_BEATS) * self.heartbeat_ticks
+    }
+
     /// A number drawn from the seed rather than from the thread's randomness, so that a simulation repeats; another one in every
     /// term and attempt.
     pub(super) fn draw(&self, term: u64, elections: u64) -> u64 {
@@ -163,7 +172,7 @@ impl PeerConfig {
             election_tick: self.loyalty_ticks,
             // What is drawn replaces what Raft draws.
             max_election_tick: 2 * MAX_GROWTH * self.election_ticks,
-            heartbeat_tick: self.heartbeat_ticks,
+            heartbeat_tick: self.rest_ticks(),
             applied: applied.get(),
             max_size_per_msg: MAX_APPEND_BYTES,
             max_inflight_msgs: MAX_INFLIGHT_APPENDS,

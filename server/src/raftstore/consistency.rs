@@ -122,11 +122,11 @@ impl Peer {
         let me = self.config.peer;
         self.consistency.record(me, own.index.get(), own.digest);
         self.consistency.waited += 1;
-        let conf = self.raw.raft.prs().conf().to_conf_state();
+        let learners = [&self.roles.joining[..], &self.roles.observers].concat();
         let patient = self.consistency.waited < PATIENCE_INTERVALS;
         match self
             .consistency
-            .compare(proposed, &conf.voters, &conf.learners)
+            .compare(proposed, &self.roles.voters, &learners)
         {
             Comparison::Same => {}
             Comparison::Incomplete | Comparison::Majority(..) if patient => return false,

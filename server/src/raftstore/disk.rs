@@ -206,9 +206,10 @@ impl Peer {
             return;
         }
         let me = self.config.peer.get();
-        let voters = self.voters();
-        let ready = voters
-            .into_iter()
+        let ready = self
+            .voters()
+            .iter()
+            .copied()
             .filter(|&voter| voter != me && self.has_caught_up(voter));
         let Some(better) = self.disks.better(ready) else {
             return;

@@ -16,6 +16,7 @@ use super::clock::{Now, monotonic_ns};
 use super::disk::DiskWatch;
 use super::driver::Driver;
 use super::executor::Drives;
+use super::idle::BusyWatch;
 use super::inbox::{Inbox, StoreMessage};
 use super::large::Patience;
 use super::propose::Proposal;
@@ -155,6 +156,7 @@ pub(super) struct Rounds {
     raft: Arc<dyn Engine>,
     timers: Timers,
     disk: DiskWatch,
+    busy: BusyWatch,
     patience: Patience,
     sync_interval: Option<Duration>,
     /// When the sync that is under way in the background began.
@@ -176,6 +178,7 @@ impl Rounds {
             raft,
             timers: Timers::new(tick, Instant::now()),
             disk: DiskWatch::new(reserve),
+            busy: BusyWatch::new(),
             patience: Patience::default(),
             sync_interval,
             syncing_since_ns: None,
@@ -245,6 +248,10 @@ impl Rounds {
         if instant >= self.timers.disk && !drivers.is_empty() {
             self.timers.disk = instant + DISK_INTERVAL;
             self.disk.look(self.raft.as_ref(), drivers);
+            // Reads change nothing, but they delay heartbeats, and a resting leader's lease has little to spare.
+            if self.busy.look() {
+                drivers.iter_mut().for_each(|it| it.peer.stay_awake());
+            }
         }
         if let Some(interval) = self.sync_interval
             && self.timers.sync.is_none_or(|due| instant >= due)

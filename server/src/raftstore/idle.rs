@@ -27,6 +27,33 @@ pub(super) fn process_cpu() -> Duration {
     Duration::new(time.tv_sec as u64, time.tv_nsec as u32)
 }
 
+/// Tells whether the process has been busy between two looks.
+pub(super) struct BusyWatch {
+    looked: Instant,
+    cpu: Duration,
+}
+
+impl BusyWatch {
+    pub(super) fn new() -> Self {
+        Self {
+            looked: Instant::now(),
+            cpu: process_cpu(),
+        }
+    }
+
+    pub(super) fn look(&mut self) -> bool {
+        let before = std::mem::replace(self, Self::new());
+        is_busy(
+            self.cpu.saturating_sub(before.cpu),
+            self.looked - before.looked,
+        )
+    }
+}
+
+fn is_busy(cpu: Duration, within: Duration) -> bool {
+    cpu * BUSY_PARTS > within
+}
+
 /// What is to be done now.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) enum IdleWork {
@@ -90,7 +117,7 @@ impl IdleWatch {
             return IdleWork::None;
         }
         if changed_bytes > 0 && applied_bytes.max(changed_bytes) >= limit_bytes / CHECKPOINT_PARTS {
-            let is_busy = cpu().saturating_sub(before) * BUSY_PARTS > paused;
+            let is_busy = is_busy(cpu().saturating_sub(before), paused);
             self.go_on(now);
             return match is_busy {
                 true => IdleWork::None,

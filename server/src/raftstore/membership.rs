@@ -8,7 +8,7 @@
 //! was meant for the former one ([`Peer::is_of_other_seat`]).
 //!
 //! A new member joins as a learner and gets a snapshot. The leader promotes it when it has nearly caught up ([`Peer::promote_learner`]).
-//! One change runs at a time. A change of several members uses a joint configuration, which Raft leaves by itself.
+//! A voter may become an observer ([`super::roles`]). One change runs at a time. A change of several members uses a joint configuration, which Raft leaves by itself.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -29,6 +29,7 @@ use super::clock::Now;
 use super::disk::DiskRoom;
 use super::error::Error;
 use super::peer::{Peer, Pending, peer_of};
+use super::roles::Roles;
 use super::timeline::Timeline;
 use crate::os::logging::list;
 
@@ -59,10 +60,19 @@ pub struct Member {
     pub tls_port: u16,
     /// For Stores.
     pub bus_port: u16,
-    /// It votes; otherwise it is a learner.
+    /// It votes.
     pub voter: bool,
+    /// It has given up its vote, and stays a full member.
+    pub observer: bool,
     /// Its seat; 0 in a Region without seats.
     pub seat: u64,
+}
+
+impl Member {
+    /// False for a new member that has not caught up yet.
+    pub fn has_joined(&self) -> bool {
+        self.voter || self.observer
+    }
 }
 
 /// The members of the Region, ascending by Store.
@@ -95,6 +105,7 @@ impl Members {
                 tls_port: port(address.tls_port),
                 bus_port: port(address.bus_port),
                 voter: conf.voters.contains(&peer.id) || conf.voters_outgoing.contains(&peer.id),
+                observer: region.observers.contains(&peer.id) && conf.learners.contains(&peer.id),
             }
         };
         let list: Vec<Member> = region.peers.iter().map(member).collect();
@@ -269,6 +280,13 @@ impl Peer {
                     }
                     (ConfChangeType::AddNode, member)
                 }
+                MemberAction::Demote => {
+                    let member = self.member(address.store_id)?;
+                    if !self.is_voter(member) {
+                        return Ok(Plan::Done(member));
+                    }
+                    (ConfChangeType::AddLearnerNode, member)
+                }
                 MemberAction::Remove => {
                     (ConfChangeType::RemoveNode, self.member(address.store_id)?)
                 }
@@ -305,12 +323,8 @@ impl Peer {
     /// True while an entry that changes the configuration is not executed yet, or the configuration is joint.
     pub(super) fn is_changing(&self) -> bool {
         self.raw.raft.has_pending_conf()
-            || !self.conf_state().voters_outgoing.is_empty()
+            || !self.roles.outgoing.is_empty()
             || !self.leads_with_all()
-    }
-
-    fn conf_state(&self) -> ConfState {
-        self.raw.raft.prs().conf().to_conf_state()
     }
 
     fn member(&self, id: u64) -> Result<StoreId, String> {
@@ -335,7 +349,7 @@ impl Peer {
         let removed: Vec<u64> = change
             .steps
             .iter()
-            .filter(|step| step.action() == MemberAction::Remove)
+            .filter(|step| [MemberAction::Remove, MemberAction::Demote].contains(&step.action()))
             .map(|step| step.store.as_ref().map_or(0, |store| store.store_id))
             .collect();
         if removed.is_empty() {
@@ -347,12 +361,13 @@ impl Peer {
                 "node {me} leads: hand over first with RAFT.TRANSFER_LEADER, then remove it"
             ));
         }
-        let voters = self.conf_state().voters;
+        let voters = self.voters();
         if !removed.iter().any(|id| voters.contains(id)) {
             return Ok(());
         }
         let left: Vec<u64> = voters
-            .into_iter()
+            .iter()
+            .copied()
             .filter(|id| !removed.contains(id))
             .collect();
         let answers = |id: &&u64| self.is_active(**id);
@@ -386,7 +401,7 @@ impl Peer {
             let fresh = progress.is_some_and(|progress| progress.matched == 0);
             // It asked before, and did not hear or did not survive the answer.
             let is_same = [0, there.store_id].contains(&address.store_id);
-            if fresh && !self.is_voter(StoreId(there.store_id)) && is_same {
+            if fresh && self.roles.joining.contains(&there.store_id) && is_same {
                 return Ok(NewMember::Taken(StoreId(there.store_id)));
             }
             return Err(format!(
@@ -414,12 +429,13 @@ impl Peer {
         })
     }
 
-    /// Makes a voter of a learner whose log is nearly whole; one at a time.
+    /// Makes a voter of a learner whose log is nearly whole; one at a time. In a Region with data, observers vote again too.
     pub(super) fn promote_learner(&mut self, now: Now) {
-        if !self.is_leader() || self.raw.raft.prs().conf().learners().is_empty() {
+        if !self.is_leader() {
             return;
         }
-        let mut learners = self.raw.raft.prs().conf().learners().iter().copied();
+        let observers = self.roles.observers.iter().take_while(|_| self.has_slots);
+        let mut learners = self.roles.joining.iter().chain(observers).copied();
         let Some(id) = learners.find(|id| self.has_caught_up(*id)) else {
             return;
         };
@@ -467,13 +483,18 @@ impl Peer {
             .raw
             .apply_conf_change(&change)
             .map_err(|error| corrupt(error.to_string()))?;
-        self.step_down_when_removed();
-        let region = changed(
+        self.step_down_without_vote();
+        let mut region = changed(
             self.raw.store().region(),
             &conf_state,
             context.stores,
             &context.seats,
         );
+        let joined = self.members.list.iter().filter(|it| it.has_joined());
+        region.observers = joined.map(|it| peer_of(it.store)).collect();
+        region
+            .observers
+            .retain(|id| conf_state.learners.contains(id));
         self.raw.mut_store().set_configuration(
             LogIndex(entry.index),
             conf_state.clone(),
@@ -499,19 +520,21 @@ impl Peer {
         })
     }
 
-    /// A leader is never asked to remove itself, but it may have taken over from one that asked for its removal. Raft leaves it
+    /// A leader is never asked to remove or demote itself, but it may have taken over from one that asked for that. Raft leaves it
     /// to us that it stops leading then.
-    fn step_down_when_removed(&mut self) {
+    fn step_down_without_vote(&mut self) {
         let raft = &mut self.raw.raft;
-        if raft.prs().get(self.config.peer.get()).is_none() && raft.state == StateRole::Leader {
-            tracing::info!("the leader was removed: the others elect another one");
+        if !raft.promotable() && raft.state == StateRole::Leader {
+            tracing::info!("the leader has lost its vote: the others elect another one");
             raft.become_follower(raft.term, raft::INVALID_ID);
         }
     }
 
     /// The configuration in force is another one, or has been read.
     pub(super) fn note_members(&mut self) {
-        self.members = Arc::new(Members::of(self.raw.store().region(), &self.conf_state()));
+        let conf = self.raw.raft.prs().conf().to_conf_state();
+        self.members = Arc::new(Members::of(self.raw.store().region(), &conf));
+        self.roles = Roles::of(conf, &self.members);
         self.clocks.on_members(&self.members);
     }
 

@@ -29,6 +29,7 @@ use super::election::{Election, Moment};
 use super::error::Error;
 use super::forgetful::Forgetful;
 use super::founding::Founding;
+use super::heartbeats::Heartbeats;
 use super::large::Large;
 use super::lease::{Echoes, Lease};
 use super::levels::Levels;
@@ -38,6 +39,7 @@ use super::membership::{Leaving, Members};
 use super::priority::Priorities;
 use super::propose::Held;
 use super::read::PendingReads;
+use super::roles::Roles;
 use super::roster::Roster;
 use super::synced::Synced;
 use super::time::LogicalTime;
@@ -110,6 +112,9 @@ pub struct Peer {
     pub(super) stopped: bool,
     /// As of the configuration that is in force.
     pub(super) members: Arc<Members>,
+    pub(super) roles: Roles,
+    /// As of the last entry executed.
+    pub(super) has_slots: bool,
     seen: SeenLeadership,
     lease: Arc<Lease>,
     pub(super) echoes: Echoes,
@@ -123,6 +128,7 @@ pub struct Peer {
     pub(super) last_tick_ns: u64,
     elections: u64,
     pub(super) election: Election,
+    pub(super) heartbeats: Heartbeats,
     pub(super) priorities: Priorities,
     pub(super) consistency: Consistency,
     pub(super) disks: Disks,
@@ -179,6 +185,8 @@ impl Peer {
             unsaved: None,
             stopped: false,
             members: Arc::default(),
+            roles: Roles::default(),
+            has_slots: false,
             seen,
             lease,
             echoes: Echoes::default(),
@@ -189,6 +197,7 @@ impl Peer {
             last_tick_ns: now.monotonic_ns,
             elections: 0,
             election: Election::default(),
+            heartbeats: Heartbeats::default(),
             priorities: Priorities::default(),
             consistency: Consistency::default(),
             disks: Disks::default(),
@@ -325,9 +334,11 @@ impl Peer {
         self.raw.tick();
         self.observe(now);
         self.mind_gap();
-        self.mind_heartbeats();
-        self.mind_roster();
-        self.mind_catch_ups(now);
+        self.mind_heartbeats(now);
+        if !self.is_resting() {
+            self.mind_roster();
+            self.mind_catch_ups(now);
+        }
         self.mind_transfers(now);
         self.mind_brake(now);
         if self.waits_for_room() {
@@ -394,7 +405,11 @@ impl Peer {
         };
         let (from, term, kind) = (inner.from, inner.term, inner.get_msg_type());
         let commit = inner.commit;
-        let silent_ticks = self.raw.raft.election_elapsed;
+        // An observer's silences tell nothing of the network.
+        let silent_ticks = match self.observes() {
+            true => 0,
+            false => self.raw.raft.election_elapsed,
+        };
         if raft::raw_node::is_local_msg(kind) {
             return Step::Ignored("of a local kind");
         }
@@ -467,6 +482,7 @@ impl Peer {
             if kind == MessageType::MsgHeartbeatResponse {
                 self.heed_voter_gap(PeerId(from), message.gap, commit);
                 self.end_probing(from);
+                self.note_heartbeat_answer(from, commit, message.gap.is_some());
                 let ns = now.monotonic_ns.saturating_sub(message.probe_echo_ns);
                 self.election.on_round_trip(PeerId(from), ns);
                 self.priorities
@@ -506,6 +522,7 @@ impl Peer {
     pub fn report_unreachable(&mut self, store: StoreId) {
         self.raw.report_unreachable(peer_of(store));
         self.roster.on_unreachable(store);
+        self.await_answer_of(peer_of(store));
         if let Some(lagging) = self.catch_ups.get_mut(&store) {
             lagging.is_lost = true;
         }
@@ -517,18 +534,6 @@ impl Peer {
         if self.leader_store() == Some(store) && !self.is_leader() {
             let silent_ticks = self.raw.raft.election_elapsed;
             self.election.on_gone(store, silent_ticks);
-        }
-    }
-
-    /// Sends heartbeats between those that Raft sends by itself, where these are too far apart for the round trip.
-    fn mind_heartbeats(&mut self) {
-        if !self.is_leader() {
-            return;
-        }
-        let interval_ticks = self.election.heartbeat_ticks(&self.config, &self.voters());
-        let elapsed_ticks = self.raw.raft.heartbeat_elapsed();
-        if elapsed_ticks > 0 && elapsed_ticks.is_multiple_of(interval_ticks) {
-            self.raw.ping();
         }
     }
 
@@ -544,8 +549,7 @@ impl Peer {
             term: raft.term,
             elections: self.elections,
         };
-        let voters = self.voters();
-        if !self.election.is_due(&self.config, &voters, moment) {
+        if !self.election.is_due(&self.config, self.voters(), moment) {
             return;
         }
         self.election.on_attempt();
@@ -562,6 +566,7 @@ impl Peer {
             now_ms,
             checked,
             level,
+            has_slots,
         } = applied;
         assert!(
             index >= self.applied,
@@ -578,6 +583,7 @@ impl Peer {
         self.applied = index;
         self.checked = checked;
         self.levels.in_force = level;
+        self.has_slots = has_slots;
         self.time.observe(now_ms);
         self.raw.advance_apply_to(index.get());
         self.raw.mut_store().set_applied(index);
@@ -617,6 +623,7 @@ impl Peer {
             self.lead_since_ns = now.monotonic_ns;
             self.lease.set(0);
             self.election.on_lead();
+            self.heartbeats = Heartbeats::default();
             self.priorities.on_lead();
             self.consistency.on_lead();
             self.synced.on_lead();
@@ -713,15 +720,14 @@ impl Peer {
         if self.is_alone() {
             return u64::MAX;
         }
-        let conf = self.raw.raft.prs().conf().to_conf_state();
         let me = self.config.peer;
         let incoming = self
             .echoes
-            .quorum_ns(&conf.voters, me, now.monotonic_ns)
+            .quorum_ns(&self.roles.voters, me, now.monotonic_ns)
             .unwrap_or(0);
         let outgoing = self
             .echoes
-            .quorum_ns(&conf.voters_outgoing, me, now.monotonic_ns)
+            .quorum_ns(&self.roles.outgoing, me, now.monotonic_ns)
             .unwrap_or(u64::MAX);
         match incoming.min(outgoing) {
             0 => 0,
@@ -747,10 +753,6 @@ impl Peer {
         if self.raw.raft.randomized_election_timeout() != ticks {
             self.raw.raft.set_randomized_election_timeout(ticks);
         }
-    }
-
-    pub(super) fn voters(&self) -> Vec<u64> {
-        self.raw.raft.prs().conf().to_conf_state().voters
     }
 }
 

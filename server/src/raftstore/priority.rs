@@ -100,9 +100,10 @@ impl Peer {
             return;
         }
         let me = self.config.peer.get();
-        let voters = self.voters();
-        let ready = voters
-            .into_iter()
+        let ready = self
+            .voters()
+            .iter()
+            .copied()
             .filter(|&voter| voter != me && self.is_fit_to_lead(voter));
         if let Some(better) = self.priorities.better(own, ready) {
             tracing::info!("node {better} has a higher priority and is to lead");
@@ -119,6 +120,12 @@ impl Peer {
         } else {
             0
         }
+    }
+
+    /// As a member has told this leader. One that has not counts as its equal.
+    pub(super) fn priority_of(&self, member: u64) -> i64 {
+        let told = self.priorities.told.get(&PeerId(member));
+        told.copied().unwrap_or(self.priority())
     }
 
     fn is_fit_to_lead(&self, voter: u64) -> bool {

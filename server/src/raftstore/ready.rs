@@ -250,6 +250,8 @@ impl Peer {
         let snapshot_index = LogIndex(ready.snapshot().get_metadata().index);
         if installs {
             out.reopen()?;
+            // Now: the entries that are handed over below may change them.
+            self.note_members();
         }
         // Only now: an acknowledgement or a vote must not leave before what it promises is on the disk.
         self.send_all(ready.take_persisted_messages(), now, out);
@@ -279,22 +281,26 @@ impl Peer {
     fn installed(&mut self, index: LogIndex, now: Now) {
         self.applied = index.max(self.applied);
         self.raw.advance_apply_to(index.get());
-        self.note_members();
         self.reads.on_applied(self.applied);
         self.publish_lease(now);
     }
 
     fn send_all(&mut self, messages: Vec<Message>, now: Now, out: &mut dyn Outbox) {
         let is_beat = |message: &Message| message.get_msg_type() == MessageType::MsgHeartbeat;
-        let beat = messages.iter().any(is_beat).then(|| self.beat());
+        let beat = messages.iter().any(is_beat).then(|| {
+            self.note_news(now);
+            self.beat()
+        });
         for message in messages {
             let beat = beat.filter(|_| is_beat(&message));
-            self.send(message, beat, now, out);
+            if beat.is_none() || self.is_heartbeat_due(message.to) {
+                self.send(message, beat, now, out);
+            }
         }
     }
 
     fn beat(&self) -> Beat {
-        let measured_us = self.election.round_trip_us(&self.voters());
+        let measured_us = self.election.round_trip_us(self.voters());
         Beat {
             round_trip_us: measured_us.max(self.large.round_trip_us()),
             majority_synced: self.majority_synced(),

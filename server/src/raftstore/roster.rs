@@ -5,7 +5,7 @@
 //! |---|---|
 //! | is killed | no more, as soon as its host refuses connections |
 //! | stops in order | no more, from its next answer on: it takes no new clients while it makes its last checkpoint |
-//! | is frozen or cut off | no more, after two election time-outs without an answer |
+//! | is frozen or cut off | no more, after two election time-outs without an answer. An observer may not be asked until its link breaks |
 //! | restarts, joins or goes on | from its first answer on; if it needs a snapshot, when it has installed it |
 //! | becomes the leader | it starts from the roster that it heard last, without a leader that fell silent, and with those who voted |
 //!
@@ -41,6 +41,15 @@ impl Roster {
         &self.stores
     }
 
+    pub(super) fn digest(&self) -> u64 {
+        self.digest
+    }
+
+    /// Whether a member has answered with the digest of this very roster.
+    pub(super) fn is_known_to(&self, store: StoreId) -> bool {
+        self.digests.get(&store) == Some(&self.digest)
+    }
+
     fn set(&mut self, store: StoreId, serves: bool) {
         let changes = match serves {
             true => self.stores.insert(store),
@@ -73,10 +82,11 @@ impl Roster {
 
     /// What a message carries: the roster or its digest.
     pub(super) fn sent_with(&self, message: &Message) -> (Vec<u64>, u64) {
-        let is_known = || self.digests.get(&store_of(message.to)) == Some(&self.digest);
         match message.get_msg_type() {
             MessageType::MsgHeartbeatResponse => (Vec::new(), self.digest),
-            MessageType::MsgHeartbeat if is_known() => (Vec::new(), self.digest),
+            MessageType::MsgHeartbeat if self.is_known_to(store_of(message.to)) => {
+                (Vec::new(), self.digest)
+            }
             kind if carries_roster(kind) => (self.stores.iter().map(|it| it.get()).collect(), 0),
             _ => (Vec::new(), 0),
         }

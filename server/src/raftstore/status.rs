@@ -5,8 +5,8 @@ use std::sync::Arc;
 
 use raft::StateRole;
 use storage::ids::{LogIndex, PeerId, RegionId, StoreId, Term};
-use storage::proto::command::RequestHeader;
-use storage::proto::store::RegionEpoch;
+use storage::proto::command::{MemberAction, MemberStep, MembershipChange, Request, RequestHeader};
+use storage::proto::store::{RegionEpoch, StoreAddress};
 
 use super::catch_up::CatchingUp;
 use super::clocks::ClockApart;
@@ -26,7 +26,7 @@ pub enum Role {
     Candidate,
     /// Leads.
     Leader,
-    /// Receives the log without a vote.
+    /// Has joined, and receives the log until it gets a vote.
     Learner,
 }
 
@@ -43,7 +43,7 @@ impl Role {
 }
 
 /// How far a Peer's log is, as the leader knows it.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub struct PeerProgress {
     /// The Peer.
     pub peer: PeerId,
@@ -57,6 +57,10 @@ pub struct PeerProgress {
     pub active: bool,
     /// It may vote.
     pub voter: bool,
+    /// It is a full member without a vote.
+    pub observer: bool,
+    /// Its `leader-priority`.
+    pub priority: i64,
     /// A snapshot is on its way to it.
     pub snapshot: bool,
     /// It is an active voter that has caught up, is not of last resort, and whose disk is no worse than the leader's.
@@ -106,6 +110,8 @@ pub struct Status {
     pub epoch: RegionEpoch,
     /// Number of voters of the Region.
     pub voters: usize,
+    /// Number of its voters and observers.
+    pub nodes: usize,
     /// Everybody who belongs to the Region; made anew only when they change.
     pub members: Arc<Members>,
     /// How far the others' wall clocks are from the own one.
@@ -159,6 +165,23 @@ impl Status {
         }
     }
 
+    /// The request that changes one member. It counts only for these members and this term.
+    pub fn change_request(&self, action: MemberAction, store: StoreId, seat: u64) -> Request {
+        let step = MemberStep {
+            action: action.into(),
+            store: Some(StoreAddress {
+                store_id: store.get(),
+                ..StoreAddress::default()
+            }),
+            seat,
+        };
+        Request {
+            membership: Some(Box::new(MembershipChange { steps: vec![step] })),
+            made_for: Some(Box::new(self.leadership().made_for(true))),
+            ..Request::default()
+        }
+    }
+
     /// Entries of this leader's log that a Peer lacks.
     pub fn lag_of(&self, peer: &PeerProgress) -> u64 {
         self.last_index.get().saturating_sub(peer.matched.get())
@@ -183,7 +206,7 @@ impl Peer {
         let role = match raft.state {
             StateRole::Leader => Role::Leader,
             StateRole::Candidate | StateRole::PreCandidate => Role::Candidate,
-            StateRole::Follower if !raft.promotable() => Role::Learner,
+            StateRole::Follower if !raft.promotable() && !self.observes() => Role::Learner,
             StateRole::Follower => Role::Follower,
         };
         Status {
@@ -207,6 +230,7 @@ impl Peer {
             roster: self.roster.stores().clone(),
             epoch: storage.region().epoch.unwrap_or_default(),
             voters: self.voters().len(),
+            nodes: self.voters().len() + self.roles.observers.len(),
             members: Arc::clone(&self.members),
             clocks: self.clocks.seen().to_vec(),
             time_skew_ms: self.time.skew_ms(),
@@ -219,7 +243,7 @@ impl Peer {
         let heard_ns = self.echoes.newest_ns(PeerId(id)).unwrap_or(0);
         let limit_ns = LOST_AFTER_ELECTIONS * self.config.patience_ns();
         id == self.config.peer.get()
-            || heard_ns.max(self.lead_since_ns) + limit_ns >= self.last_tick_ns
+            || heard_ns.max(self.unasked_until_ns(id)) + limit_ns >= self.last_tick_ns
     }
 
     fn progress(&self) -> Vec<PeerProgress> {
@@ -227,9 +251,7 @@ impl Peer {
             return Vec::new();
         }
         let tracker = self.raw.raft.prs();
-        let mut voters = self.voters();
-        voters.sort_unstable();
-        let votes = |id| voters.binary_search(&id).is_ok();
+        let votes = |id| self.voters().binary_search(&id).is_ok();
         let mut peers: Vec<PeerProgress> = tracker
             .iter()
             .map(|(&id, progress)| PeerProgress {
@@ -239,6 +261,8 @@ impl Peer {
                 synced: self.synced.of(PeerId(id), LogIndex(progress.matched)),
                 active: self.is_active(id),
                 voter: votes(id),
+                observer: self.roles.observes(id),
+                priority: self.priority_of(id),
                 may_lead: votes(id) && self.may_lead(id),
                 snapshot: progress.state == raft::ProgressState::Snapshot,
             })

@@ -65,6 +65,10 @@ impl Synced {
         told.map_or(LogIndex(0), |told| told.min(matched))
     }
 
+    pub(super) fn wanted(&self) -> LogIndex {
+        self.wanted
+    }
+
     pub(super) fn want(&mut self, index: LogIndex) {
         self.wanted = self.wanted.max(index);
     }

@@ -162,15 +162,17 @@ impl Peer {
             && !self.waits_for_room()
     }
 
-    /// The ticks before a leader's next heartbeat. On a follower, those until that heartbeat is late, which is long before any election.
+    /// The ticks before a leader's next heartbeat. On a follower, those until a resting leader's is late, which is long before any election.
     fn uneventful_ticks(&self) -> u32 {
-        let (raft, most) = (&self.raw.raft, self.config.heartbeat_ticks);
+        let (raft, most) = (&self.raw.raft, self.config.rest_ticks());
+        if self.observes() {
+            return most as u32;
+        }
         if !self.is_leader() {
             return (most + 1).saturating_sub(raft.election_elapsed) as u32;
         }
-        let interval = self.election.heartbeat_ticks(&self.config, &self.voters());
         let next = raft.heartbeat_elapsed() + 1;
-        next.next_multiple_of(interval)
+        next.next_multiple_of(self.beat_ticks())
             .min(most)
             .saturating_sub(next) as u32
     }

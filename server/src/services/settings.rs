@@ -3,11 +3,13 @@
 //! **A change** is an entry of the log, so a Store that restarts, lags or joins gets it with the data. Each Store then adopts it as its
 //! configuration ([`follow`]). The change is acknowledged when every Store has done so, or has been silent for `PATIENCE`.
 //!
-//! **A comparison** is made by each Store, once a second: it asks the others for their values ([`compare`]). Only the last round
-//! counts, so a Store that is silent, behind or of an older version differs in nothing.
+//! **A comparison** is made by each Store: it asks the others for their values ([`compare`]). Only the last round counts, so a Store that
+//! is silent, behind or of an older version differs in nothing. A Store whose own values are new says so when it asks, and the others ask
+//! in return. So while nothing changes, rounds can be rare.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
+use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::Duration;
 
 use bytes::{Buf, BytesMut};
@@ -31,8 +33,11 @@ use crate::transport::ForwardReply;
 /// A Store that takes longer to adopt the settings and answer is left out.
 const PATIENCE: Duration = Duration::from_secs(1);
 
-/// Between two comparisons.
-const COMPARE_INTERVAL: Duration = Duration::from_secs(1);
+/// Between two looks at whether a comparison is due.
+const LOOK_INTERVAL: Duration = Duration::from_secs(1);
+
+/// After this many looks it is due without a reason.
+const MOST_LOOKS: usize = 5;
 
 /// Between two tries to adopt the settings while a long script holds the lock.
 const RETRY_INTERVAL: Duration = Duration::from_millis(20);
@@ -40,12 +45,17 @@ const RETRY_INTERVAL: Duration = Duration::from_millis(20);
 /// The only command of a question. Its argument is the version that the Store is to adopt first.
 const QUESTION: &[u8] = b"settings";
 
+/// A further argument: the Store that asks has new values.
+const CHANGED: &[u8] = b"changed";
+
 /// What this Store knows of its own settings and those of the others.
 #[derive(Default)]
 pub struct Comparison {
     /// The version that is in force here.
     adopted: watch::Sender<u64>,
     last: Mutex<Round>,
+    /// Another Store has new values since the last round began.
+    is_outdated: AtomicBool,
 }
 
 /// The other Stores that have answered for one version of the settings.
@@ -94,7 +104,10 @@ pub async fn change(shared: &Shared, changes: Vec<SettingChange>) -> Result<(), 
     }
     let mut reply = shared.regions.log(request(changes)).await?.replies;
     let version = reply.try_get_u64().map_err(|_| Failure::Unknown)?;
-    tokio::join!(shared.settings.until_adopted(version), ask(shared, version));
+    tokio::join!(
+        shared.settings.until_adopted(version),
+        ask(shared, version, false)
+    );
     Ok(())
 }
 
@@ -135,13 +148,30 @@ pub async fn follow(shared: Arc<Shared>) {
 pub async fn compare(shared: Arc<Shared>) {
     let mut leaders = shared.regions.root().subscribe_leader();
     let mut adopted = shared.settings.adopted.subscribe();
+    let (comparison, config) = (&shared.settings, &shared.store.config);
+    // This Store's settings, as of the last round that all have answered.
+    let mut told = None;
     loop {
-        let version = *adopted.borrow_and_update();
+        let (version, own) = (*adopted.borrow_and_update(), config.snapshot());
         leaders.mark_unchanged();
-        let round = ask(&shared, version).await;
-        *shared.settings.last.lock() = round;
+        comparison.is_outdated.store(false, Ordering::Relaxed);
+        let has_changed = told.as_ref().is_none_or(|it| !Arc::ptr_eq(it, &own));
+        let round = ask(&shared, version, has_changed).await;
+        let others = shared.store.transport().map_or(0, |it| it.others().len());
+        let is_whole = round.answers.len() == others;
+        told = is_whole.then(|| Arc::clone(&own)).or(told);
+        *comparison.last.lock() = round;
+        let due = async {
+            for _ in 0..MOST_LOOKS {
+                beat::next(LOOK_INTERVAL).await;
+                let is_outdated = comparison.is_outdated.load(Ordering::Relaxed);
+                if !is_whole || is_outdated || !Arc::ptr_eq(&own, &config.snapshot()) {
+                    return;
+                }
+            }
+        };
         tokio::select! {
-            () = beat::next(COMPARE_INTERVAL) => {}
+            () = due => {}
             Ok(()) = adopted.changed() => {}
             Ok(()) = leaders.changed() => {}
         }
@@ -149,7 +179,7 @@ pub async fn compare(shared: Arc<Shared>) {
 }
 
 /// Asks the other Stores for their values, once they have adopted `version`.
-async fn ask(shared: &Shared, version: u64) -> Round {
+async fn ask(shared: &Shared, version: u64, has_changed: bool) -> Round {
     let mut round = Round {
         version,
         ..Round::default()
@@ -158,7 +188,8 @@ async fn ask(shared: &Shared, version: u64) -> Round {
         return round;
     };
     let mut commands = BytesMut::new();
-    batch::push(&mut commands, &[QUESTION, &version.to_be_bytes()]);
+    let words = [QUESTION, &version.to_be_bytes(), CHANGED];
+    batch::push(&mut commands, &words[..2 + usize::from(has_changed)]);
     let question = Request {
         commands: commands.freeze(),
         about_settings: true,
@@ -180,7 +211,11 @@ pub fn arrived(shared: &Arc<Shared>, question: Request, reply: ForwardReply) {
     let own = Arc::clone(shared);
     shared.store.background.spawn(async move {
         let args = batch::iter(&question.commands).flatten().next();
-        let version = args.and_then(|args| args.get(1).copied()?.try_get_u64().ok());
+        let arg = |at: usize| args.as_ref()?.get(at).copied();
+        let version = arg(1).and_then(|mut it| it.try_get_u64().ok());
+        if arg(2) == Some(CHANGED) {
+            own.settings.is_outdated.store(true, Ordering::Relaxed);
+        }
         own.settings.until_adopted(version.unwrap_or(0)).await;
         let mut answer = others::begin_answer();
         answer.extend_from_slice(&own.store.config.cluster_wide().encode_to_vec());

@@ -32,7 +32,7 @@ pub enum Task {
 }
 
 /// How many Regions the cluster is to have: while it copies a Redis Cluster, one for each master. `configured` is `regions-per-node` on this Store.
-pub fn wanted_regions(root: &Shard, voters: usize, configured: u32) -> usize {
+pub fn wanted_regions(root: &Shard, nodes: usize, configured: u32) -> usize {
     let per_node = if configured > 0 {
         configured
     } else {
@@ -45,7 +45,7 @@ pub fn wanted_regions(root: &Shard, voters: usize, configured: u32) -> usize {
     };
     match root.map().is_wanted {
         true if root.map().source.is_some() => root.map().masters().len(),
-        true => (voters * per_node as usize).clamp(1, most),
+        true => (nodes * per_node as usize).clamp(1, most),
         false => 1,
     }
 }

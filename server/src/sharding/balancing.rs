@@ -18,8 +18,8 @@ use super::balancer::{self, Task as Slots};
 use super::nodes::Watcher;
 use super::placement::{self, Health, Nodes, Task};
 use super::survey::Surveyor;
-use super::{LOOK_INTERVAL, leaders, until_sharded};
-use crate::raftstore::{Member, Members};
+use super::{LOOK_INTERVAL, leaders, until_sharded, voters};
+use crate::raftstore::{Member, Members, Status};
 use crate::region::Region;
 use crate::region::outcome::Failure;
 use crate::route::Target;
@@ -68,8 +68,9 @@ pub(super) async fn run(shared: &Arc<Shared>) -> Infallible {
             true => watcher.look(shared).await,
             false => Nodes::new(),
         };
-        let regions =
-            balancer::wanted_regions(&shard, root.status().voters, settings.regions_per_node);
+        let status = root.status();
+        change_voters(root, &status, &nodes, settings.root_voters as usize).await;
+        let regions = balancer::wanted_regions(&shard, status.nodes, settings.regions_per_node);
         let state = Some((map.revision, regions, nodes.clone()));
         if at_rest == state && map.is_balanced {
             let may_weigh = map.is_placed()
@@ -103,6 +104,15 @@ pub(super) async fn run(shared: &Arc<Shared>) -> Infallible {
             }
             None => {}
         }
+    }
+}
+
+async fn change_voters(root: &Region, status: &Status, nodes: &Nodes, most: usize) {
+    if let Some((action, store)) =
+        voters::next_change(&root.shard(), root.level(), status, nodes, most)
+        && let Err(failure) = root.propose(status.change_request(action, store, 0)).await
+    {
+        tracing::debug!("{action:?} of node {store} is tried again: {failure:?}");
     }
 }
 
@@ -231,7 +241,7 @@ pub fn describe(reseat: Reseat) -> String {
     format!("{what}, {why}")
 }
 
-/// A new Region, on those voters among the Root's `members` that pass `is_founder`.
+/// A new Region, on those of the Root's `members` that have joined and pass `is_founder`.
 pub fn founded(
     members: &Members,
     hash_seed: Bytes,
@@ -241,7 +251,7 @@ pub fn founded(
         members
             .list
             .iter()
-            .filter(|it| it.voter && is_founder(it.store))
+            .filter(|it| it.has_joined() && is_founder(it.store))
     };
     let address = |member: &Member| StoreAddress {
         store_id: member.store.get(),

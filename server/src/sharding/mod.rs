@@ -4,6 +4,7 @@
 //! |---|---|---|
 //! | the Root's leader: makes and ends Regions, plans moves | [`balancer`] | `balancing` |
 //! | the same: chooses the Stores and the leader of each Region | [`placement`] | `balancing`, `nodes` |
+//! | the same: chooses the Root's voters | [`voters`] | `balancing` |
 //! | the same: gives room to large and hot slots | [`weights`] | `balancing`, `survey` |
 //! | a Region's leader: carries out its moves, deletes what they leave behind | [`mover`], `pace` | `moving` |
 //! | every Store: hands Regions to the Stores that are to lead them | [`leaders`] | [`leaders`] |
@@ -20,6 +21,7 @@ mod nodes;
 mod pace;
 pub mod placement;
 mod survey;
+pub mod voters;
 pub mod weights;
 
 use std::convert::Infallible;

@@ -25,11 +25,11 @@ pub(super) struct Watcher {
 }
 
 impl Watcher {
-    /// The voters as of now.
+    /// The Stores as of now.
     pub(super) async fn look(&mut self, shared: &Shared) -> Nodes {
-        let mut voters = shared.regions.root().status().peers;
-        voters.retain(|peer| peer.voter);
-        let is_new = voters
+        let mut joined = shared.regions.root().status().peers;
+        joined.retain(|peer| peer.voter || peer.observer);
+        let is_new = joined
             .iter()
             .any(|it| it.active && !self.zones.contains_key(&it.store));
         if is_new || self.asked_at.is_none_or(|at| at.elapsed() >= ASK_INTERVAL) {
@@ -42,10 +42,10 @@ impl Watcher {
             self.asked_at = Some(Instant::now());
         }
         self.zones
-            .retain(|store, _| voters.iter().any(|it| it.store == *store));
+            .retain(|store, _| joined.binary_search_by_key(store, |it| it.store).is_ok());
         let limit = Duration::from_secs(shared.store.config.load().shard_replace_after_seconds);
         let (mut nodes, before) = (Nodes::new(), std::mem::take(&mut self.silent_since));
-        for peer in voters {
+        for peer in joined {
             let zone = self.zones.get(&peer.store).cloned();
             let mut health = Health::Up;
             if !peer.active || zone.is_none() {

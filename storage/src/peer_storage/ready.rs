@@ -5,7 +5,7 @@ use raft::eraftpb::{Entry, EntryType, HardState};
 
 use super::{PeerStorage, encode_local_state};
 use crate::engine::{Durability, Engine, WriteBatch};
-use crate::ids::{FIRST_REGION, LogIndex};
+use crate::ids::LogIndex;
 use crate::{Result, keys};
 
 /// What [`PeerStorage::save_ready_state`] did.
@@ -121,12 +121,12 @@ impl PeerStorage {
         self.hard_state = hard_state;
     }
 
-    /// Whether another Region acts on this entry: it has [`SYNCED_CONTEXT`], or is a change of members that the Root waits for.
+    /// Whether somebody acts on this entry who is not asked for it after a power cut: another Region if it has [`SYNCED_CONTEXT`], an
+    /// observer, or the subject of a change of members.
     pub fn concerns_others(&self, entry: &Entry) -> bool {
-        match entry.get_entry_type() {
-            EntryType::EntryNormal => entry.context == SYNCED_CONTEXT,
-            _ => self.region_id != FIRST_REGION,
-        }
+        entry.context == SYNCED_CONTEXT
+            || entry.get_entry_type() != EntryType::EntryNormal
+            || !self.region().observers.is_empty()
     }
 
     pub(super) fn put_local_state(&self, hard_state: &HardState, batch: &mut WriteBatch) {

@@ -96,6 +96,7 @@ fn left_alone(
         store_id: store,
     }];
     region.stores.retain(|other| other.store_id == store);
+    region.observers.clear();
     let mut epoch = region.epoch.unwrap_or_default();
     epoch.conf_ver += 1;
     region.epoch = Some(epoch);

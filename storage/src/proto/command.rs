@@ -761,6 +761,7 @@ pub enum MemberAction {
     AddVoter = 1,
     Remove = 2,
     SetAddress = 3,
+    Demote = 4,
 }
 impl MemberAction {
     /// String value of the enum field names used in the ProtoBuf definition.
@@ -773,6 +774,7 @@ impl MemberAction {
             Self::AddVoter => "AddVoter",
             Self::Remove => "Remove",
             Self::SetAddress => "SetAddress",
+            Self::Demote => "Demote",
         }
     }
     /// Creates an enum from field names used in the ProtoBuf definition.
@@ -782,6 +784,7 @@ impl MemberAction {
             "AddVoter" => Some(Self::AddVoter),
             "Remove" => Some(Self::Remove),
             "SetAddress" => Some(Self::SetAddress),
+            "Demote" => Some(Self::Demote),
             _ => None,
         }
     }

@@ -78,6 +78,9 @@ pub struct Region {
     /// above every id that was ever given: ids are not given twice
     #[prost(uint64, tag = "8")]
     pub next_store_id: u64,
+    /// the learners that have been voters
+    #[prost(uint64, repeated, tag = "9")]
+    pub observers: ::prost::alloc::vec::Vec<u64>,
 }
 /// Where a Store is reached: by clients at `port`, with TLS at `tls_port` (0: nowhere), by other Stores at `bus_port`. A Store that
 /// serves clients with TLS only has `port` equal to `tls_port`.

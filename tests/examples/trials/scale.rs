@@ -3,11 +3,11 @@
 use clap::Args;
 use tests::sim::sharded::{Cost, Layout, ShardedWorld};
 
-/// After the last write, leaders compare their replicas once more.
-const CALM_MS: u64 = 1_000;
-
 /// The seconds that are measured, for all Stores together. A small cluster is measured for longer.
 const STORE_SECONDS: u64 = 300;
+
+/// This time has a whole number of heartbeats.
+const LEAST_SECONDS: u64 = 3;
 
 /// Simulates large placed clusters, and measures idle Stores.
 #[derive(Args)]
@@ -26,8 +26,8 @@ pub(crate) fn run(options: &Options) {
         );
         let world = ShardedWorld::laid_out(&layout);
         println!("  at {:.1?}: each Region has its leader", world.age());
-        world.run_ms(CALM_MS);
-        let costs = world.measure_idle(STORE_SECONDS.div_ceil(stores) as u32);
+        world.let_leaders_rest();
+        let costs = world.measure_idle(STORE_SECONDS.div_ceil(stores).max(LEAST_SECONDS) as u32);
         print("the Root's leader", costs.root_leader);
         print("another Store", costs.other);
         // Store 1 leads the Root.

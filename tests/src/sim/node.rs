@@ -426,6 +426,7 @@ fn bootstrap_region(peers: &[(StoreId, PeerId)]) -> storage::proto::store::Regio
     Region {
         stores: Vec::new(),
         next_store_id: 0,
+        observers: Vec::new(),
         id: FIRST_REGION.get(),
         start_slot: 0,
         end_slot: storage::ids::SLOT_COUNT.into(),

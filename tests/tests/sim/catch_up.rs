@@ -171,7 +171,8 @@ fn a_former_leader_stops_when_the_next_one_sends_its_own() {
     let next = sender % 3 + 1;
     world.cut(sender, new);
     world.transfer(sender, next);
-    world.run_until(3_000, "only the new leader sends", |world| {
+    // If the new leader has heard of that snapshot, it first waits three seconds for the link to come back.
+    world.run_until(5_000, "only the new leader sends", |world| {
         world.snapshot_senders() == [next]
     });
 }

@@ -5,6 +5,7 @@ mod clocks;
 mod consistency;
 mod founding;
 mod golden;
+mod heartbeats;
 mod levels;
 mod members;
 mod placement;

@@ -1,9 +1,9 @@
-//! Placed clusters: swarms, a sabotage of the check of seats, and the cost of an idle Store.
+//! Placed clusters: swarms, and a sabotage of the check of seats.
 //!
 //! More seeds: `cargo run --release -p tests --example trials -- swarm --placed 100 1000` (first seed, number of seeds).
 
 use storage::proto::shard::step::Action;
-use tests::sim::sharded::{Layout, Placing, ShardedWorld, Summary, swarm};
+use tests::sim::sharded::{Placing, ShardedWorld, Summary, swarm};
 use tests::sim::{Options, Outcome, Sabotage};
 
 use super::sabotage::{NOT_LINEARIZABLE, assert_noticed};
@@ -40,6 +40,7 @@ fn wake_a_former_leader(sabotage: Sabotage) {
         replicas: 3,
         zones: 0,
         replace_after_ms: 600_000,
+        root_voters: 9,
     };
     let world = ShardedWorld::placed(options, placing);
     assert!(world.order(Action::TurnOn(1)));
@@ -56,7 +57,7 @@ fn wake_a_former_leader(sabotage: Sabotage) {
     };
     world.hand_over(ROOT, outside);
     world.separate(former, &[staying, new, outside]);
-    world.freeze(former, 4_000, || {
+    world.freeze(&[former], 4_000, || {
         world.reseat(region, returning, new);
         world.run_ms(1_500);
         assert!(!world.stores_with(region).contains(&returning));
@@ -75,19 +76,5 @@ fn a_peer_that_ignores_seats_is_noticed() {
         wake_a_former_leader,
         Sabotage::IgnoreSeats,
         NOT_LINEARIZABLE,
-    );
-}
-
-#[test]
-fn an_idle_store_has_no_more_traffic_in_a_larger_cluster() {
-    let [small, large] = [12, 24].map(|stores| {
-        let world = ShardedWorld::laid_out(&Layout::plan(stores));
-        world.run_ms(1_000);
-        world.measure_idle(1).other
-    });
-    let is_flat = |small: u64, large: u64| small > 0 && large < small + small / 20;
-    assert!(
-        is_flat(small.messages, large.messages) && is_flat(small.bytes, large.bytes),
-        "{small:?} and {large:?}"
     );
 }

@@ -502,6 +502,7 @@ fn raft(facts: &Facts, text: &mut Text) {
     text.field("raft_lease", lease);
     text.field("raft_lease_left_ms", left_ms);
     text.field("raft_voters", raft.voters);
+    text.field("raft_observers", raft.nodes - raft.voters);
     text.field("raft_members", raft.members.list.len());
     text.field("raft_conf_ver", raft.members.conf_ver);
     text.field("raft_joint", u8::from(raft.members.is_joint));

@@ -189,16 +189,24 @@ fn tell(call: &AdminCall, form: Form, text: &str) -> CommandResult<bytes::BytesM
 /// The node that takes over.
 fn successor(status: &Status, own: StoreId, wanted: Option<StoreId>) -> CommandResult<StoreId> {
     let is_voter = |store: StoreId| status.members.get(store).is_some_and(|member| member.voter);
+    let observes = |store: StoreId| status.members.get(store).is_some_and(|it| it.observer);
+    let may_follow = |store: &StoreId| is_voter(*store) && status.leader != Some(*store);
     match wanted {
+        Some(store) if observes(store) => Err(CommandError::reply(format!(
+            "ERR node {store} observes the Root, and has no vote. To let it lead, give it the highest leader-priority"
+        ))),
         Some(store) if !is_voter(store) => Err(CommandError::reply(format!(
             "ERR node {store} is no voter of this cluster"
         ))),
         Some(store) => Ok(store),
         // Another node knows only itself to be near.
-        None if status.leader != Some(own) && is_voter(own) => Ok(own),
-        None => status.successor().ok_or_else(|| {
-            CommandError::reply("ERR no other voter answers: nobody could take over")
-        }),
+        None if may_follow(&own) => Ok(own),
+        None => {
+            let on_roster = || status.roster.iter().copied().find(may_follow);
+            status.successor().or_else(on_roster).ok_or_else(|| {
+                CommandError::reply("ERR no other voter answers: nobody could take over")
+            })
+        }
     }
 }
 

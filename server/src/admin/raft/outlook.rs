@@ -16,6 +16,18 @@ pub(super) fn is_asked(args: &mut Args<'_>) -> bool {
     args.flag("DRYRUN")
 }
 
+/// The members that answer: as the leader knows it, or as the links of another Store show it.
+fn answering(shared: &Shared, status: &Status) -> Vec<StoreId> {
+    let active = status.peers.iter().filter(|peer| peer.active);
+    let members = status.members.list.iter().map(|member| member.store);
+    match status.role {
+        Role::Leader => active.map(|peer| peer.store).collect(),
+        _ => members
+            .filter(|store| shared.store.reaches(*store))
+            .collect(),
+    }
+}
+
 /// Voters, and whom of them this Store can reach.
 #[derive(Debug, PartialEq, Eq)]
 pub(super) struct Outlook {
@@ -23,26 +35,14 @@ pub(super) struct Outlook {
 }
 
 impl Outlook {
-    /// As of now: as the leader knows it, or as the links of another Store show it.
+    /// As of now.
     pub(super) fn of(shared: &Shared) -> Self {
         let status = shared.regions.root().status();
-        let own = shared.store.id;
-        let links = shared.store.transport().map(|transport| transport.links());
-        let links = links.unwrap_or_default();
-        let answers = |store: StoreId| match status.role {
-            _ if store == own => true,
-            Role::Leader => status
-                .peers
-                .iter()
-                .any(|peer| peer.store == store && peer.active),
-            _ => links
-                .iter()
-                .any(|link| link.store == store && link.connected),
-        };
+        let answering = answering(shared, &status);
         let voters = status.members.list.iter().filter(|member| member.voter);
         Self {
             voters: voters
-                .map(|member| (member.store, answers(member.store)))
+                .map(|member| (member.store, answering.contains(&member.store)))
                 .collect(),
         }
     }
@@ -103,7 +103,7 @@ pub(super) async fn of_removal(shared: &Shared, store: StoreId) -> CommandResult
         _ if obstacle.is_some() => {
             format!("It would be refused. {}.", obstacle.unwrap_or_default())
         }
-        _ if !member.voter => "It has no vote: nothing changes for the others.".to_owned(),
+        _ if !member.has_joined() => "It has no vote: nothing changes for the others.".to_owned(),
         _ if !then.goes_on() => {
             "It would be refused: bring a node back, or add one, before.".to_owned()
         }
@@ -137,7 +137,7 @@ impl Drain {
             shared.regions.root().shard(),
             shared.regions.root().status(),
         );
-        if !root.map().is_placed() || status.voters <= root.map().replicas as usize {
+        if !root.map().is_placed() || status.nodes <= root.map().replicas as usize {
             return None;
         }
         let reports = Reports::on(Topic::State, shared).await.answered;
@@ -154,8 +154,8 @@ impl Drain {
             .iter()
             .filter(|(_, it)| it.seat_of(store).is_some());
         let others = reports.iter().filter(|it| it.store_id != store.get());
-        let voters = Outlook::of(shared).voters;
-        let answers = |store: &StoreId| voters.contains(&(*store, true));
+        let answering = answering(shared, &status);
+        let answers = |store: &StoreId| answering.contains(store);
         let stopped = own
             .clone()
             .find(|(_, it)| it.taken().filter(answers).count() <= it.taken().count() / 2);

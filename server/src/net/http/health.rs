@@ -8,7 +8,7 @@ use futures_util::future::join_all;
 use storage::ids::RegionId;
 use tokio::time::timeout;
 
-use crate::raftstore::Role;
+use crate::raftstore::{Member, Role};
 use crate::region::Region;
 use crate::services::Shared;
 
@@ -97,11 +97,7 @@ async fn ready_in(shared: &Shared, region: &Region) -> Answer {
     }
     // A rolling upgrade must not count on a member that cannot vote.
     let members = region.status().members;
-    if !members
-        .list
-        .iter()
-        .any(|member| member.store == shared.store.id && member.voter)
-    {
+    if !members.get(shared.store.id).is_some_and(Member::has_joined) {
         return Err("this node joins, and does not vote yet".to_owned());
     }
     let links = shared.store.transport().map(|transport| transport.links());

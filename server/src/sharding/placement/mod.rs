@@ -36,7 +36,7 @@ pub enum Health {
     Lost,
 }
 
-/// A voter of the Root.
+/// A Store that has joined.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Node {
     /// Empty if it shares none.
@@ -45,7 +45,7 @@ pub struct Node {
     pub health: Health,
 }
 
-/// All voters of the Root.
+/// All Stores that have joined.
 pub type Nodes = BTreeMap<StoreId, Node>;
 
 /// What the Root's leader does next.

@@ -66,6 +66,9 @@ pub(crate) struct Options {
     /// Each Region is on three of the nodes, and a node that is away for a second is replaced. Give it more than three nodes.
     #[arg(long, requires = "sharded")]
     placed: bool,
+    /// Only this many nodes of a placed cluster vote in the Root.
+    #[arg(long, requires = "placed")]
+    root_voters: Option<u32>,
 }
 
 impl Options {
@@ -97,7 +100,12 @@ pub(crate) fn run(options: &Options, dir: &Path) -> Result<(), String> {
     let free = FreePorts {
         next: options.first_port,
     };
-    let directives = shards::options(options.sharded, options.placed).map(str::to_owned);
+    let voters = options
+        .root_voters
+        .map(|it| ["--root-voters".to_owned(), it.to_string()]);
+    let directives = shards::options(options.sharded, options.placed)
+        .map(str::to_owned)
+        .chain(voters.into_iter().flatten());
     let mut nodes = Nodes::start(options.nodes, dir, &network, free, directives.collect());
     if options.sharded {
         shards::turn_on(&nodes.addresses());

@@ -367,13 +367,17 @@ impl Nodes {
         let through = self.address(other).to_string();
         self.launch(place, &["--join", &through]);
         self.network.note_place(self.id(place), place);
-        let voters = self.count().to_string();
-        until("the new node votes", || {
+        until("the new node has joined", || {
             let mut client = Client::connect_to(self.address(other)).ok()?;
             let text = client.call(&["INFO", "raft"]).ok()?;
-            text.as_str()?
-                .contains(&format!("raft_voters:{voters}"))
-                .then_some(())
+            let counts = text.as_str()?.lines().filter_map(|line| {
+                let count = line.strip_prefix("raft_voters:");
+                count
+                    .or(line.strip_prefix("raft_observers:"))?
+                    .parse::<usize>()
+                    .ok()
+            });
+            (counts.sum::<usize>() == self.count()).then_some(())
         });
     }
 

@@ -5,7 +5,7 @@ use std::rc::Rc;
 
 use server::raftstore::Status;
 use server::sharding::placement::{self, Health, Node, Nodes, Task};
-use server::sharding::{balancer, founded};
+use server::sharding::{balancer, founded, voters};
 use storage::ids::{FIRST_REGION, StoreId};
 use storage::proto::shard::step::Action;
 use storage::proto::shard::{Empty, Move, SlotRange};
@@ -15,15 +15,15 @@ use super::placed::Placing;
 use super::store::Store;
 use crate::sim::node::HASH_SEED;
 
-/// Since when each voter has been silent, by the leader's monotonic clock.
+/// Since when each Store has been silent, by the leader's monotonic clock.
 #[derive(Default)]
 struct Silences(BTreeMap<StoreId, u64>);
 
 impl Silences {
-    /// The voters as of now. A Store is long away after half the time that makes it lost.
+    /// The Stores as of now. A Store is long away after half the time that makes it lost.
     fn look(&mut self, status: &Status, placing: Placing, now_ns: u64) -> Nodes {
         let (mut nodes, before) = (Nodes::new(), std::mem::take(&mut self.0));
-        for peer in status.peers.iter().filter(|it| it.voter) {
+        for peer in status.peers.iter().filter(|it| it.voter || it.observer) {
             let mut node = placing.node(peer.store);
             if !peer.active {
                 let since_ns = before.get(&peer.store).copied().unwrap_or(now_ns);
@@ -69,7 +69,16 @@ impl Store {
             let nodes = scene
                 .placing
                 .map(|placing| silences.look(&status, placing, now.monotonic_ns));
-            let regions = balancer::wanted_regions(&root, status.voters, 0);
+            if let Some((placing, nodes)) = scene.placing.zip(nodes.as_ref()) {
+                let level = self.machine(FIRST_REGION)?.level();
+                let change = voters::next_change(&root, level, &status, nodes, placing.root_voters);
+                if let Some((action, store)) = change {
+                    let request = status.change_request(action, store, 0);
+                    // A refusal shows in the next look.
+                    let _ = self.propose(FIRST_REGION, request).await;
+                }
+            }
+            let regions = balancer::wanted_regions(&root, status.nodes, 0);
             let state = (revision, regions, nodes.unwrap_or_default());
             if at_rest.as_ref() == Some(&state) {
                 continue;

@@ -8,6 +8,7 @@ use server::region::segment::Segment;
 use server::route::step_request;
 use server::sharding::mover::Mover;
 use storage::ids::{FIRST_REGION, LogIndex, RegionId, Term};
+use storage::proto::command::{Request, SettingChange};
 use storage::proto::shard::step::Action;
 use storage::proto::shard::{Decision, Empty, Move, Owner, ShardState, StepOutcome};
 
@@ -55,6 +56,19 @@ impl Store {
         self.spawn(async move |store| store.step_once(region, action, revision).await)
             .await
             .ok()?
+    }
+
+    /// Gives a setting of the cluster any value. `None` without an answer.
+    pub(super) async fn change_a_setting(self: Rc<Self>) -> Option<()> {
+        let settings = vec![SettingChange {
+            name: "timeout".to_owned(),
+            value: Some(self.scene.any(0..1_000).to_string()),
+        }];
+        let segment = Segment::step(Request {
+            settings,
+            ..Request::default()
+        });
+        self.run_in(FIRST_REGION, &segment).await.ok().map(drop)
     }
 
     /// Runs as long as the replica.

@@ -1,7 +1,8 @@
 //! Placed clusters of hundreds of Stores, with the server's default timing.
 //!
 //! Every entry of the Root is executed by every Store, so sharding 1,000 Stores step by step would take hours. The balancer therefore
-//! runs on one map first, and the Stores start on disks that hold its result. They count as admitted, and Store 1 campaigns first.
+//! runs on one map first, and the Stores start on disks that hold its result. They count as admitted, the first nine vote, and Store 1
+//! campaigns first.
 
 use std::rc::Rc;
 use std::sync::Arc;
@@ -17,7 +18,7 @@ use storage::keys;
 use storage::peer_storage::life;
 use storage::proto::shard::step::Action;
 use storage::proto::shard::{Decision, ShardState};
-use storage::proto::store::FoundingState;
+use storage::proto::store::{FoundingState, RaftApplyState, RegionLocalState};
 use storage::shard::Shard;
 
 use super::balancing::action_of;
@@ -40,7 +41,11 @@ const PLACING: Placing = Placing {
     replicas: 3,
     zones: 0,
     replace_after_ms: 100,
+    root_voters: 9,
 };
+
+/// After the last write, leaders compare their replicas once more, and wait before they rest.
+const UNTIL_REST_MS: u64 = 3_500;
 
 /// The name of the system record that holds a [`ShardState`].
 const SHARD_RECORD: &[u8] = b"m";
@@ -117,6 +122,7 @@ impl Layout {
         batch.put(keys::founding_state(), admitted.encode_to_vec());
         root.raft.write(batch, Durability::Synced)?;
         write_state(&root, FIRST_REGION, &self.root.to_state())?;
+        write_observers(&root)?;
         for listed in &self.root.map().regions {
             let region = RegionId(listed.id);
             if let Some(seat) = self.root.map().seat_id(region, node.store) {
@@ -175,6 +181,11 @@ impl ShardedWorld {
         world.write_fixed_keys();
         world
     }
+
+    /// Lets the time pass after which idle leaders send fewer heartbeats.
+    pub fn let_leaders_rest(&self) {
+        self.run_ms(UNTIL_REST_MS);
+    }
 }
 
 fn voter(store: StoreId) -> Member {
@@ -185,8 +196,39 @@ fn voter(store: StoreId) -> Member {
         tls_port: 0,
         bus_port: 0,
         voter: true,
+        observer: false,
         seat: 0,
     }
+}
+
+/// Takes the votes of all founders but the first ones.
+fn write_observers(root: &Engines) -> storage::Result<()> {
+    let keys = [
+        keys::apply_state(FIRST_REGION),
+        keys::region_state(FIRST_REGION),
+    ];
+    let [applied, local] =
+        [root.kv.get(&keys[0])?, root.kv.get(&keys[1])?].map(Option::unwrap_or_default);
+    let mut applied = RaftApplyState::decode(applied).expect("an apply state");
+    let mut local = RegionLocalState::decode(local).expect("a Region");
+    let conf = applied.conf_state.as_mut().expect("voters");
+    conf.learners = conf
+        .voters
+        .split_off(conf.voters.len().min(PLACING.root_voters));
+    local
+        .region
+        .as_mut()
+        .expect("a Region")
+        .observers
+        .clone_from(&conf.learners);
+    let mut batch = WriteBatch::new();
+    for (key, value) in keys
+        .into_iter()
+        .zip([applied.encode_to_vec(), local.encode_to_vec()])
+    {
+        batch.put(key, value);
+    }
+    root.kv.write(batch, Durability::Synced)
 }
 
 fn write_state(engines: &Engines, region: RegionId, state: &ShardState) -> storage::Result<()> {

@@ -64,12 +64,8 @@ impl Store {
         self.next_for_members(status).filter(|it| *it == step)?;
         tracing::info!(target: "sim", "{} leads Region {region}: {step:?}", self.id);
         let request = match step {
-            Next::Add(store, seat) => {
-                follow_root::change_request(status, MemberAction::AddLearner, store, seat)
-            }
-            Next::Remove(store) => {
-                follow_root::change_request(status, MemberAction::Remove, store, 0)
-            }
+            Next::Add(store, seat) => status.change_request(MemberAction::AddLearner, store, seat),
+            Next::Remove(store) => status.change_request(MemberAction::Remove, store, 0),
             Next::Seated(seat) => return self.report(status, Action::Seated(seat)).await,
             Next::Unseated(seat) => return self.report(status, Action::Unseated(seat)).await,
             Next::HandOver(to) => {

@@ -4,14 +4,15 @@ use std::rc::Rc;
 
 use server::sharding::placement::{Health, Node};
 use storage::dataset::slot_of;
-use storage::ids::{FIRST_REGION, RegionId, StoreId};
+use storage::ids::{FIRST_REGION, RegionId, StoreId, Term};
 use storage::proto::shard::step::Action;
-use storage::proto::shard::{Placement, Reseat};
+use storage::proto::shard::{Map, Placement, Reseat};
 
 use super::scene::Scene;
 use super::store::Store;
 use super::world::ShardedWorld;
 use crate::sim::client::key_name;
+use crate::sim::power::End;
 use crate::sim::{Client, Options, Outcome};
 
 /// The settings of a placed cluster.
@@ -23,6 +24,8 @@ pub struct Placing {
     pub zones: u64,
     /// `shard-replace-after`.
     pub replace_after_ms: u64,
+    /// `root-voters`.
+    pub root_voters: usize,
 }
 
 impl Placing {
@@ -73,6 +76,12 @@ impl ShardedWorld {
     /// The power of a Store fails. Waits until other Stores have all its seats. It is back when the cluster comes to rest.
     pub fn lose(&self, store: u64) {
         self.crash(store);
+        // As its broken links would. Otherwise an observer is missed only at its turn.
+        for other in self.scene.running() {
+            other.stir(FIRST_REGION, |peer, _| {
+                peer.report_unreachable(StoreId(store))
+            });
+        }
         let has_seat = |it: &Placement| it.seat_of(StoreId(store)).is_some();
         let witness = Rc::clone(&self.scene.running()[0]);
         let mut looked_at = None;
@@ -81,6 +90,20 @@ impl ShardedWorld {
             looked_at.replace(root.map().revision) != Some(root.map().revision)
                 && !root.map().placements.values().any(has_seat)
         });
+    }
+
+    /// The power fails at all voters of the Root, and they lose all that they have not synced.
+    pub fn cut_power_of_voters(&self) {
+        let members = self.scene.running()[0].root_members();
+        for voter in members.list.iter().filter(|it| it.voter) {
+            self.scene.end(voter.store, &End::AllUnsyncedLost);
+        }
+    }
+
+    /// RAFT.CLUSTER SET: an entry of the Root that is no step of sharding.
+    pub fn change_a_setting(&self) {
+        let changed = self.complete(Store::change_a_setting);
+        assert!(changed.is_some(), "the setting is changed");
     }
 
     /// The Region that has a register.
@@ -137,15 +160,40 @@ impl ShardedWorld {
         }
     }
 
-    /// A Store stands still while `meanwhile` runs, which must take less than `ms`. Lets the rest of that time pass.
-    pub fn freeze(&self, store: u64, ms: u64, meanwhile: impl FnOnce()) {
-        let (tasks, process) = (&self.scene.tasks, &self.store(store).process);
-        process
-            .paused_until_ns
-            .set(tasks.time_ns() + ms * 1_000_000);
+    /// Stores stand still while `meanwhile` runs, which must take less than `ms`. Lets the rest of that time pass.
+    pub fn freeze(&self, stores: &[u64], ms: u64, meanwhile: impl FnOnce()) {
+        let end_ns = self.scene.tasks.time_ns() + ms * 1_000_000;
+        for store in stores {
+            self.store(*store).process.paused_until_ns.set(end_ns);
+        }
         meanwhile();
-        let left_ns = process.paused_until_ns.get().checked_sub(tasks.time_ns());
-        self.run_ms(left_ns.expect("the Store still stands still") / 1_000_000);
+        let left_ns = end_ns.checked_sub(self.scene.tasks.time_ns());
+        self.run_ms(left_ns.expect("they still stand still") / 1_000_000);
+    }
+
+    /// Whether a Region's leader has its lease.
+    pub fn has_lease(&self, region: u64) -> bool {
+        self.leader(region)
+            .is_some_and(|it| self.store(it).has_lease(RegionId(region)))
+    }
+
+    /// The term of a Region's leader.
+    pub fn term(&self, region: u64) -> Option<Term> {
+        self.store(self.leader(region)?)
+            .look(RegionId(region), |it| it.peer.term())
+    }
+
+    /// The Root's leader, as this Store knows it.
+    pub fn leader_at(&self, store: u64) -> Option<u64> {
+        let known = self
+            .store(store)
+            .look(FIRST_REGION, |it| it.peer.leader_store());
+        known.flatten().map(StoreId::get)
+    }
+
+    /// The map, as this Store has executed it.
+    pub fn map_at(&self, store: u64) -> Map {
+        self.store(store).root().map().clone()
     }
 
     /// GET of a register, by a client of this Store.

@@ -51,7 +51,15 @@ impl Scene {
         let (map, ids) = (root.map(), self.ids());
         let nodes = ids.iter().map(|id| (*id, placing.node(*id))).collect();
         let regions = balancer::wanted_regions(root, ids.len(), 0);
+        let members = self.running()[0].root_members();
+        let voters = match root.slots().is_empty() && map.is_placed() {
+            true => ids
+                .len()
+                .min(placing.root_voters.max(map.replicas as usize)),
+            false => ids.len(),
+        };
         let has_work = map.is_paused
+            || members.list.iter().filter(|it| it.voter).count() != voters
             || !map.leaving.is_empty()
             || (map.is_wanted && map.replicas != self.replicas.get())
             || placement::next_step(root, &nodes, regions, u64::MAX).is_some();
@@ -174,7 +182,7 @@ fn unrest_of(
         ),
         (
             !members.list.iter().map(|it| (it.store, it.seat)).eq(listed)
-                || members.list.iter().any(|it| !it.voter),
+                || members.list.iter().any(|it| !it.has_joined()),
             "a Region has other voters than the map lists",
         ),
         (

@@ -3,13 +3,12 @@
 use std::collections::BTreeSet;
 use std::ops::RangeInclusive;
 
-use server::region::segment::Segment;
 use storage::engine::Durability;
 use storage::ids::{FIRST_REGION, SLOT_COUNT, StoreId};
-use storage::proto::command::{Request, SettingChange};
 use storage::proto::shard::step::Action;
 use storage::proto::shard::{Empty, Leaving, Owner};
 
+use super::store::Store;
 use super::{MoveStep, Placing, ShardedWorld, Summary};
 use crate::sim::network::Weather;
 use crate::sim::power::End;
@@ -48,6 +47,7 @@ pub fn run_placed(seed: u64, sabotage: Sabotage) -> Summary {
         replicas: if seed % 11 == 10 { 0 } else { 3 },
         zones: [0, 0, 3, 0, 2][seed as usize % 5],
         replace_after_ms: 300,
+        root_voters: [3, 9, 3, 5][seed as usize / 2 % 4],
     };
     let mut swarm = Swarm::begin(ShardedWorld::placed(
         options(seed, stores, sabotage),
@@ -158,15 +158,7 @@ impl Swarm {
                 })
             }
             40..44 => {
-                let settings = vec![SettingChange {
-                    name: "timeout".to_owned(),
-                    value: Some(scene.any(0..1_000).to_string()),
-                }];
-                let segment = Segment::step(Request {
-                    settings,
-                    ..Request::default()
-                });
-                store.spawn(async move |store| store.run_in(FIRST_REGION, &segment).await);
+                store.spawn(Store::change_a_setting);
                 return;
             }
             _ => return,

@@ -65,7 +65,7 @@ pub(super) async fn of_on(shared: &Shared, seconds: i64) -> String {
         report.obstacle(found.problem, found.advice + ".");
     }
     let per_node = shared.store.config.load().regions_per_node_here();
-    match shared.regions.root().status().voters * per_node as usize {
+    match shared.regions.root().status().nodes * per_node as usize {
         1 => report.warning(
             "there would be only one Region, so nothing is gained",
             "Raise regions-per-node, or add nodes.",

@@ -18,6 +18,7 @@ use crate::health::findings;
 use crate::health::report::Reports;
 use crate::insight::Measure;
 use crate::os::logging::list;
+use crate::raftstore::Members;
 use crate::services::{Shared, link};
 use crate::sharding::{balancer, describe};
 
@@ -270,20 +271,30 @@ fn nodes(shared: &Shared, map: &Map, reports: &Reports) -> Vec<String> {
         )
     };
     let members = shared.regions.root().status().members;
-    members
-        .list
-        .iter()
-        .filter(|_| map.is_placed())
+    let stores = members.list.iter().filter(|_| map.is_placed());
+    stores
         .map(|it| row(it.store))
+        .chain(voters(&members))
         .collect()
 }
 
+fn voters(root: &Members) -> Option<String> {
+    let voters = root.list.iter().filter(|it| it.voter).map(|it| it.store);
+    let has_observers = root.list.iter().any(|it| it.observer);
+    has_observers.then(|| {
+        format!(
+            "Nodes {} vote in the Root. The others observe it.",
+            list(voters)
+        )
+    })
+}
+
 fn slots_left(shared: &Shared, root: &Shard) -> u64 {
-    let (voters, per_node) = (
-        shared.regions.root().status().voters,
+    let (nodes, per_node) = (
+        shared.regions.root().status().nodes,
         shared.store.config.load().regions_per_node,
     );
-    balancer::slots_left(root, balancer::wanted_regions(root, voters, per_node)) as u64
+    balancer::slots_left(root, balancer::wanted_regions(root, nodes, per_node)) as u64
 }
 
 /// The time left is estimated from the slots that have moved since the cluster was last at rest.

@@ -183,7 +183,7 @@ impl<'a> Check<'a> {
     /// What a node here gets, if the source or each of its masters has these `bytes`.
     fn for_each_node(&self, bytes: u64) -> u64 {
         let root = self.shared.regions.root();
-        let (nodes, masters) = (root.status().voters.max(1) as u64, self.masters.max(1));
+        let (nodes, masters) = (root.status().nodes.max(1) as u64, self.masters.max(1));
         let copies = match root.shard().map().replicas {
             0 => nodes,
             replicas => nodes.min(replicas.into()),

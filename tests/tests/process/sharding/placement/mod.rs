@@ -4,6 +4,7 @@ mod backups;
 mod clients;
 mod listeners;
 mod nodes;
+mod observers;
 mod recover;
 mod weights;
 
@@ -55,7 +56,7 @@ impl Placed {
         placed
     }
 
-    /// Starts another node, and waits until it votes in the Root. Answers its id.
+    /// Starts another node, and waits until it has joined the Root. Answers its id.
     fn join(&mut self, more: &[&str]) -> u64 {
         let (_, member) = self.nodes.first_key_value().expect("a node");
         let through = format!("127.0.0.1:{}", member.port());
@@ -74,7 +75,7 @@ impl Placed {
         let dir = tempfile::tempdir_in(&self.dir).expect("a directory").keep();
         let node = Server::start(&dir, &options);
         let mut client = node.client();
-        until("the node votes", || {
+        until("the node has joined", || {
             (client.info("raft", "raft_role") == "follower").then_some(())
         });
         let id = client.info("raft", "raft_node_id").parse().expect("an id");

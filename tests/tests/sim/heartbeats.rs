@@ -1,0 +1,119 @@
+//! Leaders at rest, and the observers of the Root, with the server's default timing.
+
+use storage::engine::Durability;
+use storage::proto::shard::step::Action;
+use tests::sim::Options;
+use tests::sim::sharded::{Cost, Layout, Placing, ShardedWorld};
+
+const ROOT: u64 = 1;
+
+/// Stores 1 to 9 vote in the Root.
+fn resting(stores: u64) -> ShardedWorld {
+    let world = ShardedWorld::laid_out(&Layout::plan(stores));
+    world.let_leaders_rest();
+    world
+}
+
+#[test]
+fn an_idle_store_has_no_more_traffic_in_a_larger_cluster() {
+    let [small, large] = [17, 33].map(|stores| resting(stores).measure_idle(3));
+    let is_flat = |small: u64, large: u64| small > 0 && large < small + small / 10;
+    let check = |small: Cost, large: Cost| {
+        assert!(
+            is_flat(small.messages, large.messages) && is_flat(small.bytes, large.bytes),
+            "{small:?} and {large:?}"
+        );
+    };
+    check(small.other, large.other);
+    check(small.root_leader, large.root_leader);
+}
+
+#[test]
+fn a_leader_at_rest_keeps_its_lease_with_fewer_heartbeats() {
+    let world = resting(4);
+    let at_rest = world.measure_idle(1).root_leader.messages;
+    for _ in 0..1_000 {
+        assert!(world.has_lease(ROOT));
+        world.run_ms(1);
+    }
+    assert!(world.order(Action::Pause(true)));
+    let at_work = world.measure_idle(1).root_leader.messages;
+    assert!(3 * at_rest < 2 * at_work, "{at_rest} and {at_work}");
+}
+
+#[test]
+fn a_leader_at_rest_outlasts_a_stall_of_its_followers_at_any_moment() {
+    let world = resting(4);
+    let (leader, term) = (world.leader(ROOT).expect("a leader"), world.term(ROOT));
+    let others: Vec<_> = (1..=4).filter(|it| *it != leader).collect();
+    for phase_ms in (0..20).map(|step| 13 * step) {
+        world.run_ms(phase_ms);
+        world.freeze(&others, 200, || ());
+        world.let_leaders_rest();
+    }
+    assert_eq!(world.term(ROOT), term);
+}
+
+#[test]
+fn a_leader_that_freezes_at_rest_is_replaced_within_a_second() {
+    let world = resting(4);
+    let former = world.leader(ROOT).expect("a leader");
+    world.freeze(&[former], 1_100, || {
+        world.run_ms(1_000);
+        assert_ne!(world.leader(ROOT), Some(former));
+    });
+    world.finish();
+}
+
+#[test]
+fn observers_hear_of_a_change_out_of_turn() {
+    let world = resting(36);
+    assert!(world.order(Action::Pause(true)));
+    world.run_ms(70);
+    assert!((1..=36).all(|store| world.map_at(store).is_paused));
+}
+
+#[test]
+fn an_observer_names_a_leader_only_while_there_is_one() {
+    let world = resting(26);
+    for _ in 0..100 {
+        assert_eq!(world.leader_at(26), world.leader(ROOT));
+        world.run_ms(20);
+    }
+    (1..=5).for_each(|voter| world.crash(voter));
+    world.run_ms(2_000);
+    assert_eq!(world.leader_at(26), None);
+    world.finish();
+}
+
+#[test]
+fn a_power_cut_at_the_voters_loses_nothing_that_observers_have_executed() {
+    let options = Options {
+        stores: 5,
+        durability: Durability::Buffered,
+        ..Options::new(0)
+    };
+    let placing = Placing {
+        replicas: 3,
+        zones: 0,
+        replace_after_ms: 600_000,
+        root_voters: 3,
+    };
+    let world = ShardedWorld::placed(options, placing);
+    assert!(world.order(Action::TurnOn(1)));
+    world.come_to_rest();
+    world.change_a_setting();
+    world.run_ms(50);
+    world.cut_power_of_voters();
+    world.finish();
+}
+
+#[test]
+fn the_root_outlasts_the_loss_of_most_voters_one_after_the_other() {
+    let world = resting(15);
+    for voter in 2..=7 {
+        world.lose(voter);
+    }
+    assert!(world.order(Action::Pause(true)));
+    world.finish();
+}
