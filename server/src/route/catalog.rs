@@ -16,8 +16,8 @@ use parking_lot::RwLock;
 use storage::dataset::Digest;
 use storage::ids::{FIRST_REGION, RegionId};
 use storage::proto::command::Request;
-use storage::proto::remote::Scripts;
 use storage::proto::remote::question::About;
+use storage::proto::remote::{Scripts, SyncedCatalog};
 use storage::proto::shard::step::Action;
 use storage::proto::shard::{Catalog, Empty};
 
@@ -69,6 +69,7 @@ impl Regions {
     /// Brings these Regions the catalog as this Store has it, or a newer one.
     pub async fn send_catalog(&self, regions: &[Target]) -> Result<(), Failure> {
         let whole = &self.root.memory().catalog();
+        let about = &About::Catalog(name_of(whole));
         // It syncs the Root's log, so no power cut takes this version back.
         self.step_surely(FIRST_REGION, Action::Look(Empty {}))
             .await?;
@@ -76,7 +77,7 @@ impl Regions {
             match &target {
                 Target::Replica(region) => self.send_catalog_to(region, whole).await,
                 // Only a replica can tell what it lacks.
-                Target::Remote(_) => self.ask_leader_of(&target, &About::Catalog(Empty {})).await,
+                Target::Remote(_) => self.ask_leader_of(&target, about).await,
             }
         };
         let sent = join_all(regions.iter().map(|it| self.by_any_way(it.id(), send))).await;
@@ -84,6 +85,27 @@ impl Regions {
         sent.into_iter()
             .filter(|it| *it != Err(Failure::Elsewhere))
             .collect()
+    }
+
+    /// Brings a replica the catalog that another Store has `synced`, or a newer one.
+    pub(super) async fn take_catalog(
+        &self,
+        region: Arc<Region>,
+        synced: SyncedCatalog,
+    ) -> Result<(), Failure> {
+        let mut whole = self.root.memory().catalog();
+        if name_of(&whole) != synced {
+            self.catch_up_in(&self.root).await?;
+            whole = self.root.memory().catalog();
+        }
+        if !self.lacks_catalog(&region) {
+            Ok(())
+        } else if name_of(&whole) == synced {
+            // No second sync: the leaders of all Regions are asked at once, and each entry of the Root goes to every Store.
+            self.send_catalog_to(&region, &whole).await
+        } else {
+            self.send_catalog(&[Target::Replica(region)]).await
+        }
     }
 
     async fn send_catalog_to(&self, region: &Arc<Region>, whole: &Catalog) -> Result<(), Failure> {
@@ -194,6 +216,13 @@ impl Regions {
             }
         }
         Ok(())
+    }
+}
+
+fn name_of(catalog: &Catalog) -> SyncedCatalog {
+    SyncedCatalog {
+        version: catalog.version,
+        level: catalog.level,
     }
 }
 

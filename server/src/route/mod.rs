@@ -34,7 +34,7 @@ use std::time::Duration;
 use bytes::{Bytes, BytesMut};
 use futures_util::future::join_all;
 use resp::Writer;
-use storage::ids::{FIRST_REGION, LogIndex, StoreId};
+use storage::ids::{FIRST_REGION, LogIndex, StoreId, Term};
 use storage::level::Level;
 use storage::proto::command::{RaftCmdResponse, Request};
 use storage::proto::remote::Outcome;
@@ -431,21 +431,28 @@ impl Regions {
         let transport = self.store.transport().ok_or(AGAIN)?;
         let mut request = segment.request.clone();
         if segment.reads_only() {
-            return Ok(send(transport, leader, request).await?);
+            return target
+                .answer_of(leader, send(transport, leader, request))
+                .await;
         }
         if segment::may_be_too_long(&request) {
             // It would not fit a frame.
             Box::pin(segment::check_length(&request)).await?;
         }
         request.heeds_pause.get_or_insert(true);
-        let claim = attempts::bind(
+        let mut claim = attempts::bind(
             &mut request,
             leader,
             target.leadership(),
             target.outstanding(),
         )?;
         let (since, sent_ns) = (executed_before(target), monotonic_ns());
-        match send(transport, leader, request).await {
+        let answer = tokio::select! {
+            biased;
+            answer = send(transport, leader, request) => answer,
+            verdict = self.verdict_of_successor(target, leader, &mut claim, since) => return outcome::of_verdict(verdict),
+        };
+        match answer {
             Ok(mut response) => {
                 if let Some(times) = &mut response.times {
                     times.proposed_ns += sent_ns;
@@ -468,6 +475,34 @@ impl Regions {
                 })
             }
         }
+    }
+
+    /// Ready when `leader` has a successor, and the log is certain of a write. If it never can be, the claim is taken away.
+    async fn verdict_of_successor(
+        &self,
+        target: &Target,
+        leader: StoreId,
+        claim: &mut Option<Claim>,
+        since: LogIndex,
+    ) -> Verdict {
+        if let Some(open) = claim {
+            target.until_successor(leader).await;
+            match Box::pin(self.verdict_of_log(target, open, since)).await {
+                Verdict::Unknown => *claim = None,
+                certain => return certain,
+            }
+        }
+        std::future::pending().await
+    }
+
+    /// What the log says of a request that was sent after the entry `since`, without any help from its leader.
+    async fn verdict_of_log(&self, target: &Target, claim: &mut Claim, since: LogIndex) -> Verdict {
+        let Target::Remote(remote) = target else {
+            return claim.next_verdict().await;
+        };
+        let term = Term(claim.origin().term);
+        remote.until(|known| known.term > term).await;
+        self.ask_for_verdict(remote, outcome_of(claim, since)).await
     }
 
     /// What the log says of a write within `election-hold-ms`, or when this Store has executed what is committed by then. The write may

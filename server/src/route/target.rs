@@ -10,7 +10,7 @@ use super::remote::Remote;
 use crate::machine::Outstanding;
 use crate::raftstore::Leadership;
 use crate::region::Region;
-use crate::region::outcome::Failure;
+use crate::region::outcome::{AGAIN, Failure};
 
 /// Where this Store's requests for a Region begin.
 #[derive(Clone)]
@@ -67,6 +67,33 @@ impl Target {
                     .await;
             }
             Self::Remote(remote) => remote.until(|known| known.leader != leader).await,
+        }
+    }
+
+    /// Ready when another Store is known to lead. A `leader` that is frozen or cut off says nothing, and its link breaks seconds later.
+    pub(super) async fn until_successor(&self, leader: StoreId) {
+        let is_other = |now: &Option<StoreId>| now.is_some_and(|it| it != leader);
+        match self {
+            Self::Replica(region) => {
+                let has_stopped = region.subscribe_leader().wait_for(is_other).await.is_err();
+                if has_stopped {
+                    std::future::pending().await
+                }
+            }
+            Self::Remote(remote) => remote.until(|known| is_other(&known.leader)).await,
+        }
+    }
+
+    /// The answer of `leader` to a question that changes nothing. If it has a successor first, that one is to be asked.
+    pub async fn answer_of<T, E: Into<Failure>>(
+        &self,
+        leader: StoreId,
+        asked: impl Future<Output = Result<T, E>>,
+    ) -> Result<T, Failure> {
+        tokio::select! {
+            biased;
+            answer = asked => answer.map_err(Into::into),
+            () = self.until_successor(leader) => Err(AGAIN),
         }
     }
 

@@ -36,9 +36,9 @@ pub mod question {
         /// Scripts: the one with this digest, or all that EVAL has left if it is empty
         #[prost(bytes, tag = "8")]
         Scripts(::prost::bytes::Bytes),
-        /// none, once the Region has every change of the catalog that the Root has committed
+        /// none, once the Region has this catalog; if it is empty, every change that the Root has committed
         #[prost(message, tag = "9")]
-        Catalog(super::super::shard::Empty),
+        Catalog(super::SyncedCatalog),
         /// Batch: its first slots, as many as fit
         #[prost(message, tag = "10")]
         Batch(super::Batch),
@@ -57,6 +57,14 @@ pub mod question {
         #[prost(message, tag = "15")]
         Remains(super::super::shard::Empty),
     }
+}
+/// A catalog that is on the disks of a majority of the Root.
+#[derive(Clone, Copy, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct SyncedCatalog {
+    #[prost(uint64, tag = "1")]
+    pub version: u64,
+    #[prost(uint32, tag = "2")]
+    pub level: u32,
 }
 #[derive(Clone, Copy, PartialEq, Eq, Hash, ::prost::Message)]
 pub struct Look {

@@ -12,7 +12,7 @@ use std::time::Duration;
 use clap::builder::PossibleValue;
 use clap::{Args, ValueEnum};
 use rustix::process::Signal;
-use tests::process::{Cluster, Load, Verdict, until};
+use tests::process::{Cluster, Load, Server, Verdict, until};
 
 /// Acknowledgements before and after each event.
 const AROUND: u64 = 200;
@@ -21,6 +21,8 @@ const AROUND: u64 = 200;
 enum Kind {
     /// kill -9 of the leader.
     Kill,
+    /// SIGSTOP of the leader, as if its machine had lost power. It has no clients.
+    Freeze,
     /// RAFT.TRANSFER_LEADER.
     Transfer,
     /// All nodes by turns, SIGTERM and a new start.
@@ -56,10 +58,15 @@ pub(crate) fn run(options: Options) {
     let mut cluster = Cluster::start(&options);
     let mut verdicts = Vec::new();
     for number in 0..count {
-        let load = Load::start(clients, &cluster.ports(), number);
+        let (mut ports, leader) = (cluster.ports(), cluster.leader(None));
+        if matches!(kind, Kind::Freeze) {
+            ports.remove(leader);
+        }
+        let load = Load::start(clients, &ports, number);
         load.wait_for(AROUND * clients);
         match kind {
             Kind::Kill => kill(&mut cluster, &load),
+            Kind::Freeze => freeze(&cluster.nodes[leader], &load),
             Kind::Transfer => transfer(&cluster),
             Kind::Restart => restart(&mut cluster, number as usize % 3, &load),
             Kind::Members => members(&cluster, &load),
@@ -86,6 +93,12 @@ fn kill(cluster: &mut Cluster, load: &Load) {
     load.wait_for(AROUND);
     cluster.nodes[leader].start_again();
     cluster.nodes[leader].wait_until_it_answers();
+}
+
+fn freeze(leader: &Server, load: &Load) {
+    leader.pause();
+    load.wait_for(AROUND);
+    leader.go_on();
 }
 
 fn transfer(cluster: &Cluster) {

@@ -38,6 +38,29 @@ fn every_node_serves_in_order() {
     }
 }
 
+/// A busy machine may be too slow for that, so it is tried again.
+#[test]
+fn requests_leave_a_frozen_leader_before_its_link_breaks() {
+    let cluster = Cluster::start(&[]);
+    let mut count = 0;
+    for command in ["INCR", "GET"] {
+        until("it is answered in time", || {
+            let leader = cluster.leader(None);
+            let mut client = cluster.nodes[(leader + 1) % 3].client();
+            count += 1;
+            assert_eq!(client.text(&["INCR", "n"]), count.to_string());
+            cluster.nodes[leader].pause();
+            count += u64::from(command == "INCR");
+            assert_eq!(client.text(&[command, "n"]), count.to_string());
+            let linked = format!("id={},state=connected", leader + 1);
+            let is_in_time = client.text(&["INFO", "raft"]).contains(&linked);
+            cluster.nodes[leader].go_on();
+            cluster.wait_until_all_have_everything();
+            is_in_time.then_some(())
+        });
+    }
+}
+
 #[test]
 fn the_leader_is_killed_under_load() {
     let mut cluster = Cluster::start(&[]);

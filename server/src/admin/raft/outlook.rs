@@ -112,8 +112,12 @@ pub(super) async fn of_removal(shared: &Shared, store: StoreId) -> CommandResult
         }
         _ => "It would be done.".to_owned(),
     };
+    let replacement = match member.voter && status.nodes > status.voters {
+        true => " Then an observer takes its vote.",
+        false => "",
+    };
     Ok(format!(
-        "Before: {}.\nAfter the removal of node {store}: {}.\n{}{verdict}\n",
+        "Before: {}.\nAfter the removal of node {store}: {}.{replacement}\n{}{verdict}\n",
         now.text(),
         then.text(),
         drain.map_or_else(String::new, |it| format!("First, {it}.\n"))

@@ -3,6 +3,7 @@
 use storage::proto::insight::Finding;
 
 use super::finding;
+use crate::os::logging::list;
 use crate::raftstore::{CatchingUp, Stage, Status};
 use crate::services::Shared;
 
@@ -22,7 +23,17 @@ pub(super) fn of_replication(shared: &Shared) -> Vec<Finding> {
     }
     let status = shared.regions.root().status();
     let mut found = Vec::new();
-    if status.leader.is_none() {
+    let is_placed = shared.regions.is_placed();
+    if status.leader.is_none() && is_placed {
+        let voters = status.members.list.iter().filter(|it| it.voter);
+        found.push(finding(
+            "The Root has no leader, so members, users and settings cannot change, and no Region is repaired.",
+            &format!(
+                "Start a majority of the nodes {}, and check that they reach each other.",
+                list(voters.map(|it| it.store))
+            ),
+        ));
+    } else if status.leader.is_none() {
         found.push(finding(
             "There is no leader, so reads and writes fail.",
             "Start a majority of the nodes, and check that they reach each other.",
@@ -30,7 +41,7 @@ pub(super) fn of_replication(shared: &Shared) -> Vec<Finding> {
     }
     for region in shared.regions.each() {
         let mut of_region = of_lag(&region.status());
-        if status.leader.is_some()
+        if (status.leader.is_some() || is_placed)
             && region.leader().is_none()
             && !region.shard().slots().is_empty()
         {

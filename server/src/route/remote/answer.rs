@@ -14,7 +14,7 @@ use super::sight_of;
 use crate::machine::Verdict;
 use crate::region::Region;
 use crate::region::outcome::{AGAIN, Failure};
-use crate::route::{Regions, Target, catalog};
+use crate::route::{Regions, catalog};
 
 /// How long a question for an outcome waits here, and the time between two looks. The other Store then asks again.
 const OUTCOME_PATIENCE: Duration = Duration::from_millis(500);
@@ -50,12 +50,8 @@ impl Regions {
                 let sources = catalog::sources_in(&region, digest[..].try_into().ok());
                 Scripts { sources }.encode_to_vec()
             }
-            About::Catalog(_) => {
-                let region = self.current(id).await?;
-                self.catch_up_in(&self.root).await?;
-                if self.lacks_catalog(&region) {
-                    self.send_catalog(&[Target::Replica(region)]).await?;
-                }
+            About::Catalog(synced) => {
+                self.take_catalog(self.current(id).await?, synced).await?;
                 Vec::new()
             }
             About::Batch(batch) => {

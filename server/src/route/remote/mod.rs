@@ -201,7 +201,9 @@ impl Regions {
         about: &About,
     ) -> Result<A, Failure> {
         let attempt = |leader: Option<StoreId>| async move {
-            self.ask(leader.ok_or(AGAIN)?, target.id(), about.clone())
+            let leader = leader.ok_or(AGAIN)?;
+            target
+                .answer_of(leader, self.ask(leader, target.id(), about.clone()))
                 .await
         };
         self.held_in(target, true, attempt).await

@@ -3,7 +3,7 @@
 use std::pin::pin;
 use std::time::Duration;
 
-use storage::ids::{LogIndex, StoreId, Term};
+use storage::ids::{LogIndex, StoreId};
 use storage::proto::command::{Origin, Request};
 use storage::proto::remote::Outcome;
 use tokio::time::{sleep, timeout};
@@ -101,16 +101,9 @@ pub(super) async fn wait(
 }
 
 impl Sent {
-    /// What the log says, without any help from the leader.
     async fn verdict_of_log(&self, claim: &mut Claim) -> Verdict {
-        let Target::Remote(remote) = &self.target else {
-            return claim.next_verdict().await;
-        };
-        remote
-            .until(|known| known.term > Term(self.origin.term))
-            .await;
         self.regions
-            .ask_for_verdict(remote, outcome_of(claim, self.since))
+            .verdict_of_log(&self.target, claim, self.since)
             .await
     }
 

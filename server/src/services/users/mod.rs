@@ -7,7 +7,7 @@
 //! the change waits that long. A Store without the lease asks again before it runs a data command. It fetches the users themselves, so a
 //! Store that is far behind in the log still serves its clients. The answer tells the pause, too ([`crate::store::pause`]).
 //!
-//! **While the Root has no leader,** any Region that has slots renews the lease: a change is acknowledged only when all of them have it.
+//! **While the Root has no leader, or a slow one,** any Region that has slots renews the lease: a change is acknowledged only when all of them have it.
 //!
 //! **Without any leader**, commands that need none run with the last known users. An operator can always reach a node that is cut off.
 
@@ -32,6 +32,7 @@ use crate::acl::{Refusal, Users};
 use crate::config::Secret;
 use crate::raftstore::{self, clock::monotonic_ns};
 use crate::region::outcome::Failure;
+use crate::route::Target;
 use crate::session::{Client, Session};
 use crate::store::{others, pause, unreadable};
 use crate::transport::ForwardReply;
@@ -41,7 +42,7 @@ use commands::error::{CommandError, CommandResult};
 const LEASE_NS: u64 = 1_000_000_000;
 /// How long a change waits for a silent Store: the lease, and a margin for the drift of clocks.
 const LEASE_END: Duration = Duration::from_nanos(LEASE_NS + LEASE_NS / 10);
-/// How long a command that needs no leader waits for the leader's users, and a change for idle connections.
+/// How long only the Root's leader is asked for the users, a command that needs no leader waits for them, and a change for idle connections.
 const PATIENCE: Duration = Duration::from_millis(250);
 /// Between two checks of those connections.
 const FOLLOW_INTERVAL: Duration = Duration::from_millis(1);
@@ -108,22 +109,37 @@ pub async fn try_confirm(shared: &Shared) -> bool {
 }
 
 async fn fetch(shared: &Shared, leader: Option<StoreId>) -> Result<(), Failure> {
-    let fetched = fetch_from(shared, FIRST_REGION, leader).await;
-    if fetched.is_ok() || !shared.regions.is_sharded() {
-        return fetched;
+    let root = Target::Replica(Arc::clone(shared.regions.root()));
+    // A frozen leader of the Root must not stop all Regions. One that is only slow must not make every Store ask every other.
+    let of_own_regions = async {
+        sleep(PATIENCE).await;
+        fetch_from_any(shared, |it| it.replica().is_some()).await
+    };
+    let fetched = tokio::select! {
+        biased;
+        fetched = fetch_from(shared, &root, leader) => fetched,
+        true = of_own_regions => Ok(()),
+    };
+    match fetched.is_err() && fetch_from_any(shared, |_| true).await {
+        true => Ok(()),
+        false => fetched,
     }
+}
+
+/// Asks these Regions besides the Root. False if none renews the lease.
+async fn fetch_from_any(shared: &Shared, is_asked: impl Fn(&Target) -> bool) -> bool {
     let targets = shared.regions.targets();
-    let fetches = targets[1..].iter().map(|target| async move {
-        let fetched = fetch_from(shared, target.id(), target.leader()).await;
+    let others = targets
+        .iter()
+        .filter(|it| it.id() != FIRST_REGION && is_asked(it));
+    let fetches = others.map(|target| async move {
+        let fetched = fetch_from(shared, target, target.leader()).await;
         fetched.inspect_err(|_| shared.regions.look_for_leader(target))
     });
-    let mut fetches: FuturesUnordered<_> = fetches.collect();
-    while let Some(other) = fetches.next().await {
-        if other.is_ok() {
-            return other;
-        }
-    }
-    fetched
+    let fetches: FuturesUnordered<_> = fetches.collect();
+    fetches
+        .any(|fetched| std::future::ready(fetched.is_ok()))
+        .await
 }
 
 /// Ready when this Store has all acknowledged changes, by its replica of a Region.
@@ -144,10 +160,10 @@ async fn catch_up_by(shared: &Shared, id: RegionId) -> Result<(), raftstore::Err
 
 async fn fetch_from(
     shared: &Shared,
-    region: RegionId,
+    target: &Target,
     leader: Option<StoreId>,
 ) -> Result<(), Failure> {
-    let begun_ns = monotonic_ns();
+    let (region, begun_ns) = (target.id(), monotonic_ns());
     match (leader, shared.store.transport()) {
         (Some(leader), _) if leader == shared.store.id => catch_up_by(shared, region).await?,
         (Some(leader), Some(transport)) => {
@@ -165,7 +181,9 @@ async fn fetch_from(
                 region.get()
             };
             // A leader of an older version sees a read without commands. It has no users.
-            let response = transport.forward(leader, question).await?;
+            let response = target
+                .answer_of(leader, transport.forward(leader, question))
+                .await?;
             if let Some(known) = &response.pause {
                 pause::learn(&shared.store, known);
             }

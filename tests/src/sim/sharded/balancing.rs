@@ -80,7 +80,8 @@ impl Store {
             }
             let regions = balancer::wanted_regions(&root, status.nodes, 0);
             let state = (revision, regions, nodes.unwrap_or_default());
-            if at_rest.as_ref() == Some(&state) {
+            // A change of voters leaves all that as it is, but the map is to be settled again.
+            if at_rest.as_ref() == Some(&state) && root.map().is_balanced {
                 continue;
             }
             let decide = || placement::next_step(&root, &state.2, regions, now.wall_ms);

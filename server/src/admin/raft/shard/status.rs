@@ -135,7 +135,7 @@ impl Overview {
         let mut hindrances = findings::of_moves(shared, 1);
         hindrances.extend(regions.iter().filter(|it| it.leader.is_none()).map(|it| Finding {
 problem: format!("This node knows no leader of Region {}.", it.id),
-advice: "If that lasts, start a majority of the nodes, and check that they reach each other.".to_owned() }));
+advice: "If that lasts, start a majority of its voters, and check that they reach each other.".to_owned() }));
         hindrances.extend(findings::of_placement(shared, reports));
         let mut pins = BTreeMap::<_, Slots>::new();
         for pin in map.pins.iter().filter(|_| map.source.is_none()) {

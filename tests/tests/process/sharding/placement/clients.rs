@@ -184,6 +184,51 @@ fn a_write_to_a_frozen_leader_is_executed_once() {
     assert_eq!(say(&mut client, &format!("INCR {tag}")), "3");
 }
 
+/// A busy machine may be too slow for that, so it is tried again.
+#[test]
+fn all_regions_serve_before_the_link_to_a_frozen_leader_of_the_root_breaks() {
+    let cluster = Placed::start(4, &[]);
+    until("they serve in time", || {
+        let regions = cluster.until_balanced();
+        let frozen: u64 = cluster
+            .client(1)
+            .info("raft", "raft_leader_id")
+            .parse()
+            .ok()?;
+        let node = cluster.nodes.get(&frozen)?;
+        let led = regions.iter().find(|it| it.leader == frozen)?;
+        let lacking = cluster.nodes.keys().find(|id| !led.nodes.contains(id))?;
+        let mut client = cluster.client(*lacking);
+        node.pause();
+        for region in &regions {
+            assert_eq!(say(&mut client, &format!("SET {} 1", region.tag())), "OK");
+        }
+        let is_in_time =
+            say(&mut client, "INFO raft").contains(&format!("id={frozen},state=connected"));
+        node.go_on();
+        is_in_time.then_some(())
+    });
+}
+
+#[test]
+fn a_new_user_takes_no_entry_of_the_root_for_each_region() {
+    let cluster = Placed::start(7, &[]);
+    let mut client = cluster.client(1);
+    let index = |client: &mut Client| -> u64 {
+        client
+            .info("raft", "raft_last_index")
+            .parse()
+            .expect("a number")
+    };
+    let before = index(&mut client);
+    for number in 0..20 {
+        assert_eq!(say(&mut client, &format!("ACL SETUSER u{number}")), "OK");
+    }
+    // One for the change, and one that syncs it. Checks and repairs add a few.
+    let entries = index(&mut client) - before;
+    assert!(entries < 20 * 3, "{entries} entries");
+}
+
 #[test]
 fn cluster_clients_are_sent_to_the_leaders() {
     let cluster = Placed::start(4, &["--cluster-enabled", "yes"]);
