@@ -17,10 +17,10 @@ use parking_lot::Mutex;
 use storage::ids::{DB_COUNT, DbIndex};
 use storage::proto::command::Request;
 use tokio::sync::Notify;
-use tokio::time::timeout;
 
 use super::Region;
 use crate::machine::batch;
+use crate::os::beat;
 use crate::os::logging::Recurring;
 use crate::store::others;
 use crate::transport::ForwardReply;
@@ -106,14 +106,11 @@ pub(super) async fn serve(region: Arc<Region>) {
         let may_evict = leader_evicts || evicts(&region);
         let are_wanted = may_evict && leader != Some(region.store.id);
         uses.are_wanted.store(are_wanted, Ordering::Relaxed);
-        let is_due = async {
-            tokio::select! {
-                () = uses.are_many.notified() => {}
-                Ok(()) = leaders.changed() => {}
-            }
-        };
-        // Either way it is time.
-        let _ = timeout(if may_evict { INTERVAL } else { IDLE_INTERVAL }, is_due).await;
+        tokio::select! {
+            () = beat::next(if may_evict { INTERVAL } else { IDLE_INTERVAL }) => {}
+            () = uses.are_many.notified() => {}
+            Ok(()) = leaders.changed() => {}
+        }
         if leader.is_none() || region.router.leader() != leader {
             // They wait for the next one.
             continue;
@@ -125,8 +122,10 @@ pub(super) async fn serve(region: Arc<Region>) {
                 format!("{} reads", gathered.dropped),
             );
         }
+        // A Root without slots has all Stores as followers, and no keys.
+        let asks_policy = !may_evict && !region.shard().slots().is_empty();
         match (other, region.store.transport()) {
-            (Some(leader), Some(transport)) if !may_evict || !gathered.times.is_empty() => {
+            (Some(leader), Some(transport)) if asks_policy || !gathered.times.is_empty() => {
                 let mut request = request(&gathered);
                 if region.is_sharded() {
                     request.region = region.id().get();
