@@ -345,10 +345,15 @@ impl Dataset {
         let stored = Stored::decode(value)?;
         let long_key = stored.long_key.clone();
         let key = long_key.as_deref().unwrap_or(rest);
-        if stored.index < self.database(db).flushed_at
-            || self.database(db).find(at, key).is_some()
-            || self.is_pending(db, &RecordKey::new(&self.hasher, db, at, key))
+        if stored.index < self.database(db).flushed_at || self.database(db).find(at, key).is_some()
         {
+            return Ok(());
+        }
+        if self.is_pending(db, &RecordKey::new(&self.hasher, db, at, key)) {
+            // This record is outdated. A cache must count the key all the same, or one that is written all the time could grow for ever.
+            if self.is_meant_as_cache() {
+                self.promotions.push(db, key);
+            }
             return Ok(());
         }
         if !self.owns(at.slot) && !stored.encoding.is_flat() {

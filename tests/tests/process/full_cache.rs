@@ -86,3 +86,31 @@ fn so_it_does_through_a_follower_and_under_a_new_leader() {
     let delete = WAYS_TO_MAKE_ROOM[0];
     assert_eq!(pipeline(&mut client, &[delete, WRITE]).as_str(), Some("OK"));
 }
+
+#[test]
+fn a_new_leader_counts_a_collection_that_it_had_dropped_and_that_keeps_changing() {
+    let options =
+        "--maxmemory 4mb --maxmemory-policy volatile-lru --checkpoint-interval-ms 3600000";
+    let cluster = Cluster::start(&Vec::from_iter(options.split(' ')));
+    let leader = cluster.leader(None);
+    let mut client = cluster.nodes[(leader + 1) % 3].client();
+    until("it is a cache", || {
+        (client.info("raft", "raft_is_cache") == "1").then_some(())
+    });
+    let value = "x".repeat(1 << 20);
+    let push = [&["RPUSH", "list"][..], &[value.as_str(); 8], &["last"]].concat();
+    assert_eq!(client.text(&push), "9");
+    cluster.wait_until_all_have_everything();
+    until("the follower drops it", || {
+        let bytes: usize = client.info("memory", "used_memory_dataset").parse().ok()?;
+        (bytes < 4 << 20).then_some(())
+    });
+    assert_eq!(client.text(&["RPOP", "list"]), "last");
+    assert_eq!(client.text(&["RAFT.TRANSFER_LEADER"]), "OK");
+    until("it is full", || {
+        client
+            .text(&["SET", "other", "1"])
+            .starts_with("OOM")
+            .then_some(())
+    });
+}

@@ -42,8 +42,10 @@ pub async fn keep_room(shared: &Shared) -> Infallible {
 
 async fn keep_room_in(shared: &Shared, region: &Region) -> Infallible {
     let (mut keeper, mut evictor) = (Keeper::default(), Evictor::default());
+    let mut leads = false;
     loop {
-        let leads = region.is_in_office();
+        // Also while its lease lapses. It would drop keys from memory as a follower does, and those do not count for the limit.
+        leads = region.is_in_office() || (leads && region.leads());
         let is_known = match region.id() {
             FIRST_REGION => keeper.take_stand(shared, leads).await,
             _ => keeper.follow_root(shared, region, leads),

@@ -160,6 +160,10 @@ fn a_full_node_refuses_writes_in_all_regions_until_any_has_room() {
         say(&mut client, "CONFIG SET maxmemory-policy volatile-lru"),
         "OK"
     );
+    // Data that exceeds the limit before would keep it a store.
+    until("it is a cache", || {
+        (client.info("raft", "raft_is_cache") == "1").then_some(())
+    });
     assert_eq!(write(&mut client, "{b}", 4), 0);
     assert!(write(&mut client, "{a}", 9) > 0);
     assert!(say(&mut client, "SET b 1").starts_with("OOM"));
