@@ -147,10 +147,9 @@ pub(super) struct Record {
 }
 
 impl Record {
-    /// Unsynced entries may be lost. Changes of slots may not.
+    /// Unsynced entries may be lost. Changes of slots and members may not.
     pub(super) fn accept_loss(&mut self) {
         self.entries.clear();
-        self.members.clear();
     }
 }
 
