@@ -3,7 +3,9 @@
 use storage::engine::Durability;
 use storage::proto::shard::step::Action;
 use tests::sim::Options;
-use tests::sim::sharded::{Cost, Layout, Placing, ShardedWorld};
+use tests::sim::sharded::{Cost, Layout, ShardedWorld};
+
+use super::placement::five_stores_at_rest;
 
 const ROOT: u64 = 1;
 
@@ -17,7 +19,7 @@ fn resting(stores: u64) -> ShardedWorld {
 #[test]
 fn an_idle_store_has_no_more_traffic_in_a_larger_cluster() {
     let [small, large] = [17, 33].map(|stores| resting(stores).measure_idle(3));
-    let is_flat = |small: u64, large: u64| small > 0 && large < small + small / 10;
+    let is_flat = |small: u64, large: u64| small > 0 && large < small + small / 20;
     let check = |small: Cost, large: Cost| {
         assert!(
             is_flat(small.messages, large.messages) && is_flat(small.bytes, large.bytes),
@@ -89,19 +91,10 @@ fn an_observer_names_a_leader_only_while_there_is_one() {
 #[test]
 fn a_power_cut_at_the_voters_loses_nothing_that_observers_have_executed() {
     let options = Options {
-        stores: 5,
         durability: Durability::Buffered,
         ..Options::new(0)
     };
-    let placing = Placing {
-        replicas: 3,
-        zones: 0,
-        replace_after_ms: 600_000,
-        root_voters: 3,
-    };
-    let world = ShardedWorld::placed(options, placing);
-    assert!(world.order(Action::TurnOn(1)));
-    world.come_to_rest();
+    let world = five_stores_at_rest(options, 3);
     world.change_a_setting();
     world.run_ms(50);
     world.cut_power_of_voters();

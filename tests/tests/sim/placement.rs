@@ -29,22 +29,31 @@ fn no_seed_breaks_a_promise() {
     );
 }
 
-/// A leader stands still while its Region moves on. Then it reaches only a former follower, which has an empty Peer with a new seat.
-fn wake_a_former_leader(sabotage: Sabotage) {
+/// Five Stores with three copies of each Region. None is replaced.
+pub(super) fn five_stores_at_rest(options: Options, root_voters: usize) -> ShardedWorld {
     let options = Options {
         stores: 5,
-        sabotage,
-        ..Options::new(0)
+        ..options
     };
     let placing = Placing {
         replicas: 3,
         zones: 0,
         replace_after_ms: 600_000,
-        root_voters: 9,
+        root_voters,
     };
     let world = ShardedWorld::placed(options, placing);
     assert!(world.order(Action::TurnOn(1)));
     world.come_to_rest();
+    world
+}
+
+/// A leader stands still while its Region moves on. Then it reaches only a former follower, which has an empty Peer with a new seat.
+fn wake_a_former_leader(sabotage: Sabotage) {
+    let options = Options {
+        sabotage,
+        ..Options::new(0)
+    };
+    let world = five_stores_at_rest(options, 9);
     assert!(world.order(Action::Pause(true)));
 
     let region = world.region_of(0);
