@@ -9,6 +9,7 @@
 //! A Store without a replica sees no entry. Its requests get lanes, by which it asks the replicas ([`super::KeptReplies`]).
 
 use std::collections::HashMap;
+use std::hash::{BuildHasherDefault, DefaultHasher};
 use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};
 
@@ -40,7 +41,8 @@ pub struct Outstanding {
     next: AtomicU64,
     /// Of the last entry executed.
     term: AtomicU64,
-    waiting: Mutex<HashMap<u64, ForwardedRequest>>,
+    /// Not seeded at random: the order of verdicts must repeat in a simulation.
+    waiting: Mutex<HashMap<u64, ForwardedRequest, BuildHasherDefault<DefaultHasher>>>,
     /// The lanes that carry no request; `None` on a Store with a replica.
     free_lanes: Option<Mutex<Vec<u64>>>,
 }

@@ -240,7 +240,10 @@ impl Peer {
             };
             out.send(RaftMessage {
                 log_end: Some(end),
-                ..self.envelope(to)
+                ..match asks {
+                    true => self.envelope(to),
+                    false => self.envelope_of_response(to),
+                }
             });
         }
     }
@@ -362,6 +365,10 @@ impl Peer {
         };
         let told = self.forgetful.told.get(&voter);
         if told.is_some_and(|told| told.number == number) {
+            // Only an append advances its commit index, and an idle Region sends none.
+            if commit < self.applied.get() {
+                self.raw.raft.send_append(voter.get());
+            }
             return;
         }
         let raft = &mut self.raw.raft;

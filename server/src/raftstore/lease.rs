@@ -9,6 +9,8 @@
 //! Two events break the lease. One is a leadership transfer in the same term: the target is told to campaign at once, and the voters obey.
 //! The other is a voter that restarts and forgets its leader. A restarted voter therefore refuses to vote for that long (see
 //! `Peer::may_vote`).
+//!
+//! The lease is also suspended while followers may have executed more than the leader ([`super::commit_notices`]).
 
 use std::collections::BTreeMap;
 use std::sync::atomic::{AtomicU64, Ordering};
@@ -24,7 +26,7 @@ pub(super) const LEASE_MARGIN_PERCENT: u64 = 85;
 #[derive(Debug, Default)]
 pub struct Lease {
     valid_until_ns: AtomicU64,
-    /// The same, whether a transfer was begun or not.
+    /// The same, whether it is suspended or not.
     in_office_until_ns: AtomicU64,
 }
 
@@ -38,7 +40,7 @@ impl Lease {
         }
     }
 
-    /// Whether the lease holds now, or would but for a transfer. A transfer may fail, and then the leader's duties go on for the whole term.
+    /// Whether the lease holds now, or is only suspended, as for a transfer. A transfer may fail, and then the leader's duties go on for the whole term.
     /// That is good enough for what goes through the log, and never for a read.
     pub fn is_in_office(&self) -> bool {
         monotonic_ns() < self.in_office_until_ns.load(Ordering::Acquire)

@@ -22,7 +22,8 @@
 //! # The life of a read
 //!
 //! A connection runs it under the shared lock and then asks [`Lease::is_valid`]. Without a lease it waits for
-//! [`RaftRouter::read_index`]: the leader's commit index, confirmed by a round of heartbeats, applied here.
+//! [`RaftRouter::read_index`]: the leader's commit index, confirmed by a round of heartbeats, applied here. While the lease
+//! holds, no follower has executed more than its leader (`commit_notices`).
 //!
 //! # The life of a Peer
 //!
@@ -53,6 +54,7 @@ mod budget;
 mod catch_up;
 mod checkpoint;
 mod clocks;
+mod commit_notices;
 mod compact;
 mod config;
 mod consistency;
@@ -72,7 +74,6 @@ mod inbox;
 mod large;
 mod lease;
 mod levels;
-mod listeners;
 mod loader;
 mod logger;
 mod membership;

@@ -20,6 +20,7 @@ use super::brake::Brake;
 use super::catch_up::CatchUps;
 use super::clock::Now;
 use super::clocks::{ClockReport, Clocks};
+use super::commit_notices::CommitNotices;
 use super::compact::LogHold;
 use super::config::PeerConfig;
 use super::consistency::Consistency;
@@ -33,7 +34,6 @@ use super::heartbeats::Heartbeats;
 use super::large::Large;
 use super::lease::{Echoes, Lease};
 use super::levels::Levels;
-use super::listeners::Listeners;
 use super::logger::{raft_logger, region_span};
 use super::membership::{Leaving, Members};
 use super::priority::Priorities;
@@ -140,7 +140,7 @@ pub struct Peer {
     pub(super) writing: WritingTime,
     pub(super) synced: Synced,
     pub(super) levels: Levels,
-    pub(super) listeners: Listeners,
+    pub(super) notices: CommitNotices,
     pub(super) large: Large,
     pub(super) roster: Roster,
     /// The newest check that was executed here.
@@ -209,7 +209,7 @@ impl Peer {
             writing: WritingTime::default(),
             synced: Synced::default(),
             levels: Levels::default(),
-            listeners: Listeners::default(),
+            notices: CommitNotices::default(),
             large: Large::default(),
             roster: Roster::default(),
             checked: None,
@@ -488,7 +488,7 @@ impl Peer {
                 self.priorities
                     .record(PeerId(from), message.leader_priority);
                 self.levels.record(PeerId(from), message.executes_level);
-                self.listeners.record(PeerId(from), message.has_listeners);
+                self.notices.record(PeerId(from), message.has_listeners);
                 self.disks
                     .record(PeerId(from), message.persist_us, message.disk_low);
                 self.consistency.record(
@@ -588,6 +588,7 @@ impl Peer {
         self.raw.advance_apply_to(index.get());
         self.raw.mut_store().set_applied(index);
         self.reads.on_applied(index);
+        self.release_answers();
         self.publish_lease(now);
     }
 
@@ -706,13 +707,13 @@ impl Peer {
     /// Publishes the lease as it stands after whatever has just happened.
     pub(super) fn publish_lease(&mut self, now: Now) {
         let until_ns = self.lease_end_ns(now);
-        match self.transfer_in_term {
+        match self.transfer_in_term || self.has_told_ahead() {
             true => self.lease.set_suspended(until_ns),
             false => self.lease.set(until_ns),
         }
     }
 
-    /// 0 without a lease. It takes no account of a transfer.
+    /// 0 without a lease. It takes no account of what suspends one.
     fn lease_end_ns(&self, now: Now) -> u64 {
         if !self.leads_with_all() || self.stopped {
             return 0;

@@ -14,7 +14,7 @@ use super::clock::Now;
 use super::disk::{DiskRoom, Unsaved};
 use super::peer::{Peer, peer_of, store_of};
 
-/// These name no seat of their receiver. A follower that lags knows only its leader's former seat, and must be able to answer.
+/// See [`Peer::envelope_of_response`].
 const RESPONSES: [MessageType; 4] = [
     MessageType::MsgAppendResponse,
     MessageType::MsgHeartbeatResponse,
@@ -171,6 +171,7 @@ impl Peer {
             return Ok(None);
         }
         let mut ready = self.raw.ready();
+        self.tell_of_commit(ready.committed_entries(), now);
         // A leader's messages may leave before its own fsync: its vote for an entry is counted only after
         // `advance_append` (Raft thesis, section 10.2.1). Raft keeps everybody else's in `persisted_messages`.
         self.send_all(ready.take_messages(), now, out);
@@ -263,6 +264,7 @@ impl Peer {
             self.raw.on_persist_ready(number);
         } else {
             let mut light = self.raw.advance_append(ready);
+            self.tell_of_commit(light.committed_entries(), now);
             self.send_all(light.take_messages(), now, out);
             self.hand_over(light.take_committed_entries(), now, out)?;
         }
@@ -292,6 +294,9 @@ impl Peer {
             self.beat()
         });
         for message in messages {
+            let Some(message) = self.limit_to_applied(message) else {
+                continue;
+            };
             let beat = beat.filter(|_| is_beat(&message));
             if beat.is_none() || self.is_heartbeat_due(message.to) {
                 self.send(message, beat, now, out);
@@ -323,10 +328,12 @@ impl Peer {
             self.synced_stamps(message.get_msg_type(), beat.majority_synced);
         let (gap, log_end) = self.gap_stamps(&message);
         self.heed_answer(&message);
-        self.listeners.heed(&message);
         let (roster, roster_digest) = self.roster.sent_with(&message);
-        let is_response = RESPONSES.contains(&message.get_msg_type());
-        let mut envelope = RaftMessage {
+        let empty = match RESPONSES.contains(&message.get_msg_type()) {
+            true => self.envelope_of_response(peer_of(to_store)),
+            false => self.envelope(peer_of(to_store)),
+        };
+        let envelope = RaftMessage {
             arrival: self.transfers.told(message.get_msg_type()),
             catch_ups: if beats {
                 self.told_catch_ups(now)
@@ -345,7 +352,7 @@ impl Peer {
             checked_digest,
             executes_level: if answers { self.config.executes.0 } else { 0 },
             persist_us: if answers { self.disks.own_us() } else { 0 },
-            has_listeners: answers && self.listeners.are_here,
+            has_listeners: answers && self.notices.has_listeners,
             disk_low: answers && self.disks.own_room() < DiskRoom::Enough,
             synced_index: synced_index.get(),
             all_synced_index: beat.all_synced.get(),
@@ -355,11 +362,8 @@ impl Peer {
             roster,
             roster_digest,
             is_stopping: self.roster.is_stopping,
-            ..self.envelope(peer_of(to_store))
+            ..empty
         };
-        if let Some(to) = envelope.to_peer.as_mut().filter(|_| is_response) {
-            to.seat = 0;
-        }
         match snapshot {
             Some(index) => self.send_snapshot(to_store, index, envelope, out),
             None => out.send(envelope),
@@ -385,6 +389,15 @@ impl Peer {
         }
     }
 
+    /// The same without a seat of its receiver. A Peer that lags knows only the former seat of who asks, and must be able to answer.
+    pub(super) fn envelope_of_response(&self, to: u64) -> RaftMessage {
+        let mut envelope = self.envelope(to);
+        if let Some(to) = &mut envelope.to_peer {
+            to.seat = 0;
+        }
+        envelope
+    }
+
     fn hand_over(
         &mut self,
         entries: Vec<Entry>,
@@ -394,7 +407,6 @@ impl Peer {
         if entries.is_empty() {
             return Ok(());
         }
-        self.tell_of_commit(&entries);
         let mut committed = Vec::with_capacity(entries.len());
         for entry in entries {
             let (callbacks, mut timeline) =

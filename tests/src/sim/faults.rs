@@ -100,6 +100,11 @@ impl World {
         self.node(store).disk_ns = ms * 1_000_000;
     }
 
+    /// The apply worker of this Store begins nothing for so long. Its Peer goes on.
+    pub fn stall_apply(&mut self, store: u64, ms: u64) {
+        self.node(store).applies_from_ns = self.time_ns + ms * 1_000_000;
+    }
+
     /// From now on (or no longer) the disk of this Store has no room for the log.
     pub fn fill_disk(&mut self, store: u64, full: bool) {
         self.node(store).raft.set_full(full);

@@ -174,6 +174,8 @@ pub(super) struct Node {
     /// Counts starts: events of an earlier one are void.
     pub(super) incarnation: u64,
     pub(super) paused_until_ns: u64,
+    /// Its apply worker executes nothing until then.
+    pub(super) applies_from_ns: u64,
     pub(super) priority: SharedPriority,
     /// What its version executes.
     pub(super) executes: Level,
@@ -217,6 +219,7 @@ impl Node {
             running: None,
             incarnation: 0,
             paused_until_ns: 0,
+            applies_from_ns: 0,
             priority: SharedPriority::default(),
             executes: level::NEWEST,
             disk_ns: 100_000,

@@ -572,6 +572,7 @@ impl World {
         running.peer.on_applied(applied, now);
         let more = !running.tasks.is_empty();
         self.assert_one_history(entries);
+        self.assert_not_ahead_of_lease(store);
         if more {
             self.schedule_apply(store);
         }
@@ -599,7 +600,10 @@ impl World {
     }
 
     fn schedule_apply(&mut self, store: StoreId) {
-        let after_ns = self.rng.random_range(0..500_000);
+        let stalled_ns = self.nodes[&store]
+            .applies_from_ns
+            .saturating_sub(self.time_ns);
+        let after_ns = stalled_ns + self.rng.random_range(0..500_000);
         self.schedule_own(store, after_ns, Happening::Apply);
     }
 
@@ -770,6 +774,18 @@ impl World {
                 *known_term == term && *known == data,
                 "seed {}: index {index} was committed in term {known_term} and, with another entry, in term {term}",
                 self.options.seed
+            );
+        }
+    }
+
+    /// A read under a lease sees all that this Store has executed. Some sabotages break leases, and the history must show that.
+    fn assert_not_ahead_of_lease(&self, store: StoreId) {
+        let (applied, seed) = (self.applied(store.get()), self.options.seed);
+        let is_honest = self.options.sabotage == Sabotage::None;
+        for other in self.nodes.keys().map(|it| it.get()).filter(|_| is_honest) {
+            assert!(
+                self.applied(other) >= applied || !self.has_lease(other),
+                "seed {seed}: {store} has executed entry {applied} before {other}, which holds a lease"
             );
         }
     }

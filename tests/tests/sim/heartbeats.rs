@@ -95,9 +95,13 @@ fn a_power_cut_at_the_voters_loses_nothing_that_observers_have_executed() {
         ..Options::new(0)
     };
     let world = five_stores_at_rest(options, 3);
-    world.change_a_setting();
-    world.run_ms(50);
-    world.cut_power_of_voters();
+    // Several times, because the regular sync of the logs may come in between.
+    for _ in 0..4 {
+        world.log_in_the_root();
+        world.until_all_have_executed_the_root();
+        world.cut_power_of_voters();
+        world.come_to_rest();
+    }
     world.finish();
 }
 

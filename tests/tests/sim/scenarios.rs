@@ -1,6 +1,7 @@
 //! Directed scenarios in the simulated world. Each is a rule of Raft or a bug that somebody had, told in verbs.
 
-use tests::sim::{Client, Options, World};
+use storage::proto::command::MemberAction;
+use tests::sim::{Client, Options, Outcome, World};
 
 /// Longer than any election.
 const LONG_MS: u64 = 3_000;
@@ -75,6 +76,42 @@ fn a_follower_reads_linearizably_by_read_index() {
     );
     world.heal();
     assert_eq!(world.read(follower, 1), Some(Some(7)));
+}
+
+#[test]
+fn a_follower_shows_no_write_that_a_read_at_the_leader_would_miss() {
+    let mut world = world();
+    let leader = world.elect();
+    world.write(leader, 1, 1);
+    world.stall_apply(leader, 500);
+    world.invoke(leader, 1, Client::Write(2));
+    world.run_ms(100);
+    let at_follower = world.invoke(other_than(leader), 1, Client::Read);
+    world.run_ms(200);
+    assert_eq!(world.peek(other_than(leader), 1), Some(1));
+    assert_eq!(world.read(leader, 1), Some(Some(1)), "the lease holds");
+    world.run_until(LONG_MS, "the follower's answer", |world| {
+        world.outcome(at_follower) == Some(Outcome::Value(Some(2)))
+    });
+    world.assert_linearizable();
+}
+
+#[test]
+fn a_leader_has_no_lease_while_followers_are_ahead_by_a_change_of_members() {
+    let mut world = world();
+    let leader = world.elect();
+    world.write(leader, 1, 1);
+    world.stall_apply(leader, 500);
+    world.invoke(leader, 1, Client::Write(2));
+    let removed = other_than(leader);
+    world.change(leader, &[(MemberAction::Remove, removed)]);
+    let follower = other_than(removed);
+    world.run_until(400, "the follower executes both", |world| {
+        world.peek(follower, 1) == Some(2)
+    });
+    assert!(!world.has_lease(leader));
+    assert_eq!(world.read(leader, 1), Some(Some(2)));
+    assert!(world.has_lease(leader));
 }
 
 #[test]

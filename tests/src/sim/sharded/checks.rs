@@ -16,6 +16,7 @@ use storage::shard::Shard;
 use super::clients::request_of;
 use super::routing::read;
 use super::scene::Scene;
+use crate::sim::Sabotage;
 use crate::sim::accounts::account;
 use crate::sim::node::AppliedEntry;
 
@@ -260,6 +261,25 @@ impl Scene {
             }
         }
         assert_counts_own_keys(machine);
+    }
+
+    /// The Store `at` has executed the entry at `index`: a read under another Store's lease sees it too. Some sabotages break leases, and
+    /// the history must show that.
+    pub(super) fn check_leases(&self, region: RegionId, at: StoreId, index: LogIndex) {
+        if self.options.sabotage != Sabotage::None {
+            return;
+        }
+        let stores = self.running();
+        for other in stores
+            .iter()
+            .filter(|it| it.id != at && it.has_lease(region))
+        {
+            assert!(
+                other.look(region, |it| it.peer.applied()) >= Some(index),
+                "{at} has executed entry {index} of Region {region} before {}, which holds a lease",
+                other.id
+            );
+        }
     }
 
     /// A replica has these members.

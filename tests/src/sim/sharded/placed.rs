@@ -2,9 +2,11 @@
 
 use std::rc::Rc;
 
+use server::region::segment::Segment;
 use server::sharding::placement::{Health, Node};
 use storage::dataset::slot_of;
 use storage::ids::{FIRST_REGION, RegionId, StoreId, Term};
+use storage::proto::command::Request;
 use storage::proto::shard::step::Action;
 use storage::proto::shard::{Map, Placement, Reseat};
 
@@ -100,10 +102,27 @@ impl ShardedWorld {
         }
     }
 
-    /// RAFT.CLUSTER SET: an entry of the Root that is no step of sharding.
-    pub fn change_a_setting(&self) {
-        let changed = self.complete(Store::change_a_setting);
-        assert!(changed.is_some(), "the setting is changed");
+    /// Logs an entry of the Root that changes nothing. A change would be followed by a step of the balancer, which syncs the log.
+    pub fn log_in_the_root(&self) {
+        let entry = Segment::step(Request::default());
+        let logged = self.complete(async move |store| store.run_in(FIRST_REGION, &entry).await);
+        assert!(logged.is_ok(), "the entry is logged");
+    }
+
+    /// Lets time pass until every running Store has executed as much of the Root as any has now.
+    pub fn until_all_have_executed_the_root(&self) {
+        let applied = || {
+            let stores = self.scene.running().into_iter();
+            stores.filter_map(|store| store.look(FIRST_REGION, |it| it.peer.applied()))
+        };
+        let newest = applied().max();
+        for _ in 0..1_000 {
+            if applied().min() >= newest {
+                return;
+            }
+            self.run_ms(1);
+        }
+        panic!("a Store lags in the Root");
     }
 
     /// The Region that has a register.

@@ -338,6 +338,7 @@ impl Store {
                 let applied = self.scene.meter.charge(self.id, || task.execute(&machine));
                 let applied = applied.expect("apply")?;
                 self.scene.check_slots(&machine, applied.index);
+                self.scene.check_leases(region, self.id, applied.index);
                 self.stir(region, |peer, now| peer.on_applied(applied, now));
             }
             if self.scene.any(0..15) == 0 {
