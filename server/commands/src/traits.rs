@@ -77,6 +77,8 @@ pub struct Traits {
     pub follows_elements: bool,
     /// It counts keys: those that have expired must be gone before.
     pub counts_keys: bool,
+    /// The arguments behind its subcommand are digests of scripts that it looks for.
+    pub finds_scripts: bool,
     /// What it needs in a sharded cluster.
     pub spread: Spread,
     /// It selects a database.
@@ -133,6 +135,7 @@ impl Traits {
         takes: None,
         follows_elements: false,
         counts_keys: false,
+        finds_scripts: false,
         spread: Spread::OneSlot,
         selects: false,
         never_waits: false,
@@ -217,6 +220,12 @@ impl<H: Copy> Command<H> {
     /// See [`Traits::counts_keys`].
     pub const fn counts_keys(mut self) -> Self {
         self.traits.counts_keys = true;
+        self
+    }
+
+    /// See [`Traits::finds_scripts`].
+    pub const fn finds_scripts(mut self) -> Self {
+        self.traits.finds_scripts = true;
         self
     }
 

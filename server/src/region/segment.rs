@@ -36,6 +36,8 @@ pub struct Facts {
     pub needs_memory: bool,
     /// A command runs a script.
     pub runs_script: bool,
+    /// A command looks for scripts, and runs none.
+    pub finds_scripts: bool,
     /// A command counts keys.
     pub counts_keys: bool,
     /// There is only one command, and it reads one key.
@@ -49,6 +51,7 @@ impl Facts {
         writes: true,
         needs_memory: false,
         runs_script: false,
+        finds_scripts: false,
         counts_keys: false,
         is_of_one_key: false,
     };
@@ -74,6 +77,7 @@ impl Facts {
             writes: self.writes || more.writes,
             needs_memory: self.needs_memory || more.needs_memory,
             runs_script: self.runs_script || more.runs_script,
+            finds_scripts: self.finds_scripts || more.finds_scripts,
             counts_keys: self.counts_keys || more.counts_keys,
             is_of_one_key: self.commands == 0 && more.is_of_one_key,
         };
@@ -86,6 +90,7 @@ impl Facts {
         self.writes |= call.writes();
         self.needs_memory |= call.command.spec.flags.has(Flags::DENYOOM);
         self.runs_script |= call.runs_script();
+        self.finds_scripts |= call.command.traits.finds_scripts;
         self.counts_keys |= call.command.traits.counts_keys;
         self.is_of_one_key =
             self.commands == 1 && !self.writes && call.command.has_one_key(call.args);

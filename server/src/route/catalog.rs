@@ -3,7 +3,7 @@
 //! A change of the catalog is acknowledged when all Regions have it. If its Store dies before, the balancer passes it on.
 //!
 //! EVAL makes only its own Region keep the script. But client libraries count on EVALSHA after EVAL, for any key, also in a transaction. So
-//! a Region gets such a script from another one when it is first needed there.
+//! a Region gets such a script from another one when it is first needed there. The Root gets it for SCRIPT EXISTS.
 
 use std::collections::HashSet;
 use std::sync::Arc;
@@ -155,9 +155,12 @@ impl Regions {
             Target::Replica(region) => !self.has_script(region, *digest),
             Target::Remote(_) => !self.kept_scripts.read().contains(&mark(*digest)),
         };
-        let calls = batch::iter(&request.commands).flatten();
-        let digests = calls.filter_map(|args| digest_of(Call::find(&args)?));
-        let lacked: HashSet<Digest> = digests.filter(is_lacked).collect();
+        let mut lacked = HashSet::new();
+        for args in batch::iter(&request.commands).flatten() {
+            let digests = Call::find(&args).into_iter().flat_map(digests_of);
+            lacked.extend(digests.filter(is_lacked));
+        }
+        let mut has_caught_up = false;
         for digest in lacked {
             let mark = mark(digest);
             if let Target::Remote(_) = target
@@ -167,7 +170,9 @@ impl Regions {
                 continue;
             }
             // The replicas here may lack the EVAL, or a SCRIPT FLUSH.
-            self.catch_up().await?;
+            if !std::mem::replace(&mut has_caught_up, true) {
+                self.catch_up().await?;
+            }
             if is_lacked(&digest)
                 && let Some(source) = self.find_script(digest).await
             {
@@ -226,14 +231,14 @@ fn name_of(catalog: &Catalog) -> SyncedCatalog {
     }
 }
 
-/// The script that a command names, if it is an EVALSHA.
-pub(super) fn digest_of(call: Call<'_>) -> Option<Digest> {
-    match call.command.handler {
-        DataHandler::Program(program) if program.named_by == NamedBy::Digest => {
-            script::parse_digest(call.args[1])
-        }
-        _ => None,
-    }
+/// The scripts that a command names by their digests, as EVALSHA and SCRIPT EXISTS do.
+pub(super) fn digests_of(call: Call<'_>) -> impl Iterator<Item = Digest> {
+    let texts = match call.command.handler {
+        DataHandler::Program(program) if program.named_by == NamedBy::Digest => &call.args[1..2],
+        _ if call.command.traits.finds_scripts => &call.args[2..],
+        _ => &[],
+    };
+    texts.iter().filter_map(|text| script::parse_digest(text))
 }
 
 /// The script with a digest, if a replica has it. Without a digest, all that EVAL has left there.

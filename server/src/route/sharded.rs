@@ -93,7 +93,7 @@ impl Regions {
             },
             None => Arc::clone(&self.root),
         };
-        let lacks_script = catalog::digest_of(call).is_some_and(|it| !self.has_script(&region, it));
+        let lacks_script = catalog::digests_of(call).any(|it| !self.has_script(&region, it));
         (!lacks_script).then_some(region)
     }
 
@@ -314,7 +314,7 @@ impl Regions {
     }
 
     async fn run_addressed(&self, region: &Target, segment: &Segment, reads: Reads) -> Answer {
-        if segment.facts.runs_script {
+        if segment.facts.runs_script || segment.facts.finds_scripts {
             Box::pin(self.bring_scripts(region, &segment.request)).await?;
         }
         let behind = may_publish(segment).then(|| self.root.notices().newest_of_all().numbers());

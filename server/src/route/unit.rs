@@ -9,6 +9,7 @@ use storage::dataset::slot_of;
 use storage::ids::{FIRST_REGION, RegionId, Slot};
 use storage::shard::Owners;
 
+use super::catalog;
 use crate::machine::{Call, Reach, batch};
 use crate::region::segment::{Facts, Segment};
 use crate::store::unreadable;
@@ -21,7 +22,7 @@ pub(super) struct Unit {
     pub(super) reach: Reach,
     /// It has an EVAL.
     brings_script: bool,
-    /// It has an EVALSHA.
+    /// It names a script by its digest.
     needs_script: bool,
 }
 
@@ -55,8 +56,8 @@ impl Unit {
         self.facts.add(call);
         if let DataHandler::Program(program) = call.command.handler {
             self.brings_script |= program.named_by == NamedBy::Source;
-            self.needs_script |= program.named_by == NamedBy::Digest;
         }
+        self.needs_script |= catalog::digests_of(call).next().is_some();
         self.reach = if in_transaction {
             together(self.reach, Reach::of(call))
         } else {

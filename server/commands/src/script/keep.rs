@@ -17,7 +17,9 @@ use crate::spread::Spread;
 /// The subcommands.
 pub(super) static SCRIPT: &[DataCommand] = &[
     DataCommand::free(docs::SCRIPT_DEBUG, 3, Group::Scripting, debug).flags(Flags::NOSCRIPT),
-    DataCommand::free(docs::SCRIPT_EXISTS, -3, Group::Scripting, exists).flags(Flags::NOSCRIPT),
+    DataCommand::free(docs::SCRIPT_EXISTS, -3, Group::Scripting, exists)
+        .flags(Flags::NOSCRIPT)
+        .finds_scripts(),
     unkeyed(docs::SCRIPT_FLUSH, -2, flush)
         .effects(rules::nothing)
         .flags(Flags::NOSCRIPT),
@@ -28,6 +30,7 @@ pub(super) static SCRIPT: &[DataCommand] = &[
         .flags(Flags::NOSCRIPT.with(Flags::STALE)),
     DataCommand::free(docs::SCRIPT_SHOW, 3, Group::Scripting, show)
         .flags(Flags::NOSCRIPT.with(Flags::STALE))
+        .finds_scripts()
         .since(REDIS_8),
 ];
 

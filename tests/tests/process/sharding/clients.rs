@@ -190,6 +190,27 @@ fn scripts_functions_and_users_are_the_same_in_every_region() {
 }
 
 #[test]
+fn a_script_that_eval_has_run_in_any_region_exists() {
+    let cluster = three_regions(&[]);
+    let [mut one, mut other] = [0, 1].map(|at| cluster.nodes[at].client());
+    let (source, digest) = ("return 1", "e0e1f9fabfc9d4800c877a703b823ac0578ff8db");
+    let exists = |client: &mut Client| {
+        let reply = client.call(&["SCRIPT", "EXISTS", &"0".repeat(40), digest]);
+        let reply = reply.expect("a reply");
+        let each = reply.as_slice().expect("an array").iter();
+        each.map(|it| it.as_integer() == Some(1))
+            .collect::<Vec<_>>()
+    };
+    for key in ["a", "b", "c"] {
+        assert_eq!(exists(&mut other), [false, false]);
+        assert_eq!(one.text(&["EVAL", source, "1", key]), "1");
+        assert_eq!(exists(&mut other), [false, true]);
+        assert_eq!(one.text(&["SCRIPT", "SHOW", digest]), source);
+        expect(&mut one, &[("SCRIPT FLUSH", "OK")]);
+    }
+}
+
+#[test]
 fn waiting_clients_follow_their_slot_and_a_watch_does_not() {
     let cluster = three_regions(&[]);
     let clients = || cluster.nodes.iter().map(Server::client).collect::<Vec<_>>();

@@ -33,6 +33,10 @@ fn every_node_serves_every_key_and_script() {
     let script = "return redis.call('incr', KEYS[1])";
     assert_eq!(first.text(&["EVAL", script, "1", &tags[0]]), "1");
     let digest = "2bab3b661081db58bd2341920e0ba7cf5dc77b25";
+    for id in cluster.nodes.keys().rev() {
+        let shown = cluster.client(*id).text(&["SCRIPT", "SHOW", digest]);
+        assert_eq!(shown, script);
+    }
     let library = "#!lua name=own\nredis.register_function('read', function(keys) return redis.call('get', keys[1]) end)";
     assert_eq!(first.text(&["FUNCTION", "LOAD", library]), "own");
     assert_eq!(say(&mut first, "FLUSHALL"), "OK");
