@@ -21,6 +21,9 @@ else
     "${MATRIX[@]}" --forge '*/move/third' || fail "with forged histories, see above"
     "${MATRIX[@]}" '*/kill/leader' || fail "with a kill during moves, see above"
     "${MATRIX[@]}" --sample "${3:-4}" || fail "in the sample, see above"
-    "${TORTURE[@]}" --placed --nodes 7 --root-voters 3 --cycles "${1:-200}" || fail "in the cycles of a placed cluster, see above"
+    for voters in 3 7; do
+        "${TORTURE[@]}" --placed --nodes 7 --root-voters "$voters" --cycles $(((${1:-200} + 1) / 2)) ||
+            fail "in the cycles of a placed cluster whose Root has $voters voters, see above"
+    done
     "${MATRIX[@]}" --placed --nodes 7 --sample "${3:-4}" || fail "in the sample of a placed cluster, see above"
 fi

@@ -383,6 +383,7 @@ impl World {
 
 #[test]
 fn large_slots_are_spread_and_stay_so_while_nodes_come_and_go() {
+    let mut moved_back = 0;
     for mut seed in 0..8 {
         let mut world = World::new(&[""; 5]);
         // All in one Region at first.
@@ -399,9 +400,11 @@ fn large_slots_are_spread_and_stay_so_while_nodes_come_and_go() {
         world.remove(1);
         world.remove(7);
         world.assert_even_bytes(&measured);
-        world.weigh(&data([]));
+        moved_back += usize::from(world.weigh(&data([])));
         world.assert_even_bytes(&data([]));
     }
+    // Many large slots leave the ordinary ones even already.
+    assert!(moved_back > 0, "no deletion has made slots move");
 }
 
 #[test]
