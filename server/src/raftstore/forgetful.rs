@@ -30,7 +30,7 @@
 //!
 //! **No voter knows more** in two cases. In the first, all voters have answered in one round, none has a leader, and the voters without a
 //! gap are not a majority. In the second, there was no leader anywhere for [`PATIENCE_MS`]. The Peer with the newest log should then lead,
-//! even if it has a gap.
+//! even if it has a gap. If it fails before it is elected, it is waited for just as long.
 //!
 //! Acknowledged writes can be lost here and only here. At risk are the writes of the last second before the power cut (with `no`, all that
 //! the system had not written out). They are lost if no reachable voter has them on disk. A log message says so. A Store that returns later
@@ -47,13 +47,9 @@ use raft::eraftpb::{Message, MessageType};
 use storage::ids::PeerId;
 use storage::proto::command::{LogEnd, LogGap, RaftMessage};
 
-use super::gap::{Gap, ROUND_MS, whole};
+use super::gap::{Gap, PATIENCE_MS, ROUND_MS, whole};
 use super::peer::{Peer, Step, asks_for_a_vote, mix};
 use super::ready::Outbox;
-
-/// For how long a Peer with a gap waits for voters that may know more, while there is no leader. Machines that lose power together are
-/// back within about a minute of each other; for longer a cluster should not stand still because of a second's writes.
-const PATIENCE_MS: u64 = 60_000;
 
 /// For so long a leader may have told no index before it is taken for one of an older release.
 const TELLING_MS: u64 = 2_000;

@@ -8,6 +8,10 @@ use storage::proto::command::LogEnd;
 /// Between two rounds of questions; an answer that takes longer does not count.
 pub(super) const ROUND_MS: u64 = 500;
 
+/// For how long a Peer with a gap waits for voters that may know more, while there is no leader. Machines that lose power together are
+/// back within about a minute of each other; for longer a cluster should not stand still because of a second's writes.
+pub(super) const PATIENCE_MS: u64 = 60_000;
+
 /// Term and index of a log's last entry, in the order in which logs are newer.
 type End = (u64, u64);
 
@@ -85,9 +89,12 @@ impl Gap {
         present.map(|(_, end)| end)
     }
 
-    /// The newest of their logs.
+    /// The newest log of those that are present, or still waited for.
     pub(super) fn newest(&self) -> End {
-        let ends = self.present().map(|end| (end.last_term, end.last_index));
+        let heard = self.heard.values().map(|(_, end)| end);
+        let awaited = heard.filter(|_| self.leaderless_ms < PATIENCE_MS);
+        let ends = self.present().chain(awaited);
+        let ends = ends.map(|end| (end.last_term, end.last_index));
         ends.max().unwrap_or_default()
     }
 
@@ -145,6 +152,8 @@ mod tests {
         assert!(gap.trusts((5, 90), Some(&ordinary)));
         assert!(!gap.trusts((5, 89), Some(&ordinary)), "2 has more");
         gap.round += 2;
+        assert!(!gap.trusts((5, 89), Some(&ordinary)), "2 is waited for");
+        gap.leaderless_ms = PATIENCE_MS;
         assert!(gap.trusts((5, 89), Some(&ordinary)), "2 is gone");
     }
 
