@@ -4,9 +4,9 @@
 //!
 //! | the leader | until it has applied the entry |
 //! |---|---|
-//! | sends any message | names its applied index as the commit index |
-//! | answers a follower's ReadIndex | holds the answer |
 //! | has committed an entry that others act on | tells them at once, and suspends its lease |
+//! | answers a follower's ReadIndex | holds the answer |
+//! | sends any other message | names at most its applied index as the commit index |
 //!
 //! **A follower normally learns of a commit from the next append or heartbeat,** because a separate message per commit would be half of all
 //! messages. Without further writes, the delay is up to one heartbeat interval. Invalidations, keyspace notifications and messages of scripts
@@ -92,7 +92,7 @@ impl Peer {
     /// Tells all followers at once when entries are committed that others act on: clients wait for that on every Store. An append does it,
     /// because a heartbeat tells nothing to a follower whose acknowledgement is still on its way.
     ///
-    /// Call it before the messages of the same Ready leave: they are the last ones to a member that such an entry removes.
+    /// Call it before the messages of the same Ready leave: later ones do not reach a member that such an entry removes.
     pub(super) fn tell_of_commit(&mut self, entries: &[Entry], now: Now) {
         if !self.is_leader() || self.is_only_member() {
             return;

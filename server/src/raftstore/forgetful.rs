@@ -30,7 +30,7 @@
 //!
 //! **No voter knows more** in two cases. In the first, all voters have answered in one round, none has a leader, and the voters without a
 //! gap are not a majority. In the second, there was no leader anywhere for [`PATIENCE_MS`]. The Peer with the newest log should then lead,
-//! even if it has a gap. If it fails before it is elected, it is waited for just as long.
+//! even if it has a gap. If it fails before it is elected, it is waited for until then too.
 //!
 //! Acknowledged writes can be lost here and only here. At risk are the writes of the last second before the power cut (with `no`, all that
 //! the system had not written out). They are lost if no reachable voter has them on disk. A log message says so. A Store that returns later

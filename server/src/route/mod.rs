@@ -505,16 +505,21 @@ impl Regions {
         self.ask_for_verdict(remote, outcome_of(claim, since)).await
     }
 
-    /// What the log says of a write within `election-hold-ms`, or when this Store has executed what is committed by then. The write may
-    /// be a script that takes longer than a leader's answer is waited for, or stand behind one.
+    /// What the log says of a write within `election-hold-ms`, or when this Store has executed what its log holds by then. The write
+    /// may be a script that takes longer than a leader's answer is waited for, or stand behind one.
     async fn verdict(&self, region: &Region, mut claim: Claim) -> Verdict {
-        let (mut patience, mut committed) = (self.store.election_hold(), None);
+        let (mut patience, mut logged) = (self.store.election_hold(), None);
         loop {
             if let Ok(verdict) = tokio::time::timeout(patience, claim.next_verdict()).await {
                 return verdict;
             }
             let status = region.status();
-            if status.applied_index >= *committed.get_or_insert(status.commit_index) {
+            // A leader tells of a commit only when it has executed the entry.
+            let reachable = match status.leader {
+                Some(_) => status.last_index,
+                None => status.commit_index,
+            };
+            if status.applied_index >= reachable.min(*logged.get_or_insert(status.last_index)) {
                 return claim.try_verdict().unwrap_or(Verdict::Unknown);
             }
             patience = APPLY_LOOK_INTERVAL;

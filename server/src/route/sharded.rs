@@ -315,7 +315,11 @@ impl Regions {
 
     async fn run_addressed(&self, region: &Target, segment: &Segment, reads: Reads) -> Answer {
         if segment.facts.runs_script || segment.facts.finds_scripts {
-            Box::pin(self.bring_scripts(region, &segment.request)).await?;
+            let brought = Box::pin(self.bring_scripts(region, &segment.request)).await;
+            // SCRIPT EXISTS answers without the Regions that are down.
+            if segment.facts.runs_script {
+                brought?;
+            }
         }
         let behind = may_publish(segment).then(|| self.root.notices().newest_of_all().numbers());
         let Some(behind) = behind.filter(|entries| !entries.is_empty()) else {

@@ -125,6 +125,37 @@ fn an_endless_read_inside_multi_is_killed_through_any_node() {
     cluster.wait_until_all_have_everything();
 }
 
+/// The script outlasts the ten seconds for which a follower waits for the leader's answer, and the hold behind them.
+#[test]
+fn a_forwarded_write_behind_a_long_script_gets_its_reply() {
+    let cluster = Cluster::start(&["--busy-reply-threshold", "13000"]);
+    let leader = cluster.leader(None);
+    let [mut reader, mut killer] = [leader; 2].map(|at| cluster.nodes[at].client());
+    let mut writer = cluster.nodes[(leader + 1) % 3].client();
+    assert_eq!(writer.text(&["INCR", "k"]), "1");
+    let endless = "redis.call('get', 'k') while true do end";
+    let read = thread::spawn(move || reader.text(&["EVAL_RO", endless, "0"]));
+    let writes = thread::spawn(move || {
+        // One of them stands behind the script.
+        let mut last = 1;
+        while !read.is_finished() {
+            let reply = writer.text(&["INCR", "k"]);
+            if !reply.starts_with("BUSY ") {
+                last += 1;
+                assert_eq!(reply, last.to_string());
+            }
+        }
+    });
+    until("the script is known to be busy", || {
+        killer
+            .text(&["GET", "k"])
+            .starts_with("BUSY ")
+            .then_some(())
+    });
+    assert_eq!(killer.text(&["SCRIPT", "KILL"]), "OK");
+    writes.join().expect("every write has its reply");
+}
+
 /// The limit is in the entry: it does not matter what a node is set to when it executes that.
 #[test]
 fn the_leaders_limit_ends_a_script_on_every_node_and_after_a_restart() {
