@@ -403,7 +403,6 @@ fn large_slots_are_spread_and_stay_so_while_nodes_come_and_go() {
         moved_back += usize::from(world.weigh(&data([])));
         world.assert_even_bytes(&data([]));
     }
-    // Many large slots leave the ordinary ones even already.
     assert!(moved_back > 0, "no deletion has made slots move");
 }
 
