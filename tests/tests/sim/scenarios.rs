@@ -78,13 +78,19 @@ fn a_follower_reads_linearizably_by_read_index() {
     assert_eq!(world.read(follower, 1), Some(Some(7)));
 }
 
-#[test]
-fn a_follower_shows_no_write_that_a_read_at_the_leader_would_miss() {
+/// Register 1 holds 1. The leader has proposed 2, and executes nothing for half a second.
+fn leader_late_with_a_write() -> (World, u64) {
     let mut world = world();
     let leader = world.elect();
     world.write(leader, 1, 1);
     world.stall_apply(leader, 500);
     world.invoke(leader, 1, Client::Write(2));
+    (world, leader)
+}
+
+#[test]
+fn a_follower_shows_no_write_that_a_read_at_the_leader_would_miss() {
+    let (mut world, leader) = leader_late_with_a_write();
     world.run_ms(100);
     let at_follower = world.invoke(other_than(leader), 1, Client::Read);
     world.run_ms(200);
@@ -98,11 +104,7 @@ fn a_follower_shows_no_write_that_a_read_at_the_leader_would_miss() {
 
 #[test]
 fn a_leader_has_no_lease_while_followers_are_ahead_by_a_change_of_members() {
-    let mut world = world();
-    let leader = world.elect();
-    world.write(leader, 1, 1);
-    world.stall_apply(leader, 500);
-    world.invoke(leader, 1, Client::Write(2));
+    let (mut world, leader) = leader_late_with_a_write();
     let removed = other_than(leader);
     world.change(leader, &[(MemberAction::Remove, removed)]);
     let follower = other_than(removed);

@@ -115,14 +115,9 @@ impl ShardedWorld {
             let stores = self.scene.running().into_iter();
             stores.filter_map(|store| store.look(FIRST_REGION, |it| it.peer.applied()))
         };
-        let newest = applied().max();
-        for _ in 0..1_000 {
-            if applied().min() >= newest {
-                return;
-            }
-            self.run_ms(1);
-        }
-        panic!("a Store lags in the Root");
+        let (newest, begun) = (applied().max(), self.age());
+        self.run_until("all have executed the Root", || applied().min() >= newest);
+        assert_eq!((self.age() - begun).as_secs(), 0, "a Store has lagged");
     }
 
     /// The Region that has a register.
