@@ -40,8 +40,8 @@ impl Lease {
         }
     }
 
-    /// Whether the lease holds now, or is only suspended, as for a transfer. A transfer may fail, and then the leader's duties go on for the whole term.
-    /// That is good enough for what goes through the log, and never for a read.
+    /// Whether the lease holds now, or is only suspended, as for a transfer. A transfer may fail, and then the leader's duties go on
+    /// for the whole term. That is good enough for what goes through the log, and never for a read.
     pub fn is_in_office(&self) -> bool {
         monotonic_ns() < self.in_office_until_ns.load(Ordering::Acquire)
     }
