@@ -24,6 +24,7 @@
 //! | 12 | Regions that only some Stores have |
 //! | 13 | REPLICAOF of a Redis Cluster; RAFT.RECOVER for one Region |
 //! | 14 | members of the Root that do not vote |
+//! | 15 | limits on the memory and work of one command; corrected JSON commands, and those of other primaries; rules of users that forbid unknown commands |
 
 use std::fmt;
 
@@ -35,7 +36,7 @@ pub struct Level(pub u32);
 pub const FIRST: Level = Level(0);
 
 /// The greatest level that this version executes.
-pub const NEWEST: Level = Level(14);
+pub const NEWEST: Level = Level(15);
 
 /// From here on entries hold transactions, and checkpoints what decides them.
 pub const TRANSACTIONS: Level = Level(2);
@@ -145,6 +146,15 @@ pub const HEIRS: Level = Level(13);
 
 /// From here on a voter of the Root may become an observer.
 pub const OBSERVERS: Level = Level(14);
+
+/// From here on a command is refused if its memory or work would exceed the limits for one command.
+pub const BOUNDED_COMMANDS: Level = Level(15);
+
+/// From here on JSON commands handle nested matches, large integers and further arguments correctly, and know a primary's dialect.
+pub const EXACT_JSON: Level = Level(15);
+
+/// From here on rules of users may forbid commands and categories that do not exist.
+pub const UNKNOWN_DENIALS: Level = Level(15);
 
 impl fmt::Display for Level {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
