@@ -156,6 +156,12 @@ pub const EXACT_JSON: Level = Level(15);
 /// From here on rules of users may forbid commands and categories that do not exist.
 pub const UNKNOWN_DENIALS: Level = Level(15);
 
+/// From here on RESTORE and FUNCTION RESTORE read payloads of newer RDB versions, if their type is known.
+pub const FUTURE_PAYLOADS: Level = Level(15);
+
+/// From here on the address of a Store may have another host, and a host name, for clients.
+pub const ANNOUNCED_HOSTS: Level = Level(15);
+
 impl fmt::Display for Level {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         self.0.fmt(f)
