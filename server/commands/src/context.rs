@@ -1,12 +1,14 @@
 //! What a data command may touch: keys, frozen time, seeded randomness. Not a socket, a clock or the configuration.
 
-use std::cell::Cell;
+use std::cell::{Cell, RefCell};
 
 use storage::dataset::{Object, Txn, View};
 use storage::level::{COMMON_CURSORS, Level};
 use storage::random;
 use storage::skew::ClockSkew;
 use storage::types::table::Cursors;
+
+use crate::effects::Effects;
 
 /// A read: one database at one logical time. Runs on a connection's thread under the shared lock, or inside an entry.
 pub struct ReadContext<'a> {
@@ -97,4 +99,6 @@ impl<'a> ReadContext<'a> {
 pub struct WriteContext<'t, 'a> {
     /// The entry's transaction, at the command's database.
     pub txn: &'t mut Txn<'a>,
+    /// While replicas of Redis follow this Store: the entry's effects, and the skew of its time. No result may depend on them.
+    pub effects: Option<(&'t RefCell<Effects>, ClockSkew)>,
 }

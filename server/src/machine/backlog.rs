@@ -103,7 +103,13 @@ impl Backlog {
     }
 
     /// Adds the effects of an entry. The caller holds the Region's lock.
-    pub(super) fn append(&self, index: LogIndex, effects: Bytes) {
+    pub(super) fn append(&self, index: LogIndex, effects: Option<Bytes>) {
+        let Some(effects) = effects else {
+            tracing::warn!(
+                "an entry changes too much for the replication stream, so replicas need a full copy"
+            );
+            return self.end();
+        };
         if !effects.is_empty()
             && let Some(stream) = &mut *self.stream.lock()
         {
@@ -373,7 +379,7 @@ mod tests {
         };
         let reader = backlog.attach(1, replica, "id".into(), settings());
         for (index, effects) in (1..).zip(entries) {
-            backlog.append(LogIndex(index), Bytes::from(*effects));
+            backlog.append(LogIndex(index), Some(Bytes::from(*effects)));
         }
         (backlog, reader)
     }
@@ -383,7 +389,7 @@ mod tests {
         let (backlog, reader) = with_entries(&["aaa", "bbb", "ccc"]);
         assert_eq!(reader.skip_to(LogIndex(1)), Some(("id".into(), 3)));
         assert_eq!(reader.take(), Some("bbbccc".into()));
-        backlog.append(LogIndex(4), "ddd".into());
+        backlog.append(LogIndex(4), Some("ddd".into()));
         let resumed = |id: &str, offset| {
             backlog
                 .resume(2, Replica::default(), id.as_bytes(), offset)?

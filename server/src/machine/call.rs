@@ -329,7 +329,8 @@ impl<'a> Call<'a> {
                     let is_told = around.notices.overwrites_are_wanted();
                     let overwrites = is_told.then(|| Overwrites::before(self, txn)).transpose()?;
                     if self.command.traits.work.is_none() || !self.replay(txn, out)? {
-                        handler(&mut WriteContext { txn }, &mut cursor, out)?;
+                        let effects = around.effects.map(|effects| (effects, around.skew));
+                        handler(&mut WriteContext { txn, effects }, &mut cursor, out)?;
                     }
                     if let Some(overwrites) = overwrites {
                         overwrites.tell(txn)?;

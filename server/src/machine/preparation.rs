@@ -168,7 +168,8 @@ impl Machine {
             txn.set_delivery_ms(began_ms(request));
             let mut reply = BytesMut::new();
             let mut out = Writer::new(&mut reply, protocol);
-            match handler(&mut WriteContext { txn }, &mut call.cursor(), &mut out) {
+            let mut context = WriteContext { txn, effects: None };
+            match handler(&mut context, &mut call.cursor(), &mut out) {
                 Ok(()) => Ok(Some(reply.freeze())),
                 Err(CommandError::Reply(_)) => Ok(None),
                 Err(CommandError::Storage(error)) => Err(error),

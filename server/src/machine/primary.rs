@@ -243,7 +243,10 @@ impl Execution<'_, '_> {
             self.machine.backlog.end();
             known.failed_commands = 0;
         }
+        let json_module = told.position.as_ref().and_then(|it| it.json_module);
+        self.txn.set_json_module(json_module);
         let failures = self.run_replicated(request, database(request.db)?)?;
+        self.txn.set_json_module(None);
         known.failed_commands += failures.count;
         if let Some(error) = failures.first.filter(|_| self.txn.level() >= EXACT_LINK) {
             return Ok(stopped(known, error));

@@ -83,6 +83,7 @@ impl Execution<'_, '_> {
         let (executed, left) = (Cell::new(0), Cell::new(&transaction.published[..]));
         if transaction.holds_expiry {
             self.txn.hold_expiry(true);
+            self.txn.set_json_module(transaction.json_module);
         }
         run(request, transaction, self, head, |execution, db, args| {
             let due = left.get().partition_point(|it| it.before <= executed.get());

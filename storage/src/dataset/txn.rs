@@ -33,6 +33,7 @@ use crate::Result;
 use crate::ids::{DbIndex, LogIndex};
 use crate::level::{self, Level};
 use crate::proto::command::WatchedKey;
+use crate::proto::store::JsonModule;
 use crate::random;
 use crate::types::Limits;
 use crate::types::stream::Trimmed;
@@ -91,6 +92,8 @@ pub struct Txn<'a> {
     expiry_ms: u64,
     /// See [`Self::hold_expiry`].
     holds_expiry: bool,
+    /// See [`Self::set_json_module`].
+    json_module: Option<JsonModule>,
     /// See [`Self::set_delivery_ms`].
     delivery_ms: Option<u64>,
     /// See [`Self::record_removals`].
@@ -137,6 +140,7 @@ impl<'a> Txn<'a> {
             now_ms,
             expiry_ms: now_ms,
             holds_expiry: false,
+            json_module: None,
             delivery_ms: None,
             removals: None,
             trimmed: Trimmed::default(),

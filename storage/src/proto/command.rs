@@ -278,6 +278,9 @@ pub struct Transaction {
     /// The Region's newest move when the keys were watched. If a later one has moved a key, that counts as changed.
     #[prost(uint64, tag = "9")]
     pub last_commit: u64,
+    /// With `holds_expiry`: the module whose rules its JSON commands follow.
+    #[prost(message, optional, tag = "10")]
+    pub json_module: ::core::option::Option<super::store::JsonModule>,
 }
 /// A message that is published before the command at this position, or behind the last one.
 #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]

@@ -165,6 +165,17 @@ pub struct StreamPosition {
     pub offset: u64,
     #[prost(uint32, tag = "3")]
     pub db: u32,
+    /// from level 15 on, if it is known
+    #[prost(message, optional, tag = "4")]
+    pub json_module: ::core::option::Option<JsonModule>,
+}
+/// The module that executes JSON commands on another server. The version is that of MODULE LIST: 20809 stands for 2.8.9.
+#[derive(Clone, Copy, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct JsonModule {
+    #[prost(bool, tag = "1")]
+    pub is_of_valkey: bool,
+    #[prost(uint32, tag = "2")]
+    pub version: u32,
 }
 /// A system record: CLIENT PAUSE. Times are the Region's.
 #[derive(Clone, Copy, PartialEq, Eq, Hash, ::prost::Message)]

@@ -13,6 +13,9 @@ use storage::skew::ClockSkew;
 
 use super::spec::{DataCommand, Spec};
 
+/// The bytes of one entry's effects beyond which [`Effects::reserve`] fails.
+const MAX_RESERVED_BYTES: usize = 64 << 20;
+
 /// Adds the effects of a write. It may read what the write has read or written, and changes nothing.
 pub type Rule = fn(&Write<'_>, &mut Txn<'_>, &mut Effects) -> storage::Result<()>;
 
@@ -35,6 +38,8 @@ pub struct Effects {
     step: BytesMut,
     step_commands: usize,
     selected: Option<DbIndex>,
+    /// See [`Self::reserve`].
+    are_incomplete: bool,
 }
 
 /// A write that was executed without an error.
@@ -100,10 +105,17 @@ impl Effects {
         }
     }
 
-    /// All of them.
-    pub fn finish(mut self) -> Bytes {
+    /// Whether there is room for an effect that is much larger than its command. If not, replicas need a full copy.
+    pub fn reserve(&mut self, bytes: usize) -> bool {
+        self.are_incomplete |=
+            self.ended_steps.len() + self.step.len() + bytes > MAX_RESERVED_BYTES;
+        !self.are_incomplete
+    }
+
+    /// All of them; `None` if one has found no room.
+    pub fn finish(mut self) -> Option<Bytes> {
         self.end_step();
-        self.ended_steps.freeze()
+        (!self.are_incomplete).then(|| self.ended_steps.freeze())
     }
 
     pub(super) fn push(&mut self, db: DbIndex, args: &[&[u8]]) {

@@ -10,7 +10,9 @@ use storage::ids::DB_COUNT;
 use storage::level;
 use storage::rdb::file::{FileKey, FilePart, FileReader};
 use storage::rdb::{self, ExpiringField, Value};
+use storage::types::Kind;
 use storage::types::bloom::WholeBloom;
+use storage::types::json::ALTERED;
 use storage::types::stream::{StreamId, StreamRef};
 use tokio::sync::mpsc;
 
@@ -67,6 +69,8 @@ pub(crate) struct Feed {
     /// Unix time: what has expired by then is left out.
     now_ms: u64,
     others: Others,
+    /// See [`Self::of_copy`].
+    is_copy: bool,
     unreadable: Unreadable,
     /// A slice of the present key was damaged.
     skips_slices: bool,
@@ -101,6 +105,7 @@ impl Feed {
             totals: Totals::default(),
             now_ms,
             others,
+            is_copy: false,
             unreadable,
             skips_slices: false,
             skipped: BTreeSet::new(),
@@ -109,7 +114,10 @@ impl Feed {
 
     /// For the copy of a primary: into empty databases, expired keys included.
     pub(crate) fn of_copy(batches: mpsc::Sender<Batch>, skip_unreadable: bool) -> Self {
-        Self::new(batches, 0, Others::None, Unreadable::new(skip_unreadable))
+        Self {
+            is_copy: true,
+            ..Self::new(batches, 0, Others::None, Unreadable::new(skip_unreadable))
+        }
     }
 
     /// Reads the file to its end, or until nobody takes the commands any more.
@@ -195,6 +203,7 @@ impl Feed {
         if self.batch.db != db && self.hand_over(db, false).is_none() {
             return Ok(None);
         }
+        self.check_json(key)?;
         if key.is_first {
             self.skips_slices = false;
             self.totals.keys += 1;
@@ -229,6 +238,23 @@ impl Feed {
                 })
             }
         }
+    }
+
+    /// A document that would be altered ends a copy, and is named in the log of an import.
+    fn check_json(&self, key: &FileKey) -> anyhow::Result<()> {
+        let is_json = key
+            .module_type()
+            .is_some_and(|it| Kind::Json.module_types().contains(&it));
+        if is_json && matches!(key.value(), Ok(Value::Json(root)) if root.is_altered()) {
+            let name = key.key.escape_ascii();
+            if self.is_copy {
+                bail!("the JSON document \"{name}\" has {ALTERED}");
+            }
+            tracing::warn!(
+                "import: the JSON document \"{name}\" is altered, because it has {ALTERED}"
+            );
+        }
+        Ok(())
     }
 
     /// Whether a value does not decode. Where such keys are left out, no command is sent for one; elsewhere RESTORE finds it out.

@@ -12,7 +12,7 @@ use std::sync::atomic::{AtomicU64, Ordering};
 use anyhow::{Context, bail};
 use resp::{Frame, FrameDecoder};
 use storage::ids::{DB_COUNT, DbIndex, LogIndex};
-use storage::rdb::file::FileReader;
+use storage::rdb::file::{FileHead, FileReader};
 use tokio::sync::mpsc;
 
 use super::commands::{AS_KEYS, Commands, Gathered, Gatherer};
@@ -135,6 +135,8 @@ impl Replay {
         }
         let opened = BufReader::with_capacity(BUFFER_BYTES, File::open(path)?);
         let mut reader = FileReader::of_log(opened)?;
+        let head = FileHead::read(File::open(path)?).ok();
+        self.scratch.json_module = head.and_then(|head| head.json_module());
         let (batches, mut arriving) = mpsc::channel(BATCHES_AHEAD);
         // Nothing has expired at the beginning of time.
         // The first entry has raised the level.

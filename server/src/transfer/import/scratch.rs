@@ -12,12 +12,15 @@ use storage::engine::Engine;
 use storage::ids::FIRST_REGION;
 use storage::level;
 use storage::proto::command::{RaftCmdRequest, Request, RequestHeader, Transaction};
+use storage::proto::store::JsonModule;
 
 use crate::transfer::offline::Offline;
 
 /// See the module's page.
 pub(crate) struct Scratch {
     pub(super) data: Offline,
+    /// The module whose rules JSON commands follow.
+    pub(super) json_module: Option<JsonModule>,
     /// When it was opened, and the Unix time of that moment in milliseconds.
     opened: (Instant, u64),
 }
@@ -31,6 +34,7 @@ impl Scratch {
     ) -> storage::Result<Self> {
         let scratch = Self {
             data: Offline::open(FIRST_REGION, engine, [0; 16], maxmemory_bytes)?,
+            json_module: None,
             opened: (Instant::now(), unix_now_ms),
         };
         scratch.apply(RaftCmdRequest {
@@ -44,6 +48,7 @@ impl Scratch {
     pub(crate) fn execute(&self, db: u32, commands: Bytes) -> anyhow::Result<Bytes> {
         let transaction = Transaction {
             holds_expiry: true,
+            json_module: self.json_module,
             ..Transaction::default()
         };
         let request = Request {

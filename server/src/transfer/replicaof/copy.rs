@@ -9,13 +9,13 @@ use anyhow::{Context, anyhow, ensure};
 use bytes::BytesMut;
 use storage::ids::DB_COUNT;
 use storage::proto::command::PrimaryAction;
-use storage::proto::store::{Primary, StreamPosition};
+use storage::proto::store::{JsonModule, Primary, StreamPosition};
 use storage::rdb::file::{FileError, FilePart, FileReader};
 use tokio::sync::mpsc;
 
 use super::functions::Functions;
 use super::steps::Steps;
-use super::{Stuck, UNKNOWN_STREAM};
+use super::{Stuck, UNKNOWN_STREAM, json};
 use crate::os::outbound::Outbound;
 use crate::transfer::import::feed::Feed;
 use crate::transfer::import::{BATCHES_AHEAD, Batch, batches_under_way};
@@ -79,10 +79,11 @@ pub(super) fn run(
     );
     let position = StreamPosition {
         db: extras.position.db,
+        json_module: extras.position.json_module,
         ..position.unwrap_or(extras.position)
     };
     let told = Primary {
-        position: Some(position.clone()),
+        position: Some(json::for_step(&position, steps.level())),
         ..Primary::default()
     };
     let functions = match steps.primary.is_of_cluster() {
@@ -141,7 +142,7 @@ fn note_position(name: &[u8], value: &[u8], position: &mut StreamPosition) -> an
             );
             position.db = number as u32;
         }
-        _ => {}
+        _ => position.json_module = JsonModule::of_file(name, value).or(position.json_module),
     }
     Ok(())
 }

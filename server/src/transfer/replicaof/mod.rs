@@ -13,6 +13,7 @@
 //! | `copy` | the RDB file of a full sync, into the staging databases |
 //! | `stream` | the writes behind it |
 //! | `precheck` | finds out ahead of the log that a command fails |
+//! | `json` | the primary's module for JSON |
 //! | `functions` | the libraries of the source |
 //! | `switch`, `fences` | RAFT.SWITCH; how it stops the writers of the source |
 //! | `source` | questions to one server, beside the link |
@@ -24,6 +25,7 @@ mod copy;
 mod fence;
 mod fences;
 mod functions;
+mod json;
 mod locator;
 pub(crate) mod login;
 pub(crate) mod nodes;
@@ -254,13 +256,15 @@ fn run_link(
     let timeout = Duration::from_secs(shared.store.config.snapshot().replication.timeout_seconds);
     let mut server = login::connect(shared, (host, port), timeout, is_wanted)?;
     let sign = introduce(shared, &mut server)?;
-    let position = match ask_for_stream(&mut server, steps.connect()?)? {
+    let json_module = json::ask_module(&mut server)?;
+    let mut position = match ask_for_stream(&mut server, steps.connect()?)? {
         Start::Resume(position) => position,
         Start::Copy(position) => {
             tracing::info!("REPLICAOF {host} {port}: copying all data");
             copy::run(&mut server, steps, position).context(copy::Failed)?
         }
     };
+    position.json_module = json_module.or(position.json_module);
     tracing::info!(
         "REPLICAOF {host} {port}: following from offset {}",
         position.offset
@@ -306,7 +310,7 @@ fn ask_for_stream(
         (["FULLRESYNC", id, offset], _) => Start::Copy(Some(StreamPosition {
             id: (*id).to_owned(),
             offset: offset.parse()?,
-            db: 0,
+            ..StreamPosition::default()
         })),
         _ => bail!("PSYNC is answered with {reply:?}"),
     })

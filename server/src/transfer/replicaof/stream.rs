@@ -13,9 +13,9 @@ use storage::level::{self, EXACT_LINK, Level};
 use storage::proto::command::PrimaryAction;
 use storage::proto::store::{Primary, StreamPosition};
 
-use super::Stuck;
 use super::precheck::Precheck;
 use super::steps::Steps;
+use super::{Stuck, json};
 use crate::machine::{Call, Replicated, batch};
 use crate::os::outbound::Outbound;
 use commands::stream::drop_propagated_limit;
@@ -60,7 +60,7 @@ pub(super) fn run(
         let has_news = splitter.whole.offset > executed.offset || acknowledged.is_none();
         if has_news {
             let told = Primary {
-                position: Some(splitter.whole.clone()),
+                position: Some(json::for_step(&splitter.whole, splitter.level)),
                 ..Primary::default()
             };
             steps.propose(
@@ -176,6 +176,9 @@ impl Splitter {
         );
         let is_exact = self.level >= EXACT_LINK;
         if let Some(command) = Replicated::of(&args) {
+            if let Replicated::Data(call) = &command {
+                json::check(call, self.parsed.json_module, self.level)?;
+            }
             match command {
                 Replicated::Select(db) => self.parsed.db = db.get().into(),
                 Replicated::Data(call) if call.command.needs_level(&args) > self.level => bail!(

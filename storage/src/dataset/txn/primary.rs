@@ -3,7 +3,7 @@
 use super::Txn;
 use crate::Result;
 use crate::ids::{DB_COUNT, DbIndex};
-use crate::proto::store::Primary;
+use crate::proto::store::{JsonModule, Primary};
 
 impl Txn<'_> {
     /// Sets the server that the Region copies.
@@ -43,6 +43,16 @@ impl Txn<'_> {
     /// Whether they do. Then another server has executed the commands at work.
     pub fn holds_expiry(&self) -> bool {
         self.holds_expiry
+    }
+
+    /// Sets the module that has executed the next JSON commands on another server. They follow its rules.
+    pub fn set_json_module(&mut self, module: Option<JsonModule>) {
+        self.json_module = module;
+    }
+
+    /// That module; `None` for the commands of clients.
+    pub fn json_module(&self) -> Option<JsonModule> {
+        self.json_module
     }
 
     /// Deletes all keys of the staging databases. O(1).

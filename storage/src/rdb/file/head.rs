@@ -4,6 +4,7 @@ use std::io::{BufReader, Read};
 
 use super::source::Source;
 use super::{FileError, SaveFacts};
+use crate::proto::store::JsonModule;
 
 /// More than any server writes.
 const MAX_FACTS: usize = 64;
@@ -50,6 +51,12 @@ impl FileHead {
                 versions.contains(&&self.start) && self.fact(b"redis-ver") == Some(redis_version)
             }
         }
+    }
+
+    /// The module for JSON that comes with the server that wrote it.
+    pub fn json_module(&self) -> Option<JsonModule> {
+        let mut facts = self.facts.iter().rev();
+        facts.find_map(|(name, value)| JsonModule::of_file(name, value))
     }
 
     fn fact(&self, name: &[u8]) -> Option<&[u8]> {

@@ -31,6 +31,7 @@ pub enum JsonError {
 pub struct JsonValue {
     pub(super) packed: Vec<u8>,
     depth: usize,
+    pub(super) is_altered: bool,
 }
 
 impl JsonValue {
@@ -39,7 +40,11 @@ impl JsonValue {
         let mut packed = Vec::with_capacity(16);
         packed::push(&mut packed, shape);
         let depth = usize::from(matches!(shape, Shape::Array | Shape::Object));
-        Self { packed, depth }
+        Self {
+            packed,
+            depth,
+            is_altered: false,
+        }
     }
 
     /// To read it.
@@ -50,6 +55,11 @@ impl JsonValue {
     /// Its levels of arrays and objects.
     pub fn depth(&self) -> usize {
         self.depth
+    }
+
+    /// After [`Self::parse_copy`]: whether the text had a name twice in one object, or a number beyond a float's digits. Valkey keeps both.
+    pub fn is_altered(&self) -> bool {
+        self.is_altered
     }
 }
 
@@ -110,6 +120,7 @@ impl Builder {
             _ => None,
         };
         if let Some(body) = body {
+            self.value.is_altered = true;
             packed::grow(
                 buffer,
                 start,
@@ -136,10 +147,26 @@ fn without_repeated_names(members: packed::Children<'_>, hashes: &mut Vec<u64>) 
     if hashes.is_sorted_by(|one, next| one < next) {
         return None;
     }
-    let mut values: BTreeMap<_, _> = BTreeMap::new();
-    values.extend(members.clone());
-    let kept = members.filter_map(|(name, _)| Some([name, values.remove(name)?]));
-    Some(kept.flatten().flatten().copied().collect())
+    // Only repeated names enter the map, which takes several times their bytes.
+    let is_repeated = |name| {
+        let hash = xxh3_64(name);
+        hashes.get(hashes.partition_point(|other| *other < hash) + 1) == Some(&hash)
+    };
+    let mut last_values = BTreeMap::new();
+    last_values.extend(members.clone().filter(|(name, _)| is_repeated(name)));
+    let mut body = Vec::new();
+    for (name, value) in members {
+        let kept = if is_repeated(name) {
+            last_values.remove(name)
+        } else {
+            Some(value)
+        };
+        if let Some(value) = kept {
+            body.extend_from_slice(name);
+            body.extend_from_slice(value);
+        }
+    }
+    Some(body)
 }
 
 /// The elements as floats of a precision. `None` unless all are numbers.

@@ -10,9 +10,11 @@
 //! | `paged`, `names`, `records` | large documents: in memory, the index of their members, on disk |
 //! | `build`, `parse`, `cbor`, `precision` | values from text, and from Redis's CBOR |
 //! | `print`, `rdb` | values as text; in DUMP and RDB files |
+//! | `module` | the module for JSON of another server |
 
 mod build;
 mod cbor;
+mod module;
 mod names;
 mod packed;
 mod paged;
@@ -43,6 +45,10 @@ pub const MAX_DEPTH: usize = 127;
 
 /// The most bytes of a document, packed. Commands refuse to go beyond it.
 pub const MAX_BYTES: usize = 256 << 20;
+
+/// For messages: what the text of a value has that [is altered](JsonValue::is_altered).
+pub const ALTERED: &str =
+    "a number with more digits than a float keeps, or a name twice in one object";
 
 /// A larger array or object is kept in pages.
 const FLAT_MAX_BYTES: usize = 4096;

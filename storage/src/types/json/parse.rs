@@ -28,6 +28,43 @@ impl JsonValue {
             }),
         }
     }
+
+    /// Parses a text that another server has stored, and notes whether the value [is altered](Self::is_altered).
+    pub fn parse_copy(text: &[u8]) -> Result<Self, JsonError> {
+        let mut value = Self::parse(text, None)?;
+        value.is_altered |= numbers(text).any(loses_digits);
+        Ok(value)
+    }
+}
+
+/// The numbers in a valid text.
+fn numbers(text: &[u8]) -> impl Iterator<Item = &str> {
+    let (mut in_string, mut is_escaped) = (false, false);
+    let tokens = text.split(move |byte| {
+        in_string ^= *byte == b'"' && !is_escaped;
+        is_escaped = *byte == b'\\' && !is_escaped;
+        in_string || !matches!(byte, b'0'..=b'9' | b'-' | b'+' | b'.' | b'e' | b'E')
+    });
+    // A single byte is a digit, or the end of `true` or `false`.
+    tokens
+        .filter(|token| token.len() > 1)
+        .filter_map(|token| str::from_utf8(token).ok())
+}
+
+fn loses_digits(number: &str) -> bool {
+    /// Programs write a float with up to this many digits.
+    const FLOAT_DIGITS: usize = 17;
+    let (mantissa, _) = number.split_once(['e', 'E']).unwrap_or((number, ""));
+    match mantissa
+        .trim_matches(['-', '0', '.'])
+        .bytes()
+        .filter(u8::is_ascii_digit)
+        .count()
+    {
+        0 => false,
+        1..=FLOAT_DIGITS => number.parse() == Ok(0.0_f64),
+        _ => number.parse::<i64>().is_err() && number.parse::<u64>().is_err(),
+    }
 }
 
 struct Parser {

@@ -154,8 +154,12 @@ impl<'a> Printer<'a> {
 
     #[cold]
     fn indent(&mut self, style: Style<'_>) {
-        for part in
-            std::iter::once(style.newline).chain(std::iter::repeat_n(style.indent, self.depth))
+        let levels = if style.indent.is_empty() {
+            0
+        } else {
+            self.depth
+        };
+        for part in std::iter::once(style.newline).chain(std::iter::repeat_n(style.indent, levels))
         {
             if !self.is_full() {
                 self.out.extend_from_slice(part);

@@ -15,7 +15,7 @@ pub(super) fn write(root: Json<'_>, out: &mut Vec<u8>) {
 
 pub(super) fn read(mut reader: Reader<'_, '_>) -> Option<JsonValue> {
     let root = match reader.module_type {
-        AS_TEXT => JsonValue::parse(&reader.string()?, None).ok()?,
+        AS_TEXT => JsonValue::parse_copy(&reader.string()?).ok()?,
         AS_CBOR => cbor::decode(&reader.string()?)?,
         _ => return None,
     };

@@ -216,7 +216,8 @@ impl PartialEq for Json<'_> {
         let is_in_other = |(name, value)| other.member(name).is_some_and(|(_, own)| own == value);
         match shape {
             Shape::Array => values(self).eq(values(other)),
-            Shape::Object => self.len() == other.len() && self.children().all(is_in_other),
+            // In this order, a large object is not counted for each small one.
+            Shape::Object => self.children().all(is_in_other) && self.len() == other.len(),
             _ => true,
         }
     }
