@@ -35,6 +35,7 @@ use crate::store::unreadable;
 use commands::args::Args;
 use commands::error::{CommandError, CommandResult};
 use commands::spec::{DataCommand, Group};
+use commands::spread::{Cover, Spread};
 
 /// Replies beyond this are sent before the round goes on, so that a slow reader is waited for instead of filling memory.
 pub(crate) const FLUSH_BYTES: usize = 256 << 10;
@@ -624,6 +625,11 @@ pub(crate) fn gate<'r, 'p>(
                 // The log and other Stores know it by its own name only.
                 let name = command.spec.name.split('|').next();
                 args[0] = name.unwrap_or_default().as_bytes();
+            }
+            if shared.store.cluster_enabled
+                && command.traits.spread == Spread::Everywhere(Cover::Scan)
+            {
+                args[1] = shared.regions.cursor_for(args[1], session.client.connected);
             }
             Next::Data(Passed {
                 entry,

@@ -1,6 +1,6 @@
 //! Commands about all keys of a sharded cluster. Each covers every slot once, but not as one step.
 //!
-//! With `cluster-enabled` the reads cover the slots that this Store leads, because cluster clients ask every master.
+//! With `cluster-enabled` the reads cover this Store's [share](super::share).
 
 use std::collections::BTreeMap;
 use std::time::Duration;
@@ -19,6 +19,7 @@ use storage::shard::{Owners, Slots};
 
 use super::division::write_joined;
 use super::sharded::Search;
+use super::share::ALL_SLOTS;
 use super::{Answer, Regions, replies};
 use crate::machine::{self, batch};
 use crate::region::outcome::{self, Failure};
@@ -58,19 +59,13 @@ impl Regions {
         segment: &Segment,
         reads: Reads,
     ) -> Answer {
-        let search = Search::new(self);
-        let is_own = |region| {
-            !self.store.cluster_enabled
-                || cover == Cover::Flush
-                || self.get(RegionId(region)).is_some_and(|it| it.leads())
+        let left = match cover {
+            Cover::Keys | Cover::Size | Cover::Random if self.store.cluster_enabled => {
+                self.confirmed_share().await?.slots
+            }
+            _ => Slots::of(&[SlotRange::ALL]),
         };
-        let left = search
-            .owners
-            .ranges()
-            .iter()
-            .filter(|it| is_own(it.region))
-            .map(|it| it.range())
-            .collect();
+        let search = Search::new(self);
         let (mut tour, mut reply) = (
             Tour {
                 regions: self,
@@ -125,9 +120,13 @@ impl Tour<'_> {
             .next()
             .unwrap_or_default();
         let (mut keys, mut is_first) = (Vec::new(), true);
-        let mut next = scan::cursor(args[1])
-            .ok()
-            .and_then(|cursor| self.next_left(cursor));
+        // A wrong cursor has no position. It gets its error below.
+        let cursor = scan::cursor(args[1]).unwrap_or(u64::MAX);
+        let (position, share) = self.regions.resume_scan(cursor).await?;
+        if let Some(share) = &share {
+            self.left.clone_from(&share.slots);
+        }
+        let mut next = self.next_left(position);
         while let Some((cursor, slot)) = next.filter(|_| keys.len() < scan::count_of_keys(&args)) {
             let (region, stretch) = self.stretch_from(slot);
             let (slots, text) = (Slots::of(&[stretch]), cursor.to_string());
@@ -157,8 +156,18 @@ impl Tour<'_> {
             // Only for the error, if an argument is wrong.
             self.ask(self.segment.clone()).await?;
         }
+        let cursor = match (next, share) {
+            (Some((position, _)), Some(share)) => share.cursor(position),
+            (Some((position, _)), None) => position,
+            (None, Some(share))
+                if self.regions.confirmed_share().await?.version != share.version =>
+            {
+                ALL_SLOTS
+            }
+            (None, _) => 0,
+        };
         out.array(2);
-        out.bulk_integer(next.map_or(0, |(cursor, _)| cursor as i64));
+        out.bulk_integer(cursor as i64);
         out.array(keys.len());
         keys.iter().for_each(|key| out.raw(key));
         Ok(())

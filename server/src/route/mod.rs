@@ -8,6 +8,7 @@
 //! | `target`, `remote` | the way to a Region: by this Store's replica, or without one |
 //! | [`division`], `unit`, `replies` | divides a segment among the Regions, and joins the replies |
 //! | `everywhere`, `catalog`, `steps` | commands about all keys; users, functions and scripts for all Regions; steps of sharding |
+//! | `share` | the slots that this Store answers for, to clients of Redis Cluster |
 //! | `serve` | the other end: segments that another Store forwards |
 //! | `wait`, [`watch`] | blocking commands; WATCH, and the transactions that depend on it |
 //! | `running_script` | SCRIPT KILL and its kin, through any Store |
@@ -21,6 +22,7 @@ pub(crate) mod replies;
 mod running_script;
 mod serve;
 mod sharded;
+mod share;
 mod steps;
 mod table;
 mod target;
@@ -76,6 +78,7 @@ pub struct Regions {
     lodgings: Arc<watch::Lodgings>,
     kept_scripts: Arc<catalog::KeptScripts>,
     abroad: Arc<wait::Abroad>,
+    shares: Arc<share::Shares>,
 }
 
 impl Regions {
@@ -89,6 +92,7 @@ impl Regions {
             lodgings: Arc::default(),
             kept_scripts: Arc::default(),
             abroad: Arc::default(),
+            shares: Arc::default(),
         };
         regions.add(root);
         regions

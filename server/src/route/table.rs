@@ -29,7 +29,7 @@ pub(super) struct Table {
     /// All Regions that have seats, whether this Store has one or not.
     remotes: ArcSwap<BTreeMap<RegionId, Arc<Remote>>>,
     owners: ArcSwap<Owners>,
-    /// Tells when a Region comes, goes or executes a step. Its lock lets one thread at a time change the table.
+    /// Tells when a Region comes, goes, executes a step or has another leader. Its lock lets one thread at a time change the table.
     changes: watch::Sender<()>,
     /// See [`Regions::doubt`].
     is_doubting: AtomicBool,
@@ -99,9 +99,14 @@ impl Regions {
         self.table.owners.load_full()
     }
 
-    /// Tells when a Region comes, goes, or changes its [`Region::shard`].
+    /// Tells when a Region comes, goes, or changes its [`Region::shard`] or its leader.
     pub fn subscribe(&self) -> watch::Receiver<()> {
         self.table.changes.subscribe()
+    }
+
+    /// Wakes those who [subscribe](Self::subscribe).
+    pub(super) fn note_change(&self) {
+        self.table.changes.send_replace(());
     }
 
     /// This Store has another Region.
@@ -115,13 +120,13 @@ impl Regions {
         let (regions, mut changes) = (self.clone(), region.subscribe_shard());
         self.follow_shard(&region.shard());
         self.store.background.spawn(
-            Arc::clone(&region).until_ended(self.clone().ask_each_leader(Arc::clone(&region))),
+            Arc::clone(&region).until_ended(self.clone().follow_leaders(Arc::clone(&region))),
         );
         self.store.background.spawn(region.until_ended(async move {
             while changes.changed().await.is_ok() {
                 let shard = Arc::clone(&changes.borrow_and_update());
                 regions.follow_shard(&shard);
-                regions.table.changes.send_replace(());
+                regions.note_change();
             }
         }));
     }
@@ -208,10 +213,14 @@ impl Regions {
         }
     }
 
-    /// After a restart, this tells where the slots are long before the log does.
-    async fn ask_each_leader(self, region: Arc<Region>) {
-        let mut leaders = region.subscribe_leader();
+    /// Asks each new leader for its slots. After a restart, this tells where they are long before the log does.
+    async fn follow_leaders(self, region: Arc<Region>) {
+        let (mut leaders, mut has_led) = (region.subscribe_leader(), region.leads());
         while leaders.changed().await.is_ok() {
+            if std::mem::replace(&mut has_led, region.leads()) {
+                self.shares.note_loss();
+            }
+            self.note_change();
             if region.has_seats() && region.leads() {
                 self.announce(&region);
             } else if region.is_sharded() {
@@ -242,8 +251,13 @@ impl Regions {
     pub(super) fn learn(&self, told: &[Owner]) {
         if self.table.owners.load().lacks(told) {
             self.table.changes.send_modify(|()| {
-                let mut owners = Owners::clone(&self.table.owners.load());
+                let before = self.owners();
+                let mut owners = Owners::clone(&before);
                 owners.learn(told);
+                let loses = |id| !before.slots_of(id).without(&owners.slots_of(id)).is_empty();
+                if self.any(|region| region.leads() && loses(region.id())) {
+                    self.shares.note_loss();
+                }
                 self.table.owners.store(Arc::new(owners));
             });
         }

@@ -33,6 +33,7 @@ impl Regions {
             About::Look(look) => self.look(&*region()?, look).await?.encode_to_vec(),
             About::Elected(sight) => {
                 self.remote(id).inspect(|remote| remote.learn(&sight));
+                self.note_change();
                 Vec::new()
             }
             About::Outcome(outcome) => verdict(&*region()?, outcome).await?.encode_to_vec(),
