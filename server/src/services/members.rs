@@ -5,6 +5,7 @@
 //! The leader decides who is lost, and tells the others with its heartbeats (`raftstore::roster`). A Store without a leader, or with one of
 //! an older version, goes by its own links.
 
+use std::collections::BTreeSet;
 use std::fmt::Write as _;
 use std::time::Duration;
 
@@ -14,6 +15,7 @@ use storage::ids::StoreId;
 use super::Shared;
 use crate::raftstore::Status;
 use crate::region::Region;
+use crate::route::Target;
 
 /// Between two questions for the leader while none answers.
 const RETRY_INTERVAL: Duration = Duration::from_millis(5);
@@ -157,8 +159,46 @@ impl Topology {
     }
 }
 
+/// The Stores that are lost, and have no link to this one. Either sign alone may be out of date.
+pub struct Absent(BTreeSet<StoreId>);
+
+impl Absent {
+    /// As this Store knows them now.
+    pub fn of(shared: &Shared) -> Self {
+        let status = shared.regions.root().status();
+        let stores = status.members.list.iter().map(|member| member.store);
+        let is_absent =
+            |store: &StoreId| is_lost(shared, &status, *store) && !shared.store.reaches(*store);
+        Self(stores.filter(is_absent).collect())
+    }
+
+    /// Whether a Store is one of them.
+    pub fn has(&self, store: StoreId) -> bool {
+        self.0.contains(&store)
+    }
+
+    /// Whether they leave a Region without a majority, so that no election is worth waiting for.
+    pub fn stop(&self, region: &Target) -> bool {
+        let voters = voters(region);
+        let absent = voters.iter().filter(|store| self.has(**store)).count();
+        absent > 0 && 2 * absent >= voters.len()
+    }
+}
+
+/// The Stores that vote in a Region.
+pub fn voters(region: &Target) -> Vec<StoreId> {
+    match region {
+        Target::Replica(region) => {
+            let members = region.status().members;
+            let voters = members.list.iter().filter(|member| member.voter);
+            voters.map(|member| member.store).collect()
+        }
+        Target::Remote(remote) => remote.placement().taken().collect(),
+    }
+}
+
 /// Waits until the leader of a Region has confirmed that it leads, for `election-hold-ms` at most.
-pub async fn until_confirmed(shared: &Shared, region: &Region) {
+async fn until_confirmed(shared: &Shared, region: &Region) {
     let mut leaders = region.subscribe_leader();
     let confirmed = async {
         while leaders.wait_for(Option::is_some).await.is_ok() {

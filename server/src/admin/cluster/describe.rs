@@ -12,7 +12,8 @@ use crate::services::members::Member;
 /// The text of CLUSTER INFO.
 pub(super) fn info(layout: &Layout) -> String {
     let (members, slots_ok) = (&layout.members, SLOT_COUNT - layout.failing_slots);
-    let state = if slots_ok == SLOT_COUNT { "ok" } else { "fail" };
+    // As with `cluster-require-full-coverage no`: some clients do not connect while it is `fail`.
+    let state = if slots_ok > 0 { "ok" } else { "fail" };
     let serving = members
         .all
         .iter()
@@ -173,6 +174,7 @@ fn shard_node(member: &Member, layout: &Layout, out: &mut Writer<'_>) {
 #[cfg(test)]
 mod tests {
     use super::*;
+    use crate::admin::cluster::layout::Master;
     use crate::services::members::Topology;
     use bytes::BytesMut;
     use resp::Protocol;
@@ -240,7 +242,7 @@ mod tests {
         layout.divide(
             leaders
                 .into_iter()
-                .map(|(slots, leader)| (slots, leader.map(StoreId))),
+                .map(|(slots, leader)| (slots, leader.map(StoreId).map(Master::Leader))),
             StoreId(2),
         );
         let ends = [
@@ -251,6 +253,7 @@ mod tests {
         for (member, end) in layout.members.all.iter().zip(ends) {
             assert!(line(member, &layout).ends_with(end), "{end}");
         }
+        assert!(info(&layout).starts_with("cluster_state:ok"));
         assert!(info(&layout).contains("cluster_slots_fail:1\r\n"));
     }
 

@@ -1,7 +1,8 @@
 //! Which Store is the master of which slots, as clients of Redis Cluster are told.
 
-use std::collections::BTreeSet;
+use std::collections::BTreeMap;
 use std::ops::RangeInclusive;
+use std::time::Duration;
 
 use futures_util::future::join_all;
 use storage::ids::{RegionId, SLOT_COUNT, StoreId};
@@ -9,10 +10,43 @@ use tokio::time::timeout;
 
 use crate::route::Target;
 use crate::services::Shared;
-use crate::services::members::{Member, Topology, until_confirmed};
+use crate::services::members::{Absent, Member, Topology, voters};
 
 /// What one change of the map adds to the epoch. It outweighs the term of a Region that this change ends.
 const EPOCHS_PER_REVISION: u64 = 1_000_000;
+
+/// How long a sharded cluster's leaders may take to be confirmed. ioredis waits a second for the whole map.
+const PATIENCE: Duration = Duration::from_millis(250);
+
+/// Where clients are sent for the slots of a Region.
+#[derive(Clone, Copy)]
+pub(super) enum Master {
+    Leader(StoreId),
+    /// There is no leader, but clients refuse a map with a hole. This Store holds their requests, or redirects them if it knows more.
+    Substitute(StoreId),
+}
+
+impl Master {
+    async fn of(shared: &Shared, region: &Target, absent: &Absent) -> Self {
+        let (store, is_stopped) = (&shared.store, absent.stop(region));
+        let is_reached = |leader: &StoreId| store.reaches(*leader);
+        if !is_stopped {
+            // Not confirmed in time, the answer is what this Store knows.
+            let _ = timeout(PATIENCE, shared.regions.confirm_leader(region.id())).await;
+            if let Some(leader) = region.leader().filter(is_reached) {
+                return Self::Leader(leader);
+            }
+        }
+        if shared.regions.root().leader().filter(is_reached).is_some() {
+            return Self::Substitute(store.id);
+        }
+        // This Store may be cut off. So it sends its clients to the side on which the Region has its majority.
+        let mut others = voters(region);
+        others.retain(|it| *it != store.id && absent.has(*it) == is_stopped);
+        let nth = (region.id().get() as usize).checked_rem(others.len());
+        Self::Substitute(nth.map_or(store.id, |nth| others[nth]))
+    }
+}
 
 /// The cluster at one moment.
 pub(super) struct Layout {
@@ -29,31 +63,14 @@ pub(super) struct Layout {
 }
 
 impl Layout {
-    /// Waits for elections as long as a request would.
+    /// A single Region's election is waited for, as by a request. One Region of many must not hold up the clients of the others.
     pub(super) async fn with_leaders(shared: &Shared, is_tls: bool) -> Self {
-        let (targets, owners) = (shared.regions.targets(), shared.regions.owners());
-        let owning: BTreeSet<_> = owners
-            .ranges()
-            .iter()
-            .map(|it| RegionId(it.region))
-            .collect();
-        // A Root without slots holds no client up.
-        let serving = targets.iter().filter(|it| owning.contains(&it.id()));
-        join_all(serving.map(async |target| {
-            match target {
-                Target::Replica(region) => until_confirmed(shared, region).await,
-                Target::Remote(remote) => drop(
-                    timeout(
-                        shared.store.election_hold(),
-                        shared.regions.confirm(remote, false),
-                    )
-                    .await,
-                ),
-            }
-        }))
-        .await;
+        let mut layout = match shared.regions.is_sharded() {
+            true => Self::of_all_regions(shared).await,
+            false => Self::of_one_region(Topology::with_leader(shared).await),
+        };
+        layout.members = layout.members.seen_by(is_tls);
         let shard = shared.regions.root().shard();
-        let mut layout = Self::of_one_region(Topology::of(shared).seen_by(is_tls));
         let others = shard
             .map()
             .regions
@@ -63,19 +80,30 @@ impl Layout {
             + others
                 .map(|region| region.leadership().term.get())
                 .sum::<u64>();
-        if shared.regions.is_sharded() {
-            let leader = |id| shared.regions.target(id)?.leader();
-            let owners = shared.regions.owners();
-            layout.divide(
-                owners.ranges().iter().map(|it| {
-                    (
-                        it.first as u16..=it.last as u16,
-                        leader(RegionId(it.region)),
-                    )
-                }),
-                shared.store.id,
-            );
-        }
+        layout
+    }
+
+    async fn of_all_regions(shared: &Shared) -> Self {
+        let (serving, absent) = (shared.regions.serving(), &Absent::of(shared));
+        let find = async |region: &Target| (region.id(), Master::of(shared, region, absent).await);
+        let masters = BTreeMap::from_iter(join_all(serving.iter().map(find)).await);
+        // A Region may have got its first slots meanwhile.
+        let master = |id| {
+            let leader = || shared.regions.target(id)?.leader().map(Master::Leader);
+            masters.get(&id).copied().or_else(leader)
+        };
+        let mut layout = Self::of_one_region(Topology::of(shared));
+        let owners = shared.regions.owners();
+        let ranges = owners.ranges().iter();
+        layout.divide(
+            ranges.map(|it| {
+                (
+                    it.first as u16..=it.last as u16,
+                    master(RegionId(it.region)),
+                )
+            }),
+            shared.store.id,
+        );
         layout
     }
 
@@ -93,29 +121,29 @@ impl Layout {
         }
     }
 
-    /// Gives each range to its leader. Clients refuse a map with a hole. So a range without a leader goes to `own`, which holds requests
-    /// until there is one.
+    /// Gives each range to its master, or to `own` if that is no known member.
     pub(super) fn divide(
         &mut self,
-        leaders: impl Iterator<Item = (RangeInclusive<u16>, Option<StoreId>)>,
+        masters: impl Iterator<Item = (RangeInclusive<u16>, Option<Master>)>,
         own: StoreId,
     ) {
         (self.is_sharded, self.ranges, self.failing_slots) = (true, Vec::new(), 0);
-        for (slots, leader) in leaders {
-            let leader = self
+        for (slots, master) in masters {
+            let store = master.map(|(Master::Leader(store) | Master::Substitute(store))| store);
+            let member = self
                 .members
                 .all
                 .iter_mut()
-                .find(|member| Some(member.store) == leader);
-            let master = match leader {
-                Some(leader) => {
+                .find(|member| Some(member.store) == store);
+            let master = match (master, member) {
+                (Some(Master::Leader(store)), Some(leader)) => {
                     // It may still be off the Root's roster.
                     leader.is_lost = false;
-                    leader.store
+                    store
                 }
-                None => {
+                (_, substitute) => {
                     self.failing_slots += slots.len() as u16;
-                    own
+                    substitute.map_or(own, |member| member.store)
                 }
             };
             match self.ranges.last_mut() {

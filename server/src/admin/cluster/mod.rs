@@ -1,8 +1,8 @@
 //! CLUSTER: the cluster as Redis Cluster would describe it. The leader is a master that serves all slots, and every other Store is its
 //! replica. In a sharded cluster, each Store is the master of the slots that it leads, and there are no replicas. No slot is ever open.
-//! Commands that describe the cluster wait for a leader as long as any request does (`election-hold-ms`). So a client that asks during an
-//! election gets the new leader, not a cluster that serves nothing. Commands that change a Redis Cluster do not exist: other commands
-//! change the members, and move slots.
+//! Without sharding, commands that describe the cluster wait for a leader as long as any request does (`election-hold-ms`). So a client that
+//! asks during an election gets the new leader, not a cluster that serves nothing. Commands that change a Redis Cluster do not exist: other
+//! commands change the members, and move slots.
 
 mod describe;
 mod keys;

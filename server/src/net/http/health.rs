@@ -5,12 +5,13 @@ use std::sync::atomic::Ordering;
 use std::time::Duration;
 
 use futures_util::future::join_all;
-use storage::ids::RegionId;
+use storage::ids::{FIRST_REGION, RegionId};
 use tokio::time::timeout;
 
 use crate::raftstore::{Member, Role};
 use crate::region::Region;
 use crate::services::Shared;
+use crate::services::members::Absent;
 
 /// How long a leader may take to show that a majority follows it, and a follower that it has all writes. Who asks often waits no longer than a second.
 const PROOF_LIMIT: Duration = Duration::from_millis(500);
@@ -44,7 +45,6 @@ async fn ready(shared: &Shared) -> Answer {
         return Err("this node was removed from the cluster".to_owned());
     }
     let root = shared.regions.root();
-    let answer = ready_in(shared, root).await?;
     let (shard, owners) = (root.shard(), shared.regions.owners());
     let votes = |id: &RegionId| {
         let placement = shard.map().placement(*id);
@@ -55,11 +55,22 @@ async fn ready(shared: &Shared) -> Answer {
     let others: Vec<_> = others
         .filter(|id| votes(id) && !owners.slots_of(*id).is_empty())
         .collect();
-    let answers = join_all(others.into_iter().map(|id| ready_in_other(shared, id))).await;
+    let of_others = join_all(
+        others
+            .into_iter()
+            .map(async |id| (id, ready_in_other(shared, id).await)),
+    );
+    let (of_root, mut answers) = tokio::join!(ready_in(shared, root), of_others);
+    answers.insert(0, (FIRST_REGION, of_root.clone()));
+    // No node can serve a Region that has lost its majority. The other Regions still need this one.
+    let absent = Absent::of(shared);
+    let is_stopped = |id| shared.regions.target(id).is_some_and(|it| absent.stop(&it));
     answers
         .into_iter()
-        .find(Result::is_err)
-        .unwrap_or(Ok(answer))
+        .filter(|(id, answer)| answer.is_ok() || !is_stopped(*id))
+        .map(|(_, answer)| answer)
+        .min_by_key(Result::is_ok)
+        .unwrap_or(of_root)
 }
 
 async fn ready_in_other(shared: &Shared, id: RegionId) -> Answer {
@@ -75,6 +86,7 @@ async fn ready_in_other(shared: &Shared, id: RegionId) -> Answer {
     .await;
     ready_in(shared, &region)
         .await
+        .map(|how| format!("Region {id}: {how}"))
         .map_err(|why| format!("Region {id}: {why}"))
 }
 
