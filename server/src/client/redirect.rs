@@ -2,16 +2,25 @@
 //! `CLIENT CAPA redirect`.
 //!
 //! While the leader is unknown, the command is not redirected. It waits for a leader, like any other client's command.
+//!
+//! | state of a connection | when its slot gets another master |
+//! |---|---|
+//! | a watch | stays, and commands for its slot are forwarded. A client that followed MOVED would run its transaction unwatched |
+//! | a subscription to a shard channel | ends with `sunsubscribe`, unless this Store counts as a replica of that master |
+
+use std::sync::Arc;
 
 use storage::dataset::slot_of;
 use storage::ids::{Slot, StoreId};
 
 use crate::machine::shuns_cluster;
-use crate::services::registry::{Entry, Runs};
+use crate::notify::pubsub::Space;
+use crate::route::Target;
+use crate::services::registry::{Entry, Runs, Verb};
 use crate::services::{Shared, members};
-use crate::session::Session;
+use crate::session::{Session, Watch};
 use commands::error::{CommandError, CommandResult};
-use commands::spec::{DataCommand, DataHandler};
+use commands::spec::{DataCommand, DataHandler, Group};
 
 /// Refuses a command that this Store does not run for this client, with the place that does.
 pub(super) fn check(
@@ -20,26 +29,94 @@ pub(super) fn check(
     session: &Session,
     args: &[&[u8]],
 ) -> CommandResult {
-    if !shared.store.cluster_enabled && !session.redirects() {
-        return Ok(());
+    match entry.runs {
+        _ if shared.store.cluster_enabled => check_slot(entry, shared, session, args),
+        // Such a client knows one primary, and a sharded cluster has none.
+        Runs::Data(command) if session.redirects() && !shared.regions.is_sharded() => {
+            match shared.regions.root().leader() {
+                Some(leader)
+                    if leader != shared.store.id && !reads_here(session, command, args) =>
+                {
+                    Err(redirect(shared, session, leader, "REDIRECT"))
+                }
+                _ => Ok(()),
+            }
+        }
+        _ => Ok(()),
     }
-    let Runs::Data(command) = entry.runs else {
+}
+
+fn check_slot(entry: &Entry, shared: &Shared, session: &Session, args: &[&[u8]]) -> CommandResult {
+    let is_any_store_right = match entry.runs {
+        Runs::Data(command) => {
+            exists_in_cluster(shared, command, args)?;
+            reads_here(session, command, args)
+        }
+        Runs::Transaction(command) if command.handler == Verb::Watch => {
+            session.reads.are_local() && has_all_slots(shared)
+        }
+        _ if entry.spec.group == Group::PubSub && !entry.spec.keys.is_none() => {
+            let may_end_one = entry.spec.name == "sunsubscribe"
+                && session.subscriptions.count(Space::ShardChannels) > 0;
+            may_end_one || has_all_slots(shared)
+        }
+        _ => return Ok(()),
+    };
+    let Some(slot) = one_slot(entry, args)?.filter(|_| !is_any_store_right) else {
         return Ok(());
     };
-    if !shared.store.cluster_enabled {
-        // Such a client knows one primary, and a sharded cluster has none.
-        let leader = shared
-            .regions
-            .root()
-            .leader()
-            .filter(|_| !shared.regions.is_sharded());
-        return match elsewhere(shared, session, leader, command, args) {
-            None => Ok(()),
-            Some(leader) => Err(redirect(shared, session, leader, |address| {
-                format!("REDIRECT {address}")
-            })),
-        };
+    let Some(master) = other_master(shared, slot).filter(|_| !watches(session, slot)) else {
+        return Ok(());
+    };
+    if let Some(region) = shared.regions.of(slot) {
+        shared.regions.doubt(region);
     }
+    Err(redirect(shared, session, master, &format!("MOVED {slot}")))
+}
+
+/// The shard channels of a session that belong to another master by now.
+pub(super) fn moved_channels(shared: &Shared, session: &Session) -> Vec<Vec<u8>> {
+    if has_all_slots(shared) {
+        return Vec::new();
+    }
+    let mut names = session.subscriptions.names(Space::ShardChannels);
+    names.retain(|name| other_master(shared, slot_of(name)).is_some());
+    names
+}
+
+/// Whether clients see this Store as the only master, or as its replica.
+fn has_all_slots(shared: &Shared) -> bool {
+    !shared.regions.is_sharded() && !shared.regions.was_removed()
+}
+
+/// The Store that clients are sent to for a slot, if it is not this one.
+fn other_master(shared: &Shared, slot: Slot) -> Option<StoreId> {
+    let regions = &shared.regions;
+    match regions.of(slot).as_ref().and_then(Target::leader) {
+        Some(leader) if leader == shared.store.id => None,
+        // The Stores learn of a move one after the other, and would send the client back and forth.
+        Some(leader) if !regions.is_moving(slot) => Some(leader),
+        // It will never hear of a leader again. Any member knows more.
+        _ if regions.was_removed() => {
+            let mut others = members::voters(&Target::Replica(Arc::clone(regions.root())));
+            others.retain(|store| *store != shared.store.id);
+            Some(others[(shared.store.random() as usize).checked_rem(others.len())?])
+        }
+        _ => None,
+    }
+}
+
+fn watches(session: &Session, slot: Slot) -> bool {
+    let mut keys = session.watch.iter().flat_map(Watch::keys);
+    keys.any(|watched| slot_of(&watched.key) == slot)
+}
+
+fn reads_here(session: &Session, command: &DataCommand, args: &[&[u8]]) -> bool {
+    session.reads.are_local() && !command.handler.writes(args)
+}
+
+/// Refuses what no node of a Redis Cluster runs.
+fn exists_in_cluster(shared: &Shared, command: &DataCommand, args: &[&[u8]]) -> CommandResult {
     if let Some(text) = command.spec.databases.in_cluster.and_then(|ask| ask(args)) {
         return Err(CommandError::reply(text));
     }
@@ -49,22 +126,7 @@ pub(super) fn check(
         let text = "ERR Can not run script on cluster, 'no-cluster' flag is set.";
         return Err(CommandError::reply(text));
     }
-    let Some(slot) = one_slot(entry, args)? else {
-        return Ok(());
-    };
-    let Some(region) = shared.regions.of(slot) else {
-        return Ok(());
-    };
-    // The Stores learn of a move one after the other, and would send the client back and forth.
-    let Some(leader) = elsewhere(shared, session, region.leader(), command, args)
-        .filter(|_| !shared.regions.is_moving(slot))
-    else {
-        return Ok(());
-    };
-    shared.regions.doubt(region);
-    Err(redirect(shared, session, leader, |address| {
-        format!("MOVED {slot} {address}")
-    }))
+    Ok(())
 }
 
 /// The slot of all keys; none without keys.
@@ -80,28 +142,9 @@ fn one_slot(entry: &Entry, args: &[&[u8]]) -> CommandResult<Option<Slot>> {
     Ok(Some(slot))
 }
 
-/// The leader, if it is another Store and this one may not answer the command.
-fn elsewhere(
-    shared: &Shared,
-    session: &Session,
-    leader: Option<StoreId>,
-    command: &DataCommand,
-    args: &[&[u8]],
-) -> Option<StoreId> {
-    let leader = leader?;
-    let runs_here =
-        leader == shared.store.id || (session.reads.are_local() && !command.handler.writes(args));
-    (!runs_here).then_some(leader)
-}
-
-fn redirect(
-    shared: &Shared,
-    session: &Session,
-    leader: StoreId,
-    text: impl FnOnce(String) -> String,
-) -> CommandError {
+fn redirect(shared: &Shared, session: &Session, leader: StoreId, prefix: &str) -> CommandError {
     match members::address(shared, leader, session.client.address.is_tls) {
-        Some(address) => CommandError::reply(text(address)),
+        Some(address) => CommandError::reply(format!("{prefix} {address}")),
         // Nobody is sent to an address that is not known; the client asks again.
         None => CommandError::reply("TRYAGAIN The leader's address is not known yet"),
     }

@@ -13,6 +13,7 @@ use super::registered::Registered;
 use super::replica;
 use crate::acl::DEFAULT_USER;
 use crate::client::closing;
+use crate::client::commands::pubsub::leave_moved_channels;
 use crate::client::permissions::until_outdated;
 use crate::client::pipeline::Pipeline;
 use crate::client::read_ahead::{ReadAhead, Socket};
@@ -20,7 +21,7 @@ use crate::client::round::{Round, note_received, note_sent};
 use crate::client::tally::Tally;
 use crate::config::Followed;
 use crate::config::settings::Limit;
-use crate::notify::pubsub::is_over;
+use crate::notify::pubsub::{Space, is_over};
 use crate::os::allocator;
 use crate::services::{Shared, users};
 use crate::session::{Client, ReplyMode, Session};
@@ -92,7 +93,10 @@ impl<S: Socket> Connection<S> {
 
     async fn run(&mut self) -> io::Result<End> {
         let client = Arc::clone(&self.session.client);
+        let mut masters = self.shared.regions.subscribe();
         loop {
+            let follows_masters = self.shared.store.cluster_enabled
+                && self.session.subscriptions.count(Space::ShardChannels) > 0;
             let received = tokio::select! {
                 biased;
                 received = self.pipeline.receive(&mut self.stream) => received?,
@@ -118,6 +122,11 @@ impl<S: Socket> Connection<S> {
                     if let Some(feed) = &self.session.monitor {
                         feed.take(&mut self.out);
                     }
+                    self.flush().await?;
+                    continue;
+                }
+                Ok(()) = masters.changed(), if follows_masters => {
+                    leave_moved_channels(&self.shared, &mut self.session, &mut self.out);
                     self.flush().await?;
                     continue;
                 }

@@ -2,13 +2,13 @@
 
 use bytes::BytesMut;
 use resp::{Protocol, Writer};
-use storage::dataset::slot_of;
 
+use crate::client::redirect;
 use crate::notify::pubsub::Space;
 use crate::services::{SessionCommand, SessionHandler, Shared};
 use crate::session::Session;
 use commands::args::Args;
-use commands::error::{CommandError, CommandResult};
+use commands::error::CommandResult;
 use commands::key_specs::CHANNEL;
 use commands::spec::{Flags, Group};
 
@@ -59,28 +59,13 @@ fn subscribe(
     args: &mut Args<'_>,
     out: &mut Writer<'_>,
 ) -> CommandResult {
-    let names = args.rest();
-    if space == Space::ShardChannels && shared.store.cluster_enabled {
-        one_slot(names)?;
-    }
-    for name in names {
+    for name in args.rest() {
         let broker = &shared.pubsub.broker;
         session.subscriptions.add(broker, space, name);
         confirm(space, space.subscribed(), Some(name), session, out);
     }
     session.note_subscriptions();
     Ok(())
-}
-
-/// Clients of Redis Cluster look for the node of a shard channel's slot, and are told as there if there is none for all.
-fn one_slot(names: &[&[u8]]) -> CommandResult {
-    match names
-        .windows(2)
-        .all(|two| slot_of(two[0]) == slot_of(two[1]))
-    {
-        true => Ok(()),
-        false => Err(CommandError::CROSS_SLOT),
-    }
 }
 
 /// UNSUBSCRIBE [channel ...] and the like: without names, all of them.
@@ -98,6 +83,30 @@ fn unsubscribe(
     if names.is_empty() {
         confirm(space, space.unsubscribed(), None, session, out);
     }
+    leave(space, names, session, out);
+    Ok(())
+}
+
+/// Ends the subscriptions to shard channels that have another master, and tells the client as Redis Cluster does.
+pub fn leave_moved_channels(shared: &Shared, session: &mut Session, out: &mut BytesMut) {
+    let (names, mut out) = (
+        redirect::moved_channels(shared, session),
+        Writer::new(out, session.protocol),
+    );
+    leave(
+        Space::ShardChannels,
+        names.iter().map(Vec::as_slice),
+        session,
+        &mut out,
+    );
+}
+
+fn leave<'n>(
+    space: Space,
+    names: impl IntoIterator<Item = &'n [u8]>,
+    session: &mut Session,
+    out: &mut Writer<'_>,
+) {
     for name in names {
         session.subscriptions.remove(space, name);
         // With RESP2 a message behind the last confirmation would be taken for the reply to the next command.
@@ -109,7 +118,6 @@ fn unsubscribe(
         confirm(space, space.unsubscribed(), Some(name), session, out);
     }
     session.note_subscriptions();
-    Ok(())
 }
 
 fn confirm(space: Space, word: &str, name: Option<&[u8]>, session: &Session, out: &mut Writer<'_>) {
