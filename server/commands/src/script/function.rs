@@ -2,9 +2,10 @@
 
 use std::collections::BTreeSet;
 
+use bytes::{Bytes, BytesMut};
 use lua::{Edition, Host, Library, LogLevel, Stop};
 use resp::Writer;
-use storage::dataset::{Program, Programs};
+use storage::dataset::{Dataset, Program, Programs};
 use storage::rdb;
 
 use super::compiled::with_lua;
@@ -46,12 +47,7 @@ pub(super) static FUNCTION: &[DataCommand] = &[
 struct Mute;
 
 impl Host for Mute {
-    fn call(
-        &mut self,
-        _: &[&[u8]],
-        _: resp::Protocol,
-        _: &mut bytes::BytesMut,
-    ) -> Result<(), Stop> {
+    fn call(&mut self, _: &[&[u8]], _: resp::Protocol, _: &mut BytesMut) -> Result<(), Stop> {
         Err(Stop)
     }
 
@@ -344,6 +340,31 @@ fn restore(
     restored.into_iter().for_each(|loaded| loaded.keep(ctx));
     out.ok();
     Ok(())
+}
+
+/// The reply of success, if LOAD, DELETE or RESTORE has got this encoded `reply` only because its change is made already.
+pub fn reply_if_done(dataset: &Dataset, args: &[&[u8]], reply: &[u8]) -> Option<Bytes> {
+    let complaint = reply.strip_prefix(b"-ERR Library ")?.trim_ascii_end();
+    let is_kept = |source: &[u8]| {
+        complaint.ends_with(b"already exists")
+            && dataset
+                .programs()
+                .libraries()
+                .any(|(_, kept)| kept.source == source)
+    };
+    let (verb, given) = (args.get(1)?.to_ascii_lowercase(), *args.get(2)?);
+    let mut success = BytesMut::new();
+    let mut out = Writer::new(&mut success, resp::Protocol::Resp2);
+    match &verb[..] {
+        b"load" if is_kept(given) => out.bulk(name(given).ok()?),
+        b"delete" => out.ok(),
+        b"restore" => {
+            let sources = rdb::restore_functions(given, dataset.level()).ok()?;
+            sources.iter().all(|it| is_kept(it)).then(|| out.ok())?;
+        }
+        _ => return None,
+    }
+    Some(success.freeze())
 }
 
 /// FUNCTION HELP

@@ -21,7 +21,7 @@ use super::spec::{DataCommand, DataHandler, Flags, Group};
 
 pub use compiled::{Compiled, declared, digest, lua_bytes, of_program, with_lua};
 pub use editions::edition;
-pub use function::library;
+pub use function::{library, reply_if_done};
 pub use keep::help_lines;
 pub use wait::{parse_wait, parse_wait_aof};
 
