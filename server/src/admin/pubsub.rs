@@ -1,4 +1,6 @@
 //! PUBLISH, SPUBLISH and PUBSUB: they ask all Stores of the cluster.
+//!
+//! With `cluster-enabled`, PUBSUB tells only of this Store, because clients of Redis Cluster add up the answers of the nodes.
 
 use bytes::BytesMut;
 use resp::Writer;
@@ -72,7 +74,7 @@ fn names(space: Space, call: AdminCall) -> AdminFuture {
             return Err(CommandError::wrong_subcommand("PUBSUB", &call.args[1]));
         }
         let pattern = call.args.get(2).map(Vec::as_slice);
-        let names = pubsub::names(&call.shared, space, pattern).await;
+        let names = subscribed(&call, space, pattern).await;
         encode(&call, |out| {
             out.array(names.len());
             names.iter().for_each(|name| out.bulk(name));
@@ -81,12 +83,28 @@ fn names(space: Space, call: AdminCall) -> AdminFuture {
     })
 }
 
+async fn subscribed(call: &AdminCall, space: Space, pattern: Option<&[u8]>) -> Vec<Vec<u8>> {
+    if !call.shared.store.cluster_enabled {
+        return pubsub::names(&call.shared, space, pattern).await;
+    }
+    let mut names = call.shared.pubsub.broker.names(space, pattern);
+    names.sort_unstable();
+    names
+}
+
 /// PUBSUB NUMSUB [channel ...]; PUBSUB SHARDNUMSUB [shardchannel ...]
 fn numbers(space: Space, call: AdminCall) -> AdminFuture {
     Box::pin(async move {
         let args = call.slices();
         let names = &args[2..];
-        let subscribers = pubsub::subscribers(&call.shared, space, names).await;
+        let broker = &call.shared.pubsub.broker;
+        let subscribers = match call.shared.store.cluster_enabled {
+            true => names
+                .iter()
+                .map(|name| broker.subscribers(space, name))
+                .collect(),
+            false => pubsub::subscribers(&call.shared, space, names).await,
+        };
         encode(&call, |out| {
             out.array(2 * names.len());
             for (name, subscribers) in names.iter().zip(subscribers) {
@@ -101,7 +119,7 @@ fn numbers(space: Space, call: AdminCall) -> AdminFuture {
 /// PUBSUB NUMPAT: how many different patterns there are.
 fn numpat(call: AdminCall) -> AdminFuture {
     Box::pin(async move {
-        let patterns = pubsub::names(&call.shared, Space::Patterns, None).await;
+        let patterns = subscribed(&call, Space::Patterns, None).await;
         let mut reply = BytesMut::new();
         Writer::new(&mut reply, call.protocol).integer(patterns.len() as i64);
         Ok(reply)

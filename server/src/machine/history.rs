@@ -120,7 +120,7 @@ impl Record {
         size_of::<Dated>()
             + match self {
                 Self::Notice(Notice::Message { channel, text, .. }) => channel.len() + text.len(),
-                Self::Notice(Notice::Event(event)) => {
+                Self::Notice(Notice::Event(event, _)) => {
                     event.key.len() + event.fields.iter().map(Vec::len).sum::<usize>()
                 }
                 Self::Notice(_) => 0,
@@ -133,7 +133,7 @@ impl State {
     /// Notes that a record is missing.
     fn lose(&mut self, index: LogIndex, record: &Record) {
         match record {
-            Record::Notice(Notice::Event(_)) => self.events.lose_up_to(index),
+            Record::Notice(Notice::Event(..)) => self.events.lose_up_to(index),
             // Without the messages behind it, a move or an order means nothing.
             Record::Notice(_) => self.messages_after = self.messages_after.max(index),
             Record::Changes(..) => self.changes.lose_up_to(index),

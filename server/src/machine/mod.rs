@@ -417,7 +417,7 @@ impl Machine {
             txn.record_removals();
         }
         remove_keys(&mut txn, &entry)?;
-        self.notices.follow(&entry.requests);
+        self.notices.follow(&header, &entry.requests);
         let told = Told::of_nobody(&self.tracking, self.notices.history());
         told.tell(&mut txn);
         told.announce();

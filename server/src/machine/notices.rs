@@ -13,8 +13,8 @@ use std::time::Instant;
 
 use parking_lot::{Mutex, RwLock};
 use storage::dataset::{Dataset, Event, MISSED, Txn};
-use storage::ids::{LogIndex, RegionId};
-use storage::proto::command::Request;
+use storage::ids::{LogIndex, RegionId, StoreId};
+use storage::proto::command::{Request, RequestHeader};
 use tokio::sync::Notify;
 
 use super::history::{History, Record, Wishes};
@@ -27,8 +27,8 @@ const MOST_WAITING: usize = 1 << 20;
 /// Something that subscribers are to hear.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum Notice {
-    /// What has happened to a key, for keyspace notifications.
-    Event(Event),
+    /// What has happened to a key, for keyspace notifications, and the leader that has proposed its entry.
+    Event(Event, StoreId),
     /// A message that an entry has published. Every Store executes the entry, and tells its own subscribers.
     Message {
         /// Channels or shard channels.
@@ -81,6 +81,8 @@ pub struct Notices {
     common: Arc<Common>,
     /// The entry that is executed, or was last.
     begun: AtomicU64,
+    /// The Store that has proposed it.
+    proposer: AtomicU64,
     executed: AtomicU64,
     newest: Arc<AtomicU64>,
     /// The last move that was noted.
@@ -244,8 +246,10 @@ impl Notices {
         kept
     }
 
-    /// These are the requests of that entry.
-    pub(super) fn follow(&self, requests: &[Request]) {
+    /// These are the header and the requests of that entry.
+    pub(super) fn follow(&self, header: &RequestHeader, requests: &[Request]) {
+        let proposer = header.peer.map_or(0, |peer| peer.store_id);
+        self.proposer.store(proposer, Ordering::Relaxed);
         let mut places = Places::default();
         requests
             .iter()
@@ -344,15 +348,17 @@ impl Notices {
     }
 
     fn add_events(&self, said: Said, mut events: Vec<Event>) {
+        let proposer = StoreId(self.proposer.load(Ordering::Relaxed));
+        let notice = |event| Notice::Event(event, proposer);
         if self.history.is_some() {
             // Only the Store that answers a read knows of its misses.
             let misses: Vec<_> = events.extract_if(.., |it| it.kind == MISSED).collect();
             if !misses.is_empty() {
-                self.add_here(said, misses.into_iter().map(Notice::Event));
+                self.add_here(said, misses.into_iter().map(notice));
             }
         }
         if !events.is_empty() {
-            self.add(said, events.into_iter().map(Notice::Event));
+            self.add(said, events.into_iter().map(notice));
         }
     }
 

@@ -3,6 +3,9 @@
 //! brings them from its leader instead ([`feeds`]).
 //!
 //! Only the Store that answers a read knows that a key was missed. It publishes that event to all.
+//!
+//! Clients of Redis Cluster subscribe at every master. So a Store that is one of several tells only its own misses, and the events of the
+//! entries that it has proposed. Each entry has one proposer, so no change of leader loses or repeats an event.
 
 use std::sync::Arc;
 use std::time::Instant;
@@ -83,7 +86,7 @@ async fn serve_region(shared: Arc<Shared>, region: Arc<Region>, misses: Misses) 
         } else {
             for (said, notice) in taken.notices {
                 match notice {
-                    Notice::Event(event) => tell_event(&shared, &event, said, Some(&misses)),
+                    Notice::Event(event, _) => tell_event(&shared, &event, said, Some(&misses)),
                     _ => pubsub::have_missed(&shared, said, "reads have missed too many keys"),
                 }
             }
@@ -122,7 +125,9 @@ pub(super) async fn tell_all(
 
 /// Tells this Store's subscribers, and adds what the other Stores have to hear to `misses`.
 fn tell_event(shared: &Arc<Shared>, event: &Event, said: Said, misses: Option<&Misses>) {
-    let misses = misses.filter(|_| event.kind == MISSED && shared.store.transport().is_some());
+    let misses = misses.filter(|_| {
+        event.kind == MISSED && shared.store.transport().is_some() && !shared.is_one_of_masters()
+    });
     for mut told in messages(shared.store.config.load().key_events, event, said) {
         pubsub::deliver(shared, &told.message());
         let Some(misses) = misses else {
@@ -145,7 +150,11 @@ async fn tell(
     misses: Option<&Misses>,
 ) {
     match notice {
-        Notice::Event(event) => tell_event(shared, &event, said, misses),
+        Notice::Event(event, proposer) => {
+            if !shared.is_one_of_masters() || proposer == shared.store.id || event.kind == MISSED {
+                tell_event(shared, &event, said, misses);
+            }
+        }
         Notice::Message {
             space,
             channel,

@@ -191,6 +191,9 @@ pub struct Poll {
     /// nobody needs the messages so far
     #[prost(bool, tag = "5")]
     pub skips: bool,
+    /// only the key events of the entries that this Store has proposed
+    #[prost(uint64, optional, tag = "6")]
+    pub proposer: ::core::option::Option<u64>,
 }
 #[derive(Clone, PartialEq, ::prost::Message)]
 pub struct News {

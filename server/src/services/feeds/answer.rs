@@ -48,7 +48,7 @@ pub async fn answer(shared: &Shared, id: RegionId, poll: Poll) -> Result<News, F
     let reading = history.read(after, poll.skips);
     let mut items = Vec::new();
     for (index, record) in reading.records {
-        let told = told_of(record, key_events, poll.wants_changes);
+        let told = told_of(record, key_events, &poll);
         items.extend(told.into_iter().map(|is| Item {
             index: index.get(),
             is: Some(is),
@@ -67,7 +67,7 @@ pub async fn answer(shared: &Shared, id: RegionId, poll: Poll) -> Result<News, F
 }
 
 /// A key event travels as the messages that the other Store's configuration asks for.
-fn told_of(record: Record, key_events: KeyEvents, wants_changes: bool) -> Vec<Is> {
+fn told_of(record: Record, key_events: KeyEvents, poll: &Poll) -> Vec<Is> {
     let published = |space, channel: Bytes, text: Bytes| {
         Is::Message(Published {
             is_sharded: space == Space::ShardChannels,
@@ -76,7 +76,12 @@ fn told_of(record: Record, key_events: KeyEvents, wants_changes: bool) -> Vec<Is
         })
     };
     match record {
-        Record::Notice(Notice::Event(event)) => notices::messages(key_events, &event, Said::Now)
+        Record::Notice(Notice::Event(_, proposer))
+            if poll.proposer.is_some_and(|it| it != proposer.get()) =>
+        {
+            Vec::new()
+        }
+        Record::Notice(Notice::Event(event, _)) => notices::messages(key_events, &event, Said::Now)
             .into_iter()
             .map(|it| published(Space::Channels, it.channel.into(), it.text.into()))
             .collect(),
@@ -94,7 +99,7 @@ fn told_of(record: Record, key_events: KeyEvents, wants_changes: bool) -> Vec<Is
             id,
             source: source.get(),
         })],
-        Record::Changes(writer, changes) if wants_changes => {
+        Record::Changes(writer, changes) if poll.wants_changes => {
             vec![Is::Changes(encode(writer, changes))]
         }
         // A history tells its gaps by its indexes.

@@ -164,6 +164,7 @@ impl Feed<'_> {
             after: self.position.get(),
             awaited: is_urgent.then_some(awaited.get()),
             skips: self.met.is_none() && !listens,
+            proposer: shared.is_one_of_masters().then_some(shared.store.id.get()),
             ..poll_for(needs)
         };
         let asked = ask(shared, leader.ok_or(AGAIN)?, target.id(), poll);
