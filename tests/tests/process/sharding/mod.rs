@@ -3,6 +3,7 @@
 mod backups;
 mod clients;
 mod listeners;
+mod masters;
 mod members;
 mod memory;
 mod moves;

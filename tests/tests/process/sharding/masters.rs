@@ -1,0 +1,193 @@
+//! Clients of Redis Cluster while the masters of slots change. `tests/suites/cluster-clients.sh` compares a cluster at rest with Redis.
+
+use std::collections::BTreeSet;
+
+use tests::process::{Client, Cluster, Server, until};
+
+use super::clients::{pipe, scan, three_regions};
+use super::{say, shard};
+use crate::process::dialects::{call, show};
+
+/// Three masters that keep their Regions until they are told otherwise. `b` is in the Root.
+fn three_masters(options: &[&str]) -> Cluster {
+    let cluster = three_regions(&[&["--cluster-enabled", "yes"], options].concat());
+    until("each node leads a Region", || {
+        let masters = BTreeSet::from(["a", "b", "c"].map(|key| master(&cluster, key)));
+        (masters.len() == 3).then_some(())
+    });
+    assert_eq!(
+        say(&mut cluster.nodes[0].client(), "RAFT.SHARD PAUSE"),
+        "OK"
+    );
+    cluster
+}
+
+fn connect(cluster: &Cluster) -> Vec<Client> {
+    cluster.nodes.iter().map(Server::client).collect()
+}
+
+/// The only node that does not redirect a key.
+fn master(cluster: &Cluster, key: &str) -> usize {
+    let mut clients = connect(cluster);
+    until("the nodes agree", || {
+        let mut serving =
+            (0..3).filter(|at| !clients[*at].text(&["EXISTS", key]).starts_with("MOVED"));
+        serving.next().filter(|_| serving.next().is_none())
+    })
+}
+
+/// Makes a node the master of `b`.
+fn hand_over(cluster: &Cluster, to: usize) {
+    until("it leads", || {
+        let leader = &mut cluster.nodes[cluster.leader(None)].client();
+        say(leader, &format!("RAFT.TRANSFER_LEADER {}", to + 1));
+        (master(cluster, "b") == to).then_some(())
+    });
+}
+
+fn heard(client: &mut Client) -> String {
+    show(&client.reply().expect("a push"))
+}
+
+/// Writes keys into all Regions.
+fn fill(cluster: &Cluster) -> BTreeSet<String> {
+    let keys: BTreeSet<_> = (0..90).map(|number| format!("key:{number}")).collect();
+    let writes: Vec<_> = keys.iter().map(|key| format!("SET {key} 1")).collect();
+    for client in &mut connect(cluster) {
+        pipe(client, &writes);
+    }
+    keys
+}
+
+/// Adds the keys of one page, and answers the next cursor.
+fn page(client: &mut Client, cursor: &str, found: &mut BTreeSet<String>) -> String {
+    let reply = client
+        .call(&["SCAN", cursor, "COUNT", "5"])
+        .expect("a reply");
+    let Some([next, keys]) = reply.as_slice() else {
+        panic!("{reply:?}")
+    };
+    found.extend(keys.as_slice().expect("keys").iter().map(show));
+    show(next)
+}
+
+#[test]
+fn a_watch_begins_at_the_master_and_keeps_its_client() {
+    let cluster = three_masters(&[]);
+    let (mut clients, old) = (connect(&cluster), master(&cluster, "b"));
+    let new = (old + 1) % 3;
+    assert!(say(&mut clients[new], "WATCH b").starts_with("MOVED 3300"));
+    assert_eq!(say(&mut clients[old], "WATCH b"), "OK");
+    hand_over(&cluster, new);
+    assert_eq!(say(&mut clients[new], "SET b 1"), "OK");
+    let replies = pipe(&mut clients[old], &["GET b", "MULTI", "SET b 2", "EXEC"]);
+    assert_eq!(replies, ["1", "OK", "QUEUED", "nil"]);
+    assert!(say(&mut clients[old], "GET b").starts_with("MOVED 3300"));
+}
+
+#[test]
+fn shard_subscribers_are_sent_after_their_slot() {
+    let cluster = three_masters(&[]);
+    let (mut clients, old) = (connect(&cluster), master(&cluster, "b"));
+    let new = (old + 1) % 3;
+    assert_eq!(call(&mut clients[old], "SSUBSCRIBE b"), "[ssubscribe b 1]");
+    hand_over(&cluster, new);
+    assert_eq!(heard(&mut clients[old]), "[sunsubscribe b 0]");
+    assert!(call(&mut clients[old], "SSUBSCRIBE b").starts_with("MOVED 3300"));
+
+    assert_eq!(call(&mut clients[new], "SSUBSCRIBE b"), "[ssubscribe b 1]");
+    assert_eq!(
+        say(&mut clients[old], &format!("RAFT.NODE REMOVE {}", new + 1)),
+        "OK"
+    );
+    assert_eq!(heard(&mut clients[new]), "[sunsubscribe b 0]");
+    for channel in ["a", "b", "c"] {
+        until("the removed node redirects", || {
+            let reply = cluster.nodes[new]
+                .client()
+                .call(&["SSUBSCRIBE", channel])
+                .ok()?;
+            show(&reply).starts_with("MOVED").then_some(())
+        });
+    }
+}
+
+#[test]
+fn an_event_comes_once_whoever_leads() {
+    let cluster = three_masters(&["--notify-keyspace-events", "E$"]);
+    let (mut writers, mut subscribers) = (connect(&cluster), connect(&cluster));
+    for subscriber in &mut subscribers {
+        call(subscriber, "SUBSCRIBE __keyevent@0__:set");
+    }
+    for round in 0..6 {
+        let (at, key) = (round % 3, format!("{{b}}{round}"));
+        hand_over(&cluster, at);
+        assert_eq!(writers[at].text(&["SET", &key, "1"]), "OK");
+        assert_eq!(
+            heard(&mut subscribers[at]),
+            format!("[message __keyevent@0__:set {key}]")
+        );
+    }
+}
+
+#[test]
+fn a_scan_of_all_masters_finds_every_key_whatever_changes() {
+    let cluster = three_masters(&[]);
+    let (keys, first) = (fill(&cluster), master(&cluster, "c"));
+
+    // Slots go to a node that the client has just finished.
+    let mut clients = connect(&cluster);
+    let mut found = BTreeSet::from_iter(scan(&mut clients.remove(first), 5));
+    assert!(found.len() < keys.len());
+    hand_over(&cluster, first);
+    found.extend(clients.iter_mut().flat_map(|client| scan(client, 5)));
+    assert_eq!(found, keys);
+
+    let scan_across = |change: &dyn Fn()| {
+        let (mut clients, mut found) = (connect(&cluster), BTreeSet::new());
+        let cursors: Vec<_> = clients
+            .iter_mut()
+            .map(|client| page(client, "0", &mut found))
+            .collect();
+        change();
+        for (client, mut cursor) in clients.iter_mut().zip(cursors) {
+            while cursor != "0" {
+                cursor = page(client, &cursor, &mut found);
+            }
+        }
+        found
+    };
+    assert_eq!(scan_across(&|| hand_over(&cluster, (first + 1) % 3)), keys);
+    shard(&cluster.nodes, "RESUME");
+    for order in ["MOVE 2000-4000 3", "OFF", "ON"] {
+        assert_eq!(
+            scan_across(&|| shard(&cluster.nodes, order)),
+            keys,
+            "{order}"
+        );
+    }
+}
+
+#[test]
+fn a_node_that_hears_nobody_sends_its_clients_to_the_others() {
+    let cluster = three_masters(&[]);
+    let (client, ports) = (&mut cluster.nodes[0].client(), cluster.ports());
+    assert_eq!(say(client, "CONFIG SET election-hold-ms 100"), "OK");
+    cluster.nodes[1..].iter().for_each(Server::pause);
+    until("it misses both", || {
+        let is_down = say(client, "CLUSTER INFO").starts_with("cluster_state:fail");
+        (is_down && say(client, "CLUSTER NODES").matches("disconnected").count() == 2).then_some(())
+    });
+    let slots = call(client, "CLUSTER SLOTS");
+    let named: Vec<_> = ports
+        .iter()
+        .map(|port| slots.contains(&format!("127.0.0.1 {port} ")))
+        .collect();
+    assert_eq!(named, [false, true, true], "{slots}");
+    for command in ["SCAN 0", "KEYS *", "DBSIZE"] {
+        assert!(
+            call(client, command).starts_with("CLUSTERDOWN"),
+            "{command}"
+        );
+    }
+}
