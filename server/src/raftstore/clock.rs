@@ -2,6 +2,12 @@
 
 use std::time::{SystemTime, UNIX_EPOCH};
 
+/// The readings of a [`Now`] are at most this far apart.
+const READ_WITHIN_NS: u64 = 500_000;
+
+/// How often that is tried. Beyond it the wall clock seems behind, which expires no key.
+const READ_TRIES: usize = 4;
+
 /// Nanoseconds of a monotonic clock that goes on while the machine is suspended, so that a lease cannot outlive a pause.
 pub fn monotonic_ns() -> u64 {
     let now = rustix::time::clock_gettime(rustix::time::ClockId::Boottime);
@@ -27,9 +33,43 @@ pub struct Now {
 impl Now {
     /// Reads both clocks.
     pub fn read() -> Self {
-        Self {
+        Self::read_from(monotonic_ns, wall_ms)
+    }
+
+    /// A stall between the two readings would look like a jump of the wall clock, so they are repeated then.
+    fn read_from(monotonic_ns: impl Fn() -> u64, wall_ms: impl Fn() -> u64) -> Self {
+        let mut now = Self {
             monotonic_ns: monotonic_ns(),
-            wall_ms: wall_ms(),
+            wall_ms: 0,
+        };
+        for _ in 0..READ_TRIES {
+            let before_ns = now.monotonic_ns;
+            now.wall_ms = wall_ms();
+            now.monotonic_ns = monotonic_ns();
+            if now.monotonic_ns <= before_ns + READ_WITHIN_NS {
+                break;
+            }
+        }
+        now
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use std::cell::Cell;
+
+    use super::*;
+
+    #[test]
+    fn both_readings_are_of_one_moment_wherever_the_thread_stalls() {
+        for stalls_after in 0..5 {
+            let readings = Cell::new(0);
+            let ms = || match readings.replace(readings.get() + 1) > stalls_after {
+                true => 70,
+                false => 10,
+            };
+            let now = Now::read_from(|| ms() * 1_000_000, ms);
+            assert_eq!(now.monotonic_ns, now.wall_ms * 1_000_000);
         }
     }
 }

@@ -62,6 +62,21 @@ impl KnownClock {
         self.error_ms + monotonic_ms.saturating_sub(self.at_ms) / DRIFT
     }
 
+    /// The least and the greatest value of `base_ms` that count.
+    fn range_ms(&self, now: Now) -> (i64, i64) {
+        let error_ms = self.error_ms(now.monotonic_ns / MS);
+        let (most_ms, own_ms) = (
+            self.base_ms.saturating_add_unsigned(error_ms),
+            own_base_ms(now),
+        );
+        match self.is_rough {
+            false => (self.base_ms.saturating_sub_unsigned(error_ms), most_ms),
+            // The message's delay explains the difference. Time must not fall behind by it, and then jump.
+            true if (self.base_ms..=most_ms).contains(&own_ms) => (own_ms, own_ms),
+            true => (self.base_ms, self.base_ms),
+        }
+    }
+
     fn apart(&self, peer: PeerId, now: Now) -> ClockApart {
         ClockApart {
             peer,
@@ -115,6 +130,10 @@ impl Clocks {
     /// A better reading than the one that is known replaces it, and so does one that contradicts it: the clock was set.
     fn record(&mut self, peer: PeerId, read: KnownClock) {
         let known = self.known.entry(peer).or_insert(read);
+        if read.is_rough && read.base_ms < known.base_ms {
+            // The message may have waited for any time. Only an answer shows that a clock was set back.
+            return;
+        }
         let error_ms = known.error_ms(read.at_ms);
         let differs_ms = known.base_ms.abs_diff(read.base_ms);
         if read.error_ms <= error_ms || differs_ms > error_ms.saturating_add(read.error_ms) {
@@ -208,18 +227,10 @@ impl Clocks {
 
     /// Where the median of the voters' clocks lies, as far as it is known; `None` while no other one is.
     fn median(&self, voters: &[u64], me: PeerId, now: Now) -> Option<Bounds> {
-        let monotonic_ms = now.monotonic_ns / MS;
         let others = voters.iter().filter(|&&voter| voter != me.get());
-        let mut least_ms: Vec<i64> = Vec::with_capacity(voters.len());
-        let mut most_ms: Vec<i64> = Vec::with_capacity(voters.len());
-        for known in others.filter_map(|&voter| self.known.get(&PeerId(voter))) {
-            let error_ms = match known.is_rough {
-                true => 0,
-                false => known.error_ms(monotonic_ms),
-            };
-            least_ms.push(known.base_ms.saturating_sub_unsigned(error_ms));
-            most_ms.push(known.base_ms.saturating_add_unsigned(error_ms));
-        }
+        let known = others.filter_map(|&voter| self.known.get(&PeerId(voter)));
+        let (mut least_ms, mut most_ms): (Vec<_>, Vec<_>) =
+            known.map(|it| it.range_ms(now)).unzip();
         if least_ms.is_empty() {
             return None;
         }
@@ -449,6 +460,17 @@ mod tests {
         assert_eq!(ahead(&clocks, now(300, 0)), Some(HOUR));
         // The own clock is set: the other one has not moved.
         assert_eq!(ahead(&clocks, now(300, HOUR)), Some(0));
+    }
+
+    #[test]
+    fn a_late_message_is_no_clock_that_is_behind() {
+        let mut clocks = Clocks::default();
+        for (sent_ms, received_ms) in [(0, 300), (400, 5_000)] {
+            let at = now(received_ms, 0);
+            clocks.record_sent(PeerId(2), now(sent_ms, 0).wall_ms, at);
+            let bounds = clocks.median(&[1, 2, 3], ME, at).expect("two are known");
+            assert_eq!(bounds.most_ms, own_base_ms(at));
+        }
     }
 
     #[test]

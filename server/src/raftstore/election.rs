@@ -11,9 +11,9 @@
 //! (`election-timeout-min-ms`). Leases are shorter ([`super::lease`]).
 //!
 //! The *patience* (`election-timeout-ms`) is how long a leader may be silent before the voters act. It grows to ten times the round trip,
-//! which the leader measures and sends in its heartbeats. It also grows to twice the longest recent silence after which the leader was
-//! heard again. Its limit is [`MAX_GROWTH`] times the configured value. So a crashed process is replaced quickly, but a busy machine or a
-//! slow link causes no elections.
+//! which the leader measures and sends in its heartbeats. It also grows to twice the longest silence of the present leader in the last
+//! seconds. Its limit is [`MAX_GROWTH`] times the configured value. So a crashed process is replaced quickly, but a busy machine or a slow
+//! link causes no elections. An outage is neither: its late answers and its silence do not count.
 //!
 //! Heartbeats adapt too. A lease starts when a heartbeat is sent, so the round trip uses up part of it. The leader sends
 //! [`HEARTBEATS_IN_LEASE`] heartbeats in the remaining time. The interval stays between `heartbeat-interval-min-ms` and
@@ -48,8 +48,38 @@ const SPACING_TICKS: usize = 3;
 /// Quick attempts before the patience counts again.
 const QUICK_ATTEMPTS: usize = 10;
 
-/// Ticks after which a long silence counts half as much.
-const FORGET_TICKS: usize = 1_000;
+/// Silences are noted in periods of this many `election-timeout-ms`. The present period and the one before count.
+const PERIOD_TIMEOUTS: usize = 3;
+
+/// A round trip is the median of this many samples. An outage spoils one for each direction.
+const SAMPLES: usize = 5;
+
+/// A leader's measurements of one member.
+#[derive(Debug, Default)]
+struct RoundTrip {
+    /// The newest comes first.
+    samples_us: [u64; SAMPLES],
+    sampled_ns: u64,
+    heard_ns: u64,
+}
+
+impl RoundTrip {
+    fn record(&mut self, sent_ns: u64, now_ns: u64) {
+        self.heard_ns = now_ns;
+        // One sample for each round trip: all heartbeats that have waited behind an outage are answered at once.
+        if sent_ns >= self.sampled_ns {
+            self.sampled_ns = now_ns;
+            self.samples_us.rotate_right(1);
+            self.samples_us[0] = now_ns.saturating_sub(sent_ns) / 1_000;
+        }
+    }
+
+    fn median_us(&self) -> u64 {
+        let mut sorted = self.samples_us;
+        sorted.sort_unstable();
+        sorted[SAMPLES / 2]
+    }
+}
 
 /// Why a Peer may be quick.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -71,15 +101,18 @@ pub(super) struct Election {
     attempts: usize,
     /// Since the last of them, or since this Peer stepped down.
     since_attempt_ticks: usize,
-    /// The longest silence of a leader that was then heard again; halves with time.
-    longest_silence_ticks: usize,
-    forget_in_ticks: usize,
+    /// The leader's longest silence in this period, and in the one before.
+    silences_ticks: [usize; 2],
+    /// Since this period began.
+    period_ticks: usize,
     /// As the leader told it last.
     pub(super) round_trip_us: u64,
     /// The longest one of all Regions of this Store: see [`super::large`].
     pub(super) shared_round_trip_us: u64,
-    /// Of a leader: smoothed round trips to the voters.
-    round_trips_us: BTreeMap<PeerId, u64>,
+    /// Of a leader.
+    round_trips: BTreeMap<PeerId, RoundTrip>,
+    /// A voter that was last heard before this is away, and its round trip does not count.
+    away_before_ns: u64,
 }
 
 impl Election {
@@ -87,6 +120,7 @@ impl Election {
     pub(super) fn on_leader(&mut self) {
         self.reason = None;
         self.attempts = 0;
+        self.silences_ticks = [0; 2];
     }
 
     /// This Peer leads no more, and nobody else does.
@@ -98,11 +132,9 @@ impl Election {
 
     /// The leader was heard after so many ticks.
     pub(super) fn on_word(&mut self, silent_ticks: usize, round_trip_us: u64) {
-        self.on_leader();
-        if silent_ticks >= self.longest_silence_ticks {
-            self.longest_silence_ticks = silent_ticks;
-            self.forget_in_ticks = FORGET_TICKS;
-        }
+        self.reason = None;
+        self.attempts = 0;
+        self.silences_ticks[0] = self.silences_ticks[0].max(silent_ticks);
         if round_trip_us > 0 {
             self.round_trip_us = round_trip_us;
         }
@@ -121,12 +153,12 @@ impl Election {
     }
 
     /// One tick of Raft's clock.
-    pub(super) fn tick(&mut self) {
+    pub(super) fn tick(&mut self, config: &PeerConfig) {
         self.since_attempt_ticks += 1;
-        self.forget_in_ticks = self.forget_in_ticks.saturating_sub(1);
-        if self.forget_in_ticks == 0 {
-            self.longest_silence_ticks /= 2;
-            self.forget_in_ticks = FORGET_TICKS;
+        self.period_ticks += 1;
+        if self.period_ticks >= PERIOD_TIMEOUTS * config.election_ticks {
+            self.period_ticks = 0;
+            self.silences_ticks = [0, self.silences_ticks[0]];
         }
     }
 
@@ -183,7 +215,8 @@ impl Election {
         let least = config.election_ticks;
         let round_trips =
             config.ticks_of_us(ROUND_TRIPS * self.round_trip_us.max(self.shared_round_trip_us));
-        let wanted = round_trips.max(2 * self.longest_silence_ticks);
+        let [newer, older] = self.silences_ticks;
+        let wanted = round_trips.max(2 * newer.max(older));
         wanted.clamp(least, MAX_GROWTH * least)
     }
 
@@ -192,19 +225,28 @@ impl Election {
         round_trips.clamp(SPACING_TICKS, config.election_ticks.max(SPACING_TICKS))
     }
 
-    /// A voter has answered what this leader sent so long ago.
-    pub(super) fn on_round_trip(&mut self, voter: PeerId, round_trip_ns: u64) {
-        let sample_us = round_trip_ns / 1_000;
-        let smoothed = self.round_trips_us.entry(voter).or_insert(sample_us);
-        *smoothed = (*smoothed * 7 + sample_us) / 8;
+    /// A member has answered the heartbeat that this leader sent at `sent_ns`.
+    pub(super) fn on_answer(
+        &mut self,
+        config: &PeerConfig,
+        member: PeerId,
+        sent_ns: u64,
+        now_ns: u64,
+    ) {
+        self.round_trips
+            .entry(member)
+            .or_default()
+            .record(sent_ns, now_ns);
+        self.away_before_ns = now_ns.saturating_sub(2 * config.patience_ns());
     }
 
     /// The longest of the voters' round trips, which a leader tells with its heartbeats, in microseconds.
     pub(super) fn round_trip_us(&self, voters: &[u64]) -> u64 {
         let of_voters = voters
             .iter()
-            .filter_map(|&voter| self.round_trips_us.get(&PeerId(voter)));
-        of_voters.copied().max().unwrap_or(0)
+            .filter_map(|&voter| self.round_trips.get(&PeerId(voter)))
+            .filter(|it| it.heard_ns >= self.away_before_ns);
+        of_voters.map(RoundTrip::median_us).max().unwrap_or(0)
     }
 
     /// Ticks between the heartbeats of a leader.
@@ -218,7 +260,7 @@ impl Election {
     /// A term begins in which this Peer leads.
     pub(super) fn on_lead(&mut self) {
         self.on_leader();
-        self.round_trips_us.clear();
+        self.round_trips.clear();
     }
 }
 
@@ -302,7 +344,7 @@ mod tests {
         election.on_step_down();
         let mut attempts = 0;
         for elections in 0..10_000 {
-            election.tick();
+            election.tick(&config);
             let now = Moment {
                 silent_ticks: 0,
                 term: 3,
@@ -317,7 +359,7 @@ mod tests {
         election.on_step_down();
         election.on_word(1, 0);
         for _ in 0..100 {
-            election.tick();
+            election.tick(&config);
         }
         let now = Moment {
             silent_ticks: 100,
@@ -335,14 +377,46 @@ mod tests {
         assert_eq!(election.patience_ticks(&config), 50);
         election.on_word(40, 0);
         assert_eq!(election.patience_ticks(&config), 80);
-        for _ in 0..FORGET_TICKS {
-            election.tick();
+        for _ in 0..2 * PERIOD_TIMEOUTS * config.election_ticks {
+            election.tick(&config);
         }
         assert_eq!(election.patience_ticks(&config), 50);
         election.on_word(1, 150_000);
         assert_eq!(election.patience_ticks(&config), 150);
         election.on_word(100_000, 0);
         assert_eq!(election.patience_ticks(&config), 400);
+        election.on_leader();
+        election.on_word(0, 300);
+        assert_eq!(election.patience_ticks(&config), 50);
+    }
+
+    const MS: u64 = 1_000_000;
+
+    /// A member answers a heartbeat every 50 ms during these seconds.
+    fn answer(
+        election: &mut Election,
+        member: u64,
+        round_trip_ms: u64,
+        seconds: std::ops::Range<u64>,
+    ) {
+        for ms in (seconds.start * 1_000..seconds.end * 1_000).step_by(50) {
+            election.on_answer(
+                &config(1),
+                PeerId(member),
+                (ms - round_trip_ms) * MS,
+                ms * MS,
+            );
+        }
+    }
+
+    #[test]
+    fn an_outage_is_no_long_round_trip() {
+        let mut election = Election::default();
+        answer(&mut election, 2, 1, 1..2);
+        for sent_ms in (2_000..5_000).step_by(50) {
+            election.on_answer(&config(1), PeerId(2), sent_ms * MS, 5_000 * MS);
+            assert_eq!(election.round_trip_us(&[1, 2, 3]), 1_000);
+        }
     }
 
     #[test]
@@ -351,7 +425,7 @@ mod tests {
         assert_eq!(config.lease_ticks(), 20);
         let after = |round_trip_ms: u64| {
             let mut election = Election::default();
-            election.on_round_trip(PeerId(2), round_trip_ms * 1_000_000);
+            answer(&mut election, 2, round_trip_ms, 10..30);
             election.heartbeat_ticks(&config, &[1, 2, 3])
         };
         assert_eq!(after(1), 5);
@@ -365,12 +439,11 @@ mod tests {
     #[test]
     fn a_leader_tells_the_longest_round_trip_of_its_voters() {
         let mut election = Election::default();
-        for _ in 0..100 {
-            election.on_round_trip(PeerId(2), 400_000);
-            election.on_round_trip(PeerId(3), 2_000_000);
-            election.on_round_trip(PeerId(9), 9_000_000);
+        for (member, round_trip_ms) in [(2, 1), (3, 2), (9, 9)] {
+            answer(&mut election, member, round_trip_ms, 1..2);
         }
-        let told = election.round_trip_us(&[1, 2, 3]);
-        assert!((1_900..=2_000).contains(&told), "{told}");
+        assert_eq!(election.round_trip_us(&[1, 2, 3]), 2_000);
+        answer(&mut election, 2, 1, 2..4);
+        assert_eq!(election.round_trip_us(&[1, 2, 3]), 1_000, "3 is away");
     }
 }

@@ -69,10 +69,11 @@ impl Patience {
     pub(super) fn tick<'p>(&mut self, peers: impl Iterator<Item = &'p Peer>) -> u64 {
         self.ticks = self.ticks.saturating_sub(1);
         for peer in peers {
-            let told_us = if peer.is_leader() {
-                peer.large.round_trip_us()
-            } else {
-                peer.election.round_trip_us
+            let told_us = match peer.leader_store() {
+                // A Region without a majority must not slow the others' elections for good.
+                None => 0,
+                Some(_) if peer.is_leader() => peer.large.round_trip_us(),
+                Some(_) => peer.election.round_trip_us,
             };
             if told_us >= self.round_trip_us || self.ticks == 0 {
                 self.round_trip_us = told_us;

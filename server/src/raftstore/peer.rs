@@ -405,8 +405,8 @@ impl Peer {
         };
         let (from, term, kind) = (inner.from, inner.term, inner.get_msg_type());
         let commit = inner.commit;
-        // An observer's silences tell nothing of the network.
-        let silent_ticks = match self.observes() {
+        // An observer's silences tell nothing of the network. One that has led to an election was an outage.
+        let silent_ticks = match self.observes() || self.raw.raft.leader_id != from {
             true => 0,
             false => self.raw.raft.election_elapsed,
         };
@@ -483,8 +483,12 @@ impl Peer {
                 self.heed_voter_gap(PeerId(from), message.gap, commit);
                 self.end_probing(from);
                 self.note_heartbeat_answer(from, commit, message.gap.is_some());
-                let ns = now.monotonic_ns.saturating_sub(message.probe_echo_ns);
-                self.election.on_round_trip(PeerId(from), ns);
+                self.election.on_answer(
+                    &self.config,
+                    PeerId(from),
+                    message.probe_echo_ns,
+                    now.monotonic_ns,
+                );
                 self.priorities
                     .record(PeerId(from), message.leader_priority);
                 self.levels.record(PeerId(from), message.executes_level);
@@ -539,7 +543,7 @@ impl Peer {
 
     /// Campaigns before Raft would, where that is known to be right. See [`super::election`].
     fn campaign_if_due(&mut self, now: Now) {
-        self.election.tick();
+        self.election.tick(&self.config);
         let raft = &self.raw.raft;
         if raft.state == StateRole::Leader || !raft.promotable() || !self.election.has_reason() {
             return;
@@ -559,7 +563,7 @@ impl Peer {
         self.observe(now);
     }
 
-    /// The apply worker has executed a task.
+    /// The apply worker has executed a task, before `now` was read.
     pub fn on_applied(&mut self, applied: Applied, now: Now) {
         let Applied {
             index,
@@ -584,7 +588,7 @@ impl Peer {
         self.checked = checked;
         self.levels.in_force = level;
         self.has_slots = has_slots;
-        self.time.observe(now_ms);
+        self.time.observe(now_ms, now);
         self.raw.advance_apply_to(index.get());
         self.raw.mut_store().set_applied(index);
         self.reads.on_applied(index);

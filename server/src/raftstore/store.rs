@@ -161,7 +161,7 @@ impl StoreThread {
         let (leader_tx, leader) = watch::channel(None);
         let status = Arc::new(RwLock::new(peer.status()));
         let time = peer.logical_time();
-        time.observe(machine.dataset().read().now_ms());
+        time.observe(machine.dataset().read().now_ms(), Now::read());
         let router = RaftRouter {
             inbox: inbox.clone(),
             apply: apply.clone(),

@@ -12,6 +12,9 @@
 //! It never goes back, so expired keys do not return. It never stops, so a ten-second lock lasts ten seconds. Its *skew* is how far it is
 //! ahead of the wall clock. Expiry times that clients give in Unix time are shifted by the skew ([`storage::skew`]).
 //!
+//! A thread may stall after it has read the clocks, while others go on. So time advances only from a value that was true *at* a reading.
+//! Advancing a newer value from an older reading would count the stall twice, and keys would expire early.
+//!
 //! The monotonic clock keeps counting while the machine sleeps. But a virtual machine that its host pauses loses that time on both clocks.
 //! Resetting its wall clock looks like any other correction, and the Region's time follows after ten seconds.
 
@@ -68,7 +71,8 @@ struct Steering {
     time_ns: u64,
     /// What was given, gone on until then: time is never before it. Of a time that nobody was given, nothing needs to stay.
     given_ns: u64,
-    monotonic_ns: u64,
+    /// The newest reading of any thread.
+    read: Now,
     /// Since when the wall clock has been too far ahead, and what it showed then.
     ahead: Option<(u64, u64)>,
     bounds: Option<Bounds>,
@@ -81,7 +85,7 @@ impl LogicalTime {
     pub fn at(&self, now: Now) -> u64 {
         self.of_wall(now.wall_ms).unwrap_or_else(|| {
             let at_ms = self.steer(now);
-            self.observe(at_ms);
+            self.give(at_ms);
             at_ms
         })
     }
@@ -113,14 +117,21 @@ impl LogicalTime {
             if at_ms > latest_ms + STEP_MS {
                 return None;
             }
-            self.observe(at_ms);
+            self.give(at_ms);
             return Some(at_ms);
         }
         (at_ms + RACE_MS >= latest_ms).then_some(latest_ms)
     }
 
-    /// Somebody else gave this time.
-    pub fn observe(&self, ms: u64) {
+    /// Another Store, or an earlier process, gave this time before `now` was read.
+    pub fn observe(&self, ms: u64, now: Now) {
+        if ms > self.latest_ms.load(Ordering::Relaxed) {
+            self.steer_beyond(ms, now);
+            self.give(ms);
+        }
+    }
+
+    fn give(&self, ms: u64) {
         self.latest_ms.fetch_max(ms, Ordering::Relaxed);
     }
 
@@ -145,10 +156,17 @@ impl LogicalTime {
     /// was expected.
     #[cold]
     pub(super) fn steer(&self, now: Now) -> u64 {
+        self.steer_beyond(0, now)
+    }
+
+    fn steer_beyond(&self, observed_ms: u64, mut now: Now) -> u64 {
         let mut steering = self.steering.lock();
+        if now.monotonic_ns < steering.read.monotonic_ns {
+            now = steering.read;
+        }
         let shown_ms = steering.shown_ms(now);
         let latest_ms = self.latest_ms.load(Ordering::Relaxed);
-        let time_ms = steering.go_on(now.monotonic_ns, shown_ms, latest_ms);
+        let time_ms = steering.go_on(now, shown_ms, latest_ms, observed_ms);
         let skew_ms = match steering.ahead {
             None => time_ms.saturating_sub(shown_ms),
             // Which of them is right is not known yet.
@@ -172,28 +190,27 @@ impl Steering {
         monotonic_ms.saturating_add_signed(own_ms.min(bounds.most_ms).max(bounds.least_ms))
     }
 
-    /// Moves time on to this moment, and answers it.
-    fn go_on(&mut self, monotonic_ns: u64, shown_ms: u64, latest_ms: u64) -> u64 {
+    /// Moves time on to this moment, and answers it. `latest_ms` may be newer than `now`; `observed_ms` is not.
+    fn go_on(&mut self, now: Now, shown_ms: u64, latest_ms: u64, observed_ms: u64) -> u64 {
         let is_first = self.time_ns == 0;
-        let before_ns = self.monotonic_ns;
-        self.monotonic_ns = before_ns.max(monotonic_ns);
+        let before = std::mem::replace(&mut self.read, now);
         let elapsed_ns = match is_first {
             true => 0,
-            false => monotonic_ns.saturating_sub(before_ns),
+            false => now.monotonic_ns - before.monotonic_ns,
         };
         if latest_ms >= self.time_ns / MS {
             self.given_ns = self.given_ns.max(self.time_ns);
         }
         self.given_ns += elapsed_ns - elapsed_ns / SLOWER_BY;
-        // What is given between two steerings may run ahead of this line a little; what others gave, much.
-        if latest_ms > self.given_ns / MS + RACE_MS {
-            self.given_ns = latest_ms * MS;
+        // Without the margin, Stores would push each other ahead by their rounding.
+        if observed_ms > self.given_ns / MS + RACE_MS {
+            self.given_ns = observed_ms * MS;
         }
         let expected_ns = self.given_ns.max(self.time_ns + elapsed_ns);
         let follows = is_first
             || std::mem::take(&mut self.has_learned)
             || shown_ms <= expected_ns / MS + STEP_MS
-            || self.has_lasted(monotonic_ns / MS, shown_ms);
+            || self.has_lasted(now.monotonic_ns / MS, shown_ms);
         self.time_ns = if follows {
             self.ahead = None;
             self.given_ns.max(shown_ms * MS)
@@ -320,8 +337,8 @@ mod tests {
     #[test]
     fn a_clock_that_begins_in_the_past_moves_no_unix_times() {
         let mut machine = Machine::default();
-        machine.time.observe(START);
         let behind = |days: u64| -((days * 24 * HOUR) as i64);
+        machine.time.observe(START, machine.now(behind(3_000)));
         machine.run(SECOND, behind(3_000));
         assert_eq!(machine.time.skew_ms(), 0);
         machine.run(SECOND, behind(6));
@@ -340,12 +357,31 @@ mod tests {
     fn what_another_store_gave_is_not_undercut() {
         let mut machine = Machine::default();
         // As of the data, at the start.
-        machine.time.observe(START + SECOND);
-        assert_eq!(machine.run(TICK, 0), (SECOND - TICK) as i64);
-        machine.time.observe(START + HOUR);
-        assert_eq!(machine.run(TICK, 0), (HOUR - 2 * TICK) as i64);
-        let ahead = machine.run(SECOND, 0);
-        assert_eq!(ahead, (HOUR - 2 * TICK - SECOND / SLOWER_BY) as i64);
+        machine.time.observe(START + SECOND, machine.now(0));
+        let slower_ms = SECOND / SLOWER_BY;
+        assert_eq!(machine.run(SECOND, 0), (SECOND - slower_ms) as i64);
+        machine.time.observe(START + SECOND + HOUR, machine.now(0));
+        assert_eq!(machine.run(SECOND, 0), (HOUR - slower_ms) as i64);
+    }
+
+    #[test]
+    fn threads_that_stall_with_their_readings_do_not_move_time() {
+        let (mut machine, mut seed) = (Machine::default(), 1);
+        let mut draw = |below: u64| storage::random::next(&mut seed) % below;
+        let mut readings = [machine.now(0); 4];
+        for _ in 0..20_000 {
+            let longest_ms = [2, 50, 2 * SECOND][draw(3) as usize];
+            machine.elapsed_ms += draw(longest_ms);
+            let now = machine.now(0);
+            let read = std::mem::replace(&mut readings[draw(4) as usize], now);
+            match draw(4) {
+                0 => drop(machine.time.steer(read)),
+                1 => machine.time.observe(read.wall_ms, read),
+                2 => assert!((read.wall_ms..=now.wall_ms).contains(&machine.time.at(read))),
+                _ => assert_eq!(machine.time.at(now), now.wall_ms),
+            }
+            assert_eq!(machine.time.skew_ms(), 0);
+        }
     }
 
     #[test]

@@ -1,7 +1,12 @@
 //! What a world does to wall clocks, and what becomes of the Region's time.
 
-use server::raftstore::ClockApart;
+use std::sync::{Arc, OnceLock};
+
+use bytes::BytesMut;
+use server::machine::batch;
+use server::raftstore::{ClockApart, Proposal};
 use storage::ids::StoreId;
+use storage::proto::command::Request;
 
 use super::World;
 use super::node::Clock;
@@ -24,5 +29,61 @@ impl World {
     pub fn clocks(&self, store: u64) -> Vec<ClockApart> {
         let running = self.nodes[&StoreId(store)].running.as_ref();
         running.expect("a running Store").peer.status().clocks
+    }
+
+    /// At its next tick, the store thread reads the clocks and then stands still for `ms`. Another thread serves a read meanwhile.
+    pub fn stall_store_thread(&mut self, store: u64, ms: u64) {
+        tracing::info!(target: "sim", "the store thread of {store} is to stall for {ms} ms");
+        self.node(store).next_stall_ns = ms * 1_000_000;
+    }
+
+    /// The time by which a read at this Store would see keys expire now.
+    pub(super) fn read_time_ms(&self, store: StoreId) -> u64 {
+        let node = &self.nodes[&store];
+        let running = node.running.as_ref().expect("a running Store");
+        running.peer.logical_time().at(node.now(self.time_ns))
+    }
+
+    /// What a true clock shows.
+    pub fn true_ms(&self) -> u64 {
+        Clock::right_ms(self.time_ns)
+    }
+
+    /// Sends `SET lock 1 NX PX ms` to this Store, and waits. False unless it has answered OK.
+    pub fn try_lock(&mut self, store: u64, ms: u64) -> bool {
+        let id = StoreId(store);
+        self.run_until(10_000, "it runs", |world| {
+            world.nodes[&id].paused_until_ns < world.time_ns
+        });
+        let mut commands = BytesMut::new();
+        batch::push(
+            &mut commands,
+            &[
+                b"SET",
+                b"lock",
+                b"1",
+                b"NX",
+                b"PX",
+                ms.to_string().as_bytes(),
+            ],
+        );
+        let is_granted = Arc::new(OnceLock::new());
+        let answer = Arc::clone(&is_granted);
+        let proposal = Proposal {
+            header: None,
+            request: Request {
+                commands: commands.freeze(),
+                ..Request::default()
+            },
+            callback: Box::new(move |result| {
+                answer.get_or_init(|| result.is_ok_and(|it| it.replies == "+OK\r\n"));
+            }),
+        };
+        let now = self.nodes[&id].now(self.time_ns);
+        let running = self.node(store).running.as_mut().expect("it runs");
+        running.peer.propose_raft_command(vec![proposal], now);
+        self.settle(id);
+        self.run_until(10_000, "an answer", |_| is_granted.get().is_some());
+        is_granted.get() == Some(&true)
     }
 }

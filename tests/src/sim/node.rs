@@ -176,6 +176,8 @@ pub(super) struct Node {
     pub(super) paused_until_ns: u64,
     /// Its apply worker executes nothing until then.
     pub(super) applies_from_ns: u64,
+    /// How long its store thread stalls in the next tick.
+    pub(super) next_stall_ns: u64,
     pub(super) priority: SharedPriority,
     /// What its version executes.
     pub(super) executes: Level,
@@ -220,6 +222,7 @@ impl Node {
             incarnation: 0,
             paused_until_ns: 0,
             applies_from_ns: 0,
+            next_stall_ns: 0,
             priority: SharedPriority::default(),
             executes: level::NEWEST,
             disk_ns: 100_000,

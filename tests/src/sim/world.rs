@@ -6,6 +6,7 @@ use std::collections::{BTreeMap, BTreeSet, BinaryHeap, VecDeque};
 use bytes::Bytes;
 use rand::{Rng, SeedableRng};
 use rand_chacha::ChaCha8Rng;
+use server::raftstore::clock::Now;
 use server::raftstore::{Error, Step};
 use server::transport::ForwardError;
 use storage::dataset::Watch;
@@ -68,6 +69,8 @@ impl Options {
 /// Something that will happen.
 pub(super) enum Happening {
     Tick,
+    /// The store thread goes on with a tick, for which it had read the clocks before it stalled.
+    StalledTick(Now),
     Sync,
     Apply,
     Checkpoint,
@@ -494,13 +497,16 @@ impl World {
         match happening {
             Happening::Tick => {
                 let now = self.nodes[&store].now(self.time_ns);
-                let arriving = self.arriving_at(store);
-                if let Some(running) = self.node(store.get()).running.as_mut() {
-                    running.peer.note_arriving(arriving);
-                    running.peer.tick(now);
+                let stall_ns = std::mem::take(&mut self.node(store.get()).next_stall_ns);
+                if stall_ns > 0 {
+                    self.node(store.get()).paused_until_ns = self.time_ns + stall_ns;
+                    return self.schedule_own(store, stall_ns, Happening::StalledTick(now));
                 }
-                let late_ns = self.rng.random_range(0..2_000_000);
-                self.schedule_own(store, TICK_MS * 1_000_000 + late_ns, Happening::Tick);
+                self.tick(store, now);
+            }
+            Happening::StalledTick(now) => {
+                self.read_time_ms(store);
+                self.tick(store, now);
             }
             Happening::Refused(gone) => {
                 if let Some(running) = self.node(store.get()).running.as_mut() {
@@ -519,6 +525,16 @@ impl World {
             Happening::DeliverSnapshot(number) => self.deliver_snapshot(number),
         }
         self.settle(store);
+    }
+
+    fn tick(&mut self, store: StoreId, now: Now) {
+        let arriving = self.arriving_at(store);
+        if let Some(running) = self.node(store.get()).running.as_mut() {
+            running.peer.note_arriving(arriving);
+            running.peer.tick(now);
+        }
+        let late_ns = self.rng.random_range(0..2_000_000);
+        self.schedule_own(store, TICK_MS * 1_000_000 + late_ns, Happening::Tick);
     }
 
     pub(super) fn deliver(

@@ -1,5 +1,7 @@
 //! Wall clocks that are wrong, in the simulated world: what becomes of the time by which keys expire.
 
+use rand::{Rng as _, SeedableRng as _};
+use rand_chacha::ChaCha8Rng;
 use tests::sim::{Options, World};
 
 const HOUR: i64 = 3_600_000;
@@ -95,6 +97,53 @@ fn every_store_sees_which_clock_is_apart() {
             assert_eq!(clock.peer.get(), other);
             assert!(clock.error_ms < 100);
             assert!(clock.ahead_ms.abs_diff(ahead_ms) <= clock.error_ms);
+        }
+    }
+}
+
+#[test]
+fn a_lock_lasts_its_time_while_threads_stall_and_leaders_change() {
+    const LOCK_MS: u64 = 2_000;
+    // Times are whole milliseconds, and so are the estimates of other clocks.
+    const ROUNDING_MS: u64 = 2;
+    for (seed, stores) in (0..12).zip([1, 3, 5].into_iter().cycle()) {
+        let mut world = World::new(Options {
+            stores,
+            ..Options::new(seed)
+        });
+        (1..=stores).for_each(|store| world.set_clock(store, 0));
+        let mut random = ChaCha8Rng::seed_from_u64(seed);
+        let (mut owners, mut taken_ms) = (0, 0);
+        while owners < 8 {
+            let store = random.random_range(1..=stores);
+            match random.random_range(0..60) {
+                0 => {
+                    world.crash(store);
+                    world.restart(store);
+                }
+                1 => world.stall_store_thread(store, 1_500),
+                2..20 => world.stall_store_thread(store, random.random_range(1..150)),
+                _ => {}
+            }
+            world.run_ms(random.random_range(1..40));
+            let (leader, sent_ms) = (world.elect(), world.true_ms());
+            if world.try_lock(leader, LOCK_MS) {
+                let lasted_ms = world.true_ms() - taken_ms;
+                assert!(
+                    lasted_ms + ROUNDING_MS >= LOCK_MS,
+                    "seed {seed}: a second owner after {lasted_ms} ms"
+                );
+                (owners, taken_ms) = (owners + 1, sent_ms);
+            }
+            let ahead_ms = world.time_ahead_ms(leader);
+            assert!(
+                ahead_ms <= ROUNDING_MS as i64,
+                "seed {seed}: {ahead_ms} ms ahead"
+            );
+            assert!(
+                owners == 0 || sent_ms < taken_ms + 10 * LOCK_MS,
+                "seed {seed}: the lock never ends"
+            );
         }
     }
 }

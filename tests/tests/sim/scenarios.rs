@@ -593,3 +593,34 @@ fn on_a_long_line_heartbeats_are_so_frequent_that_the_lease_does_not_end() {
         assert!(world.has_lease(leader));
     }
 }
+
+#[test]
+fn an_earlier_network_fault_does_not_slow_the_next_failover() {
+    // Twice the simulation's election time-out, and a second round if the first is split.
+    const FAILOVER_MS: u64 = 1_300;
+    for seed in 0..20 {
+        let mut world = World::new(Options::new(seed));
+        let leader = world.elect();
+        let others: Vec<u64> = world
+            .stores()
+            .into_iter()
+            .filter(|it| *it != leader)
+            .collect();
+        for follower in others.repeat(2) {
+            // As with TCP, all that was sent during the fault arrives at its end.
+            match seed % 2 {
+                0 => world.hold(leader, follower),
+                _ => world.hold(follower, leader),
+            }
+            world.run_ms(2_500);
+            while world.release_one() {}
+            world.heal();
+            world.run_ms(200);
+        }
+        let leader = world.elect();
+        world.isolate(leader);
+        world.run_until(FAILOVER_MS, "a successor", |world| {
+            world.leader().is_some_and(|it| it != leader)
+        });
+    }
+}
