@@ -21,7 +21,7 @@ use crate::torture::load::{Clients, Habits, Seen};
 use crate::torture::network::Network;
 use crate::torture::nodes::{FreePorts, Nodes};
 use crate::torture::stage::{Health, Setting, Stage, Terms};
-use crate::torture::workloads::{Phase, Workload, messages, queues};
+use crate::torture::workloads::{Phase, Workload, locks, messages, queues};
 use crate::torture::{check, reported, shards};
 
 /// Clients whose histories are judged, and writers of many keys beside them.
@@ -91,7 +91,7 @@ struct Totals {
     held: u64,
     off: u64,
     scripts: u64,
-    /// What the checkers of queues and messages have counted.
+    /// What the checkers of queues, messages and locks have counted.
     counts: BTreeMap<&'static str, usize>,
 }
 
@@ -170,6 +170,7 @@ fn cycle(
     let workloads = [
         queues::start_reliable(&stage)?,
         messages::start_plain(&stage),
+        locks::start(&stage)?,
     ];
     wait_for(&clients, 100, "operations before the faults");
     let mut faults = Fault::draw(random, network);
@@ -208,7 +209,7 @@ fn cycle(
 }
 
 /// For the workers and subscribers of a cycle. Faults come at any time, so its clients always hurry.
-fn stage(nodes: &Nodes, cycle: u64, sharded: bool) -> Arc<Stage> {
+pub(crate) fn stage(nodes: &Nodes, cycle: u64, sharded: bool) -> Arc<Stage> {
     let setting = Setting {
         run: cycle,
         dir: nodes.dir().to_owned(),
@@ -319,7 +320,7 @@ impl Totals {
             self.held, self.off
         );
         println!("scripts: {}", self.scripts);
-        println!("workers and subscribers: {:?}", self.counts);
+        println!("workers, subscribers and locks: {:?}", self.counts);
         println!("errors that clients saw: {:?}", self.errors);
     }
 

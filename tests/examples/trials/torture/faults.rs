@@ -151,7 +151,7 @@ impl Fault {
     }
 }
 
-const CUT: Rule = Rule {
+pub(crate) const CUT: Rule = Rule {
     cut: true,
     delay: Duration::ZERO,
     lost_permille: 0,
@@ -164,7 +164,7 @@ fn pairs(count: usize) -> impl Iterator<Item = (usize, usize)> {
 }
 
 /// Nothing passes between these and the others, in either direction.
-fn isolate(some: &[usize], count: usize, network: &Network) {
+pub(crate) fn isolate(some: &[usize], count: usize, network: &Network) {
     for &inside in some {
         for outside in (0..count).filter(|place| !some.contains(place)) {
             network.set(inside, outside, CUT);

@@ -5,8 +5,9 @@
 //! | none | Is anything acknowledged ever lost, or any history not linearizable? | [`cycles`] |
 //! | `matrix` | Does each feature with state outside the log keep its promise at each event? | [`matrix`] |
 //! | `queues` | How many jobs do many events lose? | [`endurance`] |
+//! | `outages` | How long do clients wait while a majority is healthy? | [`outages`] |
 //!
-//! All modes share [`nodes`]. [`workloads`] has the clients and checkers of the last two, and [`events`] what happens to the nodes.
+//! All modes share [`nodes`]. [`workloads`] has the clients and checkers of features outside the log, and [`events`] what happens to the nodes.
 //! With `--sharded`, each mode gets a cluster with a Region for each node, and [`shards`] moves their slots.
 
 mod accounts;
@@ -20,6 +21,7 @@ mod load;
 mod matrix;
 mod network;
 mod nodes;
+mod outages;
 mod registers;
 mod shards;
 mod stage;
@@ -47,6 +49,8 @@ enum Mode {
     Matrix(matrix::Options),
     /// Queue workers on all nodes, through many kills, stops, freezes and restarts.
     Queues(endurance::Options),
+    /// One node after the other is cut off, unheard, frozen or killed. Clients of the others must not wait for long.
+    Outages(outages::Options),
 }
 
 pub(crate) fn run(options: &Options) -> ExitCode {
@@ -56,6 +60,7 @@ pub(crate) fn run(options: &Options) -> ExitCode {
         None => cycles::run(&options.cycles, &dir),
         Some(Mode::Matrix(options)) => matrix::run(options, &dir),
         Some(Mode::Queues(options)) => endurance::run(options, &dir),
+        Some(Mode::Outages(options)) => outages::run(options, &dir),
     });
     match result {
         Ok(()) => {

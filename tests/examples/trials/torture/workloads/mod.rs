@@ -6,6 +6,7 @@
 mod backups;
 mod cache;
 mod link;
+pub(crate) mod locks;
 pub(crate) mod messages;
 mod pauses;
 pub(crate) mod queues;
@@ -47,6 +48,7 @@ pub(crate) const GROUPS: &[&[Row]] = &[
         row("pubsub", "", messages::start_pubsub),
         row("events", messages::OPTIONS, messages::start_events),
         row("tracking", "", tracking::start),
+        row("locks", "", locks::start),
     ],
     &[row("watch", "", watch::start)],
     &[row("backups", backups::OPTIONS, backups::start)],
