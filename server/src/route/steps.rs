@@ -49,16 +49,25 @@ impl Regions {
         self.step_at(region, action, 0).await
     }
 
-    /// The same for a step that may be executed twice. So it is sent again while its outcome is unknown.
+    /// The same for a step that may be executed twice. So it is sent again while its outcome is unknown, or its leader has a successor.
     pub async fn step_surely(
         &self,
         region: RegionId,
         action: Action,
     ) -> Result<StepOutcome, Failure> {
         for _ in 0..MOST_TRIES {
-            match self.step(region, action.clone()).await {
-                Err(Failure::Unknown) => {}
-                outcome => return outcome,
+            let replaced = async {
+                let target = self.target(region)?;
+                target.until_successor(target.leader()?).await;
+                Some(())
+            };
+            tokio::select! {
+                biased;
+                Some(()) = replaced => {}
+                outcome = self.step(region, action.clone()) => match outcome {
+                    Err(Failure::Unknown) => {}
+                    outcome => return outcome,
+                },
             }
         }
         Err(AGAIN)

@@ -10,11 +10,18 @@ use std::time::Duration;
 use bytes::{Buf, Bytes, BytesMut};
 use storage::ids::StoreId;
 use storage::proto::command::{RaftCmdResponse, Request};
+use tokio::time::sleep;
 
 use crate::transport::{ForwardError, ForwardResult, Transport};
 
 /// The first byte of an answer. No reply to a client begins with it: that is how an older version may refuse a question.
 const ANSWER: u8 = 1;
+
+/// How long a question without a time-out waits for a Store that gives no sign of life.
+pub const SILENCE_LIMIT: Duration = Duration::from_millis(1_100);
+
+/// Between two checks of its link after that.
+const CHECK_INTERVAL: Duration = Duration::from_millis(20);
 
 /// Why a Store has not answered.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -28,7 +35,7 @@ pub enum NoAnswer {
 /// What a Store has answered.
 pub type Answer = Result<Bytes, NoAnswer>;
 
-/// Asks these Stores at the same time. With `patience`, whoever takes longer is silent; otherwise the links decide when it is.
+/// Asks these Stores at the same time. With `patience`, whoever takes longer is silent; otherwise one that is only slow is waited for.
 pub async fn ask(
     transport: &Transport,
     stores: &[StoreId],
@@ -38,11 +45,16 @@ pub async fn ask(
     all(stores.iter().map(|store| {
         let asked = transport.forward(*store, request.clone());
         async move {
-            let result = match patience {
-                Some(patience) => tokio::time::timeout(patience, asked)
-                    .await
-                    .unwrap_or(Err(ForwardError::Unknown)),
-                None => asked.await,
+            let given_up = async {
+                sleep(patience.unwrap_or(SILENCE_LIMIT)).await;
+                while patience.is_none() && !transport.is_silent(*store) {
+                    sleep(CHECK_INTERVAL).await;
+                }
+            };
+            let result = tokio::select! {
+                biased;
+                result = asked => result,
+                () = given_up => Err(ForwardError::Unknown),
             };
             (*store, answer(result))
         }

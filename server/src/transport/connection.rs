@@ -133,6 +133,9 @@ pub(super) struct Connection {
     tick: Interval,
     last_tick: Instant,
     last_alive: Instant,
+    last_read: Instant,
+    /// The start and the end of the last time in which two pings were missing.
+    last_silence: Option<(Instant, Instant)>,
     bytes: ByteCounters,
     /// Who wants to know of pings and pongs.
     pulse: Option<Arc<Pulse>>,
@@ -174,6 +177,8 @@ impl Connection {
             tick,
             last_tick: now,
             last_alive: now,
+            last_read: now,
+            last_silence: None,
             bytes: ByteCounters::new(purpose),
             pulse: None,
         }
@@ -211,7 +216,9 @@ impl Connection {
                 }
                 Moved::Read(count) => {
                     bytes.received.increment(count as u64);
-                    self.last_alive = Instant::now();
+                    let now = Instant::now();
+                    self.last_silence = self.silence_until(now).or(self.last_silence);
+                    (self.last_alive, self.last_read) = (now, now);
                     Ok(Step::Read)
                 }
             },
@@ -231,6 +238,22 @@ impl Connection {
     /// Whether two pings in a row are missing: the peer may be frozen or cut off.
     pub(super) fn is_quiet(&self) -> bool {
         self.last_alive.elapsed() > 2 * self.liveness.ping_interval
+    }
+
+    /// At a tick of the dialer: whether its previous ping is still unanswered.
+    pub(super) fn misses_pong(&self) -> bool {
+        self.last_alive.elapsed() > self.liveness.ping_interval * 3 / 2
+    }
+
+    /// For how long nothing was read, if two pings are missing now, or were a moment ago. This process may have been the frozen one.
+    pub(super) fn recent_silence(&self) -> Duration {
+        let silence = self.silence_until(Instant::now()).or(self.last_silence);
+        let recent = silence.filter(|(_, end)| end.elapsed() < self.liveness.silence_limit);
+        recent.map_or(Duration::ZERO, |(start, end)| end - start)
+    }
+
+    fn silence_until(&self, now: Instant) -> Option<(Instant, Instant)> {
+        (now - self.last_read > 2 * self.liveness.ping_interval).then_some((self.last_read, now))
     }
 
     fn on_tick(&mut self, may_read: bool) -> Result<(), LinkError> {

@@ -7,6 +7,7 @@
 use std::collections::{HashMap, VecDeque};
 use std::rc::Rc;
 use std::sync::Arc;
+use std::sync::atomic::{AtomicBool, Ordering};
 
 use bytes::Buf;
 use metrics::Counter;
@@ -78,6 +79,7 @@ pub(super) struct ForwardLink {
     limits: ForwardLimits,
     queue: Mutex<Queue>,
     wake: Arc<Notify>,
+    is_silent: AtomicBool,
     forwarded: Counter,
 }
 
@@ -188,8 +190,13 @@ impl ForwardLink {
             limits,
             queue: Mutex::new(queue),
             wake: Arc::default(),
+            is_silent: AtomicBool::default(),
             forwarded: counters::forwarded(store),
         }
+    }
+
+    pub(super) fn is_silent(&self) -> bool {
+        self.is_silent.load(Ordering::Relaxed)
     }
 
     /// Sends a request and waits for its answer, at most about as long as the time-out.
@@ -298,8 +305,13 @@ impl ForwardLink {
         loop {
             self.fill(flights, connection);
             match connection.step(&self.wake, true).await? {
-                Step::Read => bell::together(|| receive(flights, connection))?,
+                Step::Read => {
+                    self.is_silent.store(false, Ordering::Relaxed);
+                    bell::together(|| receive(flights, connection))?;
+                }
                 Step::Tick => {
+                    self.is_silent
+                        .store(connection.misses_pong(), Ordering::Relaxed);
                     let now = Instant::now();
                     flights.expire(now);
                     self.expire_queued(now);
@@ -344,6 +356,7 @@ impl Driver for ForwardLink {
             end = self.run(&mut flights, connection) => end,
             () = context.closing() => Err(LinkError::Shutdown),
         };
+        self.is_silent.store(false, Ordering::Relaxed);
         flights.fail(connection.out.written());
         end.expect_err("a link runs until an error")
     }

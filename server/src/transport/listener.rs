@@ -206,10 +206,7 @@ impl Gate {
         }
         let on_purpose = matches!(end, LinkError::Removed | LinkError::Shutdown);
         if purpose == Purpose::Forward && is_last && !on_purpose {
-            let silent_for = match end {
-                LinkError::Silent(time) => time,
-                _ => Duration::ZERO,
-            };
+            let silent_for = connection.recent_silence();
             self.context.handler.sign(peer, Sign::Parted { silent_for });
         }
         match end {

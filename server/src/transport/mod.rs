@@ -137,7 +137,7 @@ pub enum Sign {
     Met(Option<Process>),
     /// That link has ended, and the peer has begun no other.
     Parted {
-        /// For how long nothing had arrived, if that has ended it.
+        /// For how long nothing had arrived, at its end or shortly before. Zero if no pings were missing.
         silent_for: Duration,
     },
     /// This Store begins to dial it. Unless its host refuses, it may live.
@@ -362,6 +362,12 @@ impl Transport {
     pub async fn forward_gathered(&self, to: StoreId, request: Request) -> ForwardResult {
         let links = self.links_to(to).ok_or(ForwardError::NotSent)?;
         links.forward.forward_gathered(request).await
+    }
+
+    /// Whether the link that forwards to a Store is without a sign of life since its last ping. It may break only seconds later.
+    pub fn is_silent(&self, store: StoreId) -> bool {
+        self.links_to(store)
+            .is_some_and(|links| links.forward.is_silent())
     }
 
     /// [`Self::forward`] for a client that waits: the answer may take any time.

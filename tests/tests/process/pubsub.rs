@@ -313,3 +313,21 @@ fn who_subscribes_while_a_node_is_silent_is_disconnected_when_its_process_ends()
     cluster.nodes[there].kill();
     wait_for_the_end(&mut late);
 }
+
+/// The notice of the missed messages ends with the publisher's node, so the frozen one must notice by itself.
+#[test]
+fn a_node_that_was_given_up_disconnects_its_subscribers_without_a_notice() {
+    let mut cluster = Cluster::start(&[]);
+    let here = cluster.leader(None);
+    let there = (here + 1) % 3;
+    let mut far = subscriber(&cluster.nodes[there], "c");
+    let mut publisher = cluster.nodes[here].client();
+    assert_eq!(publisher.text(&["PUBLISH", "c", "before"]), "1");
+    cluster.nodes[there].pause();
+    for message in ["unanswered", "not sent"] {
+        assert_eq!(publisher.text(&["PUBLISH", "c", message]), "0");
+    }
+    cluster.nodes[here].kill();
+    cluster.nodes[there].go_on();
+    wait_for_the_end(&mut far);
+}

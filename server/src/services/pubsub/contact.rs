@@ -25,7 +25,7 @@ use super::hearing::{Hearing, RETURN_LIMIT, Verdict};
 use super::wire;
 use crate::notify::pubsub::Said;
 use crate::services::Shared;
-use crate::store::others::{self, NoAnswer};
+use crate::store::others::{self, NoAnswer, SILENCE_LIMIT};
 use crate::transport::Sign;
 
 /// Between two attempts to tell a Store what it has missed.
@@ -33,6 +33,9 @@ const RETRY_INTERVAL: Duration = Duration::from_millis(100);
 
 /// Between two looks of a publisher that waits.
 const LOOK_INTERVAL: Duration = Duration::from_millis(2);
+
+// A Store that publishers give up must have noticed the silence itself.
+const _: () = assert!(SILENCE_LIMIT.as_millis() > RETURN_LIMIT.as_millis());
 
 /// See the module.
 #[derive(Debug, Default)]
@@ -73,9 +76,7 @@ impl Contact {
         let mut unaware = self.unaware.lock();
         unaware.retain(|store, since| {
             let is_gone = self.hearing.lock().get(store).is_some_and(Hearing::is_gone);
-            !is_gone
-                && since.elapsed() < RETURN_LIMIT + RETRY_INTERVAL
-                && self.behind.lock().contains_key(store)
+            !is_gone && since.elapsed() < SILENCE_LIMIT && self.behind.lock().contains_key(store)
         });
         !unaware.is_empty()
     }
@@ -108,6 +109,10 @@ async fn tell(shared: Arc<Shared>, store: StoreId) {
             behind.lock().remove(&store);
             return;
         };
+        if transport.is_silent(store) {
+            // Publishers would wait for it again.
+            continue;
+        }
         behind.lock().insert(store, Behind::Told);
         let told = others::ask(transport, &[store], &wire::missed(), None).await;
         let is_silent = told.contains(&(store, Err(NoAnswer::Silent)));

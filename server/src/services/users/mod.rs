@@ -3,7 +3,7 @@
 //! **A change** is made by the client's Store: it edits the newest users, and proposes the result on the condition that their version is
 //! still the same. So only hashes of passwords enter the log. It then announces the result to all other Stores.
 //!
-//! **A lease** covers the Stores that do not answer. A Store trusts its users for one second after it has asked the leader for them, and
+//! **A lease** covers the Stores that do not answer. A Store trusts its users for half a second after it has asked the leader for them, and
 //! the change waits that long. A Store without the lease asks again before it runs a data command. It fetches the users themselves, so a
 //! Store that is far behind in the log still serves its clients. The answer tells the pause, too ([`crate::store::pause`]).
 //!
@@ -22,7 +22,7 @@ use futures_util::StreamExt;
 use futures_util::stream::FuturesUnordered;
 use storage::dataset::StoredUsers;
 use storage::ids::{FIRST_REGION, RegionId, StoreId};
-use storage::level::USERS;
+use storage::level::{SHORT_USERS_LEASE, USERS};
 use storage::proto::command::{RaftCmdResponse, Request, UsersAction, UsersMessage};
 use tokio::time::{Instant, sleep, sleep_until, timeout};
 
@@ -38,10 +38,14 @@ use crate::store::{others, pause, unreadable};
 use crate::transport::ForwardReply;
 use commands::error::{CommandError, CommandResult};
 
-/// How long a Store trusts the leader's answer. All members must agree on it.
-const LEASE_NS: u64 = 1_000_000_000;
-/// How long a change waits for a silent Store: the lease, and a margin for the drift of clocks.
-const LEASE_END: Duration = Duration::from_nanos(LEASE_NS + LEASE_NS / 10);
+/// How long a Store trusts the leader's answer.
+const LEASE_NS: u64 = 500_000_000;
+/// The same on a Store whose version lacks [`SHORT_USERS_LEASE`].
+const LONG_LEASE_NS: u64 = 1_000_000_000;
+/// After the leader has not answered, commands that need none do not ask it for this long.
+const GIVEN_UP_NS: u64 = 1_000_000_000;
+/// How long a change waits for a blocked client to follow it.
+const BLOCKED_PATIENCE: Duration = Duration::from_millis(1_100);
 /// How long only the Root's leader is asked for the users, a command that needs no leader waits for them, and a change for idle connections.
 const PATIENCE: Duration = Duration::from_millis(250);
 /// Between two checks of those connections.
@@ -103,7 +107,7 @@ pub async fn try_confirm(shared: &Shared) -> bool {
     }
     let fetched = timeout(PATIENCE, fetch(shared, shared.regions.root().leader())).await;
     if fetched.is_err() {
-        given_up_until_ns.store(monotonic_ns() + LEASE_NS, Ordering::Relaxed);
+        given_up_until_ns.store(monotonic_ns() + GIVEN_UP_NS, Ordering::Relaxed);
     }
     matches!(fetched, Ok(Ok(())))
 }
@@ -278,8 +282,14 @@ pub async fn change<T>(
 /// Sends news that the leader has committed to all other Stores. When this returns, each has answered or has lost its lease.
 pub(super) async fn announce(shared: &Shared, news: &Request) {
     if let Some(transport) = shared.store.transport() {
-        let leases_end = Instant::now() + LEASE_END;
-        let answers = others::ask(transport, &transport.others(), news, Some(LEASE_END)).await;
+        let lease_ns = match shared.regions.root().level() >= SHORT_USERS_LEASE {
+            true => LEASE_NS,
+            false => LONG_LEASE_NS,
+        };
+        // With a margin for the drift of clocks.
+        let wait = Duration::from_nanos(lease_ns + lease_ns / 10);
+        let leases_end = Instant::now() + wait;
+        let answers = others::ask(transport, &transport.others(), news, Some(wait)).await;
         if answers.iter().any(|(_, answer)| answer.is_err()) {
             sleep_until(leases_end).await;
         }
@@ -292,7 +302,7 @@ async fn until_connections_follow(shared: &Shared) {
     let (version, begun) = (shared.store.users.version(), Instant::now());
     // A client that does not read its replies can stay behind for good.
     let patience = |client: &Client| match (client.blocked.is(), client.is_busy()) {
-        (true, _) => LEASE_END,
+        (true, _) => BLOCKED_PATIENCE,
         (false, false) => PATIENCE,
         (false, true) => Duration::ZERO,
     };
