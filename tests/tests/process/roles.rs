@@ -136,3 +136,25 @@ fn a_service_that_gives_no_credentials_shows_in_the_status() {
     wait_for(&server, "backup_status", "ok");
     assert!(!log_of(&server).contains("hidden-id"));
 }
+
+#[test]
+fn a_refused_token_is_sent_again_but_not_for_long() {
+    let site = site("web-identity", "");
+    let refuse_first = |mut codes: Vec<&'static str>| {
+        site.bucket.set_rule(move |request| match codes.pop() {
+            Some(code) => Reply::Refuse(400, code),
+            None if is_for_bucket(request) => Reply::Serve,
+            None => grant("web-identity", request, "id"),
+        });
+    };
+    refuse_first(Vec::new());
+    site.fill();
+    refuse_first(vec![
+        "InvalidIdentityToken",
+        "ExpiredTokenException",
+        "ThrottlingException",
+    ]);
+    site.task(&["check"]).expect("the refusals pass");
+    refuse_first(vec!["InvalidIdentityToken"; 7]);
+    site.assert_task_fails(&["check"], "InvalidIdentityToken");
+}

@@ -200,7 +200,7 @@ fn a_malformed_endpoint_of_s3_is_refused() {
 fn a_restore_outlasts_each_kind_of_passing_failure() {
     let site = Site::new();
     site.fill();
-    site.set_variables(&format!("{KEYS}AWS_TIMEOUT=1s"));
+    site.set_variables(&format!("{KEYS}AWS_TIMEOUT=1"));
     let mut of_parts = vec![
         Reply::Refuse(503, "SlowDown"),
         Reply::Refuse(429, "TooManyRequests"),
@@ -386,4 +386,57 @@ fn a_backup_under_way_outlasts_failures_and_does_not_hold_up_a_shutdown() {
     let retries = || log_of(&server).matches("Trying again").count();
     until("it tries again", || (retries() == 2).then_some(()));
     stop(&mut server);
+}
+
+#[test]
+fn one_profile_of_the_file_signs() {
+    let mut site = Site::new();
+    site.fill();
+    let profile = |name: &str, id: &str| {
+        format!(
+            "[{name}] ; a remark\r\naws_access_key_id = {id}\r\naws_secret_access_key = secret\r\n"
+        )
+    };
+    let others = profile("profile shop", "of-shop")
+        + &profile("last", "of-last")
+        + "aws_session_token = of-last\n";
+    let all = profile("default", "of-default") + &others;
+    for (lines, of_environment, expected) in [
+        (all.clone(), "", Ok("of-default")),
+        (all.clone(), "shop", Ok("of-shop")),
+        (format!("AWS_PROFILE=shop\n{all}"), "last", Ok("of-shop")),
+        (profile("only", "of-only"), "", Ok("of-only")),
+        (KEYS.to_owned(), "shop", Ok("first-id")),
+        (others, "", Err("Set AWS_PROFILE to one of: last, shop")),
+        (all.clone(), "shpo", Err("no profile shpo")),
+        (format!("{all}role_arn = arn"), "last", Err("has role_arn")),
+    ] {
+        site.set_variables(&lines);
+        site.environment
+            .push(("AWS_PROFILE", of_environment.into()));
+        site.bucket.set_rule(move |request| {
+            let has_token = !request.header("x-amz-security-token").is_empty();
+            match expected.is_ok_and(|id| request.is_signed_by(id)) && !has_token {
+                true => Reply::Serve,
+                false => Reply::Refuse(403, "AccessDenied"),
+            }
+        });
+        match expected {
+            Ok(id) => site.task(&["list"]).expect(id),
+            Err(reason) => site.assert_task_fails(&["list"], reason),
+        };
+    }
+}
+
+#[test]
+fn a_wrong_time_names_its_variable() {
+    let site = Site::new();
+    for (name, value) in [
+        ("AWS_TIMEOUT", "soon"),
+        ("AWS_TIMEOUT", "0"),
+        ("AWS_CONNECT_TIMEOUT", "30"),
+    ] {
+        site.set_variables(&format!("{KEYS}{name}={value}"));
+        site.assert_task_fails(&["list"], name);
+    }
 }

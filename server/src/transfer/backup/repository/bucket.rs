@@ -144,7 +144,10 @@ impl Bucket {
             credentials_file: backup.credentials_file.clone(),
             role,
             signer,
-            client: settings.clone().build()?,
+            client: settings
+                .clone()
+                .build()
+                .map_err(|error| variables.explain(error))?,
             settings,
             summing_client: OnceCell::new(),
             sends_checksums: Cell::new(false),

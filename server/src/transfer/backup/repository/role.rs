@@ -3,7 +3,7 @@
 //! Only the service that `backup-role` names is asked. `object_store` has these too, but it falls back from one service to the next, and
 //! panics on a token that does not fit into a header.
 
-use std::cell::RefCell;
+use std::cell::{Cell, RefCell};
 use std::fs;
 use std::sync::Arc;
 use std::time::{Duration, Instant, SystemTime};
@@ -28,6 +28,12 @@ const RENEWAL_MARGIN: Duration = Duration::from_secs(300);
 const RENEWAL_INTERVAL: Duration = Duration::from_secs(10);
 
 const REQUEST_LIMIT: Duration = Duration::from_secs(10);
+
+/// STS refuses a wrong token with these codes. But it also does while it cannot reach the identity provider, or the token's renewal is late.
+const TOKEN_REFUSALS: [&str; 2] = ["ExpiredTokenException", "InvalidIdentityToken"];
+
+/// After this many retries, a token that has never worked counts as wrong.
+const TOKEN_RETRIES: u32 = 5;
 
 /// What a service needs besides its URL. Token files are read for each request, because their owner replaces them.
 enum Service {
@@ -56,6 +62,8 @@ pub(super) struct Role {
     url: String,
     client: Client,
     grant: RefCell<Option<Grant>>,
+    /// How many more [`TOKEN_REFUSALS`] can pass. All can, once the service has given credentials.
+    token_retries: Cell<u32>,
 }
 
 impl Role {
@@ -87,6 +95,7 @@ impl Role {
             url,
             client: client.build()?,
             grant: RefCell::default(),
+            token_retries: Cell::new(TOKEN_RETRIES),
         }))
     }
 
@@ -116,10 +125,19 @@ impl Role {
     }
 
     async fn fetch(&self) -> anyhow::Result<Grant> {
-        self.ask().await.map_err(|error| {
+        let asked = self
+            .ask()
+            .await
+            .inspect(|_| self.token_retries.set(u32::MAX));
+        asked.map_err(|error| {
             let (url, cause) = (&self.url, error.root_cause());
             let text = format!("backup-role gets no credentials from {url}");
             let can_pass = match error.downcast_ref::<Refusal>() {
+                Some(refusal) if TOKEN_REFUSALS.contains(&refusal.code.as_str()) => {
+                    let left = self.token_retries.get();
+                    self.token_retries.set(left.saturating_sub(1));
+                    left > 0
+                }
                 Some(refusal) => refusal.can_pass(),
                 None => is_broken_link(&error),
             };

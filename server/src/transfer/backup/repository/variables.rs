@@ -4,7 +4,7 @@ use std::collections::BTreeMap;
 use std::fs;
 use std::time::Duration;
 
-use anyhow::{Context, ensure};
+use anyhow::{Context, anyhow, bail, ensure};
 use object_store::aws::{AmazonS3Builder, AmazonS3ConfigKey, AwsCredential};
 use object_store::{ClientConfigKey, ClientOptions, RetryConfig};
 
@@ -13,6 +13,7 @@ use super::wire::Connector;
 const KEY_ID: &str = "AWS_ACCESS_KEY_ID";
 const SECRET_KEY: &str = "AWS_SECRET_ACCESS_KEY";
 const TOKEN: &str = "AWS_SESSION_TOKEN";
+const PROFILE: &str = "AWS_PROFILE";
 
 /// How long the other side may be silent, unless `AWS_TIMEOUT` gives seconds.
 const SILENCE_LIMIT: Duration = Duration::from_secs(20);
@@ -28,16 +29,12 @@ impl Variables {
         });
         let mut variables: BTreeMap<_, _> = environment.collect();
         if !file.is_empty() {
-            let text = fs::read_to_string(file)
-                .with_context(|| format!("backup-credentials-file {file}"))?;
             // A token belongs to its key.
             variables.retain(|name, _| ![KEY_ID, SECRET_KEY, TOKEN].contains(&name.as_str()));
-            let lines = text.trim_start_matches('\u{feff}').lines();
-            for (name, value) in lines.filter_map(|line| line.split_once('=')) {
-                let name = name.trim().trim_start_matches("export ");
-                let value = value.trim().trim_matches(['"', '\'']);
-                variables.insert(name.to_ascii_uppercase(), value.to_owned());
-            }
+            let own = fs::read_to_string(file)
+                .map_err(anyhow::Error::from)
+                .and_then(|text| of_file(&text, variables.get(PROFILE)));
+            variables.extend(own.with_context(|| format!("backup-credentials-file {file}"))?);
         }
         variables.retain(|name, value| name.starts_with("AWS_") && !value.is_empty());
         Ok(Self(variables))
@@ -65,6 +62,10 @@ impl Variables {
     /// The settings of a client for this bucket. Give it credentials: without any, the library asks the machine's metadata service.
     pub(super) fn client(&self, bucket: &str) -> anyhow::Result<AmazonS3Builder> {
         ensure!(is_word(bucket), "{bucket:?} is no name of a bucket");
+        ensure!(
+            self.timeout() != Some(Duration::ZERO),
+            "AWS_TIMEOUT must be at least 1 second"
+        );
         // Time limits are left to `wire`, and retries to `retry`.
         let options = ClientOptions::new().with_timeout_disabled();
         let mut builder = AmazonS3Builder::new()
@@ -104,11 +105,73 @@ impl Variables {
         Ok(builder.with_bucket_name(bucket))
     }
 
-    /// `AWS_TIMEOUT` in the form `90s`. The library takes other forms, as a limit for a whole request.
+    /// Names the variable in an error of the library, which quotes only its value.
+    pub(super) fn explain(&self, error: object_store::Error) -> anyhow::Error {
+        let text = error.to_string();
+        let is_quoted = |(_, value): &(&String, &String)| text.contains(&format!("\"{value}\""));
+        let names: Vec<_> = self
+            .0
+            .iter()
+            .filter(is_quoted)
+            .map(|(name, _)| name.as_str())
+            .collect();
+        match names.is_empty() {
+            true => error.into(),
+            false => anyhow!("{} is malformed: {text}", names.join(" or ")),
+        }
+    }
+
+    /// `AWS_TIMEOUT` in the form `90` or `90s`. The library takes other forms, as a limit for a whole request.
     fn timeout(&self) -> Option<Duration> {
-        let seconds: u32 = self.get("AWS_TIMEOUT")?.strip_suffix('s')?.parse().ok()?;
+        let text = self.get("AWS_TIMEOUT")?;
+        let seconds: u32 = text.strip_suffix('s').unwrap_or(text).parse().ok()?;
         Some(Duration::from_secs(seconds.into()))
     }
+}
+
+/// The lines above a file's first `[profile]`, and those of one profile. `AWS_PROFILE` in the file comes before `of_environment`.
+fn of_file(
+    text: &str,
+    of_environment: Option<&String>,
+) -> anyhow::Result<BTreeMap<String, String>> {
+    let (mut common, mut profiles) = (BTreeMap::new(), BTreeMap::new());
+    let mut section = &mut common;
+    for line in text.trim_start_matches('\u{feff}').lines().map(str::trim) {
+        if let Some(header) = line.strip_prefix('[') {
+            let (name, _) = header
+                .split_once(']')
+                .context("a profile's name lacks its ]")?;
+            let name = name.trim().trim_start_matches("profile ").trim();
+            section = profiles.entry(name).or_default();
+        } else if let Some((name, value)) = line.split_once('=') {
+            let name = name.trim().trim_start_matches("export ");
+            let value = value.trim().trim_matches(['"', '\'']);
+            section.insert(name.to_ascii_uppercase(), value.to_owned());
+        }
+    }
+    let names: Vec<_> = profiles.keys().copied().collect();
+    let wanted = common
+        .get(PROFILE)
+        .or(of_environment)
+        .filter(|name| !name.is_empty());
+    let name = match (wanted, &names[..]) {
+        (_, []) => return Ok(common),
+        (Some(wanted), _) => wanted.as_str(),
+        (None, [only]) => only,
+        (None, _) => "default",
+    };
+    let Some(profile) = profiles.remove(name) else {
+        bail!(
+            "it has no profile {name}. Set AWS_PROFILE to one of: {}",
+            names.join(", ")
+        );
+    };
+    ensure!(
+        !profile.contains_key("ROLE_ARN"),
+        "the profile {name} has role_arn, which is not supported. Choose a profile with its own keys, or set backup-role"
+    );
+    common.extend(profile);
+    Ok(common)
 }
 
 /// The library panics on what does not fit into a request.

@@ -45,15 +45,17 @@ impl Refusal {
 
     /// Whether the same request may succeed later.
     pub(super) fn can_pass(&self) -> bool {
-        const CODES: [&str; 9] = [
+        const CODES: [&str; 11] = [
             "BadDigest",
             "ExpiredToken",
             "IDPCommunicationError",
             "IncompleteBody",
             "KMS.ThrottlingException",
             "OperationAborted",
+            "RequestLimitExceeded",
             "RequestTimeout",
             "Throttling",
+            "ThrottlingException",
             "TokenRefreshRequired",
         ];
         matches!(self.status.as_u16(), 408 | 429 | 500 | 502..)
