@@ -13,6 +13,9 @@ use crate::services::Shared;
 
 pub(crate) use super::functions::replace as replace_functions;
 
+/// How many nodes are asked where another one is. If none tells, that one stays at the address where it has answered.
+const MAX_WITNESSES: usize = 3;
+
 /// The server is no node of a Redis Cluster.
 #[derive(Debug, thiserror::Error)]
 #[error("the server is no node of a Redis Cluster")]
@@ -28,13 +31,10 @@ pub(crate) struct Survey {
 
 /// Looks at the cluster that the node at `address` belongs to.
 pub(crate) fn survey(shared: &Shared, address: Address) -> anyhow::Result<Survey> {
-    let listed = listed(shared, &[address])?;
-    let (mut nodes, mut sources) = (Vec::new(), Vec::new());
-    for node in listed.all().filter(|it| !it.slots.is_empty()) {
-        let mut source = Source::of_cluster(shared, &node.address);
-        nodes.push(source.nodes()?.own);
-        sources.push(source);
-    }
+    let listed = with_own_address(shared, listed(shared, &[address])?);
+    let mut sources = reach_masters(shared, &listed);
+    let nodes = sources.iter_mut().map(|it| Ok(it.nodes()?.own));
+    let nodes = nodes.collect::<anyhow::Result<Vec<_>>>()?;
     let with_replicas = |master: &Node| {
         let replicas = listed
             .all()
@@ -43,13 +43,42 @@ pub(crate) fn survey(shared: &Shared, address: Address) -> anyhow::Result<Survey
         Master {
             region: 0,
             slots: master.slots.ranges(),
-            nodes: all.map(|it| it.address.clone()).collect(),
+            nodes: all.flat_map(Node::addresses).cloned().collect(),
         }
     };
     Ok(Survey {
         masters: masters(&nodes)?.into_iter().map(with_replicas).collect(),
         functions: functions(&mut sources)?,
     })
+}
+
+/// Where [`survey`] finds the masters, in the order of their slots.
+pub(crate) fn addresses_of_masters(shared: &Shared, listed: Nodes) -> Vec<Address> {
+    let sources = reach_masters(shared, &with_own_address(shared, listed)).into_iter();
+    sources.map(|it| it.address).collect()
+}
+
+/// In the order of their slots.
+fn reach_masters<'a>(shared: &'a Shared, listed: &Nodes) -> Vec<Source<'a>> {
+    let mut masters: Vec<_> = listed.all().filter(|it| !it.slots.is_empty()).collect();
+    masters.sort_by_key(|it| it.slots.iter().next());
+    masters
+        .iter()
+        .map(|it| Source::of_node(shared, it))
+        .collect()
+}
+
+/// Asks the others where the node is that has answered. The operator may have named a load balancer, which leads to any node.
+fn with_own_address(shared: &Shared, mut listed: Nodes) -> Nodes {
+    let witnesses = listed.others.iter().filter(|it| !it.has_failed);
+    let found = witnesses.take(MAX_WITNESSES).find_map(|witness| {
+        let others = Source::of_node(shared, witness).nodes().ok()?.others;
+        others.into_iter().find(|it| it.id == listed.own.id)
+    });
+    if let Some(found) = found {
+        (listed.own.address, listed.own.by_name) = (found.address, found.by_name);
+    }
+    listed
 }
 
 /// The nodes as the first of `seeds` lists them that answers.

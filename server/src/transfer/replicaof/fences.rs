@@ -57,13 +57,11 @@ impl<'a> Fences<'a> {
             let linked = masters.iter().map(|(_, link)| address_of(link));
             let first = masters.iter().flat_map(|(master, _)| master.nodes.clone());
             let listed = cluster::listed(shared, &linked.chain(first).collect::<Vec<_>>())?;
-            servers.extend(listed.all().map(|node| {
-                Server::new(
-                    Source::of_cluster(shared, &node.address),
-                    None,
-                    node.has_failed,
-                )
-            }));
+            servers.extend(
+                listed
+                    .all()
+                    .map(|node| Server::new(Source::of_node(shared, node), None, node.has_failed)),
+            );
             &TooFewReplicas
         } else {
             let source = Source::plain(shared, address_of(primary));

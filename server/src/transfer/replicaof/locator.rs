@@ -13,7 +13,7 @@ use storage::proto::store::Primary;
 use storage::shard::Slots;
 
 use super::Stuck;
-use super::nodes::Nodes;
+use super::nodes::{Node, Nodes};
 use super::source::Source;
 use super::steps::Steps;
 use crate::services::Shared;
@@ -96,7 +96,7 @@ impl<'a> Locator<'a> {
             match self.master_by(&seed, &mut silent) {
                 Ok(nodes) => {
                     nodes.own.check_slots(&self.slots).map_err(Stuck::at)?;
-                    self.prefer(nodes.all().map(|it| &it.address));
+                    self.prefer(nodes.all().flat_map(Node::addresses));
                     return Ok(nodes.own.address);
                 }
                 Err(error) => drop(first_error.get_or_insert(error)),
@@ -114,7 +114,14 @@ impl<'a> Locator<'a> {
             .context("the master has no slots")?;
         let mut nodes = self.ask(seed, silent)?;
         if let Some(owner) = nodes.others.iter().find(|it| it.slots.has(first)) {
-            nodes = self.ask(&owner.address.clone(), silent)?;
+            let by_name = owner
+                .by_name
+                .as_ref()
+                .and_then(|it| self.ask(it, silent).ok());
+            nodes = match by_name.filter(|it| it.own.id == owner.id) {
+                Some(nodes) => nodes,
+                None => self.ask(&owner.address, silent)?,
+            };
         }
         ensure!(
             nodes.own.slots.has(first),
@@ -126,7 +133,12 @@ impl<'a> Locator<'a> {
 
     /// A node that is `silent` is not waited for twice.
     fn ask(&mut self, address: &Address, silent: &mut Vec<Address>) -> anyhow::Result<Nodes> {
-        ensure!(!silent.contains(address), "the master does not answer");
+        ensure!(
+            !silent.contains(address),
+            "{} {} does not answer",
+            address.host,
+            address.port
+        );
         let known = self.asked.take().filter(|it| it.address == *address);
         let source = known.unwrap_or_else(|| Source::of_cluster(self.shared, address));
         let nodes = self.asked.insert(source).nodes();

@@ -43,7 +43,8 @@ pub(super) fn connect<'a>(
     timeout: Duration,
     is_wanted: &'a (dyn Fn() -> bool + Sync),
 ) -> anyhow::Result<Outbound<'a>> {
-    let mut server = begin(shared, address, timeout, is_wanted).context("cannot connect")?;
+    let mut server = begin(shared, address, timeout, is_wanted)
+        .with_context(|| format!("cannot connect to {} {}", address.0, address.1))?;
     match server
         .reply()
         .with_context(|| format!("no answer ({TLS_ADVICE})"))?

@@ -1,4 +1,6 @@
 //! One reply to CLUSTER NODES. A node is right about itself; what it tells of the others may be old.
+//!
+//! Addresses are the exception. After a restart at a new IP address, a node goes on naming its old one, and only the others know better.
 
 use anyhow::{Context, ensure};
 use storage::proto::shard::{Address, SlotRange};
@@ -8,8 +10,10 @@ use storage::shard::Slots;
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(crate) struct Node {
     pub(super) id: String,
-    /// Where clients reach it.
-    pub(crate) address: Address,
+    /// Where the others reach it. For the node that has answered, where it was asked.
+    pub(super) address: Address,
+    /// The same by its announced host name, which may be a mere label.
+    pub(super) by_name: Option<Address>,
     /// The id of its master, if it is a replica.
     pub(super) master: Option<String>,
     /// A majority of the masters takes it for dead.
@@ -39,10 +43,7 @@ impl Nodes {
             let mut node = node(&words).context("the reply to CLUSTER NODES is not understood")?;
             node.has_failed = has("fail");
             if has("myself") {
-                // A node that has met no other does not know its address.
-                if node.address.host.is_empty() {
-                    node.address = asked.clone();
-                }
+                (node.address, node.by_name) = (asked.clone(), None);
                 own = Some(node);
             } else if !has("noaddr") && !has("handshake") {
                 others.push(node);
@@ -59,6 +60,11 @@ impl Nodes {
 }
 
 impl Node {
+    /// Where it may be. The name comes first, because a certificate is made out to it.
+    pub(super) fn addresses(&self) -> impl Iterator<Item = &Address> {
+        self.by_name.iter().chain([&self.address])
+    }
+
     /// An error unless it has exactly these slots, and keeps them.
     pub(super) fn check_slots(&self, expected: &Slots) -> anyhow::Result<()> {
         let (Address { host, port }, slots) = (&self.address, &self.slots);
@@ -81,15 +87,19 @@ fn node(words: &[&str]) -> Option<Node> {
     };
     let mut parts = address.split(',');
     let (ip, port) = parts.next()?.split('@').next()?.rsplit_once(':')?;
-    // A certificate is made out to the name.
-    let host = parts.next().filter(|it| !it.is_empty()).unwrap_or(ip);
+    let port = port.parse::<u16>().ok()?.into();
+    let at = |host: &str| Address {
+        host: host.to_owned(),
+        port,
+    };
     let (open, owned): (Vec<&str>, _) = slots.iter().partition(|it| it.starts_with('['));
     Some(Node {
         id: (*id).to_owned(),
-        address: Address {
-            host: host.to_owned(),
-            port: port.parse::<u16>().ok()?.into(),
-        },
+        address: at(ip),
+        by_name: parts
+            .next()
+            .filter(|name| !name.is_empty() && *name != ip)
+            .map(at),
         master: (*master != "-").then(|| (*master).to_owned()),
         has_failed: false,
         slots: owned.into_iter().map(range).collect::<Option<_>>()?,
@@ -108,8 +118,8 @@ mod tests {
     use super::*;
 
     #[test]
-    fn names_win_over_addresses_and_nodes_without_one_are_left_out() {
-        let text = "a :7000@17000 myself,master - 0 0 1 connected 0-99 200 [100-<-b]\n\
+    fn names_come_before_addresses_and_nodes_without_one_are_left_out() {
+        let text = "a 10.0.0.1:7000@17000,redis-a myself,master - 0 0 1 connected 0-99 200 [100-<-b]\n\
                     b ::1:7001@17001,,shard-id=s master,fail? - 0 0 2 connected 100-199\n\
                     c 10.0.0.3:7002@17002,redis-c slave,fail b 0 0 2 disconnected\n\
                     d :0@0 master,noaddr - 0 0 0 disconnected\n";
@@ -119,14 +129,21 @@ mod tests {
         };
         let nodes = Nodes::parse(text, &asked).expect("a reply");
         let told = nodes.all().map(|it| {
-            let Address { host, port } = &it.address;
+            let addresses: Vec<_> = it
+                .addresses()
+                .map(|at| format!("{} {}", at.host, at.port))
+                .collect();
             let flags = (it.master.is_some(), it.has_failed, it.moves_slots);
-            (format!("{host} {port}"), it.slots.len(), flags)
+            (addresses.join(", "), it.slots.len(), flags)
         });
         let expected = [
             ("door 1".to_owned(), 101, (false, false, true)),
             ("::1 7001".to_owned(), 100, (false, false, false)),
-            ("redis-c 7002".to_owned(), 0, (true, true, false)),
+            (
+                "redis-c 7002, 10.0.0.3 7002".to_owned(),
+                0,
+                (true, true, false),
+            ),
         ];
         assert_eq!(told.collect::<Vec<_>>(), expected);
         for wrong in ["a b", "a :1@2 myself - 0 0 1 connected 0-16384", ""] {

@@ -9,7 +9,7 @@ use storage::proto::shard::Address;
 use storage::{level, rdb};
 
 use super::login;
-use super::nodes::Nodes;
+use super::nodes::{Node, Nodes};
 use crate::os::outbound::Outbound;
 use crate::services::Shared;
 
@@ -84,6 +84,17 @@ impl<'a> Source<'a> {
             reply_limit: NODE_REPLY_LIMIT,
             ..Self::plain(shared, address.clone())
         }
+    }
+
+    /// At its host name if that leads to this node, or else at its IP address.
+    pub(super) fn of_node(shared: &'a Shared, node: &Node) -> Self {
+        if let Some(address) = &node.by_name {
+            let mut source = Self::of_cluster(shared, address);
+            if source.nodes().is_ok_and(|it| it.own.id == node.id) {
+                return source;
+            }
+        }
+        Self::of_cluster(shared, &node.address)
     }
 
     pub(super) fn standing(&mut self) -> anyhow::Result<Standing> {

@@ -241,3 +241,26 @@ fn a_source_that_lacks_slots_changes_nothing() {
     begin_copy(&mut client, &source[0]);
     assert!(say(&mut client, "SET a 1").contains("READONLY"));
 }
+
+#[test]
+fn stale_own_addresses_and_names_that_do_not_resolve_are_passed_over() {
+    let (source, (_cluster, mut client)) = (source(), sharded(&[]));
+    // No resolver is asked about a name with an empty label.
+    for node in &source {
+        let lines = &mut node.state().cluster_nodes;
+        *lines = lines
+            .replace(&format!("127.0.0.1:{}@", node.port), "old..address:1@")
+            .replace("@1 ", "@1,a..label ");
+    }
+    // It plays a load balancer that has led to the first master once, and has no data.
+    let balancer = Primary::start();
+    balancer
+        .state()
+        .cluster_nodes
+        .clone_from(&source[0].state().cluster_nodes);
+    follow(&mut client, &balancer);
+    source[1].write("INCR b");
+    assert_eq!(say(&mut client, "RAFT.SWITCH TIMEOUT 60000"), "OK");
+    assert_eq!(client.lines(&["MGET", "a", "b"]), ["0", "1"]);
+    assert_eq!(fences(&source), [(false, FENCED); 3]);
+}

@@ -12,6 +12,7 @@ use storage::rdb::{self, PayloadError};
 use super::Check;
 use super::connection::{Answer, Info, Unanswered, part, shown};
 use super::report::listed;
+use crate::transfer::replicaof::cluster::addresses_of_masters;
 use crate::transfer::replicaof::nodes::Nodes;
 use crate::transfer::replicaof::own_capability;
 use commands::error::{CommandError, CommandResult};
@@ -90,10 +91,7 @@ pub(super) fn masters(check: &mut Check<'_>, address: &Address) -> Vec<Address> 
         .is_sharded()
         .then(|| nodes(check, address));
     let nodes = nodes.and_then(Result::ok);
-    let mut masters: Vec<_> = nodes.iter().flat_map(Nodes::all).collect();
-    masters.retain(|it| !it.slots.is_empty());
-    masters.sort_by_key(|it| it.slots.iter().next());
-    masters.iter().map(|it| it.address.clone()).collect()
+    nodes.map_or_else(Vec::new, |nodes| addresses_of_masters(check.shared, nodes))
 }
 
 fn nodes(check: &mut Check<'_>, address: &Address) -> Answer<Nodes> {
