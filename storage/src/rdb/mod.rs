@@ -12,7 +12,7 @@ use std::fmt;
 use crc::{CRC_64_REDIS, Crc, Table};
 
 use crate::dataset::Object;
-use crate::level::{Level, NEWER_PAYLOADS, REDIS_8};
+use crate::level::{FUTURE_PAYLOADS, Level, NEWER_PAYLOADS, REDIS_8};
 use crate::types::codec::{self, COMMON, VALKEY_VERSION, string};
 use crate::types::read_valkey_hash;
 use crate::types::stream::{self, StreamRef};
@@ -24,8 +24,10 @@ static CRC64: Crc<u64, Table<16>> = Crc::<u64, Table<16>>::new(&CRC_64_REDIS);
 
 /// The newest version that every release reads, that of Redis 7.4 and 8.0.
 const VERSION_MAX: u16 = 12;
-/// The newest version of Redis that is read, that of Redis 8.8.
+/// The newest version of Redis whose types are all known, that of Redis 8.8.
 const REDIS_VERSION_MAX: u16 = 14;
+/// Newer versions are read up to this one, as far as their types are known: Redis and Valkey give each new encoding a new type.
+const FUTURE_VERSION_MAX: u16 = 999;
 
 const FOOTER_BYTES: usize = 10;
 const CHECKSUM_BYTES: usize = 8;
@@ -33,7 +35,7 @@ const CHECKSUM_BYTES: usize = 8;
 /// Why a payload is refused. The texts are Redis's replies.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum PayloadError {
-    /// The version is newer than any known, the checksum does not match, or it is no payload at all.
+    /// The version is not read, the checksum does not match, or it is no payload at all.
     VersionOrChecksum,
     /// Version and checksum are right, but the value does not decode.
     Format,
@@ -137,15 +139,28 @@ pub fn restore(payload: &[u8], level: Level) -> Result<Value, PayloadError> {
     let (version, mut input) = check(payload, level).ok_or(PayloadError::VersionOrChecksum)?;
     let &kind = input.split_off_first().ok_or(PayloadError::Format)?;
     let value = match (version, kind) {
-        (VALKEY_VERSION, codec::VALKEY_HASH) => read_valkey_hash(&mut input).map(Value::Hash),
+        (VALKEY_VERSION.., codec::VALKEY_HASH) => read_valkey_hash(&mut input).map(Value::Hash),
+        // Valkey gives the further numbers to other types than Redis does.
+        _ if version > VALKEY_VERSION && kind > codec::VALKEY_HASH => None,
         _ => Value::read(kind, input, level).filter(|value| !value.is_vacant()),
     };
     value.ok_or(PayloadError::Format)
 }
 
+/// Whether a payload comes from a server that may have types which are not known here.
+pub fn is_of_future_version(payload: &[u8]) -> bool {
+    check(payload, FUTURE_PAYLOADS).is_some_and(|(version, _)| is_future(version))
+}
+
+fn is_future(version: u16) -> bool {
+    version > REDIS_VERSION_MAX && version != VALKEY_VERSION
+}
+
 fn is_known(version: u16, level: Level) -> bool {
-    version <= VERSION_MAX
-        || level >= NEWER_PAYLOADS && (version <= REDIS_VERSION_MAX || version == VALKEY_VERSION)
+    match is_future(version) {
+        true => level >= FUTURE_PAYLOADS && version <= FUTURE_VERSION_MAX,
+        false => level >= NEWER_PAYLOADS || version <= VERSION_MAX,
+    }
 }
 
 /// The version, and type and value, of a payload whose version is known and whose checksum matches.
@@ -321,8 +336,25 @@ mod tests {
             Ok(Value::String(b"value".to_vec()))
         );
         assert_eq!(
-            restore(&with_footer(b"\x00\x05value", 15), NEWEST),
+            restore(&with_footer(b"\x00\x05value", 1000), NEWEST),
             Err(PayloadError::VersionOrChecksum)
+        );
+        for version in [15, 81] {
+            let future = with_footer(b"\x00\x05value", version);
+            assert_eq!(
+                restore(&future, FUTURE_PAYLOADS),
+                Ok(Value::String(b"value".to_vec()))
+            );
+            assert_eq!(
+                restore(&future, Level(14)),
+                Err(PayloadError::VersionOrChecksum)
+            );
+        }
+        let hash_of_redis = b"\x18\0\0\0\0\0\0\0\0\x01\0\x01f\x01v";
+        assert!(restore(&with_footer(hash_of_redis, 15), NEWEST).is_ok());
+        assert_eq!(
+            restore(&with_footer(hash_of_redis, 81), NEWEST),
+            Err(PayloadError::Format)
         );
         let bad_bodies: [&[u8]; 9] = [
             b"",

@@ -330,19 +330,24 @@ fn bloom_filters_of_both_servers_have_a_place_here() {
 }
 
 #[test]
-fn a_newer_format_is_an_obstacle() {
-    let version = 99_u16.to_le_bytes();
-    let payload = [
-        &version[..],
-        &storage::rdb::checksum(&version).to_le_bytes(),
-    ]
-    .concat();
-    let source = Imitation::start(vec![("FUNCTION DUMP", bulk(payload))]);
+fn a_newer_format_is_a_warning_and_a_foreign_one_an_obstacle() {
     let (server, _dir) = start(&[]);
-    assert_has(
-        &check(&server, source.port, "0"),
-        &["OBSTACLE version: Redis 8.8.0 has a data format"],
-    );
+    for (version, finding) in [
+        (
+            15_u16,
+            "warning version: Redis 8.8.0 has a newer data format",
+        ),
+        (1000, "OBSTACLE version: Redis 8.8.0 has a data format"),
+    ] {
+        let version = version.to_le_bytes();
+        let payload = [
+            &version[..],
+            &storage::rdb::checksum(&version).to_le_bytes(),
+        ]
+        .concat();
+        let source = Imitation::start(vec![("FUNCTION DUMP", bulk(payload))]);
+        assert_has(&check(&server, source.port, "0"), &[finding]);
+    }
 }
 
 #[test]

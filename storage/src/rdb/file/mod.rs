@@ -18,7 +18,8 @@
 //! | 254 | the database of the keys that follow, as a length |
 //! | 255 | the end |
 //!
-//! [`FileReader`] reads versions 1 to 14 as a stream: only one value, or one slice of a large collection, is in memory at a time.
+//! [`FileReader`] reads a file as a stream: only one value, or one slice of a large collection, is in memory at a time. It reads a version
+//! above 14, or above 80 of Valkey, until it meets an opcode that these lack.
 //! [`FileWriter`] writes version 10, which every server from 7.0 on reads, unless fields of hashes expire: see [`Dialect`](super::Dialect).
 
 mod head;

@@ -7,19 +7,22 @@ use super::{FileError, layout};
 use crate::dataset::{Object, slot_of};
 use crate::ids::SLOT_COUNT;
 use crate::level::NEWEST;
-use crate::rdb::{CRC64, Dialect, PayloadError, REDIS_VERSION_MAX, VERSION_MAX, Value};
-use crate::types::codec::{self, module, string};
+use crate::rdb::{CRC64, Dialect, FUTURE_VERSION_MAX, PayloadError, VERSION_MAX, Value, is_future};
+use crate::types::codec::{self, VALKEY_VERSION, module, string};
 use crate::types::stream::rdb as stream;
 use crate::types::{Kind, ModuleType, read_valkey_hash};
 
 /// From this version on a checksum stands at the end.
 const CHECKSUM_SINCE: u16 = 5;
 
-/// The version of Valkey 9, and that of Redis which is like it but for hashes with fields that expire.
-const VALKEY: (&[u8], u16) = (b"080", 11);
+/// The version of Redis that is like Valkey's, but for hashes with fields that expire.
+const LIKE_VALKEY: u16 = 11;
 
 /// The type of the arrays of Redis 8.8.
 const ARRAY: u8 = 28;
+
+/// The opcode with which Redis 8.10 lists the fields that hashes share.
+const HASH_TEMPLATE: u8 = 242;
 
 /// No encoding of a collection without elements is longer.
 const VACANT_MAX_BYTES: usize = 32;
@@ -169,7 +172,7 @@ impl FileKey {
     }
 }
 
-/// Reads a file of Redis up to version 14, or of Valkey, key by key.
+/// Reads a file of Redis or of Valkey, key by key.
 pub struct FileReader<R> {
     source: Source<R>,
     version: u16,
@@ -303,7 +306,8 @@ impl<R: BufRead> FileReader<R> {
                     layout::skip_array(&mut self.source)?;
                     FilePart::Unreadable(key, "an array of Redis 8.8".to_owned())
                 }
-                kind => self.key_part(kind, facts)?,
+                kind if self.knows(kind) => self.key_part(kind, facts)?,
+                kind => return Err(self.unknown(kind)),
             };
             return Ok(Some(part));
         }
@@ -343,13 +347,31 @@ impl<R: BufRead> FileReader<R> {
         Ok(())
     }
 
+    fn knows(&self, kind: u8) -> bool {
+        // Valkey gives the numbers after that of its hash to other types than Redis does.
+        let is_of_valkey_only = self.version > VALKEY_VERSION && kind > codec::VALKEY_HASH;
+        (layout::is_known(kind) || layout::unsupported(kind).is_some())
+            && kind != layout::VALKEY_HASH
+            && !is_of_valkey_only
+    }
+
+    /// It cannot be skipped, because nothing tells where it ends.
+    fn unknown(&self, kind: u8) -> FileError {
+        let version = self.version;
+        self.source.format(match kind {
+            _ if !is_future(version) => format!("an unknown type, {kind}"),
+            HASH_TEMPLATE if !self.is_of_valkey => {
+                "the hash templates of Redis 8.10 cannot be read. Store the hashes whose OBJECT ENCODING begins with \"template\" as \
+                 plain ones"
+                    .to_owned()
+            }
+            _ => format!("an unknown type, {kind}, of the newer RDB version {version}. {AS_COMMANDS}"),
+        })
+    }
+
     fn key_part(&mut self, kind: u8, facts: KeyFacts) -> Result<FilePart, FileError> {
-        let unsupported = layout::unsupported(kind);
-        if !layout::is_known(kind) && unsupported.is_none() {
-            return Err(self.source.format(format!("an unknown type, {kind}")));
-        }
         let key = self.source.text()?;
-        if let Some(what) = unsupported {
+        if let Some(what) = layout::unsupported(kind) {
             return Err(FileError::Unsupported { key, what });
         }
         let value = layout::copy(kind, &mut self.source)?;
@@ -380,7 +402,11 @@ impl<R: BufRead> FileReader<R> {
             frequency: facts.frequency,
             is_first: true,
             is_last: true,
-            version: self.version,
+            version: if self.is_of_valkey {
+                LIKE_VALKEY
+            } else {
+                self.version
+            },
             encoded: Vec::new(),
         };
         let key = self.with_value(key, value);
@@ -444,31 +470,23 @@ fn foreign(module_type: ModuleType) -> Option<String> {
     Some(what)
 }
 
-/// The version of Redis that a file's values are read by, and whether Valkey has written them.
+/// The version of a file, and whether it is in Valkey's own format.
 fn version(header: &[u8]) -> Result<(u16, bool), String> {
-    if let Some(digits) = header.strip_prefix(super::VALKEY_MAGIC) {
-        return match digits == VALKEY.0 {
-            true => Ok((VALKEY.1, true)),
-            false => Err(format!(
-                "this is an RDB file of a Valkey that is newer than 9.1, version {}, which cannot be read. {AS_COMMANDS}",
-                digits.escape_ascii()
-            )),
-        };
-    }
     if header.starts_with(b"*") || header.starts_with(b"#TS:") {
         return Err(APPEND_ONLY.to_owned());
     }
-    let Some(digits) = header.strip_prefix(super::MAGIC) else {
-        return Err("this is no RDB file".to_owned());
+    let (digits, versions) = match header.strip_prefix(super::VALKEY_MAGIC) {
+        Some(digits) => (Some(digits), VALKEY_VERSION..=FUTURE_VERSION_MAX),
+        None => (header.strip_prefix(super::MAGIC), 1..=VALKEY_VERSION - 1),
     };
-    let version = std::str::from_utf8(digits).ok();
-    let version = version.and_then(|digits| digits.parse::<u16>().ok());
-    let version = version.filter(|version| (1..=REDIS_VERSION_MAX).contains(version));
-    let version = version.ok_or_else(|| {
-        let digits = digits.escape_ascii();
-        format!(
-            "the file has RDB version {digits}; 1 to {REDIS_VERSION_MAX} can be read. {AS_COMMANDS}"
-        )
-    })?;
-    Ok((version, false))
+    let digits = digits
+        .ok_or("this is no RDB file")?
+        .escape_ascii()
+        .to_string();
+    match digits.parse() {
+        Ok(version) if versions.contains(&version) => Ok((version, version >= VALKEY_VERSION)),
+        _ => Err(format!(
+            "the file has RDB version {digits}, which cannot be read. {AS_COMMANDS}"
+        )),
+    }
 }

@@ -101,9 +101,9 @@ fn damage_is_found() {
     }
     for (head, what) in [
         ("REDIS0000", "version 0000"),
-        ("REDIS0015", "version 0015"),
+        ("REDIS0080", "version 0080"),
         ("REDISabcd", "version abcd"),
-        ("VALKEY090", "newer than 9.1"),
+        ("VALKEY011", "version 011"),
         ("*2\r\n$6\r\nSELECT", "append-only"),
         ("some text", "no RDB file"),
     ] {
@@ -254,6 +254,32 @@ fn a_key_of_a_module_is_told_with_its_name() {
         (&key[..], what.as_str()),
         (&b"k"[..], "a value of the module RN5JOONRf")
     );
+}
+
+#[test]
+fn a_newer_version_loads_unless_it_has_a_newer_type() {
+    let file =
+        |head: &str, kind: u8| [head.as_bytes(), &[kind], b"\x01k\x01v\xff", &[0; 8]].concat();
+    for head in ["REDIS0015", "REDIS0017", "VALKEY081"] {
+        let file = file(head, 0);
+        let mut reader = FileReader::new(&file[..]).unwrap();
+        let Some(FilePart::Key(key)) = reader.next_part().unwrap() else {
+            panic!("{head} has a key");
+        };
+        // An import needs no level for it.
+        let restored = crate::rdb::restore(&key.payload(), crate::level::FIRST);
+        assert_eq!(restored, Ok(Value::String(b"v".to_vec())));
+        assert!(reader.next_part().unwrap().is_none());
+    }
+    for (head, kind, what) in [
+        ("REDIS0015", 242, "hash templates"),
+        ("REDIS0016", 33, "33, of the newer RDB version 16"),
+        ("REDIS0016", 200, "200, of the newer RDB version 16"),
+        ("VALKEY081", 24, "24, of the newer RDB version 81"),
+    ] {
+        let error = read_all(&file(head, kind)).err().unwrap().to_string();
+        assert!(error.contains(what), "{error}");
+    }
 }
 
 #[test]

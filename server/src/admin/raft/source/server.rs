@@ -64,17 +64,15 @@ pub(super) fn version(check: &mut Check<'_>) -> Answer<()> {
             "the data format of {product} is not known, because {why}"
         ))
     })?;
-    let read = rdb::restore_functions(payload.as_bytes().unwrap_or_default(), level::NEWEST);
-    let text = format!("{product} has a data format that TinyKV cannot read");
+    let payload = payload.as_bytes().unwrap_or_default();
+    let read = rdb::restore_functions(payload, level::NEWEST);
     match read {
-        Err(PayloadError::VersionOrChecksum) if info.get("valkey_version").is_some() => {
-            check.report.warning(
-                text,
-                "Try REPLICAOF: it asks Valkey for the format of 9.0, and stops if the data does not fit that.",
-            );
-        }
+        _ if rdb::is_of_future_version(payload) => check.report.warning(
+            format!("{product} has a newer data format than TinyKV knows"),
+            "Try REPLICAOF. It copies the types that exist here, and stops at a newer one, such as a hash with a template.",
+        ),
         Err(PayloadError::VersionOrChecksum) => check.report.obstacle(
-            text,
+ format!("{product} has a data format that TinyKV cannot read"),
             "Upgrade TinyKV. Or stop the writers, have the source write commands (CONFIG SET aof-use-rdb-preamble no, then \
              BGREWRITEAOF), and import its appendonlydir.",
         ),
