@@ -12,6 +12,7 @@ use tokio::sync::watch;
 
 use super::log::Log;
 use super::profile::Profile;
+use super::selector::Selector;
 use super::users::Users;
 use commands::docs;
 
@@ -32,6 +33,7 @@ pub struct Directory {
 impl Directory {
     /// The `configured` users count until there are replicated ones.
     pub fn new(configured: Users, commands: impl IntoIterator<Item = Profile>) -> Self {
+        warn_of_unknown_names(&Users::default(), &configured);
         let commands = commands
             .into_iter()
             .map(|command| (command.spec.name, command));
@@ -47,6 +49,7 @@ impl Directory {
         self.newest.send_if_modified(|known| {
             let is_newer = users.version() > known.version();
             if is_newer {
+                warn_of_unknown_names(known, &users);
                 self.version.store(users.version(), Ordering::Release);
                 *known = users;
             }
@@ -86,5 +89,24 @@ impl Directory {
         let is_known = |it: &&Profile| docs::level_of(it.spec.name) <= Some(level.max(SAFEGUARDS));
         let subcommand = args.get(..2).and_then(find).filter(is_known);
         Some(subcommand.unwrap_or(command))
+    }
+}
+
+/// A mistyped name leaves a command allowed, so the log tells of each user whose rules have changed.
+fn warn_of_unknown_names(before: &Users, after: &Users) {
+    for user in after.iter() {
+        let selectors = user.selectors();
+        let names: Vec<_> = selectors.iter().flat_map(Selector::unknown_names).collect();
+        if !names.is_empty()
+            && before
+                .get(user.name())
+                .is_none_or(|old| old.selectors() != selectors)
+        {
+            tracing::warn!(
+                "the rules of user {} forbid what does not exist here: {}. They are kept, but check their spelling",
+                user.name().escape_ascii(),
+                names.join(", ")
+            );
+        }
     }
 }

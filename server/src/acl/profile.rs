@@ -2,7 +2,7 @@
 
 use std::ops::Range;
 
-use storage::level::{Level, MODULES, SAFEGUARDS, USERS};
+use storage::level::{Level, MODULES, SAFEGUARDS, UNKNOWN_DENIALS, USERS};
 
 use commands::docs::{self, CATEGORIES};
 use commands::key_specs::Place;
@@ -139,6 +139,25 @@ pub(super) fn category_bit(name: &str) -> Option<u32> {
 /// Whether a rule may name this command or `container|subcommand`.
 pub(super) fn is_command(name: &str) -> bool {
     docs::of(name).is_some() || is_among(&ELSEWHERE, name) || is_among(&OF_VALKEY, name)
+}
+
+/// Whether this names no category or command here, but could on another server.
+pub(super) fn may_exist_elsewhere(name: &str) -> bool {
+    let is_word = |word: &str| {
+        let fits = |byte: u8| byte.is_ascii_alphanumeric() || b"._-".contains(&byte);
+        !word.is_empty() && word.bytes().all(fits)
+    };
+    match (name.strip_prefix('@'), name.split_once('|')) {
+        _ if is_command(name) => false,
+        (Some(category), _) => is_word(category) && category_bit(name).is_none(),
+        (None, None) => is_word(name),
+        // A wrong subcommand is a mistake, as in Redis. But a rule that was stored before its command came must stay readable.
+        (None, Some((command, subcommand))) => {
+            is_word(command)
+                && is_word(subcommand)
+                && (!is_command(command) || level_of_rule(command) > UNKNOWN_DENIALS)
+        }
+    }
 }
 
 /// The level from which all members can read a rule about this category, command or `command|first-argument`.

@@ -1,7 +1,7 @@
 //! A selector: commands, keys, channels and databases that may be used together. A request must fit one selector of its user as a whole.
 
 use storage::ids::DbIndex;
-use storage::level::{Level, SAFEGUARDS, USERS};
+use storage::level::{Level, SAFEGUARDS, UNKNOWN_DENIALS, USERS};
 
 use super::databases::Databases;
 use super::error::{Denial, Mistake};
@@ -29,6 +29,8 @@ enum Target {
     Command,
     /// A subcommand, or the first argument of a plain command. In lower case.
     FirstArgument(String),
+    /// A command or category that does not exist here. The rule is kept for a version that has it, and for the way back to Redis.
+    Unknown,
 }
 
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -43,6 +45,7 @@ impl CommandRule {
     fn parse(allows: bool, text: &str) -> Result<Self, Mistake> {
         let (name, target) = match text.rsplit_once('|') {
             _ if has_spaces(text.as_bytes()) => return Err(Mistake::UnknownName),
+            _ if !allows && profile::may_exist_elsewhere(text) => (text, Target::Unknown),
             None if profile::is_command(text) => (text, Target::Command),
             None => (
                 text,
@@ -70,6 +73,7 @@ impl CommandRule {
         match &self.target {
             Target::Category(bit) => command.categories & bit != 0,
             Target::Command => self.name == command.command,
+            Target::Unknown => false,
             Target::FirstArgument(first) => {
                 self.name == command.command
                     && args
@@ -283,8 +287,20 @@ impl Selector {
         };
         self.commands
             .iter()
-            .map(|rule| profile::level_of_rule(&rule.full_name()))
+            .map(|rule| match rule.target {
+                Target::Unknown => UNKNOWN_DENIALS,
+                _ => profile::level_of_rule(&rule.full_name()),
+            })
             .fold(least, Ord::max)
+    }
+
+    /// The commands and categories that it forbids, and that do not exist.
+    pub(super) fn unknown_names(&self) -> impl Iterator<Item = &str> {
+        let unknown = self
+            .commands
+            .iter()
+            .filter(|rule| rule.target == Target::Unknown);
+        unknown.map(|rule| rule.name.as_str())
     }
 
     /// The rules about commands.
