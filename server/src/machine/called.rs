@@ -5,7 +5,7 @@ use std::ops::AddAssign;
 use std::sync::Arc;
 use std::time::Duration;
 
-use lua::Ending;
+use lua::{Ending, LogLevel};
 use parking_lot::Mutex;
 use smallvec::SmallVec;
 use storage::ids::DbIndex;
@@ -15,6 +15,9 @@ use crate::notify::monitor::{Monitors, Origin};
 
 /// Refusals of one run that reach ACL LOG. Further ones are dropped.
 const MAX_DENIED: usize = 128;
+
+/// The memory for the lines of `redis.log` that one run holds back. Beyond it they are written at once, and a further run repeats them.
+const MAX_HELD_LOG_BYTES: usize = 256 << 10;
 
 /// Counters of one command.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
@@ -57,6 +60,9 @@ pub struct Called {
     script: Vec<Vec<u8>>,
     /// For ACL LOG.
     denied: Vec<Refusal>,
+    /// The lines of `redis.log`, which are written if the run counts.
+    held_log: Vec<(LogLevel, Vec<u8>)>,
+    held_log_bytes: usize,
 }
 
 /// A command that monitors will see, if the run of the script counts.
@@ -120,6 +126,22 @@ impl Called {
         }
     }
 
+    /// Holds a line of `redis.log` back, because this run may be given up and begun again.
+    pub(super) fn hold_log(&mut self, level: LogLevel, text: &[u8]) {
+        self.held_log.push((level, text.to_vec()));
+        self.held_log_bytes += size_of::<(LogLevel, Vec<u8>)>() + text.len();
+        if self.held_log_bytes > MAX_HELD_LOG_BYTES {
+            self.write_held_log();
+        }
+    }
+
+    /// The run counts, or was killed.
+    pub(super) fn write_held_log(&mut self) {
+        for (level, text) in self.held_log.drain(..) {
+            write_log(level, &text);
+        }
+    }
+
     /// The script has ended with this reply. If that is the error of one of its commands, it is counted by who gets it.
     pub(super) fn end(&mut self, ending: Ending, reply: &[u8]) {
         let is_of_command = Ending::Failed {
@@ -151,6 +173,17 @@ impl Called {
     }
 }
 
+/// Writes a line of `redis.log`.
+pub(super) fn write_log(level: LogLevel, text: &[u8]) {
+    let text = String::from_utf8_lossy(text);
+    match level {
+        LogLevel::Debug => tracing::trace!("a script says: {text}"),
+        LogLevel::Verbose => tracing::debug!("a script says: {text}"),
+        LogLevel::Notice => tracing::info!("a script says: {text}"),
+        LogLevel::Warning => tracing::warn!("a script says: {text}"),
+    }
+}
+
 /// What all scripts have called on this Store, since its start or since CONFIG RESETSTAT.
 #[derive(Debug, Default)]
 pub struct AllCalled {
@@ -171,7 +204,8 @@ impl AllCalled {
     }
 
     /// Adds what a script has called.
-    pub fn add(&self, called: Called, log: &Log) {
+    pub fn add(&self, mut called: Called, log: &Log) {
+        called.write_held_log();
         for refusal in called.denied {
             // The client may be connected to another Store.
             log.add(refusal, String::new());

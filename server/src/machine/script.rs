@@ -22,7 +22,7 @@ use storage::random;
 use storage::skew::ClockSkew;
 
 use super::call::{ApplyContext, Call, Ran, ReadEffects};
-use super::called::Called;
+use super::called::{Called, write_log};
 use super::caller::Caller;
 use super::long_run::LongRun;
 use super::notices::Notice;
@@ -372,16 +372,6 @@ fn write_error(error: CommandError, out: &mut Writer<'_>) -> storage::Result<()>
     }
 }
 
-fn log(level: LogLevel, text: &[u8]) {
-    let text = String::from_utf8_lossy(text);
-    match level {
-        LogLevel::Debug => tracing::trace!("a script says: {text}"),
-        LogLevel::Verbose => tracing::debug!("a script says: {text}"),
-        LogLevel::Notice => tracing::info!("a script says: {text}"),
-        LogLevel::Warning => tracing::warn!("a script says: {text}"),
-    }
-}
-
 /// A run that may only read.
 struct Reading<'v, 'm> {
     running: Running,
@@ -439,7 +429,7 @@ impl Host for Reading<'_, '_> {
     }
 
     fn log(&mut self, level: LogLevel, text: &[u8]) {
-        log(level, text);
+        self.running.called.hold_log(level, text);
     }
 
     fn acl_check(&mut self, args: &[&[u8]]) -> Option<bool> {
@@ -540,6 +530,7 @@ pub(super) fn read(
         }
         (Ending::Stopped, Some(why)) => why,
         (Ending::Stopped, None) => {
+            called.write_held_log();
             write_killed(program, out);
             effects.was_killed = true;
             Ok(Ran::Answered)
@@ -611,7 +602,7 @@ impl Host for Applying<'_, '_> {
     }
 
     fn log(&mut self, level: LogLevel, text: &[u8]) {
-        log(level, text);
+        write_log(level, text);
     }
 
     fn acl_check(&mut self, args: &[&[u8]]) -> Option<bool> {

@@ -77,3 +77,24 @@ fn a_node_that_is_down_is_told_of_once_for_each_cause() {
         assert!(!all.contains(sign), "{all}");
     }
 }
+
+#[test]
+fn a_script_that_is_begun_twice_logs_once() {
+    let dir = tempfile::tempdir().expect("a directory");
+    let log = dir.path().join("log");
+    let options = ["--logfile", log.to_str().expect("UTF-8")];
+    let server = Server::start(&dir.path().join("data"), &options);
+    let mut client = server.client();
+    for rest in [
+        "return 1",
+        "redis.call('set', 'k', 1)",
+        "for i = 1, 1e6 do end",
+        "error('x')",
+    ] {
+        let script = format!("redis.log(redis.LOG_WARNING, ARGV[1]) {rest}");
+        for run in 1..=2 {
+            client.call(&["EVAL", &script, "0", rest]).expect("a reply");
+            assert_eq!(lines(&log, rest).len(), run, "{rest}");
+        }
+    }
+}
