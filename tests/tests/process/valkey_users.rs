@@ -122,3 +122,33 @@ fn a_rule_that_is_not_understood_is_refused() {
         assert!(told.contains("users.acl:1"), "{rule}: {told}");
     }
 }
+
+#[test]
+fn rules_that_forbid_what_does_not_exist_are_kept() {
+    const RULES: &str = "+@all -vadd -@search -ft.config|set -get";
+    let dir = tempfile::tempdir().expect("a directory");
+    let [file, log] = ["users.acl", "log"].map(|name| dir.path().join(name).display().to_string());
+    std::fs::write(&file, format!("user shop on nopass ~* {RULES}\n")).expect("written");
+    let mut cluster = Cluster::start(&["--aclfile", &file, "--logfile", &log]);
+    until("the change is made", || {
+        (say(&mut cluster.nodes[0].client(), "ACL SETUSER shop -flushal") == "OK").then_some(())
+    });
+    let node = &mut cluster.nodes[1];
+    node.kill();
+    node.start_again();
+    node.wait_until_it_answers();
+    until("the node has the stored rules", || {
+        let users = node.client().lines(&["ACL", "LIST"]).concat();
+        users.ends_with(&format!("{RULES} -flushal")).then_some(())
+    });
+    expect(&mut node.client(), "ACL DRYRUN shop SET k 1", "OK");
+    expect(
+        &mut node.client(),
+        "ACL DRYRUN shop GET k",
+        "no permissions",
+    );
+    let log = std::fs::read_to_string(log).expect("a log");
+    for names in ["vadd, @search, ft.config|set.", "ft.config|set, flushal."] {
+        assert!(log.contains(names), "{log}");
+    }
+}
