@@ -25,6 +25,9 @@ pub fn find(name: &str, words: &[String]) -> Option<Verdict> {
             false => Verdict::Refused(advice),
         });
     }
+    if loads_built_in_module(&name, words) {
+        return Some(Verdict::Ignored);
+    }
     let refused = REFUSED.iter().find(|(prefix, _)| name.starts_with(prefix));
     let is_known = || IGNORED.contains(&name.as_str()) || inert::lookup(&name).is_some();
     refused
@@ -34,6 +37,9 @@ pub fn find(name: &str, words: &[String]) -> Option<Verdict> {
 
 /// Why what a line asks for does not hold here; none when it asks for nothing that somebody would miss.
 pub fn unmet(name: &str, words: &[String]) -> Option<&'static str> {
+    if loads_built_in_module(name, words) {
+        return Some("JSON and Bloom filters are built in, and take no arguments");
+    }
     let value = words.join(" ");
     let found = UNMET.iter().find(|(names, ..)| {
         let mut names = names.iter();
@@ -41,6 +47,13 @@ pub fn unmet(name: &str, words: &[String]) -> Option<&'static str> {
     });
     let (_, harmless, reason) = found?;
     (!harmless.contains(&value.to_ascii_lowercase().as_str())).then_some(*reason)
+}
+
+/// Goes by the name of the file, such as `rejson.so`, `libjson.so`, `redisbloom.so` or `libvalkey_bloom.so`.
+fn loads_built_in_module(name: &str, words: &[String]) -> bool {
+    let file = words.first().and_then(|path| path.rsplit('/').next());
+    let file = file.unwrap_or_default().to_ascii_lowercase();
+    name.eq_ignore_ascii_case("loadmodule") && (file.contains("json") || file.contains("bloom"))
 }
 
 /// What to do instead of a value that CONFIG SET refuses.
@@ -242,7 +255,7 @@ const REFUSED: &[(&str, &str)] = &[
     ),
     (
         "loadmodule",
-        "TinyKV cannot load Redis modules; remove this line",
+        "TinyKV cannot load Redis modules, and only JSON and Bloom filters are built in; remove this line",
     ),
     (
         "replica-announce-",

@@ -3,7 +3,8 @@
 use storage::level::{Level, OBSERVERS, PLACEMENT, SHARDING};
 
 use super::directives::Directive;
-use super::fields::{bool_of, int_of, text_of};
+use super::fields::{bool_of, int_of};
+use super::kind::Kind;
 use super::settings::Settings;
 
 /// Each Region costs threads, files and heartbeats on every Store.
@@ -11,6 +12,9 @@ const MAX_REGIONS_PER_NODE: u32 = 64;
 
 /// More copies make writes slower, and hardly safer.
 const MAX_REPLICAS: u64 = 9;
+
+/// Every report of a Store has its zone. A longer name is refused.
+const MAX_ZONE_BYTES: usize = 255;
 
 /// The level that the cluster needs before one of these directives can be its setting.
 pub fn level_of(name: &str) -> Option<Level> {
@@ -82,7 +86,7 @@ pub const ROWS: &[Directive] = &[
     Directive::new(
         "zone",
         "\"\"",
-        text_of!(zone, "name"),
+        Kind::Text { form: "name", get: |s| s.zone.clone(), set: set_zone },
         "With `shard-replicas`: the name of a group of nodes that may fail together, such as a rack or an availability zone. The copies \
          of a Region are spread over the zones. Empty means that this node shares its zone with no other.",
     )
@@ -98,6 +102,16 @@ pub const ROWS: &[Directive] = &[
     .cluster_wide()
     .own(),
 ];
+
+fn set_zone(settings: &mut Settings, name: &str) -> Result<(), String> {
+    if name.len() > MAX_ZONE_BYTES || name.contains(char::is_control) {
+        return Err(format!(
+            "give a name of at most {MAX_ZONE_BYTES} bytes, without control characters"
+        ));
+    }
+    name.clone_into(&mut settings.zone);
+    Ok(())
+}
 
 impl Settings {
     /// `regions-per-node`, with 0 resolved for this machine.

@@ -587,3 +587,29 @@ fn rewrite_keeps_permissions() {
         0o600
     );
 }
+
+#[test]
+fn only_modules_that_are_built_in_may_be_named() {
+    for module in [
+        "/opt/lib/rejson.so",
+        "libjson.so",
+        "./redisbloom.so ERROR_RATE 0.1",
+        "libvalkey_bloom.so",
+    ] {
+        let (_dir, path) = file(&format!("loadmodule {module}\n"));
+        let notices = configured(&[&path]).notices().concat();
+        assert!(notices.contains("are built in"), "{module}: {notices}");
+    }
+    for module in ["redisearch.so", "/opt/json/redistimeseries.so"] {
+        assert!(refusal(&["--loadmodule", module]).contains("cannot load"));
+    }
+}
+
+#[test]
+fn a_zone_fits_into_a_line() {
+    let config = configured(&["--zone", "rack 7, Zürich"]);
+    for wrong in ["a\nb", "\x1b[31m", &"z".repeat(256)] {
+        config.set(&[("zone", wrong)]).expect_err(wrong);
+    }
+    assert_eq!(value(&config, "zone"), "rack 7, Zürich");
+}
