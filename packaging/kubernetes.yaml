@@ -32,6 +32,8 @@ metadata:
   name: tinykv
 spec:
   maxUnavailable: 1
+  # Otherwise two pods that crash would block every drain, and the upgrade that mends them.
+  unhealthyPodEvictionPolicy: AlwaysAllow
   selector:
     matchLabels:
       app.kubernetes.io/name: tinykv
@@ -62,7 +64,7 @@ kind: StatefulSet
 metadata:
   name: tinykv
 spec:
-  # At least as many as TINYKV_HOSTS names. After kubectl scale, write the new number here: kubectl apply scales too.
+  # At least as many as TINYKV_HOSTS names. Change it with kubernetes-scale, and then write it here: kubectl apply scales too.
   replicas: 3
   serviceName: tinykv-nodes
   # No node is ready before a majority runs.
@@ -80,8 +82,8 @@ spec:
     spec:
       serviceAccountName: tinykv
       enableServiceLinks: false
-      # A year. After a scale-down, a pod must run until the other nodes have its data. Other stops take a minute at most.
-      terminationGracePeriodSeconds: 31536000
+      # Keep it far below a node pool's limit for drains. Karpenter ignores the disruption budget for a pod whose period does not fit.
+      terminationGracePeriodSeconds: 300
       securityContext:
         runAsNonRoot: true
         runAsUser: 999

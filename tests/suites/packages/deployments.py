@@ -84,6 +84,9 @@ class Kubernetes(Deployment):
         assert self.set["podManagementPolicy"] == "Parallel"
         # Only the disruption budget stops one pod at a time, and only a required rule keeps pods apart after a drain.
         assert self.set["updateStrategy"]["type"] == "OnDelete" and specs["PodDisruptionBudget", "tinykv"]["maxUnavailable"] == 1
+        assert specs["PodDisruptionBudget", "tinykv"]["unhealthyPodEvictionPolicy"] == "AlwaysAllow"
+        # Karpenter ignores the budget if this does not fit into its limit for a drain.
+        assert self.pod["terminationGracePeriodSeconds"] <= 600
         [apart] = self.pod["affinity"]["podAntiAffinity"]["requiredDuringSchedulingIgnoredDuringExecution"]
         assert apart == {"topologyKey": "kubernetes.io/hostname", "labelSelector": self.set["selector"]}
         account, binding = self.pod["serviceAccountName"], documents["RoleBinding", "tinykv"]

@@ -55,9 +55,13 @@ class Container:
     def variables(self) -> dict[str, str]:
         return dict(line.split("=", 1) for line in IMAGE["Env"]) | self.environment
 
+    def entrance(self) -> list[str]:
+        """The words before a command that is to run in the container."""
+        variables = [f"{name}={value}" for name, value in self.variables().items()]
+        return ["nsenter", f"--target={self.pid}", "--mount", "--net", "--pid", *self.launcher(), "env", "-i", *variables]
+
     def execute(self, command: list[str]) -> bool:
-        enter = ["nsenter", f"--target={self.pid}", "--mount", "--net", "--pid"]
-        return subprocess.run([*enter, *self.launcher(), *command], env=self.variables(), capture_output=True, check=False).returncode == 0
+        return subprocess.run([*self.entrance(), *command], capture_output=True, check=False).returncode == 0
 
 
 class Engine:

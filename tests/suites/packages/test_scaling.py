@@ -1,4 +1,4 @@
-"""kubectl scale adds and removes nodes. Nothing else removes one."""
+"""kubernetes-scale and kubectl scale add and remove nodes. Nothing else removes one."""
 
 import re
 import secrets
@@ -9,7 +9,8 @@ import pytest
 
 from cluster import Cluster, has_voters, raft_field
 from deployments import FixedKubernetes, Kubernetes, ask
-from engine import Container, Engine
+from engine import PATIENCE_S, Container, Engine
+from kubectl import Kubectl
 
 PLACED = ["--sharding", "yes", "--shard-replicas", "3", "--regions-per-node", "2"]
 # The writes go to this many sets, so that every Region has some.
@@ -89,6 +90,31 @@ def test_it_grows_and_shrinks_under_writes(engine: Engine, options: list[str], m
     assert cluster.ids()[:fewest] == ids[:fewest] and cluster.ids()[fewest] not in ids
     assert cluster.refusals == []
     cluster.check_data()
+
+
+def test_the_script_needs_no_grace_period(engine: Engine) -> None:
+    cluster = StatefulSet(engine, 5, PLACED)
+    for number in range(SETS):
+        assert ask(cluster.nodes[0], "SET", number, secrets.token_hex(100_000)) == "OK"
+    kubectl = Kubectl(engine.folder / "kubectl", cluster.nodes)
+    with kubectl.scaling(2) as script:
+        assert script.wait(PATIENCE_S) == 1
+    cluster.limit_copying(20_000)
+    with kubectl.scaling(3):
+        engine.until("a removal takes long", lambda: "UNCERTAIN" in kubectl.log.read_text())
+    assert kubectl.history() == [5]
+    cluster.limit_copying(0)
+    with kubectl.scaling(3) as script:
+        while len(cluster.nodes) > 3:
+            engine.until("a pod is surplus", lambda: kubectl.history()[-1] < len(cluster.nodes))
+            engine.stop(cluster.nodes.pop(), signal.SIGKILL)
+            assert f"addr=tinykv-{len(cluster.nodes)}." not in ask(cluster.nodes[0], "INFO", "raft")
+        assert script.wait(PATIENCE_S) == 0
+    cluster.await_voters()
+    cluster.check_data()
+    with kubectl.scaling(6) as script:
+        assert script.wait(PATIENCE_S) == 0
+    assert kubectl.history() == [5, 4, 3, 6]
 
 
 def test_restarts_and_too_few_replicas_remove_no_node(engine: Engine) -> None:
