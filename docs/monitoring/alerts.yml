@@ -2,9 +2,16 @@
 groups:
   - name: tinykv
     rules:
-      # It finds TinyKV's targets by their metrics of the last day, so it ends after a node has been down for a day.
+      # The first two find TinyKV's jobs by their metrics of the last day, so they end after all nodes have been down for a day.
+      - alert: TinyKVClusterDown
+        expr: (count by (job) (tinykv_uptime_seconds) or 0 * count by (job) (last_over_time(tinykv_uptime_seconds[1d]))) == 0
+        for: 1m
+        labels: {severity: critical}
+        annotations:
+          summary: "No node of {{ $labels.job }} answers."
+          description: Start the nodes. In Kubernetes, check that the pods exist and have machines.
       - alert: TinyKVNodeDown
-        expr: (up and on (job, instance) last_over_time(tinykv_uptime_seconds[1d])) == 0
+        expr: (up and on (job) last_over_time(tinykv_uptime_seconds[1d])) == 0
         for: 1m
         labels: {severity: critical}
         annotations:

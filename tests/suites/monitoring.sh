@@ -43,6 +43,7 @@ scrape_configs:
   - job_name: tinykv
     static_configs: [{targets: ["127.0.0.1:${ports[3]}", "127.0.0.1:${ports[4]}", "127.0.0.1:${ports[5]}"]}]
 END
+promtool test rules "$ROOT/tests/suites/monitoring/pods.yml"
 promtool check config "$WORK/prometheus.yml"
 prometheus --config.file "$WORK/prometheus.yml" --storage.tsdb.path "$WORK/prometheus" \
     --web.listen-address "127.0.0.1:${ports[6]}" >"$WORK/prometheus.log" 2>&1 &
