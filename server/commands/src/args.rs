@@ -92,7 +92,7 @@ impl<'a> Args<'a> {
 }
 
 /// Whether an argument is one of these words, whatever its case.
-pub(super) fn is_one_of(arg: &[u8], words: &[&str]) -> bool {
+pub fn is_one_of(arg: &[u8], words: &[&str]) -> bool {
     let is = |word: &&str| arg.eq_ignore_ascii_case(word.as_bytes());
     words.iter().any(is)
 }

@@ -1,5 +1,11 @@
 //! Glob patterns of KEYS, SCAN and CONFIG GET: `*`, `?`, `[a-z]`, `[^x]`, `\x`.
 
+use super::budget::Budget;
+use super::error::{CommandError, CommandResult};
+
+/// The most bytes between a star and the next. They may be compared at every position of a text.
+const MAX_RUN_BYTES: usize = 4096;
+
 /// Stars that may be open at once. Redis gives up at a depth of 1000 of its recursion; going back to the last star only
 /// (the earlier ones never need to move) makes the time at most quadratic, and no memory is used.
 struct Resume {
@@ -7,7 +13,29 @@ struct Resume {
     text: usize,
 }
 
-/// The same, whatever the case of both.
+/// Refuses a pattern that may take very long on a long text.
+pub fn check(pattern: &[u8], budget: Budget) -> CommandResult {
+    if pattern.len() <= MAX_RUN_BYTES || !budget.is_limited() {
+        return Ok(());
+    }
+    let (mut at, mut run) = (0, None);
+    while let Some(byte) = pattern.get(at) {
+        at = match byte {
+            b'*' => *run.insert(at + 1),
+            b'[' => class(pattern, at + 1, 0).1,
+            b'\\' => at + 2,
+            _ => at + 1,
+        };
+        if run.is_some_and(|start| at - start > MAX_RUN_BYTES) {
+            return Err(CommandError::reply(format!(
+                "ERR the pattern would take too long: use at most {MAX_RUN_BYTES} bytes behind each *"
+            )));
+        }
+    }
+    Ok(())
+}
+
+/// As [`matches()`], whatever the case of both.
 pub fn matches_in_any_case(pattern: &[u8], text: &[u8]) -> bool {
     matches(&pattern.to_ascii_lowercase(), &text.to_ascii_lowercase())
 }
@@ -58,14 +86,17 @@ pub fn matches(pattern: &[u8], text: &[u8]) -> bool {
 fn one(pattern: &[u8], at: usize, byte: u8) -> Option<usize> {
     match *pattern.get(at)? {
         b'?' => Some(at + 1),
-        b'[' => class(pattern, at + 1, byte),
+        b'[' => {
+            let (is_in, next) = class(pattern, at + 1, byte);
+            is_in.then_some(next)
+        }
         b'\\' if at + 1 < pattern.len() => (pattern.get(at + 1) == Some(&byte)).then_some(at + 2),
         literal => (literal == byte).then_some(at + 1),
     }
 }
 
-/// The same for a class whose first byte is at `at`. A class that is not closed ends with the pattern.
-fn class(pattern: &[u8], mut at: usize, byte: u8) -> Option<usize> {
+/// Whether the class that begins at `at` has `byte`, and where the next item begins. A class that is not closed ends with the pattern.
+fn class(pattern: &[u8], mut at: usize, byte: u8) -> (bool, usize) {
     let negated = pattern.get(at) == Some(&b'^');
     at += usize::from(negated);
     let mut found = false;
@@ -90,7 +121,7 @@ fn class(pattern: &[u8], mut at: usize, byte: u8) -> Option<usize> {
             }
         }
     }
-    (found != negated).then_some(at)
+    (found != negated, at)
 }
 
 #[cfg(test)]

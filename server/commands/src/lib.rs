@@ -5,6 +5,7 @@
 //! not leave a change behind.
 
 pub mod args;
+pub mod budget;
 pub mod context;
 pub mod cost;
 pub mod databases;

@@ -3,6 +3,7 @@
 use resp::{Mark, Writer};
 use storage::dataset::Object;
 
+use super::budget::Budget;
 use super::error::{CommandError, CommandResult};
 
 /// Drawing at least one in so many of a large collection's elements, it is quicker to go through all of them than to draw
@@ -13,8 +14,11 @@ const WALK_FROM_ONE_IN: usize = 3;
 /// or its client is disconnected.
 pub(crate) const MAX_REPLY_BYTES: usize = 512 << 20;
 
+/// What an empty element takes in a reply.
+const LEAST_ELEMENT_BYTES: usize = b"$0\r\n\r\n".len();
+
 /// Elements that are at least as many bytes as that.
-const MAX_REPEATED: usize = MAX_REPLY_BYTES / b"$0\r\n\r\n".len();
+const MAX_REPEATED: usize = MAX_REPLY_BYTES / LEAST_ELEMENT_BYTES;
 
 /// What a count argument of such a command asks for.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -50,20 +54,21 @@ impl Draw {
     }
 
     /// [`Self::Repeated`] more often than one command may be answered is refused.
-    pub fn check(self) -> CommandResult {
+    pub fn check(self, budget: Budget) -> CommandResult {
         match self {
             Self::Repeated(count) if count > MAX_REPEATED => Err(CommandError::REPLY_TOO_LONG),
-            _ => Ok(()),
+            Self::Repeated(count) => budget.check(count * LEAST_ELEMENT_BYTES),
+            Self::Different(_) => Ok(()),
         }
     }
 }
 
 /// Refuses to go on with a reply of elements drawn with repetition that is already too long.
-pub fn check_reply(out: &Writer<'_>, start: Mark) -> CommandResult {
+pub fn check_reply(budget: Budget, out: &Writer<'_>, start: Mark) -> CommandResult {
     if out.since(start).len() > MAX_REPLY_BYTES {
         return Err(CommandError::REPLY_TOO_LONG);
     }
-    Ok(())
+    budget.check_reply(out, start)
 }
 
 /// True if `count` different ones of `len` elements are to be found by [`pick`] rather than drawn one by one.
@@ -109,9 +114,10 @@ mod tests {
             Draw::new(i64::MIN).expect_err("too small").to_string(),
             "ERR value is out of range, value must between -9223372036854775807 and 9223372036854775807"
         );
-        assert!(Draw::Repeated(MAX_REPEATED).check().is_ok());
-        assert!(Draw::Repeated(MAX_REPEATED + 1).check().is_err());
-        assert!(Draw::Different(usize::MAX).check().is_ok());
+        let any = Budget::new(usize::MAX);
+        assert!(Draw::Repeated(MAX_REPEATED).check(any).is_ok());
+        assert!(Draw::Repeated(MAX_REPEATED + 1).check(any).is_err());
+        assert!(Draw::Different(usize::MAX).check(any).is_ok());
     }
 
     #[test]

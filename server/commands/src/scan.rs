@@ -3,6 +3,7 @@
 use storage::level::{Level, READS_OF_7_4, REDIS_8};
 
 use super::args::Args;
+use super::budget::Budget;
 use super::context::ReadContext;
 use super::error::{CommandError, CommandResult};
 use super::glob;
@@ -100,6 +101,7 @@ impl<'a> Options<'a> {
             _ => &[],
         };
         let options = Self::take(args, words)?;
+        glob::check(options.pattern.unwrap_or_default(), Budget::of(&ctx.view))?;
         if is_newer && args.flag("NOVALUES") {
             return Err(CommandError::NOVALUES_OUTSIDE_HSCAN);
         }

@@ -9,7 +9,7 @@ use std::ffi::c_void;
 use std::ops::Range;
 use std::ptr::{NonNull, null_mut};
 
-/// What a script may use. A script that needs more gets Lua's error `not enough memory`, on every replica alike.
+/// What a script may use, unless its host allows less. A script that needs more gets Lua's error `not enough memory`, on every replica alike.
 const LIMIT: usize = 256 << 20;
 
 /// A run that used more than this gives the rest back to the system.
@@ -40,6 +40,8 @@ pub(crate) struct Image {
 struct Header {
     /// What the functions that Lua calls need to know about the run.
     context: *mut c_void,
+    /// The host allows this many bytes less than [`LIMIT`].
+    withheld: usize,
     /// What lies behind was never handed out.
     end: usize,
     /// For each class of sizes the offset of the first free block, or 0. Each free block begins with the offset of the next.
@@ -47,6 +49,9 @@ struct Header {
 }
 
 const HEADER_SIZE: usize = size_of::<Header>().next_multiple_of(LINE);
+
+// Addresses decide the order of `pairs`, so the first block must stay where it is.
+const _: () = assert!(HEADER_SIZE == 576);
 
 /// Where an arena has its header.
 pub(crate) const HEADER: Range<usize> = 0..HEADER_SIZE;
@@ -93,9 +98,10 @@ impl Arena {
         self.0.as_ptr().cast()
     }
 
-    pub(crate) fn set_context(&mut self, context: *mut c_void) {
+    pub(crate) fn set_context(&mut self, context: *mut c_void, max_bytes: usize) {
         // SAFETY: the header is always there.
-        unsafe { (*self.header()).context = context }
+        let header = unsafe { &mut *self.header() };
+        (header.context, header.withheld) = (context, LIMIT.saturating_sub(max_bytes));
     }
 
     pub(crate) fn content(&self) -> &[u8] {
@@ -273,7 +279,7 @@ pub(crate) unsafe extern "C-unwind" fn allocate(
             if header.free[list] != 0 {
                 to = start.add(header.free[list]);
                 header.free[list] = *to.cast();
-            } else if header.end + size <= LIMIT {
+            } else if header.end + size <= LIMIT - header.withheld {
                 to = start.add(header.end);
                 header.end += size;
             } else {

@@ -104,6 +104,11 @@ pub trait Host {
         0
     }
 
+    /// The most bytes for the script's values, and for its reply. They never get more than 256 MB and 512 MB.
+    fn max_bytes(&self) -> usize {
+        usize::MAX
+    }
+
     /// Called about every million steps.
     ///
     /// # Errors

@@ -211,6 +211,7 @@ extern "C-unwind" fn execute(lua: Stack) -> c_int {
         lua,
         start,
         reply: task.reply,
+        max_bytes: call.host.max_bytes(),
         protocol: call.protocol,
         open: &mut call.buffers.open,
     };

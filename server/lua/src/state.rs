@@ -188,14 +188,15 @@ impl Lua {
         function: Function,
         task: &mut T,
     ) -> bool {
-        self.arena.set_context((&raw mut *call).cast());
+        self.arena
+            .set_context((&raw mut *call).cast(), call.host.max_bytes());
         // SAFETY: sets a number of this thread.
         unsafe { ffi::script_set_first_edition((self.edition == Edition::First).into()) };
         // A host that panics leaves the state in the middle of something.
         let was_all_changed = std::mem::replace(&mut self.is_all_changed, true);
         // SAFETY: the state is valid, and the pointers are used only during the call.
         let status = unsafe { ffi::lua_cpcall(self.state, function, (&raw mut *task).cast()) };
-        self.arena.set_context(std::ptr::null_mut());
+        self.arena.set_context(std::ptr::null_mut(), usize::MAX);
         // SAFETY: reads what this thread has noted.
         let has_collected = unsafe { ffi::script_take_collects() } != 0;
         self.is_all_changed = was_all_changed || has_collected;

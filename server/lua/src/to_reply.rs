@@ -34,7 +34,7 @@ pub(crate) enum Open {
     Set,
 }
 
-/// The reply would be longer than [`MAX_BYTES`].
+/// The reply would be longer than [`MAX_BYTES`], or than the host allows.
 pub(crate) struct TooLong;
 
 /// A reply that is being written.
@@ -43,6 +43,8 @@ pub(crate) struct Answer<'a, 'b> {
     pub(crate) reply: &'a mut Writer<'b>,
     /// Where the reply begins.
     pub(crate) start: Mark,
+    /// See [`crate::Host::max_bytes`].
+    pub(crate) max_bytes: usize,
     /// What `redis.setresp` chose.
     pub(crate) protocol: Protocol,
     pub(crate) open: &'a mut Vec<Open>,
@@ -56,7 +58,7 @@ impl Answer<'_, '_> {
         self.value();
         while let Some(open) = self.open.pop() {
             lua.take_steps(1);
-            if self.reply.since(self.start).len() > MAX_BYTES {
+            if self.reply.since(self.start).len() > MAX_BYTES.min(self.max_bytes) {
                 return Err(TooLong);
             }
             match open {

@@ -15,7 +15,10 @@ use crate::region::Region;
 use crate::region::segment::{Facts, MAX_SEGMENT_BYTES, Segment, may_name_database};
 use crate::route::Regions;
 use crate::services::{Shared, good_replicas};
-use crate::session::Session;
+use crate::session::{Session, Window};
+use commands::budget::{self, Budget};
+use commands::error::CommandResult;
+use commands::spec::{Flags, Group};
 
 /// Room that is made for a segment at once, at most: the commands of a pipeline are nearly always alike.
 const ROOM_BYTES: usize = 16 << 10;
@@ -52,6 +55,9 @@ pub(super) struct Builder {
     expected: usize,
     facts: Facts,
     arguments: usize,
+    /// Commands that count for the [`Window`].
+    pub(super) in_window: usize,
+    is_sharded: bool,
     may_be_cold: bool,
     takes_long: bool,
     is_alone: bool,
@@ -71,6 +77,8 @@ impl Builder {
             expected: commands,
             facts: Facts::default(),
             arguments: 0,
+            in_window: 0,
+            is_sharded: false,
             may_be_cold: false,
             takes_long: false,
             is_alone,
@@ -85,6 +93,7 @@ impl Builder {
     pub(super) fn on(shared: &Shared, commands: usize) -> Self {
         Self {
             may_be_cold: shared.regions.any(Region::may_be_cold),
+            is_sharded: shared.regions.is_sharded(),
             lacks_replicas: good_replicas::are_too_few(shared),
             databases: shared.store.databases,
             ..Self::expecting(
@@ -104,6 +113,7 @@ impl Builder {
         batch::push(&mut self.framed, args);
         self.facts.add(call);
         self.arguments += args.len();
+        self.in_window += usize::from(self.counts_for_window(call));
         self.tells_databases |= !self.databases.is_all() && may_name_database(call);
         let is_quick = call.runs_script() && self.is_alone && self.expected <= QUICK_SCRIPTS;
         self.takes_long |= command.takes_long(args) && !is_quick;
@@ -116,6 +126,20 @@ impl Builder {
             self.may_be_cold && self.arguments + args.len() > batch::MAX_COLD_ARGUMENTS;
         let is_too_long = self.framed.len() + batch::size_bytes(args) > MAX_SEGMENT_BYTES;
         self.facts.commands > 0 && (is_too_slow || is_too_long)
+    }
+
+    /// An entry stops when its writes have answered much. But with several Regions, the connection may need all replies before it can send any.
+    #[inline]
+    fn counts_for_window(&self, call: Call<'_>) -> bool {
+        !call.writes() || (self.is_sharded && !call.command.spec.flags.has(Flags::DENYOOM))
+    }
+
+    /// With this command it would write, and exceed the window.
+    #[inline]
+    pub(super) fn exceeds(&self, window: Window, next: Call<'_>) -> bool {
+        self.in_window >= window.get()
+            && (self.facts.writes || next.writes())
+            && (self.in_window > window.get() || self.counts_for_window(next))
     }
 
     /// The segment, as this connection asks for it.
@@ -144,6 +168,27 @@ impl Builder {
             facts: self.facts,
         }
     }
+}
+
+/// Refuses a huge write before it enters the log, which holds its arguments even if it fails. Such a segment is one command or transaction.
+#[inline]
+pub(super) fn check_size(shared: &Shared, segment: &Segment) -> CommandResult {
+    /// The request is in the connection's buffer, in its entry, and in the log's engine.
+    const COPIES: usize = 3;
+    let commands = &segment.request.commands;
+    if commands.len() <= MAX_SEGMENT_BYTES || segment.reads_only() {
+        return Ok(());
+    }
+    let stored = |args: batch::Arguments<'_>| {
+        let write = Call::find(&args).filter(Call::writes);
+        budget::of_arguments(
+            write.map_or(Group::Generic, |it| it.command.spec.group),
+            &args,
+        )
+    };
+    let stored: usize = batch::iter(commands).flatten().map(stored).sum();
+    Budget::new(shared.store.config.load().command_max_bytes())
+        .check(COPIES * commands.len() + stored)
 }
 
 /// Keeps the commands that run without the lock apart from the writes of their pipeline. A long read would run in their entry, and the

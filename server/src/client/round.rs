@@ -13,7 +13,7 @@ use storage::dataset::WARM_KEYS;
 use storage::proto::command::RaftCmdResponse;
 use tokio::time::sleep;
 
-use super::builder::{Builder, Cut, LongFinder};
+use super::builder::{self, Builder, Cut, LongFinder};
 use super::hang_up::hang_up;
 use super::pipeline::{Pipeline, RequestArgs};
 use super::read_ahead::ClientStream;
@@ -332,17 +332,37 @@ impl<'c> Round<'c> {
             return Box::pin(self.run_upload(from, &passed[0], value)).await;
         }
         let mut ids = SmallVec::new();
-        let segment = self.segment(shared, from, passed, &mut ids);
+        let builder = self.segment(shared, from, passed, &mut ids);
+        let (in_window, mut segment) = (builder.in_window, builder.finish(self.session));
+        segment.request.may_stop_early = true;
+        if let Err(error) = builder::check_size(shared, &segment) {
+            let mark = self.out.len();
+            self.refuse(shared, &passed[0].args, &error);
+            self.settle_reply(mark);
+            return from + 1;
+        }
         let next = from + ids.len();
         if !segment.reads_only() && !self.begin_write(from..next) {
             return from;
         }
-        self.show_requests(from..next);
+        // A script is shown before its commands. Others are shown once it is known that they have run.
+        if segment.facts.runs_script {
+            self.show_requests(from..next);
+        }
         let ran = match self.read_script(&segment).await {
             Some(replies) => Ok(response_of(replies)),
             None => shared.regions.run(&segment, self.session.reads()).await,
         };
-        self.finish_segment(ran, &ids, segment.reads_only(), from)
+        if let Ok(response) = &ran
+            && !segment.reads_only()
+        {
+            self.session.window.learn(in_window, response.replies.len());
+        }
+        let next = self.finish_segment(ran, &ids, segment.reads_only(), from);
+        if !segment.facts.runs_script {
+            self.show_requests(from..next);
+        }
+        next
     }
 
     /// Runs the command at `at` by itself, with its large argument `value` sent in parts; answers where to go on.
@@ -375,11 +395,16 @@ impl<'c> Round<'c> {
             );
             response_of(errors.freeze())
         });
+        let mut answered = 0;
         match ids {
-            &[id] => self.push_reply(id, &response.replies),
+            &[id] => {
+                self.push_reply(id, &response.replies);
+                answered = 1;
+            }
             ids => {
                 for (&id, reply) in ids.iter().zip(replies::iter(&response.replies)) {
                     self.push_reply(id, reply);
+                    answered += 1;
                 }
             }
         }
@@ -392,7 +417,8 @@ impl<'c> Round<'c> {
         let batch = self.tally.lap_of_segment(reads_only, response.times);
         self.count_from(&batch, from);
         self.settle_reply(mark);
-        from + ids.len()
+        // If the segment has stopped early, the next one begins with the rest.
+        from + answered
     }
 
     /// On a follower, tries the script of a tracking client as a read, so that this Store records its keys.
@@ -443,7 +469,7 @@ impl<'c> Round<'c> {
         from: usize,
         passed: &[Passed<'_, 'c>],
         ids: &mut SmallVec<[usize; WARM_KEYS]>,
-    ) -> Segment {
+    ) -> Builder {
         let mut builder = Builder::on(shared, self.pipeline.len() - from);
         // SCRIPT and FUNCTION decide what the scripts behind them are.
         let mut names_change = false;
@@ -477,7 +503,10 @@ impl<'c> Round<'c> {
                 && !users::are_current(self.shared);
             // One that waits is run by itself.
             alone |= at > from && next.timeout_ms().is_some();
-            if alone || builder.is_full_for(&next.args) {
+            if alone
+                || builder.is_full_for(&next.args)
+                || builder.exceeds(self.session.window, next.call())
+            {
                 break;
             }
             let cut = long.cut(&shared.regions, self.session.db, &builder, next.call());
@@ -494,7 +523,7 @@ impl<'c> Round<'c> {
                 break;
             }
         }
-        builder.finish(self.session)
+        builder
     }
 
     pub(crate) fn run_session(

@@ -6,7 +6,7 @@ use bytes::Bytes;
 use resp::Writer;
 use storage::level::TRANSACTIONS;
 
-use super::builder::Builder;
+use super::builder::{self, Builder};
 use super::plan;
 use super::round::{Next, Passed, Round, gate};
 use crate::insight::{Batch, BatchKind};
@@ -255,7 +255,10 @@ impl Round<'_> {
             self.count_queue(&queue, own, &batch);
             self.merge(&queue, own).await;
         }
+        // The request may have stopped early.
+        *next = behind;
         for (ids, reply) in others.iter().zip(replies) {
+            *next += ids.len() + 2;
             self.answer_whole(ids, reply);
         }
         self.count_from(&batch, behind);
@@ -270,7 +273,9 @@ impl Round<'_> {
         next: &mut usize,
         mut others: Option<&mut Vec<Vec<usize>>>,
     ) -> Sent {
+        let mut in_window = 0;
         let follow = |builder: &mut Builder| {
+            in_window = builder.in_window;
             let others = others.as_mut()?;
             let other = self.whole_transaction(*next, builder)?;
             *next += other.len() + 2;
@@ -279,10 +284,13 @@ impl Round<'_> {
         };
         let (shared, reads) = (self.shared, self.session.reads());
         let planned = plan::plan(shared, self.session, queue, watch.is_some(), follow);
-        let Some(segment) = planned else {
+        let Some(mut segment) = planned else {
             return Sent::Answered(Bytes::new(), self.tally.lap(BatchKind::Other));
         };
-        if let Err(error) = plan::check_room(&shared.regions, &segment) {
+        segment.request.may_stop_early = watch.is_none();
+        if let Err(error) = plan::check_room(&shared.regions, &segment)
+            .and_then(|()| builder::check_size(shared, &segment))
+        {
             let text = format!("EXECABORT Transaction discarded because of: {error}");
             return Sent::Refused(CommandError::reply(text));
         }
@@ -293,6 +301,9 @@ impl Round<'_> {
         };
         match ran {
             Ok(Some(response)) => {
+                if !reads_only {
+                    self.session.window.learn(in_window, response.replies.len());
+                }
                 let batch = self.tally.lap_of_segment(reads_only, response.times);
                 Sent::Answered(response.replies, batch)
             }
@@ -331,7 +342,10 @@ impl Round<'_> {
                 Next::Data(data) => commands.push(data),
                 _ if commands.is_empty() || !is(at, Verb::Exec) => return None,
                 _ => {
-                    let has_room = |data: &Passed<'_, '_>| !builder.is_full_for(&data.args);
+                    let has_room = |data: &Passed<'_, '_>| {
+                        !builder.is_full_for(&data.args)
+                            && !builder.exceeds(self.session.window, data.call())
+                    };
                     if !commands.iter().all(has_room) {
                         return None;
                     }

@@ -1,12 +1,53 @@
 //! The directives of memory: its limit, and what happens beyond it.
 
+use std::sync::LazyLock;
+
 use storage::dataset::EvictionPolicy;
+use storage::types::Limits;
 
 use super::clients_limit::ClientsLimit;
 use super::directives::Directive;
 use super::fields::{INT_MAX, LONG_MAX, MB, bool_of, choice_of, int_of, memory_of};
 use super::kind::Kind;
 use super::settings::Settings;
+
+/// The least automatic `command-max-memory`. A node needs memory of this order anyway.
+const LEAST_AUTOMATIC_BYTES: u64 = 64 * MB;
+
+/// The memory of this machine, or of its container if that is less. `u64::MAX` if the system does not say.
+static MACHINE_BYTES: LazyLock<u64> = LazyLock::new(|| {
+    let first_number = |path| {
+        let text = std::fs::read_to_string(path).ok()?;
+        text.split_whitespace()
+            .find_map(|word| word.parse::<u64>().ok())
+    };
+    let limits = [
+        first_number("/proc/meminfo").map(|kilobytes| kilobytes << 10),
+        first_number("/sys/fs/cgroup/memory.max"),
+        first_number("/sys/fs/cgroup/memory/memory.limit_in_bytes"),
+    ];
+    limits.into_iter().flatten().min().unwrap_or(u64::MAX)
+});
+
+impl Settings {
+    /// The `command-max-memory` in force. By default it is a quarter of a node's memory, which should be twice `maxmemory`.
+    pub fn command_max_bytes(&self) -> usize {
+        let bytes = match (self.command_max_memory_bytes, self.maxmemory_bytes) {
+            (0, 0) => (*MACHINE_BYTES / 4).max(LEAST_AUTOMATIC_BYTES),
+            (0, maxmemory) => (maxmemory / 2).max(LEAST_AUTOMATIC_BYTES),
+            (chosen, _) => chosen.max(MB),
+        };
+        bytes as usize
+    }
+
+    /// The limits that this Store puts into entries while it leads.
+    pub fn entry_limits(&self) -> Limits {
+        Limits {
+            command_max_bytes: self.command_max_bytes(),
+            ..self.limits
+        }
+    }
+}
 
 /// The rows.
 pub const ROWS: &[Directive] = &[
@@ -68,6 +109,16 @@ pub const ROWS: &[Directive] = &[
         int_of!(lfu_decay_minutes, 0, INT_MAX),
         "The idle minutes after which the LFU counter of a key drops by one. `0` means never.",
     )
+    .cluster_wide(),
+    Directive::new(
+        "command-max-memory",
+        "0",
+        memory_of!(command_max_memory_bytes, 0, LONG_MAX),
+        "The most memory that one command, script or transaction may take. A command that would take more is refused. `0` means half \
+         of `maxmemory`, or without it a quarter of the machine's or container's memory, but at least `64mb`. Other values below `1mb` \
+         count as `1mb`. All nodes execute a write with the leader's value. See docs/limits.md.",
+    )
+    .own()
     .cluster_wide(),
     Directive::new(
         "maxmemory-clients",

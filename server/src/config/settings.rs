@@ -99,6 +99,8 @@ pub struct Settings {
     // memory
     /// 0: unlimited.
     pub maxmemory_bytes: u64,
+    /// 0: see [`Self::command_max_bytes`].
+    pub command_max_memory_bytes: u64,
     pub maxmemory_policy: EvictionPolicy,
     pub evict_stored_data: bool,
     pub maxmemory_samples: u32,
@@ -382,6 +384,7 @@ impl Settings {
             raft_log_retention_bytes: 0,
             snapshot_max_bytes_per_second: None,
             maxmemory_bytes: 0,
+            command_max_memory_bytes: 0,
             maxmemory_policy: EvictionPolicy::default(),
             evict_stored_data: false,
             maxmemory_samples: 5,

@@ -51,8 +51,7 @@ fn read_entry(
     early: &EarlyReads,
     entry: &RaftCmdRequest,
 ) -> storage::Result<()> {
-    let limits = entry.header.as_ref().and_then(|header| header.limits);
-    let limits: Limits = limits.map(Into::into).unwrap_or_default();
+    let limits = entry.header.as_ref().map(Limits::of).unwrap_or_default();
     for expired in entry.delete_expired.iter().flat_map(|all| &all.keys) {
         let key = (database(expired.db)?, &expired.key[..]);
         dataset.read_early(early, key, || None, &limits)?;

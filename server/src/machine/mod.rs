@@ -11,6 +11,7 @@ pub mod transaction;
 pub mod unix_time;
 pub mod waits;
 
+mod bounds;
 mod call;
 mod called;
 mod caller;
@@ -37,7 +38,7 @@ mod told;
 
 use std::cell::RefCell;
 use std::sync::Arc;
-use std::sync::atomic::{AtomicBool, AtomicU32, Ordering};
+use std::sync::atomic::{AtomicBool, AtomicU32, AtomicUsize, Ordering};
 use std::time::Duration;
 
 use arc_swap::ArcSwap;
@@ -55,6 +56,7 @@ use storage::proto::command::{
 use storage::proto::shard::Elsewhere;
 use storage::proto::store::{ClusterSettings, Pause};
 use storage::skew::ClockSkew;
+use storage::types::Limits;
 use tokio::sync::{Notify, watch};
 
 use crate::acl::databases::DbCount;
@@ -69,6 +71,7 @@ use commands::table::data_commands;
 use takers::Standby;
 use told::Told;
 
+pub use bounds::FULL_BYTES;
 pub use call::{ApplyContext, Call, Ran, ReadEffects};
 pub use called::{AllCalled, CommandFigures, error_code};
 pub use caller::Caller;
@@ -98,6 +101,7 @@ pub struct Machine {
     large_slots: Arc<LargeSlots>,
     /// The greatest level that was seen in force.
     level: Arc<AtomicU32>,
+    reserved_bytes: Arc<AtomicUsize>,
     outstanding: Arc<Outstanding>,
     kept_replies: Arc<KeptReplies>,
     pressure: Arc<Pressure>,
@@ -140,6 +144,7 @@ impl Machine {
             cold: Arc::new(AtomicBool::new(true)),
             large_slots,
             level: Arc::default(),
+            reserved_bytes: Arc::default(),
             outstanding: Arc::default(),
             pressure: Arc::default(),
             long_run: Arc::default(),
@@ -410,7 +415,7 @@ impl Machine {
             .map_err(|error| storage::Error::corrupt("Raft entry", error.to_string()))?;
         let header = entry.header.unwrap_or_default();
         let mut txn = dataset.begin(index, term, header.now_ms, header.seed);
-        txn.set_limits(header.limits.map(Into::into).unwrap_or_default());
+        txn.set_limits(Limits::of(&header));
         txn.raise_level(Level(entry.raise_level))?;
         let effects = self.backlog.is_on().then(RefCell::<Effects>::default);
         if effects.is_some() {
@@ -451,6 +456,7 @@ impl Machine {
             standby: Standby::default(),
             pause: None,
             elsewhere: None,
+            has_stopped: false,
             executed: 0,
             answers: Answers {
                 waiting: Vec::with_capacity(
@@ -507,6 +513,8 @@ struct Execution<'d, 'a> {
     pause: Option<Pause>,
     /// The present request is refused, because of its slots.
     elsewhere: Option<Box<Elsewhere>>,
+    /// The rest of the present request is left to a later entry.
+    has_stopped: bool,
     /// Commands since answers left.
     executed: usize,
     answers: Answers<'a>,
@@ -601,6 +609,9 @@ impl Execution<'_, '_> {
         for request in &requests[current.min(requests.len())..] {
             self.respond(request);
         }
+        self.machine
+            .reserved_bytes
+            .fetch_add(self.txn.reserved_bytes(), Ordering::Relaxed);
         self.send_answers();
         Ok(())
     }
@@ -637,6 +648,9 @@ impl Execution<'_, '_> {
                 *current += 1;
             }
             let request = &requests[number];
+            if self.leaves_out(request) {
+                continue;
+            }
             self.command(request, request.db, args)?;
             self.end_step();
             self.serve_readers()?;
@@ -652,6 +666,7 @@ impl Execution<'_, '_> {
     /// Replicas of Redis execute what was done since the last call as one step.
     #[inline]
     fn end_step(&mut self) {
+        self.txn.begin_step();
         if let Some(effects) = self.around.effects {
             let mut effects = effects.borrow_mut();
             effects.add_removals(&mut self.txn);
@@ -663,11 +678,13 @@ impl Execution<'_, '_> {
     fn respond(&mut self, request: &Request) {
         self.end_step();
         self.around.told.by(request.client).announce();
+        let is_postponed = std::mem::take(&mut self.has_stopped) && self.replies.is_empty();
         if self.around.makes_replies {
             let replies = self.replies.split().freeze();
             let mut response = RaftCmdResponse {
                 replies,
                 db: request.db,
+                is_postponed,
                 still_waits: std::mem::take(&mut self.still_waits),
                 notices_index: self.around.notices.newest().get(),
                 pause: self.pause.take().map(Box::new),
@@ -725,6 +742,7 @@ impl Execution<'_, '_> {
             let detail = format!("{} at level {}", spec.name, self.txn.level());
             return Err(storage::Error::corrupt("Raft entry", detail));
         }
+        let held_bytes = self.replies.len();
         let mut out = Writer::new(&mut self.replies, protocol(request.protocol));
         let keeper = self.around.told.keeper_of(request);
         let around = ApplyContext {
@@ -734,7 +752,7 @@ impl Execution<'_, '_> {
             told: self.around.told.by(request.client).kept_by(&keeper),
             ..self.around
         };
-        call.apply(&mut self.txn, &around, &mut out)
+        call.apply_bounded((request, held_bytes), &mut self.txn, &around, &mut out)
     }
 }
 

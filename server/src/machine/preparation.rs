@@ -125,7 +125,7 @@ impl Machine {
             && let Ok(entry) = RaftCmdRequest::decode(data.clone())
         {
             let header = entry.header.unwrap_or_default();
-            let limits = header.limits.map(Into::into).unwrap_or_default();
+            let limits = Limits::of(&header);
             for request in entry.requests.iter().filter(|it| self.may_prepare(it)) {
                 self.prepare(request, (limits, header.seed), &mut prepared)?;
             }

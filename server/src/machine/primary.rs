@@ -288,6 +288,7 @@ impl Execution<'_, '_> {
                         break;
                     }
                     reply.clear();
+                    self.txn.begin_step();
                     self.txn.select(db);
                     let mut out = Writer::new(&mut reply, Protocol::Resp2);
                     call.apply(&mut self.txn, &around, &mut out)?;

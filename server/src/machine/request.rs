@@ -87,6 +87,7 @@ impl<'r> RequestKind<'r> {
             gives_up,
             stop_ms,
             behind: _,
+            may_stop_early: _,
             db: _,
             protocol: _,
             commands: _,

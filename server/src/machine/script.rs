@@ -32,14 +32,14 @@ use super::script_cost::Meter;
 use super::unix_time;
 use crate::acl::databases::DbCount;
 use crate::notify::pubsub::Space;
-use commands::args::Args;
+use commands::args::{Args, is_one_of};
 use commands::databases::DbUse;
 use commands::error::{CommandError, CommandResult};
 use commands::key::db_index;
 use commands::script::{self, Compiled, NamedBy};
-use commands::spec::Flags;
+use commands::spec::{Flags, Group};
 use commands::table::data_commands;
-use commands::{cost, docs};
+use commands::{budget, cost, docs};
 
 /// Steps that a script may take in an entry before [`SCRIPT_WORK`].
 const FORMER_MOST_STEPS: u64 = 100_000_000;
@@ -385,6 +385,10 @@ struct Reading<'v, 'm> {
 }
 
 impl Host for Reading<'_, '_> {
+    fn max_bytes(&self) -> usize {
+        self.view.command_max_bytes()
+    }
+
     fn call(
         &mut self,
         args: &[&[u8]],
@@ -555,12 +559,23 @@ struct Applying<'t, 'a> {
 }
 
 impl Host for Applying<'_, '_> {
+    fn max_bytes(&self) -> usize {
+        self.txn.limits().command_max_bytes
+    }
+
     fn call(
         &mut self,
         args: &[&[u8]],
         protocol: Protocol,
         reply: &mut BytesMut,
     ) -> Result<(), Stop> {
+        if !self.running.has_diverged
+            && let Err(error) = reserve_message(self.txn, args)
+        {
+            self.running.steps_of_command = 0;
+            Writer::new(reply, protocol).error(&error.to_string());
+            return Ok(());
+        }
         // Unix times that a client's commands tell were translated before they came into the log.
         let told = unix_time::changed(args, self.running.skew);
         let told: Vec<&[u8]> = told.iter().map(AsRef::as_ref).collect();
@@ -607,6 +622,16 @@ impl Host for Applying<'_, '_> {
 
     fn acl_check(&mut self, args: &[&[u8]]) -> Option<bool> {
         self.running.may_call(args)
+    }
+}
+
+/// If this command publishes a message, reserves its memory: messages wait for the script's end.
+fn reserve_message(txn: &mut Txn<'_>, args: &[&[u8]]) -> CommandResult {
+    match args {
+        [name, _, _] if is_one_of(name, &["PUBLISH", "SPUBLISH"]) => {
+            budget::reserve(txn, budget::of_arguments(Group::String, args))
+        }
+        _ => Ok(()),
     }
 }
 
@@ -684,8 +709,9 @@ pub(super) fn apply(
     if host.has_paused {
         around.long_run.has_written();
     }
-    if let Some(seed) = host.common_seed {
-        *txn.seed_mut() = seed;
+    match host.common_seed {
+        Some(seed) => *txn.seed_mut() = seed,
+        None => txn.count_reply(out.since(start).len()),
     }
     txn.select(db);
     match (outcome.ending, failed) {

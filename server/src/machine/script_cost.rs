@@ -1,4 +1,4 @@
-//! Counts the work of a script's commands, in an entry: see [`commands::cost`].
+//! Counts the work and the memory of a script's commands, in an entry: see [`commands::cost`] and [`commands::budget`].
 
 use std::collections::BTreeSet;
 
@@ -7,7 +7,10 @@ use storage::dataset::Txn;
 use storage::level::SCRIPT_WORK;
 
 use super::call::{ApplyContext, Call};
+use commands::budget;
 use commands::cost::Cost;
+use commands::error::CommandResult;
+use commands::spec::Flags;
 
 /// Keys of which [`Meter`] remembers that they were read from the disk. Beyond, it begins anew.
 const MOST_REMEMBERED: usize = 1024;
@@ -30,6 +33,10 @@ impl Meter {
     ) -> storage::Result<u64> {
         if txn.level() < SCRIPT_WORK {
             return call.apply(txn, around, out).map(|()| 0);
+        }
+        if let Err(error) = reserve_arguments(call, txn) {
+            out.error(&error.to_string());
+            return Ok(0);
         }
         if !txn.is_complete() {
             self.preload(call, txn)?;
@@ -63,4 +70,16 @@ impl Meter {
         }
         Ok(())
     }
+}
+
+/// A script makes up its arguments, so the size of its entry does not bound what it stores.
+fn reserve_arguments(call: Call<'_>, txn: &mut Txn<'_>) -> CommandResult {
+    let Call { command, args, .. } = call;
+    if !call.writes() {
+        return Ok(());
+    }
+    if !command.spec.flags.has(Flags::DENYOOM) {
+        return budget::reserve(txn, args[1..].iter().map(|arg| arg.len()).sum());
+    }
+    budget::reserve(txn, budget::of_arguments(command.spec.group, args))
 }

@@ -71,6 +71,9 @@ impl Execution<'_, '_> {
     pub(super) fn commands_beside_takers(&mut self, request: &Request) -> storage::Result<()> {
         for args in batch::iter(&request.commands) {
             let args = args?;
+            if self.leaves_out(request) {
+                continue;
+            }
             self.command(request, request.db, &args)?;
             self.standby.note(&args);
             self.serve_blocked(request)?;

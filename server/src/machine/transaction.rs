@@ -78,7 +78,9 @@ impl Execution<'_, '_> {
             return Ok(());
         }
         let head = |execution: &mut Self, commands| {
-            Writer::new(&mut execution.replies, protocol(request.protocol)).array(commands);
+            if !execution.leaves_out(request) {
+                Writer::new(&mut execution.replies, protocol(request.protocol)).array(commands);
+            }
         };
         let (executed, left) = (Cell::new(0), Cell::new(&transaction.published[..]));
         if transaction.holds_expiry {
@@ -86,6 +88,9 @@ impl Execution<'_, '_> {
             self.txn.set_json_module(transaction.json_module);
         }
         run(request, transaction, self, head, |execution, db, args| {
+            if execution.has_stopped {
+                return Ok(());
+            }
             let due = left.get().partition_point(|it| it.before <= executed.get());
             let (due, later) = left.get().split_at(due);
             execution.publish(due);
@@ -109,7 +114,10 @@ impl Execution<'_, '_> {
                 Err(_) => Ok(()),
             }
         })?;
-        self.publish(left.get());
+        // Only a transaction that travels alone has messages.
+        if !self.has_stopped {
+            self.publish(left.get());
+        }
         self.serve_blocked(request)
     }
 

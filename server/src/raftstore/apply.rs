@@ -27,7 +27,7 @@ use super::membership::{self, Configuration};
 use super::queue::Queue;
 use super::store::{StoreOptions, fatal};
 use super::timeline::Timeline;
-use crate::machine::Machine;
+use crate::machine::{FULL_BYTES, Machine};
 use crate::os::{allocator, beat};
 
 /// Told the outcome of a proposal, exactly once, on the store thread or the thread that executes the entry: it must not block.
@@ -176,9 +176,20 @@ impl ApplyTask {
     }
 
     /// Executes the entries in order. `None` for an empty task. An error is fatal.
-    pub fn execute(self, machine: &Machine) -> storage::Result<Option<Applied>> {
-        let mut applied = None;
-        for entry in self.entries {
+    pub fn execute(mut self, machine: &Machine) -> storage::Result<Option<Applied>> {
+        self.execute_while(machine, || true)
+    }
+
+    /// The same while `goes_on` is true. The other entries stay in the task.
+    fn execute_while(
+        &mut self,
+        machine: &Machine,
+        goes_on: impl Fn() -> bool,
+    ) -> storage::Result<Option<Applied>> {
+        let (mut applied, mut entries) = (None, std::mem::take(&mut self.entries).into_iter());
+        while goes_on()
+            && let Some(entry) = entries.next()
+        {
             // The leader has prepared its own entries.
             let _prepared = match entry.takes_long() && entry.callbacks.is_empty() {
                 true => Some(machine.prepare_entry(&entry.entry.data)?),
@@ -189,6 +200,7 @@ impl ApplyTask {
             let execute = |dataset: &mut Dataset| entry.execute(dataset, machine);
             applied = Some(machine.change_for_entry(&data, execute)?);
         }
+        self.entries.extend(entries);
         Ok(applied)
     }
 
@@ -407,16 +419,33 @@ impl ApplyWorker {
             .store(holds_back, Ordering::Relaxed);
     }
 
+    /// Small entries may change much data, and a Store that catches up gets many at once. So a task pauses for checkpoints.
+    fn execute(&mut self, mut task: ApplyTask) {
+        let (machine, bytes) = (&self.machine, task.size_bytes());
+        let before = machine.reserved_bytes();
+        let has_room = || machine.reserved_bytes().wrapping_sub(before) < FULL_BYTES;
+        let applied = task
+            .execute_while(machine, has_room)
+            .unwrap_or_else(|error| fatal("cannot apply a committed entry", &error));
+        self.progress
+            .bytes
+            .fetch_add(bytes - task.size_bytes(), Ordering::Relaxed);
+        if task.entries.is_empty() {
+            self.store.push(StoreMessage::Applied(applied));
+        } else {
+            self.store.push(StoreMessage::AppliedSome(applied));
+            self.held.push_front(ApplyMessage::Task(task));
+        }
+        if !has_room() {
+            self.owe();
+            self.maybe_checkpoint();
+            self.upkeep();
+        }
+    }
+
     fn handle(&mut self, message: ApplyMessage) {
         match message {
-            ApplyMessage::Task(task) => {
-                let bytes = task.size_bytes();
-                self.progress.bytes.fetch_add(bytes, Ordering::Relaxed);
-                match task.execute(&self.machine) {
-                    Ok(applied) => self.store.push(StoreMessage::Applied(applied)),
-                    Err(error) => fatal("cannot apply a committed entry", &error),
-                }
-            }
+            ApplyMessage::Task(task) => self.execute(task),
             ApplyMessage::CheckpointDone(done) => self.on_checkpoint_done(done),
             ApplyMessage::CleanupDone(done) => {
                 let all_deleted = self.machine.change().cleanup_done(done);

@@ -79,10 +79,20 @@ impl SharedLimits {
         *self.0.write() = limits;
     }
 
-    /// As entries carry them; none stands for the defaults.
-    pub(super) fn message(&self) -> Option<pb::Limits> {
-        let limits = bounded(*self.0.read());
-        (limits != Limits::default()).then(|| limits.into())
+    /// A header with nothing but these limits: see [`Limits::of`].
+    pub(super) fn header(&self) -> pb::RequestHeader {
+        let mut limits = bounded(*self.0.read());
+        // It is always set, so it has its own field. The others are left out while they have their defaults.
+        let max_bytes = std::mem::replace(&mut limits.command_max_bytes, usize::MAX);
+        pb::RequestHeader {
+            limits: (limits != Limits::default()).then(|| limits.into()),
+            command_max_bytes: if max_bytes == usize::MAX {
+                0
+            } else {
+                max_bytes as u64
+            },
+            ..pb::RequestHeader::default()
+        }
     }
 }
 

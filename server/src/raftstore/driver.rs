@@ -170,7 +170,6 @@ impl Driver {
 
     /// The worker has executed a task.
     fn on_reported(&mut self, applied: Option<Applied>, now: Now) {
-        self.output.executor.reported();
         // A report may be older than a snapshot that was installed while it waited in the inbox.
         if let Some(applied) = applied.filter(|applied| applied.index > self.peer.applied()) {
             self.peer.on_applied(applied, now);
@@ -196,7 +195,11 @@ impl Driver {
                 StoreMessage::Unreachable(store) => self.peer.report_unreachable(store),
                 StoreMessage::Gone(store) => self.peer.report_gone(store),
                 StoreMessage::SnapshotSent { to, ok } => self.peer.report_snapshot(to, ok),
-                StoreMessage::Applied(applied) => self.on_reported(applied, now),
+                StoreMessage::Applied(applied) => {
+                    self.output.executor.reported();
+                    self.on_reported(applied, now);
+                }
+                StoreMessage::AppliedSome(applied) => self.on_reported(applied, now),
                 StoreMessage::Checkpointed(index) => {
                     self.router
                         .checkpointed_ms

@@ -108,11 +108,12 @@ impl Executor {
         {
             return self.hand_over(task);
         }
+        let reserved = self.machine.reserved_bytes();
         match task.try_execute(&self.machine, OWN_PATIENCE) {
             Ok(Ok(applied)) => {
                 self.applied = applied.or(self.applied);
                 self.progress.bytes.fetch_add(bytes, Ordering::Relaxed);
-                self.unseen_bytes += bytes;
+                self.unseen_bytes += bytes + self.machine.reserved_bytes().wrapping_sub(reserved);
                 if self.unseen_bytes >= WORKER_LOOKS_EVERY_BYTES {
                     self.unseen_bytes = 0;
                     self.tell(ApplyMessage::Look);

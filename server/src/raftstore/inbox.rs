@@ -36,6 +36,8 @@ pub(super) enum StoreMessage {
     },
     /// The apply worker has executed a task; nothing in it if the task was empty.
     Applied(Option<Applied>),
+    /// The same for the first entries of a task, which goes on.
+    AppliedSome(Option<Applied>),
     Checkpointed(LogIndex),
     Transfer(StoreId),
     /// Somebody waits until logs are on disks up to here.

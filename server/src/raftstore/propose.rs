@@ -381,7 +381,7 @@ impl Peer {
             ahead_ms: self.time.skew_ms(),
             seed: mix(mix(self.config.seed ^ index.get()) ^ self.raw.raft.term),
             has_other_members: self.raw.raft.prs().iter().len() > 1,
-            limits: self.config.limits.message(),
+            ..self.config.limits.header()
         }
     }
 

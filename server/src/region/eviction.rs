@@ -123,7 +123,7 @@ impl Region {
         let limit = |region: &Self| {
             region
                 .try_memory(Duration::ZERO)
-                .map(|it| (it.maxmemory(), it.eviction_policy()))
+                .map(|it| (it.maxmemory(), it.eviction_policy(), it.command_max_bytes()))
         };
         if let (Some(own), Some(wanted)) = (limit(self), limit(root))
             && own != wanted
@@ -131,6 +131,7 @@ impl Region {
         {
             dataset.set_maxmemory(wanted.0);
             dataset.set_eviction_policy(wanted.1);
+            dataset.set_command_max_bytes(wanted.2);
         }
     }
 

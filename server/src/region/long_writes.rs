@@ -144,7 +144,7 @@ pub(super) async fn prepare(region: &Region, request: &Request) -> Option<Prepar
 
 async fn compute(region: &Region, request: Request, seed: u64) -> Prepared {
     let machine = region.machine.clone();
-    let limits = region.store.config.load().limits;
+    let limits = region.store.config.load().entry_limits();
     let computed = tokio::task::spawn_blocking(move || {
         for _ in 0..TRIES {
             let mut prepared = Prepared::default();

@@ -2,6 +2,7 @@
 //!
 //! A read is linearizable if the leader's lease holds while it runs ([`Region::under_lease`]), or if it follows a [`Region::barrier`].
 
+use std::cell::Cell;
 use std::ops::Deref;
 use std::sync::Arc;
 use std::time::Duration;
@@ -15,11 +16,12 @@ use storage::ids::LogIndex;
 use storage::proto::command::{Request, Transaction, WatchedKey};
 
 use super::long_reads::{self, NoReply};
-use super::segment::Segment;
+use super::segment::{ENOUGH_REPLY_BYTES, Segment};
 use super::{Loads, OnDisk, Pending, Reader, Region, freshness};
 use crate::machine::{self, Call, Ran, batch, transaction};
 use crate::raftstore::{Error, Result};
 use crate::store::unreadable;
+use commands::budget::Budget;
 
 /// How often stale reads are tried whose memory has become too old while they ran.
 const STALE_TRIES: usize = 3;
@@ -178,6 +180,12 @@ pub(super) enum Unanswered {
 /// The replies to reads.
 type Replies = std::result::Result<Bytes, Unanswered>;
 
+/// Whether the further reads of a request are left to its sender, who asks for them again.
+#[inline]
+fn has_enough(request: &Request, replies: &[u8]) -> bool {
+    replies.len() >= ENOUGH_REPLY_BYTES && request.may_stop_early
+}
+
 /// Runs one read; `None` if it is answered.
 fn run_one(
     reader: &mut Reader<'_>,
@@ -206,7 +214,7 @@ pub(super) fn run<D: Deref<Target = Dataset>>(
         return lock().map(read).transpose();
     }
     let mut commands = batch::iter(&request.commands).peekable();
-    while commands.peek().is_some() {
+    while commands.peek().is_some() && !has_enough(request, &replies) {
         let Some(dataset) = lock() else {
             return Ok(None);
         };
@@ -219,6 +227,9 @@ pub(super) fn run<D: Deref<Target = Dataset>>(
         }
         reader.warm(&dataset, window.iter().map(|args| &args[..]));
         for args in &window {
+            if has_enough(request, &replies) {
+                break;
+            }
             let mut out = Writer::new(&mut replies, machine::protocol(request.protocol));
             if let Some(why) = run_one(&mut reader, &dataset, args, &mut out)? {
                 return Ok(Some(Err(why)));
@@ -263,8 +274,12 @@ fn run_transaction(
         Writer::new(&mut replies, protocol).null_array();
         return Ok(Ok(replies.freeze()));
     }
+    let (budget, has_stopped) = (Budget::new(dataset.command_max_bytes()), Cell::new(false));
     let head = |(_, replies, _): &mut (Reader<'_>, BytesMut, Option<_>), commands| {
-        Writer::new(replies, protocol).array(commands);
+        has_stopped.set(has_enough(request, replies));
+        if !has_stopped.get() {
+            Writer::new(replies, protocol).array(commands);
+        }
     };
     let mut state = (reader, replies, None);
     transaction::run(
@@ -273,7 +288,12 @@ fn run_transaction(
         &mut state,
         head,
         |(reader, replies, unanswered), db, args| {
-            if unanswered.is_none() {
+            if unanswered.is_some() || has_stopped.get() {
+                return Ok(());
+            }
+            if let Err(error) = budget.check_transaction(replies.len()) {
+                Writer::new(replies, protocol).error(&error.to_string());
+            } else {
                 reader.db = machine::database(db)?;
                 *unanswered = run_one(reader, dataset, args, &mut Writer::new(replies, protocol))?;
             }

@@ -26,6 +26,7 @@ use super::{OnDisk, Reader, Region, script};
 use crate::machine::{self, Call, LongRead, Patience, Ran, transaction};
 use crate::raftstore;
 use crate::store::unreadable;
+use commands::budget::Budget;
 
 /// Whether a request is a transaction with scripts, and all members could leave out a killed one.
 #[inline]
@@ -103,6 +104,14 @@ impl Trial<'_, '_> {
         let call = Call::of(args)?;
         let dataset = self.dataset;
         self.reader.db = machine::database(db)?;
+        if Budget::new(dataset.command_max_bytes())
+            .check_transaction(self.replies.len())
+            .is_err()
+        {
+            // The entry tells which commands are refused.
+            self.must_write = true;
+            self.replies.clear();
+        }
         let mut out = Writer::new(&mut self.replies, self.protocol);
         if call.runs_script() {
             self.run.goes_on_with(script::function_name(call), args);

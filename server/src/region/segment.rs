@@ -13,6 +13,9 @@ use commands::spec::Flags;
 /// should not take longer than this many bytes need.
 pub const MAX_SEGMENT_BYTES: usize = 256 << 10;
 
+/// Bytes of replies from which on a segment that `may_stop_early` runs no further reads. Its client has to take these first.
+pub const ENOUGH_REPLY_BYTES: usize = 2 << 20;
+
 /// How a leader ends its refusal of a command that its version does not know.
 pub const NO_DATA_COMMAND: &str = " is not a data command";
 

@@ -5,6 +5,8 @@
 //!
 //! A part is executed as a whole, or refused as a whole. Refused commands are divided anew only when all parts are answered. Commands of one
 //! slot are always in one part, so none overtakes another.
+//!
+//! A Region may stop early in its part. The commands without a reply come again too, unless the segment can end before the first of them.
 
 use std::ops::Range;
 
@@ -22,6 +24,7 @@ use super::unit::{self, Unit};
 use super::{Answer, replies};
 use crate::machine::{self, Reach, batch};
 use crate::region::outcome::{self, Failure, Refusal};
+use crate::region::segment::ENOUGH_REPLY_BYTES;
 use crate::region::segment::{Facts, Segment};
 
 /// What is to be done next for a segment.
@@ -103,12 +106,14 @@ impl Division {
         while self.items.iter().all(|item| item.reply.is_some()) {
             self.end_wave();
             if self.wave.end == self.units.len() {
-                return Next::Done(RaftCmdResponse {
-                    replies: std::mem::take(&mut self.replies).freeze(),
-                    ..std::mem::take(&mut self.response)
-                });
+                return self.done();
             }
             self.begin_wave();
+        }
+        if let Some(answered) = self.early_end() {
+            self.items.truncate(answered);
+            self.end_wave();
+            return self.done();
         }
         match self.reach() {
             Reach::Everywhere(cover) => {
@@ -122,6 +127,25 @@ impl Division {
                     .collect(),
             ),
         }
+    }
+
+    fn done(&mut self) -> Next {
+        Next::Done(RaftCmdResponse {
+            replies: std::mem::take(&mut self.replies).freeze(),
+            ..std::mem::take(&mut self.response)
+        })
+    }
+
+    /// If the replies are long enough: how many items the segment ends with. Later reads are repeated, but no write may be.
+    fn early_end(&self) -> Option<usize> {
+        let bytes = self.replies.len() + self.answers.iter().map(Bytes::len).sum::<usize>();
+        if bytes < ENOUGH_REPLY_BYTES || !self.request.may_stop_early {
+            return None;
+        }
+        let open = self.items.iter().find(|item| item.reply.is_none())?.unit;
+        let answered = self.items.partition_point(|item| item.unit < open);
+        let has_written = |item: &Item| item.reply.is_some() && self.units[item.unit].facts.writes;
+        (open > 0 && !self.items[answered..].iter().any(has_written)).then_some(answered)
     }
 
     /// Takes what became of the part with these items. Without an answer, or after [`Failure::Elsewhere`], its commands come again.
@@ -288,6 +312,9 @@ impl Division {
             let mut reply = None;
             if last_unit.replace(item.unit) != Some(item.unit) {
                 reply = of_units.next();
+                if reply.is_none() && self.request.may_stop_early {
+                    return;
+                }
                 let has_elements = item.join == Some(Join::Values);
                 elements = reply
                     .filter(|reply| has_elements && !replies::is_error(reply))

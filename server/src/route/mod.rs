@@ -62,7 +62,8 @@ const APPLY_LOOK_INTERVAL: Duration = Duration::from_millis(100);
 /// Between two tries of a write while the pause is over by this Store's clock, and not yet by the leader's.
 const PAUSE_RETRY_INTERVAL: Duration = Duration::from_millis(10);
 
-/// The response has one reply for each command, in order.
+/// The response has one reply for each command, in order. If the request `may_stop_early`, the last commands may have none, and
+/// no effect.
 pub type Answer = Result<RaftCmdResponse, Failure>;
 
 /// For so long a look at a Region's data waits for a writer.
@@ -131,7 +132,7 @@ impl Regions {
     #[inline]
     fn if_final(&self, outcome: raftstore::Result<RaftCmdResponse>) -> Option<Answer> {
         match outcome.map_err(Failure::from) {
-            Ok(response) if response.pause.is_some() => None,
+            Ok(response) if response.pause.is_some() || response.is_postponed => None,
             Ok(response) => Some(self.heed_refusal(&response).map(|()| response)),
             Err(Failure::Unknown) => Some(Err(Failure::Unknown)),
             Err(_) => None,
@@ -372,6 +373,9 @@ impl Regions {
         loop {
             let response = self.held_in(target, segment.reads_only(), &attempt).await?;
             self.heed_refusal(&response)?;
+            if response.is_postponed {
+                continue;
+            }
             let Some(met) = response.pause else {
                 return Ok(response);
             };

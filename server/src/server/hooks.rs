@@ -50,10 +50,16 @@ pub(super) fn install(shared: &Arc<Shared>, limits: SharedLimits, priority: Shar
     follow(shared, &names(insight::ROWS), |shared, new| {
         new.insight.apply_to(&shared.store.insight)
     });
-    follow(shared, &names(collections::ROWS), move |_, new| {
-        limits.set(new.limits)
+    let memory = [
+        "maxmemory",
+        "maxmemory-policy",
+        "evict-stored-data",
+        "command-max-memory",
+    ];
+    let in_entries = [&names(collections::ROWS)[..], &memory].concat();
+    follow(shared, &in_entries, move |_, new| {
+        limits.set(new.entry_limits())
     });
-    let memory = ["maxmemory", "maxmemory-policy", "evict-stored-data"];
     on_set(shared, &memory, |shared, new| {
         let limit = |region: &Region| region.tune(|dataset| limit_memory(dataset, new));
         limit(shared.regions.root()).map_err(|busy| busy.to_string())?;
@@ -78,6 +84,7 @@ pub(super) fn set_counting(settings: &Settings) {
 
 fn limit_memory(dataset: &mut Dataset, settings: &Settings) {
     dataset.set_maxmemory(settings.maxmemory_bytes);
+    dataset.set_command_max_bytes(settings.command_max_bytes());
     dataset.set_eviction_policy(settings.maxmemory_policy);
     dataset.agree_to_evict(settings.evict_stored_data);
 }

@@ -155,6 +155,7 @@ pub(super) fn open_dataset(
         longest_work: LONGEST_WORK,
         hash_seed: [0; 16],
     };
+    let command_max_bytes = settings.command_max_bytes();
     let (obsolete, engines) = (obsolete.clone(), engines.clone());
     Arc::new(move || {
         let options = DatasetOptions {
@@ -162,6 +163,7 @@ pub(super) fn open_dataset(
             ..options.clone()
         };
         let mut dataset = Dataset::open(region, Arc::clone(&engines.kv), options)?;
+        dataset.set_command_max_bytes(command_max_bytes);
         dataset.set_obsolete(obsolete.clone());
         Ok(dataset)
     })
@@ -234,7 +236,7 @@ impl Opener {
             )?,
             links,
             active_expire: Arc::new(AtomicBool::new(true)),
-            limits: SharedLimits::new(settings.limits),
+            limits: SharedLimits::new(settings.entry_limits()),
             priority: SharedPriority::new(settings.priority()),
             reserve,
         })

@@ -9,6 +9,7 @@ mod queue;
 mod tracks;
 mod traffic;
 mod watch;
+mod window;
 
 use std::sync::Arc;
 use std::sync::atomic::Ordering;
@@ -23,6 +24,7 @@ pub use login::Login;
 pub use queue::{Queue, Queued};
 pub use tracks::Tracks;
 pub use watch::{Lodged, Watch};
+pub use window::Window;
 
 use crate::acl::Users;
 use crate::notify::monitor::Feed;
@@ -108,6 +110,8 @@ pub struct Session {
     pub tracks: Tracks,
     /// What happens to its commands.
     pub multi: Multi,
+    /// Bounds the replies to its pipelines.
+    pub window: Window,
     /// The keys that it watches.
     pub watch: Option<Watch>,
     /// What it sees of others, since MONITOR.
@@ -138,6 +142,7 @@ impl Session {
             reads: Reads::default(),
             tracks: Tracks::default(),
             multi: Multi::No,
+            window: Window::default(),
             watch: None,
             monitor: None,
             publishes_in_entry: false,

@@ -56,6 +56,16 @@ impl Dataset {
         self.report_memory();
     }
 
+    /// Sets `command-max-memory` for reads outside the log. An entry carries its own.
+    pub fn set_command_max_bytes(&mut self, bytes: usize) {
+        self.command_max_bytes = bytes;
+    }
+
+    /// See [`Self::set_command_max_bytes`].
+    pub fn command_max_bytes(&self) -> usize {
+        self.command_max_bytes
+    }
+
     /// Tells the other data sets how much this one takes.
     pub fn report_memory(&self) {
         self.memory.weight.set(self.bytes_to_weigh());

@@ -11,7 +11,10 @@ use super::record::{PhysicalDb, RecordKey, Stored, elements_of};
 use crate::Result;
 use crate::engine::Reader;
 use crate::ids::DbIndex;
-use crate::types::Limits;
+use crate::types::{Kind, Limits};
+
+/// The blocks for more items of a Bloom filter are not read early.
+const MOST_EARLY_ITEMS: usize = 100;
 
 /// Keys whose newest records are on disk. It reads them without any lock, to tell whether one may have to be loaded.
 pub struct ColdKeys {
@@ -109,7 +112,12 @@ impl Dataset {
     ) -> Result<()> {
         // Only the entry knows the seed of a draw.
         let need = need.filter(|need| !matches!(need.selection, Selection::Draw(_)));
-        if let Some(need) = need {
+        // Each item of a filter needs up to a thousand blocks, and the entry may refuse them.
+        let is_too_much = |need: &KeyNeed<'_>| {
+            stored.kind == Kind::Bloom
+                && matches!(&need.selection, Selection::Elements(items) if items.len() > MOST_EARLY_ITEMS)
+        };
+        if let Some(need) = need.filter(|need| !is_too_much(need)) {
             let reader = self.reader_in(layers, stored.elements(db, at.slot)?.0, stored);
             let focus = Focus::to_change(need, limits, 0);
             self.read_part(reader, stored, &focus, self.now_ms())?;

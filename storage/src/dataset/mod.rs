@@ -165,6 +165,8 @@ pub struct Dataset {
     early_reads: Option<EarlyReads>,
     hasher: KeyHasher,
     maxmemory_bytes: u64,
+    /// See [`Self::set_command_max_bytes`].
+    command_max_bytes: usize,
     /// What the data may take of it: see [`Self::set_data_budget`].
     data_budget_bytes: u64,
     memory: headroom::Memory,
@@ -268,6 +270,7 @@ impl Dataset {
             early_reads: None,
             hasher,
             maxmemory_bytes: 0,
+            command_max_bytes: usize::MAX,
             data_budget_bytes: u64::MAX,
             memory: headroom::Memory::default(),
             preload_from_elements: 0,

@@ -126,6 +126,14 @@ impl<'a> Object<'a> {
         }
     }
 
+    /// The length of a flat value's encoding: alike in memory and on disk. 0 of a large one.
+    pub fn flat_bytes(&self) -> usize {
+        match self.encoding().is_flat() {
+            true => self.payload().len(),
+            false => 0,
+        }
+    }
+
     /// A large collection, if this is one and its elements are at hand.
     pub(super) fn collected(&self) -> Option<&LargeValue> {
         match &self.source {

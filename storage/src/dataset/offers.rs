@@ -26,6 +26,8 @@ pub struct Offer {
     pub(super) db: Option<DbIndex>,
     pub(super) limits: Limits,
     pub(super) level: Level,
+    /// The entry reserves the same, as a replica without the offer does.
+    pub(super) reserved_bytes: usize,
     /// Before and after the command, if it has drawn numbers.
     pub(super) seeds: Option<(u64, u64)>,
     pub(super) sources: Watch,
@@ -94,17 +96,23 @@ impl Txn<'_> {
             let holds = (offer.level, &offer.limits) == (self.level(), self.limits())
                 && offer.db.is_none_or(|db| db == self.db())
                 && offer.seeds.is_none_or(|(before, _)| before == seed)
+                && self.has_room_for(offer.reserved_bytes)
                 && dataset.is_current(&offer)
                 && !offer.sources.has_expired(self.now_ms())
                 && is_wanted(&offer.command);
-            Some((offer.outcome.lock().take_if(|_| holds)?, offer.seeds))
+            Some((
+                offer.outcome.lock().take_if(|_| holds)?,
+                offer.seeds,
+                offer.reserved_bytes,
+            ))
         };
         let offers = &dataset.offers.0;
-        let (outcome, seeds) = offers
+        let (outcome, seeds, reserved_bytes) = offers
             .lock()
             .iter()
             .filter_map(Weak::upgrade)
             .find_map(take)?;
+        self.reserve(reserved_bytes);
         if let Some((_, after)) = seeds {
             *self.seed_mut() = after;
         }

@@ -112,6 +112,7 @@ impl Rehearsal {
         txn.set_touching(false);
         let reply = execute(&mut txn)?;
         let (limits, level, next_seed) = (*txn.limits(), txn.level(), *txn.seed_mut());
+        let reserved_bytes = txn.reserved_bytes();
         drop(txn);
         let Some(outcome) = reply.and_then(|reply| self.outcome(reply)) else {
             return Ok(None);
@@ -121,6 +122,7 @@ impl Rehearsal {
             db: (!self.sources.keys().is_empty()).then_some(self.db),
             limits,
             level,
+            reserved_bytes,
             seeds: (next_seed != seed).then_some((seed, next_seed)),
             sources: self.sources,
             outcome: Mutex::new(Some(outcome)),

@@ -8,6 +8,7 @@ mod parts;
 mod pause;
 mod primary;
 mod recent;
+mod reserved;
 mod settings;
 mod shard;
 mod strings;
@@ -105,6 +106,7 @@ pub struct Txn<'a> {
     /// What is changed is no change for who watches the key.
     quiet: bool,
     limits: Limits,
+    reserved: reserved::Reserved,
     incarnations: Incarnations,
     /// Expired fields that this entry may still remove because it was asked to.
     removable_fields: usize,
@@ -148,6 +150,7 @@ impl<'a> Txn<'a> {
             touches: true,
             quiet: false,
             limits: Limits::default(),
+            reserved: reserved::Reserved::default(),
             incarnations: Incarnations { index, begun: 0 },
             removable_fields: fields::REMOVED_FIELDS,
             recent: recent::PositionCache::default(),
@@ -299,7 +302,8 @@ impl<'a> Txn<'a> {
 
     /// Reads another database at the entry's time.
     pub fn view_of(&self, db: DbIndex) -> View<'_> {
-        View::new(self.dataset, db, self.expiry_ms).in_order(self.order())
+        View::new(self.dataset, db, self.expiry_ms)
+            .in_entry(self.order(), self.limits.command_max_bytes)
     }
 
     /// What an entry reads may decide what it writes or answers, so all replicas must meet elements in the same order.

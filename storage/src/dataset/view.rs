@@ -2,6 +2,7 @@
 
 use std::borrow::Cow;
 use std::cell::{Cell, RefCell};
+use std::num::NonZeroUsize;
 use std::ops::ControlFlow;
 
 use super::Dataset;
@@ -41,6 +42,8 @@ pub struct View<'a> {
     now_ms: u64,
     touches: bool,
     order: Order,
+    /// The `command-max-memory` of the entry in which it reads.
+    entry_max_bytes: Option<NonZeroUsize>,
     hits: Cell<u64>,
     misses: Cell<u64>,
     random: Cell<u64>,
@@ -86,6 +89,7 @@ impl<'a> View<'a> {
             now_ms,
             touches: true,
             order: Order::Any,
+            entry_max_bytes: None,
             hits: Cell::new(0),
             misses: Cell::new(0),
             random: Cell::new(now_ms),
@@ -155,6 +159,7 @@ impl<'a> View<'a> {
         let mut view = Self::new(self.dataset, db, self.now_ms);
         view.touches = self.touches;
         view.order = self.order;
+        view.entry_max_bytes = self.entry_max_bytes;
         view.loads = self.loads;
         view.notes_missed = self.notes_missed;
         view.notes_used = self.notes_used;
@@ -184,8 +189,21 @@ impl<'a> View<'a> {
         self.db
     }
 
-    /// With the order of a transaction.
-    pub(super) fn in_order(mut self, order: Order) -> Self {
+    /// Whether it reads for a log entry.
+    pub fn is_in_entry(&self) -> bool {
+        self.entry_max_bytes.is_some()
+    }
+
+    /// The `command-max-memory` of its entry, or else of this Store.
+    #[inline]
+    pub fn command_max_bytes(&self) -> usize {
+        self.entry_max_bytes
+            .map_or(self.dataset.command_max_bytes, NonZeroUsize::get)
+    }
+
+    /// With the order and the limit of an entry.
+    pub(super) fn in_entry(mut self, order: Order, max_bytes: usize) -> Self {
+        self.entry_max_bytes = NonZeroUsize::new(max_bytes);
         self.order = order;
         self
     }

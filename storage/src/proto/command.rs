@@ -25,6 +25,9 @@ pub struct RequestHeader {
     /// so scripts may not write what only one replica knows
     #[prost(bool, tag = "11")]
     pub has_other_members: bool,
+    /// the leader's command-max-memory. 0: no limit
+    #[prost(uint64, tag = "12")]
+    pub command_max_bytes: u64,
 }
 /// When flat collections become large, and when scripts are ended: the leader's directives of these names. See types::Limits.
 #[derive(Clone, Copy, PartialEq, Eq, Hash, ::prost::Message)]
@@ -174,6 +177,9 @@ pub struct Request {
     /// `commands` is a tinykv.remote.Question: never in the log
     #[prost(bool, tag = "72")]
     pub about_region: bool,
+    /// its last commands, or transactions, may get no reply and have no effect: the sender repeats them
+    #[prost(bool, tag = "80")]
+    pub may_stop_early: bool,
     /// the leader proposes nothing for this long, or goes on if it is 0: never in the log
     #[prost(uint32, optional, tag = "70")]
     pub stop_ms: ::core::option::Option<u32>,
@@ -445,6 +451,9 @@ pub struct RaftCmdResponse {
     /// of its entry, if the request has named a lane
     #[prost(uint64, tag = "11")]
     pub index: u64,
+    /// nothing was executed, because the entry was full: see server::machine::bounds
+    #[prost(bool, tag = "20")]
+    pub is_postponed: bool,
 }
 /// The wall clock of a member is ahead of the leader's by so much, negative if it is behind; that may be wrong by `error_ms`.
 #[derive(Clone, Copy, PartialEq, Eq, Hash, ::prost::Message)]

@@ -18,6 +18,7 @@ use crate::types::read_valkey_hash;
 use crate::types::stream::{self, StreamRef};
 
 pub use crate::types::codec::{Dialect, ExpiringField};
+pub use file::size::{Size, size};
 pub use value::Value;
 
 static CRC64: Crc<u64, Table<16>> = Crc::<u64, Table<16>>::new(&CRC_64_REDIS);

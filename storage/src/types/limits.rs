@@ -1,4 +1,4 @@
-//! When a flat collection becomes large, and when a script is ended.
+//! When a flat collection becomes large, when a script is ended, and when a command is refused.
 
 use super::stream::Window;
 use crate::proto::command as pb;
@@ -33,6 +33,8 @@ pub struct Limits {
     pub hll_sparse_max_bytes: usize,
     /// `script-max-work-ms`, which Redis lacks: the work of a script in an entry.
     pub script_max_work_ms: u64,
+    /// `command-max-memory`, which Redis lacks. `usize::MAX`: no limit.
+    pub command_max_bytes: usize,
     /// Bytes of the longest string that is not in pieces. No directive: it follows from the [level](crate::level) in force.
     pub string_max_flat_bytes: usize,
     /// Whether entries of a stream that are delivered in one millisecond keep their order. It follows from the level too.
@@ -60,11 +62,23 @@ impl Default for Limits {
             stream_idmp: Window::default(),
             hll_sparse_max_bytes: 3000,
             script_max_work_ms: 10_000,
+            command_max_bytes: usize::MAX,
             string_max_flat_bytes: 1 << 20,
             stream_has_turns: true,
             stream_drops_empty_nodes: true,
             tables_merge: true,
         }
+    }
+}
+
+impl Limits {
+    /// Those of the entry with this header.
+    pub fn of(header: &pb::RequestHeader) -> Self {
+        let mut limits: Self = header.limits.map(Into::into).unwrap_or_default();
+        if header.command_max_bytes > 0 {
+            limits.command_max_bytes = header.command_max_bytes as usize;
+        }
+        limits
     }
 }
 

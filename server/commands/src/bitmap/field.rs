@@ -11,6 +11,7 @@ use super::super::error::{CommandError, CommandResult};
 use super::super::key_specs::{KeyFlags, KeySpec, MODIFY, READ};
 use super::overflow::{Overflow, Width};
 use super::{bits, offset};
+use crate::string::reserve_edit;
 
 /// BITFIELD writes its key only with SET or INCRBY.
 pub(super) const KEY: KeySpec = MODIFY
@@ -200,19 +201,18 @@ pub(super) fn bitfield(
     let key = args.bytes()?;
     let steps = parse(args, false)?;
     let needed = steps.iter().map(Step::needed).max().unwrap_or(0);
-    let replies: Vec<_> = {
+    let len = {
         let object = ctx.txn.lookup(key)?;
         let string = bits(object.as_ref())?;
-        if needed > 0 {
-            Vec::new()
-        } else {
-            steps.iter().map(|step| Some(step.read(string))).collect()
+        if needed == 0 {
+            let replies: Vec<_> = steps.iter().map(|step| Some(step.read(string))).collect();
+            reply(&replies, out);
+            return Ok(());
         }
+        string.len()
     };
-    if needed == 0 {
-        reply(&replies, out);
-        return Ok(());
-    }
+    let places = steps.iter().filter(|step| step.needed() > 0).count();
+    reserve_edit(ctx, key, len, needed, places)?;
     // As in Redis the string grows to where it would be written even if an overflow keeps that from happening.
     let (replies, changed) = ctx.txn.edit_string(key, |string, edit| {
         let mut changed = string.as_ref().len() < needed;

@@ -10,6 +10,8 @@ use super::super::context::WriteContext;
 use super::super::error::{CommandError, CommandResult};
 use super::super::traits::NewerForm;
 use super::bits;
+use crate::budget::{self, Budget};
+use crate::cost::{BYTES_COMBINED, string_bytes};
 
 /// BITOP with one of [`NEWER_WORDS`].
 pub(super) const NEWER: NewerForm = NewerForm {
@@ -65,6 +67,7 @@ pub(super) fn bitop(
 ) -> CommandResult {
     let operation = operation(args, ctx.txn.level())?;
     let (destination, keys) = (args.bytes()?, args.rest());
+    reserve(ctx, keys)?;
     let result = match operation {
         Operation::Not => {
             let mut result = combined(ctx, keys, OR)?;
@@ -88,6 +91,20 @@ pub(super) fn bitop(
     }
     out.integer(result.len() as i64);
     Ok(())
+}
+
+/// Each source is filled up to the longest. The result is built aside, and then stored.
+fn reserve(ctx: &mut WriteContext<'_, '_>, keys: &[&[u8]]) -> CommandResult {
+    let (view, mut longest) = (ctx.txn.view(), 0);
+    for key in keys {
+        longest = longest.max(string_bytes(&view, key)? as usize);
+    }
+    view.forget_lookups();
+    drop(view);
+    let budget = Budget::of_txn(ctx.txn);
+    budget.check_work(keys.len(), longest / BYTES_COMBINED as usize)?;
+    budget.check(2 * longest)?;
+    budget::reserve(ctx.txn, longest)
 }
 
 /// Takes the operation, and checks the number of its sources.

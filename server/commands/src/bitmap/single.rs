@@ -9,6 +9,7 @@ use super::super::args::Args;
 use super::super::context::{ReadContext, WriteContext};
 use super::super::error::{CommandError, CommandResult};
 use super::{bit_at, bits, mask, offset};
+use crate::string::reserve_edit;
 
 /// GETBIT key offset
 pub(super) fn getbit(
@@ -52,6 +53,7 @@ pub(super) fn setbit(
     if !changes && !is_raw && ctx.txn.level() >= QUIET_SETBIT {
         ctx.txn.make_raw(key)?;
     } else if changes || !is_raw {
+        reserve_edit(ctx, key, len, at + 1, 1)?;
         let byte = if on { byte | mask } else { byte & !mask };
         ctx.txn
             .edit_string(key, |string, edit| string.write(at, &[byte], edit))?;

@@ -5,6 +5,7 @@ use storage::dataset::Txn;
 use storage::types::Edit;
 use storage::types::bloom::{Bloom, BloomError, Header, Plan, WholeBloom};
 
+use super::cost::{self, Adding};
 use super::options::{self, Insertion};
 use super::{NOT_FOUND, error_text, filter};
 use crate::args::Args;
@@ -64,8 +65,10 @@ pub(super) fn add(
     out: &mut Writer<'_>,
 ) -> CommandResult {
     let (key, item) = (args.bytes()?, args.bytes()?);
-    if filter(ctx.txn.lookup(key)?.as_ref())?.is_none() {
-        create(ctx.txn, key, &build(&Plan::DEFAULT)?)?;
+    let adding = filter(ctx.txn.lookup(key)?.as_ref())?.map(|old| Adding::of(old.header, 1));
+    match adding {
+        Some(adding) => adding.reserve(ctx.txn, key)?,
+        None => create(ctx.txn, key, &build(&Plan::DEFAULT)?)?,
     }
     let is_new = ctx.txn.edit_bloom(key, |it, edit| it.add(item, edit))??;
     if is_new {
@@ -102,6 +105,12 @@ fn add_all(
     out: &mut Writer<'_>,
 ) -> CommandResult {
     let items = insertion.items;
+    // Before the lookup, which reads the blocks of a cold filter for all items.
+    let adding = cost::outline(&txn.view(), key)?
+        .and_then(|it| Some(Adding::of(it.bloom()?.header, items.len())));
+    if let Some(adding) = adding {
+        adding.reserve(txn, key)?;
+    }
     let new = match filter(txn.lookup(key)?.as_ref())? {
         Some(old) => {
             check_limits(old.header, items, |item| !old.contains(item))?;
@@ -113,6 +122,7 @@ fn add_all(
     if let Some(new) = new {
         check_limits(new.header(), items, |_| true)?;
         new.header().check_room(insertion.scales_to)?;
+        Adding::of(new.header(), items.len()).reserve(txn, key)?;
         create(txn, key, &new)?;
     }
     if txn.edit_bloom(key, |filter, edit| add_each(filter, items, edit, out))? {

@@ -1,7 +1,9 @@
-//! What items cost a script: see [`crate::cost`]. It depends on the numbers of sub-filters and hashes.
+//! What items cost a script ([`crate::cost`]), and the memory that they take ([`crate::budget`]). That depends on the numbers of sub-filters and hashes.
 
-use storage::dataset::{KeyNeed, Object, View};
+use storage::dataset::{KeyNeed, Object, Txn, View};
+use storage::types::bloom::Header;
 
+use crate::budget::{self, Budget};
 use crate::cost::Cost;
 use crate::error::CommandResult;
 
@@ -26,16 +28,72 @@ pub(super) fn adding(view: &View<'_>, args: &[&[u8]]) -> CommandResult<u64> {
     items(view, args, SET)
 }
 
-fn items(view: &View<'_>, args: &[&[u8]], each_bit: u64) -> CommandResult<u64> {
-    // Of a cold filter, only the header is read.
+/// The value at `key`. Of a cold filter, only the header is read.
+pub(super) fn outline<'v>(view: &View<'v>, key: &[u8]) -> storage::Result<Option<Object<'v>>> {
     let mut view = view.again(view.db());
-    view.focus([KeyNeed::new(args[1], [])], 0);
-    let object = view.peek(args[1])?;
+    view.focus([KeyNeed::new(key, [])], 0);
+    let object = view.peek(key)?;
     view.forget_lookups();
+    Ok(object)
+}
+
+fn items(view: &View<'_>, args: &[&[u8]], each_bit: u64) -> CommandResult<u64> {
+    let object = outline(view, args[1])?;
     let header = object.as_ref().and_then(Object::bloom).map(|it| it.header);
     let (sub_filters, hashes) = header.map_or(OF_NEW_FILTER, |header| {
         let hashes = header.sub_filters().map(|it| it.hashes).max();
         (header.sub_filter_count() as u64, hashes.unwrap_or(0).into())
     });
     Ok((args.len() as u64 - 2) * (sub_filters * SUB_FILTER + hashes * each_bit))
+}
+
+/// The most bits that the search for an item tests.
+pub(super) fn most_bits(header: Header<'_>) -> usize {
+    header.sub_filters().map(|it| it.hashes as usize).sum()
+}
+
+/// What adding items may take. The bits of an item lie all over the filter.
+pub(super) struct Adding {
+    items: usize,
+    /// For one item.
+    tested_bits: usize,
+    set_bits: usize,
+    /// With the sub-filters that the items may add.
+    bitmap_bytes: usize,
+}
+
+impl Adding {
+    /// The first bit in a page allocates it.
+    const PAGE_BYTES: usize = 4096;
+    /// A changed block with its record, and its copies in the part of a cold filter.
+    const BLOCK_BYTES: usize = 384;
+    /// Pages and blocks together take at most this many times the bitmaps.
+    const MOST_TIMES: usize = 4;
+
+    pub(super) fn of(header: Header<'_>, items: usize) -> Self {
+        let mut adding = Self {
+            items,
+            tested_bits: most_bits(header),
+            set_bits: header
+                .sub_filters()
+                .next_back()
+                .map_or(0, |it| it.hashes as usize),
+            bitmap_bytes: header.bitmap_bytes(),
+        };
+        // Where the filter cannot grow, further items take nothing.
+        let _ = header.grow_for(items as u64, |new| {
+            adding.tested_bits += new.hashes as usize;
+            adding.set_bits = new.hashes as usize;
+            adding.bitmap_bytes += new.bytes as usize;
+        });
+        adding
+    }
+
+    /// Reserves the memory, or refuses all items.
+    pub(super) fn reserve(&self, txn: &mut Txn<'_>, key: &[u8]) -> CommandResult {
+        Budget::of_txn(txn).check_work(self.items, self.tested_bits)?;
+        let bits = self.items * self.set_bits;
+        let bytes = (bits * Self::PAGE_BYTES).min(self.bitmap_bytes) + bits * Self::BLOCK_BYTES;
+        budget::reserve_in(txn, key, bytes, Self::MOST_TIMES * self.bitmap_bytes)
+    }
 }

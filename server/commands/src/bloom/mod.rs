@@ -57,6 +57,7 @@ pub static COMMANDS: &[DataCommand] = &[
     DataCommand::read(docs::MEXISTS, -3, BLOOM, &[READ], read::mexists)
         .cost(Cost::Of(cost::finding))
         .selecting(needs::all_members)
+        .time(Time::LongIf(has_many_items))
         .fast(),
     DataCommand::read(docs::CARD, 2, BLOOM, &[INSPECT], read::card)
         .selecting(needs::key_itself)

@@ -1,11 +1,12 @@
 //! Reads: BF.EXISTS BF.MEXISTS BF.CARD BF.INFO BF.DEBUG.
 
 use resp::{Protocol, Writer};
-use storage::dataset::Object;
+use storage::dataset::{KeyNeed, Object};
 use storage::types::bloom::Header;
 
-use super::{existing, filter};
+use super::{cost, existing, filter};
 use crate::args::Args;
+use crate::budget::Budget;
 use crate::context::ReadContext;
 use crate::error::{CommandError, CommandResult};
 use crate::number::significant_text;
@@ -13,6 +14,9 @@ use crate::number::significant_text;
 /// What Redis adds to the size of the bitmaps, for the filter and for each sub-filter.
 const FILTER_BYTES: usize = 32;
 const SUB_FILTER_BYTES: usize = 64;
+
+/// Of a cold filter, the blocks for this many bits are in memory at a time.
+const BITS_AT_ONCE: usize = 16 << 10;
 
 /// Of an error rate in BF.DEBUG.
 const RATE_DIGITS: usize = 6;
@@ -24,11 +28,15 @@ pub(super) fn exists(
     out: &mut Writer<'_>,
 ) -> CommandResult {
     let object = ctx.view.lookup(args.bytes()?)?;
+    write_found(object, args.rest(), out);
+    Ok(())
+}
+
+fn write_found(object: Option<Object<'_>>, items: &[&[u8]], out: &mut Writer<'_>) {
     let filter = object.as_ref().and_then(Object::bloom);
-    for item in args.rest() {
+    for item in items {
         out.boolean(filter.is_some_and(|filter| filter.contains(item)));
     }
-    Ok(())
 }
 
 /// BF.MEXISTS key item [item ...]
@@ -37,8 +45,21 @@ pub(super) fn mexists(
     args: &mut Args<'_>,
     out: &mut Writer<'_>,
 ) -> CommandResult {
-    out.array(args.remaining() - 1);
-    exists(ctx, args, out)
+    let (key, items) = (args.all()[1], &args.all()[2..]);
+    let bits =
+        cost::outline(&ctx.view, key)?.and_then(|it| Some(cost::most_bits(it.bloom()?.header)));
+    let bits = bits.unwrap_or(0);
+    Budget::of(&ctx.view).check_work(items.len(), bits)?;
+    out.array(items.len());
+    if items.len() * bits <= BITS_AT_ONCE || !ctx.view.is_cold(key) {
+        return exists(ctx, args, out);
+    }
+    for items in items.chunks(BITS_AT_ONCE.div_ceil(bits)) {
+        let mut view = ctx.view.again(ctx.view.db());
+        view.focus([KeyNeed::new(key, items.iter().copied())], 0);
+        write_found(view.lookup(key)?, items, out);
+    }
+    Ok(())
 }
 
 /// BF.CARD key

@@ -27,9 +27,10 @@ use super::sort;
 use super::spec::{DataCommand, Flags, Group};
 use super::work::{CountFn, Work};
 
+pub(super) use size::string_bytes;
 pub(super) use visits::{
-    bitcount, bitop, bitpos, compared_digest, copy, digest, dump, element_scan, key_scan, keys,
-    lcs, linsert, lpos, lrem, xautoclaim, xpending,
+    BYTES_COMBINED, bitcount, bitop, bitpos, compared_digest, copy, digest, dump, element_scan,
+    key_scan, keys, lcs, linsert, lpos, lrem, xautoclaim, xpending,
 };
 
 /// Steps of a command with these arguments, the name first. An error reply means that the command fails, and costs nothing more.
@@ -64,7 +65,10 @@ pub(super) const STREAM_SEARCH: Cost = Cost::Fixed(STEPS_OF_SEARCH);
 pub(super) const STREAM_SEARCHES: Cost = Cost::EachArgument(400);
 
 /// Going through the registers of a HyperLogLog for each key.
-pub(super) const REGISTERS: Cost = Cost::EachArgument(6_000);
+pub(super) const STEPS_OF_REGISTERS: u64 = 6_000;
+
+/// The same, as the cost of a command.
+pub(super) const REGISTERS: Cost = Cost::EachArgument(STEPS_OF_REGISTERS);
 
 /// The same twice, to write them back.
 pub(super) const MERGED_REGISTERS: Cost = Cost::EachArgument(12_000);

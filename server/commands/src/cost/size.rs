@@ -12,7 +12,7 @@ pub(super) fn len_at(view: &View<'_>, key: &[u8]) -> storage::Result<u64> {
 }
 
 /// The length of the string at a key, rounded if it is in pieces; 0 if there is none.
-pub(super) fn string_bytes(view: &View<'_>, key: &[u8]) -> storage::Result<u64> {
+pub(crate) fn string_bytes(view: &View<'_>, key: &[u8]) -> storage::Result<u64> {
     let string = view.head(key)?.filter(|it| it.kind() == Kind::String);
     Ok(string.map_or(0, |string| match string.large_len() {
         Some(len) => len as u64 * STRING_ELEMENT_BYTES,

@@ -32,7 +32,7 @@ const LCS_CELLS: u64 = 4;
 const MOST_LCS_CELLS: u64 = 128 << 20;
 
 /// Bytes of a source of BITOP for one step.
-const BYTES_COMBINED: u64 = 16;
+pub(crate) const BYTES_COMBINED: u64 = 16;
 
 /// A shorter list counts as searched to its end. In a longer one it pays to find out where the search stops.
 const SHORT_LIST: u64 = 256;

@@ -11,6 +11,7 @@ use super::super::error::{CommandError, CommandResult};
 use super::super::sample::{self, Draw};
 use super::hash;
 use super::read::write_item;
+use crate::budget::Budget;
 
 /// HRANDFIELD key [count [WITHVALUES]]
 pub(super) fn hrandfield(
@@ -40,7 +41,7 @@ pub(super) fn hrandfield(
         return Ok(());
     };
     let hash = hash(&object)?;
-    draw.check()?;
+    draw.check(Budget::of(&ctx.view))?;
     if ctx.defers(draw.work(&object)) {
         return Ok(());
     }
@@ -65,7 +66,7 @@ fn repeated(
     for _ in 0..count {
         if let Some(pair) = hash.random(&mut || ctx.random()) {
             write_pair(pair, with_values, out);
-            sample::check_reply(out, start)?;
+            sample::check_reply(Budget::of(&ctx.view), out, start)?;
         }
     }
     Ok(())

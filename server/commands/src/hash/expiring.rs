@@ -11,6 +11,7 @@ use super::options::{self, Expiry, SetOptions};
 use super::read::write_item;
 use super::with_hash;
 use super::write::{Fields, check_type, notify_deleted};
+use crate::budget::{self, Budget};
 
 /// Writes the value of a field, null if it is not there. True if it is.
 fn write_value(
@@ -41,6 +42,7 @@ pub(super) fn hgetex(
     let key = args.bytes()?;
     check_type(ctx, key)?;
     let (expiry, fields) = options::of_get(args, ctx.txn.now_ms(), ctx.txn.level())?;
+    check_repeated(ctx, key, fields)?;
     out.array(fields.len());
     if expiry == Expiry::Default || !ctx.txn.exists(key)? {
         return with_hash(ctx, key, |hash, hasher| {
@@ -74,6 +76,18 @@ pub(super) fn hgetex(
             .notify_fields(event, key, Outcome::Set.among(fields, &outcomes));
     }
     Ok(())
+}
+
+/// Refuses to answer the same values too often.
+fn check_repeated(ctx: &mut WriteContext<'_, '_>, key: &[u8], fields: &[&[u8]]) -> CommandResult {
+    let (budget, repeated) = (Budget::of_txn(ctx.txn), budget::repeated(fields));
+    if repeated.is_empty() || !budget.is_limited() {
+        return Ok(());
+    }
+    budget.check(with_hash(ctx, key, |hash, hasher| {
+        let bytes = |(field, times)| Some(hash?.get(field, hasher)?.len() * times);
+        repeated.into_iter().filter_map(bytes).sum()
+    })?)
 }
 
 /// Changes when a field that is there expires.

@@ -9,6 +9,7 @@ use super::super::context::ReadContext;
 use super::super::error::CommandResult;
 use super::super::scan::{Options, Over, cursor};
 use super::{hash, value};
+use crate::budget::Budget;
 
 /// HGET key field
 pub(super) fn hget(
@@ -32,8 +33,10 @@ pub(super) fn hmget(
     let (key, fields) = (args.bytes()?, args.rest());
     let object = ctx.view.lookup(key)?;
     let hash = object.as_ref().map(hash).transpose()?;
+    let start = out.mark();
     out.array(fields.len());
     for field in fields {
+        Budget::of(&ctx.view).check_reply(out, start)?;
         write_value(hash.and_then(|hash| value(ctx, hash, field)), out);
     }
     Ok(())

@@ -8,6 +8,7 @@ use super::super::error::{CommandError, CommandResult};
 use super::{
     ENCODING_AT, HEADER_BYTES, REGISTERS, Ranks, SPARSE, checked, make_dense, merge_into, sparse,
 };
+use crate::budget::Budget;
 
 /// PFDEBUG GETREG | DECODE | ENCODING | TODENSE key. The first and the last make a dense one of a sparse one.
 pub(super) fn pfdebug(
@@ -15,11 +16,12 @@ pub(super) fn pfdebug(
     args: &mut Args<'_>,
     out: &mut Writer<'_>,
 ) -> CommandResult {
+    let budget = Budget::of_txn(ctx.txn);
     let (question, key) = (args.bytes()?, args.bytes()?);
     let Some(object) = ctx.txn.lookup(key)? else {
         return Err(CommandError::reply("ERR The specified key does not exist"));
     };
-    let bytes = checked(&object)?;
+    let bytes = checked(&object, budget)?;
     let is_sparse = bytes[ENCODING_AT] == SPARSE;
     let asks = |name: &[u8]| question.eq_ignore_ascii_case(name);
     if asks(b"encoding") {

@@ -23,6 +23,7 @@ use storage::level::{Level, SPARSE_LIMIT};
 use storage::types::Limits;
 
 use super::args::Args;
+use super::budget::{self, Budget};
 use super::context::{ReadContext, WriteContext};
 use super::cost;
 use super::effects::rules;
@@ -99,11 +100,12 @@ fn check(bytes: &[u8]) -> CommandResult {
 }
 
 /// The bytes of an object, which must be a HyperLogLog. A large string that is none is not copied.
-fn checked<'o>(object: &'o Object<'_>) -> CommandResult<Cow<'o, [u8]>> {
+fn checked<'o>(object: &'o Object<'_>, budget: Budget) -> CommandResult<Cow<'o, [u8]>> {
     let string = string(object)?;
     if *string.range(0..MAGIC.len()) != *MAGIC {
         return Err(CommandError::NOT_HYPERLOGLOG);
     }
+    budget.check(2 * string.len())?;
     let bytes = string.bytes();
     check(&bytes)?;
     Ok(bytes)
@@ -188,9 +190,10 @@ fn pfadd(
     out: &mut Writer<'_>,
 ) -> CommandResult {
     let (key, elements) = (args.bytes()?, args.rest());
+    let budget = Budget::of_txn(ctx.txn);
     let (mut bytes, mut changed) = match ctx.txn.lookup(key)? {
         Some(object) => {
-            let bytes = checked(&object)?;
+            let bytes = checked(&object, budget)?;
             (bytes.into_owned(), false)
         }
         None => (empty(), true),
@@ -226,7 +229,9 @@ fn cached_count(ctx: &ReadContext<'_>, args: &[&[u8]]) -> storage::Result<Option
     let Some(object) = ctx.view.lookup(key)? else {
         return Ok(Some(Unchanged::Integer(0)));
     };
-    let count = checked(&object).ok().and_then(|bytes| cached(&bytes));
+    let count = checked(&object, Budget::of(&ctx.view))
+        .ok()
+        .and_then(|bytes| cached(&bytes));
     Ok(count.map(Unchanged::Integer))
 }
 
@@ -237,11 +242,12 @@ fn pfcount(
     out: &mut Writer<'_>,
 ) -> CommandResult {
     let key = args.bytes()?;
+    let budget = Budget::of_txn(ctx.txn);
     let Some(object) = ctx.txn.lookup(key)? else {
         out.integer(0);
         return Ok(());
     };
-    let bytes = checked(&object)?;
+    let bytes = checked(&object, budget)?;
     if let Some(count) = cached(&bytes) {
         out.integer(count);
         return Ok(());
@@ -264,11 +270,13 @@ fn pfcount_union(
     out: &mut Writer<'_>,
 ) -> CommandResult {
     let mut ranks: Box<Ranks> = Box::new([0; REGISTERS]);
+    let budget = Budget::of(&ctx.view);
+    budget.check_work(args.remaining(), cost::STEPS_OF_REGISTERS as usize)?;
     for key in args.rest() {
         let Some(object) = ctx.view.lookup(key)? else {
             continue;
         };
-        let bytes = checked(&object)?;
+        let bytes = checked(&object, budget)?;
         merge_into(&mut ranks, &bytes)?;
     }
     out.integer(estimate::cardinality(&ranks) as i64);
@@ -282,6 +290,9 @@ fn pfmerge(
     out: &mut Writer<'_>,
 ) -> CommandResult {
     let keys = args.rest();
+    let budget = Budget::of_txn(ctx.txn);
+    budget.check_work(keys.len(), cost::STEPS_OF_REGISTERS as usize)?;
+    budget::reserve_in(ctx.txn, keys[0], dense::BYTES, dense::BYTES)?;
     let mut ranks: Box<Ranks> = Box::new([0; REGISTERS]);
     let mut any_dense = false;
     let mut merged = None;
@@ -289,7 +300,7 @@ fn pfmerge(
         let Some(object) = ctx.txn.lookup(key)? else {
             continue;
         };
-        let bytes = checked(&object)?;
+        let bytes = checked(&object, budget)?;
         any_dense |= bytes[ENCODING_AT] == DENSE;
         merge_into(&mut ranks, &bytes)?;
         if nth == 0 {

@@ -1,13 +1,16 @@
 //! Values that travel: DUMP RESTORE.
 
 use resp::Writer;
-use storage::dataset::Outcome;
+use storage::dataset::{Outcome, Txn};
+use storage::types::Kind;
 use storage::{level, rdb};
 
 use crate::args::Args;
+use crate::budget::{self, Budget};
 use crate::context::{ReadContext, WriteContext};
 use crate::error::{CommandError, CommandResult};
 use crate::number::parse_i64;
+use crate::spec::Group;
 use crate::traits::NewerForm;
 use crate::work;
 
@@ -27,6 +30,10 @@ pub(super) fn dump(
     match ctx.view.lookup(args.bytes()?)? {
         Some(object) if ctx.defers(object.all_work()) => {}
         Some(object) => {
+            if matches!(object.kind(), Kind::String | Kind::Bloom) {
+                let bytes = object.element_count() * object.element_bytes();
+                budget::check_copy(&ctx.view, &object, bytes as usize)?;
+            }
             out.bulk(&rdb::dump(&object));
         }
         None => out.null(),
@@ -76,6 +83,22 @@ enum Restored {
     Decoded(rdb::Value),
 }
 
+/// Reserves the memory for the value of a payload, and decodes it.
+fn decode(txn: &mut Txn<'_>, payload: &[u8]) -> CommandResult<rdb::Value> {
+    let budget = Budget::of_txn(txn);
+    if budget.is_limited() {
+        let size = rdb::size(payload, budget.bytes());
+        let group = match size.kind {
+            Some(Kind::Set) => Group::Set,
+            Some(Kind::ZSet) => Group::SortedSet,
+            Some(Kind::Hash) => Group::Hash,
+            _ => Group::List,
+        };
+        budget::reserve(txn, budget::to_build(group, size.strings, size.bytes))?;
+    }
+    rdb::restore(payload, txn.level()).map_err(|error| CommandError::reply(error.to_string()))
+}
+
 /// RESTORE key ttl serialized-value [REPLACE] [ABSTTL] [IDLETIME seconds] [FREQ frequency]
 pub(super) fn restore(
     ctx: &mut WriteContext<'_, '_>,
@@ -94,9 +117,7 @@ pub(super) fn restore(
     let step = work::restore_step(key, serialized);
     let value = match work::take_offer(ctx.txn, &step, out.protocol(), false) {
         Some(outcome) => Restored::Rehearsed(outcome),
-        None => rdb::restore(serialized, ctx.txn.level())
-            .map(Restored::Decoded)
-            .map_err(|error| CommandError::reply(error.to_string()))?,
+        None => Restored::Decoded(decode(ctx.txn, serialized)?),
     };
     let now_ms = ctx.txn.now_ms();
     let expire_at_ms = match ttl_ms {

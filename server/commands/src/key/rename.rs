@@ -7,6 +7,7 @@ use storage::types::Kind;
 
 use super::db_index;
 use crate::args::Args;
+use crate::budget;
 use crate::context::WriteContext;
 use crate::effects::{Effects, Write, rules};
 use crate::error::{CommandError, CommandResult};
@@ -68,11 +69,37 @@ pub(super) fn copy(
     let copied =
         ctx.txn.lookup(from)?.is_some() && (replace || !ctx.txn.view_of(to_db).exists(to)?);
     if copied {
+        reserve_copy(ctx.txn, from)?;
         ctx.txn.copy(from, to, to_db)?;
         notify_in(ctx, to_db, "copy_to", to);
     }
     out.integer(copied.into());
     Ok(())
+}
+
+/// Reserves the memory for a copy of `key`.
+fn reserve_copy(txn: &mut Txn<'_>, key: &[u8]) -> CommandResult {
+    /// The checkpoint writes the copy of a collection that would take more.
+    const MOST_BYTES: usize = 4 << 20;
+    /// The record of a collection does not tell how long its elements are.
+    const ELEMENT_BYTES: usize = 256;
+    let view = txn.view();
+    let size = view
+        .head(key)?
+        .map(|it| (it.kind(), it.large_len(), it.flat_bytes()));
+    view.forget_lookups();
+    drop(view);
+    let bytes = match size {
+        None => 0,
+        Some((_, None, flat_bytes)) => flat_bytes,
+        // The pieces are shared, but each gets a record.
+        Some((Kind::String, Some(len), _)) => len * 8,
+        Some((_, Some(len), _)) => {
+            txn.count_for_entry(MOST_BYTES);
+            MOST_BYTES.min(len * ELEMENT_BYTES)
+        }
+    };
+    budget::reserve(txn, bytes)
 }
 
 /// The database of the destination, and whether it may be replaced.

@@ -3,6 +3,7 @@
 use resp::Writer;
 
 use crate::args::Args;
+use crate::budget::Budget;
 use crate::context::ReadContext;
 use crate::error::CommandResult;
 use crate::glob;
@@ -15,6 +16,7 @@ pub(super) fn keys(
     out: &mut Writer<'_>,
 ) -> CommandResult {
     let pattern = args.bytes()?;
+    glob::check(pattern, Budget::of(&ctx.view))?;
     let start = out.mark();
     let mut count = 0;
     ctx.view.for_each_key(|key, _| {

@@ -13,6 +13,7 @@ use super::docs;
 use super::editions::{self, edition};
 use super::keep::{help_lines, is_flush_mode, unkeyed};
 use crate::args::Args;
+use crate::budget::{self, Budget};
 use crate::context::{ReadContext, WriteContext};
 use crate::effects::rules;
 use crate::error::{CommandError, CommandResult};
@@ -44,24 +45,34 @@ pub(super) static FUNCTION: &[DataCommand] = &[
 ];
 
 /// What a library logs while it is loaded is of no interest: all replicas load it, and again after a start.
-struct Mute;
+struct Mute {
+    max_bytes: usize,
+}
 
 impl Host for Mute {
     fn call(&mut self, _: &[&[u8]], _: resp::Protocol, _: &mut BytesMut) -> Result<(), Stop> {
         Err(Stop)
     }
 
+    fn max_bytes(&self) -> usize {
+        self.max_bytes
+    }
+
     fn log(&mut self, _: LogLevel, _: &[u8]) {}
 }
 
-fn compile(source: &[u8], edition: Edition) -> CommandResult<Library> {
-    with_lua(edition, |lua| lua.load_library(source, &mut Mute))
-        .map_err(|error| CommandError::Reply(error.as_bytes().to_vec().into()))
+fn compile(source: &[u8], edition: Edition, max_bytes: usize) -> CommandResult<Library> {
+    with_lua(edition, |lua| {
+        lua.load_library(source, &mut Mute { max_bytes })
+    })
+    .map_err(|error| CommandError::Reply(error.as_bytes().to_vec().into()))
 }
 
 /// A library that the Region keeps, while this edition is in force.
 pub fn library(program: &Program, edition: Edition) -> &Library {
-    editions::compiled(program, edition, compile)
+    editions::compiled(program, edition, |source, edition| {
+        compile(source, edition, usize::MAX)
+    })
 }
 
 /// A library that is to be kept.
@@ -76,10 +87,12 @@ impl<'a> Loaded<'a> {
     fn new(
         source: &'a [u8],
         edition: Edition,
+        budget: Budget,
         is_taken: impl Fn(&str) -> bool,
     ) -> CommandResult<Self> {
         let name = name(source)?;
-        let library = compile(source, edition)?;
+        // What it has built is copied out of the Lua state.
+        let library = compile(source, edition, budget.bytes() / 2)?;
         if let Some(taken) = library.functions().iter().find(|it| is_taken(&it.name)) {
             let text = format!("ERR Function {} already exists", taken.name);
             return Err(CommandError::reply(text));
@@ -183,7 +196,7 @@ fn load(
     let edition = edition(ctx.txn.level());
     let of_others = || function_names(programs, edition, |other| other != name);
     let is_taken = |new: &str| of_others().any(|known| known.eq_ignore_ascii_case(new));
-    Loaded::new(source, edition, is_taken)?.keep(ctx);
+    Loaded::new(source, edition, Budget::of_txn(ctx.txn), is_taken)?.keep(ctx);
     out.bulk(name);
     Ok(())
 }
@@ -308,6 +321,10 @@ fn restore(
             "ERR Wrong restore policy given, value should be either FLUSH, APPEND or REPLACE.";
         return Err(CommandError::reply(text));
     }
+    budget::reserve(
+        ctx.txn,
+        budget::to_build(Group::Scripting, 0, rdb::size(payload, 0).bytes),
+    )?;
     let sources = rdb::restore_functions(payload, ctx.txn.level());
     let sources = sources.map_err(|error| CommandError::reply(error.to_string()))?;
     let edition = edition(ctx.txn.level());
@@ -327,7 +344,7 @@ fn restore(
                 b" already exists",
             ]));
         }
-        let loaded = Loaded::new(source, edition, |new| {
+        let loaded = Loaded::new(source, edition, Budget::of_txn(ctx.txn), |new| {
             known.contains(&new.to_ascii_lowercase())
         })?;
         let functions = loaded.library.functions().iter();

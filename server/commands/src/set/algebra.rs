@@ -15,6 +15,8 @@ use super::super::error::{CommandError, CommandResult};
 use super::super::number::parse_i64;
 use super::super::work::Work;
 use super::{set, write_item};
+use crate::budget::{self, Budget};
+use crate::spec::Group;
 
 /// With more sets than this, what was found or is to be left out is remembered, instead of asking each set for it.
 const ASKED_SETS: usize = 3;
@@ -60,7 +62,9 @@ fn answer(
     args: &mut Args<'_>,
     out: &mut Writer<'_>,
 ) -> CommandResult {
-    let objects = look_up(args.rest(), |key| Ok(ctx.view.lookup(key)?))?;
+    let keys = args.rest();
+    budget::check_repeated_keys(&ctx.view, keys)?;
+    let objects = look_up(keys, |key| Ok(ctx.view.lookup(key)?))?;
     if ctx.defers(operation.work().of(&objects)) {
         return Ok(());
     }
@@ -98,6 +102,7 @@ pub(super) fn sintercard(
         let number = parse_i64(args.bytes()?).and_then(|limit| usize::try_from(limit).ok());
         limit = number.ok_or(CommandError::NEGATIVE_LIMIT)?;
     }
+    budget::check_repeated_keys(&ctx.view, &keys)?;
     let objects = look_up(&keys, |key| Ok(ctx.view.lookup(key)?))?;
     if ctx.defers(Work::Smallest.of(&objects)) {
         return Ok(());
@@ -158,10 +163,14 @@ fn store(
     }
     {
         let view = ctx.txn.view();
+        budget::check_repeated_keys(&view, keys)?;
         let objects = look_up(keys, |key| Ok(view.peek(key)?))?;
         operation.run(&view, &objects, &mut |member| {
             members.push(member);
-            ControlFlow::Continue(())
+            match members.needed_bytes() > Budget::of(&view).bytes() {
+                true => ControlFlow::Break(()),
+                false => ControlFlow::Continue(()),
+            }
         })?;
         let is_large = |object: &Object<'_>| object.set().is_some_and(|set| !set.is_flat());
         if members.spans.len() <= flat_entries && objects.iter().flatten().any(is_large) {
@@ -169,6 +178,7 @@ fn store(
             members.sort();
         }
     }
+    budget::reserve(ctx.txn, members.needed_bytes())?;
     let existed = ctx.txn.remove(destination)?;
     let count = members.spans.len();
     if count > 0 {
@@ -198,6 +208,10 @@ impl ResultMembers {
         self.bytes
             .extend_from_slice(member.bytes(&mut itoa::Buffer::new()));
         self.spans.push(start..self.bytes.len());
+    }
+
+    fn needed_bytes(&self) -> usize {
+        budget::to_build(Group::Set, self.spans.len(), self.bytes.len())
     }
 
     fn sort(&mut self) {

@@ -12,6 +12,7 @@ use super::super::error::{CommandError, CommandResult};
 use super::super::number::parse_i64;
 use super::super::sample::{self, Draw};
 use super::{set, write_item};
+use crate::budget::Budget;
 
 /// SRANDMEMBER key [count]
 pub(super) fn srandmember(
@@ -38,7 +39,7 @@ pub(super) fn srandmember(
         return Ok(());
     };
     let set = set(&object)?;
-    draw.check()?;
+    draw.check(Budget::of(&ctx.view))?;
     if ctx.defers(draw.work(&object)) {
         return Ok(());
     }
@@ -49,7 +50,7 @@ pub(super) fn srandmember(
             for _ in 0..count {
                 if let Some(member) = set.random(&mut || ctx.random()) {
                     write_item(member, out);
-                    sample::check_reply(out, start)?;
+                    sample::check_reply(Budget::of(&ctx.view), out, start)?;
                 }
             }
         }

@@ -23,11 +23,15 @@ use super::positions::Words;
 use super::spec::{DataCommand, Group};
 use super::work::Work;
 
+use super::budget::{self, Budget};
 use options::{Options, Pattern};
 use order::Elements;
 use source::Source;
 
 const KEY: Group = Group::Generic;
+
+/// What sorting takes for an element, besides its bytes. A list may hold it in two.
+const SORTED_BYTES: usize = 56;
 
 /// Where the destination is.
 static STORE: Words = Words {
@@ -117,6 +121,7 @@ fn sort(
             out,
         );
     };
+    let budget = Budget::of_txn(ctx.txn);
     let object = ctx.txn.lookup(key)?;
     if object
         .as_ref()
@@ -125,12 +130,14 @@ fn sort(
     {
         options.sort_texts();
     }
-    let mut elements = collect(object.as_ref(), &options)?;
+    let mut elements = collect(object.as_ref(), &options, budget)?;
     let mut source = Source::Txn(ctx.txn);
     if options.sorts {
         elements.order(&options, &mut source)?;
     }
     let results = results(elements, &options, &mut source)?;
+    let bytes = results.iter().map(<[u8]>::len).sum();
+    budget::reserve(ctx.txn, budget::to_build(Group::List, results.len(), bytes))?;
     let existed = ctx.txn.remove(destination)?;
     if results.len() > 0 {
         ctx.txn.edit_list(destination, |list, edit| {
@@ -184,7 +191,7 @@ fn answer(
     if options.key_lookups() == 0 && ctx.defers(work) {
         return Ok(());
     }
-    let mut elements = collect(object.as_ref(), options)?;
+    let mut elements = collect(object.as_ref(), options, Budget::of(&ctx.view))?;
     let mut source = Source::View(&ctx.view);
     if options.sorts {
         elements.order(options, &mut source)?;
@@ -237,11 +244,18 @@ fn results(
 
 /// The elements of what is to be sorted; if it is not to be sorted at all, only those that LIMIT asks for, in the order that the
 /// type gives them, or in the opposite one.
-fn collect(object: Option<&Object<'_>>, options: &Options<'_>) -> CommandResult<Elements> {
+fn collect(
+    object: Option<&Object<'_>>,
+    options: &Options<'_>,
+    budget: Budget,
+) -> CommandResult<Elements> {
     let mut elements = Elements::default();
     let Some(object) = object else {
         return Ok(elements);
     };
+    if matches!(object.kind(), Kind::List | Kind::Set | Kind::ZSet) {
+        budget.check(count(options).min(object.element_count() as usize) * SORTED_BYTES)?;
+    }
     let backwards = options.descending && !options.sorts;
     let window = |len| {
         if options.sorts {

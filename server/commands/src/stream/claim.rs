@@ -13,8 +13,10 @@ use super::super::context::{ReadContext, WriteContext};
 use super::super::error::{CommandError, CommandResult};
 use super::super::number::parse_i64;
 use super::{
-    busy_consumers, elapsed_ms, look, no_group, one_more, parse, stream, write_entry, write_id,
+    busy_consumers, elapsed_ms, limits, look, no_group, one_more, parse, stream, write_entry,
+    write_id,
 };
+use crate::budget::Budget;
 
 /// Entries that XAUTOCLAIM looks at for each that it may claim.
 const LOOKS_PER_CLAIM: usize = 10;
@@ -60,7 +62,7 @@ pub(super) fn xpending(
             if object
                 .as_ref()
                 .is_some_and(|it| filter.defers(ctx, it, group)) => {}
-        Some(filter) => filter.write(group, ctx.view.now_ms(), out),
+        Some(filter) => filter.write(group, &ctx.view, out)?,
         None => write_summary(group, out),
     }
     Ok(())
@@ -141,12 +143,14 @@ impl<'a> Filter<'a> {
             && ctx.defers_counting(object, self.count, || self.of_consumer(group))
     }
 
-    fn write(&self, group: &Group, now_ms: u64, out: &mut Writer<'_>) {
+    fn write(&self, group: &Group, view: &View<'_>, out: &mut Writer<'_>) -> CommandResult {
+        let now_ms = view.now_ms();
         let (mark, mut count) = (out.mark(), 0);
         if self.start <= self.end {
             let entries = self.of_consumer(group);
             let entries = entries.filter(|(_, pending)| is_idle(pending, self.min_idle_ms, now_ms));
             for (id, pending) in entries.take(self.count) {
+                Budget::of(view).check_reply(out, mark)?;
                 out.array(4);
                 write_id(id, out);
                 out.bulk(&pending.consumer);
@@ -159,6 +163,7 @@ impl<'a> Filter<'a> {
             }
         }
         out.array_since(mark, count);
+        Ok(())
     }
 }
 
@@ -266,6 +271,8 @@ pub(super) fn xclaim(
             level: ctx.txn.level(),
         },
     )?;
+    limits::check_name(ctx, &[key], consumer, ids.len())?;
+    limits::check_repeated_ids(ctx, key, &ids)?;
     let is_new = ctx.txn.edit_groups(key, |stream, edit| {
         if last_id > last {
             stream.set_group(group, last_id, read, edit);
@@ -347,6 +354,7 @@ pub(super) fn xautoclaim(
     if look(ctx, key, |stream| stream.group(group).is_some())? != Some(true) {
         return Err(no_group(key, group));
     }
+    limits::check_name(ctx, &[key], consumer, count)?;
     let now_ms = ctx.txn.delivery_ms();
     let claim = Claim {
         group,

@@ -11,6 +11,7 @@ use super::super::context::ReadContext;
 use super::super::error::{CommandError, CommandResult};
 use super::super::key::help as write_help;
 use super::{elapsed_ms, no_group_of_key, stream as of_type, write_entries, write_entry, write_id};
+use crate::budget::Budget;
 
 /// Entries and pending entries that XINFO STREAM FULL shows unless it is told how many.
 const DEFAULT_COUNT: usize = 10;
@@ -28,6 +29,11 @@ pub(super) fn stream(
     if ctx.defers(object.work(count.unwrap_or(0)) + stream.messages_stored() as u64) {
         return Ok(());
     }
+    // Each pending entry repeats the name of its consumer.
+    let pending = stream
+        .groups()
+        .flat_map(|(_, group)| group.pending.values().take(count.unwrap_or(0)));
+    Budget::of(&ctx.view).check(pending.map(|it| it.consumer.len()).sum())?;
     let level = ctx.view.dataset().level();
     let idmp = (level >= REDIS_8).then(|| idmp_fields(stream));
     out.map(if count.is_some() { 9 } else { 10 } + idmp.map_or(0, |fields| fields.len()));

@@ -10,6 +10,7 @@ mod effects;
 mod group;
 mod idmp;
 mod info;
+mod limits;
 mod needs;
 mod parse;
 mod range;

@@ -15,7 +15,8 @@ use super::super::traits::NewerForm;
 use super::super::waiting::{self, Blocking, Ready, Want};
 use super::super::work::{self, EDITED_FROM_ONE_IN};
 use super::delivery::{Delivery, GroupRead};
-use super::{look, parse, stream, write_entries};
+use super::{limits, look, parse, stream, write_entries};
+use crate::budget::Budget;
 
 /// The arguments of XREAD and XREADGROUP.
 pub(super) struct Request<'a> {
@@ -272,6 +273,7 @@ pub(super) fn xread(
             if ctx.defers_counting(object, request.count, entries) {
                 return Ok(());
             }
+            Budget::of(&ctx.view).check_reply(out, start)?;
             write_key(key, out);
             write_entries(entries().take(request.count), out);
             streams += 1;
@@ -306,6 +308,8 @@ pub(super) fn xreadgroup(
         }
         wanted.push(GroupRead::parse(id, level)?);
     }
+    limits::check_repeated_keys(Budget::of_txn(ctx.txn), request.keys)?;
+    limits::check_name(ctx, request.keys, consumer, request.count)?;
     let (start, mut streams) = (out.mark(), 0);
     let steps = match ctx.txn.dataset().has_rehearsals() {
         true => each_stream(args.all()),

@@ -10,6 +10,7 @@ use super::super::error::{CommandError, CommandResult};
 use super::super::key_specs::{KeySpec, MODIFY};
 use super::super::number::parse_i64;
 use super::{Unit, absolute_ms, answer, delete, string};
+use crate::budget::{self, Budget};
 
 /// Of GETEX.
 pub(super) const EXPIRING: &[KeySpec] =
@@ -23,7 +24,11 @@ pub(super) fn get(
 ) -> CommandResult {
     match ctx.view.lookup(args.bytes()?)? {
         Some(object) if object.kind() == Kind::String && ctx.defers(object.all_work()) => {}
-        Some(object) => answer(&object, out)?,
+        Some(object) => answer(
+            &object,
+            |len| budget::check_copy(&ctx.view, &object, len),
+            out,
+        )?,
         None => out.null(),
     }
     Ok(())
@@ -51,7 +56,7 @@ pub(super) fn mget(
 ) -> CommandResult {
     let keys = args.rest();
     out.array(keys.len());
-    let mut work = 0;
+    let (start, mut work) = (out.mark(), 0);
     for keys in keys.chunks(WARM_KEYS) {
         // Where they lie is fetched from memory together.
         ctx.view.warm(keys.iter().copied());
@@ -63,7 +68,12 @@ pub(super) fn mget(
                     if ctx.defers(work) {
                         return Ok(());
                     }
-                    answer(object, out)?;
+                    Budget::of(&ctx.view).check_reply(out, start)?;
+                    answer(
+                        object,
+                        |len| budget::check_copy(&ctx.view, object, len),
+                        out,
+                    )?;
                 }
                 _ => out.null(),
             }
@@ -78,9 +88,10 @@ fn answer_key(
     key: &[u8],
     out: &mut Writer<'_>,
 ) -> CommandResult<bool> {
+    let budget = Budget::of_txn(ctx.txn);
     let object = ctx.txn.lookup(key)?;
     match &object {
-        Some(object) => answer(object, out)?,
+        Some(object) => answer(object, |len| budget.check(len), out)?,
         None => out.null(),
     }
     Ok(object.is_some())

@@ -10,9 +10,10 @@ use storage::types::Kind;
 use super::super::args::Args;
 use super::super::context::ReadContext;
 use super::super::error::{CommandError, CommandResult};
+use crate::budget::Budget;
 
-/// Bytes that the table of lengths may take: Redis's default for the longest string.
-const MAX_TABLE_BYTES: usize = 512 << 20;
+/// The most pairs of prefixes. Redis takes four bytes for each, up to its default for the longest string.
+const MAX_CELLS: u64 = 128 << 20;
 
 /// Cells of the table that take as long as one small element of a collection.
 const CELLS_PER_WORK: u64 = 64;
@@ -63,22 +64,31 @@ pub(super) fn lcs(
         let string = object.as_ref().and_then(Object::string_ref);
         string.map_or(0, |string| string.len()) as u64 + 1
     };
-    if ctx.defers(objects.iter().map(len).product::<u64>() / CELLS_PER_WORK) {
+    let cells: u64 = objects.iter().map(len).product();
+    if cells > MAX_CELLS {
+        return Err(CommandError::reply(
+            "ERR Insufficient memory, transient memory for LCS exceeds proto-max-bulk-len",
+        ));
+    }
+    // The table, and for each byte its copy and a length.
+    let bytes = cells / 8 + 3 * objects.iter().map(len).sum::<u64>();
+    Budget::of(&ctx.view).check(bytes as usize)?;
+    if ctx.defers(cells / CELLS_PER_WORK) {
         return Ok(());
     }
     let texts = objects
         .each_ref()
         .map(|object| object.as_ref().and_then(|object| object.string()));
     let [left, right] = texts.map(|text| text.unwrap_or(Cow::Borrowed(b"")));
-    let table = Table::fill(&left, &right)?;
+    let table = Table::fill(&left, &right);
     if len_only {
-        out.integer(table.longest().into());
+        out.integer(table.longest.into());
     } else if indexes {
         let runs = table.runs(&left, &right);
         write_runs(
             runs.iter().filter(|run| run.left.len() >= min_len),
             with_len,
-            table.longest(),
+            table.longest,
             out,
         );
     } else {
@@ -96,7 +106,7 @@ pub(super) fn lcs(
 fn write_runs<'r>(
     runs: impl Iterator<Item = &'r Run>,
     with_len: bool,
-    longest: u32,
+    longest: u16,
     out: &mut Writer<'_>,
 ) {
     let runs: Vec<&Run> = runs.collect();
@@ -118,48 +128,44 @@ fn write_runs<'r>(
     out.integer(longest.into());
 }
 
-/// Lengths of the longest common subsequences of all pairs of prefixes.
+/// The way back through all pairs of prefixes, in one bit for each.
 struct Table {
-    cells: Vec<u32>,
+    /// Set where the last bytes differ, and more is in common without the left one than without the right one.
+    drops_left: Vec<u64>,
     width: usize,
-    height: usize,
+    /// It is at most the square root of [`MAX_CELLS`].
+    longest: u16,
 }
 
 impl Table {
-    fn fill(left: &[u8], right: &[u8]) -> CommandResult<Self> {
-        let (height, width) = (left.len() + 1, right.len() + 1);
-        let cells = height
-            .checked_mul(width)
-            .filter(|cells| *cells <= MAX_TABLE_BYTES / size_of::<u32>());
-        let cells = cells.ok_or_else(|| {
-            CommandError::reply(
-                "ERR Insufficient memory, transient memory for LCS exceeds proto-max-bulk-len",
-            )
-        })?;
-        let mut table = Self {
-            cells: vec![0; cells],
-            width,
-            height,
-        };
+    fn fill(left: &[u8], right: &[u8]) -> Self {
+        let width = right.len();
+        let mut drops_left = vec![0; (left.len() * width).div_ceil(64)];
+        // Of the longest common subsequence with each prefix of `right`.
+        let mut lengths = vec![0_u16; width];
         for (i, a) in left.iter().enumerate() {
-            for (j, b) in right.iter().enumerate() {
-                let length = if a == b {
-                    table.at(i, j) + 1
+            let (mut without_both, mut without_right) = (0, 0);
+            for ((cell, b), length) in (i * width..).zip(right).zip(&mut lengths) {
+                let without_left = *length;
+                if a == b {
+                    *length = without_both + 1;
                 } else {
-                    table.at(i + 1, j).max(table.at(i, j + 1))
-                };
-                table.cells[(i + 1) * width + j + 1] = length;
+                    *length = without_left.max(without_right);
+                    drops_left[cell / 64] |= u64::from(without_left > without_right) << (cell % 64);
+                }
+                (without_both, without_right) = (without_left, *length);
             }
         }
-        Ok(table)
+        Self {
+            drops_left,
+            width,
+            longest: lengths.last().copied().unwrap_or(0),
+        }
     }
 
-    fn at(&self, i: usize, j: usize) -> u32 {
-        self.cells[i * self.width + j]
-    }
-
-    fn longest(&self) -> u32 {
-        self.at(self.height - 1, self.width - 1)
+    fn drops_left(&self, i: usize, j: usize) -> bool {
+        let cell = i * self.width + j;
+        self.drops_left[cell / 64] >> (cell % 64) & 1 == 1
     }
 
     /// The runs of one longest common subsequence, the last one first, as Redis walks.
@@ -178,7 +184,7 @@ impl Table {
                     }),
                 }
                 (i, j) = (i - 1, j - 1);
-            } else if self.at(i - 1, j) > self.at(i, j - 1) {
+            } else if self.drops_left(i - 1, j - 1) {
                 i -= 1;
             } else {
                 j -= 1;

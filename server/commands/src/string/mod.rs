@@ -19,6 +19,7 @@ use storage::dataset::Object;
 use storage::level::REDIS_8;
 use storage::types::StringRef;
 
+use super::budget;
 use super::context::WriteContext;
 use super::cost::{self, Cost};
 use super::effects::rules;
@@ -159,6 +160,31 @@ pub static COMMANDS: &[DataCommand] = &[
         .unix_time(&UnixTime::Option(2, UnixTime::AT)),
 ];
 
+/// Reserves the memory for writes at some `places` up to the byte `end`, in a string of `len` bytes.
+#[inline]
+pub(super) fn reserve_edit(
+    ctx: &mut WriteContext<'_, '_>,
+    key: &[u8],
+    len: usize,
+    end: usize,
+    places: usize,
+) -> CommandResult {
+    /// A piece of a large string with its record.
+    const PIECE_BYTES: usize = 4352;
+    /// The table of pieces takes one byte for this many.
+    const TABLE_PARTS: usize = 512;
+    let (longest, growth) = (len.max(end), end.saturating_sub(len));
+    if longest <= ctx.txn.limits().string_max_flat_bytes {
+        return budget::reserve(ctx.txn, growth);
+    }
+    budget::reserve_in(
+        ctx.txn,
+        key,
+        places * PIECE_BYTES + growth / TABLE_PARTS,
+        longest,
+    )
+}
+
 /// Removes a key, and notes what happened. False if it was not there.
 fn delete(ctx: &mut WriteContext<'_, '_>, key: &[u8]) -> CommandResult<bool> {
     let was_there = ctx.txn.remove(key)?;
@@ -182,12 +208,19 @@ fn number_text<'o>(object: &'o Object<'_>) -> CommandResult<&'o [u8]> {
     }
 }
 
-/// Answers a string object; another type is refused.
+/// Answers a string object; another type is refused. `check` may refuse the length of a large one.
 #[inline]
-fn answer(object: &Object<'_>, out: &mut Writer<'_>) -> CommandResult {
+fn answer(
+    object: &Object<'_>,
+    check: impl FnOnce(usize) -> CommandResult,
+    out: &mut Writer<'_>,
+) -> CommandResult {
     match string(object)? {
         StringRef::Flat(text) => out.bulk(text),
-        large @ StringRef::Pieces(_) => out.bulk_of(large.len(), large.slices(0..large.len())),
+        large @ StringRef::Pieces(_) => {
+            check(large.len())?;
+            out.bulk_of(large.len(), large.slices(0..large.len()));
+        }
     }
     Ok(())
 }

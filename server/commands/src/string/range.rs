@@ -6,7 +6,8 @@ use storage::dataset::Expiry;
 use super::super::args::Args;
 use super::super::context::{ReadContext, WriteContext};
 use super::super::error::{CommandError, CommandResult};
-use super::{MAX_STRING_BYTES, string};
+use super::{MAX_STRING_BYTES, reserve_edit, string};
+use crate::budget;
 
 /// The bytes from `start` to `end`, both included, negative ones counted from the end, as a half-open range of `len`.
 fn resolve(start: i64, end: i64, len: usize) -> Option<(usize, usize)> {
@@ -38,6 +39,9 @@ pub(super) fn getrange(
         let (from, to) = resolve(start, end, value.len())?;
         Some((to - from, value.slices(from..to)))
     });
+    if let (Some(object), Some((len, _))) = (&object, &part) {
+        budget::check_copy(&ctx.view, object, *len)?;
+    }
     let work = |len| object.as_ref().map_or(0, |object| object.work(len));
     match part {
         Some((len, _)) if ctx.defers(work(len)) => {}
@@ -100,6 +104,7 @@ pub(super) fn setrange(
         return Err(CommandError::STRING_TOO_LONG);
     }
     let (offset, end) = (offset as usize, end as usize);
+    reserve_edit(ctx, key, len, end, 1)?;
     ctx.txn
         .edit_string(key, |string, edit| string.write(offset, value, edit))?;
     ctx.txn.notify("setrange", key);

@@ -12,6 +12,7 @@ use super::super::number::parse_i64;
 use super::super::traits::{NewerForm, UnixTime};
 use super::compare::{self, Test};
 use super::{Unit, absolute_ms, answer, delete};
+use crate::budget::Budget;
 
 /// SET tells the old value only with GET.
 pub(super) const KEY: KeySpec = MODIFY
@@ -159,6 +160,7 @@ pub(super) fn set(
     let is_newer = ctx.txn.level() >= REDIS_8;
     let options = Options::parse(args, is_newer)?;
     let expiry = options.expiry(ctx.txn.now_ms(), "set")?;
+    let budget = Budget::of_txn(ctx.txn);
     let old = ctx.txn.lookup(key)?;
     let allowed = match options.condition {
         Condition::Always => true,
@@ -168,7 +170,7 @@ pub(super) fn set(
     };
     if options.get {
         match &old {
-            Some(object) => answer(object, out)?,
+            Some(object) => answer(object, |len| budget.check(len), out)?,
             None => out.null(),
         }
     }
@@ -333,8 +335,9 @@ pub(super) fn getset(
     out: &mut Writer<'_>,
 ) -> CommandResult {
     let (key, value) = (args.bytes()?, args.bytes()?);
+    let budget = Budget::of_txn(ctx.txn);
     match ctx.txn.lookup(key)? {
-        Some(object) => answer(&object, out)?,
+        Some(object) => answer(&object, |len| budget.check(len), out)?,
         None => out.null(),
     }
     put(ctx, key, value, Expiry::Clear)?;

@@ -15,6 +15,7 @@ use super::super::number::{parse_f64, parse_i64};
 use super::super::traits::NewerForm;
 use super::super::work::Work;
 use super::{store, write_header, write_pair};
+use crate::budget::{self, Budget};
 
 /// AGGREGATE COUNT.
 pub(super) const COUNTING: NewerForm = NewerForm {
@@ -30,6 +31,9 @@ pub(super) const COUNTING: NewerForm = NewerForm {
         pairs.any(|pair| is(pair[0], b"AGGREGATE") && is(pair[1], b"COUNT"))
     },
 };
+
+/// Looking for a member in a small set: see [`crate::cost`].
+const LOOKUP_STEPS: usize = 4;
 
 /// What is done with several sorted sets.
 #[derive(Clone, Copy, PartialEq, Eq)]
@@ -95,6 +99,7 @@ fn answer(
     out: &mut Writer<'_>,
 ) -> CommandResult {
     let keys = keys(args, name)?;
+    budget::check_repeated_keys(&ctx.view, keys)?;
     let objects = look_up(keys, |key| Ok(ctx.view.lookup(key)?))?;
     let may_count = ctx.may_answer_as(REDIS_8);
     let options = Options::parse(args, operation, Reply::Members, keys.len(), may_count)?;
@@ -116,6 +121,7 @@ pub(super) fn zintercard(
     out: &mut Writer<'_>,
 ) -> CommandResult {
     let keys = keys(args, "zintercard")?;
+    budget::check_repeated_keys(&ctx.view, keys)?;
     let objects = look_up(keys, |key| Ok(ctx.view.lookup(key)?))?;
     let options = Options::parse(args, Operation::Intersect, Reply::Count, keys.len(), false)?;
     if ctx.defers(Work::Smallest.of(&objects)) {
@@ -179,6 +185,7 @@ fn store_result(
     let may_count = ctx.txn.level() >= REDIS_8;
     let mut members = {
         let view = ctx.txn.view();
+        budget::check_repeated_keys(&view, keys)?;
         let objects = look_up(keys, |key| Ok(view.peek(key)?))?;
         let options = Options::parse(args, operation, Reply::Stored, keys.len(), may_count)?;
         operation.run(&view, &objects, &options)?
@@ -383,7 +390,12 @@ impl Operation {
     ) -> CommandResult<Scored> {
         let mut inputs = inputs(objects, options)?;
         let mut members = match self {
-            Self::Subtract => subtract(view, &inputs),
+            Self::Subtract => {
+                // Each member is looked for in all others, however small they are.
+                let members = inputs.first().map_or(0, Input::len);
+                Budget::of(view).check_work(members, (inputs.len() - 1) * LOOKUP_STEPS)?;
+                subtract(view, &inputs)
+            }
             Self::Unite => {
                 inputs.sort_by_key(Input::len);
                 unite(&inputs, options.aggregate)

@@ -10,6 +10,7 @@ use super::super::context::ReadContext;
 use super::super::error::{CommandError, CommandResult};
 use super::super::sample::{self, Draw};
 use super::{write_header, write_item, write_pair, zset};
+use crate::budget::Budget;
 
 /// ZRANDMEMBER key [count [WITHSCORES]]
 pub(super) fn zrandmember(
@@ -39,7 +40,7 @@ pub(super) fn zrandmember(
         return Ok(());
     };
     let set = zset(&object)?;
-    draw.check()?;
+    draw.check(Budget::of(&ctx.view))?;
     if ctx.defers(draw.work(&object)) {
         return Ok(());
     }
@@ -68,7 +69,7 @@ fn repeated(
     for _ in 0..count {
         if let Some(pair) = random(ctx, set) {
             write_pair(pair, with_scores, out);
-            sample::check_reply(out, start)?;
+            sample::check_reply(Budget::of(&ctx.view), out, start)?;
         }
     }
     Ok(())

@@ -20,6 +20,7 @@ use storage::level::WAITS;
 use storage::types::{Item, SortedSetRef};
 
 use super::args;
+use super::budget;
 use super::context::WriteContext;
 use super::cost::{self, Cost};
 use super::effects::rules;
@@ -259,6 +260,11 @@ pub(super) fn store(
     event: &'static str,
     out: &mut Writer<'_>,
 ) -> CommandResult {
+    let bytes = members.iter().map(|(_, member)| member.len()).sum();
+    budget::reserve(
+        ctx.txn,
+        budget::to_build(Group::SortedSet, 2 * members.len(), bytes),
+    )?;
     let existed = ctx.txn.remove(key)?;
     if !members.is_empty() {
         ctx.txn.edit_zset(key, |set, edit| {

@@ -71,6 +71,9 @@ impl Txn<'_> {
         if self.level() < level::STRINGS_IN_PIECES {
             self.limits.string_max_flat_bytes = usize::MAX;
         }
+        if self.level() < level::BOUNDED_COMMANDS {
+            self.limits.command_max_bytes = usize::MAX;
+        }
         if self.level() < level::REDIS_8 {
             self.limits.stream_idmp = Window::default();
             self.limits.stream_has_turns = false;

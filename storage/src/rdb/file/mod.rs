@@ -26,6 +26,7 @@ mod head;
 mod layout;
 mod reader;
 mod save;
+pub(super) mod size;
 mod source;
 mod writer;
 
@@ -42,14 +43,7 @@ pub use writer::FileWriter;
 /// The longest string that comes out of a value of a payload when it is decompressed, in bytes; 0 without compressed ones.
 /// Nothing is decompressed for it, and a value that does not decode is no longer than what was found.
 pub(super) fn longest_decompressed(value: &[u8]) -> u64 {
-    let mut source = source::Source::new(value);
-    let mut slice = source
-        .byte()
-        .and_then(|kind| layout::copy(kind, &mut source));
-    while let Ok((_, Some(remainder))) = slice {
-        slice = remainder.next_slice(&mut source);
-    }
-    source.longest()
+    size::walk(value).longest()
 }
 
 const MAGIC: &[u8; 5] = b"REDIS";

@@ -15,6 +15,7 @@ pub(super) struct Source<R> {
     read: u64,
     scratch: Vec<u8>,
     longest: u64,
+    inflated: u64,
 }
 
 impl<R: BufRead> Source<R> {
@@ -25,12 +26,18 @@ impl<R: BufRead> Source<R> {
             read: 0,
             scratch: Vec::new(),
             longest: 0,
+            inflated: 0,
         }
     }
 
     /// The longest compressed string so far, in bytes when it is decompressed.
     pub(super) fn longest(&self) -> u64 {
         self.longest
+    }
+
+    /// By how many bytes the compressed strings so far grow when they are decompressed.
+    pub(super) fn inflated(&self) -> u64 {
+        self.inflated
     }
 
     /// Bytes read so far.
@@ -143,8 +150,13 @@ impl<R: BufRead> Source<R> {
         }
         if first == string::COMPRESSED {
             let compressed = self.length(out)?;
-            self.longest = self.length(out)?.max(self.longest);
-            return self.bytes(compressed, out);
+            let length = self.length(out)?;
+            self.longest = length.max(self.longest);
+            self.bytes(compressed, out)?;
+            // A damaged length must not pass for a large value.
+            let length = length.min(compressed * crate::rdb::MOST_COMPRESSION as u64);
+            self.inflated += length.saturating_sub(compressed);
+            return Ok(());
         }
         let start = out.len() - 1;
         let Some(more) = string::length_bytes(first) else {

@@ -70,6 +70,12 @@ impl Header<'_> {
     /// An error if the filter cannot take this many new items.
     #[inline]
     pub fn check_room(self, items: u64) -> Result<(), BloomError> {
+        self.grow_for(items, |_| {})
+    }
+
+    /// Shows each sub-filter that this many new items would add.
+    #[inline]
+    pub fn grow_for(self, items: u64, mut show: impl FnMut(SubFilter)) -> Result<(), BloomError> {
         let mut last = self.last();
         let mut room = last.capacity.saturating_sub(last.items);
         if room >= items {
@@ -78,6 +84,7 @@ impl Header<'_> {
         let (mut count, mut bytes) = (self.sub_filter_count(), self.bitmap_bytes());
         while room < items {
             last = self.successor(last, count, bytes)?;
+            show(last);
             room = room.saturating_add(last.capacity);
             (count, bytes) = (count + 1, bytes + last.bytes as usize);
         }

@@ -1,0 +1,184 @@
+//! What one command may take: `command-max-memory`, and a fixed amount of work.
+//!
+//! A handler asks here wherever its memory or work can be many times its arguments, and before it changes anything.
+//!
+//! | it needs | it calls |
+//! |---|---|
+//! | memory until it ends | [`Budget::check`]; for a reply that repeats data [`Budget::check_reply`] |
+//! | memory for what it writes | [`reserve`], which adds up over a script or transaction |
+//! | work that is a product of sizes | [`Budget::check_work`] |
+//!
+//! An entry carries its leader's limit, and has none below [`storage::level::BOUNDED_COMMANDS`]. All replicas must refuse alike. So a
+//! figure follows only from the arguments and the data, never from what is in memory. Other figures need a new level.
+
+use resp::{Mark, Writer};
+use storage::dataset::{Object, Txn, View};
+
+use super::error::{CommandError, CommandResult};
+use super::spec::Group;
+
+/// The most work of one command, in the steps of [`crate::cost`]: about half a minute.
+const MAX_STEPS: usize = 3_000_000_000;
+
+/// Up to this many keys, it does not matter which of them are the same.
+const FEW_KEYS: usize = 4;
+
+/// A set or sorted set of up to this many members is one record, as a rule.
+const FEW_MEMBERS: usize = 128;
+
+/// The limit of one command.
+#[derive(Clone, Copy, Debug)]
+pub struct Budget(usize);
+
+impl Budget {
+    /// A limit in bytes.
+    pub fn new(bytes: usize) -> Self {
+        Self(bytes)
+    }
+
+    /// Of a read.
+    #[inline]
+    pub fn of(view: &View<'_>) -> Self {
+        Self(view.command_max_bytes())
+    }
+
+    /// Of a write.
+    #[inline]
+    pub fn of_txn(txn: &Txn<'_>) -> Self {
+        Self(txn.limits().command_max_bytes)
+    }
+
+    /// The limit. `usize::MAX` if there is none.
+    pub fn bytes(self) -> usize {
+        self.0
+    }
+
+    /// False in an entry that must run as it did before there were limits.
+    pub fn is_limited(self) -> bool {
+        self.0 < usize::MAX
+    }
+
+    /// Refuses a command that needs `bytes` while it runs.
+    #[inline]
+    pub fn check(self, bytes: usize) -> CommandResult {
+        match bytes <= self.0 {
+            true => Ok(()),
+            false => Err(self.exceeded()),
+        }
+    }
+
+    /// Refuses to go on with the reply that began at `start`.
+    #[inline]
+    pub fn check_reply(self, out: &Writer<'_>, start: Mark) -> CommandResult {
+        self.check(out.since(start).len())
+    }
+
+    /// Refuses the next command of a transaction whose replies have `bytes`. They are copied on their way to the client.
+    #[inline]
+    pub fn check_transaction(self, bytes: usize) -> CommandResult {
+        self.check(bytes.saturating_mul(2))
+    }
+
+    /// Refuses a command that takes `steps` for each of `count` things.
+    pub fn check_work(self, count: usize, steps: usize) -> CommandResult {
+        match count.saturating_mul(steps) > MAX_STEPS && self.is_limited() {
+            true => Err(CommandError::of_text(
+                "ERR the command would take too long. Divide it into smaller ones",
+            )),
+            false => Ok(()),
+        }
+    }
+
+    /// The refusal.
+    #[cold]
+    pub fn exceeded(self) -> CommandError {
+        CommandError::reply(format!(
+            "ERR this needs more memory than command-max-memory allows ({} MB). Use smaller commands, scripts or transactions, or raise \
+             the limit",
+            self.0 >> 20
+        ))
+    }
+}
+
+/// Reserves the memory for what a command is about to write, or refuses the command.
+#[inline]
+pub fn reserve(txn: &mut Txn<'_>, bytes: usize) -> CommandResult {
+    match txn.reserve(bytes) {
+        true => Ok(()),
+        false => Err(Budget::of_txn(txn).exceeded()),
+    }
+}
+
+/// The same for scattered changes of one value: see [`Txn::reserve_in`].
+pub fn reserve_in(txn: &mut Txn<'_>, key: &[u8], bytes: usize, most_bytes: usize) -> CommandResult {
+    match txn.reserve_in(key, bytes, most_bytes) {
+        true => Ok(()),
+        false => Err(Budget::of_txn(txn).exceeded()),
+    }
+}
+
+/// Refuses a read that copies `bytes` of a string or filter. Gaps take no memory until they are copied. Outside the log only they count, so
+/// a client can read whatever it has stored.
+pub(crate) fn check_copy(view: &View<'_>, object: &Object<'_>, bytes: usize) -> CommandResult {
+    let stored = if view.is_in_entry() {
+        0
+    } else {
+        object.memory_bytes()
+    };
+    Budget::of(view).check(bytes.saturating_sub(stored))
+}
+
+/// Each word that occurs more than once, and how often.
+pub(crate) fn repeated<T: Copy + Ord>(words: &[T]) -> Vec<(T, usize)> {
+    let mut words = words.to_vec();
+    words.sort_unstable();
+    let runs = words.chunk_by(|a, b| a == b).filter(|run| run.len() > 1);
+    runs.map(|run| (run[0], run.len())).collect()
+}
+
+/// Refuses to combine collections that are named too often. Each repetition counts as a copy, which it is if the key is cold.
+pub(crate) fn check_repeated_keys(view: &View<'_>, keys: &[&[u8]]) -> CommandResult {
+    let budget = Budget::of(view);
+    if keys.len() <= FEW_KEYS || !budget.is_limited() {
+        return Ok(());
+    }
+    let mut bytes = 0_usize;
+    for (key, times) in repeated(keys) {
+        let size = |it: Object<'_>| it.element_count() * (it.element_bytes() + 32);
+        let each = view.peek(key)?.map_or(0, size) as usize;
+        bytes = bytes.saturating_add(each.saturating_mul(times - 1));
+    }
+    // The command looks them up again.
+    view.forget_lookups();
+    budget.check(bytes)
+}
+
+/// The memory for `count` strings of `bytes` in all, which a command of this group stores: in the value, and in its changed records.
+pub fn to_store(group: Group, count: usize, bytes: usize) -> usize {
+    let each = match group {
+        Group::Set => 160,
+        // A member comes with a score, and a field or key with a value.
+        Group::SortedSet | Group::Geo => 128,
+        Group::Hash | Group::String => 80,
+        _ => 16,
+    };
+    count
+        .saturating_mul(each)
+        .saturating_add(bytes.saturating_mul(2))
+}
+
+/// The same for a new collection, whose elements are gathered first.
+pub(crate) fn to_build(group: Group, count: usize, bytes: usize) -> usize {
+    let gathered = count.saturating_mul(16).saturating_add(bytes);
+    let records = if count > FEW_MEMBERS { count } else { 0 };
+    gathered.saturating_add(to_store(group, records, bytes))
+}
+
+/// [`to_store`] of all arguments behind the name.
+pub fn of_arguments(group: Group, args: &[&[u8]]) -> usize {
+    to_store(
+        group,
+        args.len() - 1,
+        args[1..].iter().map(|arg| arg.len()).sum(),
+    )
+}

@@ -1,0 +1,108 @@
+//! Counts the memory that the commands of an entry reserve before they write.
+//!
+//! Changed data cannot leave memory before its entry ends. So a *step* may reserve only `command-max-memory`. A step is a command, a
+//! script or a transaction. The figures are estimates from arguments and data, so all replicas count the same.
+
+use std::collections::BTreeMap;
+
+use super::Txn;
+use crate::ids::DbIndex;
+
+/// The bytes that are reserved so far.
+#[derive(Default)]
+pub(super) struct Reserved {
+    by_entry: usize,
+    by_step: usize,
+    /// See [`Txn::count_reply`].
+    replies_of_step: usize,
+    /// See [`Txn::reserve_in`]: by database and the hash of the key.
+    in_values: BTreeMap<(DbIndex, u32), InValue>,
+    /// The number of the present step.
+    step: usize,
+}
+
+#[derive(Clone, Copy, Default)]
+struct InValue {
+    by_entry: usize,
+    by_step: usize,
+    step: usize,
+}
+
+impl Txn<'_> {
+    /// The next step may reserve the whole limit.
+    #[inline]
+    pub fn begin_step(&mut self) {
+        self.reserved.by_step = 0;
+        self.reserved.replies_of_step = 0;
+        self.reserved.step += 1;
+    }
+
+    /// The bytes that this entry has reserved.
+    #[inline]
+    pub fn reserved_bytes(&self) -> usize {
+        self.reserved.by_entry
+    }
+
+    /// Whether the present step may reserve `bytes` more.
+    pub(in crate::dataset) fn has_room_for(&self, bytes: usize) -> bool {
+        self.reserved.by_step.saturating_add(bytes) <= self.limits.command_max_bytes
+    }
+
+    /// Reserves `bytes`. False if the step would exceed its limit; then nothing is reserved.
+    #[inline]
+    pub fn reserve(&mut self, bytes: usize) -> bool {
+        self.add_reserved(bytes, bytes)
+    }
+
+    /// The same for scattered changes of the value at `key`. However many there are, they take `most_bytes` together.
+    pub fn reserve_in(&mut self, key: &[u8], bytes: usize, most_bytes: usize) -> bool {
+        let (name, step) = ((self.db, self.position(key).hash), self.reserved.step);
+        let mut value = self
+            .reserved
+            .in_values
+            .get(&name)
+            .copied()
+            .unwrap_or_default();
+        if value.step != step {
+            (value.step, value.by_step) = (step, 0);
+        }
+        let [by_step, by_entry] = [&mut value.by_step, &mut value.by_entry].map(|sum| {
+            let more = bytes.min(most_bytes.saturating_sub(*sum));
+            *sum += more;
+            more
+        });
+        let fits = self.add_reserved(by_step, by_entry);
+        if fits {
+            self.reserved.in_values.insert(name, value);
+        }
+        fits
+    }
+
+    /// Counts `bytes` only for the entry, because the step may need far less. Nothing is refused for them.
+    pub fn count_for_entry(&mut self, bytes: usize) {
+        self.add_reserved(0, bytes);
+    }
+
+    /// Counts a reply that all replicas make alike.
+    #[inline]
+    pub fn count_reply(&mut self, bytes: usize) {
+        self.reserved.replies_of_step += bytes;
+        self.reserved.by_entry += bytes;
+    }
+
+    /// The bytes of such replies in the present step.
+    #[inline]
+    pub fn replied_bytes(&self) -> usize {
+        self.reserved.replies_of_step
+    }
+
+    #[inline]
+    fn add_reserved(&mut self, by_step: usize, by_entry: usize) -> bool {
+        let fits = self.has_room_for(by_step);
+        if fits {
+            self.reserved.by_step = self.reserved.by_step.saturating_add(by_step);
+            self.reserved.by_entry = self.reserved.by_entry.saturating_add(by_entry);
+        }
+        fits
+    }
+}
