@@ -22,6 +22,7 @@ const OPERATORS_PAGES: &[&str] = &[
     "docs/compatibility.md",
     "docs/configuration.md",
     "docs/durability.md",
+    "docs/limits.md",
     "docs/migration.md",
     "docs/operating.md",
     "docs/security.md",
@@ -176,7 +177,7 @@ fn nothing_says_so_many() {
     assert!(texts.is_empty(), "\"so many\" is in {:?}", texts.keys());
 }
 
-fn registry() -> Registry {
+pub(crate) fn registry() -> Registry {
     Registry::new(&client::commands::FAMILIES, &admin::FAMILIES)
 }
 

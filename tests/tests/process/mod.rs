@@ -22,6 +22,7 @@ mod import;
 mod insight;
 mod jobs;
 mod json;
+mod limits;
 mod link;
 mod lockout;
 mod log;

@@ -4,6 +4,7 @@ use tests::process::{Client, Server, until};
 
 use super::super::say;
 use super::{Placed, Region};
+use crate::process::limits::clusters::long_replies_wait_for_their_client;
 
 fn send(client: &mut Client, line: &str) {
     client
@@ -259,4 +260,11 @@ fn cluster_clients_are_sent_to_the_leaders() {
         moved.starts_with("MOVED") && moved.ends_with(&format!(":{port}")),
         "{moved}"
     );
+}
+
+/// The node leads one Region, follows two, and lacks one.
+#[test]
+fn a_node_holds_few_replies() {
+    let placed = Placed::start(4, &[]);
+    long_replies_wait_for_their_client(placed.nodes.values(), &placed.nodes[&4]);
 }

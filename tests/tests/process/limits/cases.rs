@@ -1,0 +1,235 @@
+//! Commands that can take many times their arguments: far beyond the limits, and just within them.
+
+use super::Step::{Fails, Refused, Works};
+use super::{Case, MEMORY, run};
+
+/// In each refusal for work.
+const WORK: &str = "would take too long";
+
+pub(super) const ALL: &[&[Case]] = &[
+    STRINGS,
+    LONG_REQUESTS,
+    REPEATED_ELEMENTS,
+    STORED_RESULTS,
+    STREAMS,
+    BLOOM_FILTERS,
+    SCRIPTS,
+    PIPELINES,
+    TRANSACTIONS,
+];
+
+const STRINGS: &[Case] = &[
+    // A string with a gap takes no memory until it is copied.
+    &[
+        Works("SETBIT s 4294967295 1; SETRANGE s 0 HYLL; RPUSH l s"),
+        Refused("GET s; MGET s; GETRANGE s 0 -1; SUBSTR s 0 -1; DUMP s; SORT l BY *"),
+        Refused("GETDEL s; GETEX s; GETSET s v; SET s v GET; BITOP NOT d s"),
+        Refused("PFADD s a; PFCOUNT s; PFMERGE d s; PFDEBUG ENCODING s"),
+        Refused("EVAL redis.call('del','x')~return~redis.call('get','s') 0"),
+        Refused("BITFIELD s <40000|SET u8 %32767 1 >"),
+        Fails("LCS s s", "Insufficient memory"),
+        Fails("INCR s", "not an integer"),
+        Works("BITFIELD s <15000|SET u8 %32767 1 >"),
+    ],
+    &[
+        Works("SETRANGE s 33000000 x; BITOP NOT d s"),
+        Fails("BITOP OR d <10000|s >", WORK),
+    ],
+    &[
+        Works("SETRANGE s 1000000 x; MGET <60|s >"),
+        Refused("MGET <10000|s >"),
+    ],
+    &[Works("MSET a <11584|a> b <11584|a>; LCS a b IDX")],
+    &[
+        Works("PFADD h <5000|% >"),
+        Fails("PFCOUNT <600000|h >", WORK),
+        Fails("PFMERGE <600000|h >", WORK),
+    ],
+];
+
+#[test]
+fn strings() {
+    run(STRINGS);
+}
+
+const LONG_REQUESTS: &[Case] = &[
+    &[
+        Refused("SADD s <400000|% >; ZADD z <300000|1 % >; HSET h <400000|% v >"),
+        Refused("MSET <400000|% v >; RPUSH l <14000000|x>"),
+        Fails("MULTI; <14|SET k% <1000000|x>;> EXEC", "EXECABORT"),
+        Works("SADD s <320000|% >"),
+    ],
+    &[Works("HSET h f <13000000|x>")],
+];
+
+#[test]
+fn long_requests() {
+    run(LONG_REQUESTS);
+}
+
+const REPEATED_ELEMENTS: &[Case] = &[
+    &[
+        Works("HSET h f <1000000|x>; SADD s <1000000|x>; ZADD z 1 <1000000|x>"),
+        Refused("HMGET h <10000|f >; HGETEX h EX 100 FIELDS 10000 <10000|f >"),
+        Refused("HRANDFIELD h -10000 WITHVALUES; SRANDMEMBER s -10000; ZRANDMEMBER z -10000"),
+        Refused("HRANDFIELD h -80000000"),
+        Refused("SORT_RO s ALPHA <10000|GET # >; SORT s ALPHA <10000|GET # > STORE d"),
+        Refused(
+            "SUNION <100000|s >; SINTER <100000|s >; SDIFF <100000|s >; SINTERCARD 100000 <100000|s >",
+        ),
+        Refused("SUNIONSTORE d <1000|s >; SINTERSTORE d <1000|s >; SDIFFSTORE d <1000|s >"),
+        Refused(
+            "ZUNION 1000 <1000|z >; ZINTER 1000 <1000|z >; ZDIFF 1000 <1000|z >; ZINTERCARD 1000 <1000|z >",
+        ),
+        Refused(
+            "ZUNIONSTORE d 1000 <1000|z >; ZINTERSTORE d 1000 <1000|z >; ZDIFFSTORE d 1000 <1000|z >",
+        ),
+        Works("SORT s ALPHA <22|GET # > STORE d"),
+    ],
+    &[
+        Works("SET <1000000|x> v; HSET h <1000000|x> v; SADD s <1000000|x>; ZADD z 1 <1000000|x>"),
+        Fails("KEYS *<500000|x>y", WORK),
+        Fails("SCAN 0 MATCH *<500000|x>y", WORK),
+        Fails("HSCAN h 0 MATCH *<500000|x>y", WORK),
+        Fails("SSCAN s 0 MATCH *<500000|x>y", WORK),
+        Fails("ZSCAN z 0 MATCH *<500000|x>y", WORK),
+    ],
+];
+
+#[test]
+fn repeated_elements() {
+    run(REPEATED_ELEMENTS);
+}
+
+const STORED_RESULTS: &[Case] = &[
+    &[
+        Works("GEOADD z <120000|1 1 a% >; GEOADD z <120000|1 1 b% >"),
+        Refused(
+            "ZUNIONSTORE d 1 z; ZRANGESTORE d z 0 -1; GEOSEARCHSTORE d z FROMLONLAT 1 1 BYRADIUS 1 km",
+        ),
+        Refused("GEORADIUS z 1 1 1 km STORE d; GEORADIUSBYMEMBER z a1 1 km STORE d"),
+        Fails("ZDIFF 100001 z <100000|% >", WORK),
+        Works("ZRANGESTORE d z 0 210000"),
+    ],
+    &[
+        Refused(
+            "RESTORE k 0 @string:500; RESTORE-ASKING k 0 @list:10; FUNCTION RESTORE @library:500",
+        ),
+        Works("RESTORE s 0 @string:22; RESTORE l 0 @list:1; RPUSH l <300000|1 >"),
+        Refused("SORT l"),
+    ],
+];
+
+#[test]
+fn stored_results() {
+    run(STORED_RESULTS);
+}
+
+const STREAMS: &[Case] = &[&[
+    Works("XADD s 1 f <1000000|x>; <1000|XADD s * f v;> XGROUP CREATE s g 0"),
+    Refused("XREAD STREAMS <1000|s > <1000|0 >; XCLAIM s g c 0 <1000|1 > FORCE"),
+    Fails(
+        "XREADGROUP GROUP g c STREAMS <1000|s > <1000|0 >",
+        "the same stream",
+    ),
+    Refused("XREADGROUP GROUP g <1000000|c> STREAMS s >; XAUTOCLAIM s g <1000000|c> 0 0"),
+    Works(
+        "<10|XREADGROUP GROUP g <100000|c> COUNT 70 STREAMS s 18446744073709551615-18446744073709551615;>",
+    ),
+    Refused("XPENDING s g - + 1000; XINFO STREAM s FULL COUNT 0"),
+]];
+
+#[test]
+fn streams() {
+    run(STREAMS);
+}
+
+const BLOOM_FILTERS: &[Case] = &[
+    &[
+        Works("BF.RESERVE b 0.01 389000000"),
+        Refused("BF.MADD b <1000000|% >; BF.INSERT n CAPACITY 389000000 ITEMS <10000|% >; DUMP b"),
+        Refused("BF.INSERT n CAPACITY 10000 EXPANSION 32768 ITEMS <100000|% >"),
+        Works("BF.MADD b <1800|% >; <10000|BF.ADD b a%;> BF.MEXISTS b <100000|% >"),
+    ],
+    // Each item sets a thousand bits.
+    &[
+        Works("BF.RESERVE b 1e-300 2900000"),
+        Refused("BF.MADD b <1000|% >"),
+        Works("<100|BF.ADD b %;>"),
+    ],
+];
+
+#[test]
+fn bloom_filters() {
+    run(BLOOM_FILTERS);
+}
+
+const SCRIPTS: &[Case] = &[
+    &[
+        Fails(
+            "EVAL_RO local~t={}~for~i=1,999~do~t[i]=string.rep('x',1e6)..i~end 0",
+            "not enough memory",
+        ),
+        Fails(
+            "EVAL local~t,s={},string.rep('x',1e6)~for~i=1,500~do~t[i]=s~end~return~t 0",
+            "too long",
+        ),
+        Fails(
+            "EVAL local~s=string.rep('x',1e6)~for~i=1,1e4~do~redis.call('publish','c',s)~end 0",
+            MEMORY,
+        ),
+        Fails(
+            "EVAL local~s=string.rep('x',1e6)~for~i=1,1e4~do~redis.call('set',i,s)~end 0",
+            MEMORY,
+        ),
+    ],
+    &[Fails(
+        "EVAL for~i=1,1e7~do~redis.call('sadd','s',i,-i)~end 0",
+        MEMORY,
+    )],
+    &[
+        Fails(
+            "FUNCTION LOAD #!lua~name=l\nlocal~s='x'~for~i=1,26~do~s=s..s~end",
+            "not enough memory",
+        ),
+        Works(
+            "FUNCTION LOAD #!lua~name=l\nredis.register_function{function_name='f',flags={'no-writes'},callback=function()~string.rep('x',1e8)~end}",
+        ),
+        Fails("FCALL f 0", "not enough memory"),
+        Fails("FCALL_RO f 0", "not enough memory"),
+    ],
+];
+
+#[test]
+fn scripts() {
+    run(SCRIPTS);
+}
+
+const PIPELINES: &[Case] = &[
+    &[Works("<400|SETBIT k% 8000000 1;>")],
+    &[Works("SETRANGE s 1000000 x; <400|COPY s k%;>")],
+    &[Works("HSET h <8|% <500000|x> >; <100|COPY h k%;>")],
+    &[Works("<400|MULTI; SETRANGE k% 1000000 x; EXEC;>")],
+];
+
+#[test]
+fn pipelines() {
+    run(PIPELINES);
+}
+
+const TRANSACTIONS: &[Case] = &[&[
+    Works("SETRANGE s 1000000 x; MULTI; <30|GET s;> EXEC"),
+    Fails("MULTI; <1000|GET s;> EXEC", MEMORY),
+    Fails("MULTI; INCR n; <1000|GET s;> EXEC", MEMORY),
+    Fails("MULTI; <1000|GETEX s;> EXEC", MEMORY),
+    Fails(
+        "MULTI; <1000|EVAL return~redis.call('get','s') 0;> EXEC",
+        MEMORY,
+    ),
+    Fails("MULTI; <1000|COPY s k%;> EXEC", MEMORY),
+]];
+
+#[test]
+fn transactions() {
+    run(TRANSACTIONS);
+}

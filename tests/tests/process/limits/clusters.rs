@@ -1,0 +1,94 @@
+//! The limits where several nodes take part.
+
+use tests::process::{Cluster, Server, wait_for_equal_digests};
+
+use super::Step::{Fails, Works};
+use super::{MEMORY, OPTIONS, capped, send, until_limited};
+
+/// Asks `through` for 300 MB in one pipeline, in several ways. No node may gather them, and each write is executed once, in its place.
+pub(crate) fn long_replies_wait_for_their_client<'n>(
+    nodes: impl IntoIterator<Item = &'n Server>,
+    through: &Server,
+) {
+    let mut writer = through.client();
+    until_limited(&mut writer);
+    Works("<10|SETRANGE k% 999999 x;>").run(&mut writer);
+    let pipelines = [
+        "<30|<10|GET k%;>>",
+        "<30|<10|GET k%; INCR a;>>",
+        "<30|<10|GETEX k%; INCR b;>>",
+        "<30|<10|MULTI; GET k%; EXEC;>>",
+        "<300|MULTI; GETEX k1; INCR {k1}c; EXEC;>",
+    ];
+    capped(nodes, || {
+        let mut clients = pipelines.map(|_| through.client());
+        // The later clients read nothing until the earlier ones are done.
+        let counts: Vec<_> = clients
+            .iter_mut()
+            .zip(pipelines)
+            .map(|(client, text)| send(client, text))
+            .collect();
+        for ((client, count), text) in clients.iter_mut().zip(counts).zip(pipelines) {
+            let mut values = 0;
+            for _ in 0..count {
+                let reply = client.reply().expect("a reply");
+                for part in reply.as_slice().unwrap_or(std::slice::from_ref(&reply)) {
+                    assert!(!part.is_error(), "{text}: {part:?}");
+                    values += i64::from(part.as_bytes().is_some_and(|it| it.len() == 1_000_000));
+                    assert_eq!(part.as_integer().unwrap_or(values), values, "{text}");
+                }
+            }
+            assert_eq!(values, 300, "{text}");
+        }
+    });
+    assert_eq!(writer.lines(&["MGET", "a", "b", "{k1}c"]), ["300"; 3]);
+}
+
+#[test]
+fn a_follower_holds_few_replies() {
+    let cluster = Cluster::start(&[]);
+    let follower = &cluster.nodes[(cluster.leader(None) + 1) % 3];
+    long_replies_wait_for_their_client(&cluster.nodes, follower);
+}
+
+#[test]
+fn all_replicas_follow_the_limit_of_the_entry() {
+    let mut cluster = Cluster::start(&[
+        "--command-max-memory",
+        "8mb",
+        "--enable-debug-command",
+        "yes",
+    ]);
+    let leader = cluster.leader(None);
+    let mut client = cluster.nodes[leader].client();
+    until_limited(&mut client);
+    let late = &mut cluster.nodes[(leader + 1) % 3];
+    late.kill();
+    Fails("MULTI; <20|SETRANGE k% 1000000 x;> EXEC", MEMORY).run(&mut client);
+    // Only the leader runs these reads, and refuses some.
+    Fails("SADD s <100|% >; MULTI; <20|GET k0; SPOP s;> EXEC", MEMORY).run(&mut client);
+    Works("<40|GETEX k0; INCR n;>").run(&mut client);
+    assert_eq!(client.text(&["DBSIZE"]), "10");
+    late.set_option("--command-max-memory", "1gb");
+    late.start_again();
+    late.wait_until_it_answers();
+    wait_for_equal_digests(&Vec::from_iter(
+        cluster
+            .ports()
+            .into_iter()
+            .map(|port| ([127, 0, 0, 1], port).into()),
+    ));
+}
+
+#[test]
+fn a_node_that_catches_up_makes_checkpoints_between_small_entries() {
+    let mut cluster = Cluster::start(&OPTIONS);
+    let leader = cluster.leader(None);
+    let (mut client, late) = (cluster.nodes[leader].client(), (leader + 1) % 3);
+    until_limited(&mut client);
+    cluster.nodes[late].kill();
+    Works("<300|SETRANGE k% 1000000 x;>").run(&mut client);
+    cluster.nodes[late].start_again();
+    cluster.nodes[late].wait_until_it_answers();
+    capped(&cluster.nodes, || cluster.wait_until_all_have_everything());
+}
