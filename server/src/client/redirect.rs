@@ -20,7 +20,7 @@ use crate::services::registry::{Entry, Runs, Verb};
 use crate::services::{Shared, members};
 use crate::session::{Session, Watch};
 use commands::error::{CommandError, CommandResult};
-use commands::spec::{DataCommand, DataHandler, Group};
+use commands::spec::{DataCommand, DataHandler};
 
 /// Refuses a command that this Store does not run for this client, with the place that does.
 pub(super) fn check(
@@ -55,11 +55,8 @@ fn check_slot(entry: &Entry, shared: &Shared, session: &Session, args: &[&[u8]])
         Runs::Transaction(command) if command.handler == Verb::Watch => {
             session.reads.are_local() && has_all_slots(shared)
         }
-        _ if entry.spec.group == Group::PubSub && !entry.spec.keys.is_none() => {
-            let may_end_one = entry.spec.name == "sunsubscribe"
-                && session.subscriptions.count(Space::ShardChannels) > 0;
-            may_end_one || has_all_slots(shared)
-        }
+        // As in Redis, any node takes SUNSUBSCRIBE.
+        _ if matches!(entry.spec.name, "ssubscribe" | "spublish") => has_all_slots(shared),
         _ => return Ok(()),
     };
     let Some(slot) = one_slot(entry, args)?.filter(|_| !is_any_store_right) else {

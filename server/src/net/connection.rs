@@ -128,6 +128,9 @@ impl<S: Socket> Connection<S> {
                 Ok(()) = masters.changed(), if follows_masters => {
                     leave_moved_channels(&self.shared, &mut self.session, &mut self.out);
                     self.flush().await?;
+                    if self.session.closing {
+                        return Ok(End::ByServer);
+                    }
                     continue;
                 }
                 () = self.session.subscriptions.arrived() => {

@@ -5,6 +5,7 @@ use resp::{Protocol, Writer};
 
 use crate::client::redirect;
 use crate::notify::pubsub::Space;
+use crate::services::registry::Runs;
 use crate::services::{SessionCommand, SessionHandler, Shared};
 use crate::session::Session;
 use commands::args::Args;
@@ -88,17 +89,23 @@ fn unsubscribe(
 }
 
 /// Ends the subscriptions to shard channels that have another master, and tells the client as Redis Cluster does.
+///
+/// redis-py ignores that, and would hear nothing after any change of leader. So a connection that only listens is closed as well.
 pub fn leave_moved_channels(shared: &Shared, session: &mut Session, out: &mut BytesMut) {
-    let (names, mut out) = (
-        redirect::moved_channels(shared, session),
-        Writer::new(out, session.protocol),
-    );
+    let names = redirect::moved_channels(shared, session);
+    if names.is_empty() {
+        return;
+    }
+    let out = &mut Writer::new(out, session.protocol);
     leave(
         Space::ShardChannels,
         names.iter().map(Vec::as_slice),
         session,
-        &mut out,
+        out,
     );
+    session.closing = session.client.last_command().is_some_and(|id| {
+        matches!(shared.registry.entries()[id].runs, Runs::Session(it) if it.traits.while_subscribed)
+    });
 }
 
 fn leave<'n>(

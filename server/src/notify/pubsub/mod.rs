@@ -54,7 +54,7 @@ pub enum Space {
     Channels,
     /// PSUBSCRIBE: all channels whose names match.
     Patterns,
-    /// SSUBSCRIBE, SPUBLISH. Redis Cluster keeps them on the nodes of one slot; here every Store has all slots.
+    /// SSUBSCRIBE, SPUBLISH. Redis Cluster keeps them on the nodes of one slot; here messages reach every Store.
     ShardChannels,
 }
 

@@ -91,8 +91,14 @@ fn shard_subscribers_are_sent_after_their_slot() {
     let (mut clients, old) = (connect(&cluster), master(&cluster, "b"));
     let new = (old + 1) % 3;
     assert_eq!(call(&mut clients[old], "SSUBSCRIBE b"), "[ssubscribe b 1]");
+    let worker = &mut cluster.nodes[old].client();
+    pipe(worker, &["HELLO 3", "SSUBSCRIBE b", "GET b"]);
     hand_over(&cluster, new);
+    worker.reply().expect("the end of its subscription");
+    assert_eq!(say(worker, "PING"), "PONG");
     assert_eq!(heard(&mut clients[old]), "[sunsubscribe b 0]");
+    assert!(clients[old].call(&["PING"]).is_err(), "it only listened");
+    clients[old] = cluster.nodes[old].client();
     assert!(call(&mut clients[old], "SSUBSCRIBE b").starts_with("MOVED 3300"));
 
     assert_eq!(call(&mut clients[new], "SSUBSCRIBE b"), "[ssubscribe b 1]");
