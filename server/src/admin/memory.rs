@@ -46,7 +46,8 @@ fn stats(call: &AdminCall, _: &mut Args<'_>, out: &mut Writer<'_>) -> CommandRes
         map.number("clients.normal", facts.clients.memory_bytes);
         map.number("lua.caches", facts.scripts.bytes);
         map.number("overhead.total", facts.clients.memory_bytes);
-        map.number("keys.count", facts.keys());
+        let keys: u64 = facts.databases.iter().map(|db| db.keys).sum();
+        map.number("keys.count", keys);
         map.number("keys.resident", facts.resident_keys);
         map.number(
             "keys.bytes-per-key",

@@ -22,6 +22,7 @@ pub(super) static DOCS: &[Doc] = &[
         "Deletes users, and closes their connections.",
     )
     .complexity("O(N) where N is the number of users")
+    .tips(&["request_policy:all_nodes", "response_policy:all_succeeded"])
     .arguments(&[Argument::string("username").multiple()]),
     Doc::new(
         "acl|dryrun",
@@ -72,6 +73,7 @@ pub(super) static DOCS: &[Doc] = &[
         .tips(&["request_policy:all_nodes", "response_policy:all_succeeded"]),
     Doc::new("acl|setuser", "6.0.0", "Creates or changes a user.")
         .complexity("O(N) where N is the number of users")
+        .tips(&["request_policy:all_nodes", "response_policy:all_succeeded"])
         .arguments(&[
             Argument::string("username"),
             Argument::string("rule").optional().multiple(),
