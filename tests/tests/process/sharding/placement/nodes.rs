@@ -92,6 +92,46 @@ fn all_nodes_are_killed_while_regions_move() {
     load.stop(3).check(&mut cluster.client(5));
 }
 
+#[test]
+fn a_region_without_a_majority_keeps_no_client_from_the_others() {
+    let mut cluster = Placed::start(5, &["--cluster-enabled", "yes"]);
+    let regions = cluster.until_balanced();
+    let (stopped, port) = (&regions[0].nodes, free_port());
+    let (survivor, lost) = (stopped[0], &stopped[1..]);
+    cluster.node(survivor).kill();
+    cluster
+        .node(survivor)
+        .add_options(&["--metrics-port", &port.to_string()]);
+    cluster.restart(survivor);
+    let client = &mut cluster.client(survivor);
+    // A description that waited for the election would outlast the test's patience.
+    assert_eq!(say(client, "CONFIG SET election-hold-ms 600000"), "OK");
+    let mut serves_in_part = || {
+        let info = say(client, "CLUSTER INFO");
+        let is_partial = info.starts_with("cluster_state:ok") && !info.contains("slots_fail:0");
+        (is_partial && ask(port, "/readyz").0).then_some(())
+    };
+    lost.iter().for_each(|id| cluster.node(*id).kill());
+    until("the other Regions serve", &mut serves_in_part);
+
+    // Now the Root stops too, and one other node is left.
+    let shared = regions.iter().filter(|it| it.nodes.contains(&survivor));
+    let mut partners = shared.flat_map(|it| &it.nodes);
+    let partner = *partners
+        .find(|id| !stopped.contains(id))
+        .expect("another Region");
+    cluster
+        .nodes
+        .retain(|id, _| [survivor, partner].contains(id));
+    let mut observer = cluster.client(survivor);
+    until("the Root has no leader", || {
+        (observer.info("raft", "raft_leader_id") == "0").then_some(())
+    });
+    until("their Region serves", &mut serves_in_part);
+    cluster.node(partner).kill();
+    until("nothing serves", || (!ask(port, "/readyz").0).then_some(()));
+}
+
 /// As an upgrade does it: the next node stops as soon as the last one is ready.
 #[test]
 fn readiness_paces_a_restart_of_all_nodes() {

@@ -1,0 +1,19 @@
+#!/usr/bin/env bash
+# What clients of Redis Cluster send to every master, and what they leave in a connection. Each test also runs on a cluster of Redis 8.8,
+# which checks its expectation. The libraries are redis-py, Valkey GLIDE, ioredis, node-redis and Socket.IO's adapter.
+#
+#   tests/suites/cluster-clients.sh [ARGUMENTS OF PYTEST]
+. "$(dirname "$0")/lib.sh"
+
+need_newer_servers
+export REDIS8
+need_redis_py pytest valkey-glide-sync
+need_npm frameworks socket.io socket.io-client @socket.io/redis-adapter ioredis
+need_node_clients
+NODE_PATH=$NODE_PATH:$CACHE/frameworks/node_modules
+selection=()
+short_form "a cluster whose nodes all have every Region: only a placed one" && selection=(-k 'not unplaced')
+begin_tests
+
+PYTHONPATH=$ROOT/tests/suites/moving timeout --signal INT 1200 "$PYTHON" -B -m pytest -q -p no:cacheprovider --basetemp "$WORK/tests" \
+    "$ROOT/tests/suites/cluster-clients" "${selection[@]}" "$@"
