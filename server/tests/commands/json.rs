@@ -1,6 +1,6 @@
-//! JSON documents before their level, and what they cost a script.
+//! JSON documents at each level, and what they cost a script.
 
-use storage::level::{MODULES, SAFEGUARDS};
+use storage::level::{EXACT_JSON, MODULES, OBSERVERS, SAFEGUARDS};
 
 use super::script_work::Replica;
 
@@ -21,4 +21,73 @@ fn a_script_pays_for_its_paths() {
     replica.apply(&["JSON.SET", "k", "$", &("[".repeat(60) + &"]".repeat(60))]);
     assert!(replica.steps("JSON.ARRLEN k $[0]") < 1_000);
     assert!(replica.steps("JSON.ARRLEN k $..*..*") > 50_000);
+}
+
+/// The reply to a command in a script, and the document afterwards.
+fn outcome(replica: &Replica, document: &str, command: &str) -> String {
+    const SCRIPT: &str = "return cjson.encode(redis.pcall(unpack(ARGV)))";
+    replica.apply(&["JSON.SET", "k", "$", document]);
+    let reply = replica.apply(&Vec::from_iter(
+        ["EVAL", SCRIPT, "0"].into_iter().chain(command.split(' ')),
+    ));
+    format!("{reply} {}", replica.apply(&["JSON.GET", "k"]))
+}
+
+#[test]
+fn corrected_results_wait_for_their_level() {
+    // A document, a command, and the ends of its older and its newer outcome.
+    let table = r#"
+        [[[1],[2]]] | JSON.ARRINSERT k $..* 0 9 | [[9,[9,1],[2]]] | [3,2,2,false,false] [[9,[9,1],[9,2]]]
+        [[[1,2],[3,4]]] | JSON.ARRPOP k $..* 0 | [[[4]]] | ["[2]","1","3",false,false,false,false] [[[4]]]
+        [[[1,2],[3,4],[5,6]]] | JSON.ARRTRIM k $..[0] 1 2 | [[[4],[5,6]]] | [[[3,4],[5,6]]]
+        {"b":[1],"a":[2]} | JSON.ARRPOP k .* | "2" {"b":[],"a":[]} | "1" {"b":[],"a":[]}
+        [10000000000000000000] | JSON.NUMINCRBY k $[0] 3 | [1e19] | [10000000000000000003]
+        [9223372036854775808] | JSON.NUMINCRBY k $[0] -1 | [9.223372036854776e18] | [9223372036854775807]
+        [2] | JSON.NUMPOWBY k $[0] 63 | overflow"} [2] | [9223372036854775808]
+        [10000000000000000000] | JSON.NUMMULTBY k $[0] 2 | [2e19] | overflow"} [10000000000000000000]
+        [[1,2],[3],[1]] | JSON.DEL k $[?(@[*]!=1)] | 2 [[1]] | 1 [[1,2],[1]]
+        [[1]] | JSON.MSET k $[0] [5,6] k $[0][*] 7 | [[7,7]] | [[7,6]]"#;
+    let replicas = [OBSERVERS, EXACT_JSON].map(Replica::at);
+    for row in table.trim().lines() {
+        let cells = Vec::from_iter(row.trim().split(" | "));
+        for (replica, end) in replicas.iter().zip(&cells[2..]) {
+            let outcome = outcome(replica, cells[0], cells[1]);
+            assert!(outcome.ends_with(end), "{row}: {outcome}");
+        }
+    }
+}
+
+#[test]
+fn a_further_argument_is_an_error() {
+    let [older, newer] = [OBSERVERS, EXACT_JSON].map(Replica::at);
+    let names =
+        "DEL,FORGET,CLEAR,RESP,TYPE,STRLEN,ARRLEN,OBJLEN,OBJKEYS,DEBUG MEMORY,DEBUG HELP,STRAPPEND";
+    for name in names.split(',') {
+        let command = format!("JSON.{name} k $[0] \"x\" $[1]");
+        assert!(
+            !outcome(&older, "[[1],2]", &command).contains("ERR"),
+            "{name}"
+        );
+        let refused = outcome(&newer, "[[1],2]", &command);
+        assert!(
+            refused.contains("wrong number of arguments") && refused.ends_with(" [[1],2]"),
+            "{name}: {refused}"
+        );
+    }
+}
+
+#[test]
+fn a_script_pays_for_the_states_of_a_pattern() {
+    let replica = Replica::at(EXACT_JSON);
+    replica.apply(&["JSON.SET", "k", "$", &format!("[\"{}\"]", "a".repeat(500))]);
+    assert!(replica.steps("JSON.TYPE k $[?(@=~'.{0,3}b')]") < 20_000);
+    assert!(replica.steps("JSON.TYPE k $[?(@=~'.{0,300}b')]") > 300_000);
+}
+
+#[test]
+fn matches_that_are_too_many_to_keep_are_all_read() {
+    let replica = Replica::at(EXACT_JSON);
+    let numbers = format!("{:?}", Vec::from_iter(0..70_000)).replace(' ', "");
+    replica.apply(&["JSON.SET", "k", "$", &numbers]);
+    assert!(replica.apply(&["JSON.GET", "k", "$[*]"]) == numbers);
 }

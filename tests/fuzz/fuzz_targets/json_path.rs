@@ -1,6 +1,7 @@
 //! Any bytes as a path, on any document: no panic, an end within the path's budget, and each way leads to its match.
 #![no_main]
 
+use commands::json::Rules;
 use commands::json::path::Path;
 use libfuzzer_sys::fuzz_target;
 use storage::types::json::JsonValue;
@@ -10,8 +11,9 @@ const DOCUMENT: &[u8] = br#"{"a":[1,2.5,{"a":"x","b":null}],"b":{"a":{"b":true}}
 
 // The first line is the path, and the rest is the document.
 fuzz_target!(|input: &[u8]| {
+    let rules = Rules::default();
     let mut lines = input.splitn(2, |byte| *byte == b'\n');
-    let Some(Ok(path)) = lines.next().map(Path::parse) else {
+    let Some(Ok(path)) = lines.next().map(|text| Path::parse(text, &rules)) else {
         return;
     };
     let Ok(document) = JsonValue::parse(lines.next().unwrap_or(DOCUMENT), None) else {
@@ -19,5 +21,8 @@ fuzz_target!(|input: &[u8]| {
     };
     let root = document.json();
     // A refusal is fine.
-    let _ = path.select(root, &mut |value, way| assert!(root.at(way) == Some(value)));
+    let _ = path.select(root, &rules, &mut |value, way| {
+        assert!(root.at(way) == Some(value));
+        Ok(())
+    });
 });

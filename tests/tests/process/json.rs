@@ -144,6 +144,11 @@ fn what_another_server_has_written_into_an_array_of_numbers_is_not_refused() {
     ] {
         encode_command(&command.split(' ').collect::<Vec<_>>(), &mut log);
     }
+    assert_imports(&log, &json!([0, 7, 3]));
+}
+
+/// Imports an append-only file, and looks at the key `k`.
+fn assert_imports(log: &[u8], expected: &Value) {
     let dir = tempfile::tempdir().expect("a directory");
     let file = dir.path().join("appendonly.aof");
     fs::write(&file, log).expect("written");
@@ -151,5 +156,15 @@ fn what_another_server_has_written_into_an_array_of_numbers_is_not_refused() {
         &dir.path().join("data"),
         &["--import", file.to_str().expect("UTF-8")],
     );
-    assert_holds(&mut server.client(), "k", &json!([0, 7, 3]));
+    assert_holds(&mut server.client(), "k", expected);
+}
+
+#[test]
+fn an_append_only_file_follows_the_rules_of_its_writer() {
+    let mut log = BytesMut::from(
+        &b"REDIS0011\xfa\x09redis-ver\x057.4.2\xfa\x08aof-base\x011\xff\0\0\0\0\0\0\0\0"[..],
+    );
+    encode_command(&["JSON.SET", "k", "$", "[1]"], &mut log);
+    encode_command(&["JSON.DEL", "k", "$[0]"], &mut log);
+    assert_imports(&log, &json!([]));
 }

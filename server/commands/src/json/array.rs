@@ -3,28 +3,34 @@
 use resp::Writer;
 use storage::types::json::{self, Json, JsonValue, Shape};
 
-use super::change::{Change, Results, change_each, write_len};
+use super::change::{Change, Changes, EachMatch, Match, Results, write_len};
 use super::path::clamp;
-use super::{NOT_AN_ARRAY, integer, parse_value, path_or_root};
+use super::{NOT_AN_ARRAY, Rules, integer};
 use crate::args::Args;
 use crate::context::WriteContext;
 use crate::error::{CommandError, CommandResult};
 
-/// Changes each match that is an array. `plan` gets it with its length.
-fn change_arrays<'v, R>(
-    ctx: &mut WriteContext<'_, '_>,
-    event: &'static str,
-    key_and_path: (&[u8], &[u8]),
-    plan: impl Fn(Json<'_>, usize) -> CommandResult<(Change<'v>, R)>,
-) -> CommandResult<Results<R>> {
-    change_each(ctx, event, key_and_path, |value| {
-        let is_array = value.shape() == Shape::Array;
-        is_array.then(|| plan(value, value.len())).transpose()
-    })
+impl EachMatch<'_> {
+    /// Changes each match that is an array. `decide` gets it with its length.
+    fn run_on_arrays<'v, R>(
+        &self,
+        ctx: &mut WriteContext<'_, '_>,
+        decide: impl Fn(Match<'_>, usize) -> CommandResult<(Change<'v>, R)>,
+    ) -> CommandResult<Results<R>> {
+        self.run(ctx, |found| {
+            let is_array = found.value.shape() == Shape::Array;
+            is_array
+                .then(|| decide(found, found.value.len()))
+                .transpose()
+        })
+    }
 }
 
-fn parse_values(texts: &[&[u8]]) -> CommandResult<Vec<JsonValue>> {
-    texts.iter().map(|text| parse_value(text, None)).collect()
+fn parse_values(texts: &[&[u8]], rules: &Rules) -> CommandResult<Vec<JsonValue>> {
+    texts
+        .iter()
+        .map(|text| rules.parse_value(text, None))
+        .collect()
 }
 
 /// JSON.ARRAPPEND key path value [value ...]
@@ -33,9 +39,11 @@ pub(super) fn arrappend(
     args: &mut Args<'_>,
     out: &mut Writer<'_>,
 ) -> CommandResult {
-    let (key, path, values) = (args.bytes()?, args.bytes()?, parse_values(args.rest())?);
-    let results = change_arrays(ctx, "json.arrappend", (key, path), |_, len| {
-        Ok((Change::Splice(len..len, &values), len + values.len()))
+    let rules = &Rules::of_write(ctx);
+    let each = EachMatch::parse(rules, "json.arrappend", Changes::ArrayEnds, args)?;
+    let values = parse_values(args.rest(), rules)?;
+    let results = each.run_on_arrays(ctx, |_, len| {
+        Ok((Change::Insert(len, &values), len + values.len()))
     })?;
     results.write(NOT_AN_ARRAY, out, write_len)
 }
@@ -46,14 +54,18 @@ pub(super) fn arrinsert(
     args: &mut Args<'_>,
     out: &mut Writer<'_>,
 ) -> CommandResult {
-    let (key, path, index) = (args.bytes()?, args.bytes()?, integer(args.bytes()?)?);
-    let values = parse_values(args.rest())?;
-    let results = change_arrays(ctx, "json.arrinsert", (key, path), |_, len| {
-        if index.unsigned_abs() > len as u64 {
+    let rules = &Rules::of_write(ctx);
+    let each = EachMatch::parse(rules, "json.arrinsert", Changes::Arrays, args)?;
+    let (index, values) = (integer(args.bytes()?)?, parse_values(args.rest(), rules)?);
+    let results = each.run_on_arrays(ctx, |_, len| {
+        // Valkey takes any negative index for an empty array.
+        if index.unsigned_abs() > len as u64 && !(rules.is_valkey() && len == 0 && index < 0) {
             return Err(CommandError::reply("ERR index out of bounds"));
         }
-        let at = clamp(index, len);
-        Ok((Change::Splice(at..at, &values), len + values.len()))
+        Ok((
+            Change::Insert(clamp(index, len), &values),
+            len + values.len(),
+        ))
     })?;
     results.write(NOT_AN_ARRAY, out, write_len)
 }
@@ -64,18 +76,21 @@ pub(super) fn arrpop(
     args: &mut Args<'_>,
     out: &mut Writer<'_>,
 ) -> CommandResult {
-    let (key, path) = (args.bytes()?, path_or_root(args));
+    let rules = &Rules::of_write(ctx);
+    let each = EachMatch::parse(rules, "json.arrpop", Changes::Arrays, args)?;
     let index = args.bytes().map_or(Ok(-1), integer)?;
     args.finish()?;
-    let mut results = change_arrays(ctx, "json.arrpop", (key, path), |array, len| {
+    let mut results = each.run_on_arrays(ctx, |array, len| {
         let at = clamp(index, len).min(len.saturating_sub(1));
+        let popped = array.value.child(at).filter(|_| !array.is_trial);
+        let text = |value: Json<'_>| json::text(value).into_boxed_slice();
         Ok((
-            Change::Splice(at..len.min(at + 1), &[]),
-            array.child(at).map(json::text),
+            Change::Remove([at..len.min(at + 1), 0..0]),
+            popped.map(text),
         ))
     })?;
     // The older form gets the last result, and Redis goes through the elements of an array backwards here.
-    if results.is_legacy && results.part_in_array {
+    if !rules.is_exact && results.is_legacy && results.part_in_array {
         results.each.reverse();
     }
     results.write(NOT_AN_ARRAY, out, |popped, out| match popped {
@@ -90,12 +105,18 @@ pub(super) fn arrtrim(
     args: &mut Args<'_>,
     out: &mut Writer<'_>,
 ) -> CommandResult {
-    let (key, path) = (args.bytes()?, args.bytes()?);
-    let (start, stop) = (integer(args.bytes()?)?, integer(args.bytes()?)?);
-    let results = change_arrays(ctx, "json.arrtrim", (key, path), |_, len| {
+    let rules = &Rules::of_write(ctx);
+    let each = EachMatch::parse(rules, "json.arrtrim", Changes::Arrays, args)?;
+    let (start, stop) = match (integer(args.bytes()?)?, integer(args.bytes()?)?) {
+        // Valkey does not count from the end.
+        (_, ..0) if rules.is_valkey() => (i64::MAX, 0),
+        (..0, stop) if rules.is_valkey() => (0, stop),
+        bounds => bounds,
+    };
+    let results = each.run_on_arrays(ctx, |_, len| {
         let end = len.min(clamp(stop, len) + 1);
-        let kept = clamp(start, len).min(end)..end;
-        Ok((Change::Keep(kept.clone(), len), kept.len()))
+        let start = clamp(start, len).min(end);
+        Ok((Change::Remove([end..len, 0..start]), end - start))
     })?;
     results.write(NOT_AN_ARRAY, out, write_len)
 }

@@ -1,13 +1,18 @@
 //! What the commands share that change each match by itself, and answer for each.
 
+use std::cmp::Reverse;
 use std::ops::Range;
 
 use resp::Writer;
 use smallvec::SmallVec;
-use storage::types::json::{Json, JsonValue, Shape};
+use storage::types::json::{Json, JsonValue, PAGE_MAX_BYTES, Shape};
 
-use super::path::{self, Path, Way};
-use super::{NO_KEY, check_room, edit};
+use super::editor::Editor;
+use super::meter::BYTES_COPIED;
+use super::path::{self, Child, Path, Ways};
+use super::rules::{Rules, V8_8, uncertain};
+use super::{NO_KEY, ROOT, check_room, edit, plan};
+use crate::args::Args;
 use crate::context::WriteContext;
 use crate::error::{CommandError, CommandResult};
 
@@ -15,28 +20,93 @@ use crate::error::{CommandError, CommandResult};
 pub(super) enum Change<'v> {
     /// This one takes its place.
     Set(JsonValue),
-    /// These elements take the place of those at the positions.
-    Splice(Range<usize>, &'v [JsonValue]),
-    /// Only the elements at the positions stay, of an array of this length.
-    Keep(Range<usize>, usize),
+    /// A longer string takes its place, which has this suffix more.
+    Append(JsonValue, Json<'v>),
+    /// These elements go to this position.
+    Insert(usize, &'v [JsonValue]),
+    /// The elements at these positions go, the later ones first.
+    Remove([Range<usize>; 2]),
 }
 
 impl Change<'_> {
     /// The levels that it has below the value, and the bytes that it adds at most.
     fn size(&self, old: Json<'_>) -> (usize, usize) {
         match self {
-            Self::Set(new) => (new.depth(), new.json().bytes().saturating_sub(old.bytes())),
-            Self::Keep(..) => (0, 0),
-            Self::Splice(_, new) => (
+            Self::Set(new) | Self::Append(new, _) => {
+                (new.depth(), new.json().bytes().saturating_sub(old.bytes()))
+            }
+            Self::Remove(_) => (0, 0),
+            Self::Insert(_, new) => (
                 1 + new.iter().map(JsonValue::depth).max().unwrap_or(0),
                 new.iter().map(|value| value.json().bytes()).sum(),
             ),
         }
     }
+
+    /// The memory that it adds.
+    fn memory_bytes(&self, old: Json<'_>) -> usize {
+        match self {
+            Self::Insert(_, new) => new.iter().map(JsonValue::memory_bytes).sum(),
+            _ => self.size(old).1,
+        }
+    }
+
+    fn apply(self, editor: &mut Editor<'_, '_>, way: &[u32]) {
+        match self {
+            Self::Set(value) => editor.set(way, value.json()),
+            Self::Append(longer, suffix) => editor.append(way, longer.json(), suffix),
+            Self::Insert(at, new) => editor.insert(way, at, new),
+            Self::Remove(ranges) => editor.remove_elements(way, &ranges),
+        }
+    }
+}
+
+/// A value that a path has matched.
+#[derive(Clone, Copy)]
+pub(super) struct Match<'a> {
+    pub(super) value: Json<'a>,
+    /// It is only checked now, so the result is dropped.
+    pub(super) is_trial: bool,
+    root: Json<'a>,
+    way: &'a [u32],
+}
+
+impl Match<'_> {
+    pub(super) fn is_element(self) -> bool {
+        self.way
+            .split_last()
+            .is_some_and(|(_, parent)| is_array(self.root, parent))
+    }
+}
+
+fn is_array(root: Json<'_>, way: &[u32]) -> bool {
+    root.at(way).map(Json::shape) == Some(Shape::Array)
 }
 
 /// The change of a value, and its result for the reply. `None` of a value of the wrong type.
 pub(super) type Plan<'v, R> = CommandResult<Option<(Change<'v>, R)>>;
+
+/// What a command changes, which decides the order of its matches.
+#[derive(Clone, Copy, PartialEq, Eq)]
+pub(super) enum Changes {
+    /// Numbers or booleans.
+    Scalars,
+    /// Strings, which are rewritten whole.
+    Strings,
+    /// Arrays, whose elements keep their positions.
+    ArrayEnds,
+    /// Arrays, whose elements move. So arrays within them are changed first.
+    Arrays,
+}
+
+/// A command that changes each match by itself.
+pub(super) struct EachMatch<'a> {
+    pub(super) rules: &'a Rules,
+    pub(super) event: &'static str,
+    pub(super) changes: Changes,
+    pub(super) key: &'a [u8],
+    pub(super) path: &'a [u8],
+}
 
 /// A result for each match; `None` where the type was wrong.
 pub(super) struct Results<R> {
@@ -46,59 +116,182 @@ pub(super) struct Results<R> {
     pub(super) part_in_array: bool,
 }
 
-/// Changes each match as `plan` says. An error for any of them changes none.
-pub(super) fn change_each<'v, R>(
-    ctx: &mut WriteContext<'_, '_>,
-    event: &'static str,
-    (key, path): (&[u8], &[u8]),
-    plan: impl Fn(Json<'_>) -> Plan<'v, R>,
-) -> CommandResult<Results<R>> {
-    let mut part_in_array = false;
-    let each = edit(ctx, key, event, |document, edit| {
-        let root = document.root().ok_or(NO_KEY)?;
-        let (mut ways, mut values) = (SmallVec::<[Way; 1]>::new(), SmallVec::<[_; 1]>::new());
-        Path::parse(path)?.select(root, &mut |value, way| {
-            ways.push(Way::from_slice(way));
-            values.push(value);
+/// The matches of a command that cannot fail any more.
+struct Checked<'v, R> {
+    ways: Ways,
+    /// The plan, if there is one match.
+    only: Option<(Change<'v>, R)>,
+    /// The match whose result is the reply, unless that is the last one.
+    replied: Option<usize>,
+    part_in_array: bool,
+}
+
+impl<'a> EachMatch<'a> {
+    /// Takes `key [path]`.
+    pub(super) fn parse<'w: 'a>(
+        rules: &'a Rules,
+        event: &'static str,
+        changes: Changes,
+        args: &mut Args<'w>,
+    ) -> CommandResult<Self> {
+        let (key, path) = (args.bytes()?, args.bytes().unwrap_or(ROOT));
+        Ok(Self {
+            rules,
+            event,
+            changes,
+            key,
+            path,
+        })
+    }
+
+    /// Changes each match as `decide` says. An error for any of them changes none.
+    pub(super) fn run<'v, R>(
+        &self,
+        ctx: &mut WriteContext<'_, '_>,
+        decide: impl Fn(Match<'_>) -> Plan<'v, R>,
+    ) -> CommandResult<Results<R>> {
+        let Checked {
+            ways,
+            mut only,
+            replied,
+            part_in_array,
+        } = plan(ctx, self.rules, self.key, |root| {
+            self.check(root.ok_or(NO_KEY)?, &decide)
         })?;
-        if let [first, .., last] = &ways[..] {
-            let common = first
-                .iter()
-                .zip(last)
-                .take_while(|(one, other)| one == other);
-            part_in_array =
-                root.at(&first[..common.count()]).map(Json::shape) == Some(Shape::Array);
+        let mut order: SmallVec<[u32; 2]> = (0..ways.len() as u32).collect();
+        if self.is_deepest_first() {
+            order.sort_by_key(|nth| Reverse(ways.get(*nth as usize).len()));
         }
-        let (mut only_plan, mut added_bytes) = (None, 0);
-        for (way, value) in ways.iter().zip(values) {
-            let planned = plan(value)?;
-            if let Some((change, _)) = &planned {
-                let (depth, bytes) = change.size(value);
-                added_bytes += bytes;
-                check_room(root, way.len() + depth, added_bytes, || None)?;
-            }
-            only_plan = (ways.len() == 1).then_some(planned);
-        }
-        let mut apply = |way: &[u32]| {
-            // A match may lie within an earlier one, or be the same. So it is planned again, and may be gone.
-            let again = || plan(document.at(way)?).ok().flatten();
-            let (change, result) = only_plan.take().unwrap_or_else(again)?;
-            match change {
-                Change::Set(value) => document.set(way, value.json(), edit),
-                Change::Splice(positions, new) => document.splice(way, positions, new, edit),
-                Change::Keep(kept, len) => {
-                    document.remove_elements(way, &[kept.end..len, 0..kept.start], edit);
+        let mut each: SmallVec<[_; 1]> = order.iter().map(|_| None).collect();
+        edit(ctx, self.key, self.event, |editor| {
+            for nth in order {
+                let way = ways.get(nth as usize);
+                // A match may hold an earlier one, or be the same. So it is planned again.
+                let again = || {
+                    let root = editor.at(&[])?;
+                    decide(Match {
+                        value: root.at(way)?,
+                        is_trial: false,
+                        root,
+                        way,
+                    })
+                    .ok()?
+                };
+                if let Some((change, result)) = only.take().or_else(again) {
+                    change.apply(editor, way);
+                    each[nth as usize] = Some(result);
                 }
             }
-            Some(result)
+        })?;
+        if let Some(nth) = replied {
+            each.truncate(nth + 1);
+        }
+        Ok(Results {
+            each,
+            is_legacy: path::is_legacy(self.path),
+            part_in_array,
+        })
+    }
+
+    fn is_deepest_first(&self) -> bool {
+        self.changes == Changes::Arrays && self.rules.is_exact
+    }
+
+    fn check<'v, R>(
+        &self,
+        root: Json<'_>,
+        decide: &impl Fn(Match<'_>) -> Plan<'v, R>,
+    ) -> CommandResult<Checked<'v, R>> {
+        let meter = &self.rules.meter;
+        let ways = Path::parse(self.path, self.rules)?.ways(root, self.rules)?;
+        self.check_nested(root, &ways)?;
+        let (is_trial, mut only, mut added_bytes) = (ways.len() > 1, None, 0);
+        for way in ways.iter() {
+            let value = root.at(way).expect("the way leads to a match");
+            if let (Changes::Strings, Shape::String(text)) = (self.changes, value.shape()) {
+                meter.rewrite(text.len().saturating_sub(PAGE_MAX_BYTES))?;
+                // It is copied twice on its way.
+                meter.hold(2 * text.len())?;
+                meter.release(2 * text.len());
+            }
+            let Some((change, result)) = decide(Match {
+                value,
+                is_trial,
+                root,
+                way,
+            })?
+            else {
+                continue;
+            };
+            let (depth, bytes) = change.size(value);
+            added_bytes += bytes;
+            check_room(root, way.len() + depth, added_bytes, || None)?;
+            match is_trial {
+                true => meter.store(2 * change.memory_bytes(value))?,
+                false => only = Some((change, result)),
+            }
+        }
+        // A value that is matched again has grown meanwhile, and its pages are numbered again.
+        meter.work(
+            ways.repeats() * (added_bytes / BYTES_COPIED + root.document_bytes() / PAGE_MAX_BYTES),
+        )?;
+        let part_in_array = is_trial && {
+            let (first, last) = (ways.get(0), ways.get(ways.len() - 1));
+            is_array(root, &first[..path::common_len(first, last)])
         };
-        Ok(ways.iter().map(|way| apply(way)).collect())
-    })?;
-    Ok(Results {
-        each,
-        is_legacy: path::is_legacy(path),
-        part_in_array,
-    })
+        let replies_one = is_trial && self.is_deepest_first() && path::is_legacy(self.path);
+        let replied = replies_one.then(|| last_in_redis(root, &ways)).flatten();
+        Ok(Checked {
+            ways,
+            only,
+            replied,
+            part_in_array,
+        })
+    }
+
+    /// Other modules change an outer array first, and then miss the inner ones.
+    fn check_nested(&self, root: Json<'_>, ways: &Ways) -> CommandResult {
+        let may_miss = match self.changes {
+            Changes::Scalars | Changes::Strings => false,
+            Changes::ArrayEnds => self.rules.is_valkey(),
+            Changes::Arrays => self.rules.is_valkey() || self.rules.is_redis_before(V8_8),
+        };
+        if !may_miss {
+            return Ok(());
+        }
+        let mut arrays = ways.clone();
+        arrays.retain(|way| is_array(root, way));
+        uncertain(
+            arrays.are_nested(),
+            "a path that matches arrays within each other",
+        )
+    }
+}
+
+/// The array that Redis changes last. At each level it takes names in their order, then numbers backwards, and then the parent.
+fn last_in_redis(root: Json<'_>, ways: &Ways) -> Option<usize> {
+    #[derive(PartialEq, Eq, PartialOrd, Ord)]
+    enum Turn<N> {
+        Name(N),
+        Number(Reverse<usize>),
+        Parent,
+    }
+    let turn = |child| match child {
+        Child::Element(nth) => Turn::Number(Reverse(nth)),
+        Child::Member(name) => match str::from_utf8(&name).map(str::parse) {
+            Ok(Ok(number)) => Turn::Number(Reverse(number)),
+            _ => Turn::Name(name),
+        },
+    };
+    let turns = |nth: &usize| {
+        path::children_on(root, ways.get(*nth))
+            .map(turn)
+            .chain([Turn::Parent])
+            .collect::<Vec<_>>()
+    };
+    (0..ways.len())
+        .filter(|nth| is_array(root, ways.get(*nth)))
+        .max_by_key(turns)
 }
 
 impl<R> Results<R> {

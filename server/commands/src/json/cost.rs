@@ -4,17 +4,47 @@ use resp::Protocol;
 use storage::dataset::View;
 use storage::types::json::Json;
 
-use super::ROOT;
 use super::path::Path;
 use super::read::Options;
+use super::{ROOT, Rules, meter};
 use crate::args::Args;
 use crate::error::CommandResult;
 
-/// The steps for changing one value, besides its bytes.
-const STEPS_OF_CHANGE: u64 = 200;
-/// Bytes for one step: those that are parsed and stored, or compared value by value; those of a string that is copied.
+const STEPS_OF_CHANGE: u64 = meter::STEPS_OF_CHANGE as u64;
+const BYTES_COPIED: u64 = meter::BYTES_COPIED as u64;
+/// Bytes for one step: those that are parsed and stored, or compared value by value.
 const BYTES_OF_VALUES: u64 = 2;
-const BYTES_COPIED: u64 = 16;
+
+/// The steps of paths on their keys. `each` gets the number of the path and a match, and answers the steps for it.
+fn of_paths<'a>(
+    view: &View<'_>,
+    paths: impl Iterator<Item = (&'a [u8], &'a [u8])>,
+    each: impl Fn(usize, Json<'_>) -> u64,
+) -> CommandResult<u64> {
+    let (rules, mut steps) = (Rules::of_estimate(view), 0);
+    for (nth, (key, path)) in paths.enumerate() {
+        let object = view.peek(key)?;
+        let Some(root) = object.as_ref().and_then(|object| object.json()) else {
+            continue;
+        };
+        rules.meter.allow_for_key(key, root);
+        steps += path.len() as u64;
+        let selected = Path::parse(path, &rules)?.select(root, &rules, &mut |value, _| {
+            let of_match = each(nth, value);
+            steps += of_match;
+            rules.meter.work(of_match as usize)
+        });
+        // A path that is refused has used its whole budget, and the command ends there.
+        steps += selected
+            .as_ref()
+            .map_or(super::path::budget(root) as u64, |steps| *steps);
+        if selected.and(rules.meter.work(path.len())).is_err() && rules.meter.is_on {
+            break;
+        }
+    }
+    // The meter also knows what large patterns have taken.
+    Ok(steps.max(rules.meter.search_steps() as u64))
+}
 
 /// The steps of a path, and `each` for each match.
 fn of_path(
@@ -23,14 +53,7 @@ fn of_path(
     path: &[u8],
     each: impl Fn(Json<'_>) -> u64,
 ) -> CommandResult<u64> {
-    let object = view.peek(key)?;
-    let Some(root) = object.as_ref().and_then(|object| object.json()) else {
-        return Ok(0);
-    };
-    let mut steps = path.len() as u64;
-    // A path that is refused has used its whole budget.
-    let selected = Path::parse(path)?.select(root, &mut |value, _| steps += each(value));
-    Ok(steps + selected.unwrap_or_else(|_| super::path::budget(root) as u64))
+    of_paths(view, [(key, path)].into_iter(), |_, value| each(value))
 }
 
 fn key_and_path<'a>(args: &[&'a [u8]]) -> (&'a [u8], &'a [u8]) {
@@ -46,19 +69,19 @@ pub(super) fn read(view: &View<'_>, args: &[&[u8]]) -> CommandResult<u64> {
 /// JSON.GET
 pub(super) fn get(view: &View<'_>, args: &[&[u8]]) -> CommandResult<u64> {
     let options = Options::parse(&mut Args::behind(args, 1), Protocol::Resp3)?;
-    options
-        .paths
-        .iter()
-        .map(|path| of_path(view, args[1], path, of_values))
-        .sum()
+    of_paths(
+        view,
+        options.paths.iter().map(|path| (args[1], *path)),
+        |_, value| of_values(value),
+    )
 }
 
 /// JSON.MGET
 pub(super) fn mget(view: &View<'_>, args: &[&[u8]]) -> CommandResult<u64> {
     let (keys, path) = (&args[1..args.len() - 1], args[args.len() - 1]);
-    keys.iter()
-        .map(|key| of_path(view, key, path, of_values))
-        .sum()
+    of_paths(view, keys.iter().map(|key| (*key, path)), |_, value| {
+        of_values(value)
+    })
 }
 
 /// JSON.ARRINDEX
@@ -92,9 +115,10 @@ pub(super) fn merge(view: &View<'_>, args: &[&[u8]]) -> CommandResult<u64> {
 /// JSON.MSET follows each path twice.
 pub(super) fn mset(view: &View<'_>, args: &[&[u8]]) -> CommandResult<u64> {
     let (triples, _) = args[1..].as_chunks::<3>();
-    let of_triple =
-        |&[key, path, value]: &[&[u8]; 3]| Ok(2 * write(view, &[args[0], key, path, value])?);
-    triples.iter().map(of_triple).sum()
+    let of_value = |nth: usize| of_texts(&triples[nth][2..]);
+    let paths = triples.iter().map(|&[key, path, _]| (key, path));
+    let steps = of_paths(view, paths, |nth, _| STEPS_OF_CHANGE + of_value(nth))?;
+    Ok(2 * (steps + (0..triples.len()).map(of_value).sum::<u64>()))
 }
 
 /// JSON.STRAPPEND copies each string.

@@ -4,13 +4,11 @@
 //! first match. Redis has its own reply in each command for a missing key, a missing value and a wrong type: see [`Lacks`].
 
 use resp::{Protocol, Writer};
-use storage::types::json::{Json, Number, Shape};
+use storage::types::json::{Json, JsonValue, Number, Shape};
 
-use super::path::{self, Path, clamp};
-use super::{
-    NO_KEY, NO_PATH, NOT_A_STRING_VALUE, NOT_AN_ARRAY, document, find, integer, parse_value,
-    path_or_root,
-};
+use super::found::Found;
+use super::path::{self, clamp};
+use super::{NO_KEY, NO_PATH, NOT_A_STRING_VALUE, NOT_AN_ARRAY, Rules, integer, refusal};
 use crate::args::Args;
 use crate::context::ReadContext;
 use crate::error::{CommandError, CommandResult};
@@ -28,10 +26,34 @@ struct Lacks {
     right_type: CommandError,
 }
 
+/// The values that a command asks about.
+struct Question<'a> {
+    key: &'a [u8],
+    path: &'a [u8],
+    /// It goes through all that a match holds.
+    reads_contents: bool,
+}
+
+impl<'a> Question<'a> {
+    /// key [path]
+    fn parse(ctx: &ReadContext<'_>, args: &mut Args<'a>) -> CommandResult<Self> {
+        let (key, path) = Rules::of_read(ctx).key_and_path(args)?;
+        Ok(Self {
+            key,
+            path,
+            reads_contents: false,
+        })
+    }
+}
+
 /// `write` writes the fact of a value, unless that has a wrong type.
 fn tell(
     ctx: &ReadContext<'_>,
-    (key, path): (&[u8], &[u8]),
+    Question {
+        key,
+        path,
+        reads_contents,
+    }: Question<'_>,
     lacks: Lacks,
     out: &mut Writer<'_>,
     write: impl Fn(Json<'_>, &mut Writer<'_>) -> Option<()>,
@@ -47,22 +69,21 @@ fn tell(
         let [newer, legacy] = lacks.key;
         return refuse(if path::is_legacy(path) { legacy } else { newer }, out);
     };
-    document(&object)?;
-    let path = Path::parse(path)?;
-    let Some(values) = find(ctx, &object, &path)? else {
+    let rules = Rules::of_read(ctx);
+    let Some(found) = Found::of_only(ctx, &rules, &object, path)? else {
         return Ok(());
     };
-    if path.is_legacy {
-        return match values.first() {
-            Some(first) => write(*first, out).ok_or(lacks.right_type),
+    if path::is_legacy(path) {
+        return match found.first() {
+            Some(first) => write(first, out).ok_or(lacks.right_type),
             None => refuse(lacks.value, out),
         };
     }
-    let start = out.mark();
-    out.array(values.len());
-    values.into_iter().try_for_each(|value| {
-        write(value, out).unwrap_or_else(|| out.null());
-        super::check_reply(out, start)
+    if reads_contents {
+        found.pay_for_contents(&rules)?;
+    }
+    found.write_each(&rules, out, |value, out| {
+        write(value, out).unwrap_or_else(|| out.null())
     })
 }
 
@@ -83,7 +104,7 @@ pub(super) fn type_of(
     }
     tell(
         ctx,
-        (args.bytes()?, path_or_root(args)),
+        Question::parse(ctx, args)?,
         lacks,
         out,
         |value, out| {
@@ -114,7 +135,7 @@ pub(super) fn strlen(
     };
     tell(
         ctx,
-        (args.bytes()?, path_or_root(args)),
+        Question::parse(ctx, args)?,
         lacks,
         out,
         |value, out| {
@@ -140,7 +161,7 @@ pub(super) fn arrlen(
     };
     tell(
         ctx,
-        (args.bytes()?, path_or_root(args)),
+        Question::parse(ctx, args)?,
         lacks,
         out,
         |value, out| (value.shape() == Shape::Array).then(|| out.integer(value.len() as i64)),
@@ -156,7 +177,7 @@ pub(super) fn arrindex(
     let (key, path, wanted) = (
         args.bytes()?,
         args.bytes()?,
-        parse_value(args.bytes()?, None)?,
+        JsonValue::parse(args.bytes()?, None).map_err(refusal)?,
     );
     let (start, stop) = match args.rest() {
         [] => (0, 0),
@@ -169,7 +190,12 @@ pub(super) fn arrindex(
         value: Some(NO_PATH),
         right_type: CommandError::of_text("WRONGTYPE wrong type of path value - expected array"),
     };
-    tell(ctx, (key, path), lacks, out, |array, out| {
+    let question = Question {
+        key,
+        path,
+        reads_contents: true,
+    };
+    tell(ctx, question, lacks, out, |array, out| {
         (array.shape() == Shape::Array).then(|| {
             // A start behind the end stands for the last element. The stop is not searched, and 0 stands for the end.
             let len = array.len();
@@ -195,7 +221,7 @@ pub(super) fn objlen(
     };
     tell(
         ctx,
-        (args.bytes()?, path_or_root(args)),
+        Question::parse(ctx, args)?,
         lacks,
         out,
         |value, out| (value.shape() == Shape::Object).then(|| out.integer(value.len() as i64)),
@@ -215,7 +241,7 @@ pub(super) fn objkeys(
     };
     tell(
         ctx,
-        (args.bytes()?, path_or_root(args)),
+        Question::parse(ctx, args)?,
         lacks,
         out,
         |value, out| {

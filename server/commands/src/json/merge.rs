@@ -1,12 +1,14 @@
 //! JSON.MERGE.
 
 use resp::Writer;
-use storage::types::Edit;
-use storage::types::json::{Document, Json, JsonValue, Shape};
+use storage::types::json::{Json, JsonValue, Shape};
 
-use super::path::Way;
+use super::editor::Editor;
+use super::meter::Meter;
+use super::path::{NamedWay, Way, Ways};
+use super::rules::{Rules, uncertain};
 use super::set::{Condition, Target, takes_format, write_stored};
-use super::{NumberArrays, check_room, edit, outermost, parse_value};
+use super::{check_number_arrays, check_room, edit, plan};
 use crate::args::Args;
 use crate::context::WriteContext;
 use crate::error::CommandResult;
@@ -20,104 +22,112 @@ pub(super) fn merge(
     let (key, path, text) = (args.bytes()?, args.bytes()?, args.bytes()?);
     while takes_format(args, "json.merge")? {}
     args.finish()?;
-    let patch = parse_value(text, None)?;
-    let number_arrays = NumberArrays::of(ctx);
-    let is_stored = edit(ctx, key, "json.merge", |document, edit| {
-        match (
-            document.root(),
-            Target::find(document.root(), path, &patch, Condition::Always)?,
-        ) {
-            (Some(root), Target::Values(mut ways)) => {
-                number_arrays.check(root, &outermost(ways.clone()))?;
-                // What is there may stay.
-                check_room(root, 0, ways.len() * patch.json().bytes(), || None)?;
-                ways.sort_unstable();
-                Matches::of(root, &ways, 0).merge(document, &mut Way::new(), patch.json(), edit);
-                Ok(!ways.is_empty())
+    let rules = &Rules::of_write(ctx);
+    uncertain(rules.is_valkey(), "JSON.MERGE")?;
+    let patch = rules.parse_value(text, None)?;
+    let places = plan(ctx, rules, key, |root| {
+        let target = Target::find(root, path, &patch, Condition::Always, rules)?;
+        match root {
+            Some(root) if !target.values.is_empty() => {
+                Places::check(root, target.values, patch.json(), rules)
             }
-            // A new value keeps the nulls of the patch.
-            (_, target) => Ok(target.store(document, patch.json(), edit)),
+            _ => Ok(Places::New(target)),
         }
+    })?;
+    let is_stored = edit(ctx, key, "json.merge", |editor| {
+        places.merge(editor, patch.json())
     })?;
     write_stored(is_stored, out);
     Ok(())
 }
 
-/// The matches at a value and below it. A match may lie within another one, whose patch moves or removes it. So members are noted by name.
-struct Matches {
-    is_match: bool,
-    below: Vec<(Child, Matches)>,
+/// Where a patch goes.
+enum Places<'a> {
+    /// There is no value yet. The new one keeps the nulls of the patch.
+    New(Target<'a>),
+    Apart(Ways),
+    /// A match lies within another one, whose patch may move or remove it. The outer one comes first.
+    Nested(Vec<NamedWay>),
 }
 
-enum Child {
-    Element(usize),
-    Member(Vec<u8>),
-}
-
-impl Matches {
-    /// The `ways` are sorted, and all pass `value` after `depth` steps.
-    fn of(value: Json<'_>, ways: &[Way], depth: usize) -> Self {
-        let (here, longer) = ways.split_at(ways.partition_point(|way| way.len() == depth));
-        let by_child = longer.chunk_by(|one, next| one[depth] == next[depth]);
-        let below = by_child.filter_map(|ways| {
-            let nth = ways[0][depth] as usize;
-            let (name, inner) = value.children_from(nth).next()?;
-            let child = match value.shape() {
-                Shape::Array => Child::Element(nth),
-                _ => Child::Member(name.to_vec()),
-            };
-            Some((child, Self::of(inner, ways, depth + 1)))
-        });
-        Self {
-            is_match: !here.is_empty(),
-            below: below.collect(),
+impl Places<'_> {
+    fn check(root: Json<'_>, ways: Ways, patch: Json<'_>, rules: &Rules) -> CommandResult<Self> {
+        check_number_arrays(root, &ways.clone().outermost(), rules)?;
+        // What is there may stay.
+        check_room(root, 0, ways.len() * patch.bytes(), || None)?;
+        let ways = ways.distinct();
+        for way in ways.iter() {
+            count_work(root.at(way), patch, way.len(), &rules.meter)?;
+        }
+        match ways.are_nested() {
+            true => ways.named(root, &rules.meter).map(Self::Nested),
+            false => Ok(Self::Apart(ways)),
         }
     }
 
-    /// From the outside in.
-    fn merge(&self, document: &mut Document, way: &mut Way, patch: Json<'_>, edit: &mut Edit<'_>) {
-        if self.is_match {
-            merge_at(document, way, patch, edit);
-        }
-        for (child, matches) in &self.below {
-            let found = document.at(way).and_then(|value| match child {
-                &Child::Element(nth) if value.shape() == Shape::Array => {
-                    value.child(nth).map(|_| nth)
+    /// False if there is no place.
+    fn merge(self, editor: &mut Editor<'_, '_>, patch: Json<'_>) -> bool {
+        match self {
+            Self::New(target) => return target.store(editor, patch),
+            Self::Apart(ways) => ways
+                .iter()
+                .for_each(|way| merge_at(editor, &mut Way::from_slice(way), patch)),
+            Self::Nested(ways) => {
+                for named in ways {
+                    if let Some(mut way) = editor.at(&[]).and_then(|root| named.find(root)) {
+                        merge_at(editor, &mut way, patch);
+                    }
                 }
-                Child::Element(_) => None,
-                Child::Member(name) => value.member(name).map(|(nth, _)| nth),
-            });
-            if let Some(nth) = found {
-                way.push(nth as u32);
-                matches.merge(document, way, patch, edit);
-                way.pop();
             }
         }
+        true
     }
+}
+
+/// Each member of a patch is a change of its own.
+fn count_work(
+    value: Option<Json<'_>>,
+    patch: Json<'_>,
+    depth: usize,
+    meter: &Meter,
+) -> CommandResult {
+    if patch.shape() != Shape::Object {
+        return Ok(());
+    }
+    let (large, mut removed) = (value.filter(|value| value.is_paged()), 0);
+    for (name, patch) in patch.children() {
+        let member = large
+            .and_then(|object| object.member(name))
+            .map(|(_, member)| member);
+        removed += usize::from(member.is_some() && patch.shape() == Shape::Null);
+        meter.change(depth + 1)?;
+        count_work(member, patch, depth + 1, meter)?;
+    }
+    large.map_or(Ok(()), |object| meter.remove_members(object, removed))
 }
 
 /// Applies a merge patch (RFC 7396).
-fn merge_at(document: &mut Document, way: &mut Way, patch: Json<'_>, edit: &mut Edit<'_>) {
+fn merge_at(editor: &mut Editor<'_, '_>, way: &mut Way, patch: Json<'_>) {
     if patch.shape() != Shape::Object {
-        return document.set(way, patch, edit);
+        return editor.set(way, patch);
     }
     let empty = JsonValue::of(Shape::Object);
-    if document.at(way).map(Json::shape) != Some(Shape::Object) {
-        document.set(way, empty.json(), edit);
+    if editor.at(way).map(Json::shape) != Some(Shape::Object) {
+        editor.set(way, empty.json());
     }
     for (name, patch) in patch.children() {
-        let found = document.at(way).and_then(|object| object.member(name));
+        let found = editor.at(way).and_then(|object| object.member(name));
         let nth = match (found.map(|(nth, _)| nth), patch.shape()) {
             (None, Shape::Null) => continue,
             (Some(nth), Shape::Null) => {
-                document.remove_member(way, nth, edit);
+                editor.remove_member(way, nth, false);
                 continue;
             }
             (Some(nth), _) => nth,
-            (None, _) => document.add_member(way, name, empty.json(), edit),
+            (None, _) => editor.add_member(way, name, empty.json()),
         };
         way.push(nth as u32);
-        merge_at(document, way, patch, edit);
+        merge_at(editor, way, patch);
         way.pop();
     }
 }

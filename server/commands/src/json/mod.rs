@@ -1,39 +1,39 @@
 //! JSON documents, as Redis's module for them answers. The table first; handlers by concern in the files below.
 //!
-//! A write checks all its matches before it changes one, so an error leaves the document as it was.
+//! A write checks all its matches before it changes one, so an error leaves the document as it was. `meter` bounds what a command takes,
+//! `rules` knows the modules of other servers, and `editor` tells replicas what has changed.
 
 mod array;
 mod change;
 mod cost;
 mod docs;
+mod editor;
+mod found;
 mod inspect;
 mod merge;
+mod meter;
 pub mod path;
 mod read;
 mod remove;
+mod rules;
 mod scalar;
 mod set;
 
 use std::collections::BTreeSet;
 
-use resp::{Mark, Writer};
-use smallvec::SmallVec;
 use storage::dataset::Object;
-use storage::types::Edit;
-use storage::types::json::{
-    Document, Json, JsonError, JsonValue, MAX_BYTES, MAX_DEPTH, Number, Precision, Shape,
-};
+use storage::types::json::{Json, JsonError, MAX_BYTES, MAX_DEPTH, Number, Shape};
 
-use self::path::{Path, Way};
-use super::args::Args;
-use super::context::{ReadContext, WriteContext};
+use self::editor::{Editor, Log};
+use self::path::Ways;
+pub use self::rules::Rules;
+use super::context::WriteContext;
 use super::cost::{Cost, CostFn};
 use super::docs::Doc;
-use super::effects::rules;
+use super::effects;
 use super::error::{CommandError, CommandResult};
 use super::key_specs::{DELETE, KeySpec, MODIFY, READ, TAKE, UPDATE};
 use super::number::parse_i64;
-use super::sample::MAX_REPLY_BYTES;
 use super::spec::{DataCommand, Group, ReadFn, WriteFn};
 use super::traits::Time;
 
@@ -136,7 +136,8 @@ const fn write(
     cost: CostFn,
 ) -> DataCommand {
     DataCommand::write(doc, arity, Group::Json, keys, handler)
-        .effects(rules::same)
+        // The handler adds them: see `editor`.
+        .effects(effects::rules::nothing)
         .cost(Cost::Of(cost))
         .time(Time::LongIf(may_write_long))
 }
@@ -161,16 +162,8 @@ const NOT_AN_ARRAY: CommandError = CommandError::of_text("ERR Path does not exis
 const NOT_A_STRING_VALUE: CommandError =
     CommandError::of_text("WRONGTYPE wrong type of path value - expected string");
 
-fn path_or_root<'a>(args: &mut Args<'a>) -> &'a [u8] {
-    args.bytes().unwrap_or(ROOT)
-}
-
 fn integer(text: &[u8]) -> CommandResult<i64> {
     parse_i64(text).ok_or(CommandError::of_text("Couldn't parse as integer"))
-}
-
-fn parse_value(text: &[u8], precision: Option<Precision>) -> CommandResult<JsonValue> {
-    JsonValue::parse(text, precision).map_err(refusal)
 }
 
 /// The errors of Redis's parser have no code.
@@ -182,53 +175,53 @@ fn refusal(error: JsonError) -> CommandError {
     }
 }
 
-/// Refuses a reply that has grown too long since `start`.
-fn check_reply(out: &Writer<'_>, start: Mark) -> CommandResult {
-    match out.since(start).len() <= MAX_REPLY_BYTES {
-        true => Ok(()),
-        false => Err(CommandError::REPLY_TOO_LONG),
-    }
-}
-
 /// The root of the document that an object is; another type is refused.
 fn document<'o>(object: &'o Object<'_>) -> CommandResult<Json<'o>> {
     object.json().ok_or(WRONG_TYPE)
 }
 
-/// The matches of a read. `None` if the read [is deferred](ReadContext::defers).
-#[inline]
-fn find<'o>(
-    ctx: &ReadContext<'_>,
-    object: &'o Object<'_>,
-    path: &Path<'_>,
-) -> CommandResult<Option<SmallVec<[Json<'o>; 2]>>> {
-    let root = document(object)?;
-    if root.is_paged() && !path.is_static() && ctx.defers(object.all_work()) {
-        return Ok(None);
-    }
-    let values = path.values(root)?;
-    let is_deferred = values.iter().any(|value| value.is_paged()) && ctx.defers(object.all_work());
-    Ok((!is_deferred).then_some(values))
+/// The first half of a write, which may refuse it: `check` gets the root of the document at `key`, if there is one.
+fn plan<P>(
+    ctx: &mut WriteContext<'_, '_>,
+    rules: &Rules,
+    key: &[u8],
+    check: impl FnOnce(Option<Json<'_>>) -> CommandResult<P>,
+) -> CommandResult<P> {
+    let object = ctx.txn.lookup(key)?;
+    let root = object.as_ref().map(document).transpose()?;
+    let planned = check(root.inspect(|root| rules.meter.allow_for(*root)))?;
+    let document_bytes = root.map_or(0, Json::document_bytes);
+    drop(object);
+    rules.meter.reserve(ctx.txn, key, document_bytes)?;
+    Ok(planned)
 }
 
-/// Changes the document at `key`, which has no root if the key is missing. A change sends the event.
+/// The second half: changes the document, which has no root if the key is missing. A change sends the event.
 fn edit<R>(
     ctx: &mut WriteContext<'_, '_>,
     key: &[u8],
     event: &'static str,
-    change: impl FnOnce(&mut Document, &mut Edit<'_>) -> CommandResult<R>,
+    change: impl FnOnce(&mut Editor<'_, '_>) -> R,
 ) -> CommandResult<R> {
-    if let Some(object) = ctx.txn.lookup(key)? {
-        document(&object)?;
-    }
+    let mut log = ctx.effects.map(|_| Log::new(key));
     let (result, is_changed) = ctx.txn.edit_json(key, |document, edit| {
-        (change(document, edit), edit.is_changed())
+        let log = log.as_mut();
+        (
+            change(&mut Editor {
+                document,
+                edit,
+                log,
+            }),
+            edit.is_changed(),
+        )
     })?;
-    debug_assert!(result.is_ok() || !is_changed, "an error changes nothing");
     if is_changed {
         ctx.txn.notify(event, key);
+        if let Some((log, (effects, skew))) = log.zip(ctx.effects) {
+            log.send(ctx.txn, &mut effects.borrow_mut(), skew)?;
+        }
     }
-    result
+    Ok(result)
 }
 
 /// Refuses a write that reaches down to `depth` or adds `bytes`, if the document has no room for that once the `replaced` value is gone.
@@ -248,51 +241,29 @@ fn check_room<'d>(
     }
 }
 
-/// Drops the ways that lead through the end of another one, and sorts the others.
-fn outermost(mut ways: SmallVec<[Way; 1]>) -> SmallVec<[Way; 1]> {
-    if ways.len() > 1 {
-        ways.sort_unstable();
-        ways.dedup_by(|way, outer| way.len() > outer.len() && way.starts_with(outer));
-    }
-    ways
-}
-
-/// Redis 8.8 refuses JSON.CLEAR and JSON.MERGE on an element of an array that has only integers, or only floats. Clients get the same
-/// error here, so a replica of that version can execute all that it is sent.
-#[derive(Clone, Copy)]
-struct NumberArrays {
-    are_refused: bool,
-}
-
-impl NumberArrays {
-    /// What another server has executed is never refused.
-    fn of(ctx: &WriteContext<'_, '_>) -> Self {
-        Self {
-            are_refused: !ctx.txn.holds_expiry(),
+/// As Redis 8.8 does, refuses JSON.CLEAR and JSON.MERGE on an element of an array that has only integers, or only floats. What another
+/// server has executed is never refused.
+fn check_number_arrays(root: Json<'_>, ways: &Ways, rules: &Rules) -> CommandResult {
+    let is_float = |value: Json<'_>| match value.shape() {
+        Shape::Number(number) => Some(matches!(number, Number::Float(_))),
+        _ => None,
+    };
+    let numbers = ways.iter().filter(|_| !rules.is_copied).filter_map(|way| {
+        let (_, parent) = way.split_last()?;
+        Some((parent, is_float(root.at(way)?)?))
+    });
+    let mut seen = BTreeSet::new();
+    for (parent, kind) in numbers.filter(|array| seen.insert(*array)) {
+        let array = root
+            .at(parent)
+            .filter(|parent| parent.shape() == Shape::Array);
+        if array.is_some_and(|array| {
+            array
+                .children()
+                .all(|(_, value)| is_float(value) == Some(kind))
+        }) {
+            return Err(CommandError::reply("ERR bad object type"));
         }
     }
-
-    fn check(self, root: Json<'_>, ways: &[Way]) -> CommandResult {
-        let is_float = |value: Json<'_>| match value.shape() {
-            Shape::Number(number) => Some(matches!(number, Number::Float(_))),
-            _ => None,
-        };
-        let numbers = ways.iter().filter(|_| self.are_refused).filter_map(|way| {
-            let (_, parent) = way.split_last()?;
-            Some((parent, is_float(root.at(way)?)?))
-        });
-        for (parent, kind) in numbers.collect::<BTreeSet<_>>() {
-            let array = root
-                .at(parent)
-                .filter(|parent| parent.shape() == Shape::Array);
-            if array.is_some_and(|array| {
-                array
-                    .children()
-                    .all(|(_, value)| is_float(value) == Some(kind))
-            }) {
-                return Err(CommandError::reply("ERR bad object type"));
-            }
-        }
-        Ok(())
-    }
+    Ok(())
 }

@@ -4,14 +4,15 @@ use std::collections::BTreeSet;
 
 use resp::{Protocol, Writer};
 use smallvec::SmallVec;
-use storage::dataset::Object;
 use storage::types::json::{self, Json, Number, Printer, Shape, Style};
 
+use super::found::{BYTES_OF_MATCH, Found};
 use super::path::{self, Path};
-use super::{MAX_REPLY_BYTES, NO_PATH, ROOT, document, find, path_or_root};
+use super::{NO_PATH, ROOT, Rules, document};
 use crate::args::Args;
 use crate::context::ReadContext;
 use crate::error::{CommandError, CommandResult};
+use crate::sample::MAX_REPLY_BYTES;
 
 /// How JSON.GET answers.
 #[derive(Clone, Copy, PartialEq, Eq)]
@@ -82,52 +83,124 @@ pub(super) fn get(
         out.null();
         return Ok(());
     };
-    let mut matches = SmallVec::<[_; 1]>::new();
-    let mut bytes = 0;
+    let rules = &Rules::of_read(ctx);
+    if let Some(root) = object.json() {
+        rules.meter.allow_for(root);
+    }
+    let (mut matches, mut count) = (SmallVec::<[_; 1]>::new(), 0);
     for text in &options.paths {
-        let Some(values) = find(ctx, &object, &Path::parse(text)?)? else {
+        let Some(found) = Found::of(ctx, rules, &object, (&Path::parse(text, rules)?, text))?
+        else {
             return Ok(());
         };
-        // Matches take memory, whatever is printed of them.
-        bytes += values.len() * size_of::<Json<'_>>();
-        if bytes > MAX_REPLY_BYTES {
+        rules.meter.hold(found.memory_bytes())?;
+        count += found.count;
+        if count * BYTES_OF_MATCH > MAX_REPLY_BYTES {
             return Err(CommandError::REPLY_TOO_LONG);
         }
-        matches.push(values);
+        matches.push((*text, found));
     }
     if options.format != Format::Text {
-        return write_expanded(&matches, options.format, out);
+        return write_expanded(&matches, options.format, rules, out);
     }
     // One path in the newer form makes all answer in that form.
     let is_legacy = options.paths.iter().all(|text| path::is_legacy(text));
-    if is_legacy && matches.iter().any(|values| values.is_empty()) {
+    if is_legacy && matches.iter().any(|(_, found)| found.count == 0) {
         return Err(NO_PATH);
     }
-    let mut printer = Printer::new(options.style, MAX_REPLY_BYTES);
-    match &matches[..] {
-        [values] => print(&mut printer, values, is_legacy),
-        _ => {
-            let mut seen = BTreeSet::new();
-            let members = options.paths.iter().copied().zip(&matches);
-            let members = members.filter(|(path, _)| seen.insert(*path));
-            printer.object(members, |printer, values| print(printer, values, is_legacy));
+    out.bulk(
+        &Text {
+            rules,
+            style: options.style,
+            is_legacy,
         }
-    }
-    out.bulk(&printer.finish().ok_or(CommandError::REPLY_TOO_LONG)?);
+        .of(&matches)?,
+    );
     Ok(())
 }
 
-/// The first match of a path in the older form, or else an array of all.
-fn print(printer: &mut Printer<'_>, values: &[Json<'_>], is_legacy: bool) {
-    match values {
-        [first, ..] if is_legacy => printer.value(*first),
-        _ => printer.array(values.iter().copied(), Printer::value),
+/// The text of a path, and its matches.
+type OfPath<'d> = (&'d [u8], Found<'d>);
+
+/// How matches become a text.
+struct Text<'a> {
+    rules: &'a Rules,
+    style: Style<'a>,
+    /// Only the first match of each path counts.
+    is_legacy: bool,
+}
+
+impl Text<'_> {
+    /// The matches of one path, or an object with those of each path.
+    fn of(&self, matches: &[OfPath<'_>]) -> CommandResult<Vec<u8>> {
+        let distinct = || {
+            let mut seen = BTreeSet::new();
+            matches
+                .iter()
+                .map(|(path, found)| (*path, found))
+                .filter(move |(path, _)| seen.insert(*path))
+        };
+        let max_bytes = match matches {
+            [(_, found)] if found.count <= 1 && self.style == Style::default() => MAX_REPLY_BYTES,
+            _ => {
+                self.check_size(distinct().map(|(_, found)| found))?;
+                self.rules.meter.max_reply_bytes()
+            }
+        };
+        let (mut printer, mut failure) = (Printer::new(self.style, max_bytes), None);
+        let mut print = |printer: &mut Printer<'_>, found| {
+            failure = self.print(printer, found).err().or(failure.take());
+        };
+        match matches {
+            [(_, found)] => print(&mut printer, found),
+            _ => printer.object(distinct(), print),
+        }
+        failure.map_or(Ok(()), Err)?;
+        printer
+            .finish()
+            .ok_or_else(|| self.rules.meter.reply_too_long())
+    }
+
+    fn print(&self, printer: &mut Printer<'_>, found: &Found<'_>) -> CommandResult {
+        match found.first() {
+            Some(first) if self.is_legacy => {
+                printer.value(first);
+                Ok(())
+            }
+            _ => printer.array(|write| {
+                found.for_each(self.rules, |value| {
+                    write(value);
+                    Ok(())
+                })
+            }),
+        }
+    }
+
+    /// Refuses a long reply before it takes any memory. A text is about as long as its packed value.
+    fn check_size<'f, 'd: 'f>(
+        &self,
+        mut matches: impl Iterator<Item = &'f Found<'d>>,
+    ) -> CommandResult {
+        let mut bytes = 0_usize;
+        let mut add = |value: Json<'_>| {
+            bytes = self
+                .style
+                .bytes_in(value, 0)
+                .saturating_add(bytes + value.bytes());
+            self.rules.meter.check_reply(bytes)
+        };
+        matches.try_for_each(|found| match found.first() {
+            _ if !self.rules.meter.is_on => Ok(()),
+            Some(first) if self.is_legacy => add(first),
+            _ => found.for_each(self.rules, &mut add),
+        })
     }
 }
 
 fn write_expanded(
-    matches: &[SmallVec<[Json<'_>; 2]>],
+    matches: &[OfPath<'_>],
     format: Format,
+    rules: &Rules,
     out: &mut Writer<'_>,
 ) -> CommandResult {
     fn expand(value: Json<'_>, format: Format, out: &mut Writer<'_>) {
@@ -154,12 +227,10 @@ fn write_expanded(
     }
     let start = out.mark();
     out.array(matches.len());
-    for values in matches {
-        out.array(values.len());
-        for value in values {
-            expand(*value, format, out);
-            super::check_reply(out, start)?;
-        }
+    for (_, found) in matches {
+        found.pay_for_contents(rules)?;
+        found.write_each(rules, out, |value, out| expand(value, format, out))?;
+        rules.meter.check_reply(out.since(start).len())?;
     }
     Ok(())
 }
@@ -171,8 +242,9 @@ pub(super) fn mget(
     out: &mut Writer<'_>,
 ) -> CommandResult {
     let keys = args.several(args.remaining() - 1)?;
+    let (text, rules) = (args.bytes()?, &Rules::of_read(ctx));
     // As in Redis, a wrong path and a key of another type give null.
-    let path = Path::parse(args.bytes()?).ok();
+    let path = Path::parse(text, rules).ok();
     let start = out.mark();
     out.array(keys.len());
     for key in keys {
@@ -184,44 +256,49 @@ pub(super) fn mget(
             out.null();
             continue;
         };
-        let Some(values) = find(ctx, &object, path)? else {
+        rules.meter.work(text.len())?;
+        rules.meter.allow_for_key(key, document(&object)?);
+        let Some(found) = Found::of(ctx, rules, &object, (path, text))? else {
             return Ok(());
         };
-        if path.is_legacy && values.is_empty() {
+        if path.is_legacy && found.count == 0 {
             out.null();
             continue;
         }
-        let mut printer = Printer::new(Style::default(), MAX_REPLY_BYTES);
-        print(&mut printer, &values, path.is_legacy);
-        out.bulk(&printer.finish().ok_or(CommandError::REPLY_TOO_LONG)?);
-        super::check_reply(out, start)?;
+        let form = Text {
+            rules,
+            style: Style::default(),
+            is_legacy: path.is_legacy,
+        };
+        out.bulk(&form.of(&[(text, found)])?);
+        rules.meter.check_reply(out.since(start).len())?;
     }
     Ok(())
 }
 
-/// Answers for each match, or for the first one of a path in the older form.
+/// Takes `key [path]`, and answers for each match, or for the first one of a path in the older form. `write_missing` gets the path.
 fn write_each(
     ctx: &ReadContext<'_>,
-    object: &Object<'_>,
-    path: &[u8],
+    args: &mut Args<'_>,
     out: &mut Writer<'_>,
     write: fn(Json<'_>, &mut Writer<'_>),
+    write_missing: fn(&[u8], &mut Writer<'_>),
 ) -> CommandResult {
-    document(object)?;
-    let path = Path::parse(path)?;
-    let Some(values) = find(ctx, object, &path)? else {
+    let rules = Rules::of_read(ctx);
+    let (key, path) = rules.key_and_path(args)?;
+    let Some(object) = ctx.view.lookup(key)? else {
+        write_missing(path, out);
         return Ok(());
     };
-    if path.is_legacy {
-        write(*values.first().ok_or(NO_PATH)?, out);
+    let Some(found) = Found::of_only(ctx, &rules, &object, path)? else {
+        return Ok(());
+    };
+    if path::is_legacy(path) {
+        write(found.first().ok_or(NO_PATH)?, out);
         return Ok(());
     }
-    let start = out.mark();
-    out.array(values.len());
-    values.into_iter().try_for_each(|value| {
-        write(value, out);
-        super::check_reply(out, start)
-    })
+    found.pay_for_contents(&rules)?;
+    found.write_each(&rules, out, write)
 }
 
 /// JSON.RESP key [path]
@@ -230,11 +307,7 @@ pub(super) fn resp(
     args: &mut Args<'_>,
     out: &mut Writer<'_>,
 ) -> CommandResult {
-    match ctx.view.lookup(args.bytes()?)? {
-        Some(object) => write_each(ctx, &object, path_or_root(args), out, write_resp)?,
-        None => out.null(),
-    }
-    Ok(())
+    write_each(ctx, args, out, write_resp, |_, out| out.null())
 }
 
 fn write_resp(value: Json<'_>, out: &mut Writer<'_>) {
@@ -277,6 +350,7 @@ pub(super) fn debug(
     out: &mut Writer<'_>,
 ) -> CommandResult {
     if args.flag("HELP") {
+        Rules::of_read(ctx).finish(args)?;
         out.array(2);
         out.bulk(b"MEMORY <key> [path] - reports memory usage");
         out.bulk(b"HELP                - this message");
@@ -287,16 +361,17 @@ pub(super) fn debug(
             "ERR unknown subcommand - try `JSON.DEBUG HELP`",
         ));
     }
-    let key = args
-        .bytes()
-        .map_err(|_| CommandError::arity("json.debug"))?;
-    let path = path_or_root(args);
-    match ctx.view.lookup(key)? {
-        Some(object) => write_each(ctx, &object, path, out, |value, out| {
-            out.integer(value.bytes() as i64)
-        })?,
-        None if path::is_legacy(path) => out.integer(0),
-        None => out.array(0),
+    if args.is_empty() {
+        return Err(CommandError::arity("json.debug"));
     }
-    Ok(())
+    write_each(
+        ctx,
+        args,
+        out,
+        |value, out| out.integer(value.bytes() as i64),
+        |path, out| match path::is_legacy(path) {
+            true => out.integer(0),
+            false => out.array(0),
+        },
+    )
 }

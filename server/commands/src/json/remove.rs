@@ -1,14 +1,14 @@
 //! Removing values: JSON.DEL JSON.FORGET JSON.CLEAR.
 
-use std::cmp::Reverse;
 use std::collections::BTreeSet;
 
 use resp::Writer;
-use storage::types::Edit;
-use storage::types::json::{Document, Json, JsonValue, Number, Shape};
+use storage::proto::store::JsonModule;
+use storage::types::json::{Json, JsonValue, Number, Shape};
 
-use super::path::{self, Path, Way};
-use super::{NO_KEY, NumberArrays, edit, outermost, path_or_root};
+use super::editor::Editor;
+use super::path::{self, Path};
+use super::{NO_KEY, Rules, check_number_arrays, edit, plan};
 use crate::args::Args;
 use crate::context::WriteContext;
 use crate::error::CommandResult;
@@ -19,57 +19,75 @@ pub(super) fn del(
     args: &mut Args<'_>,
     out: &mut Writer<'_>,
 ) -> CommandResult {
-    let (key, path) = (args.bytes()?, path_or_root(args));
-    let removed = edit(ctx, key, "json.del", |document, edit| {
-        let Some(root) = document.root() else {
-            return Ok(0);
+    let rules = &Rules::of_write(ctx);
+    let (key, path) = rules.key_and_path(args)?;
+    let ways = plan(ctx, rules, key, |root| {
+        let Some(root) = root else {
+            return Ok(None);
+        };
+        let mut ways = Path::parse(path, rules)?.ways(root, rules)?.outermost();
+        ways.check_prefixes(root, rules)?;
+        for (way, positions) in ways.families().filter(|(_, positions)| positions.len() > 1) {
+            if let Some(object) = root.at(way).filter(|it| it.shape() == Shape::Object) {
+                rules.meter.remove_members(object, positions.len())?;
+            }
+        }
+        Ok(Some(ways))
+    })?;
+    let removed = edit(ctx, key, "json.del", |editor| {
+        let Some(mut ways) = ways else {
+            return 0;
         };
         if path::is_root(path) {
-            document.remove_root(edit);
-            return Ok(1);
+            editor.remove_root();
+            return 1;
         }
-        let mut ways = outermost(Path::parse(path)?.ways(root)?);
         // The deepest ones come first: a removal changes only the ways that lead through its parent.
-        ways.sort_by_key(|way| Reverse(way.len()));
-        let families = ways.chunk_by(|one, next| parent(one) == parent(next));
-        let removed: usize = families
-            .map(|siblings| remove(document, siblings, edit))
+        let removed: usize = ways
+            .families()
+            .map(|(way, positions)| remove(editor, way, positions, rules))
             .sum();
-        if removed > 0 && document.root().is_some_and(Json::is_empty) {
-            document.remove_root(edit);
+        let keeps_root = rules.module.is_some_and(JsonModule::keeps_empty_root);
+        if removed > 0 && !keeps_root && editor.at(&[]).is_some_and(Json::is_empty) {
+            editor.remove_root();
         }
-        Ok(removed)
+        removed
     })?;
     out.integer(removed as i64);
     Ok(())
 }
 
-fn parent(way: &[u32]) -> Option<&[u32]> {
-    way.split_last().map(|(_, parent)| parent)
-}
-
-/// Removes the values at sorted ways that have one parent, and returns their number.
-fn remove(document: &mut Document, siblings: &[Way], edit: &mut Edit<'_>) -> usize {
-    let found = parent(&siblings[0]).and_then(|way| Some((way, document.at(way)?)));
-    let Some((way, container)) = found else {
+/// Removes the children at sorted positions of the value at `way`, and returns their number.
+fn remove(
+    editor: &mut Editor<'_, '_>,
+    way: &[u32],
+    mut positions: Vec<usize>,
+    rules: &Rules,
+) -> usize {
+    let Some(container) = editor.at(way) else {
         return 0;
     };
-    let (len, position) = (container.len(), |child: &Way| child[way.len()] as usize);
+    let len = container.len();
     if container.shape() == Shape::Array {
         // As in Redis, a position that is matched twice is removed twice.
-        let runs = siblings.chunk_by(|one, next| position(one) + 1 == position(next));
-        let ranges = runs.map(|run| position(&run[0])..position(&run[0]) + run.len());
-        document.remove_elements(way, &ranges.rev().collect::<Vec<_>>(), edit);
+        let runs = positions.chunk_by(|one, next| one + 1 == *next);
+        let ranges = runs.map(|run| run[0]..run[0] + run.len());
+        editor.remove_elements(way, &ranges.rev().collect::<Vec<_>>());
     } else {
+        positions.dedup();
         // Redis removes members in the order of their names, which decides where the others end up.
-        let name = |child| Some(container.children_from(position(child)).next()?.0.to_vec());
-        for name in siblings.iter().filter_map(name).collect::<BTreeSet<_>>() {
-            if let Some((nth, _)) = document.at(way).and_then(|object| object.member(&name)) {
-                document.remove_member(way, nth, edit);
+        let name = |nth| Some(container.children_from(nth).next()?.0.into());
+        for name in positions
+            .into_iter()
+            .filter_map(name)
+            .collect::<BTreeSet<Box<[u8]>>>()
+        {
+            if let Some((nth, _)) = editor.at(way).and_then(|object| object.member(&name)) {
+                editor.remove_member(way, nth, rules.is_valkey());
             }
         }
     }
-    len - document.at(way).map_or(0, Json::len)
+    len - editor.at(way).map_or(0, Json::len)
 }
 
 /// JSON.CLEAR key [path]
@@ -78,31 +96,39 @@ pub(super) fn clear(
     args: &mut Args<'_>,
     out: &mut Writer<'_>,
 ) -> CommandResult {
-    let (key, path) = (args.bytes()?, path_or_root(args));
-    let number_arrays = NumberArrays::of(ctx);
-    let count = edit(ctx, key, "json.clear", |document, edit| {
-        let root = document.root().ok_or(NO_KEY)?;
-        let mut ways = outermost(Path::parse(path)?.ways(root)?);
-        ways.retain(|way| root.at(way).and_then(cleared).is_some());
-        number_arrays.check(root, &ways)?;
-        for way in &ways {
-            if let Some(value) = document.at(way).and_then(cleared) {
-                document.set(way, value.json(), edit);
+    let rules = &Rules::of_write(ctx);
+    let (key, path) = rules.key_and_path(args)?;
+    let ways = plan(ctx, rules, key, |root| {
+        let root = root.ok_or(NO_KEY)?;
+        let mut ways = Path::parse(path, rules)?.ways(root, rules)?.outermost();
+        ways.retain(|way| {
+            root.at(way)
+                .and_then(|value| cleared(value, rules))
+                .is_some()
+        });
+        check_number_arrays(root, &ways, rules).map(|()| ways)
+    })?;
+    edit(ctx, key, "json.clear", |editor| {
+        for way in ways.iter() {
+            if let Some(shape) = editor.at(way).and_then(|value| cleared(value, rules)) {
+                editor.set(way, JsonValue::of(shape).json());
             }
         }
-        Ok(ways.len())
     })?;
-    out.integer(count as i64);
+    out.integer(ways.len() as i64);
     Ok(())
 }
 
 /// What JSON.CLEAR makes of a value; `None` if it stays.
-fn cleared(value: Json<'_>) -> Option<JsonValue> {
-    match value.shape() {
-        Shape::Number(number) if number.to_float() != 0.0 => {
-            Some(JsonValue::of(Shape::Number(Number::Integer(0))))
-        }
-        shape @ (Shape::Array | Shape::Object) if !value.is_empty() => Some(JsonValue::of(shape)),
-        _ => None,
-    }
+fn cleared(value: Json<'_>, rules: &Rules) -> Option<Shape<'static>> {
+    Some(match value.shape() {
+        Shape::Number(number) if number.to_float() == 0.0 => return None,
+        Shape::Number(Number::Float(_)) if rules.is_valkey() => Shape::Number(Number::Float(0.0)),
+        Shape::Number(_) => Shape::Number(Number::Integer(0)),
+        Shape::Boolean(true) if rules.is_valkey() => Shape::Boolean(false),
+        Shape::String([_, ..]) if rules.is_valkey() => Shape::String(b""),
+        Shape::Array if !value.is_empty() => Shape::Array,
+        Shape::Object if !value.is_empty() => Shape::Object,
+        _ => return None,
+    })
 }

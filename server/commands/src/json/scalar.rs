@@ -1,10 +1,11 @@
 //! Changing numbers, strings and booleans: JSON.NUMINCRBY JSON.NUMMULTBY JSON.NUMPOWBY JSON.STRAPPEND JSON.TOGGLE.
 
 use resp::{Protocol, Writer};
-use storage::types::json::{self, JsonValue, Number, Shape};
+use storage::types::json::{self, Json, JsonValue, Number, Printer, Shape, Style};
 
-use super::change::{Change, change_each, write_len};
+use super::change::{Change, Changes, EachMatch, Match, write_len};
 use super::read::write_number;
+use super::rules::{Rules, V8_4, uncertain};
 use super::{NOT_A_STRING_VALUE, ROOT};
 use crate::args::Args;
 use crate::context::WriteContext;
@@ -13,19 +14,64 @@ use crate::error::{CommandError, CommandResult};
 /// One operation of arithmetic.
 struct Operation {
     event: &'static str,
-    on_integers: fn(i64, i64) -> Option<i64>,
+    on_integers: fn(i128, i128) -> Option<i128>,
     on_floats: fn(f64, f64) -> f64,
+    /// Valkey computes it with floats, and makes an integer of a whole result.
+    is_rounded_in_valkey: bool,
+}
+
+fn to_integer(number: Number) -> Option<i128> {
+    match number {
+        Number::Integer(number) => Some(number.into()),
+        Number::Unsigned(number) => Some(number.into()),
+        Number::Float(_) => None,
+    }
 }
 
 impl Operation {
-    /// Two integers give an integer.
-    fn apply(&self, value: Number, operand: Number) -> CommandResult<Number> {
-        if let (Number::Integer(value), Number::Integer(operand)) = (value, operand) {
-            let result = (self.on_integers)(value, operand).map(Number::Integer);
-            return result.ok_or(CommandError::of_text("ERR numeric overflow"));
+    /// Two integers give an integer. As in Redis, one of 2^63 or more counts as a float, except for an element of an array.
+    fn apply(
+        &self,
+        value: Number,
+        operand: Number,
+        found: Match<'_>,
+        rules: &Rules,
+    ) -> CommandResult<Number> {
+        const OVERFLOW: CommandError = CommandError::of_text("ERR numeric overflow");
+        if rules.is_valkey() && self.is_rounded_in_valkey {
+            let result = self.apply_to_floats(value, operand)?;
+            let whole = i64::try_from(result as i128)
+                .ok()
+                .filter(|_| result.fract() == 0.0);
+            return Ok(whole.map_or(Number::Float(result), Number::Integer));
         }
+        if let Some((one, other)) = to_integer(value).zip(to_integer(operand)) {
+            let result = (self.on_integers)(one, other);
+            let signed = result
+                .and_then(|it| it.try_into().ok())
+                .map(Number::Integer);
+            let are_signed = matches!((value, operand), (Number::Integer(_), Number::Integer(_)));
+            match signed {
+                Some(result) if are_signed => return Ok(result),
+                _ if rules.is_valkey() => {}
+                _ if rules.is_exact && !rules.is_redis_before(V8_4) && found.is_element() => {
+                    // There it depends on what else the array has held.
+                    uncertain(rules.is_redis(), "arithmetic on an integer of 2^63 or more")?;
+                    let unsigned = result
+                        .and_then(|it| it.try_into().ok())
+                        .map(Number::Unsigned);
+                    return signed.or(unsigned).ok_or(OVERFLOW);
+                }
+                _ if are_signed => return Err(OVERFLOW),
+                _ => {}
+            }
+        }
+        self.apply_to_floats(value, operand).map(Number::Float)
+    }
+
+    fn apply_to_floats(&self, value: Number, operand: Number) -> CommandResult<f64> {
         match (self.on_floats)(value.to_float(), operand.to_float()) {
-            result if result.is_finite() => Ok(Number::Float(result)),
+            result if result.is_finite() => Ok(result),
             _ => Err(CommandError::reply("ERR result is not a number")),
         }
     }
@@ -37,15 +83,17 @@ impl Operation {
         args: &mut Args<'_>,
         out: &mut Writer<'_>,
     ) -> CommandResult {
-        let (key, path, operand) = (args.bytes()?, args.bytes()?, Operand::parse(args.bytes()?));
-        let mut results = change_each(ctx, self.event, (key, path), |value| {
-            let Shape::Number(value) = value.shape() else {
+        let rules = &Rules::of_write(ctx);
+        let each = EachMatch::parse(rules, self.event, Changes::Scalars, args)?;
+        let operand = Operand::parse(args.bytes()?);
+        let mut results = each.run(ctx, |found| {
+            let Shape::Number(value) = found.value.shape() else {
                 return Ok(None);
             };
-            let Shape::Number(operand) = operand.shape()? else {
+            let Shape::Number(operand) = operand.json()?.shape() else {
                 return Err(CommandError::reply("bad input number"));
             };
-            let result = self.apply(value, operand)?;
+            let result = self.apply(value, operand, found, rules)?;
             Ok(Some((
                 Change::Set(JsonValue::of(Shape::Number(result))),
                 result,
@@ -62,11 +110,13 @@ impl Operation {
                 out.bulk(&text(Shape::Number(number)))
             });
         }
-        let each = results.each.into_iter();
-        let texts: Vec<_> = each
-            .map(|result| text(result.map_or(Shape::Null, Shape::Number)))
-            .collect();
-        out.bulk(&[&b"["[..], &texts.join(&b','), b"]"].concat());
+        let mut printer = Printer::new(Style::default(), usize::MAX);
+        printer.array(|write| {
+            for result in results.each {
+                write(JsonValue::of(result.map_or(Shape::Null, Shape::Number)).json());
+            }
+        });
+        out.bulk(&printer.finish().unwrap_or_default());
         Ok(())
     }
 }
@@ -79,9 +129,9 @@ impl Operand {
         Self(JsonValue::parse(text, None).map_err(|error| format!("ERR {error}")))
     }
 
-    fn shape(&self) -> CommandResult<Shape<'_>> {
+    fn json(&self) -> CommandResult<Json<'_>> {
         match &self.0 {
-            Ok(value) => Ok(value.json().shape()),
+            Ok(value) => Ok(value.json()),
             Err(text) => Err(CommandError::reply(text.clone())),
         }
     }
@@ -95,8 +145,9 @@ pub(super) fn numincrby(
 ) -> CommandResult {
     let sum = Operation {
         event: "json.numincrby",
-        on_integers: i64::checked_add,
+        on_integers: i128::checked_add,
         on_floats: |value, operand| value + operand,
+        is_rounded_in_valkey: false,
     };
     sum.run(ctx, args, out)
 }
@@ -109,8 +160,9 @@ pub(super) fn nummultby(
 ) -> CommandResult {
     let product = Operation {
         event: "json.nummultby",
-        on_integers: i64::checked_mul,
+        on_integers: i128::checked_mul,
         on_floats: |value, operand| value * operand,
+        is_rounded_in_valkey: true,
     };
     product.run(ctx, args, out)
 }
@@ -126,6 +178,7 @@ pub(super) fn numpowby(
         on_integers: |base, exponent| base.checked_pow(exponent.try_into().ok()?),
         // The system's `pow` may differ between replicas.
         on_floats: libm::pow,
+        is_rounded_in_valkey: false,
     };
     power.run(ctx, args, out)
 }
@@ -143,16 +196,29 @@ pub(super) fn strappend(
         ROOT
     };
     let operand = Operand::parse(args.bytes()?);
-    let results = change_each(ctx, "json.strappend", (key, path), |value| {
-        let Shape::String(text) = value.shape() else {
+    let rules = &Rules::of_write(ctx);
+    rules.finish(args)?;
+    let each = EachMatch {
+        rules,
+        event: "json.strappend",
+        changes: Changes::Strings,
+        key,
+        path,
+    };
+    let results = each.run(ctx, |found| {
+        let Shape::String(text) = found.value.shape() else {
             return Ok(None);
         };
-        let Shape::String(suffix) = operand.shape()? else {
+        let Shape::String(suffix) = operand.json()?.shape() else {
             return Err(NOT_A_STRING_VALUE);
         };
         let longer = [text, suffix].concat();
+        uncertain(
+            rules.is_valkey() && longer.contains(&0),
+            "a string with a zero byte",
+        )?;
         Ok(Some((
-            Change::Set(JsonValue::of(Shape::String(&longer))),
+            Change::Append(JsonValue::of(Shape::String(&longer)), operand.json()?),
             longer.len(),
         )))
     })?;
@@ -169,19 +235,14 @@ pub(super) fn toggle(
     args: &mut Args<'_>,
     out: &mut Writer<'_>,
 ) -> CommandResult {
-    let results = change_each(
-        ctx,
-        "json.toggle",
-        (args.bytes()?, args.bytes()?),
-        |value| {
-            Ok(match value.shape() {
-                Shape::Boolean(was) => {
-                    Some((Change::Set(JsonValue::of(Shape::Boolean(!was))), !was))
-                }
-                _ => None,
-            })
-        },
-    )?;
+    let rules = &Rules::of_write(ctx);
+    let each = EachMatch::parse(rules, "json.toggle", Changes::Scalars, args)?;
+    let results = each.run(ctx, |found| {
+        Ok(match found.value.shape() {
+            Shape::Boolean(was) => Some((Change::Set(JsonValue::of(Shape::Boolean(!was))), !was)),
+            _ => None,
+        })
+    })?;
     let (lack, is_legacy) = (
         CommandError::of_text("ERR Path does not exist or not a bool"),
         results.is_legacy,

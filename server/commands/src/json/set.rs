@@ -1,12 +1,15 @@
 //! Storing values: JSON.SET JSON.MSET.
 
-use resp::Writer;
-use smallvec::SmallVec;
-use storage::types::Edit;
-use storage::types::json::{Document, Json, JsonValue, Precision};
+use std::borrow::Cow;
+use std::collections::BTreeMap;
 
-use super::path::{self, Last, Path, Way};
-use super::{check_room, document, edit, outermost, parse_value};
+use resp::Writer;
+use storage::types::json::{Json, JsonValue, Precision, Shape};
+
+use super::editor::Editor;
+use super::path::{self, NamedWay, Path, Ways};
+use super::rules::{Rules, uncertain};
+use super::{check_room, document, edit, plan};
 use crate::args::Args;
 use crate::context::WriteContext;
 use crate::error::{CommandError, CommandResult};
@@ -19,12 +22,14 @@ pub(super) enum Condition {
     IfPresent,
 }
 
-/// Where a value goes.
-pub(super) enum Target<'a> {
-    /// In the place of these values. There may be none.
-    Values(SmallVec<[Way; 1]>),
-    /// Into an object, under a new name.
-    NewMember(Way, Path<'a>),
+/// Where a value goes. There may be no place.
+#[derive(Default)]
+pub(super) struct Target<'a, W = Ways> {
+    /// The values that it replaces.
+    pub(super) values: W,
+    /// The objects that get it as a new member.
+    objects: W,
+    name: Cow<'a, [u8]>,
 }
 
 impl<'a> Target<'a> {
@@ -34,80 +39,178 @@ impl<'a> Target<'a> {
         path: &'a [u8],
         value: &JsonValue,
         condition: Condition,
+        rules: &Rules,
     ) -> CommandResult<Self> {
-        let only_if = |holds: bool, mut ways: SmallVec<[Way; 1]>| {
-            ways.truncate(if holds { usize::MAX } else { 0 });
-            Ok(Self::Values(ways))
+        let forbidden = if root.is_some() {
+            Condition::IfMissing
+        } else {
+            Condition::IfPresent
         };
-        let whole = || SmallVec::from_buf([Way::new()]);
-        let root = match root {
-            Some(_) if path::is_root(path) => {
-                return only_if(condition != Condition::IfMissing, whole());
+        match root {
+            Some(root) if !path::is_root(path) => {
+                let parsed = Path::parse(path, rules)?;
+                let target = match rules.is_valkey() {
+                    true => Self::in_valkey(root, &parsed, value, rules)?,
+                    false => Self::in_redis(root, &parsed, condition, rules)?,
+                };
+                target.check_room(root, path.len(), value, condition, rules)?;
+                Ok(target)
             }
-            Some(root) => root,
-            None if path::is_root(path) || condition == Condition::IfPresent => {
-                return only_if(condition != Condition::IfPresent, whole());
+            _ if condition == forbidden => Ok(Self::default()),
+            _ if path::is_root(path) => {
+                let mut whole = Self::default();
+                whole.values.push(&[]);
+                Ok(whole)
             }
-            None => {
-                return Err(CommandError::reply(
-                    "ERR new objects must be created at the root",
-                ));
-            }
-        };
-        let (path_bytes, path) = (path.len(), Path::parse(path)?);
-        let ways = path.ways(root)?;
-        let bytes = value.json().bytes();
-        if condition == Condition::IfPresent || (condition == Condition::Always && !ways.is_empty())
-        {
-            let deepest = ways.iter().map(|way| way.len() + value.depth()).max();
-            // Several matches may overlap, so only a single one counts as room.
-            let replaced = || {
-                ways.first()
-                    .filter(|_| ways.len() == 1)
-                    .and_then(|way| root.at(way))
-            };
-            check_room(root, deepest.unwrap_or(0), ways.len() * bytes, replaced)?;
-            return Ok(Self::Values(ways));
-        }
-        match path.last() {
-            // Redis spells it so.
-            None => Err(CommandError::reply("Err wrong static path")),
-            Some(_) if !ways.is_empty() => only_if(false, ways),
-            Some(Last::Index) => Err(CommandError::reply("ERR array index out of range")),
-            Some(Last::Name(_)) => match path.parent_object(root)? {
-                None => only_if(false, ways),
-                Some(way) => {
-                    check_room(
-                        root,
-                        way.len() + 1 + value.depth(),
-                        path_bytes + bytes,
-                        || None,
-                    )?;
-                    Ok(Self::NewMember(way, path))
-                }
-            },
+            _ => Err(CommandError::reply(
+                "ERR new objects must be created at the root",
+            )),
         }
     }
 
-    /// Stores the value. False if there is no place for it.
-    pub(super) fn store(
-        self,
-        document: &mut Document,
-        value: Json<'_>,
-        edit: &mut Edit<'_>,
-    ) -> bool {
-        match self {
-            Self::Values(ways) => {
-                let ways = outermost(ways);
-                ways.iter().for_each(|way| document.set(way, value, edit));
-                !ways.is_empty()
+    /// Redis adds a member only if the path names one place.
+    fn in_redis(
+        root: Json<'_>,
+        path: &Path<'a>,
+        condition: Condition,
+        rules: &Rules,
+    ) -> CommandResult<Self> {
+        let values = path.ways(root, rules)?;
+        if condition == Condition::IfPresent
+            || (condition == Condition::Always && !values.is_empty())
+        {
+            if rules.has_path_faults() {
+                uncertain(values.are_nested(), "matches within each other")?;
+                values.check_prefixes(root, rules)?;
             }
-            Self::NewMember(way, path) => {
-                let Some(Last::Name(name)) = path.last() else {
-                    unreachable!("a new member has a name");
-                };
-                document.add_member(&way, name, value, edit);
-                true
+            return Ok(Self {
+                values,
+                ..Self::default()
+            });
+        }
+        match path.last_name() {
+            // Redis spells it so.
+            _ if !path.is_static() => Err(CommandError::reply("Err wrong static path")),
+            _ if !values.is_empty() => Ok(Self::default()),
+            None => Err(CommandError::reply("ERR array index out of range")),
+            Some(name) => Ok(Self {
+                values,
+                objects: path.lacking(root, &name, rules)?,
+                name,
+            }),
+        }
+    }
+
+    /// Valkey adds a member wherever it is missing. It passes a write on only if NX or XX holds for all places.
+    fn in_valkey(
+        root: Json<'_>,
+        path: &Path<'a>,
+        value: &JsonValue,
+        rules: &Rules,
+    ) -> CommandResult<Self> {
+        let values = path.ways(root, rules)?;
+        uncertain(
+            !value.json().is_empty() && values.are_nested(),
+            "matches within each other",
+        )?;
+        let Some(name) = path.last_name() else {
+            return Ok(Self {
+                values,
+                ..Self::default()
+            });
+        };
+        let objects = path.lacking(root, &name, rules)?;
+        if !objects.is_empty() {
+            uncertain(
+                name.iter().any(|byte| b"/~".contains(byte)),
+                "a new name with / or ~",
+            )?;
+            // The new members get the replaced value there.
+            let replaces_one = values.len() == 1
+                && root
+                    .at(values.get(0))
+                    .is_some_and(|old| value.json() != old);
+            uncertain(
+                replaces_one,
+                "a path that replaces one member and adds others",
+            )?;
+        }
+        Ok(Self {
+            values,
+            objects,
+            name,
+        })
+    }
+
+    fn check_room(
+        &self,
+        root: Json<'_>,
+        path_bytes: usize,
+        value: &JsonValue,
+        condition: Condition,
+        rules: &Rules,
+    ) -> CommandResult {
+        let places = self.places();
+        if places == 0 && condition != Condition::IfPresent {
+            return Ok(());
+        }
+        let depths = self
+            .values
+            .iter()
+            .map(<[u32]>::len)
+            .chain(self.objects.iter().map(|way| way.len() + 1));
+        let depth = depths.max().map_or(0, |depth| depth + value.depth());
+        let bytes = places * value.json().bytes() + self.objects.len() * path_bytes;
+        // Several matches may overlap, so only a single one counts as room.
+        check_room(root, depth, bytes, || {
+            root.at(self.values.iter().next().filter(|_| places == 1)?)
+        })?;
+        rules
+            .meter
+            .store_copies(places, value.memory_bytes() + self.name.len())
+    }
+
+    fn places(&self) -> usize {
+        self.values.len() + self.objects.len()
+    }
+
+    /// Stores the value. False if there is no place for it.
+    pub(super) fn store(self, editor: &mut Editor<'_, '_>, value: Json<'_>) -> bool {
+        let has_place = self.places() > 0;
+        for way in self.values.outermost().iter() {
+            editor.set(way, value);
+        }
+        for way in self.objects.iter() {
+            editor.add_member(way, &self.name, value);
+        }
+        has_place
+    }
+
+    fn named(self, root: Json<'_>, rules: &Rules) -> CommandResult<NamedTarget<'a>> {
+        Ok(Target {
+            values: self.values.outermost().named(root, &rules.meter)?,
+            objects: self.objects.named(root, &rules.meter)?,
+            name: self.name,
+        })
+    }
+}
+
+/// A target that outlasts other changes of its document.
+type NamedTarget<'a> = Target<'a, Vec<NamedWay>>;
+
+impl NamedTarget<'_> {
+    /// Stores the value in those places that are still there.
+    fn store_by_names(self, editor: &mut Editor<'_, '_>, value: Json<'_>) {
+        let find = |editor: &Editor<'_, '_>, named: &NamedWay| named.find(editor.at(&[])?);
+        for named in &self.values {
+            if let Some(way) = find(editor, named) {
+                editor.set(&way, value);
+            }
+        }
+        let lacks = |it: Json<'_>| it.shape() == Shape::Object && it.member(&self.name).is_none();
+        for named in &self.objects {
+            if let Some(way) = find(editor, named).filter(|way| editor.at(way).is_some_and(lacks)) {
+                editor.add_member(&way, &self.name, value);
             }
         }
     }
@@ -116,15 +219,28 @@ impl<'a> Target<'a> {
 /// Sets a value, and tells whether there was a place for it.
 fn set_value(
     ctx: &mut WriteContext<'_, '_>,
-    event: &'static str,
+    (event, rules): (&'static str, &Rules),
     (key, path): (&[u8], &[u8]),
     value: &JsonValue,
     condition: Condition,
 ) -> CommandResult<bool> {
-    edit(ctx, key, event, |document, edit| {
-        let target = Target::find(document.root(), path, value, condition)?;
-        Ok(target.store(document, value.json(), edit))
-    })
+    let target = plan(ctx, rules, key, |root| {
+        Target::find(root, path, value, condition, rules)
+    })?;
+    // Valkey makes a new key, without a time to live.
+    if rules.is_valkey()
+        && path::is_root(path)
+        && ctx
+            .txn
+            .lookup(key)?
+            .is_some_and(|object| object.expire_at_ms().is_some())
+    {
+        ctx.txn.set_expiry(key, None)?;
+        if let Some((effects, _)) = ctx.effects {
+            effects.borrow_mut().push(ctx.txn.db(), &[b"PERSIST", key]);
+        }
+    }
+    edit(ctx, key, event, |editor| target.store(editor, value.json()))
 }
 
 pub(super) fn write_stored(is_stored: bool, out: &mut Writer<'_>) {
@@ -170,9 +286,10 @@ pub(super) fn set(
             return Err(CommandError::SYNTAX);
         }
     }
-    let value = parse_value(text, precision)?;
+    let rules = &Rules::of_write(ctx);
+    let value = rules.parse_value(text, precision)?;
     write_stored(
-        set_value(ctx, "json.set", (key, path), &value, condition)?,
+        set_value(ctx, ("json.set", rules), (key, path), &value, condition)?,
         out,
     );
     Ok(())
@@ -187,22 +304,73 @@ pub(super) fn mset(
     let (triples, []) = args.rest().as_chunks::<3>() else {
         return Err(CommandError::arity("json.mset"));
     };
-    // All are checked against the documents as they are now, so an error changes nothing.
-    let mut values = Vec::with_capacity(triples.len());
-    for [key, path, text] in triples {
-        let object = ctx.txn.lookup(key)?;
-        let root = object.as_ref().map(document).transpose()?;
-        let value = parse_value(text, None)?;
-        Target::find(root, path, &value, Condition::Always)?;
-        values.push(value);
-    }
-    for ([key, path, _], value) in triples.iter().zip(&values) {
+    let rules = &Rules::of_write(ctx);
+    let checked = check_all(ctx, triples, rules)?;
+    let rules = &rules.unmetered();
+    for ([key, path, _], (value, named)) in triples.iter().zip(checked) {
+        if let Some(named) = named {
+            edit(ctx, key, "json.mset", |editor| {
+                named.store_by_names(editor, value.json())
+            })?;
+            continue;
+        }
         // As in Redis, a path without a place is passed over. So is one whose place an earlier value has taken away.
-        match set_value(ctx, "json.mset", (key, path), value, Condition::Always) {
-            Ok(_) | Err(CommandError::Reply(_)) => {}
+        match set_value(
+            ctx,
+            ("json.mset", rules),
+            (key, path),
+            &value,
+            Condition::Always,
+        ) {
+            Err(CommandError::Reply(_)) if rules.module.is_none() => {}
             Err(failure) => return Err(failure),
+            Ok(_) => {}
         }
     }
     out.ok();
     Ok(())
+}
+
+/// A value of JSON.MSET, with its target if that is not to be searched again.
+type Checked<'a> = (JsonValue, Option<Box<NamedTarget<'a>>>);
+
+/// Checks all values against the documents as they are now, so an error changes nothing.
+///
+/// Redis finds all places before its first change. So does a path here that searches a document again: the earlier values could give it
+/// any number of matches. A client's path that names one place also sees those values.
+fn check_all<'a>(
+    ctx: &mut WriteContext<'_, '_>,
+    triples: &[[&'a [u8]; 3]],
+    rules: &Rules,
+) -> CommandResult<Vec<Checked<'a>>> {
+    let (mut checked, mut added_by_key) = (Vec::with_capacity(triples.len()), BTreeMap::new());
+    for &[key, path, text] in triples {
+        let object = ctx.txn.lookup(key)?;
+        let root = object.as_ref().map(document).transpose()?;
+        let is_repeated = added_by_key.contains_key(key);
+        if let Some(root) = root.filter(|_| !is_repeated) {
+            rules.meter.allow_for(root);
+        }
+        let value = rules.parse_value(text, None)?;
+        let target = Target::find(root, path, &value, Condition::Always, rules)?;
+        let added_bytes: &mut usize = added_by_key.entry(key).or_default();
+        *added_bytes += target.places() * value.json().bytes() + path.len();
+        let mut named = None;
+        if let Some(root) = root.filter(|_| is_repeated && rules.is_exact && !path::is_root(path)) {
+            check_room(root, 0, *added_bytes, || None)?;
+            let searches = !Path::parse(path, rules)?.is_static();
+            uncertain(
+                searches && rules.is_valkey(),
+                "a path that searches a document which the same JSON.MSET has changed",
+            )?;
+            if searches || rules.is_redis() {
+                named = Some(Box::new(target.named(root, rules)?));
+            }
+        }
+        checked.push((value, named));
+        let document_bytes = root.map_or(0, Json::document_bytes);
+        drop(object);
+        rules.meter.reserve(ctx.txn, key, document_bytes)?;
+    }
+    Ok(checked)
 }

@@ -57,7 +57,7 @@ impl JsonValue {
         self.depth
     }
 
-    /// After [`Self::parse_copy`]: whether the text had a name twice in one object, or a number beyond a float's digits. Valkey keeps both.
+    /// After [`Self::parse_copy`]: whether the text had a number with more digits than a float keeps. Valkey keeps them.
     pub fn is_altered(&self) -> bool {
         self.is_altered
     }
@@ -120,7 +120,6 @@ impl Builder {
             _ => None,
         };
         if let Some(body) = body {
-            self.value.is_altered = true;
             packed::grow(
                 buffer,
                 start,

@@ -31,7 +31,7 @@ use std::ops::Range;
 
 pub use self::build::{JsonError, JsonValue};
 use self::packed::{Change, Spot};
-pub use self::paged::Paged;
+pub use self::paged::{PAGE_MAX_BYTES, Paged};
 pub use self::precision::Precision;
 pub use self::print::{Printer, Style, text};
 pub use self::value::{Children, Json, Number, Shape};
@@ -47,8 +47,7 @@ pub const MAX_DEPTH: usize = 127;
 pub const MAX_BYTES: usize = 256 << 20;
 
 /// For messages: what the text of a value has that [is altered](JsonValue::is_altered).
-pub const ALTERED: &str =
-    "a number with more digits than a float keeps, or a name twice in one object";
+pub const ALTERED: &str = "a number with more digits than a float keeps";
 
 /// A larger array or object is kept in pages.
 const FLAT_MAX_BYTES: usize = 4096;
@@ -110,7 +109,7 @@ impl Document {
         }
     }
 
-    /// Replaces some elements of an array.
+    /// Replaces some elements of an array. It can also remove members of an object that is not paged, and keeps the order then.
     pub fn splice(
         &mut self,
         way: &[u32],

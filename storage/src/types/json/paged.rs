@@ -12,7 +12,7 @@ use super::packed::{self, Change, Children, Container, Link, Spot};
 use super::value::Json;
 
 /// A page beyond this is split. Only a page with one long string or name stays larger.
-const PAGE_MAX_BYTES: usize = 2048;
+pub const PAGE_MAX_BYTES: usize = 2048;
 /// New pages are filled to here, which leaves room for changes.
 const PAGE_FILL_BYTES: usize = 1024;
 

@@ -32,7 +32,7 @@ impl JsonValue {
     /// Parses a text that another server has stored, and notes whether the value [is altered](Self::is_altered).
     pub fn parse_copy(text: &[u8]) -> Result<Self, JsonError> {
         let mut value = Self::parse(text, None)?;
-        value.is_altered |= numbers(text).any(loses_digits);
+        value.is_altered = numbers(text).any(loses_digits);
         Ok(value)
     }
 }

@@ -14,6 +14,24 @@ pub struct Style<'a> {
     pub space: &'a [u8],
 }
 
+impl Style<'_> {
+    /// About the white space in the text of a value that stands `depth` levels deep.
+    pub fn bytes_in(self, value: Json<'_>, depth: usize) -> usize {
+        if self == Self::default() {
+            return 0;
+        }
+        let line = self.newline.len() + (depth + 1) * self.indent.len();
+        let of_child = |(name, child): (&[u8], _)| {
+            let space = if name.is_empty() { 0 } else { self.space.len() };
+            self.bytes_in(child, depth + 1).saturating_add(line + space)
+        };
+        value
+            .children()
+            .map(of_child)
+            .fold(0, usize::saturating_add)
+    }
+}
+
 /// Writes values, up to a limit.
 pub struct Printer<'a> {
     out: Vec<u8>,
@@ -92,9 +110,18 @@ impl<'a> Printer<'a> {
         });
     }
 
-    /// Writes an array. `write` writes each of its children.
-    pub fn array<T>(&mut self, children: impl Iterator<Item = T>, write: impl FnMut(&mut Self, T)) {
-        self.enclose(*b"[]", children, write);
+    /// Writes an array. `fill` passes each element to the function that it gets, and its result is returned.
+    pub fn array<R>(&mut self, fill: impl FnOnce(&mut dyn FnMut(Json<'_>)) -> R) -> R {
+        self.open(b'[');
+        let mut has_children = false;
+        let result = fill(&mut |value| {
+            if !self.is_full() {
+                self.separate(&mut has_children);
+                self.value(value);
+            }
+        });
+        self.close(b']', has_children);
+        result
     }
 
     /// Writes an object. `write` writes the value of each member.
@@ -125,24 +152,40 @@ impl<'a> Printer<'a> {
         children: impl Iterator<Item = T>,
         mut write: impl FnMut(&mut Self, T),
     ) {
-        self.out.push(open);
-        self.depth += 1;
+        self.open(open);
         let mut has_children = false;
         for child in children {
             if self.is_full() {
                 break;
             }
-            if std::mem::replace(&mut has_children, true) {
-                self.out.push(b',');
-            }
-            self.new_line();
+            self.separate(&mut has_children);
             write(self, child);
         }
+        self.close(close, has_children);
+    }
+
+    #[inline]
+    fn open(&mut self, bracket: u8) {
+        self.out.push(bracket);
+        self.depth += 1;
+    }
+
+    /// Before each child.
+    #[inline]
+    fn separate(&mut self, has_children: &mut bool) {
+        if std::mem::replace(has_children, true) {
+            self.out.push(b',');
+        }
+        self.new_line();
+    }
+
+    #[inline]
+    fn close(&mut self, bracket: u8, has_children: bool) {
         self.depth -= 1;
         if has_children {
             self.new_line();
         }
-        self.out.push(close);
+        self.out.push(bracket);
     }
 
     #[inline]

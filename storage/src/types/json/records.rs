@@ -10,8 +10,8 @@
 
 use super::names::Names;
 use super::packed::{self, Container};
-use super::paged::{Branch, PageRef, Paged};
-use super::{ELEMENT_BYTES, print};
+use super::paged::{Branch, PAGE_MAX_BYTES, PageRef, Paged};
+use super::{ELEMENT_BYTES, JsonValue, print};
 use crate::types::{Edit, Elements, Encoding, Large, Missing, digest, split_key};
 use crate::{Error, Result};
 
@@ -42,6 +42,22 @@ fn id_of(key: &[u8]) -> Result<u64> {
 fn numbers(bytes: &[u8]) -> impl Iterator<Item = u64> {
     let (numbers, _) = bytes.as_chunks();
     numbers.iter().copied().map(u64::from_le_bytes)
+}
+
+impl JsonValue {
+    /// About what it takes in a document, with the index and the lists of pages. Limits use this, so another figure needs a new level.
+    pub fn memory_bytes(&self) -> usize {
+        fn overhead(value: &[u8]) -> usize {
+            let large = packed::children(value).filter(|_| value.len() > PAGE_MAX_BYTES);
+            let of_child = |(name, child): (&[u8], _)| {
+                NAME_BYTES * usize::from(!name.is_empty()) + overhead(child)
+            };
+            large.map_or(0, |children| {
+                2 * RECORD_OVERHEAD_BYTES + children.map(of_child).sum::<usize>()
+            })
+        }
+        self.packed.len() + overhead(&self.packed)
+    }
 }
 
 impl Paged {

@@ -1,6 +1,7 @@
 //! REPLICAOF and RAFT.SWITCH against an imitation of Redis, which sends and refuses what a test wants.
 
 mod cluster;
+mod json;
 mod primary;
 mod stops;
 mod streams;

@@ -19,6 +19,8 @@ pub(super) struct State {
     pub(super) refuses: Vec<&'static str>,
     /// At a command that begins like this, a write gets in first. Replicas get it at [`Primary::deliver`].
     pub(super) writes_at: Option<&'static str>,
+    /// The lines of INFO modules.
+    pub(super) modules: &'static str,
     pub(super) sentinels: usize,
     pub(super) is_paused: bool,
     pub(super) is_fenced: bool,
@@ -146,6 +148,9 @@ impl State {
         match command.split(' ').collect::<Vec<_>>()[..] {
             [""] => return Ok(Vec::new()),
             ["PSYNC", ..] | ["SYNC"] => return self.attach(command, socket),
+            ["INFO"] | ["INFO", "modules"] if !self.modules.is_empty() => {
+                return Ok(bulk(format!("# Modules\r\n{}", self.modules).as_bytes()));
+            }
             ["INFO", _] => return Ok(self.info()),
             ["PUBSUB", ..] => return Ok(format!("*2\r\n$1\r\nc\r\n:{}\r\n", self.sentinels).into()),
             ["CLUSTER", "NODES"] => return Ok(bulk(self.cluster_nodes.as_bytes())),

@@ -1,45 +1,65 @@
 //! Tells whether a value passes a filter. A comparison holds if it holds for any pair of the values that its two terms have.
+//! `!=` holds if no pair is equal.
 
 use std::cmp::Ordering;
 
-use regex_lite::RegexBuilder;
 use smallvec::{SmallVec, smallvec};
-use storage::types::json::{Json, Shape};
+use storage::types::json::{Json, Number, Shape};
 
 use super::select::Walk;
 use super::{Filter, Operator, Term};
-use crate::error::{CommandError, CommandResult};
+use crate::error::CommandResult;
+use crate::json::rules::{V8_8, uncertain};
 
-/// The most bytes of a compiled pattern.
-const MAX_PATTERN_BYTES: usize = 32 << 10;
-/// The steps for compiling a pattern, for each of its states.
-const STEPS_TO_COMPILE: usize = 16;
-/// The states that a pattern is taken to have, if it has counted repetitions.
-const STATES_WITH_COUNTS: usize = 64;
+/// What a value of a term takes, in a list that grows by doubling.
+const BYTES_OF_VALUE: usize = 48;
 /// Comparing this many bytes is one step.
 const BYTES_PER_STEP: usize = 32;
 
-impl<'d> Walk<'d> {
+impl<'d> Walk<'d, '_> {
     pub(super) fn passes(&mut self, current: Json<'d>, filter: &Filter<'_>) -> CommandResult<bool> {
         match filter {
             Filter::Any(filters) => self.any_is(true, current, filters),
             Filter::All(filters) => Ok(!self.any_is(false, current, filters)?),
-            Filter::Exists(term) => Ok(!self.values(current, term)?.is_empty()),
+            Filter::Exists(term) => {
+                let count = self.values(current, term)?.len();
+                self.rules.meter.release(count * BYTES_OF_VALUE);
+                Ok(count > 0)
+            }
             Filter::Compare(left, operator, right) => {
                 let (left, right) = (self.values(current, left)?, self.values(current, right)?);
-                if left.is_empty() || right.is_empty() {
-                    return Ok(*operator == Operator::NotEqual);
-                }
-                for one in &left {
-                    for other in &right {
-                        if self.holds(*one, *operator, *other)? {
-                            return Ok(true);
-                        }
+                self.rules
+                    .meter
+                    .release((left.len() + right.len()) * BYTES_OF_VALUE);
+                match operator {
+                    Operator::NotEqual if self.rules.is_valkey() => {
+                        self.any_holds(&left, *operator, &right)
                     }
+                    Operator::NotEqual
+                        if self.rules.is_exact || left.is_empty() || right.is_empty() =>
+                    {
+                        Ok(!self.any_holds(&left, Operator::Equal, &right)?)
+                    }
+                    _ => self.any_holds(&left, *operator, &right),
                 }
-                Ok(false)
             }
         }
+    }
+
+    fn any_holds(
+        &mut self,
+        left: &[Json<'_>],
+        operator: Operator,
+        right: &[Json<'_>],
+    ) -> CommandResult<bool> {
+        for one in left {
+            for other in right {
+                if self.holds(*one, operator, *other)? {
+                    return Ok(true);
+                }
+            }
+        }
+        Ok(false)
     }
 
     fn any_is(
@@ -56,6 +76,7 @@ impl<'d> Walk<'d> {
         Ok(false)
     }
 
+    /// The caller releases their memory.
     fn values<'t>(
         &mut self,
         current: Json<'d>,
@@ -64,13 +85,26 @@ impl<'d> Walk<'d> {
     where
         'd: 't,
     {
+        let rules = self.rules;
         let (start, steps) = match term {
-            Term::Literal(value) => return Ok(smallvec![value.json()]),
+            Term::Literal(value) => {
+                return rules
+                    .meter
+                    .hold(BYTES_OF_VALUE)
+                    .map(|()| smallvec![value.json()]);
+            }
             Term::Current(steps) => (current, steps),
             Term::Root(steps) => (self.root, steps),
         };
         let mut values = SmallVec::new();
-        self.follow(start, steps, &mut |value, _| values.push(value))?;
+        self.follow(start, steps, &mut |value, _| {
+            values.push(value);
+            rules.meter.hold(BYTES_OF_VALUE)
+        })?;
+        uncertain(
+            values.len() > 1 && rules.is_redis_before(V8_8),
+            "a path with several matches in a filter",
+        )?;
         Ok(values)
     }
 
@@ -88,6 +122,12 @@ impl<'d> Walk<'d> {
             };
         }
         let order = self.order(left, right)?;
+        // Valkey compares only values of one type, and null only for equality.
+        if self.rules.is_valkey()
+            && (order.is_none() || left.shape() == Shape::Null && operator != Operator::Equal)
+        {
+            return Ok(false);
+        }
         Ok(match operator {
             Operator::Equal => order == Some(Ordering::Equal),
             Operator::NotEqual => order != Some(Ordering::Equal),
@@ -104,7 +144,16 @@ impl<'d> Walk<'d> {
         Ok(match (left.shape(), right.shape()) {
             (Shape::Null, Shape::Null) => Some(Ordering::Equal),
             (Shape::Boolean(left), Shape::Boolean(right)) => Some(left.cmp(&right)),
-            (Shape::Number(left), Shape::Number(right)) => left.compare(right),
+            (Shape::Number(left), Shape::Number(right)) => {
+                let is_unsigned = [left, right]
+                    .iter()
+                    .any(|it| matches!(it, Number::Unsigned(_)));
+                uncertain(
+                    is_unsigned && self.rules.is_valkey(),
+                    "a filter on an integer of 2^63 or more",
+                )?;
+                left.compare(right)
+            }
             (Shape::String(left), Shape::String(right)) => {
                 self.pay(left.len().min(right.len()) / BYTES_PER_STEP)?;
                 Some(left.cmp(right))
@@ -115,26 +164,5 @@ impl<'d> Walk<'d> {
             }
             _ => None,
         })
-    }
-
-    /// A search takes time in proportion to the text and to the pattern's states.
-    fn matches(&mut self, text: &[u8], pattern: &[u8]) -> CommandResult<bool> {
-        let states = pattern.len() + STATES_WITH_COUNTS * usize::from(pattern.contains(&b'{'));
-        self.pay((text.len() + 1).saturating_mul(states) / 4)?;
-        let regex = match self.pattern.take() {
-            Some(regex) if regex.as_str().as_bytes() == pattern => regex,
-            _ => {
-                self.pay(states * STEPS_TO_COMPILE)?;
-                let mut builder = RegexBuilder::new(&String::from_utf8_lossy(pattern));
-                let regex = builder.size_limit(MAX_PATTERN_BYTES).build();
-                regex.map_err(|error| {
-                    CommandError::reply(format!("ERR invalid pattern behind '=~': {error}"))
-                })?
-            }
-        };
-        Ok(self
-            .pattern
-            .insert(regex)
-            .is_match(&String::from_utf8_lossy(text)))
     }
 }

@@ -9,20 +9,24 @@
 //! | `..` before another step | the value and all values below it |
 //!
 //! All replicas must select the same values and refuse the same paths. So work is counted, not timed, and the grammar and the limits here
-//! are part of [`storage::level::MODULES`].
+//! change only with a [level](storage::level).
 
 mod filter;
+mod foreign;
 mod parse;
+mod pattern;
 mod select;
 #[cfg(test)]
 mod tests;
+mod ways;
 
 use std::borrow::Cow;
 
 use smallvec::SmallVec;
 use storage::types::json::JsonValue;
 
-pub(super) use self::select::{Way, budget, clamp};
+pub(super) use self::select::{STEPS_PER_BYTE, budget, clamp, too_much_work};
+pub(super) use self::ways::{Child, NamedWay, Way, Ways, children_on, common_len};
 
 /// A parsed path.
 #[derive(Debug, PartialEq)]
@@ -61,9 +65,9 @@ enum Filter<'a> {
 #[derive(Debug, PartialEq)]
 enum Term<'a> {
     /// A path from `@`.
-    Current(Steps<'a>),
+    Current(Box<[Step<'a>]>),
     /// A path from `$`.
-    Root(Steps<'a>),
+    Root(Box<[Step<'a>]>),
     Literal(JsonValue),
 }
 
@@ -76,12 +80,6 @@ enum Operator {
     Greater,
     GreaterOrEqual,
     Matches,
-}
-
-/// The last step of a path that names one place.
-pub(super) enum Last<'p> {
-    Name(&'p [u8]),
-    Index,
 }
 
 /// Whether a path is in the older form. `$name` is: it names the member `$name`.
@@ -99,18 +97,18 @@ pub(super) fn may_search(text: &[u8]) -> bool {
     text.iter().any(|byte| b"*?:,".contains(byte)) || text.windows(2).any(|pair| pair == b"..")
 }
 
-impl Path<'_> {
+impl<'a> Path<'a> {
     /// Whether it names one place, whatever the document is.
     pub(super) fn is_static(&self) -> bool {
         let names_one = |step: &Step<'_>| matches!(step, Step::Name(_) | Step::Index(_));
         self.steps.iter().all(names_one)
     }
 
-    /// Its last step, if it is static and not the root.
-    pub(super) fn last(&self) -> Option<Last<'_>> {
-        match self.steps.last().filter(|_| self.is_static())? {
-            Step::Name(name) => Some(Last::Name(name)),
-            _ => Some(Last::Index),
+    /// The name of the member that JSON.SET may add. There is none behind `..`.
+    pub(super) fn last_name(&self) -> Option<Cow<'a, [u8]>> {
+        match self.steps.last()? {
+            Step::Name(name) if !self.steps.contains(&Step::Descendants) => Some(name.clone()),
+            _ => None,
         }
     }
 }

@@ -6,12 +6,16 @@ use storage::types::json::{JsonValue, Number, Shape};
 
 use super::{Filter, Operator, Path, Step, Steps, Term, is_legacy};
 use crate::error::{CommandError, CommandResult};
+use crate::json::rules::Rules;
 
 /// A longer path is refused.
 const MAX_PATH_BYTES: usize = 1 << 20;
 
 /// The most filters and brackets within each other. It bounds the parser's recursion.
 const MAX_NESTING: usize = 32;
+
+/// The most conditions and brackets in all filters. Each takes a hundred times its text.
+const MAX_CONDITIONS: usize = 1 << 16;
 
 /// Those of two characters come first.
 const OPERATORS: [(&str, Operator); 7] = [
@@ -26,7 +30,22 @@ const OPERATORS: [(&str, Operator); 7] = [
 
 impl<'a> Path<'a> {
     /// Parses a path. The error tells the position and what was expected there.
-    pub fn parse(text: &'a [u8]) -> CommandResult<Self> {
+    pub fn parse(text: &'a [u8], rules: &Rules) -> CommandResult<Self> {
+        let path = Self::read(
+            text,
+            if rules.meter.is_on {
+                MAX_CONDITIONS
+            } else {
+                usize::MAX
+            },
+        )?;
+        if rules.module.is_some() {
+            path.check_foreign(text, rules)?;
+        }
+        Ok(path)
+    }
+
+    fn read(text: &'a [u8], conditions_left: usize) -> CommandResult<Self> {
         if text.len() > MAX_PATH_BYTES {
             return Err(CommandError::reply("ERR a JSON path may have at most 1 MB"));
         }
@@ -34,6 +53,7 @@ impl<'a> Path<'a> {
             rest: text,
             len: text.len(),
             nesting: 0,
+            conditions_left,
         };
         if !text.is_ascii() && str::from_utf8(text).is_err() {
             return Err(parser.expected("UTF-8"));
@@ -83,6 +103,7 @@ struct Parser<'a> {
     /// Of the whole text.
     len: usize,
     nesting: usize,
+    conditions_left: usize,
 }
 
 impl<'a> Parser<'a> {
@@ -267,6 +288,10 @@ impl<'a> Parser<'a> {
     }
 
     fn condition(&mut self) -> CommandResult<Filter<'a>> {
+        if self.conditions_left == 0 {
+            return Err(self.expected(&format!("at most {MAX_CONDITIONS} conditions")));
+        }
+        self.conditions_left -= 1;
         if self.takes("(") {
             let filter = self.filter()?;
             return self.take(")").map(|()| filter);
@@ -300,7 +325,7 @@ impl<'a> Parser<'a> {
     }
 
     /// A path in a filter, from its `@` or `$` on. Its first step needs no dot.
-    fn inner_path(&mut self) -> CommandResult<Steps<'a>> {
+    fn inner_path(&mut self) -> CommandResult<Box<[Step<'a>]>> {
         self.take_bytes(1);
         let mut steps = Steps::new();
         if self
@@ -309,7 +334,7 @@ impl<'a> Parser<'a> {
         {
             steps.push(self.behind_dot()?);
         }
-        self.steps(&mut steps).map(|()| steps)
+        self.steps(&mut steps).map(|()| steps.into_boxed_slice())
     }
 
     fn decimal(&mut self) -> CommandResult<Number> {

@@ -2,29 +2,27 @@
 
 use std::borrow::Cow;
 
-use regex_lite::Regex;
 use smallvec::SmallVec;
-use storage::types::json::{Json, Shape};
+use storage::types::json::{Json, PAGE_MAX_BYTES, Shape};
 
-use super::{Path, Step};
+use super::pattern::Pattern;
+use super::{Filter, Path, Step, Ways};
 use crate::error::{CommandError, CommandResult};
+use crate::json::rules::{Rules, uncertain};
 
 /// The budget of a path, in steps of about 10 ns: these, and more for each byte of the document. So a path may go through a document of
 /// any size several times, but `$..*..*..*` ends soon.
 const FREE_STEPS: usize = 1 << 20;
-const STEPS_PER_BYTE: usize = 16;
+pub(in crate::json) const STEPS_PER_BYTE: usize = 16;
 
-/// The steps for a match, besides one for each level of its way. They bound the memory of all matches.
+/// The steps for a match, besides one for each level of its way.
 const STEPS_OF_MATCH: usize = 8;
 
 /// The deepest recursion. Only paths within filters can reach it.
 const MAX_RECURSION: usize = 384;
 
-/// The position of a child for each level, from the root on.
-pub(in crate::json) type Way = SmallVec<[u32; 6]>;
-
-/// Gets each match and the way to it.
-pub(super) type Visit<'v, 'd> = dyn FnMut(Json<'d>, &[u32]) + 'v;
+/// Gets each match and the way to it. An error ends the search.
+pub(super) type Visit<'v, 'd> = dyn FnMut(Json<'d>, &[u32]) -> CommandResult + 'v;
 
 /// A position among `len`, counted from the end if negative. The result is within `0..=len`.
 pub(in crate::json) fn clamp(index: i64, len: usize) -> usize {
@@ -41,61 +39,101 @@ pub(in crate::json) fn budget(root: Json<'_>) -> usize {
 
 impl Path<'_> {
     /// Gives each match to `visit`, and returns the steps that this took.
-    pub fn select<'d>(&self, root: Json<'d>, visit: &mut Visit<'_, 'd>) -> CommandResult<u64> {
-        Walk::run(root, &self.steps, visit)
-    }
-
-    /// The values that it matches.
-    pub(in crate::json) fn values<'d>(
+    pub fn select<'d>(
         &self,
         root: Json<'d>,
-    ) -> CommandResult<SmallVec<[Json<'d>; 2]>> {
-        let mut values = SmallVec::new();
-        self.select(root, &mut |value, _| values.push(value))?;
-        Ok(values)
+        rules: &Rules,
+        visit: &mut Visit<'_, 'd>,
+    ) -> CommandResult<u64> {
+        self.run(root, &self.steps, rules, visit)
     }
 
-    /// The ways to them.
-    pub(in crate::json) fn ways(&self, root: Json<'_>) -> CommandResult<SmallVec<[Way; 1]>> {
-        let mut ways = SmallVec::new();
-        self.select(root, &mut |_, way| ways.push(Way::from_slice(way)))?;
-        Ok(ways)
+    /// The ways to the matches of a write. Valkey changes each once.
+    pub(in crate::json) fn ways(&self, root: Json<'_>, rules: &Rules) -> CommandResult<Ways> {
+        let ways = self.ways_if(root, &self.steps, rules, |_| true)?;
+        // Only a filter of Valkey can do that.
+        let has_root = !self.steps.is_empty() && ways.iter().next() == Some(&[]);
+        uncertain(has_root, "a filter that matches the root").map(|()| ways)
     }
 
-    /// Of a static path: the way to the object in which its last step looks, if there is one.
-    pub(in crate::json) fn parent_object(&self, root: Json<'_>) -> CommandResult<Option<Way>> {
-        let (steps, mut found) = (&self.steps[..self.steps.len().saturating_sub(1)], None);
-        Walk::run(root, steps, &mut |value, way| {
-            found = (value.shape() == Shape::Object).then(|| Way::from_slice(way));
+    /// The ways to the objects that lack `name`, which is its last step.
+    pub(in crate::json) fn lacking(
+        &self,
+        root: Json<'_>,
+        name: &[u8],
+        rules: &Rules,
+    ) -> CommandResult<Ways> {
+        let lacks =
+            |value: Json<'_>| value.shape() == Shape::Object && value.member(name).is_none();
+        self.ways_if(root, &self.steps[..self.steps.len() - 1], rules, lacks)
+    }
+
+    fn ways_if(
+        &self,
+        root: Json<'_>,
+        steps: &[Step<'_>],
+        rules: &Rules,
+        is_wanted: impl Fn(Json<'_>) -> bool,
+    ) -> CommandResult<Ways> {
+        let mut ways = Ways::default();
+        self.run(root, steps, rules, &mut |value, way| {
+            if is_wanted(value) {
+                // The arguments pay for the first one.
+                if !ways.is_empty() {
+                    rules.meter.note_match(way.len())?;
+                }
+                ways.push(way);
+            }
+            Ok(())
         })?;
-        Ok(found)
+        let pages_bytes = ways.len().saturating_sub(1) * PAGE_MAX_BYTES;
+        rules
+            .meter
+            .rewrite(pages_bytes.min(root.document_bytes()))?;
+        Ok(if rules.is_valkey() {
+            ways.distinct()
+        } else {
+            ways
+        })
     }
-}
 
-/// A path at work.
-pub(super) struct Walk<'d> {
-    pub(super) root: Json<'d>,
-    way: SmallVec<[u32; 16]>,
-    steps_left: usize,
-    recursion: usize,
-    /// The pattern that was used last, compiled.
-    pub(super) pattern: Option<Regex>,
-}
-
-impl<'d> Walk<'d> {
-    fn run(root: Json<'d>, steps: &[Step<'_>], visit: &mut Visit<'_, 'd>) -> CommandResult<u64> {
+    fn run<'d>(
+        &self,
+        root: Json<'d>,
+        steps: &[Step<'_>],
+        rules: &Rules,
+        visit: &mut Visit<'_, 'd>,
+    ) -> CommandResult<u64> {
         let budget = budget(root);
-        let mut walk = Self {
+        let mut walk = Walk {
             root,
+            rules,
             way: SmallVec::new(),
             steps_left: budget,
             recursion: 0,
             pattern: None,
         };
         walk.follow(root, steps, visit)?;
-        Ok((budget - walk.steps_left) as u64)
+        let taken = budget - walk.steps_left;
+        if !self.is_static() {
+            rules.meter.search(taken)?;
+        }
+        Ok(taken as u64)
     }
+}
 
+/// A path at work.
+pub(super) struct Walk<'d, 'r> {
+    pub(super) root: Json<'d>,
+    pub(super) rules: &'r Rules,
+    way: SmallVec<[u32; 16]>,
+    steps_left: usize,
+    recursion: usize,
+    /// The pattern that was used last.
+    pub(super) pattern: Option<Pattern>,
+}
+
+impl<'d> Walk<'d, '_> {
     #[inline]
     pub(super) fn pay(&mut self, steps: usize) -> CommandResult {
         self.steps_left = self
@@ -114,8 +152,7 @@ impl<'d> Walk<'d> {
     ) -> CommandResult {
         let Some((step, rest)) = steps.split_first() else {
             self.pay(STEPS_OF_MATCH + self.way.len())?;
-            visit(value, &self.way);
-            return Ok(());
+            return visit(value, &self.way);
         };
         match step {
             Step::Name(name) => self.members(value, std::slice::from_ref(name), rest, visit),
@@ -133,19 +170,44 @@ impl<'d> Walk<'d> {
                 selected.try_for_each(|(nth, (_, child))| self.enter(nth, child, rest, visit))
             }
             Step::All => self.children(value, rest, visit),
+            Step::Descendants if self.rules.is_valkey() && value.is_empty() => Ok(()),
             Step::Descendants => {
                 self.follow(value, rest, visit)?;
                 self.children(value, steps, visit)
             }
-            Step::Filter(filter) => {
-                for (nth, (_, child)) in value.children().enumerate() {
-                    if self.deeper(|walk| walk.passes(child, filter))? {
-                        self.enter(nth, child, rest, visit)?;
-                    }
-                }
-                Ok(())
+            Step::Filter(filter) => self.filtered(value, filter, rest, visit),
+        }
+    }
+
+    fn filtered(
+        &mut self,
+        value: Json<'d>,
+        filter: &Filter<'_>,
+        rest: &[Step<'_>],
+        visit: &mut Visit<'_, 'd>,
+    ) -> CommandResult {
+        let is_array = value.shape() == Shape::Array;
+        // Valkey tests the children only of an array, and any other value itself.
+        if self.rules.is_valkey() && !is_array {
+            uncertain(
+                value.member(b"").is_some(),
+                "a filter on an object with an empty name",
+            )?;
+            if !self.deeper(|walk| walk.passes(value, filter))? {
+                return Ok(());
+            }
+            return self.deeper(|walk| walk.follow(value, rest, visit));
+        }
+        for (nth, (_, child)) in value.children().enumerate() {
+            if self.deeper(|walk| walk.passes(child, filter))? {
+                uncertain(
+                    !is_array && self.rules.has_path_faults(),
+                    "a filter on an object",
+                )?;
+                self.enter(nth, child, rest, visit)?;
             }
         }
+        Ok(())
     }
 
     fn members(
@@ -164,7 +226,7 @@ impl<'d> Walk<'d> {
         Ok(())
     }
 
-    /// As in Redis, an index before the first element stands for that one.
+    /// As in Redis, an index before the first element stands for that one. In Valkey it matches nothing.
     fn elements(
         &mut self,
         array: Json<'d>,
@@ -177,6 +239,9 @@ impl<'d> Walk<'d> {
         }
         for &index in indexes {
             self.pay(array.search_steps())?;
+            if self.rules.is_valkey() && index < -(array.len() as i64) {
+                continue;
+            }
             let nth = usize::try_from(index).unwrap_or_else(|_| clamp(index, array.len()));
             if let Some(element) = array.child(nth) {
                 self.enter(nth, element, rest, visit)?;
@@ -227,7 +292,7 @@ impl<'d> Walk<'d> {
 }
 
 #[cold]
-fn too_much_work() -> CommandError {
+pub(in crate::json) fn too_much_work() -> CommandError {
     CommandError::reply(
         "ERR the JSON path takes too much work on this document: use fewer '..', wildcards and filters",
     )

@@ -4,8 +4,14 @@ use proptest::sample::select;
 use storage::types::json::{self, JsonValue};
 
 use super::*;
+use crate::error::CommandResult;
+use crate::json::Rules;
 
 const DOCUMENT: &str = r#"{"a":[1,2.5,{"a":"x","b":null}],"b":{"a":{"b":true}},"it's":[[]]}"#;
+
+fn parse(text: &[u8]) -> CommandResult<Path<'_>> {
+    Path::parse(text, &Rules::default())
+}
 
 fn document(text: &str) -> JsonValue {
     JsonValue::parse(text.as_bytes(), None).unwrap()
@@ -13,13 +19,14 @@ fn document(text: &str) -> JsonValue {
 
 /// The texts of the matches, or the error.
 fn matches(document: &JsonValue, path: &str) -> Result<Vec<String>, String> {
-    let values = Path::parse(path.as_bytes()).and_then(|path| path.values(document.json()));
-    let text = |value| String::from_utf8(json::text(value)).unwrap();
-    Ok(values
-        .map_err(|error| error.to_string())?
-        .into_iter()
-        .map(text)
-        .collect())
+    let (rules, mut texts) = (Rules::default(), Vec::new());
+    let selected = parse(path.as_bytes()).and_then(|path| {
+        path.select(document.json(), &rules, &mut |value, _| {
+            texts.push(String::from_utf8(json::text(value)).unwrap());
+            Ok(())
+        })
+    });
+    selected.map(|_| texts).map_err(|error| error.to_string())
 }
 
 /// Texts that are often paths, or nearly.
@@ -44,7 +51,7 @@ proptest! {
 
     #[test]
     fn any_bytes_are_a_path_or_an_error(bytes in vec(any::<u8>(), 0..12)) {
-        if let Err(error) = Path::parse(&bytes) {
+        if let Err(error) = parse(&bytes) {
             assert!(error.to_string().starts_with("ERR invalid JSON path"));
         }
     }
@@ -52,13 +59,14 @@ proptest! {
     #[test]
     fn each_way_leads_to_its_match(text in texts()) {
         let document = document(DOCUMENT);
-        let Ok(path) = Path::parse(text.as_bytes()) else {
+        let Ok(path) = parse(text.as_bytes()) else {
             return Ok(());
         };
         let mut count = 0;
-        let _ = path.select(document.json(), &mut |value, way| {
+        let _ = path.select(document.json(), &Rules::default(), &mut |value, way| {
             count += 1;
             assert!(document.json().at(way) == Some(value));
+            Ok(())
         });
         assert!(count <= 1 || !path.is_static());
         assert!(path.is_static() || may_search(text.as_bytes()));
@@ -67,7 +75,7 @@ proptest! {
     #[test]
     fn the_older_form_has_the_same_steps(text in texts()) {
         if let Some(older) = text.strip_prefix('$').filter(|it| it.len() > 1 && it.starts_with(['.', '['])) {
-            let steps = |text| Path::parse(text).ok().map(|path| path.steps);
+            let steps = |text| parse(text).ok().map(|path| path.steps);
             assert_eq!(steps(older.as_bytes()), steps(text.as_bytes()));
         }
     }
@@ -76,7 +84,7 @@ proptest! {
     fn any_name_can_be_quoted(name in vec(any::<char>(), 0..6), quote in prop_oneof![Just('"'), Just('\'')]) {
         let name = String::from_iter(name);
         let text = format!("$[{}]", quoted(&name, quote));
-        assert_eq!(Path::parse(text.as_bytes()).unwrap().steps[..], [Step::Name(name.as_bytes().into())]);
+        assert_eq!(parse(text.as_bytes()).unwrap().steps[..], [Step::Name(name.as_bytes().into())]);
     }
 }
 

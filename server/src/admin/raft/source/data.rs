@@ -5,6 +5,7 @@ use std::time::{Duration, Instant};
 
 use resp::Frame;
 use storage::ids::DB_COUNT;
+use storage::proto::store::JsonModule;
 use storage::types::Kind;
 use storage::types::bloom::Plan;
 use storage::{level, rdb};
@@ -203,11 +204,17 @@ pub(super) fn modules(check: &mut Check<'_>) -> Answer<()> {
     if names.iter().any(|name| name == BLOOM_MODULE) {
         bloom_defaults(check);
     }
+    if names
+        .iter()
+        .any(|name| JSON_MODULES.contains(&name.as_str()))
+    {
+        json_rules(check);
+    }
     let is_whole = |name: &str| JSON_MODULES.contains(&name) && check.level() >= level::MODULES;
     let lacking = names.iter().filter(|name| !is_whole(name));
     match listed(lacking.map(|name| missing(name).unwrap_or(name).to_owned())).as_str() {
         "" if names.is_empty() => check.report.fine("none"),
-        "" => check.report.fine("only JSON, which exists here"),
+        "" => check.report.otherwise_fine("only JSON, which exists here"),
         lacking if check.saw_all_keys => check.report.otherwise_fine(format!(
             "modules offer what is missing here: {lacking}. That matters only if such types or commands are listed here"
         )),
@@ -217,6 +224,40 @@ pub(super) fn modules(check: &mut Check<'_>) -> Answer<()> {
         ),
     }
     Ok(())
+}
+
+/// What a JSON write does depends on its document, so no sample shows whether the link can follow it.
+fn json_rules(check: &mut Check<'_>) {
+    let module = check.info().ok().and_then(|info| {
+        let mut modules = info.fields().filter(|(name, _)| *name == "module");
+        modules.find_map(|(_, line)| JsonModule::of_info(line))
+    });
+    if module.is_some_and(JsonModule::keeps_empty_root) && check.level() < level::EXACT_JSON {
+        return check.report.obstacle(
+            "JSON writes of Valkey and Redis Stack need a version that not all nodes here run yet",
+            "Finish the upgrade of this cluster, and check again.",
+        );
+    }
+    let text = match module {
+        None => {
+            "INFO does not name the module for JSON, so the link guesses its rules from the server's version"
+        }
+        Some(JsonModule::VALKEY) => {
+            "this check cannot vouch for Valkey's JSON. The link follows its rules, and stops at rare paths and at numbers of more than \
+             17 digits. After the switch, filters, JSON.SET, DEL, CLEAR and ARRTRIM follow Redis 8.8"
+        }
+        Some(module) if module.keeps_empty_root() => {
+            "this check cannot vouch for Redis Stack's JSON. The link follows its rules, and stops at paths that it gets wrong. \
+             After the switch, JSON.DEL of the root's last child deletes the key"
+        }
+        Some(_) => {
+            return check.report.fine("JSON exists here. Not checked: rare paths stop the link, and floats keep digits that Redis drops");
+        }
+    };
+    check.report.warning(
+        text,
+        "Compare your programs with \"Copies of other servers\" in docs/json.md.",
+    );
 }
 
 /// Redis passes BF.ADD on as it came, so a new filter has the defaults of the server that executes it.

@@ -1,0 +1,167 @@
+//! The rules by which one JSON command runs: those of the level, and those of the server that has executed it first.
+//!
+//! A primary passes its JSON writes on as they came, and its module may read them otherwise than Redis 8.8. Where that is the module's
+//! rule, the handlers follow it. Where it is a fault, or depends on more than the version, the write is [`uncertain`]: it fails before it
+//! changes anything, and that stops the link.
+
+use storage::dataset::View;
+use storage::level::{BOUNDED_COMMANDS, EXACT_JSON};
+use storage::proto::store::JsonModule;
+use storage::types::json::{ALTERED, JsonValue, Precision};
+
+use super::meter::Meter;
+use super::{ROOT, refusal};
+use crate::args::Args;
+use crate::budget::Budget;
+use crate::context::{ReadContext, WriteContext};
+use crate::error::{CommandError, CommandResult};
+
+/// Versions of RedisJSON, as MODULE LIST writes them.
+pub(super) const V2_4: u32 = 20_400;
+pub(super) const V8_4: u32 = 80_400;
+pub(super) const V8_6: u32 = 80_600;
+pub(super) const V8_8: u32 = JsonModule::REDIS_8_8.version;
+
+/// Of each series before 8.4, the first release without the [faults in paths](Rules::has_path_faults).
+const WITHOUT_PATH_FAULTS: [u32; 5] = [20_417, 20_621, 20_814, 80_002, 80_201];
+
+/// A new value is in memory as it was parsed, in its pages, and in their records.
+const COPIES_OF_VALUE: usize = 3;
+
+/// FPHA makes a float of each number, and holds it twice meanwhile.
+const BYTES_OF_ROUNDED: usize = 18;
+
+/// See the module's page.
+pub struct Rules {
+    /// False below [`EXACT_JSON`].
+    pub(super) is_exact: bool,
+    /// Another server has accepted the command.
+    pub(super) is_copied: bool,
+    /// That server's module, if it is known.
+    pub(super) module: Option<JsonModule>,
+    pub(super) meter: Meter,
+}
+
+/// Those of a client at the newest level, with no limit on memory.
+impl Default for Rules {
+    fn default() -> Self {
+        Self::of_client(true, Meter::new(Budget::new(usize::MAX), true))
+    }
+}
+
+impl Rules {
+    fn of_client(is_exact: bool, meter: Meter) -> Self {
+        Self {
+            is_exact,
+            is_copied: false,
+            module: None,
+            meter,
+        }
+    }
+
+    pub(super) fn of_read(ctx: &ReadContext<'_>) -> Self {
+        let meter = Meter::new(Budget::of(&ctx.view), ctx.may_answer_as(BOUNDED_COMMANDS));
+        Self::of_client(ctx.may_answer_as(EXACT_JSON), meter)
+    }
+
+    /// For what a command costs a script.
+    pub(super) fn of_estimate(view: &View<'_>) -> Self {
+        let level = view.dataset().level();
+        Self::of_client(
+            level >= EXACT_JSON,
+            Meter::new(Budget::of(view), level >= BOUNDED_COMMANDS),
+        )
+    }
+
+    pub(super) fn of_write(ctx: &WriteContext<'_, '_>) -> Self {
+        let level = ctx.txn.level();
+        Self {
+            is_exact: level >= EXACT_JSON,
+            is_copied: ctx.txn.holds_expiry(),
+            module: ctx.txn.json_module().filter(|_| level >= EXACT_JSON),
+            meter: Meter::new(Budget::of_txn(ctx.txn), level >= BOUNDED_COMMANDS),
+        }
+    }
+
+    /// The same rules, for work that is counted already.
+    pub(super) fn unmetered(&self) -> Self {
+        Self {
+            meter: Meter::new(Budget::new(usize::MAX), false),
+            ..*self
+        }
+    }
+
+    #[inline]
+    pub(super) fn is_valkey(&self) -> bool {
+        self.module.is_some_and(|module| module.is_of_valkey)
+    }
+
+    /// Whether a RedisJSON of any version has executed the command.
+    pub(super) fn is_redis(&self) -> bool {
+        self.module.is_some_and(|module| !module.is_of_valkey)
+    }
+
+    pub(super) fn is_redis_before(&self, version: u32) -> bool {
+        self.is_redis() && self.module.is_some_and(|module| module.version < version)
+    }
+
+    /// Whether the module misses the members that a filter selects, and takes `$[10]` for a part of `$[1]`.
+    pub(super) fn has_path_faults(&self) -> bool {
+        let is_mended = |module: JsonModule| {
+            let mut firsts = WITHOUT_PATH_FAULTS.into_iter();
+            firsts.any(|first| module.version / 100 == first / 100 && module.version >= first)
+        };
+        self.is_redis_before(V8_4) && !self.module.is_some_and(is_mended)
+    }
+
+    /// Refuses further arguments. Redis ignores them, and passes them on.
+    pub(super) fn finish(&self, args: &Args<'_>) -> CommandResult {
+        if args.is_empty() || !self.is_exact || self.is_copied {
+            return Ok(());
+        }
+        Err(CommandError::arity(
+            &String::from_utf8_lossy(args.all()[0]).to_lowercase(),
+        ))
+    }
+
+    /// Takes `key [path]`, which are the last arguments.
+    pub(super) fn key_and_path<'a>(
+        &self,
+        args: &mut Args<'a>,
+    ) -> CommandResult<(&'a [u8], &'a [u8])> {
+        let taken = (args.bytes()?, args.bytes().unwrap_or(ROOT));
+        self.finish(args).map(|()| taken)
+    }
+
+    /// Parses a value that is to be stored, and counts what it takes beyond its text.
+    pub(super) fn parse_value(
+        &self,
+        text: &[u8],
+        precision: Option<Precision>,
+    ) -> CommandResult<JsonValue> {
+        if precision.is_some() {
+            let numbers = text.iter().filter(|byte| **byte == b',').count();
+            self.meter.hold(numbers * BYTES_OF_ROUNDED)?;
+        }
+        let parsed = match self.is_valkey() {
+            true => JsonValue::parse_copy(text),
+            false => JsonValue::parse(text, precision),
+        };
+        let value = parsed.map_err(refusal)?;
+        uncertain(self.is_valkey() && value.is_altered(), ALTERED)?;
+        self.meter
+            .store(COPIES_OF_VALUE * value.memory_bytes().saturating_sub(text.len()))?;
+        Ok(value)
+    }
+}
+
+/// Refuses a write of another server, if `cause` may have given it another result there.
+#[inline]
+pub(super) fn uncertain(is_so: bool, cause: &str) -> CommandResult {
+    match is_so {
+        true => Err(CommandError::reply(format!(
+            "ERR the source's JSON module may have another result for {cause}"
+        ))),
+        false => Ok(()),
+    }
+}
