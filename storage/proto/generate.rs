@@ -32,6 +32,7 @@ fn main() -> anyhow::Result<()> {
         .boxed(".tinykv.command.Request.step")
         .boxed(".tinykv.command.RaftCmdResponse.elsewhere")
         .boxed(".tinykv.command.RaftCmdResponse.pause")
+        .boxed(".tinykv.store.StoreAddress.announced")
         .compile_fds(files)?;
     for name in PACKAGES {
         let generated = fs::read_to_string(out.path().join(format!("tinykv.{name}.rs")))?;

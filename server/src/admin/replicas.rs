@@ -125,6 +125,7 @@ pub(super) mod tests {
             host: format!("10.0.0.{id}"),
             port: 6378 + id as u16,
             tls_port: 0,
+            announced: None,
             bus_port: 16378 + id as u16,
             voter: true,
             observer: false,

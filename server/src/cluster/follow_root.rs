@@ -302,6 +302,7 @@ mod tests {
             host: String::new(),
             port: 0,
             tls_port: 0,
+            announced: None,
             bus_port: 0,
             voter: true,
             observer: false,

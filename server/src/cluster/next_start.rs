@@ -173,6 +173,7 @@ mod tests {
             port: 1,
             bus_port: 2,
             tls_port: 0,
+            announced: None,
         };
         let joined = Joined {
             store: storage::ids::StoreId(4),

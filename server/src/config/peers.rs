@@ -60,6 +60,7 @@ impl From<&PeerAddress> for StoreAddress {
             port: peer.port.into(),
             bus_port: peer.bus_port().unwrap_or_default().into(),
             tls_port: 0,
+            announced: None,
         }
     }
 }

@@ -516,6 +516,7 @@ impl Settings {
             port: self.announced_port().into(),
             tls_port: self.announced_tls_port().into(),
             bus_port: self.announced_bus_port()?.into(),
+            announced: None,
         })
     }
 

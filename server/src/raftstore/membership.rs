@@ -22,7 +22,7 @@ use storage::proto::command::{
     RaftMessage, Request,
 };
 use storage::proto::raft as proto;
-use storage::proto::store::{Peer as RegionPeer, Region, StoreAddress};
+use storage::proto::store::{Announced, Peer as RegionPeer, Region, StoreAddress};
 
 use super::apply::{Callback, bind_resp_term};
 use super::clock::Now;
@@ -60,6 +60,8 @@ pub struct Member {
     pub tls_port: u16,
     /// For Stores.
     pub bus_port: u16,
+    /// What clients are told besides, or instead of `host`.
+    pub announced: Option<Box<Announced>>,
     /// It votes.
     pub voter: bool,
     /// It has given up its vote, and stays a full member.
@@ -69,6 +71,14 @@ pub struct Member {
 }
 
 impl Member {
+    /// Where clients reach it.
+    pub fn client_host(&self) -> &str {
+        match &self.announced {
+            Some(announced) if !announced.host.is_empty() => &announced.host,
+            _ => &self.host,
+        }
+    }
+
     /// False for a new member that has not caught up yet.
     pub fn has_joined(&self) -> bool {
         self.voter || self.observer
@@ -104,6 +114,7 @@ impl Members {
                 port: port(address.port),
                 tls_port: port(address.tls_port),
                 bus_port: port(address.bus_port),
+                announced: address.announced,
                 voter: conf.voters.contains(&peer.id) || conf.voters_outgoing.contains(&peer.id),
                 observer: region.observers.contains(&peer.id) && conf.learners.contains(&peer.id),
             }

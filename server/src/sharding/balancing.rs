@@ -259,6 +259,8 @@ pub fn founded(
         port: member.port.into(),
         bus_port: member.bus_port.into(),
         tls_port: member.tls_port.into(),
+        // Clients are told what the Root has.
+        announced: None,
     };
     store::Region {
         end_slot: SLOT_COUNT.into(),

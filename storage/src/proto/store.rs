@@ -96,6 +96,16 @@ pub struct StoreAddress {
     pub bus_port: u32,
     #[prost(uint32, tag = "5")]
     pub tls_port: u32,
+    #[prost(message, optional, boxed, tag = "6")]
+    pub announced: ::core::option::Option<::prost::alloc::boxed::Box<Announced>>,
+}
+/// What only clients are told of a Store: a `host` in place of the one that Stores use, and a `hostname` besides. Either may be empty.
+#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct Announced {
+    #[prost(string, tag = "1")]
+    pub host: ::prost::alloc::string::String,
+    #[prost(string, tag = "2")]
+    pub hostname: ::prost::alloc::string::String,
 }
 /// In the kv engine. While `state` is Applying, `snapshot` names the received file whose installation must be finished.
 #[derive(Clone, PartialEq, ::prost::Message)]

@@ -42,6 +42,7 @@ impl World {
                 port: 6379,
                 bus_port: 16379,
                 tls_port: 0,
+                announced: None,
             }),
         };
         let request = Request {

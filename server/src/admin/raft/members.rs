@@ -101,6 +101,7 @@ fn new_member(id: i64, address: &[u8]) -> CommandResult<StoreAddress> {
         bus_port: bus_port.into(),
         // It tells that itself, when it is there.
         tls_port: 0,
+        announced: None,
     })
 }
 
@@ -148,6 +149,7 @@ async fn introduce_this_node(call: &AdminCall) -> CommandResult {
             port: settings.announced_port().into(),
             bus_port: settings.announced_bus_port()?.into(),
             tls_port: settings.announced_tls_port().into(),
+            announced: None,
         })
     });
     drop(settings);

@@ -194,6 +194,7 @@ fn voter(store: StoreId) -> Member {
         host: String::new(),
         port: 0,
         tls_port: 0,
+        announced: None,
         bus_port: 0,
         voter: true,
         observer: false,

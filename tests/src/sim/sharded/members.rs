@@ -103,6 +103,7 @@ impl Store {
                 port: 6379,
                 bus_port: 16379,
                 tls_port: 0,
+                announced: None,
             }),
             seat: 0,
         };
