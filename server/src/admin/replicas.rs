@@ -53,7 +53,9 @@ impl Replicas {
             let member = status.members.get(peer.store);
             Replica {
                 store: peer.store,
-                host: member.map(|member| member.host.clone()).unwrap_or_default(),
+                host: member
+                    .map(|member| member.client_host().to_owned())
+                    .unwrap_or_default(),
                 port: member.map_or(0, |member| member.port),
                 matched: peer.matched,
                 synced: peer.synced,

@@ -1,11 +1,14 @@
 //! Announces this Store's configured address when the cluster knows a different one, as after a restart at a new address. While there is no
 //! leader, the Store sends its address to every member.
+//!
+//! What only clients are told goes the same way, once all members can store it.
 
 use std::convert::Infallible;
 use std::sync::Arc;
 use std::time::Duration;
 
 use storage::ids::{FIRST_REGION, StoreId};
+use storage::level::ANNOUNCED_HOSTS;
 use storage::proto::command::{MemberAction, MemberStep, MembershipChange, RaftMessage, Request};
 use storage::proto::store::{Peer, StoreAddress};
 
@@ -61,11 +64,26 @@ fn introduce(shared: &Shared) {
 /// Where this Store is, if the cluster knows another address of it. An address that nobody needs yet is not told.
 fn unknown_address(shared: &Shared) -> Option<StoreAddress> {
     shared.store.transport()?;
-    let own = shared.store.config.load().advertised(shared.store.id)?;
-    let status = shared.regions.root().status();
+    let (settings, root) = (shared.store.config.load(), shared.regions.root());
+    let status = root.status();
     let known = status.members.get(shared.store.id)?;
+    // A Store that listens everywhere stays where it was found when it joined.
+    let mut own = settings
+        .advertised(shared.store.id)
+        .unwrap_or_else(|| StoreAddress {
+            store_id: shared.store.id.get(),
+            host: known.host.clone(),
+            port: settings.announced_port().into(),
+            tls_port: settings.announced_tls_port().into(),
+            bus_port: known.bus_port.into(),
+            announced: None,
+        });
+    own.announced = settings
+        .announced(&own.host)
+        .filter(|_| root.level() >= ANNOUNCED_HOSTS);
     let ports = [known.port, known.tls_port, known.bus_port].map(u32::from);
-    let same = known.host == own.host && ports == [own.port, own.tls_port, own.bus_port];
+    let same = (&known.host, &known.announced) == (&own.host, &own.announced)
+        && ports == [own.port, own.tls_port, own.bus_port];
     (!same && !known.host.is_empty()).then_some(own)
 }
 

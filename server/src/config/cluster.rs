@@ -1,7 +1,8 @@
 //! The directives of a cluster: its members, how clients see it, and elections.
 
+use super::announce::{self, EndpointType};
 use super::directives::Directive;
-use super::fields::{LONG_MAX, bool_of, int_of, secret_of, text_of};
+use super::fields::{LONG_MAX, bool_of, choice_of, int_of, secret_of, text_of};
 use super::kind::Kind;
 use super::peers;
 
@@ -60,22 +61,44 @@ pub(super) const ROWS: &[Directive] = &[
     Directive::new(
         "cluster-announce-ip",
         "\"\"",
-        text_of!(cluster_announce_ip, "an address or a host name"),
-        "The address or host name at which other nodes and clients reach this node. Set it if the first `bind` address is not that \
-         address. A node that is listed in `cluster-peers` does not need it.",
-    ),
+        Kind::Text { form: "an address or a host name", get: |s| s.cluster_announce_ip.clone(), set: announce::set_ip },
+        "The address or host name at which clients reach this node. Other nodes use it too, unless this node is listed in \
+         `cluster-peers`. Empty means the address in that list, or else the first `bind` address.",
+    )
+    .run_time(),
+    Directive::new(
+        "cluster-announce-hostname",
+        "\"\"",
+        Kind::Text { form: "a host name", get: |s| s.cluster_announce_hostname.clone(), set: announce::set_hostname },
+        "A name of this node for clients of Redis Cluster, such as the one in its certificate. `CLUSTER SLOTS`, `CLUSTER SHARDS` and \
+         `CLUSTER NODES` show it. Clients are sent to it only with `cluster-preferred-endpoint-type hostname`. Other nodes never use it.",
+    )
+    .run_time(),
+    Directive::new(
+        "cluster-preferred-endpoint-type",
+        "ip",
+        choice_of!(endpoint_type, EndpointType),
+        "Where this node sends clients of Redis Cluster, in `MOVED`, `CLUSTER SLOTS` and `CLUSTER SHARDS`.\n\
+         - `ip`: to a node's address, which `cluster-announce-ip` can change.\n\
+         - `hostname`: to its `cluster-announce-hostname`, or to its address if it has none.\n\
+         - `unknown-endpoint`: to the host that they have connected to, with the node's port.",
+    )
+    .run_time(),
     Directive::new(
         "cluster-announce-port",
         "0",
         int_of!(cluster_announce_port, 0, 65535),
-        "The port at which clients reach this node through a proxy or a container's port mapping. `0` means the value of `port`.",
-    ),
+        "The port at which clients reach this node through a proxy or a container's port mapping. `0` means the value of `port`. \
+         `cluster-peers` may have either port.",
+    )
+    .run_time(),
     Directive::new(
         "cluster-announce-tls-port",
         "0",
         int_of!(cluster_announce_tls_port, 0, 65535),
         "The port at which TLS clients reach this node through a proxy or a port mapping. `0` means the value of `tls-port`.",
-    ),
+    )
+    .run_time(),
     Directive::new(
         "cluster-announce-bus-port",
         "0",

@@ -27,6 +27,7 @@
 //! | [`redis_only`] | Redis's directives that may stay in a file although they mean nothing here |
 
 pub mod accepted;
+pub mod announce;
 pub mod backup;
 pub mod clients_limit;
 mod cluster;

@@ -186,12 +186,13 @@ pub(super) fn check(settings: &Settings) -> Result<(), String> {
             settings.node_id
         ));
     };
-    if own.port != settings.announced_port() {
+    // The nodes may reach each other without the port mapping that clients use.
+    if ![settings.client_port(), settings.announced_port()].contains(&own.port) {
         return Err(format!(
             "cluster-peers says that node {} listens at port {}, but port is {}: set port {} (or with port 0, tls-port)",
             own.store_id,
             own.port,
-            settings.announced_port(),
+            settings.client_port(),
             own.port
         ));
     }

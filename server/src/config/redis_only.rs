@@ -188,16 +188,6 @@ const SWITCHED_OFF: &[(&str, &str, &str)] = &[
         "connections to other nodes leave from the address that the system chooses; remove this line",
     ),
     (
-        "cluster-announce-hostname",
-        "",
-        "clients are told addresses; give a name that they can resolve with cluster-announce-ip",
-    ),
-    (
-        "cluster-preferred-endpoint-type",
-        "ip",
-        "clients are told addresses; give a name that they can resolve with cluster-announce-ip",
-    ),
-    (
         "cluster-replica-no-failover",
         "no",
         "use replica-priority 0 instead",

@@ -11,6 +11,7 @@ use storage::proto::store::StoreAddress;
 use storage::types::Limits;
 
 use super::accepted::Accepted;
+use super::announce::EndpointType;
 use super::backup::BackupSettings;
 use super::clients_limit::ClientsLimit;
 use super::directives;
@@ -146,6 +147,9 @@ pub struct Settings {
     pub cluster_secret_file: String,
     /// Empty: found from `bind`. See [`Settings::advertised`].
     pub cluster_announce_ip: String,
+    /// Empty: none.
+    pub cluster_announce_hostname: String,
+    pub endpoint_type: EndpointType,
     /// 0: as it listens. The same holds for the other two.
     pub cluster_announce_port: u16,
     pub cluster_announce_tls_port: u16,
@@ -418,6 +422,8 @@ impl Settings {
             cluster_secret: Secret::default(),
             cluster_secret_file: String::new(),
             cluster_announce_ip: String::new(),
+            cluster_announce_hostname: String::new(),
+            endpoint_type: EndpointType::Ip,
             cluster_announce_port: 0,
             cluster_announce_tls_port: 0,
             cluster_announce_bus_port: 0,
@@ -493,12 +499,13 @@ impl Settings {
         }
     }
 
-    /// Where others reach this Store: its row in `cluster-peers`; else `cluster-announce-ip` or the first address of `bind` that
+    /// Where other Stores reach this one: its row in `cluster-peers`; else `cluster-announce-ip` or the first address of `bind` that
     /// is one, with its ports. `None` when none of them tells.
     pub fn advertised(&self, store: StoreId) -> Option<StoreAddress> {
         if let Some(row) = self.own_address() {
             return Some(StoreAddress {
                 store_id: store.get(),
+                port: self.announced_port().into(),
                 tls_port: self.announced_tls_port().into(),
                 ..row.into()
             });

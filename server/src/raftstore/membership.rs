@@ -79,6 +79,11 @@ impl Member {
         }
     }
 
+    /// Its `cluster-announce-hostname`; empty: none.
+    pub fn hostname(&self) -> &str {
+        self.announced.as_ref().map_or("", |it| &it.hostname)
+    }
+
     /// False for a new member that has not caught up yet.
     pub fn has_joined(&self) -> bool {
         self.voter || self.observer

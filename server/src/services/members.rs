@@ -13,7 +13,9 @@ use sha2::{Digest, Sha256};
 use storage::ids::StoreId;
 
 use super::Shared;
-use crate::raftstore::Status;
+use crate::config::Settings;
+use crate::config::announce::EndpointType;
+use crate::raftstore::{self, Status};
 use crate::region::Region;
 use crate::route::Target;
 
@@ -30,6 +32,8 @@ pub struct Member {
     /// For clients, without brackets. Empty while it is not known: clients then take the address that they have
     /// connected to, as they do with Redis.
     pub host: String,
+    /// Its `cluster-announce-hostname`; empty: none.
+    pub hostname: String,
     /// For clients: without TLS where that is served, unless [`Topology::seen_by`] says otherwise.
     pub port: u16,
     /// For clients that use TLS; 0: nowhere.
@@ -72,6 +76,8 @@ pub struct Topology {
     pub leader: Option<StoreId>,
     /// The term in which it leads.
     pub term: u64,
+    /// Where this Store sends clients of Redis Cluster.
+    pub endpoint_type: EndpointType,
 }
 
 impl Topology {
@@ -85,30 +91,16 @@ impl Topology {
             .iter()
             .map(|member| {
                 let is_own = member.store == shared.store.id;
-                // A single Store has told nobody where it is.
-                let (port, bus_port) = match member.port {
-                    0 if is_own => (
-                        settings.announced_port(),
-                        settings.announced_bus_port().unwrap_or_default(),
-                    ),
-                    port => (port, member.bus_port),
-                };
-                let tls_port = if is_own {
-                    settings.announced_tls_port()
-                } else {
-                    member.tls_port
-                };
-                let host = match member.host.is_empty() && is_own {
-                    true => &settings.cluster_announce_ip,
-                    false => &member.host,
-                };
+                let own = is_own.then(|| as_configured(member, &settings));
+                let member = own.as_ref().unwrap_or(member);
                 Member {
                     store: member.store,
                     name: name(shared, "node", member.store.get()),
-                    host: host.clone(),
-                    port,
-                    tls_port,
-                    bus_port,
+                    host: member.client_host().to_owned(),
+                    hostname: member.hostname().to_owned(),
+                    port: member.port,
+                    tls_port: member.tls_port,
+                    bus_port: member.bus_port,
                     is_own,
                     is_lost: is_lost(shared, &status, member.store),
                     offset: offset(&status, member.store, is_own),
@@ -120,6 +112,7 @@ impl Topology {
             all,
             leader: status.leader,
             term: status.term.get(),
+            endpoint_type: settings.endpoint_type,
         }
     }
 
@@ -137,6 +130,11 @@ impl Topology {
             member.port = member.port_for(is_tls);
         }
         self
+    }
+
+    /// The host to which clients of Redis Cluster are sent; `None`: the one that they have connected to.
+    pub fn endpoint<'m>(&self, member: &'m Member) -> Option<&'m str> {
+        self.endpoint_type.choose(&member.host, &member.hostname)
     }
 
     /// The leader's row.
@@ -194,6 +192,20 @@ pub fn voters(region: &Target) -> Vec<StoreId> {
             voters.map(|member| member.store).collect()
         }
         Target::Remote(remote) => remote.placement().taken().collect(),
+    }
+}
+
+/// This Store's own row. The cluster learns of a change only later, and a single Store tells nobody where it is.
+fn as_configured(known: &raftstore::Member, settings: &Settings) -> raftstore::Member {
+    raftstore::Member {
+        port: settings.announced_port(),
+        tls_port: settings.announced_tls_port(),
+        bus_port: match known.bus_port {
+            0 => settings.announced_bus_port().unwrap_or_default(),
+            port => port,
+        },
+        announced: settings.announced(&known.host),
+        ..known.clone()
     }
 }
 
@@ -265,5 +277,10 @@ pub fn address(shared: &Shared, store: StoreId, is_tls: bool) -> Option<String> 
         tls_port if is_tls => tls_port,
         _ => member.port,
     };
-    (!member.host.is_empty()).then(|| format!("{}:{port}", member.host))
+    let endpoint_type = match shared.store.cluster_enabled {
+        true => shared.store.config.load().endpoint_type,
+        false => EndpointType::Ip,
+    };
+    let host = endpoint_type.choose(member.client_host(), member.hostname());
+    (!member.host.is_empty()).then(|| format!("{}:{port}", host.unwrap_or_default()))
 }

@@ -1,7 +1,8 @@
-//! Nodes start again at other addresses, one alone or all at once, and find each other.
+//! Nodes start again at other addresses, one alone or all at once, and find each other. Clients are told the announced ones.
 
 use std::path::Path;
 
+use resp::Frame;
 use tests::process::{Client, Cluster, Server, free_port, until};
 
 const SECRET: [&str; 2] = ["--cluster-secret", "secret of the tests"];
@@ -130,4 +131,113 @@ fn all_nodes_of_a_grown_cluster_move_at_once() {
     }
     start_again(&mut nodes);
     assert_whole(&nodes, "before");
+}
+
+/// All values of a reply, with spaces between them, and without the ids of nodes.
+fn flat(reply: &Frame) -> String {
+    match (reply.as_slice(), reply.as_integer()) {
+        (Some(parts), _) => {
+            let parts = parts
+                .iter()
+                .filter(|part| part.as_str().is_none_or(|text| text.len() != 40));
+            parts.map(flat).collect::<Vec<_>>().join(" ")
+        }
+        (_, Some(number)) => number.to_string(),
+        _ => reply.as_str().unwrap_or("nil").to_owned(),
+    }
+}
+
+fn comes_to_tell(node: &Server, line: &str, part: &str) {
+    until(&format!("{line} tells {part}"), || {
+        let reply = node.client().call(&line.split(' ').collect::<Vec<_>>());
+        flat(&reply.ok()?).contains(part).then_some(())
+    });
+}
+
+#[test]
+fn clients_are_told_what_is_announced_while_nodes_use_their_list() {
+    // Nothing can be reached there: a name with an empty label does not resolve.
+    let options = "--cluster-enabled yes --cluster-announce-ip outer..host --cluster-announce-port 7 --cluster-announce-hostname a..name";
+    let mut cluster = Cluster::start(&options.split(' ').collect::<Vec<_>>());
+    let [first, second, _] = &mut cluster.nodes[..] else {
+        panic!("three nodes");
+    };
+    comes_to_tell(
+        first,
+        "CONFIG SET leader-priority 99 cluster-announce-hostname first..name",
+        "OK",
+    );
+    for (kind, endpoint, in_slots) in [
+        ("ip", "outer..host", "outer..host 7 hostname first..name"),
+        ("hostname", "first..name", "first..name 7 ip outer..host"),
+        (
+            "unknown-endpoint",
+            "",
+            "nil 7 ip outer..host hostname first..name",
+        ),
+    ] {
+        for node in [&*first, &*second] {
+            comes_to_tell(
+                node,
+                &format!("CONFIG SET cluster-preferred-endpoint-type {kind}"),
+                "OK",
+            );
+            comes_to_tell(node, "CLUSTER SLOTS", &format!("0 16383 {in_slots}"));
+            let in_shards =
+                format!("port 7 ip outer..host endpoint {endpoint} hostname first..name");
+            comes_to_tell(node, "CLUSTER SHARDS", &in_shards);
+        }
+        comes_to_tell(second, "GET b", &format!("MOVED 3300 {endpoint}:7"));
+    }
+    comes_to_tell(second, "ROLE", "slave outer..host 7");
+    comes_to_tell(first, "INFO replication", "ip=outer..host,port=7,");
+    comes_to_tell(
+        first,
+        "CONFIG SET cluster-announce-hostname a,b",
+        "Hostnames may only",
+    );
+
+    second.kill();
+    start_again(std::slice::from_mut(second));
+    let (port, bus) = (first.port(), first.port() + 10_000);
+    comes_to_tell(
+        second,
+        "CLUSTER NODES",
+        &format!(" outer..host:7@{bus},first..name "),
+    );
+    let back = "CONFIG SET cluster-announce-ip  cluster-announce-hostname  cluster-announce-port 0";
+    comes_to_tell(first, back, "OK");
+    comes_to_tell(
+        second,
+        "CLUSTER NODES",
+        &format!(" 127.0.0.1:{port}@{bus} "),
+    );
+}
+
+#[test]
+fn nodes_that_are_in_no_list_announce_too() {
+    let dir = tempfile::tempdir().expect("a directory");
+    let options = [
+        SECRET[0],
+        SECRET[1],
+        "--cluster-enabled",
+        "yes",
+        "--cluster-announce-hostname",
+    ];
+    let first = Server::start(
+        &dir.path().join("1"),
+        &[&options[..], &["first..name"]].concat(),
+    );
+    comes_to_tell(&first, "CLUSTER NODES", ",first..name myself");
+    let through = format!("127.0.0.1:{}", first.port());
+    let more = [
+        "second..name",
+        "--cluster-announce-port",
+        "7",
+        "--join",
+        &through,
+    ];
+    let second = Server::start(&dir.path().join("2"), &[&options[..], &more].concat());
+    comes_to_tell(&first, "CLUSTER SLOTS", "127.0.0.1 7 hostname second..name");
+    comes_to_tell(&second, "CLUSTER NODES", ",first..name ");
 }

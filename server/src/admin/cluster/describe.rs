@@ -7,6 +7,7 @@ use resp::Writer;
 use storage::ids::SLOT_COUNT;
 
 use super::layout::Layout;
+use crate::config::announce::EndpointType;
 use crate::services::members::Member;
 
 /// The text of CLUSTER INFO.
@@ -81,8 +82,11 @@ fn range(slots: &RangeInclusive<u16>) -> String {
     }
 }
 
-/// What `cluster-peers` gives in place of an address.
+/// The announced name, or the one that stands in place of an address.
 fn hostname(member: &Member) -> Option<&str> {
+    if !member.hostname.is_empty() {
+        return Some(&member.hostname);
+    }
     let is_address = member.host.is_empty() || member.host.parse::<IpAddr>().is_ok();
     (!is_address).then_some(member.host.as_str())
 }
@@ -100,12 +104,31 @@ pub(super) fn slots(layout: &Layout, out: &mut Writer<'_>) {
         out.array(2 + nodes.len());
         ends(slots, out);
         for member in nodes {
-            out.array(4);
-            out.bulk(member.host.as_bytes());
-            out.integer(member.port.into());
-            out.bulk(member.name.as_bytes());
-            out.map(0);
+            slot_node(member, layout, out);
         }
+    }
+}
+
+fn slot_node(member: &Member, layout: &Layout, out: &mut Writer<'_>) {
+    out.array(4);
+    match layout.members.endpoint(member) {
+        Some(endpoint) => out.bulk(endpoint.as_bytes()),
+        None => out.null(),
+    }
+    out.integer(member.port.into());
+    out.bulk(member.name.as_bytes());
+    // The endpoints of the other types.
+    let preferred = layout.members.endpoint_type;
+    let has_ip = preferred != EndpointType::Ip;
+    let has_name = preferred != EndpointType::Hostname && !member.hostname.is_empty();
+    out.map(usize::from(has_ip) + usize::from(has_name));
+    if has_ip {
+        out.bulk(b"ip");
+        out.bulk(member.host.as_bytes());
+    }
+    if has_name {
+        out.bulk(b"hostname");
+        out.bulk(member.hostname.as_bytes());
     }
 }
 
@@ -154,7 +177,13 @@ fn shard_node(member: &Member, layout: &Layout, out: &mut Writer<'_>) {
     out.bulk(b"ip");
     out.bulk(member.host.as_bytes());
     out.bulk(b"endpoint");
-    out.bulk(member.host.as_bytes());
+    out.bulk(
+        layout
+            .members
+            .endpoint(member)
+            .unwrap_or_default()
+            .as_bytes(),
+    );
     if let Some(name) = hostname {
         out.bulk(b"hostname");
         out.bulk(name.as_bytes());
@@ -185,6 +214,7 @@ mod tests {
             store: StoreId(id),
             name: format!("{id:040x}"),
             host: host.to_owned(),
+            hostname: String::new(),
             port: 7000,
             tls_port: 0,
             bus_port: 17000,
@@ -196,6 +226,7 @@ mod tests {
             all: vec![member(1, "10.0.0.1"), member(2, "node-b"), member(3, "::3")],
             leader: Some(StoreId(1)),
             term: 5,
+            endpoint_type: EndpointType::Ip,
         }
     }
 

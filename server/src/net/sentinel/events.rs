@@ -166,6 +166,7 @@ mod tests {
             store: StoreId(id),
             name: format!("n{id}"),
             host: "h".to_owned(),
+            hostname: String::new(),
             port: id as u16,
             tls_port: 100 + id as u16,
             bus_port: 0,
@@ -176,6 +177,7 @@ mod tests {
         let members = Topology {
             all: ids.iter().map(member).collect(),
             leader: leader.map(StoreId),
+            endpoint_type: Default::default(),
             term: 1,
         };
         View::of(&members, before, 20).expect("a leader")
