@@ -201,6 +201,7 @@ mod tests {
             still_waits: true,
             times: Some(Default::default()),
             at_once: true,
+            is_postponed: true,
             notices_index: 11,
             pause: Some(Default::default()),
         };
