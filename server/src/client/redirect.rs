@@ -89,7 +89,7 @@ fn has_all_slots(shared: &Shared) -> bool {
 /// The Store that clients are sent to for a slot, if it is not this one.
 fn other_master(shared: &Shared, slot: Slot) -> Option<StoreId> {
     let regions = &shared.regions;
-    match regions.of(slot).as_ref().and_then(Target::leader) {
+    match regions.of(slot).and_then(|it| regions.master_of(&it)) {
         Some(leader) if leader == shared.store.id => None,
         // The Stores learn of a move one after the other, and would send the client back and forth.
         Some(leader) if !regions.is_moving(slot) => Some(leader),

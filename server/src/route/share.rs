@@ -92,6 +92,20 @@ impl Regions {
             .collect()
     }
 
+    /// The leader of a Region, unless it seems to have died. Clients that are sent there use up their retries before the election ends.
+    pub fn master_of(&self, region: &Target) -> Option<StoreId> {
+        region.leader().filter(|leader| {
+            self.store.reaches(*leader)
+                || !self.is_sharded()
+                || (self.reaches_root() && self.root.status().roster.contains(leader))
+        })
+    }
+
+    /// Whether this Store has a link to the Root's leader, or is that leader.
+    pub fn reaches_root(&self) -> bool {
+        self.root.leader().is_some_and(|it| self.store.reaches(it))
+    }
+
     /// Ready when a majority has confirmed the leader of a Region, or the Region has ended. It waits through an election.
     pub async fn confirm_leader(&self, id: RegionId) -> Result<(), Failure> {
         let confirm = |target| async move {

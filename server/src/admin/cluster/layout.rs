@@ -29,20 +29,24 @@ pub(super) enum Master {
 impl Master {
     async fn of(shared: &Shared, region: &Target, absent: &Absent) -> Self {
         let (store, is_stopped) = (&shared.store, absent.stop(region));
-        let is_reached = |leader: &StoreId| store.reaches(*leader);
         if !is_stopped {
             // Not confirmed in time, the answer is what this Store knows.
             let _ = timeout(PATIENCE, shared.regions.confirm_leader(region.id())).await;
-            if let Some(leader) = region.leader().filter(is_reached) {
+            if let Some(leader) = shared.regions.master_of(region) {
                 return Self::Leader(leader);
             }
         }
-        if shared.regions.root().leader().filter(is_reached).is_some() {
+        if shared.regions.reaches_root() {
             return Self::Substitute(store.id);
         }
         // This Store may be cut off. So it sends its clients to the side on which the Region has its majority.
         let mut others = voters(region);
-        others.retain(|it| *it != store.id && absent.has(*it) == is_stopped);
+        others.retain(|it| *it != store.id);
+        if is_stopped {
+            others.retain(|it| absent.has(*it));
+        } else if others.iter().any(|it| store.reaches(*it)) {
+            others.retain(|it| store.reaches(*it));
+        }
         let nth = (region.id().get() as usize).checked_rem(others.len());
         Self::Substitute(nth.map_or(store.id, |nth| others[nth]))
     }

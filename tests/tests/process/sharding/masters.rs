@@ -175,6 +175,29 @@ fn a_scan_of_all_masters_finds_every_key_whatever_changes() {
 }
 
 #[test]
+fn nobody_is_sent_to_a_dead_leader_during_a_slow_election() {
+    let mut cluster = three_masters(&[
+        "--election-timeout-ms",
+        "3000",
+        "--election-timeout-min-ms",
+        "2000",
+    ]);
+    let dead = master(&cluster, "b");
+    let (client, port) = (
+        &mut cluster.nodes[(dead + 1) % 3].client(),
+        cluster.nodes[dead].port(),
+    );
+    cluster.nodes[dead].kill();
+    until("the map lacks it", || {
+        (!call(client, "CLUSTER SLOTS").contains(&format!("127.0.0.1 {port} "))).then_some(())
+    });
+    assert_ne!(
+        call(client, "GET b"),
+        format!("MOVED 3300 127.0.0.1:{port}")
+    );
+}
+
+#[test]
 fn a_node_that_hears_nobody_sends_its_clients_to_the_others() {
     let cluster = three_masters(&[]);
     let (client, ports) = (&mut cluster.nodes[0].client(), cluster.ports());
