@@ -207,4 +207,17 @@ fn replicas_get_the_changes_and_not_the_command() {
     );
     effects_of("EXPIRE k 10000");
     assert!(effects_of("JSON.SET k $ 1").starts_with("SET k $ 1; PEXPIREAT k "));
+
+    // Each of these writes would send the whole document.
+    effects_of(&format!(
+        r#"JSON.SET k $ {{"~":0,"long":"{}"}}"#,
+        "x".repeat(1 << 20)
+    ));
+    client.text(&[
+        "EVAL",
+        "for i = 1, 70 do redis.call('JSON.SET', 'k', '$.~', i) end",
+        "0",
+    ]);
+    let rest = std::io::copy(stream, &mut std::io::sink()).expect("the stream ends");
+    assert!(rest < 1 << 20, "{rest}");
 }
