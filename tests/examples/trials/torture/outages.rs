@@ -34,8 +34,8 @@ pub(crate) struct Options {
     /// The number of outages.
     #[arg(long, default_value_t = 20)]
     count: usize,
-    /// The longest wait that passes. An election takes up to a second, and a split vote another one.
-    #[arg(long, default_value_t = 2_500)]
+    /// The longest wait that passes. An election takes up to a second, a split vote another one, and the lease on users a half.
+    #[arg(long, default_value_t = 3_000)]
     limit_ms: u64,
     /// Of the plan of outages.
     #[arg(long, default_value_t = 1)]
