@@ -219,7 +219,7 @@ impl Round<'_> {
         self.check_queue(&mut queue).await?;
         let (mut others, behind) = (Vec::new(), *next);
         let mut sent = self.send(&queue, watch, next, Some(&mut others)).await;
-        if let Sent::Failed(Failure::Refused(_)) = &sent
+        if let Sent::Failed(Failure::Refused(_)) | Sent::Refused(_) = &sent
             && !others.is_empty()
         {
             // Nothing was executed, perhaps for the sake of one of them.
