@@ -162,8 +162,9 @@ pub const FUTURE_PAYLOADS: Level = Level(15);
 /// From here on the address of a Store may have another host, and a host name, for clients.
 pub const ANNOUNCED_HOSTS: Level = Level(15);
 
-/// From here on no member trusts its users for more than half a second. It changes nothing of what is executed.
-pub const SHORT_USERS_LEASE: Level = Level(15);
+/// From here on no member trusts its users for more than half a second, and each notices a silence of a second on its links. So
+/// the others wait less for one that is frozen. It changes nothing of what is executed.
+pub const SHORT_WAITS: Level = Level(15);
 
 impl fmt::Display for Level {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {

@@ -20,6 +20,7 @@ use std::time::{Duration, Instant};
 use parking_lot::Mutex;
 use smallvec::SmallVec;
 use storage::ids::StoreId;
+use storage::level::{Level, SHORT_WAITS};
 
 use super::hearing::{Hearing, RETURN_LIMIT, Verdict};
 use super::wire;
@@ -33,6 +34,9 @@ const RETRY_INTERVAL: Duration = Duration::from_millis(100);
 
 /// Between two looks of a publisher that waits.
 const LOOK_INTERVAL: Duration = Duration::from_millis(2);
+
+/// A Store whose version lacks [`SHORT_WAITS`] notices a silence only when its link times out.
+const LINK_TIMEOUT: Duration = Duration::from_millis(3_500);
 
 // A Store that publishers give up must have noticed the silence itself.
 const _: () = assert!(SILENCE_LIMIT.as_millis() > RETURN_LIMIT.as_millis());
@@ -66,17 +70,21 @@ impl Contact {
     }
 
     /// Ready when the Stores that have missed messages know it, are gone, or have had the time to notice.
-    pub(super) async fn until_all_are_aware(&self) {
-        while self.is_any_unaware() {
+    pub(super) async fn until_all_are_aware(&self, level: Level) {
+        let limit = match level >= SHORT_WAITS {
+            true => SILENCE_LIMIT,
+            false => LINK_TIMEOUT,
+        };
+        while self.is_any_unaware(limit) {
             tokio::time::sleep(LOOK_INTERVAL).await;
         }
     }
 
-    fn is_any_unaware(&self) -> bool {
+    fn is_any_unaware(&self, limit: Duration) -> bool {
         let mut unaware = self.unaware.lock();
         unaware.retain(|store, since| {
             let is_gone = self.hearing.lock().get(store).is_some_and(Hearing::is_gone);
-            !is_gone && since.elapsed() < SILENCE_LIMIT && self.behind.lock().contains_key(store)
+            !is_gone && since.elapsed() < limit && self.behind.lock().contains_key(store)
         });
         !unaware.is_empty()
     }

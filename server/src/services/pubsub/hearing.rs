@@ -45,10 +45,14 @@ impl Hearing {
         match sign {
             Sign::Met(process) => {
                 let is_same = process.is_some() && process == self.process;
+                // The end of the former process has not come through, so its last messages may not have either.
+                let was_cut_off = self.is_linked && process != self.process;
                 (self.is_linked, self.process, self.refused_at) = (true, process, None);
                 let verdict = self.end_silence(now);
                 if is_same {
                     Verdict::NothingMissed
+                } else if was_cut_off {
+                    Verdict::MayHaveMissed
                 } else {
                     verdict
                 }
@@ -129,6 +133,13 @@ mod tests {
         for sign in [new_process(), Sign::Met(None), Sign::Refused, Sign::Removed] {
             assert!(ends_with(sign), "{sign:?}");
         }
+    }
+
+    #[test]
+    fn a_store_may_restart_behind_a_cut_that_its_link_survives() {
+        let first = new_process();
+        assert!(disconnects(&[(0, first), (5000, new_process())]));
+        assert!(!disconnects(&[(0, first), (5000, first)]));
     }
 
     #[test]

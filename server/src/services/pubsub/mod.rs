@@ -119,7 +119,8 @@ async fn send(
     for store in add(reached, answers) {
         contact::missed(shared, store, sent);
     }
-    shared.pubsub.contact.until_all_are_aware().await;
+    let level = shared.regions.root().level();
+    shared.pubsub.contact.until_all_are_aware(level).await;
 }
 
 /// How many clients of all Stores a message would reach.

@@ -22,7 +22,7 @@ use futures_util::StreamExt;
 use futures_util::stream::FuturesUnordered;
 use storage::dataset::StoredUsers;
 use storage::ids::{FIRST_REGION, RegionId, StoreId};
-use storage::level::{SHORT_USERS_LEASE, USERS};
+use storage::level::{SHORT_WAITS, USERS};
 use storage::proto::command::{RaftCmdResponse, Request, UsersAction, UsersMessage};
 use tokio::time::{Instant, sleep, sleep_until, timeout};
 
@@ -40,7 +40,7 @@ use commands::error::{CommandError, CommandResult};
 
 /// How long a Store trusts the leader's answer.
 const LEASE_NS: u64 = 500_000_000;
-/// The same on a Store whose version lacks [`SHORT_USERS_LEASE`].
+/// The same on a Store whose version lacks [`SHORT_WAITS`].
 const LONG_LEASE_NS: u64 = 1_000_000_000;
 /// After the leader has not answered, commands that need none do not ask it for this long.
 const GIVEN_UP_NS: u64 = 1_000_000_000;
@@ -282,7 +282,7 @@ pub async fn change<T>(
 /// Sends news that the leader has committed to all other Stores. When this returns, each has answered or has lost its lease.
 pub(super) async fn announce(shared: &Shared, news: &Request) {
     if let Some(transport) = shared.store.transport() {
-        let lease_ns = match shared.regions.root().level() >= SHORT_USERS_LEASE {
+        let lease_ns = match shared.regions.root().level() >= SHORT_WAITS {
             true => LEASE_NS,
             false => LONG_LEASE_NS,
         };
