@@ -71,8 +71,8 @@ impl Call<'_> {
             return Ok(());
         }
         self.apply(txn, around, out)?;
-        // Only a script knows whether its reply is alike on all replicas.
-        if writes && !self.runs_script() {
+        // Only a script knows whether its reply is alike on all replicas. In the copy of a primary, PFCOUNT runs as a read.
+        if writes && !self.runs_script() && txn.dataset().primary().is_none() {
             txn.count_reply(out.since(start).len());
         }
         Ok(())

@@ -44,6 +44,7 @@ impl Replica {
         let entry = RaftCmdRequest {
             header: Some(RequestHeader {
                 limits: Some(self.limits.into()),
+                command_max_bytes: self.limits.command_max_bytes as u64,
                 ..RequestHeader::default()
             }),
             raise_level: self.level.0,
@@ -346,5 +347,16 @@ fn what_redis_8_has_added_to_scripts_waits_for_its_level() {
             [before, after],
             "{script}"
         );
+    }
+}
+
+#[test]
+fn the_limit_of_memory_waits_for_its_level() {
+    let bounded = storage::level::BOUNDED_COMMANDS;
+    for (level, keys) in [(Level(bounded.0 - 1), "5"), (bounded, "2")] {
+        let mut replica = Replica::at(level);
+        replica.limits.command_max_bytes = 2 << 20;
+        replica.eval("for i = 1, 5 do redis.call('setrange', i, 1000000, 'x') end");
+        assert_eq!(replica.apply(&["DBSIZE"]), keys);
     }
 }

@@ -26,10 +26,10 @@ const STRINGS: &[Case] = &[
         Refused("GETDEL s; GETEX s; GETSET s v; SET s v GET; BITOP NOT d s"),
         Refused("PFADD s a; PFCOUNT s; PFMERGE d s; PFDEBUG ENCODING s"),
         Refused("EVAL redis.call('del','x')~return~redis.call('get','s') 0"),
-        Refused("BITFIELD s <40000|SET u8 %32767 1 >"),
+        Refused("BITFIELD s <10000|SET u8 1%99999 1 SET u8 2%99999 1 >"),
         Fails("LCS s s", "Insufficient memory"),
         Fails("INCR s", "not an integer"),
-        Works("BITFIELD s <15000|SET u8 %32767 1 >"),
+        Works("BITFIELD s <7500|SET u8 1%99999 1 SET u8 2%99999 1 >"),
     ],
     &[
         Works("SETRANGE s 33000000 x; BITOP NOT d s"),

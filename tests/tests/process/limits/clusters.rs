@@ -1,6 +1,6 @@
 //! The limits where several nodes take part.
 
-use tests::process::{Cluster, Server, wait_for_equal_digests};
+use tests::process::{Cluster, Server, until, wait_for_equal_digests};
 
 use super::Step::{Fails, Works};
 use super::{MEMORY, OPTIONS, capped, send, until_limited};
@@ -91,4 +91,30 @@ fn a_node_that_catches_up_makes_checkpoints_between_small_entries() {
     cluster.nodes[late].start_again();
     cluster.nodes[late].wait_until_it_answers();
     capped(&cluster.nodes, || cluster.wait_until_all_have_everything());
+}
+
+#[test]
+fn a_write_of_a_primary_beyond_the_limit_stops_the_link() {
+    let dirs = [(); 2].map(|()| tempfile::tempdir().expect("a directory"));
+    let primary = Server::start(dirs[0].path(), &[]);
+    let copy = Server::start(dirs[1].path(), &["--command-max-memory", "2mb"]);
+    let (mut there, mut here, port) = (primary.client(), copy.client(), primary.port().to_string());
+    let follow = ["REPLICAOF", "127.0.0.1", &port];
+    let is_told = |text| {
+        copy.client()
+            .text(&["INFO", "replication"])
+            .contains(text)
+            .then_some(())
+    };
+    until_limited(&mut here);
+    assert_eq!(here.text(&follow), "OK");
+    until("the link", || is_told("master_link_status:up"));
+    Works("<5|SETRANGE k% 1000000 x;> BF.INSERT b CAPACITY 3000000 ITEMS <100|% >").run(&mut there);
+    until("the refusal", || is_told(MEMORY));
+    assert_eq!(here.text(&["DBSIZE"]), "5");
+    Works("CONFIG SET command-max-memory 0").run(&mut here);
+    assert_eq!(here.text(&follow), "OK");
+    until("the new copy", || {
+        (here.text(&["BF.CARD", "b"]) == "100").then_some(())
+    });
 }
