@@ -1,6 +1,6 @@
 //! Changes a document, and notes the [effects](crate::effects) for replicas of Redis.
 //!
-//! The modules of Redis and Valkey disagree on filters, negative indexes, arithmetic and more. So a replica never gets the client's command.
+//! The modules of Redis and Valkey disagree on filters, negative indexes, arithmetic and more. So no replica gets the client's command.
 //! It gets one simple command for each change, whose path names one place. If there are too many, or a name has no common spelling, it
 //! gets the nearest value that holds all changes.
 

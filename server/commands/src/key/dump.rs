@@ -86,17 +86,27 @@ enum Restored {
 /// Reserves the memory for the value of a payload, and decodes it.
 fn decode(txn: &mut Txn<'_>, payload: &[u8]) -> CommandResult<rdb::Value> {
     let budget = Budget::of_txn(txn);
-    if budget.is_limited() {
-        let size = rdb::size(payload, budget.bytes());
-        let group = match size.kind {
-            Some(Kind::Set) => Group::Set,
-            Some(Kind::ZSet) => Group::SortedSet,
-            Some(Kind::Hash) => Group::Hash,
-            _ => Group::List,
-        };
-        budget::reserve(txn, budget::to_build(group, size.strings, size.bytes))?;
+    let restore = |level| {
+        rdb::restore(payload, level).map_err(|error| CommandError::reply(error.to_string()))
+    };
+    if !budget.is_limited() {
+        return restore(txn.level());
     }
-    rdb::restore(payload, txn.level()).map_err(|error| CommandError::reply(error.to_string()))
+    let size = rdb::size(payload, budget.bytes());
+    let group = match size.kind {
+        Some(Kind::Set) => Group::Set,
+        Some(Kind::ZSet) => Group::SortedSet,
+        Some(Kind::Hash) => Group::Hash,
+        _ => Group::List,
+    };
+    budget::reserve(txn, budget::to_build(group, size.strings, size.bytes))?;
+    let value = restore(txn.level())?;
+    // A document can take many times its text.
+    if let rdb::Value::Json(root) = &value {
+        let more = root.memory_bytes().saturating_sub(size.bytes);
+        budget::reserve(txn, budget::to_build(Group::Json, 0, more))?;
+    }
+    Ok(value)
 }
 
 /// RESTORE key ttl serialized-value [REPLACE] [ABSTTL] [IDLETIME seconds] [FREQ frequency]

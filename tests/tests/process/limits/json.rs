@@ -32,7 +32,7 @@ pub(super) const CASES: &[Case] = &[
     ],
     // Values and paths that grow when they are parsed.
     &[
-        Refused("JSON.SET k $ [<4000000|1,>1] FPHA FP64"),
+        Refused("JSON.SET k $ [<4000000|1,>1] FPHA FP64; RESTORE k 0 @json:3"),
         Refused(r#"JSON.SET k $ [<1200|<126|[>"<2100|x>"<126|]>,>1]"#),
         Fails(
             "JSON.SET k $ []; JSON.DEL k $[?(<300000|@||>@)]",
