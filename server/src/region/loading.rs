@@ -11,6 +11,7 @@ use tokio::sync::Mutex;
 use super::{OnDisk, Region};
 use crate::machine::clearing::Clearing;
 use crate::machine::{Call, Machine, batch};
+use crate::raftstore;
 use crate::store::unreadable;
 
 /// A collection may be gone or changed too much when it was read; after so many tries the command loads it itself, under the lock.
@@ -24,6 +25,10 @@ const MAX_PER_SEGMENT: usize = 64;
 
 /// Keys on disk that a connection reads on its own thread. Changing the thread costs about as much as one read.
 const KEYS_READ_HERE: usize = 4;
+
+/// Why [`settle`] refuses a request.
+pub const TOO_LARGE_TO_LOAD: &str = "the command needs all of a collection that is larger than maxmemory and twice command-max-memory. \
+    Change fewer elements at a time, or raise one of the limits";
 
 /// Lets one collection be loaded at a time: those who need the same one find it in memory then.
 #[derive(Default)]
@@ -89,27 +94,55 @@ impl Loads {
 }
 
 /// Loads what the commands of a request need all of, before they go into the log: the leader would execute them, and load it,
-/// under the exclusive lock.
-pub(super) async fn settle(region: &Region, request: &Request) {
+/// under the exclusive lock. Refuses the request if memory cannot hold one of them.
+pub(super) async fn settle(region: &Region, request: &Request) -> raftstore::Result<()> {
     if !region.may_be_cold() || !may_load(region, request).await {
-        return;
+        return Ok(());
     }
     let needed = |dataset: &Dataset| needed_by(dataset, request).unwrap_or_else(unreadable);
     for _ in 0..MAX_PER_SEGMENT {
         if needed(&region.memory()).is_none() {
-            return;
+            return Ok(());
         }
         let _turn = region.load_turn.0.lock().await;
         // Somebody else may have loaded it meanwhile.
         let Some(key) = needed(&region.memory()) else {
-            return;
+            return Ok(());
         };
         let (machine, db) = (region.machine.clone(), DbIndex(request.db as u8));
+        if request.primary.is_none() {
+            let (machine, key) = (machine.clone(), key.clone());
+            let measured = tokio::task::spawn_blocking(move || is_too_large(&machine, db, &key));
+            // The load meets the same error.
+            if matches!(measured.await, Ok(Ok(true))) {
+                return Err(raftstore::Error::Refused {
+                    reason: TOO_LARGE_TO_LOAD.to_owned(),
+                });
+            }
+        }
         let read = tokio::task::spawn_blocking(move || load(&machine, db, &key));
         if settled(read.await).gave_up {
-            return;
+            return Ok(());
         }
     }
+    Ok(())
+}
+
+/// Whether a store has no room for a collection on disk. Its record does not tell the size, and no write is refused for a guess.
+fn is_too_large(machine: &Machine, db: DbIndex, key: &[u8]) -> storage::Result<bool> {
+    let most_bytes = {
+        let dataset = machine.dataset().read();
+        match dataset.process_limit_bytes() {
+            0 => return Ok(false),
+            limit => limit.max((dataset.command_max_bytes() as u64).saturating_mul(2)),
+        }
+    };
+    let Some(load) = machine.change().begin_load(db, key)? else {
+        return Ok(false);
+    };
+    // Later changes do not matter.
+    machine.change().end_load(load.id());
+    load.exceeds(most_bytes)
 }
 
 /// False if nothing is to be loaded for a request. Reads many keys on another thread and without the lock, so that other clients go on.

@@ -143,7 +143,7 @@ impl Region {
             return Err(Error::Elsewhere);
         }
         segment::check_length(request).await?;
-        loading::settle(self, request).await;
+        loading::settle(self, request).await?;
         if script_in_multi::applies_to(self, facts, request)
             && let Some(replies) = script_in_multi::try_first(self, request).await?
         {

@@ -98,6 +98,22 @@ impl Load {
         self.subject.id
     }
 
+    /// Whether its elements have more than `bytes`. Reads up to that many, and keeps none.
+    pub fn exceeds(&self, bytes: u64) -> Result<bool> {
+        let Source::Records(collection) = &self.source else {
+            return Ok(false);
+        };
+        let mut read = 0;
+        for element in collection.reader().elements_from(0) {
+            let (key, value) = element?;
+            read += (key.len() + value.len()) as u64;
+            if read > bytes {
+                return Ok(true);
+            }
+        }
+        Ok(false)
+    }
+
     /// Reads it. A million elements take about a second. `progress` is told how many bytes of elements were read so far, after every 256 KB.
     pub fn read(self, mut progress: impl FnMut(u64)) -> Result<Loaded> {
         let Self { subject, source } = self;
