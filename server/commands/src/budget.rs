@@ -117,6 +117,29 @@ pub fn reserve_in(txn: &mut Txn<'_>, key: &[u8], bytes: usize, most_bytes: usize
     }
 }
 
+/// Reserves the memory for a small change of a flat value of `bytes`. All of it stays in memory until a checkpoint has written it.
+#[inline]
+pub(crate) fn reserve_rewrite(txn: &mut Txn<'_>, key: &[u8], bytes: usize) -> CommandResult {
+    let counted = match bytes {
+        // Counting would take about as much.
+        ..256 => return Ok(()),
+        // The write set has a copy.
+        256..=4096 => bytes,
+        // It may be in memory anyway. So the default limit allows for three quarters of `maxmemory`.
+        _ => bytes.min(txn.limits().string_max_flat_bytes) / 3 * 2,
+    };
+    reserve_in(txn, key, counted, counted)
+}
+
+/// The same for the value at `key`, if it is flat.
+pub(crate) fn reserve_rewrite_of(txn: &mut Txn<'_>, key: &[u8]) -> CommandResult {
+    let view = txn.view();
+    let bytes = view.head(key)?.map_or(0, |it| it.flat_bytes());
+    view.forget_lookups();
+    drop(view);
+    reserve_rewrite(txn, key, bytes)
+}
+
 /// Refuses a read that copies `bytes` of a string or filter. Gaps take no memory until they are copied. Outside the log only they count, so
 /// a client can read whatever it has stored.
 pub(crate) fn check_copy(view: &View<'_>, object: &Object<'_>, bytes: usize) -> CommandResult {

@@ -14,6 +14,7 @@ use storage::proto::command::Request;
 
 use super::{ApplyContext, Call, Execution, Machine};
 use commands::budget::Budget;
+use commands::spec::{DataHandler, Flags};
 
 /// See the module's page. Another figure needs a new level.
 pub const FULL_BYTES: usize = 16 << 20;
@@ -47,7 +48,12 @@ impl Call<'_> {
         around: &ApplyContext<'_>,
         out: &mut Writer<'_>,
     ) -> storage::Result<()> {
-        let (budget, writes) = (Budget::of_txn(txn), self.writes());
+        txn.make_room();
+        // In the copy of a primary, PFCOUNT runs as a read.
+        let is_made_read = matches!(self.command.handler, DataHandler::Either { .. })
+            && !self.command.spec.flags.has(Flags::WRITE)
+            && txn.dataset().primary().is_some();
+        let (budget, writes) = (Budget::of_txn(txn), self.writes() && !is_made_read);
         let checked = match (writes, &request.transaction) {
             (true, _) => budget.check_transaction(txn.replied_bytes()),
             (false, Some(_)) => budget.check_transaction(held_bytes),
@@ -71,8 +77,8 @@ impl Call<'_> {
             return Ok(());
         }
         self.apply(txn, around, out)?;
-        // Only a script knows whether its reply is alike on all replicas. In the copy of a primary, PFCOUNT runs as a read.
-        if writes && !self.runs_script() && txn.dataset().primary().is_none() {
+        // Only a script knows whether its reply is alike on all replicas.
+        if writes && !self.runs_script() {
             txn.count_reply(out.since(start).len());
         }
         Ok(())

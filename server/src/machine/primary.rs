@@ -289,6 +289,7 @@ impl Execution<'_, '_> {
                     }
                     reply.clear();
                     self.txn.begin_step();
+                    self.txn.make_room();
                     self.txn.select(db);
                     let mut out = Writer::new(&mut reply, Protocol::Resp2);
                     call.apply(&mut self.txn, &around, &mut out)?;

@@ -31,6 +31,7 @@ impl Meter {
         around: &ApplyContext<'_>,
         out: &mut Writer<'_>,
     ) -> storage::Result<u64> {
+        txn.make_room();
         if txn.level() < SCRIPT_WORK {
             return call.apply(txn, around, out).map(|()| 0);
         }

@@ -535,7 +535,7 @@ impl Dataset {
 
     /// Drops the objects of a slot that `goes` and that are on disk as they are. Of a large collection the newest records may
     /// also wait to be written, where reads find them: one that changes all the time could not be dropped otherwise.
-    fn drop_from(
+    pub(super) fn drop_from(
         &mut self,
         db: PhysicalDb,
         slot: u16,

@@ -4,6 +4,7 @@ mod arrival;
 mod collections;
 mod fields;
 mod keyspace;
+mod loaded;
 mod parts;
 mod pause;
 mod primary;
@@ -107,6 +108,9 @@ pub struct Txn<'a> {
     quiet: bool,
     limits: Limits,
     reserved: reserved::Reserved,
+    loaded: loaded::LoadedKeys,
+    /// The memory of the collections that this entry has copied.
+    copied_bytes: u64,
     incarnations: Incarnations,
     /// Expired fields that this entry may still remove because it was asked to.
     removable_fields: usize,
@@ -151,6 +155,8 @@ impl<'a> Txn<'a> {
             quiet: false,
             limits: Limits::default(),
             reserved: reserved::Reserved::default(),
+            loaded: loaded::LoadedKeys::default(),
+            copied_bytes: 0,
             incarnations: Incarnations { index, begun: 0 },
             removable_fields: fields::REMOVED_FIELDS,
             recent: recent::PositionCache::default(),
@@ -470,7 +476,7 @@ impl<'a> Txn<'a> {
                 if !stored.encoding.is_flat()
                     && !is_expired(stored.expire_at_ms, self.expiry_ms) =>
             {
-                self.dataset.admit(db, at, key, &stored)
+                self.admit(db, at, key, &stored)
             }
             _ => Ok(()),
         }
@@ -544,7 +550,7 @@ impl<'a> Txn<'a> {
             self.erase_expired_hash(at, key, &stored)?;
             return Ok(false);
         }
-        self.dataset.admit(db, at, key, &stored)?;
+        self.admit(db, at, key, &stored)?;
         Ok(true)
     }
 

@@ -3,6 +3,7 @@
 use resp::Writer;
 
 use crate::args::Args;
+use crate::budget;
 use crate::context::{ReadContext, WriteContext};
 use crate::error::{CommandError, CommandResult};
 use crate::number::parse_i64;
@@ -92,17 +93,18 @@ fn expire_by(
     let old = ctx
         .txn
         .lookup(key)?
-        .map(|object| object.expire_at_ms().map(|old| old as i64));
-    let Some(old) = old else {
+        .map(|object| (object.expire_at_ms(), object.flat_bytes()));
+    let Some((old, flat_bytes)) = old else {
         out.integer(0);
         return Ok(());
     };
-    if !conditions.allow(old, at) {
+    if !conditions.allow(old.map(|old| old as i64), at) {
         out.integer(0);
         return Ok(());
     }
     match u64::try_from(at) {
         Ok(at) if at > ctx.txn.expiry_ms() => {
+            budget::reserve_rewrite(ctx.txn, key, flat_bytes)?;
             ctx.txn.set_expiry(key, Some(at))?;
             ctx.txn.notify("expire", key);
         }
@@ -200,6 +202,7 @@ pub(super) fn persist(
         .lookup(key)?
         .is_some_and(|object| object.expire_at_ms().is_some());
     if expires {
+        budget::reserve_rewrite_of(ctx.txn, key)?;
         ctx.txn.set_expiry(key, None)?;
         ctx.txn.notify("persist", key);
     }

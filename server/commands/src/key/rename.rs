@@ -49,6 +49,7 @@ pub(super) fn renamenx(
 }
 
 fn give(ctx: &mut WriteContext<'_, '_>, from: &[u8], to: &[u8]) -> CommandResult {
+    budget::reserve_rewrite_of(ctx.txn, from)?;
     ctx.txn.rename(from, to)?;
     ctx.txn.notify("rename_from", from);
     ctx.txn.notify("rename_to", to);
@@ -145,6 +146,7 @@ pub(super) fn move_key(
     if to_db == ctx.txn.db() {
         return Err(CommandError::SAME_OBJECT);
     }
+    budget::reserve_rewrite_of(ctx.txn, key)?;
     let moved = ctx.txn.move_to(key, to_db)?;
     if moved {
         ctx.txn.notify("move_from", key);

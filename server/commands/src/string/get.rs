@@ -156,6 +156,7 @@ pub(super) fn getex(
         Change::Persist => {
             let object = ctx.txn.peek(key)?;
             if object.is_some_and(|object| object.expire_at_ms().is_some()) {
+                budget::reserve_rewrite_of(ctx.txn, key)?;
                 ctx.txn.set_expiry(key, None)?;
                 ctx.txn.notify("persist", key);
             }
@@ -166,6 +167,7 @@ pub(super) fn getex(
             if at_ms <= ctx.txn.expiry_ms() {
                 delete(ctx, key)?;
             } else {
+                budget::reserve_rewrite_of(ctx.txn, key)?;
                 ctx.txn.set_expiry(key, Some(at_ms))?;
                 ctx.txn.notify("expire", key);
             }

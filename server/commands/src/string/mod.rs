@@ -175,6 +175,7 @@ pub(super) fn reserve_edit(
     const TABLE_PARTS: usize = 512;
     let (longest, growth) = (len.max(end), end.saturating_sub(len));
     if longest <= ctx.txn.limits().string_max_flat_bytes {
+        budget::reserve_rewrite(ctx.txn, key, len)?;
         return budget::reserve(ctx.txn, growth);
     }
     budget::reserve_in(

@@ -77,6 +77,9 @@ pub(super) fn append(
     if len > MAX_STRING_BYTES {
         return Err(CommandError::STRING_TOO_LONG);
     }
+    if len <= ctx.txn.limits().string_max_flat_bytes {
+        budget::reserve_rewrite(ctx.txn, key, len - value.len())?;
+    }
     ctx.txn
         .edit_string(key, |string, edit| string.append(value, edit))?;
     ctx.txn.notify("append", key);

@@ -101,7 +101,7 @@ impl Txn<'_> {
         }
         if stored.encoding.is_flat() {
             // It is read once: the command finds it in memory.
-            self.dataset.admit(db, at, key, &stored)?;
+            self.admit(db, at, key, &stored)?;
             return Ok(None);
         }
         if is_expired(next, self.expiry_ms) {

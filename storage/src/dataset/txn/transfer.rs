@@ -19,6 +19,9 @@ use crate::ids::DbIndex;
 use crate::types::{Edit, Encoding, Kind, Layout};
 use crate::{Result, level};
 
+/// An entry copies collections in memory until they take `maxmemory` divided by this. It leaves further ones to the checkpoint.
+const COPIED_PARTS: u64 = 8;
+
 /// Where the value of a key that exists is.
 enum Residence {
     Memory,
@@ -159,7 +162,7 @@ impl Txn<'_> {
         {
             return Ok(Some(Residence::Disk(outline)));
         }
-        self.dataset.admit(db, at, key, &stored)?;
+        self.admit(db, at, key, &stored)?;
         Ok(Some(Residence::Memory))
     }
 
@@ -236,6 +239,20 @@ impl Txn<'_> {
         if object.len() as u64 > LOADED_MAX_ELEMENTS && self.is_written_later(object, place) {
             // Even a copy in memory takes too long.
             return self.copy_outline(Outline::of_object(object, place, expire_at_ms), to);
+        }
+        if object.kind().layout() != Layout::Pieces {
+            let bytes = object.memory_bytes();
+            self.copied_bytes += bytes as u64;
+            let limit = self.dataset.process_limit_bytes();
+            if limit > 0
+                && self.copied_bytes > limit / COPIED_PARTS
+                && self.dataset.may_be_source(place)
+            {
+                let outline = Outline::of_object(object, place, expire_at_ms);
+                let source = self.dataset.share_elements(place);
+                let place = self.write_later(source, bytes, to);
+                return self.create_cold(to, &Outline { place, ..outline });
+            }
         }
         let object = object.duplicate();
         let place = self.write_elements(&object, place, to);
