@@ -56,6 +56,8 @@ fn all_replicas_follow_the_limit_of_the_entry() {
     let mut cluster = Cluster::start(&[
         "--command-max-memory",
         "8mb",
+        "--election-hold-ms",
+        "30000",
         "--enable-debug-command",
         "yes",
     ]);

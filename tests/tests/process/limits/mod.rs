@@ -5,6 +5,7 @@
 
 mod cases;
 pub(super) mod clusters;
+mod cold;
 mod json;
 mod others;
 mod payloads;
@@ -196,6 +197,32 @@ fn until_limited(client: &mut Client) {
             .all(Option::is_none)
             .then_some(())
     });
+}
+
+#[test]
+fn an_oversized_transaction_leaves_its_neighbours_their_replies() {
+    let dir = tempfile::tempdir().expect("a directory");
+    let node = Server::start(dir.path(), &["--command-max-memory", "1mb"]);
+    let mut client = node.client();
+    until_limited(&mut client);
+    for turn in 1..=20 {
+        // A long request makes the connection's buffer grow. In some turns all the rest then arrives in one round.
+        let text = &format!(
+            "EXISTS <{turn}0|<10000|k> >; MULTI; INCR n; EXEC; MULTI; <2|SET n <135000|x>;> EXEC; GET n"
+        );
+        let replies =
+            Vec::from_iter((0..send(&mut client, text)).map(|_| client.reply().expect("a reply")));
+        let small = replies[3].as_slice().and_then(|it| it[0].as_integer());
+        assert_eq!(small, Some(turn), "{replies:?}");
+        assert!(
+            matches!(&replies[7], Frame::Error(it) if it.starts_with(b"EXECABORT")),
+            "{replies:?}"
+        );
+        assert_eq!(
+            replies[8].as_bytes().map(|it| it.to_vec()),
+            Some(turn.to_string().into_bytes())
+        );
+    }
 }
 
 /// Other commands never enter the log.
