@@ -20,11 +20,12 @@ use std::time::{Duration, Instant};
 use parking_lot::Mutex;
 use smallvec::SmallVec;
 use storage::ids::StoreId;
-use storage::level::{Level, SHORT_WAITS};
+use storage::level::SHORT_WAITS;
 
 use super::hearing::{Hearing, RETURN_LIMIT, Verdict};
 use super::wire;
 use crate::notify::pubsub::Said;
+use crate::region::Region;
 use crate::services::Shared;
 use crate::store::others::{self, NoAnswer, SILENCE_LIMIT};
 use crate::transport::Sign;
@@ -70,8 +71,9 @@ impl Contact {
     }
 
     /// Ready when the Stores that have missed messages know it, are gone, or have had the time to notice.
-    pub(super) async fn until_all_are_aware(&self, level: Level) {
-        let limit = match level >= SHORT_WAITS {
+    pub(super) async fn until_all_are_aware(&self, root: &Region) {
+        // Only when a Store is unaware: the level may need the Region's lock.
+        let limit = || match root.level() >= SHORT_WAITS {
             true => SILENCE_LIMIT,
             false => LINK_TIMEOUT,
         };
@@ -80,11 +82,11 @@ impl Contact {
         }
     }
 
-    fn is_any_unaware(&self, limit: Duration) -> bool {
+    fn is_any_unaware(&self, limit: impl Fn() -> Duration) -> bool {
         let mut unaware = self.unaware.lock();
         unaware.retain(|store, since| {
             let is_gone = self.hearing.lock().get(store).is_some_and(Hearing::is_gone);
-            !is_gone && since.elapsed() < limit && self.behind.lock().contains_key(store)
+            !is_gone && since.elapsed() < limit() && self.behind.lock().contains_key(store)
         });
         !unaware.is_empty()
     }

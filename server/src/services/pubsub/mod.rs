@@ -119,8 +119,8 @@ async fn send(
     for store in add(reached, answers) {
         contact::missed(shared, store, sent);
     }
-    let level = shared.regions.root().level();
-    shared.pubsub.contact.until_all_are_aware(level).await;
+    let root = shared.regions.root();
+    shared.pubsub.contact.until_all_are_aware(root).await;
 }
 
 /// How many clients of all Stores a message would reach.
