@@ -461,7 +461,7 @@ mod tests {
         );
         assert_eq!(
             restore(&with_footer(hash, 79), NEWEST),
-            Err(PayloadError::VersionOrChecksum)
+            Err(PayloadError::Format)
         );
     }
 }
