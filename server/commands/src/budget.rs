@@ -79,6 +79,11 @@ impl Budget {
         self.check(bytes.saturating_mul(2))
     }
 
+    /// Refuses to compile a script. Each function of a few bytes becomes hundreds, and is then copied out of the Lua state.
+    pub fn check_script(self, source: &[u8]) -> CommandResult {
+        self.check(source.len().saturating_mul(48))
+    }
+
     /// Refuses a command that takes `steps` for each of `count` things.
     pub fn check_work(self, count: usize, steps: usize) -> CommandResult {
         match count.saturating_mul(steps) > MAX_STEPS && self.is_limited() {
@@ -115,6 +120,12 @@ pub fn reserve_in(txn: &mut Txn<'_>, key: &[u8], bytes: usize, most_bytes: usize
         true => Ok(()),
         false => Err(Budget::of_txn(txn).exceeded()),
     }
+}
+
+/// Reserves the memory for a script that is about to be compiled and kept.
+pub fn reserve_script(txn: &mut Txn<'_>, source: &[u8]) -> CommandResult {
+    Budget::of_txn(txn).check_script(source)?;
+    reserve(txn, source.len().saturating_mul(16))
 }
 
 /// Reserves the memory for a small change of a flat value of `bytes`. All of it stays in memory until a checkpoint has written it.

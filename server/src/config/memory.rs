@@ -40,6 +40,15 @@ impl Settings {
         bytes as usize
     }
 
+    /// The limit for the replies to all reads of a transaction or pipeline. Its writes run even if a read is refused, and may delete what
+    /// that should have returned. So by default they get what this machine can spare.
+    pub fn replies_max_bytes(&self) -> usize {
+        match self.command_max_memory_bytes {
+            0 => self.command_max_bytes().max((*MACHINE_BYTES / 4) as usize),
+            _ => self.command_max_bytes(),
+        }
+    }
+
     /// The limits that this Store puts into entries while it leads.
     pub fn entry_limits(&self) -> Limits {
         Limits {

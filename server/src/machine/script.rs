@@ -462,6 +462,7 @@ pub(super) fn read(
         let found = match known {
             Some(found) => found,
             None => {
+                budget::Budget::new(view.command_max_bytes()).check_script(args[1])?;
                 let compiled = Compiled::new(args[1], script::edition(view.dataset().level()))?;
                 Runnable::new(Program::new(Bytes::copy_from_slice(args[1])), compiled)
             }
@@ -647,6 +648,7 @@ pub(super) fn apply(
     let found = match known {
         Some(found) => found,
         None => {
+            budget::reserve_script(txn, args[1])?;
             let compiled = Compiled::new(args[1], script::edition(txn.level()))?;
             let kept = txn.keep_script(script::digest(args[1]), args[1], false);
             Runnable::new(kept, compiled)

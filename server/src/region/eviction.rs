@@ -121,9 +121,14 @@ impl Region {
     /// Takes over the limit and the policy of the Root, unless a lock is held. CONFIG SET misses a Region that is being opened, or busy.
     pub fn follow_limit_of(&self, root: &Self) {
         let limit = |region: &Self| {
-            region
-                .try_memory(Duration::ZERO)
-                .map(|it| (it.maxmemory(), it.eviction_policy(), it.command_max_bytes()))
+            region.try_memory(Duration::ZERO).map(|it| {
+                (
+                    it.maxmemory(),
+                    it.eviction_policy(),
+                    it.command_max_bytes(),
+                    it.replies_max_bytes(),
+                )
+            })
         };
         if let (Some(own), Some(wanted)) = (limit(self), limit(root))
             && own != wanted
@@ -131,7 +136,7 @@ impl Region {
         {
             dataset.set_maxmemory(wanted.0);
             dataset.set_eviction_policy(wanted.1);
-            dataset.set_command_max_bytes(wanted.2);
+            dataset.set_command_max_bytes(wanted.2, wanted.3);
         }
     }
 

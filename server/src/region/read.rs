@@ -274,7 +274,7 @@ fn run_transaction(
         Writer::new(&mut replies, protocol).null_array();
         return Ok(Ok(replies.freeze()));
     }
-    let (budget, has_stopped) = (Budget::new(dataset.command_max_bytes()), Cell::new(false));
+    let (budget, has_stopped) = (Budget::new(dataset.replies_max_bytes()), Cell::new(false));
     let head = |(_, replies, _): &mut (Reader<'_>, BytesMut, Option<_>), commands| {
         has_stopped.set(has_enough(request, replies));
         if !has_stopped.get() {

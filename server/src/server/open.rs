@@ -156,6 +156,7 @@ pub(super) fn open_dataset(
         hash_seed: [0; 16],
     };
     let command_max_bytes = settings.command_max_bytes();
+    let replies_max_bytes = settings.replies_max_bytes();
     let (obsolete, engines) = (obsolete.clone(), engines.clone());
     Arc::new(move || {
         let options = DatasetOptions {
@@ -163,7 +164,7 @@ pub(super) fn open_dataset(
             ..options.clone()
         };
         let mut dataset = Dataset::open(region, Arc::clone(&engines.kv), options)?;
-        dataset.set_command_max_bytes(command_max_bytes);
+        dataset.set_command_max_bytes(command_max_bytes, replies_max_bytes);
         dataset.set_obsolete(obsolete.clone());
         Ok(dataset)
     })

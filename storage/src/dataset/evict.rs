@@ -229,7 +229,7 @@ impl Dataset {
     /// Takes over limits and policy of the data set whose place it takes. What this one holds came from another Store.
     pub fn succeed(&mut self, before: &Self) {
         self.set_maxmemory(before.maxmemory_bytes);
-        self.command_max_bytes = before.command_max_bytes;
+        self.set_command_max_bytes(before.command_max_bytes, before.replies_max_bytes);
         self.data_budget_bytes = before.data_budget_bytes;
         self.memory = before.memory.beside();
         self.large_slots.clone_from(&before.large_slots);

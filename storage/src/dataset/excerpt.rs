@@ -76,7 +76,7 @@ impl Dataset {
         let mut scratch = Self::read(self.region, MemoryEngine::new(), self.hasher.clone())?;
         scratch.applied.level = self.applied.level;
         scratch.applied.applied_index = self.applied.applied_index;
-        scratch.command_max_bytes = self.command_max_bytes;
+        scratch.set_command_max_bytes(self.command_max_bytes, self.replies_max_bytes);
         scratch.mapping = self.mapping;
         scratch.shard = Arc::clone(&self.shard);
         scratch.preload_from_elements = self.preload_from_elements;

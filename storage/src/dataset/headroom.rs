@@ -56,9 +56,15 @@ impl Dataset {
         self.report_memory();
     }
 
-    /// Sets `command-max-memory` for reads outside the log. An entry carries its own.
-    pub fn set_command_max_bytes(&mut self, bytes: usize) {
-        self.command_max_bytes = bytes;
+    /// Sets `command-max-memory` for reads outside the log; an entry carries its own. `replies_bytes` is for the replies to all reads of a
+    /// transaction or pipeline.
+    pub fn set_command_max_bytes(&mut self, bytes: usize, replies_bytes: usize) {
+        (self.command_max_bytes, self.replies_max_bytes) = (bytes, replies_bytes);
+    }
+
+    /// See [`Self::set_command_max_bytes`].
+    pub fn replies_max_bytes(&self) -> usize {
+        self.replies_max_bytes
     }
 
     /// See [`Self::set_command_max_bytes`].

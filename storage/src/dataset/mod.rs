@@ -167,6 +167,7 @@ pub struct Dataset {
     maxmemory_bytes: u64,
     /// See [`Self::set_command_max_bytes`].
     command_max_bytes: usize,
+    replies_max_bytes: usize,
     /// What the data may take of it: see [`Self::set_data_budget`].
     data_budget_bytes: u64,
     memory: headroom::Memory,
@@ -271,6 +272,7 @@ impl Dataset {
             hasher,
             maxmemory_bytes: 0,
             command_max_bytes: usize::MAX,
+            replies_max_bytes: usize::MAX,
             data_budget_bytes: u64::MAX,
             memory: headroom::Memory::default(),
             preload_from_elements: 0,

@@ -7,6 +7,7 @@ use super::compiled::{Compiled, digest};
 use super::docs;
 use super::{edition, parse_digest};
 use crate::args::Args;
+use crate::budget;
 use crate::context::{ReadContext, WriteContext};
 use crate::docs::Doc;
 use crate::effects::{NeedsEffects, rules};
@@ -49,6 +50,9 @@ fn load(
     let source = args.bytes()?;
     let digest = digest(source);
     let known = ctx.txn.dataset().programs().script(&digest).is_some();
+    if !known {
+        budget::reserve_script(ctx.txn, source)?;
+    }
     let compiled = (!known)
         .then(|| Compiled::new(source, edition(ctx.txn.level())))
         .transpose()?;

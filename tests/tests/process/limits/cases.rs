@@ -166,6 +166,11 @@ fn bloom_filters() {
 
 const SCRIPTS: &[Case] = &[
     &[
+        Works("SCRIPT LOAD local~a~<80000|a=function()~end~>"),
+        Refused("SCRIPT LOAD local~a~<7|a=function()~<100000|a=function()~end~>end~>"),
+        Refused("EVAL local~a~<7|a=function()~<100000|a=function()~end~>end~> 0"),
+    ],
+    &[
         Fails(
             "EVAL_RO local~t={}~for~i=1,999~do~t[i]=string.rep('x',1e6)..i~end 0",
             "not enough memory",

@@ -22,7 +22,8 @@ use tests::process::{Client, PATIENCE, Server};
 
 use crate::manual::registry;
 
-const OPTIONS: [&str; 2] = ["--maxmemory", "128mb"];
+/// The second limit is the default in a container of [`MOST_MB`]. The node cannot see the cap of these tests.
+const OPTIONS: [&str; 4] = ["--maxmemory", "128mb", "--command-max-memory", "64mb"];
 const MOST_MB: u64 = 256;
 
 /// For a whole case. Without the limits, those about work take hours.
@@ -263,4 +264,21 @@ fn every_data_command_has_a_case_or_a_reason() {
         BTreeSet::new(),
         "these are no data commands"
     );
+}
+
+/// It takes a machine of a gigabyte.
+#[test]
+fn by_default_reads_beside_writes_get_what_the_machine_can_spare() {
+    let dir = tempfile::tempdir().expect("a directory");
+    let node = Server::start(dir.path(), &OPTIONS[..2]);
+    let mut client = node.client();
+    until_limited(&mut client);
+    for step in [
+        Step::Works("SETRANGE s 1000000 x; <2000|GET n; INCR n;>"),
+        Step::Works("<100|GET s; INCR n;>"),
+        Step::Refused("MGET <100|s >"),
+        Step::Works("MULTI; <50|GET s;> EXEC; MULTI; <50|GET s;> DEL s; EXEC"),
+    ] {
+        step.run(&mut client);
+    }
 }
