@@ -61,7 +61,9 @@ impl Txn<'_> {
             keys.retain(|&name| self.loaded.earlier.insert(name));
             keys.sort_unstable();
             for of_slot in keys.chunk_by(|a, b| (a.0, a.1) == (b.0, b.1)) {
-                let (db, slot, _) = of_slot[0];
+                let Some(&(db, slot, _)) = of_slot.first() else {
+                    continue;
+                };
                 let is_loaded = |hash| of_slot.binary_search(&(db, slot, hash)).is_ok();
                 let dropped = self
                     .dataset
