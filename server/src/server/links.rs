@@ -270,6 +270,10 @@ impl transport::Handler for Arrivals {
         pubsub::heed(&self.shared, store, sign);
     }
 
+    fn takes_late(&self, request: &Request) -> bool {
+        !pubsub::has_messages(request)
+    }
+
     fn out_of_reach(&self, store: StoreId) {
         for region in self.shared.regions.each() {
             region.send_back(store);

@@ -252,6 +252,12 @@ impl Connection {
         recent.map_or(Duration::ZERO, |(start, end)| end - start)
     }
 
+    /// Whether the last bytes came right behind such a silence, and may have waited all through it.
+    pub(super) fn is_late(&self) -> bool {
+        self.last_silence
+            .is_some_and(|(_, end)| self.last_read - end < self.liveness.ping_interval / 2)
+    }
+
     fn silence_until(&self, now: Instant) -> Option<(Instant, Instant)> {
         (now - self.last_read > 2 * self.liveness.ping_interval).then_some((self.last_read, now))
     }

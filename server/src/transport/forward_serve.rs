@@ -151,7 +151,7 @@ fn accept_all(
         let has_room = open.saturating_sub(answers.blocked.load(Ordering::Relaxed)) < most;
         *open += 1;
         if has_room {
-            accept(context, answers, frame.payload)?;
+            accept(context, answers, frame.payload, connection.is_late())?;
         } else {
             let (id, _) = take_request(frame.payload)?;
             answers.push(id, Err(ForwardError::Busy));
@@ -160,7 +160,12 @@ fn accept_all(
     Ok(())
 }
 
-fn accept(context: &Context, answers: &Arc<Answers>, payload: Bytes) -> Result<(), LinkError> {
+fn accept(
+    context: &Context,
+    answers: &Arc<Answers>,
+    payload: Bytes,
+    is_late: bool,
+) -> Result<(), LinkError> {
     let (id, request) = take_request(payload)?;
     let is_blocked = request.as_ref().is_some_and(|it| it.waiting.is_some());
     if is_blocked {
@@ -173,6 +178,9 @@ fn accept(context: &Context, answers: &Arc<Answers>, payload: Bytes) -> Result<(
         kept: false,
     };
     match request {
+        Some(request) if is_late && !context.handler.takes_late(&request) => {
+            promise.keep(Err(ForwardError::Busy))
+        }
         Some(request) => context
             .handler
             .forwarded(request, Box::new(move |result| promise.keep(result))),

@@ -162,6 +162,10 @@ pub trait Handler: Send + Sync + 'static {
     fn sign(&self, _store: StoreId, _sign: Sign) {}
     /// Answers to what a peer has forwarded so far may never reach it: its link has ended, or is silent.
     fn out_of_reach(&self, _store: StoreId) {}
+    /// Whether a request is still good after it may have waited for a second or more. If not, the peer gets `Busy`.
+    fn takes_late(&self, _request: &Request) -> bool {
+        true
+    }
     /// A peer forwards a request. If it was certainly not appended, say why with anything but `Unknown`.
     fn forwarded(&self, request: Request, reply: ForwardReply);
     /// A snapshot has arrived, verified and durable; step its MsgSnapshot.

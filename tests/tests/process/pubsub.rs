@@ -323,11 +323,13 @@ fn a_node_that_was_given_up_disconnects_its_subscribers_without_a_notice() {
     let mut far = subscriber(&cluster.nodes[there], "c");
     let mut publisher = cluster.nodes[here].client();
     assert_eq!(publisher.text(&["PUBLISH", "c", "before"]), "1");
+    assert_eq!(heard(&mut far), "before");
     cluster.nodes[there].pause();
     for message in ["unanswered", "not sent"] {
         assert_eq!(publisher.text(&["PUBLISH", "c", message]), "0");
     }
     cluster.nodes[here].kill();
     cluster.nodes[there].go_on();
+    assert!(far.reply().is_err(), "a message that was given up is heard");
     wait_for_the_end(&mut far);
 }

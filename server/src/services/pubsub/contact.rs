@@ -10,6 +10,9 @@
 //!   miss more. By reconnecting they may find a Store that is not cut off. Later subscribers stay until the silence ends. If the same
 //!   process returns, it tells what they have missed. Any other end disconnects them, because that notice is lost (`hearing`).
 //!
+//! A message that arrives right behind a silence is refused, and so counts as missed. Its publisher may have gone on without it. It would
+//! then come behind later messages of scripts, or reach clients that have subscribed since.
+//!
 //! When a process ends, its host refuses connections. No message counts as missed then, because publishers on that Store get no reply. So
 //! restarts and crashes of other Stores disturb no subscriber. A Store without peers never disconnects subscribers in this way.
 

@@ -63,6 +63,7 @@ pub use contact::{have_missed, heed, others_have_missed};
 pub use order::until_told;
 pub use starts::{close_starts, start};
 pub use teller::{Teller, follow_ends};
+pub use wire::has_messages;
 
 /// After so many deliveries a publisher lets the subscribers on its thread write, before their mailboxes grow further.
 const DELIVERIES_AT_ONCE: u64 = 1 << 18;

@@ -23,7 +23,7 @@ use storage::proto::command::Request;
 
 use super::contact;
 use super::order::{self, Behind};
-use crate::machine::batch;
+use crate::machine::{Question, RequestKind, batch};
 use crate::notify::pubsub::{Message, Said, Space};
 use crate::services::Shared;
 use crate::store::others;
@@ -94,6 +94,16 @@ pub(super) fn ask_for_newest(region: RegionId) -> Request {
         },
         ..request(commands)
     }
+}
+
+/// Whether a request of another Store brings messages for subscribers.
+pub fn has_messages(request: &Request) -> bool {
+    matches!(
+        RequestKind::of(request),
+        RequestKind::Question(Question::PubSub)
+    ) && batch::iter(&request.commands)
+        .map_while(Result::ok)
+        .any(|args| matches!(args[..], [PUBLISH | SPUBLISH, ..]))
 }
 
 pub(super) fn asks_for_newest(request: &Request) -> bool {
