@@ -12,152 +12,33 @@
 //! An idle Store asks nothing. `answer` is the other end.
 
 mod answer;
+mod state;
 
-use std::collections::BTreeSet;
 use std::sync::Arc;
-use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
 use std::time::Duration;
 
-use arc_swap::ArcSwap;
 use futures_util::StreamExt;
 use futures_util::stream::FuturesUnordered;
-use machine::{Notices, Outstanding, Verdict};
-use parking_lot::Mutex;
+use machine::Verdict;
 use prost::Message;
-use raftstore::Leadership;
-use storage::ids::{LogIndex, RegionId, StoreId, Term};
-use storage::proto::command::{Origin, RaftCmdResponse, Request};
+use storage::ids::{LogIndex, RegionId, StoreId};
+use storage::proto::command::{Origin, Request};
 use storage::proto::remote::question::About;
 use storage::proto::remote::verdict::Is;
 use storage::proto::remote::{self as pb, Look, Outcome, Question, Sight};
-use storage::proto::shard::Placement;
-use tokio::sync::watch;
 use tokio::time::{sleep, timeout};
 
 use super::{Regions, Target};
 use crate::region::Region;
 use crate::region::outcome::{AGAIN, Failure, Refusal};
 
+pub use state::Remote;
+
 /// Between two questions for an outcome to a Store that does not answer.
 const RETRY_INTERVAL: Duration = Duration::from_millis(50);
 
 /// A leader that takes longer to tell of its disks may be frozen.
 const LOOK_PATIENCE: Duration = Duration::from_millis(250);
-
-/// A Region with seats, as any Store knows it.
-pub struct Remote {
-    id: RegionId,
-    /// As this Store's Root tells it.
-    placement: ArcSwap<Placement>,
-    is_taken_here: AtomicBool,
-    /// The newest that was heard.
-    leadership: watch::Sender<Leadership>,
-    /// An entry that a replica has executed.
-    executed: AtomicU64,
-    /// The Stores that are being asked for the leader.
-    asked: Mutex<BTreeSet<StoreId>>,
-    outstanding: Arc<Outstanding>,
-    notices: Notices,
-    has_ended: watch::Sender<bool>,
-}
-
-impl Remote {
-    pub(super) fn new(regions: &Regions, id: RegionId) -> Self {
-        let store = &regions.store;
-        Self {
-            id,
-            placement: ArcSwap::default(),
-            is_taken_here: AtomicBool::default(),
-            leadership: watch::Sender::new(leadership_of(id, &Sight::default())),
-            executed: AtomicU64::default(),
-            asked: Mutex::default(),
-            outstanding: Arc::new(Outstanding::with_lanes(store.id, store.random())),
-            notices: regions.root.notices().without_replica(id),
-            has_ended: watch::Sender::new(false),
-        }
-    }
-
-    /// The Region.
-    pub fn id(&self) -> RegionId {
-        self.id
-    }
-
-    /// Its seats.
-    pub fn placement(&self) -> Arc<Placement> {
-        self.placement.load_full()
-    }
-
-    /// Takes over what the Root tells the Store `own`.
-    pub(super) fn follow(&self, placement: &Placement, own: StoreId) {
-        if **self.placement.load() != *placement {
-            self.placement.store(Arc::new(placement.clone()));
-            let is_taken = placement.taken().any(|store| store == own);
-            self.is_taken_here.store(is_taken, Ordering::Relaxed);
-        }
-    }
-
-    pub(super) fn is_taken_here(&self) -> bool {
-        self.is_taken_here.load(Ordering::Relaxed)
-    }
-
-    pub(super) fn leadership(&self) -> Leadership {
-        *self.leadership.borrow()
-    }
-
-    pub(super) async fn until(&self, is_so: impl Fn(&Leadership) -> bool) {
-        // The sender is this one's own.
-        let _ = self.leadership.subscribe().wait_for(is_so).await;
-    }
-
-    pub(super) fn outstanding(&self) -> &Arc<Outstanding> {
-        &self.outstanding
-    }
-
-    /// An entry that is as new as all writes that were answered to this Store. Later requests can only be behind it.
-    pub fn executed(&self) -> LogIndex {
-        LogIndex(self.executed.load(Ordering::Relaxed))
-    }
-
-    pub(super) fn note_answer(&self, response: &RaftCmdResponse) {
-        self.executed.fetch_max(response.index, Ordering::Relaxed);
-        if response.notices_index > 0 {
-            self.notices.note_newest(LogIndex(response.notices_index));
-        }
-    }
-
-    /// Only a later leader takes the place of a known one. A candidate's term means nothing: it may be cut off.
-    fn learn(&self, sight: &Sight) {
-        self.executed.fetch_max(sight.executed, Ordering::Relaxed);
-        let told = leadership_of(self.id, sight);
-        self.leadership.send_if_modified(|known| {
-            let is_better = told.leader.is_some() && told.term > known.term;
-            if is_better {
-                *known = told;
-            }
-            is_better
-        });
-    }
-
-    pub(super) fn end(&self) {
-        self.has_ended.send_replace(true);
-        self.notices.end();
-    }
-
-    /// Ready when the Region has ended.
-    pub async fn ended(&self) {
-        // The sender is this one's own.
-        let _ = self.has_ended.subscribe().wait_for(|it| *it).await;
-    }
-}
-
-fn leadership_of(region: RegionId, sight: &Sight) -> Leadership {
-    Leadership {
-        leader: (sight.leader > 0).then_some(StoreId(sight.leader)),
-        term: Term(sight.term),
-        epoch: sight.epoch.unwrap_or_default(),
-        region,
-    }
-}
 
 fn sight_of(region: &Region) -> Sight {
     let known = region.leadership();

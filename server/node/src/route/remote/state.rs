@@ -1,0 +1,132 @@
+//! What a node knows of a placed Region without a replica of it: the placement, the leader, and how far the log is.
+
+use std::collections::BTreeSet;
+use std::sync::Arc;
+use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
+
+use arc_swap::ArcSwap;
+use machine::{Notices, Outstanding};
+use parking_lot::Mutex;
+use raftstore::Leadership;
+use storage::ids::{LogIndex, RegionId, StoreId, Term};
+use storage::proto::command::RaftCmdResponse;
+use storage::proto::remote::Sight;
+use storage::proto::shard::Placement;
+use tokio::sync::watch;
+
+use crate::route::Regions;
+
+/// A Region with seats, as any Store knows it.
+pub struct Remote {
+    pub(super) id: RegionId,
+    /// As this Store's Root tells it.
+    placement: ArcSwap<Placement>,
+    is_taken_here: AtomicBool,
+    /// The newest that was heard.
+    leadership: watch::Sender<Leadership>,
+    /// An entry that a replica has executed.
+    executed: AtomicU64,
+    /// The Stores that are being asked for the leader.
+    pub(super) asked: Mutex<BTreeSet<StoreId>>,
+    outstanding: Arc<Outstanding>,
+    notices: Notices,
+    has_ended: watch::Sender<bool>,
+}
+
+impl Remote {
+    pub(in crate::route) fn new(regions: &Regions, id: RegionId) -> Self {
+        let store = &regions.store;
+        Self {
+            id,
+            placement: ArcSwap::default(),
+            is_taken_here: AtomicBool::default(),
+            leadership: watch::Sender::new(leadership_of(id, &Sight::default())),
+            executed: AtomicU64::default(),
+            asked: Mutex::default(),
+            outstanding: Arc::new(Outstanding::with_lanes(store.id, store.random())),
+            notices: regions.root.notices().without_replica(id),
+            has_ended: watch::Sender::new(false),
+        }
+    }
+
+    /// The Region.
+    pub fn id(&self) -> RegionId {
+        self.id
+    }
+
+    /// Its seats.
+    pub fn placement(&self) -> Arc<Placement> {
+        self.placement.load_full()
+    }
+
+    /// Takes over what the Root tells the Store `own`.
+    pub(in crate::route) fn follow(&self, placement: &Placement, own: StoreId) {
+        if **self.placement.load() != *placement {
+            self.placement.store(Arc::new(placement.clone()));
+            let is_taken = placement.taken().any(|store| store == own);
+            self.is_taken_here.store(is_taken, Ordering::Relaxed);
+        }
+    }
+
+    pub(in crate::route) fn is_taken_here(&self) -> bool {
+        self.is_taken_here.load(Ordering::Relaxed)
+    }
+
+    pub(in crate::route) fn leadership(&self) -> Leadership {
+        *self.leadership.borrow()
+    }
+
+    pub(in crate::route) async fn until(&self, is_so: impl Fn(&Leadership) -> bool) {
+        // The sender is this one's own.
+        let _ = self.leadership.subscribe().wait_for(is_so).await;
+    }
+
+    pub(in crate::route) fn outstanding(&self) -> &Arc<Outstanding> {
+        &self.outstanding
+    }
+
+    /// An entry that is as new as all writes that were answered to this Store. Later requests can only be behind it.
+    pub fn executed(&self) -> LogIndex {
+        LogIndex(self.executed.load(Ordering::Relaxed))
+    }
+
+    pub(in crate::route) fn note_answer(&self, response: &RaftCmdResponse) {
+        self.executed.fetch_max(response.index, Ordering::Relaxed);
+        if response.notices_index > 0 {
+            self.notices.note_newest(LogIndex(response.notices_index));
+        }
+    }
+
+    /// Only a later leader takes the place of a known one. A candidate's term means nothing: it may be cut off.
+    pub fn learn(&self, sight: &Sight) {
+        self.executed.fetch_max(sight.executed, Ordering::Relaxed);
+        let told = leadership_of(self.id, sight);
+        self.leadership.send_if_modified(|known| {
+            let is_better = told.leader.is_some() && told.term > known.term;
+            if is_better {
+                *known = told;
+            }
+            is_better
+        });
+    }
+
+    pub(in crate::route) fn end(&self) {
+        self.has_ended.send_replace(true);
+        self.notices.end();
+    }
+
+    /// Ready when the Region has ended.
+    pub async fn ended(&self) {
+        // The sender is this one's own.
+        let _ = self.has_ended.subscribe().wait_for(|it| *it).await;
+    }
+}
+
+fn leadership_of(region: RegionId, sight: &Sight) -> Leadership {
+    Leadership {
+        leader: (sight.leader > 0).then_some(StoreId(sight.leader)),
+        term: Term(sight.term),
+        epoch: sight.epoch.unwrap_or_default(),
+        region,
+    }
+}
