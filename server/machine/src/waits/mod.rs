@@ -28,7 +28,7 @@ mod wish;
 
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, AtomicUsize, Ordering};
-use std::time::{Duration, Instant};
+use std::time::Duration;
 
 use parking_lot::Mutex;
 use storage::dataset::{Dataset, Touches};
@@ -61,7 +61,7 @@ pub enum Waited {
     Unknown,
 }
 
-/// A client's place in the queue: who has waited longest comes first. Milliseconds since the queue was made, and a running number.
+/// A client's place in the queue: who has waited longest comes first. Its start on the monotonic clock in milliseconds, and a running number.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub struct Turn(i64, u64);
 
@@ -75,48 +75,33 @@ pub struct Take {
     pub request: Request,
 }
 
-/// See the module.
+/// The queue of one Region.
+#[derive(Default)]
 pub struct Waits {
     /// Zero as a rule: then nobody looks further.
     count: AtomicUsize,
     has_readers: AtomicBool,
     holds_answers: AtomicBool,
     queue: Mutex<Queue>,
-    made: Instant,
     /// Somebody is due, or a key has to be looked at again.
     work: Notify,
     /// Somebody waits no more.
     gone: Notify,
 }
 
-impl Default for Waits {
-    fn default() -> Self {
-        Self {
-            count: AtomicUsize::new(0),
-            has_readers: AtomicBool::new(false),
-            holds_answers: AtomicBool::new(false),
-            queue: Mutex::default(),
-            made: Instant::now(),
-            work: Notify::new(),
-            gone: Notify::new(),
-        }
-    }
-}
-
 impl Waits {
-    /// Lets a client wait for its request, after it has waited for some time elsewhere. The caller holds the Region's lock since it has
+    /// Lets a client wait for its request. It has been waiting since `since_ms` on this node's monotonic clock. The caller holds the Region's lock since it has
     /// looked ([`ready`]): no change can come in between. If there is something already, the request is the caller's to propose.
     pub fn enter(
         self: &Arc<Self>,
         dataset: &Dataset,
         request: Request,
         header: Option<Box<RequestHeader>>,
-        waited: Duration,
+        since_ms: i64,
         is_ready: bool,
     ) -> (Waiting, Option<Take>) {
         let (told, answer) = oneshot::channel();
         let waiter = Waiter::new(request, header, told);
-        let since_ms = self.made.elapsed().as_millis() as i64 - waited.as_millis() as i64;
         let (turn, take) = self.change(|queue| {
             let turn = queue.add(dataset, since_ms, waiter);
             (turn, is_ready.then(|| queue.send(turn, None)))

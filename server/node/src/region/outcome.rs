@@ -7,10 +7,9 @@ use std::time::Duration;
 
 use commands::budget::{self, TOO_LARGE_TO_LOAD};
 use commands::error::CommandError;
-use machine::{Verdict, batch};
+use machine::batch;
 use resp::Writer;
 use storage::ids::StoreId;
-use storage::proto::command::RaftCmdResponse;
 use transport::ForwardError;
 
 /// Why a segment was not answered by the place that it was sent to.
@@ -40,15 +39,6 @@ impl Failure {
             Self::Unknown => reads_only,
             Self::Refused(_) | Self::Elsewhere => false,
         }
-    }
-}
-
-/// What the log says of a write that was sent to a leader which does not answer.
-pub fn of_verdict(verdict: Verdict) -> Result<RaftCmdResponse, Failure> {
-    match verdict {
-        Verdict::Executed(response) => Ok(response),
-        Verdict::Lost => Err(Failure::TryAgain { leader: None }),
-        Verdict::Unknown => Err(Failure::Unknown),
     }
 }
 

@@ -6,6 +6,7 @@ use std::time::Duration;
 
 use commands::waiting::Ready;
 use machine::waits::{self, Take, Waited};
+use raftstore::clock::monotonic_ns;
 use raftstore::{Error, Proposal};
 use storage::ids::StoreId;
 use storage::level::WAITS;
@@ -36,6 +37,11 @@ pub struct Wait {
 }
 
 impl Wait {
+    /// When the client began to wait, in milliseconds of a clock that shows `now_ns`.
+    pub fn since_ms(self, now_ns: u64) -> i64 {
+        (now_ns / 1_000_000) as i64 - self.waited.as_millis() as i64
+    }
+
     /// As it is forwarded.
     pub fn to_message(self) -> Waiting {
         let whole_ms = |time: Duration| time.as_millis() as u64;
@@ -91,7 +97,7 @@ impl Region {
                     &dataset,
                     request.clone(),
                     header.clone(),
-                    wait.waited,
+                    wait.since_ms(monotonic_ns()),
                     is_ready,
                 )
             })

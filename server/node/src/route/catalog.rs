@@ -40,9 +40,7 @@ pub(super) type KeptScripts = RwLock<HashSet<Mark>>;
 impl Regions {
     /// Runs a command in the Root, and passes the catalog on.
     pub(super) async fn change_catalog(&self, segment: &Segment) -> Answer {
-        let mut response = self
-            .run_whole(&self.to_root, segment, Reads::Leader)
-            .await?;
+        let mut response = self.run_part(segment, Reads::Leader).await?;
         self.pass_change_on().await?;
         // A client of Redis Cluster sends the change to every master, and the first has made it for all.
         if self.store.cluster_enabled

@@ -9,6 +9,7 @@
 //! A Region may stop early in its part. The commands without a reply come again too, unless the segment can end before the first of them.
 
 use std::ops::Range;
+use std::time::Duration;
 
 use bytes::{Bytes, BytesMut};
 use commands::spread::{Cover, Join};
@@ -21,6 +22,7 @@ use storage::proto::command::{RaftCmdResponse, Request};
 use storage::proto::shard::SlotRange;
 use storage::shard::Owners;
 
+use super::sender::{NodeView, SlotRetry};
 use super::unit::{self, Unit};
 use super::{Answer, replies};
 use crate::region::outcome::{self, Failure, Refusal};
@@ -35,6 +37,8 @@ pub enum Next {
     Everywhere(Cover, Part),
     /// Run this command in the Root, pass the catalog on, and tell the same.
     Catalog(Part),
+    /// A Region has refused a part. Wait until the owners of the slots change, but no longer than this.
+    WaitForOwners(Duration),
     /// All commands have their replies.
     Done(RaftCmdResponse),
 }
@@ -77,6 +81,9 @@ pub struct Division {
     is_ordered: bool,
     /// A leader has refused several transactions together, perhaps for the sake of one.
     is_one_by_one: bool,
+    /// A Region has refused the slots of a part since the last call of [`Self::next`].
+    was_refused: bool,
+    retry: SlotRetry,
     /// The replies of the present wave, as they have come.
     answers: SmallVec<[Bytes; 4]>,
     replies: BytesMut,
@@ -85,7 +92,7 @@ pub struct Division {
 
 impl Division {
     /// Before the first wave.
-    pub fn new(segment: &Segment, is_ordered: bool) -> Self {
+    pub fn new(segment: &Segment, is_ordered: bool, node: &impl NodeView) -> Self {
         let mut request = segment.request.clone();
         Self {
             commands: std::mem::take(&mut request.commands),
@@ -95,14 +102,24 @@ impl Division {
             items: Vec::new(),
             is_ordered,
             is_one_by_one: false,
+            was_refused: false,
+            retry: SlotRetry::new(node),
             answers: SmallVec::new(),
             replies: BytesMut::new(),
             response: RaftCmdResponse::default(),
         }
     }
 
-    /// What is to be done, by these owners. No part of the last call may be under way.
-    pub fn next(&mut self, owners: &Owners) -> Next {
+    /// What is to be done next. No part of the last call may be under way.
+    pub fn next(&mut self, node: &impl NodeView) -> Next {
+        if std::mem::take(&mut self.was_refused) {
+            match self.retry.refused(node) {
+                Ok(delay) => return Next::WaitForOwners(delay),
+                Err(failure) => self.give_up(&failure),
+            }
+        } else if !self.retry.resume(node) {
+            self.retry.reset();
+        }
         while self.items.iter().all(|item| item.reply.is_some()) {
             self.end_wave();
             if self.wave.end == self.units.len() {
@@ -121,7 +138,7 @@ impl Division {
             }
             Reach::Catalog => Next::Catalog(self.part(FIRST_REGION, smallvec![0])),
             _ => Next::Parts(
-                self.group(owners)
+                self.group(&self.retry.owners)
                     .into_iter()
                     .map(|(region, items)| self.part(region, items))
                     .collect(),
@@ -152,7 +169,7 @@ impl Division {
     pub fn answer(&mut self, items: &Items, answer: Answer) {
         let are_transactions = self.request.transaction.is_some() && items.len() > 1;
         match answer {
-            Err(Failure::Elsewhere) => {}
+            Err(Failure::Elsewhere) => self.was_refused = true,
             Err(Failure::Refused(
                 Refusal::OutOfMemory | Refusal::DiskFull | Refusal::TooLargeToLoad,
             )) if are_transactions => self.is_one_by_one = true,
@@ -389,16 +406,17 @@ pub(super) fn write_joined<'r>(
 
 #[cfg(test)]
 mod tests {
-    use super::{BytesMut, Division, Next, Owners, Request, Segment, batch};
+    use super::{BytesMut, Division, Next, NodeView, Request, Segment, batch};
     use crate::region::outcome::{Failure, Refusal};
     use crate::region::segment::response_of;
+    use crate::route::sender::tests::Node;
     use storage::proto::shard::Owner;
 
     #[test]
     fn divided_commands_share_a_wave_and_a_write_done_in_part_is_uncertain() {
-        let (mut commands, mut owners) = (BytesMut::new(), Owners::default());
+        let (mut commands, node) = (BytesMut::new(), Node::follower());
         // It has `a`, and the Root has `b`.
-        owners.learn(&[Owner {
+        node.learn(&[Owner {
             first: 8000,
             last: 16383,
             region: 2,
@@ -416,8 +434,9 @@ mod tests {
                 ..Request::default()
             }),
             false,
+            &node,
         );
-        let Next::Parts(parts) = division.next(&owners) else {
+        let Next::Parts(parts) = division.next(&node) else {
             panic!("no parts")
         };
         division.answer(
@@ -425,7 +444,7 @@ mod tests {
             Ok(response_of("+OK\r\n:2\r\n*1\r\n$1\r\n2\r\n:1\r\n".into())),
         );
         division.answer(&parts[1].items, Err(Failure::Refused(Refusal::Busy)));
-        let Next::Done(response) = division.next(&owners) else {
+        let Next::Done(response) = division.next(&node) else {
             panic!("a second wave")
         };
         let replies = String::from_utf8_lossy(&response.replies);

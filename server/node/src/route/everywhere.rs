@@ -3,31 +3,26 @@
 //! With `cluster-enabled` the reads cover this Store's [share](super::share).
 
 use std::collections::BTreeMap;
-use std::time::Duration;
 
 use base::session::Reads;
 use bytes::{Bytes, BytesMut};
 use commands::scan;
-use commands::spread::{Cover, Join};
+use commands::spread::Cover;
 use futures_util::future::join_all;
 use machine::batch;
 use resp::Writer;
 use storage::dataset::{first_cursor, slot_of, slot_of_cursor};
-use storage::ids::{FIRST_REGION, RegionId, Slot};
+use storage::ids::{RegionId, Slot};
 use storage::proto::shard::SlotRange;
-use storage::proto::shard::step::Action;
 use storage::random;
 use storage::shard::{Owners, Slots};
 
-use super::division::write_joined;
-use super::sharded::Search;
+use super::flush::{self, Flush};
+use super::sender::SlotRetry;
 use super::share::ALL_SLOTS;
 use super::{Answer, Regions, replies};
-use crate::region::outcome::{self, Failure};
+use crate::region::outcome::Failure;
 use crate::region::segment::{Segment, response_of};
-
-/// No move is planned for this long after a flush begins.
-const REST: Duration = Duration::from_secs(1);
 
 /// Why a command has no proper reply.
 enum Stop {
@@ -47,7 +42,7 @@ struct Tour<'t> {
     regions: &'t Regions,
     segment: &'t Segment,
     reads: Reads,
-    search: Search<'t>,
+    retry: SlotRetry,
     /// The slots that it still has to cover.
     left: Slots,
 }
@@ -65,13 +60,13 @@ impl Regions {
             }
             _ => Slots::of(&[SlotRange::ALL]),
         };
-        let search = Search::new(self);
+        let retry = SlotRetry::new(self);
         let (mut tour, mut reply) = (
             Tour {
                 regions: self,
                 segment,
                 reads,
-                search,
+                retry,
                 left,
             },
             BytesMut::new(),
@@ -85,7 +80,7 @@ impl Regions {
                 .await
                 .map(|sizes| out.integer(sizes.values().sum::<usize>() as i64)),
             Cover::Random => tour.random_key(out).await,
-            Cover::Flush => tour.flush(out).await,
+            Cover::Flush => return Ok(response_of(self.flush(segment).await)),
         };
         match toured {
             Ok(()) => Ok(response_of(reply.freeze())),
@@ -93,14 +88,33 @@ impl Regions {
             Err(Stop::Failed(failure)) => Err(failure),
         }
     }
+
+    async fn flush(&self, segment: &Segment) -> Bytes {
+        let mut flush = Flush::new(segment, self);
+        loop {
+            match flush.next(self) {
+                flush::Next::Step(region, action) => {
+                    flush.answer_step(self.step_surely(region, action).await)
+                }
+                flush::Next::Parts(parts) => {
+                    let run = parts.iter().map(|part| self.run_part(part, Reads::Leader));
+                    for (part, answer) in parts.iter().zip(join_all(run).await) {
+                        flush.answer_part(part, answer);
+                    }
+                }
+                flush::Next::WaitForOwners(delay) => self.wait_for_owners(delay).await,
+                flush::Next::Done(reply) => return reply,
+            }
+        }
+    }
 }
 
 impl Tour<'_> {
     async fn keys(&mut self, out: &mut Writer<'_>) -> Result<(), Stop> {
         let (start, mut count) = (out.mark(), 0);
-        while let Some((region, slots)) = by_region(&self.search.owners, &self.left).pop_first() {
+        while let Some((region, slots)) = by_region(&self.retry.owners, &self.left).pop_first() {
             let Some(found) = self.ask(part(self.segment, region, &slots)).await? else {
-                self.search.go_on().await?;
+                self.regions.wait_for_slots(&mut self.retry).await?;
                 continue;
             };
             count += keys_among(&found, &slots).map(|key| out.raw(key)).count();
@@ -134,7 +148,7 @@ impl Tour<'_> {
                 .segment
                 .only(&[&[args[0], text.as_bytes()], &args[2..]].concat());
             let Some(reply) = self.ask(part(&segment, region, &slots)).await? else {
-                self.search.go_on().await?;
+                self.regions.wait_for_slots(&mut self.retry).await?;
                 continue;
             };
             let mut pair = replies::of_array(&reply);
@@ -185,9 +199,9 @@ impl Tour<'_> {
 
     /// The Region of a slot, and the slots from there on that it has without a gap.
     fn stretch_from(&self, slot: Slot) -> (RegionId, SlotRange) {
-        let owner = self.search.owners.of(slot);
+        let owner = self.retry.owners.of(slot);
         let later = self
-            .search
+            .retry
             .owners
             .ranges()
             .iter()
@@ -211,7 +225,7 @@ impl Tour<'_> {
         let segment = self.segment.only(&[b"DBSIZE"]);
         loop {
             let mut regions: Vec<_> = self
-                .search
+                .retry
                 .owners
                 .ranges()
                 .iter()
@@ -226,7 +240,7 @@ impl Tour<'_> {
             let answers = join_all(
                 regions
                     .iter()
-                    .map(|region| self.ask(self.whole(&segment, *region))),
+                    .map(|region| self.ask(whole(&segment, *region, &self.retry.owners))),
             )
             .await;
             if let Some(sizes) = answers.into_iter().collect::<Result<Option<Vec<_>>, _>>()? {
@@ -235,14 +249,17 @@ impl Tour<'_> {
                     .zip(sizes.iter().map(|size| replies::count(size).unwrap_or(0)))
                     .collect());
             }
-            self.search.go_on().await?;
+            self.regions.wait_for_slots(&mut self.retry).await?;
         }
     }
 
     async fn random_key(&mut self, out: &mut Writer<'_>) -> Result<(), Stop> {
         let mut sizes = self.sizes().await?;
         while let Some(region) = draw(&sizes, self.regions.store.random()) {
-            match self.ask(self.whole(self.segment, region)).await? {
+            match self
+                .ask(whole(self.segment, region, &self.retry.owners))
+                .await?
+            {
                 // Its keys have all expired, or were deleted just now.
                 Some(null) if null.starts_with(b"_") || null.starts_with(b"$-") => {
                     sizes.retain(|other, _| *other != region)
@@ -256,88 +273,6 @@ impl Tour<'_> {
         }
         out.null();
         Ok(())
-    }
-
-    /// A flush cannot spare slots. So moves are stopped, and each Region flushes only if it has exactly the slots that are left for it.
-    async fn flush(&mut self, out: &mut Writer<'_>) -> Result<(), Stop> {
-        let mut answers = Vec::new();
-        if let Err(failure) = self.flush_regions(&mut answers).await {
-            answers.push(Err(failure));
-        }
-        let encode = |answer: Answer| {
-            answer.map_or_else(
-                |failure| format!("-{}\r\n", outcome::text(&failure)).into(),
-                |it| it.replies,
-            )
-        };
-        let encoded: Vec<Bytes> = answers.into_iter().map(encode).collect();
-        write_joined(
-            Join::Pairs,
-            true,
-            encoded.iter().map(|reply| &reply[..]),
-            out,
-        );
-        Ok(())
-    }
-
-    async fn flush_regions(&mut self, answers: &mut Vec<Answer>) -> Result<(), Failure> {
-        loop {
-            let rest = self
-                .regions
-                .step_surely(FIRST_REGION, Action::RestMs(REST.as_millis() as u64))
-                .await?;
-            for plan in rest
-                .state
-                .and_then(|state| state.map)
-                .unwrap_or_default()
-                .moves
-            {
-                self.regions
-                    .step_surely(RegionId(plan.source), Action::Abort(plan.id))
-                    .await?;
-            }
-            self.search.owners = self.regions.owners();
-            let regions = by_region(&self.search.owners, &self.left);
-            if regions
-                .iter()
-                .any(|(region, slots)| self.search.owners.slots_of(*region) != *slots)
-            {
-                // The rest was too short: a Region has slots that are flushed already.
-                return Err(Failure::Elsewhere);
-            }
-            let parts: Vec<_> = regions
-                .keys()
-                .map(|region| self.whole(self.segment, *region))
-                .collect();
-            let flushed = join_all(
-                parts
-                    .iter()
-                    .map(|part| self.regions.run_part(part, Reads::Leader)),
-            )
-            .await;
-            for (part, answer) in parts
-                .iter()
-                .zip(flushed)
-                .filter(|(_, answer)| !matches!(answer, Err(Failure::Elsewhere)))
-            {
-                part.request
-                    .slots
-                    .iter()
-                    .for_each(|range| self.left.remove(*range));
-                answers.push(answer);
-            }
-            if self.left.is_empty() {
-                return Ok(());
-            }
-            self.search.go_on().await?;
-        }
-    }
-
-    /// A part for a Region that must have exactly the slots that it is thought to have.
-    fn whole(&self, segment: &Segment, region: RegionId) -> Segment {
-        let mut segment = part(segment, region, &self.search.owners.slots_of(region));
-        segment.request.names_all_slots = true;
-        segment
     }
 
     /// The reply to a part; `None` if its slots are refused.
@@ -359,7 +294,14 @@ fn part(segment: &Segment, region: RegionId, slots: &Slots) -> Segment {
     segment
 }
 
-fn by_region(owners: &Owners, slots: &Slots) -> BTreeMap<RegionId, Slots> {
+/// A part for a Region that must have exactly the slots that these owners give it.
+pub(super) fn whole(segment: &Segment, region: RegionId, owners: &Owners) -> Segment {
+    let mut segment = part(segment, region, &owners.slots_of(region));
+    segment.request.names_all_slots = true;
+    segment
+}
+
+pub(super) fn by_region(owners: &Owners, slots: &Slots) -> BTreeMap<RegionId, Slots> {
     let mut regions: BTreeMap<_, Slots> = BTreeMap::new();
     for owner in owners.ranges() {
         let own = regions.entry(RegionId(owner.region)).or_default();

@@ -1,8 +1,7 @@
-//! Runs a segment in a sharded cluster. What a Region refuses is routed anew, until its slot is found.
+//! Runs a batch in a sharded cluster: one command goes to the Region of its slot, and a pipeline is [divided](super::division).
 
 use std::borrow::Cow;
 use std::sync::Arc;
-use std::time::Duration;
 
 use base::session::Reads;
 use bytes::Bytes;
@@ -10,70 +9,19 @@ use futures_util::future::join_all;
 use machine::{Call, Reach};
 use smallvec::SmallVec;
 use storage::ids::{RegionId, Slot};
-use storage::proto::shard::SlotRange;
-use storage::shard::{Owners, Slots};
-use tokio::time::{Instant, timeout};
+use storage::proto::command::RaftCmdResponse;
+use storage::shard::Slots;
 
 use super::division::{Division, Next, Part};
+use super::driver::may_publish;
+use super::sender::{self, Destination, SlotRetry};
 use super::{Answer, Regions, Target, catalog, unit};
 use crate::region::Region;
 use crate::region::outcome::{Failure, Refusal};
 use crate::region::segment::Segment;
 
-/// The longest time for which a move holds its slots. A request waits for that long, and for an election besides.
-pub const LONGEST_HOLD: Duration = Duration::from_secs(2);
-/// The first and the longest time between two tries, while this Store hears nothing new of the slot.
-const FIRST_PAUSE: Duration = Duration::from_millis(2);
-const LONGEST_PAUSE: Duration = Duration::from_millis(16);
-
 /// One for each Region of a pipeline.
 type Few<T> = SmallVec<[T; 4]>;
-
-/// The tries of a request whose slots are refused.
-pub(super) struct Search<'r> {
-    regions: &'r Regions,
-    /// By which the next try goes.
-    pub(super) owners: Arc<Owners>,
-    /// Refusals have taken this long so far.
-    waited: Duration,
-}
-
-impl<'r> Search<'r> {
-    pub(super) fn new(regions: &'r Regions) -> Self {
-        Self {
-            regions,
-            owners: regions.owners(),
-            waited: Duration::ZERO,
-        }
-    }
-
-    /// After a refusal: waits until another try is worth it. An error when the request has waited long enough.
-    pub(super) async fn go_on(&mut self) -> Result<(), Failure> {
-        let (regions, mut changes) = (self.regions, self.regions.subscribe());
-        if regions.was_removed() {
-            return Err(Failure::Refused(Refusal::NoMember));
-        }
-        if self.waited > regions.store.election_hold() + LONGEST_HOLD {
-            return Err(Failure::Elsewhere);
-        }
-        if Arc::ptr_eq(&self.owners, &regions.owners()) {
-            let begun = Instant::now();
-            let _ = timeout(
-                (self.waited / 4).clamp(FIRST_PAUSE, LONGEST_PAUSE),
-                changes.changed(),
-            )
-            .await;
-            self.waited += begun.elapsed();
-        }
-        self.owners = regions.owners();
-        Ok(())
-    }
-
-    /// A try has got through: later refusals are of another move.
-    pub(super) fn begin_anew(&mut self) {
-        self.waited = Duration::ZERO;
-    }
-}
 
 impl Regions {
     /// The Region in which a command can run as it is. `None` if it has to go through [`Self::run`].
@@ -135,7 +83,7 @@ impl Regions {
             }
             Ok(region.read_script(&segment.request).await?)
         };
-        self.follow(segment, read).await.ok()?
+        self.read_in_owner(segment, read).await.ok()?
     }
 
     /// The same on any Store, for a script that is known to take long.
@@ -144,66 +92,50 @@ impl Regions {
             Target::Replica(region) => Ok(region.read_long_script(&segment.request).await?),
             Target::Remote(_) => Ok(None),
         };
-        self.follow(segment, read).await.ok()?
+        self.read_in_owner(segment, read).await.ok()?
     }
 
-    fn address_by(
-        &self,
-        owners: &Owners,
-        segment: &Segment,
-        slot: Option<Slot>,
-    ) -> Result<(Target, Segment), Failure> {
-        let (region, mut segment) = (
-            self.target(unit::region_of(slot, owners))
-                .ok_or(Failure::Elsewhere)?,
-            segment.clone(),
-        );
-        segment.request.region = region.id().get();
-        segment.request.slots = slot.map(SlotRange::of).into_iter().collect();
-        Ok((region, segment))
-    }
-
-    /// Repeats `attempt` with the Region of a segment's only command or transaction, until that is the right one.
-    pub(super) async fn follow<T>(
+    /// Repeats `read` with the Region of a batch's only command, until that is the right one. It needs no leader.
+    async fn read_in_owner<T>(
         &self,
         segment: &Segment,
-        attempt: impl AsyncFn(&Target, &Segment) -> Result<T, Failure>,
+        read: impl AsyncFn(&Target, &Segment) -> Result<T, Failure>,
     ) -> Result<T, Failure> {
         if !self.is_sharded() {
-            match attempt(&self.to_root, segment).await {
+            match read(&self.to_root, segment).await {
                 Err(Failure::Elsewhere) => {}
                 outcome => return outcome,
             }
         }
-        self.follow_slot(segment, slot_of_only(segment)?, attempt)
-            .await
-    }
-
-    async fn follow_slot<T>(
-        &self,
-        segment: &Segment,
-        slot: Option<Slot>,
-        attempt: impl AsyncFn(&Target, &Segment) -> Result<T, Failure>,
-    ) -> Result<T, Failure> {
-        let mut search = Search::new(self);
+        let (slot, mut retry) = (unit::slot_of_only(segment)?, SlotRetry::new(self));
         loop {
-            let version = |search: &Search<'_>| slot.map(|slot| search.owners.of(slot).version);
-            if let Ok((region, addressed)) = self.address_by(&search.owners, segment, slot) {
-                match attempt(&region, &addressed).await {
+            let (region, mut segment) = (unit::region_of(slot, &retry.owners), segment.clone());
+            sender::address(&mut segment.request, region, slot);
+            if let Some(target) = self.target(region) {
+                match read(&target, &segment).await {
                     Err(Failure::Elsewhere) => {}
                     outcome => return outcome,
                 }
             }
-            let tried = version(&search);
-            Box::pin(search.go_on()).await?;
-            if version(&search) != tried {
-                // A blocked client may follow its slot through any number of moves.
-                search.begin_anew();
-            }
+            Box::pin(self.wait_for_slots(&mut retry)).await?;
         }
     }
 
-    /// Both ways are boxed, so that they add nothing to the future of a connection.
+    /// After a refusal: waits until another attempt is worthwhile. An error when the request has waited long enough.
+    pub(super) async fn wait_for_slots(&self, retry: &mut SlotRetry) -> Result<(), Failure> {
+        self.wait_for_owners(retry.refused(self)?).await;
+        retry.resume(self);
+        Ok(())
+    }
+
+    /// Where a request with one command or transaction goes.
+    pub(super) fn destination_of(&self, segment: &Segment) -> Result<Destination, Failure> {
+        match self.is_sharded() {
+            true => unit::slot_of_only(segment).map(Destination::Slot),
+            false => Ok(Destination::Unsharded),
+        }
+    }
+
     pub(super) async fn run_sharded(&self, segment: &Segment, reads: Reads) -> Answer {
         let slot = match unit::only(segment).map(|unit| unit.reach) {
             Some(Reach::Slot(slot)) => Some(slot),
@@ -211,33 +143,58 @@ impl Regions {
             Some(Reach::Refused(text)) => return Err(Failure::Refused(Refusal::Sharded(text))),
             _ => return Box::pin(self.run_divided(segment, reads)).await,
         };
-        Box::pin(self.follow_slot(segment, slot, async |region, addressed| {
-            self.run_addressed(region, addressed, reads).await
-        }))
-        .await
+        if let Some(write) = self.write_at_once(segment, slot)
+            && let Some(answer) = self.if_final(write.await)
+        {
+            return answer;
+        }
+        Box::pin(self.send(segment, Destination::Slot(slot), reads)).await
+    }
+
+    /// Proposes a plain write, if this node leads the Region of its slot and [takes it at once](Region::takes_at_once).
+    fn write_at_once(
+        &self,
+        segment: &Segment,
+        slot: Option<Slot>,
+    ) -> Option<impl Future<Output = raftstore::Result<RaftCmdResponse>> + use<>> {
+        if segment.reads_only() || segment.facts.finds_scripts || may_publish(segment) {
+            return None;
+        }
+        let target = self.of(slot?)?;
+        let (region, mut segment) = (target.replica().filter(|it| it.leads())?, segment.clone());
+        sender::address(&mut segment.request, region.id(), slot);
+        let is_taken = region.takes_at_once(&segment);
+        is_taken.then(|| region.write_at_once(segment))
     }
 
     async fn run_divided(&self, segment: &Segment, reads: Reads) -> Answer {
-        let mut division = Division::new(segment, self.store.config.load().ordered_pipelines);
-        let mut search = Search::new(self);
+        let is_ordered = self.store.config.load().ordered_pipelines;
+        let mut division = Division::new(segment, is_ordered, self);
         // Reads behind a write of their pipeline see it, as if they were in its entry.
         let reads = match reads {
             Reads::Stale(_) if !segment.reads_only() => Reads::Here,
             reads => reads,
         };
-        // Scripts and transactions need `run_addressed`. Later waves need `run_wave`, which waits between its tries.
+        // Scripts and transactions must be prepared, and a second attempt must wait for a leader.
         let mut may_go_at_once = !may_publish(segment);
         loop {
-            let (part, answer) = match division.next(&search.owners) {
+            let (part, answer) = match division.next(self) {
                 Next::Done(response) => return Ok(response),
+                Next::WaitForOwners(delay) => {
+                    Box::pin(self.wait_for_owners(delay)).await;
+                    continue;
+                }
                 Next::Parts(parts) => {
                     if std::mem::take(&mut may_go_at_once)
                         && let Some(regions) = self.all_take_at_once(&parts)
                     {
-                        self.write_wave(&mut division, parts, regions).await;
-                    } else {
-                        self.run_wave(&mut division, &parts, reads, &mut search)
+                        self.write_parts_at_once(&mut division, parts, regions)
                             .await;
+                    } else {
+                        let run = parts.iter().map(|part| self.run_part(&part.segment, reads));
+                        for (part, answer) in parts.iter().zip(join_all(run).await) {
+                            division.answer(&part.items, answer);
+                        }
                     }
                     continue;
                 }
@@ -267,7 +224,7 @@ impl Regions {
     }
 
     /// Tries each part once, without a copy and without a future of its own. The division brings up again what has had no effect.
-    async fn write_wave(
+    async fn write_parts_at_once(
         &self,
         division: &mut Division,
         parts: Vec<Part>,
@@ -283,62 +240,9 @@ impl Regions {
         }
     }
 
-    async fn run_wave(
-        &self,
-        division: &mut Division,
-        parts: &[Part],
-        reads: Reads,
-        search: &mut Search<'_>,
-    ) {
-        let answers = join_all(parts.iter().map(|part| self.run_part(&part.segment, reads))).await;
-        let is_refused = answers
-            .iter()
-            .any(|answer| matches!(answer, Err(Failure::Elsewhere)));
-        parts
-            .iter()
-            .zip(answers)
-            .for_each(|(part, answer)| division.answer(&part.items, answer));
-        if !is_refused {
-            search.begin_anew();
-        } else if let Err(failure) = Box::pin(search.go_on()).await {
-            division.give_up(&failure);
-        }
-    }
-
-    /// Runs a segment in the Region that it names.
+    /// Runs a batch in the Region that it names.
     pub(super) async fn run_part(&self, segment: &Segment, reads: Reads) -> Answer {
-        let region = self
-            .target(RegionId(segment.request.region))
-            .ok_or(Failure::Elsewhere)?;
-        self.run_addressed(&region, segment, reads).await
+        let to = Destination::Region(RegionId(segment.request.region));
+        self.send(segment, to, reads).await
     }
-
-    async fn run_addressed(&self, region: &Target, segment: &Segment, reads: Reads) -> Answer {
-        if segment.facts.runs_script || segment.facts.finds_scripts {
-            let brought = Box::pin(self.bring_scripts(region, &segment.request)).await;
-            // SCRIPT EXISTS answers without the Regions that are down.
-            if segment.facts.runs_script {
-                brought?;
-            }
-        }
-        let behind = may_publish(segment).then(|| self.root.notices().newest_of_all().numbers());
-        let Some(behind) = behind.filter(|entries| !entries.is_empty()) else {
-            return self.run_in(region, segment, reads).await;
-        };
-        let mut segment = Box::new(segment.clone());
-        segment.request.behind = behind;
-        self.run_in(region, &segment, reads).await
-    }
-}
-
-/// Its messages must not overtake earlier ones in other Regions.
-fn may_publish(segment: &Segment) -> bool {
-    segment.facts.runs_script || segment.request.transaction.is_some()
-}
-
-fn slot_of_only(segment: &Segment) -> Result<Option<Slot>, Failure> {
-    let unit = unit::only(segment).expect("one command or transaction");
-    unit.reach
-        .within(None)
-        .map_err(|text| Failure::Refused(Refusal::Sharded(text)))
 }

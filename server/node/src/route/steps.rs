@@ -81,9 +81,7 @@ impl Regions {
         revision: u64,
     ) -> Result<StepOutcome, Failure> {
         let request = step_request(region, action, revision);
-        let request = &request;
-        let log = |target| async move { self.log_in(&target, request.clone()).await };
-        let response = self.by_any_way(region, log).await?;
+        let response = self.send_internal(region, request).await?;
         let outcome = StepOutcome::decode(response.replies)
             .map_err(|error| Failure::Refused(Refusal::Remote(format!("its answer: {error}"))))?;
         if let Some(state) = &outcome.state {

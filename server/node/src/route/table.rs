@@ -143,9 +143,14 @@ impl Regions {
             (BTreeMap::clone(&self.table.remotes.load()), BTreeMap::new());
         for (id, placement) in &map.placements {
             let id = RegionId(*id);
-            let remote = ended
-                .remove(&id)
-                .unwrap_or_else(|| Arc::new(Remote::new(self, id)));
+            let remote = ended.remove(&id).unwrap_or_else(|| {
+                Arc::new(Remote::new(
+                    id,
+                    self.store.id,
+                    self.store.random(),
+                    self.root.notices(),
+                ))
+            });
             remote.follow(placement, self.store.id);
             listed.insert(id, remote);
         }

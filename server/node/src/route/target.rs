@@ -3,12 +3,13 @@
 use std::sync::Arc;
 
 use machine::Outstanding;
-use raftstore::Leadership;
-use storage::ids::{RegionId, StoreId};
+use raftstore::{Leadership, Status};
+use storage::ids::{RegionId, StoreId, Term};
 use storage::proto::command::RaftCmdResponse;
 
 use super::Regions;
 use super::remote::Remote;
+use super::sender::{NodeView, Route};
 use crate::region::Region;
 use crate::region::outcome::{AGAIN, Failure};
 
@@ -48,7 +49,7 @@ impl Target {
         }
     }
 
-    /// The same with its term.
+    /// The leader with its term and epoch.
     pub fn leadership(&self) -> Leadership {
         match self {
             Self::Replica(region) => region.leadership(),
@@ -97,16 +98,47 @@ impl Target {
         }
     }
 
-    pub(super) fn outstanding(&self) -> &Arc<Outstanding> {
+    /// Ready when the `leader` of `term` has a successor. For a remote Region, that may be the same node in a later term.
+    pub(super) async fn until_replaced(&self, leader: StoreId, term: Term) {
+        match self {
+            Self::Replica(_) => self.until_successor(leader).await,
+            Self::Remote(remote) => remote.until(|known| known.term > term).await,
+        }
+    }
+}
+
+impl Route for Target {
+    fn region(&self) -> RegionId {
+        self.id()
+    }
+
+    fn leader(&self) -> Option<StoreId> {
+        Self::leader(self)
+    }
+
+    fn leadership(&self) -> Leadership {
+        Self::leadership(self)
+    }
+
+    fn outstanding(&self) -> &Arc<Outstanding> {
         match self {
             Self::Replica(region) => region.outstanding(),
             Self::Remote(remote) => remote.outstanding(),
         }
     }
 
-    /// The leader has answered a write of this Store's client.
-    #[inline]
-    pub(super) fn note_answer(&self, response: &RaftCmdResponse) {
+    fn remote(&self) -> Option<&Arc<Remote>> {
+        match self {
+            Self::Replica(_) => None,
+            Self::Remote(remote) => Some(remote),
+        }
+    }
+
+    fn status(&self) -> Option<Status> {
+        self.replica().map(|region| region.status())
+    }
+
+    fn note_answer(&self, response: &RaftCmdResponse) {
         match self {
             Self::Replica(region) => region.note_answer(response),
             Self::Remote(remote) => remote.note_answer(response),
@@ -138,15 +170,6 @@ impl Regions {
             .region_ids()
             .filter_map(|id| self.target(id))
             .collect()
-    }
-
-    /// Whether the Region has ended, or is reached in another way by now.
-    pub(super) fn is_outdated(&self, target: &Target) -> bool {
-        match (target, self.target(target.id())) {
-            (Target::Replica(old), Some(Target::Replica(new))) => !Arc::ptr_eq(old, &new),
-            (Target::Remote(_), Some(Target::Remote(_))) => false,
-            _ => true,
-        }
     }
 
     /// Runs `work` on the way to a Region, and again if that way changes. [`Failure::Elsewhere`] if there is none.

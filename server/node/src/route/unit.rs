@@ -11,6 +11,7 @@ use storage::ids::{FIRST_REGION, RegionId, Slot};
 use storage::shard::Owners;
 
 use super::catalog;
+use crate::region::outcome::{Failure, Refusal};
 use crate::region::segment::{Facts, Segment};
 use crate::store::unreadable;
 
@@ -91,6 +92,14 @@ pub(super) fn only(Segment { request, facts }: &Segment) -> Option<Unit> {
         reach: watched.fold(unit.reach, together),
         ..unit
     })
+}
+
+/// The slot of a batch that has one command or transaction. `None` if it needs no slot.
+pub(super) fn slot_of_only(segment: &Segment) -> Result<Option<Slot>, Failure> {
+    let unit = only(segment).expect("one command or transaction");
+    unit.reach
+        .within(None)
+        .map_err(|text| Failure::Refused(Refusal::Sharded(text)))
 }
 
 /// All units of a segment.

@@ -13,7 +13,7 @@ use std::time::Duration;
 
 use machine::Machine;
 use node::region::Progress;
-use node::route::LONGEST_HOLD;
+use node::route::sender::LONGEST_HOLD;
 use storage::dataset::Export;
 use storage::ids::{FIRST_REGION, RegionId};
 use storage::proto::shard::step::Action;

@@ -14,8 +14,6 @@ use storage::proto::remote::Sight;
 use storage::proto::shard::Placement;
 use tokio::sync::watch;
 
-use crate::route::Regions;
-
 /// A Region with seats, as any Store knows it.
 pub struct Remote {
     pub(super) id: RegionId,
@@ -34,8 +32,8 @@ pub struct Remote {
 }
 
 impl Remote {
-    pub(in crate::route) fn new(regions: &Regions, id: RegionId) -> Self {
-        let store = &regions.store;
+    /// The state of the node `own`, which has heard nothing yet. `seed` is a random number.
+    pub fn new(id: RegionId, own: StoreId, seed: u64, root: &Notices) -> Self {
         Self {
             id,
             placement: ArcSwap::default(),
@@ -43,8 +41,8 @@ impl Remote {
             leadership: watch::Sender::new(leadership_of(id, &Sight::default())),
             executed: AtomicU64::default(),
             asked: Mutex::default(),
-            outstanding: Arc::new(Outstanding::with_lanes(store.id, store.random())),
-            notices: regions.root.notices().without_replica(id),
+            outstanding: Arc::new(Outstanding::with_lanes(own, seed)),
+            notices: root.without_replica(id),
             has_ended: watch::Sender::new(false),
         }
     }
@@ -72,7 +70,8 @@ impl Remote {
         self.is_taken_here.load(Ordering::Relaxed)
     }
 
-    pub(in crate::route) fn leadership(&self) -> Leadership {
+    /// The newest leader that was heard of.
+    pub fn leadership(&self) -> Leadership {
         *self.leadership.borrow()
     }
 
@@ -81,7 +80,8 @@ impl Remote {
         let _ = self.leadership.subscribe().wait_for(is_so).await;
     }
 
-    pub(in crate::route) fn outstanding(&self) -> &Arc<Outstanding> {
+    /// The requests that are under way to the Region.
+    pub fn outstanding(&self) -> &Arc<Outstanding> {
         &self.outstanding
     }
 
@@ -90,7 +90,8 @@ impl Remote {
         LogIndex(self.executed.load(Ordering::Relaxed))
     }
 
-    pub(in crate::route) fn note_answer(&self, response: &RaftCmdResponse) {
+    /// Records the entry that a response names.
+    pub fn note_answer(&self, response: &RaftCmdResponse) {
         self.executed.fetch_max(response.index, Ordering::Relaxed);
         if response.notices_index > 0 {
             self.notices.note_newest(LogIndex(response.notices_index));

@@ -9,96 +9,150 @@
 
 mod departure;
 mod put_back;
-mod there;
 
-use std::cell::Cell;
+use std::borrow::Cow;
+use std::future::pending;
 use std::time::Duration;
 
-use tokio::time::{Instant, sleep};
+use futures_util::FutureExt;
+use storage::proto::command::{RaftCmdResponse, Request};
+use tokio::time::{sleep, timeout};
 
 pub(super) use self::departure::Abroad;
-use super::attempts::Place;
-use super::{Regions, Target, here};
-use crate::region::outcome::AGAIN;
+use super::driver::{Sender, replica_of};
+use super::sender::{Action, Event, Forwarded, Purpose, RENEWAL_INTERVAL, Sent};
+use super::{Answer, Regions, Target};
+use crate::region::Served;
+use crate::region::outcome::{AGAIN, Failure, Refusal};
 use crate::region::segment::Segment;
-use crate::region::{Served, Wait};
-use base::session::Reads;
 
-/// An attempt that has lasted this long has been in a leader's queue.
-const IN_QUEUE: Duration = Duration::from_millis(100);
+/// The delay between two checks whether the outcome of an abandoned wait can still be learned.
+const END_POLL_INTERVAL: Duration = Duration::from_secs(1);
 
 impl Regions {
-    /// Runs the only command of a segment when it finds something. `None` if that does not happen within `patience`, or before the client is
-    /// `released`. The future must be polled to its end: what is taken for a future that was dropped is lost.
+    /// Runs the only command of a batch when it finds something. `None` if that does not happen within `limit`, or before the client is
+    /// `released`. The future must be polled to its end: an element that is popped for a dropped future is lost.
     pub async fn wait(
         &self,
         segment: &Segment,
-        patience: Option<Duration>,
+        limit: Option<Duration>,
         released: impl AsyncFn(),
     ) -> Served {
-        let (begun, goes_on, is_first) = (Instant::now(), Cell::new(false), Cell::new(true));
-        let attempt = async |region: &Target, segment: &Segment, leader| {
-            if !is_first.replace(false) && is_ready(released()).await {
-                return Ok(None);
-            }
-            let _permit = match region {
-                Target::Replica(_) => None,
-                Target::Remote(_) => tokio::select! {
-                    biased;
-                    permit = self.permit() => Some(permit.ok_or(AGAIN)?),
-                    () = released() => return Ok(None),
-                    () = sleep(patience.map_or(Duration::MAX, |it| it.saturating_sub(begun.elapsed()))) => return Ok(None),
-                },
-            };
-            let waited = begun.elapsed();
-            let wait = Wait {
-                waited,
-                goes_on: goes_on.get(),
-                left: patience.map(|patience| patience.saturating_sub(waited)),
-            };
-            match Place::of(self.store.id, leader, Reads::Leader)? {
-                Place::Here => here(region)?.wait(segment.clone(), wait, released()).await,
-                Place::There(leader) => {
-                    there::wait(self, region, leader, segment, wait, released()).await
-                }
-            }
-        };
-        // `None` if the client was in a queue, and has lost its place there.
-        let in_region = async |region: &Target, segment: &Segment| {
-            let at_leader = async |leader| {
-                let since = Instant::now();
-                match attempt(region, segment, leader).await {
-                    Err(failure)
-                        if failure.may_run_again(segment.reads_only())
-                            && since.elapsed() >= IN_QUEUE =>
-                    {
-                        Ok(None)
-                    }
-                    Ok(Some(response)) => {
-                        self.heed_refusal(&response)?;
-                        region.note_answer(&response);
-                        Ok(Some(Some(response)))
-                    }
-                    outcome => outcome.map(Some),
-                }
-            };
-            self.held_in(region, segment.reads_only(), at_leader).await
-        };
+        let (purpose, to) = (Purpose::Blocking(limit), self.destination_of(segment)?);
+        let mut sender = Sender::new(Cow::Borrowed(segment), purpose, to, self);
+        let (mut event, mut is_first, mut permit) = (Event::Ready, true, None);
         loop {
-            // Such a client is held for the whole time again: it may wait for hours, and lose many leaders.
-            match self.follow(segment, &in_region).await? {
-                Some(response) => return Ok(response),
-                None => goes_on.set(true),
+            event = match sender.handle(event, self) {
+                Action::Prepare => {
+                    if !std::mem::take(&mut is_first) && released().now_or_never().is_some() {
+                        return Ok(None);
+                    }
+                    if let Target::Remote(_) = sender.route() {
+                        let left = sender.blocked_times(self).left;
+                        permit.take();
+                        permit = tokio::select! {
+                            biased;
+                            permit = self.permit() => Some(permit.ok_or(Failure::Refused(Refusal::NoMember))?),
+                            () = released() => return Ok(None),
+                            () = sleep(left.unwrap_or(Duration::MAX)) => return Ok(None),
+                        };
+                    }
+                    Event::Ready
+                }
+                Action::RunHere => {
+                    let (segment, times) = (sender.segment().clone(), sender.blocked_times(self));
+                    let served = replica_of(&sender).wait(segment, times, released()).await;
+                    Event::Answer(served.map(|it| it.unwrap_or_else(still_waiting)))
+                }
+                Action::Forward(attempt, request) => {
+                    Event::Answer(self.wait_at_leader(attempt, request, released()).await)
+                }
+                Action::Done(answer) => return answer.map(|it| (!it.still_waits).then_some(it)),
+                wait => {
+                    permit.take();
+                    self.delay(wait, &sender).await
+                }
+            };
+        }
+    }
+
+    /// Waits in the queue of another node.
+    async fn wait_at_leader(
+        &self,
+        mut attempt: Forwarded<Target>,
+        request: Request,
+        released: impl Future<Output = ()>,
+    ) -> Answer {
+        let (transport, sent) = (self.store.transport().ok_or(AGAIN)?, attempt.sent.clone());
+        let answer = transport.forward_waiting(sent.leader, request.clone());
+        let renewal = self.until_renewal(&sent.route);
+        let answer = self.drive(&mut attempt, answer, released, renewal).await;
+        if attempt.is_unresolved() {
+            tokio::task::spawn_local(self.clone().put_back_late(attempt, request));
+        }
+        answer
+    }
+
+    /// Ready when the client should be sent again: see [`RENEWAL_INTERVAL`]. New replicas are a reason too, and so is this node's removal.
+    async fn until_renewal(&self, target: &Target) {
+        let Target::Remote(remote) = target else {
+            return pending().await;
+        };
+        let (before, mut changes) = (remote.placement(), self.subscribe());
+        let moved = async {
+            let stays = || remote.placement().taken().eq(before.taken()) && !self.departs();
+            while stays() && changes.changed().await.is_ok() {}
+        };
+        let _ = timeout(RENEWAL_INTERVAL, moved).await;
+        // So the next attempt begins at a recent entry.
+        let _ = self.confirm(remote, false).await;
+    }
+
+    /// Asks the leader to take a blocked client out of its queue. True if it has.
+    pub(super) async fn dismiss(&self, sent: &Sent<Target>) -> bool {
+        let dismissal = Request {
+            origin: sent.origin.map(Box::new),
+            gives_up: true,
+            region: sent.route.id().get(),
+            ..Request::default()
+        };
+        if let Some(transport) = self.store.transport()
+            && transport.forward(sent.leader, dismissal).await.is_ok()
+        {
+            return true;
+        }
+        // Another leader ends the wait too, and its announcement may be lost.
+        self.look_for_leader(&sent.route);
+        false
+    }
+
+    /// The client has been told that its outcome is unknown. If an element turns out to be popped for it, this puts it back.
+    async fn put_back_late(self, mut attempt: Forwarded<Target>, request: Request) {
+        let target = attempt.sent.route.clone();
+        let ended = async {
+            let has_ended = || match &target {
+                Target::Replica(region) => region.has_ended(),
+                Target::Remote(remote) => self.remote(remote.id()).is_none(),
+            };
+            while !self.was_removed() && !has_ended() {
+                sleep(END_POLL_INTERVAL).await;
             }
+        };
+        let answer = tokio::select! {
+            answer = self.drive(&mut attempt, pending(), pending(), pending()) => answer,
+            // No entry comes any more.
+            () = ended => return,
+        };
+        if let Ok(response) = answer {
+            self.put_back(&request, &response).await;
         }
     }
 }
 
-/// Whether a future is ready at once.
-async fn is_ready(future: impl Future<Output = ()>) -> bool {
-    tokio::select! {
-        biased;
-        () = future => true,
-        () = std::future::ready(()) => false,
+/// The response for a blocked client that has left the queue without an element.
+pub(super) fn still_waiting() -> RaftCmdResponse {
+    RaftCmdResponse {
+        still_waits: true,
+        ..RaftCmdResponse::default()
     }
 }

@@ -14,6 +14,7 @@
 
 mod lodged;
 
+use std::borrow::Cow;
 use std::time::Duration;
 
 use base::session::{Reads, Watch};
@@ -24,6 +25,8 @@ use storage::ids::{DbIndex, LogIndex};
 use storage::proto::command::{RaftCmdResponse, Request, Transaction, WatchedKey};
 use tokio::time::{Instant, sleep, timeout_at};
 
+use super::driver::Sender;
+use super::sender::{Destination, Purpose};
 use super::{Regions, Target};
 use crate::region::outcome::{Failure, Refusal};
 use crate::region::segment::Segment;
@@ -52,16 +55,14 @@ pub async fn begin(
         key: Bytes::copy_from_slice(key),
         ..WatchedKey::default()
     });
-    let ask = async |target: &Target, segment: &Segment| {
-        Ok((target.clone(), ask_leader(regions, target, segment).await?))
-    };
     let mut asked: Vec<_> = asked.collect();
     // In a sharded cluster they must have the slot of the earlier ones.
     let earlier = watch.as_ref().filter(|_| regions.is_sharded());
     asked.extend(earlier.and_then(|watch| watch.keys().pop()));
     let question = question(asked);
     for tries in 1.. {
-        let (target, told) = regions.follow(&question, ask).await?;
+        let (target, told) =
+            ask_leader(regions, &question, regions.destination_of(&question)?).await?;
         let mut lodged = match (watch.take(), &target) {
             (Some(Watch::Lodged(lodged)), _) if !lodged.keys.is_empty() => lodged,
             (Some(Watch::Here(here)), _) => {
@@ -149,18 +150,19 @@ fn question(watched: Vec<WatchedKey>) -> Segment {
     })
 }
 
-/// What keys are like in the leader's memory, which the client's reads will see, and as of which entry.
+/// The state of some keys in the leader's memory, which the client's reads will see, and as of which entry. Also the route to that leader.
 async fn ask_leader(
     regions: &Regions,
-    region: &Target,
     question: &Segment,
-) -> Result<Transaction, Failure> {
-    let told = regions
-        .run_in(region, question, Reads::Leader)
-        .await?
-        .replies;
-    Transaction::decode(told)
-        .map_err(|error| Failure::Refused(Refusal::Remote(format!("the leader's answer: {error}"))))
+    to: Destination,
+) -> Result<(Target, Transaction), Failure> {
+    let purpose = Purpose::Commands(Reads::Leader);
+    let mut sender = Sender::new(Cow::Borrowed(question), purpose, to, regions);
+    let response = Box::pin(regions.send_commands(&mut sender, Reads::Leader)).await?;
+    let told = Transaction::decode(response.replies).map_err(|error| {
+        Failure::Refused(Refusal::Remote(format!("the leader's answer: {error}")))
+    })?;
+    Ok((sender.route().clone(), told))
 }
 
 /// Waits until the leader has executed the entry `index`, for [`LAG_LIMIT`] at most.
@@ -172,11 +174,8 @@ async fn until_leader_has(
     let begun = Instant::now();
     let mut question = question(Vec::new());
     question.request.region = region.id().get();
-    while ask_leader(regions, region, &question)
-        .await?
-        .unchanged_up_to
-        < index.get()
-    {
+    let to = Destination::Region(region.id());
+    while ask_leader(regions, &question, to).await?.1.unchanged_up_to < index.get() {
         if begun.elapsed() > LAG_LIMIT {
             return Err(Failure::Refused(Refusal::NoLeader(LAG_LIMIT)));
         }

@@ -1,0 +1,357 @@
+//! The server's driver of a [`RequestSender`]: sockets, timers and replicas. It decides nothing.
+
+use std::borrow::Cow;
+use std::pin::pin;
+use std::sync::Arc;
+use std::time::Duration;
+
+use base::session::Reads;
+use machine::{Call, batch};
+use raftstore::clock::monotonic_ns;
+use storage::ids::{FIRST_REGION, RegionId, StoreId};
+use storage::proto::command::Request;
+use storage::proto::shard::Owner;
+use storage::proto::store::Pause;
+use storage::shard::Owners;
+use tokio::time::{sleep, timeout};
+use transport::{ForwardResult, Transport};
+
+use super::sender::{
+    Action, Destination, Event, ForwardEvent, Forwarded, LeaderRetry, Listen, NodeView, Purpose,
+    RequestSender, Route, Sent,
+};
+use super::{Answer, Regions, Target};
+use crate::region::Region;
+use crate::region::outcome::{AGAIN, Failure, Refusal};
+use crate::region::segment::{self, Segment, response_of};
+use crate::store::{Stop, pause};
+
+/// The delay between two attempts of a write while the pause is over by this node's clock, but not yet by the leader's.
+const PAUSE_RETRY_INTERVAL: Duration = Duration::from_millis(10);
+
+/// The delay after a failed read barrier.
+const BARRIER_RETRY_INTERVAL: Duration = Duration::from_millis(25);
+
+pub(super) type Sender<'s> = RequestSender<'s, Target>;
+
+impl NodeView for Regions {
+    type Route = Target;
+
+    fn id(&self) -> StoreId {
+        self.store.id
+    }
+
+    fn now_ns(&self) -> u64 {
+        monotonic_ns()
+    }
+
+    fn election_hold(&self) -> Duration {
+        self.store.election_hold()
+    }
+
+    fn was_removed(&self) -> bool {
+        Self::was_removed(self)
+    }
+
+    fn owners(&self) -> Arc<Owners> {
+        Self::owners(self)
+    }
+
+    fn learn(&self, owners: &[Owner]) {
+        Self::learn(self, owners);
+    }
+
+    fn route(&self, region: RegionId) -> Option<Target> {
+        match region == FIRST_REGION && !self.is_sharded() {
+            true => Some(self.to_root.clone()),
+            false => self.target(region),
+        }
+    }
+}
+
+impl Regions {
+    /// Drives a client's commands to their result.
+    pub(super) async fn send_commands(&self, sender: &mut Sender<'_>, reads: Reads) -> Answer {
+        let mut event = Event::Ready;
+        loop {
+            event = match sender.handle(event, self) {
+                Action::Prepare if !needs_preparing(sender.segment(), reads) => Event::Ready,
+                Action::Prepare => Box::pin(self.prepare(sender, reads))
+                    .await
+                    .unwrap_or_else(|failure| Event::Answer(Err(failure))),
+                Action::RunHere => Event::Answer(run_here(sender).await),
+                Action::Forward(attempt, request) => {
+                    // Before, or a change could be missed. Afterwards too, because an older change may have used that record up.
+                    self.track_remote_reads(sender);
+                    let answer = self.forward(attempt, request, Transport::forward_gathered);
+                    let answer = answer.await;
+                    self.track_remote_reads(sender);
+                    Event::Answer(answer)
+                }
+                Action::Done(answer) => return answer,
+                wait => Box::pin(self.delay(wait, sender)).await,
+            };
+        }
+    }
+
+    /// Puts a request without data commands into a Region's log.
+    pub(super) async fn send_internal(&self, region: RegionId, mut request: Request) -> Answer {
+        if region != FIRST_REGION {
+            request.region = region.get();
+        }
+        let (segment, to) = (Segment::step(request), Destination::Region(region));
+        let mut sender = Sender::new(Cow::Owned(segment), Purpose::Internal, to, self);
+        let mut event = Event::Ready;
+        loop {
+            event = match sender.handle(event, self) {
+                Action::Prepare => Event::Ready,
+                Action::RunHere => {
+                    let proposed = replica_of(&sender).propose(sender.segment().request.clone());
+                    Event::Answer(proposed.await.map_err(Failure::from))
+                }
+                Action::Forward(attempt, request) => {
+                    Event::Answer(self.forward(attempt, request, Transport::forward).await)
+                }
+                Action::Done(answer) => return answer,
+                wait => self.delay(wait, &sender).await,
+            };
+        }
+    }
+
+    /// Repeats a question until the Root's leader answers it, for `election-hold-ms` at most.
+    pub async fn held<T, F: Future<Output = Result<T, Failure>>>(
+        &self,
+        reads_only: bool,
+        attempt: impl Fn(Option<StoreId>) -> F,
+    ) -> Result<T, Failure> {
+        self.held_in(&self.to_root, reads_only, attempt).await
+    }
+
+    /// Repeats a question until the leader of any Region answers it. [`Failure::Elsewhere`] if the Region has another route by now.
+    pub(super) async fn held_in<T, F: Future<Output = Result<T, Failure>>>(
+        &self,
+        target: &Target,
+        reads_only: bool,
+        attempt: impl Fn(Option<StoreId>) -> F,
+    ) -> Result<T, Failure> {
+        let mut retry = LeaderRetry::default();
+        loop {
+            let leader = target.leader();
+            retry.begin(leader.is_some() || target.remote().is_some(), self);
+            let failure = match attempt(leader).await {
+                Ok(response) => return Ok(response),
+                Err(failure) => failure,
+            };
+            if self.is_outdated(target) && (reads_only || failure != Failure::Unknown) {
+                return Err(Failure::Elsewhere);
+            }
+            let delay = retry.fail(failure, reads_only, self)?;
+            self.wait_for_leader(target, leader, delay).await;
+        }
+    }
+
+    /// Answers a stale read from this node's replica, or brings the Region what a script or a transaction needs.
+    async fn prepare(&self, sender: &mut Sender<'_>, reads: Reads) -> Result<Event, Failure> {
+        let (target, segment) = (sender.route(), sender.segment());
+        let Segment { request, facts } = segment;
+        let is_addressed = request.region != 0;
+        if is_addressed && (facts.runs_script || facts.finds_scripts) {
+            let brought = self.bring_scripts(target, request).await;
+            // SCRIPT EXISTS answers without the Regions that are down.
+            if facts.runs_script {
+                brought?;
+            }
+        }
+        if let (Reads::Stale(bound), Target::Replica(region)) = (reads, target)
+            && segment.reads_only()
+            && !region.has_lease()
+        {
+            let replies = region.read_stale(request, bound).await;
+            let replies = replies.ok_or(Failure::Refused(Refusal::TooStale(bound)))??;
+            return Ok(Event::Answer(Ok(response_of(replies))));
+        }
+        if is_addressed && may_publish(segment) {
+            let behind = self.root.notices().newest_of_all().numbers();
+            if !behind.is_empty() {
+                sender.request_mut().behind = behind;
+            }
+        }
+        Ok(Event::Ready)
+    }
+
+    /// Sends a request to the leader with `send`, and drives the attempt to its end.
+    async fn forward<'s, F: Future<Output = ForwardResult>>(
+        &'s self,
+        mut attempt: Forwarded<Target>,
+        request: Request,
+        send: fn(&'s Transport, StoreId, Request) -> F,
+    ) -> Answer {
+        if attempt.sent.origin.is_some() && segment::may_be_too_long(&request) {
+            // It would not fit a frame.
+            Box::pin(segment::check_length(&request)).await?;
+        }
+        let answer = send(
+            self.store.transport().ok_or(AGAIN)?,
+            attempt.sent.leader,
+            request,
+        );
+        self.drive(
+            &mut attempt,
+            answer,
+            std::future::pending(),
+            std::future::pending(),
+        )
+        .await
+    }
+
+    /// Drives a forwarded attempt to its end. Only a blocked client is ever `released`, or due for a `renewal`.
+    pub(super) async fn drive(
+        &self,
+        attempt: &mut Forwarded<Target>,
+        answer: impl Future<Output = ForwardResult>,
+        released: impl Future<Output = ()>,
+        renewal: impl Future<Output = ()>,
+    ) -> Answer {
+        let (mut answer, mut released, mut renewal) = (pin!(answer), pin!(released), pin!(renewal));
+        let sent = attempt.sent.clone();
+        loop {
+            let listen = attempt.listen(self);
+            let has_rare =
+                !listen.answer || listen.replicas.is_some() || listen.dismissal.is_some();
+            let event = tokio::select! {
+                biased;
+                answer = &mut answer, if listen.answer => ForwardEvent::Answer(answer.map_err(Failure::from)),
+                outcome = attempt.next_outcome(), if listen.own_log => ForwardEvent::Outcome(outcome),
+                () = sent.route.until_replaced(sent.leader, sent.term), if listen.successor => ForwardEvent::Successor,
+                () = &mut released, if listen.release => ForwardEvent::Released,
+                () = &mut renewal, if listen.renewal => ForwardEvent::Renewal,
+                // Boxed, so that the future of the usual attempt stays small.
+                event = async { Box::pin(self.next_rare_event(&sent, &listen)).await }, if has_rare => event,
+            };
+            if let Some(answer) = attempt.handle(event, self).break_value() {
+                return answer;
+            }
+        }
+    }
+
+    /// Waits for the events that the replicas, the leader's queue and the clock bring. Few attempts need them.
+    async fn next_rare_event(&self, sent: &Sent<Target>, listen: &Listen) -> ForwardEvent {
+        let target = &sent.route;
+        let outcome = async {
+            let outcome = self.ask_for_verdict(target.remote()?, listen.replicas?);
+            Some(ForwardEvent::Outcome(outcome.await))
+        };
+        let barrier = async {
+            let region = target.replica().filter(|_| listen.barrier)?;
+            while region.barrier().await.is_err() {
+                sleep(BARRIER_RETRY_INTERVAL).await;
+            }
+            Some(ForwardEvent::Barrier)
+        };
+        let dismissed = async {
+            let delay = listen.dismissal?;
+            if !delay.is_zero() {
+                sleep(delay).await;
+            }
+            Some(ForwardEvent::Dismissed(self.dismiss(sent).await))
+        };
+        tokio::select! {
+            biased;
+            Some(event) = outcome => event,
+            Some(event) = barrier => event,
+            Some(event) = dismissed => event,
+            () = sleep(listen.timeout.unwrap_or(Duration::MAX)) => ForwardEvent::Timeout,
+        }
+    }
+
+    /// Carries out one of the actions that only wait.
+    pub(super) async fn delay(&self, action: Action<Target>, sender: &Sender<'_>) -> Event {
+        match action {
+            Action::WaitForLeader(tried, delay) => {
+                self.wait_for_leader(sender.route(), tried, delay).await
+            }
+            Action::WaitForOwners(delay) => self.wait_for_owners(delay).await,
+            Action::WaitForUnpause(met) if !self.wait_for_unpause(&met).await => {
+                return Event::Answer(Err(Failure::Refused(Refusal::Stopping)));
+            }
+            Action::WaitForUnpause(_) => {}
+            _ => unreachable!("the caller carries out the other actions"),
+        }
+        Event::Ready
+    }
+
+    async fn wait_for_leader(&self, target: &Target, tried: Option<StoreId>, delay: Duration) {
+        let mut changes = self.subscribe();
+        if self.is_outdated(target) {
+            return;
+        }
+        self.look_for_leader(target);
+        tokio::select! {
+            () = target.until_other_leader(tried) => {}
+            _ = changes.changed(), if target.id() != FIRST_REGION => {}
+            () = sleep(delay) => {}
+        }
+    }
+
+    /// Ready when this node's Regions or the owners of the slots change, or after `delay`.
+    pub(super) async fn wait_for_owners(&self, delay: Duration) {
+        if !delay.is_zero() {
+            let _ = timeout(delay, self.subscribe().changed()).await;
+        }
+    }
+
+    /// False if this node stops before the pause ends.
+    async fn wait_for_unpause(&self, met: &Pause) -> bool {
+        pause::learn(&self.store, met);
+        let over = async {
+            sleep(PAUSE_RETRY_INTERVAL).await;
+            self.store.pause.all_over().await;
+        };
+        let mut stop = self.store.stop.subscribe();
+        tokio::select! {
+            () = over => true,
+            _ = stop.wait_for(|stop| *stop != Stop::No) => false,
+        }
+    }
+
+    /// Records the keys that a tracking client reads in a remote Region. Of a script, those are the declared keys.
+    #[inline]
+    fn track_remote_reads(&self, sender: &Sender<'_>) {
+        let request = &sender.segment().request;
+        if !request.keeps_copies || sender.route().replica().is_some() {
+            return;
+        }
+        for args in batch::iter(&request.commands).flatten() {
+            if let Some(call) = Call::find(&args).filter(|it| it.is_tracked() || it.runs_script()) {
+                self.store.tracking.has_read(request.client, call.keys());
+            }
+        }
+    }
+}
+
+async fn run_here(sender: &Sender<'_>) -> Answer {
+    let (region, segment) = (replica_of(sender), sender.segment());
+    Ok(match segment.reads_only() {
+        true => response_of(region.read(segment).await?),
+        false => region.write(segment).await?,
+    })
+}
+
+/// The replica for [`Action::RunHere`].
+pub(super) fn replica_of<'s>(sender: &'s Sender<'_>) -> &'s Arc<Region> {
+    let replica = sender.route().replica();
+    replica.expect("only a replica runs requests")
+}
+
+/// False if [`Regions::prepare`] certainly has nothing to do.
+#[inline]
+fn needs_preparing(segment: &Segment, reads: Reads) -> bool {
+    (segment.reads_only() && matches!(reads, Reads::Stale(_)))
+        || (segment.request.region != 0 && (segment.facts.finds_scripts || may_publish(segment)))
+}
+
+/// Whether a batch may publish messages. They must not overtake earlier ones in other Regions.
+pub(super) fn may_publish(segment: &Segment) -> bool {
+    let transaction = segment.request.transaction.as_ref();
+    segment.facts.runs_script || transaction.is_some_and(|it| !it.begins)
+}

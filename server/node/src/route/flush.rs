@@ -1,0 +1,145 @@
+//! FLUSHALL and FLUSHDB in a sharded cluster: every slot is flushed exactly once. No I/O happens here, so the simulation drives it too.
+//!
+//! A Region cannot spare some of its slots. So the flush stops all moves first, and a Region flushes only if it has exactly the slots that
+//! are left for it.
+
+use std::collections::VecDeque;
+use std::time::Duration;
+
+use bytes::{Bytes, BytesMut};
+use commands::spread::Join;
+use resp::Writer;
+use storage::ids::{FIRST_REGION, RegionId};
+use storage::proto::shard::step::Action;
+use storage::proto::shard::{SlotRange, StepOutcome};
+use storage::shard::Slots;
+
+use super::Answer;
+use super::division::write_joined;
+use super::everywhere::{by_region, whole};
+use super::sender::{NodeView, SlotRetry};
+use crate::region::outcome::{self, Failure};
+use crate::region::segment::Segment;
+
+/// No move is planned for this many milliseconds after a flush begins.
+const REST_MS: u64 = 1_000;
+
+/// What is to be done next for a flush.
+pub enum Next {
+    /// Put this shard command into the Region's log, and pass its result to [`Flush::answer_step`]. It may be applied twice.
+    Step(RegionId, Action),
+    /// Run these batches side by side, and pass each answer to [`Flush::answer_part`].
+    Parts(Vec<Segment>),
+    /// A Region has refused its part. Wait until the owners of the slots change, but no longer than this.
+    WaitForOwners(Duration),
+    /// The flush has this reply.
+    Done(Bytes),
+}
+
+enum Phase {
+    /// The balancer is to plan no further moves.
+    Rest,
+    /// These moves are still to be aborted: their source and their id.
+    Abort(VecDeque<(RegionId, u64)>),
+    /// The Regions have answered their parts.
+    Flushed,
+    Failed(Failure),
+}
+
+/// One flush on its way through the Regions.
+pub struct Flush<'s> {
+    segment: &'s Segment,
+    phase: Phase,
+    /// The slots that are not flushed yet.
+    left: Slots,
+    retry: SlotRetry,
+    replies: Vec<Bytes>,
+}
+
+impl<'s> Flush<'s> {
+    /// The flush that is the only command of this batch.
+    pub fn new(segment: &'s Segment, node: &impl NodeView) -> Self {
+        Self {
+            segment,
+            phase: Phase::Rest,
+            left: Slots::of(&[SlotRange::ALL]),
+            retry: SlotRetry::new(node),
+            replies: Vec::new(),
+        }
+    }
+
+    /// What is to be done next. Everything that the last call asked for must be answered.
+    pub fn next(&mut self, node: &impl NodeView) -> Next {
+        self.retry.resume(node);
+        let next = match &mut self.phase {
+            Phase::Rest => Ok(Next::Step(FIRST_REGION, Action::RestMs(REST_MS))),
+            Phase::Abort(moves) => match moves.pop_front() {
+                Some((source, id)) => Ok(Next::Step(source, Action::Abort(id))),
+                None => self.parts(node),
+            },
+            Phase::Flushed if self.left.is_empty() => Ok(self.done()),
+            Phase::Flushed => {
+                self.phase = Phase::Rest;
+                self.retry.refused(node).map(Next::WaitForOwners)
+            }
+            Phase::Failed(failure) => Err(failure.clone()),
+        };
+        next.unwrap_or_else(|failure| {
+            self.replies.push(error_of(&failure));
+            self.done()
+        })
+    }
+
+    /// Takes the result of a shard command.
+    pub fn answer_step(&mut self, result: Result<StepOutcome, Failure>) {
+        match (result, &self.phase) {
+            (Err(failure), _) => self.phase = Phase::Failed(failure),
+            (Ok(rest), Phase::Rest) => {
+                let moves = rest.state.and_then(|it| it.map).unwrap_or_default().moves;
+                let moves = moves.iter().map(|plan| (RegionId(plan.source), plan.id));
+                self.phase = Phase::Abort(moves.collect());
+            }
+            (Ok(_), _) => {}
+        }
+    }
+
+    /// Takes a Region's answer. The slots of a part that was refused are flushed later.
+    pub fn answer_part(&mut self, part: &Segment, answer: Answer) {
+        self.replies.push(match answer {
+            Err(Failure::Elsewhere) => return,
+            Err(failure) => error_of(&failure),
+            Ok(response) => response.replies,
+        });
+        for range in &part.request.slots {
+            self.left.remove(*range);
+        }
+    }
+
+    fn parts(&mut self, node: &impl NodeView) -> Result<Next, Failure> {
+        (self.phase, self.retry.owners) = (Phase::Flushed, node.owners());
+        let owners = &self.retry.owners;
+        let part = |(region, left): (RegionId, Slots)| match owners.slots_of(region) == left {
+            true => Ok(whole(self.segment, region, owners)),
+            // The balancer has rested too briefly: this Region has slots that are flushed already.
+            false => Err(Failure::Elsewhere),
+        };
+        let parts = by_region(owners, &self.left).into_iter().map(part);
+        parts.collect::<Result<_, _>>().map(Next::Parts)
+    }
+
+    fn done(&self) -> Next {
+        let mut reply = BytesMut::new();
+        let out = &mut Writer::new(&mut reply, machine::protocol(self.segment.request.protocol));
+        write_joined(
+            Join::Pairs,
+            true,
+            self.replies.iter().map(|it| &it[..]),
+            out,
+        );
+        Next::Done(reply.freeze())
+    }
+}
+
+fn error_of(failure: &Failure) -> Bytes {
+    format!("-{}\r\n", outcome::text(failure)).into()
+}

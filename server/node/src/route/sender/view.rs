@@ -1,0 +1,70 @@
+//! The state that routing reads. The server and the simulation each implement both traits. No method waits or does I/O.
+
+use std::sync::Arc;
+use std::time::Duration;
+
+use machine::Outstanding;
+use raftstore::{Leadership, Status};
+use storage::ids::{RegionId, StoreId};
+use storage::proto::command::RaftCmdResponse;
+use storage::proto::shard::Owner;
+use storage::shard::Owners;
+
+use crate::route::Remote;
+
+/// The node that a client is connected to.
+pub trait NodeView {
+    /// How it reaches a Region.
+    type Route: Route;
+
+    /// Its id.
+    fn id(&self) -> StoreId;
+
+    /// Its monotonic clock.
+    fn now_ns(&self) -> u64;
+
+    /// `election-hold-ms`: how long a request waits for a leader, and for its outcome.
+    fn election_hold(&self) -> Duration;
+
+    /// Whether it was removed from the cluster.
+    fn was_removed(&self) -> bool;
+
+    /// The Region of each slot, as far as it knows. The pointer changes with every update.
+    fn owners(&self) -> Arc<Owners>;
+
+    /// Updates the owners with those of a Region's refusal.
+    fn learn(&self, owners: &[Owner]);
+
+    /// The route to a Region. `None` if the Region has ended, or the node does not know it yet.
+    fn route(&self, region: RegionId) -> Option<Self::Route>;
+
+    /// Whether a Region has ended, or has another route than this one by now.
+    fn is_outdated(&self, route: &Self::Route) -> bool {
+        let now = self.route(route.region());
+        now.is_none_or(|now| !Arc::ptr_eq(now.outstanding(), route.outstanding()))
+    }
+}
+
+/// A node's route to a Region: its own replica, or else a [`Remote`].
+pub trait Route: Clone {
+    /// The Region.
+    fn region(&self) -> RegionId;
+
+    /// The node that leads it, if one is known.
+    fn leader(&self) -> Option<StoreId>;
+
+    /// The leader with its term and epoch. It may lag a moment behind [`Self::leader`].
+    fn leadership(&self) -> Leadership;
+
+    /// The requests that were forwarded on this route. Each route has its own table.
+    fn outstanding(&self) -> &Arc<Outstanding>;
+
+    /// `None` if the route is a replica.
+    fn remote(&self) -> Option<&Arc<Remote>>;
+
+    /// The status of the replica's Peer. `None` if the Region is remote.
+    fn status(&self) -> Option<Status>;
+
+    /// Records a response, so that later requests and messages are ordered behind its entry.
+    fn note_answer(&self, response: &RaftCmdResponse);
+}
