@@ -1,47 +1,99 @@
-//! Clients whose Store does not lead: their requests are forwarded over connections that break.
+//! Clients whose node does not lead: their requests are forwarded over connections that break.
 //!
-//! The server's own code decides where a request runs, what it is bound to, when the log is asked and when it is sent again
-//! ([`attempts`]). The world adds the network and the time.
+//! The server's [`Sender`] decides where a request runs, when the log is asked, and when it is sent again. This file drives it with the
+//! world's network and time.
 
+use std::borrow::Cow;
 use std::sync::Arc;
 use std::time::Duration;
 
 use base::session::Reads;
-use machine::Claim;
+use futures_util::FutureExt;
 use node::region::header_of;
-use node::region::outcome::{self, AGAIN, Failure};
-use node::route::attempts::{self, Attempts, Place, RETRY_INTERVAL};
+use node::region::outcome::{self, Failure};
+use node::region::segment::{Facts, Segment};
+use node::route::sender::{
+    self, Action, Destination, Event, ForwardEvent, NodeView, Purpose, Route,
+};
 use parking_lot::Mutex;
 use raftstore::{Error, Proposal};
-use storage::ids::StoreId;
-use storage::proto::command::{Request, RequestHeader};
+use storage::ids::{FIRST_REGION, RegionId, StoreId};
+use storage::proto::command::{RaftCmdResponse, Request, RequestHeader};
+use storage::proto::shard::Owner;
+use storage::shard::Owners;
 use transport::ForwardError;
 
 use super::client::{Client, Outcome, decode, request};
+use super::route::{HOLD, Sender, SimRoute, reported};
 use super::sabotage::Sabotage;
 use super::world::{Happening, World, lookup_in};
 use super::{accounts, watching};
 
-/// `election-hold-ms`: how long a request waits for a leader, and for the word of the log.
-const HOLD_NS: u64 = 2_000_000_000;
+/// A connection is given up after this silence.
+const SILENCE: Duration = Duration::from_secs(1);
 
-/// After so long a silence a connection is given up.
-const SILENCE_NS: u64 = 1_000_000_000;
-
-/// A request at the Store that its client is connected to.
+/// A request at the node that its client is connected to.
 pub(super) struct Routed {
     store: StoreId,
     key: u8,
     action: Client,
-    /// Of every attempt.
-    request: Request,
-    attempts: Attempts,
-    /// Answers to earlier attempts come too late.
+    sender: Sender,
+    /// Counts the sender's actions. An event that belongs to an earlier one comes too late.
     attempt: u64,
-    /// The leader that this attempt was forwarded to, and its claim if it writes.
-    forwarded: Option<(StoreId, Option<Claim>)>,
-    /// That leader does not answer: the log is to tell.
-    asking_log: Option<Claim>,
+    forwarded: Option<sender::Forwarded<SimRoute>>,
+    /// The request waits for another leader than this one.
+    tried: Option<Option<StoreId>>,
+    /// What a leader has answered. Reads of this world have no encoded replies, so it passes by the sender.
+    answered: Option<Outcome>,
+}
+
+/// What a request's node hears, or notices by its clock.
+pub(super) enum Wake {
+    /// The wait before the next attempt is over.
+    Ready,
+    /// The leader has answered, or the connection is given up.
+    Answer(Result<Outcome, Failure>),
+    /// The time for the log's answer is over.
+    Timeout,
+}
+
+/// A node at one moment.
+struct View {
+    store: StoreId,
+    now_ns: u64,
+    route: Option<SimRoute>,
+}
+
+impl NodeView for View {
+    type Route = SimRoute;
+
+    fn id(&self) -> StoreId {
+        self.store
+    }
+
+    fn now_ns(&self) -> u64 {
+        self.now_ns
+    }
+
+    fn election_hold(&self) -> Duration {
+        HOLD
+    }
+
+    fn was_removed(&self) -> bool {
+        false
+    }
+
+    fn owners(&self) -> Arc<Owners> {
+        Arc::default()
+    }
+
+    fn learn(&self, _: &[Owner]) {
+        unreachable!("the only Region has all slots");
+    }
+
+    fn route(&self, _: RegionId) -> Option<SimRoute> {
+        self.route.clone()
+    }
 }
 
 /// A request on its way to a leader.
@@ -85,20 +137,31 @@ impl World {
                 return id;
             }
         }
+        let facts = Facts {
+            writes: !action.reads_only(),
+            ..Facts::default()
+        };
+        let (purpose, to) = (
+            Purpose::Commands(Reads::Leader),
+            Destination::Region(FIRST_REGION),
+        );
         let routed = Routed {
             store,
             key,
             action,
-            request,
-            attempts: Attempts::new(
-                action.reads_only() || self.options.sabotage == Sabotage::SendTwice,
+            sender: Sender::new(
+                Cow::Owned(Segment { request, facts }),
+                purpose,
+                to,
+                &self.view(store),
             ),
             attempt: 0,
             forwarded: None,
-            asking_log: None,
+            tried: None,
+            answered: None,
         };
         self.routed.insert(id, routed);
-        self.route(id);
+        self.drive(id, Event::Ready);
         self.settle(store);
         id
     }
@@ -114,70 +177,84 @@ impl World {
         self.watches.retain(|_, (watching, _)| *watching != store);
     }
 
-    /// Tries to run a request where the leader is.
-    pub(super) fn route(&mut self, id: u64) {
-        let Some(routed) = self.routed.get_mut(&id) else {
-            return;
-        };
-        routed.attempt += 1;
-        let store = routed.store;
-        let running = self.nodes[&store].running.as_ref();
-        let leader = running.and_then(|running| running.peer.leader_store());
-        routed.attempts.begin(leader, self.time_ns);
-        match Place::of(store, leader, Reads::Leader) {
-            Ok(Place::Here) => self.route_here(id),
-            Ok(Place::There(leader)) => self.route_there(id, leader),
-            Err(failure) => self.conclude(id, failure),
+    fn view(&self, store: StoreId) -> View {
+        let node = &self.nodes[&store];
+        View {
+            store,
+            now_ns: node.now(self.time_ns).monotonic_ns,
+            route: node.running.as_ref().map(SimRoute::of),
         }
     }
 
-    fn route_here(&mut self, id: u64) {
-        let routed = &self.routed[&id];
-        let (store, key, action) = (routed.store, routed.key, routed.action);
-        let request = routed.request.clone();
-        let respond = self.respond(id, routed.attempt, store, store);
-        self.execute(store, key, action, request, None, respond);
-    }
-
-    fn route_there(&mut self, id: u64, leader: StoreId) {
-        let routed = &self.routed[&id];
-        let (store, key, action, attempt) =
-            (routed.store, routed.key, routed.action, routed.attempt);
-        let Some(running) = self.nodes[&store].running.as_ref() else {
-            return;
-        };
-        let mut request = routed.request.clone();
-        let mut claim = None;
-        if !action.reads_only() {
-            let (known, outstanding) = (
-                running.peer.status().leadership(),
-                running.machine.outstanding(),
-            );
-            match attempts::bind(&mut request, leader, known, outstanding) {
-                Ok(bound) => claim = bound,
-                Err(failure) => return self.conclude(id, failure),
-            }
-        }
-        if self.nodes[&leader].running.is_none() || self.network.is_cut(store, leader) {
-            // No connection stands.
-            return self.conclude(id, AGAIN);
-        }
+    /// Gives a request's sender an event, and carries out its action.
+    fn drive(&mut self, id: u64, event: Event) {
+        let view = self.view(self.routed[&id].store);
         let routed = self.routed.get_mut(&id).expect("looked up above");
-        routed.forwarded = Some((leader, claim));
-        let forwarded = Forwarded {
-            id,
-            attempt,
-            asker: store,
+        (routed.attempt, routed.forwarded, routed.tried) = (routed.attempt + 1, None, None);
+        let Routed {
+            store,
             key,
             action,
-            request,
-        };
-        let silent = Happening::Answered(id, attempt, Err(ForwardError::Unknown));
-        self.schedule_own(store, SILENCE_NS, silent);
-        // To this process of the leader's Store: a connection does not outlive it.
-        if let Some(after_ns) = self.first_delay_ns(store, leader) {
+            attempt,
+            ..
+        } = *routed;
+        match routed.sender.handle(event, &view) {
+            Action::Prepare => self.drive(id, Event::Ready),
+            Action::RunHere => {
+                let request = routed.sender.segment().request.clone();
+                let respond = self.respond(id, attempt, store, store);
+                self.execute(store, key, action, request, None, respond);
+            }
+            Action::Forward(state, request) => {
+                let leader = routed.forwarded.insert(state).sent.leader;
+                self.forward(
+                    leader,
+                    Forwarded {
+                        id,
+                        attempt,
+                        asker: store,
+                        key,
+                        action,
+                        request,
+                    },
+                );
+            }
+            Action::WaitForLeader(tried, delay) => {
+                routed.tried = Some(tried);
+                self.wake_after(id, delay, Wake::Ready);
+            }
+            Action::WaitForOwners(_) | Action::WaitForUnpause(_) => {
+                unreachable!("this world has no moves and no pauses")
+            }
+            Action::Done(Ok(response)) => {
+                let outcome = routed.answered.unwrap_or_else(|| decode(&response));
+                self.finish(id, outcome);
+            }
+            Action::Done(Err(Failure::Unknown)) => self.finish(id, Outcome::Unknown),
+            Action::Done(Err(_)) => self.finish(id, Outcome::Refused),
+        }
+    }
+
+    fn forward(&mut self, leader: StoreId, forwarded: Forwarded) {
+        let Forwarded { id, asker, .. } = forwarded;
+        if self.nodes[&leader].running.is_none() || self.network.is_cut(asker, leader) {
+            return self.drive(id, Event::Answer(Err(ForwardError::NotSent.into())));
+        }
+        let silent = reported(ForwardError::Unknown, self.options.sabotage);
+        self.wake_after(id, SILENCE, Wake::Answer(Err(silent.into())));
+        // To this process of the leader's node: a connection does not outlive it.
+        if let Some(after_ns) = self.first_delay_ns(asker, leader) {
             self.schedule_own(leader, after_ns, Happening::Forwarded(Box::new(forwarded)));
         }
+    }
+
+    fn wake_after(&mut self, id: u64, delay: Duration, wake: Wake) {
+        let Routed { store, attempt, .. } = self.routed[&id];
+        self.schedule_own(
+            store,
+            delay.as_nanos() as u64,
+            Happening::Wake(id, attempt, wake),
+        );
     }
 
     /// When one message arrives, if it does: streams neither repeat nor lose anything unless they break.
@@ -277,91 +354,79 @@ impl World {
         } in answers
         {
             if by == asker {
-                if self.is_present(id, attempt) {
-                    self.end_attempt(id, result.map_err(Failure::from));
-                }
+                self.wake(id, attempt, Wake::Answer(result.map_err(Failure::from)));
             } else if let Some(after_ns) = self.first_delay_ns(by, asker) {
-                let result = result.map_err(outcome::to_forward_error);
-                self.schedule_own(asker, after_ns, Happening::Answered(id, attempt, result));
+                let result = result.map_err(|error| outcome::to_forward_error(error).into());
+                self.schedule_own(
+                    asker,
+                    after_ns,
+                    Happening::Wake(id, attempt, Wake::Answer(result)),
+                );
             }
         }
     }
 
-    fn is_present(&self, id: u64, attempt: u64) -> bool {
-        self.routed
-            .get(&id)
-            .is_some_and(|routed| routed.attempt == attempt)
-    }
-
-    /// The leader has answered a forwarded attempt, or the time for that is over.
-    pub(super) fn on_answer(
-        &mut self,
-        id: u64,
-        attempt: u64,
-        result: Result<Outcome, ForwardError>,
-    ) {
-        if !self.is_present(id, attempt) {
-            return;
-        }
-        let asks = self.options.sabotage != Sabotage::SendTwice;
-        let routed = self.routed.get_mut(&id).expect("it is present");
-        let (error, leader, claim) = match (result, routed.forwarded.take()) {
-            (Err(error), Some((leader, claim))) => (error, leader, claim.filter(|_| asks)),
-            (result, _) => return self.end_attempt(id, result.map_err(Failure::from)),
-        };
-        match attempts::ask_log(error, claim, &routed.request, leader) {
-            Ok(claim) => routed.asking_log = Some(claim),
-            Err(failure) => return self.conclude(id, failure),
-        }
-        let (store, silent) = (routed.store, Err(ForwardError::Unknown));
-        self.schedule_own(store, HOLD_NS, Happening::Answered(id, attempt, silent));
-        self.ask_log(store);
-    }
-
-    fn end_attempt(&mut self, id: u64, result: Result<Outcome, Failure>) {
-        match result {
-            Ok(outcome) => self.finish(id, outcome),
-            Err(failure) => self.conclude(id, failure),
-        }
-    }
-
-    /// Looks what the log of this Store tells by now of requests whose leader does not answer.
-    pub(super) fn ask_log(&mut self, store: StoreId) {
-        let asking = self
-            .routed
-            .iter_mut()
-            .filter(|(_, routed)| routed.store == store);
-        let told: Vec<_> = asking
-            .filter_map(|(id, routed)| Some((*id, routed.asking_log.as_mut()?.try_verdict()?)))
-            .collect();
-        for (id, verdict) in told {
-            let result = outcome::of_verdict(verdict);
-            self.end_attempt(id, result.map(|response| decode(&response)));
-        }
-    }
-
-    /// An attempt has failed.
-    fn conclude(&mut self, id: u64, failure: Failure) {
-        let Some(routed) = self.routed.get_mut(&id) else {
+    /// Passes an event on to a request, unless it comes too late.
+    pub(super) fn wake(&mut self, id: u64, attempt: u64, wake: Wake) {
+        let Some(routed) = self.routed.get(&id).filter(|it| it.attempt == attempt) else {
             return;
         };
-        (routed.forwarded, routed.asking_log) = (None, None);
-        match routed
-            .attempts
-            .fail(failure, self.time_ns, Duration::from_nanos(HOLD_NS), false)
-        {
-            Ok(wait) => {
-                // What is still under way of this attempt counts no more.
-                routed.attempt += 1;
-                // A server is woken by a new leader; here it looks for one.
-                let (store, wait) = (routed.store, wait.min(RETRY_INTERVAL));
-                self.schedule_own(store, wait.as_nanos() as u64, Happening::RouteAgain(id));
-            }
-            Err(Failure::Unknown) => self.finish(id, Outcome::Unknown),
-            Err(Failure::TryAgain { .. } | Failure::Elsewhere | Failure::Refused(_)) => {
-                self.finish(id, Outcome::Refused)
+        let listen = routed
+            .forwarded
+            .as_ref()
+            .map(|it| it.listen(&self.view(routed.store)));
+        match wake {
+            Wake::Ready => self.drive(id, Event::Ready),
+            Wake::Timeout => self.drive_forwarded(id, ForwardEvent::Timeout),
+            // The connection was given up.
+            Wake::Answer(_) if listen.is_some_and(|it| !it.answer) => {}
+            Wake::Answer(result) => {
+                self.routed.get_mut(&id).expect("looked up above").answered = result.clone().ok();
+                let answer = result.map(|_| RaftCmdResponse::default());
+                match listen {
+                    Some(_) => self.drive_forwarded(id, ForwardEvent::Answer(answer)),
+                    None => self.drive(id, Event::Answer(answer)),
+                }
             }
         }
+    }
+
+    fn drive_forwarded(&mut self, id: u64, event: ForwardEvent) {
+        let view = self.view(self.routed[&id].store);
+        let routed = self.routed.get_mut(&id).expect("looked up above");
+        let state = routed.forwarded.as_mut().expect("it was forwarded");
+        let starts_timer = !matches!(event, ForwardEvent::Successor);
+        if let Some(answer) = state.handle(event, &view).break_value() {
+            self.drive(id, Event::Answer(answer));
+        } else if let Some(timeout) = state.listen(&view).timeout.filter(|_| starts_timer) {
+            self.wake_after(id, timeout, Wake::Timeout);
+        }
+    }
+
+    /// Passes on what this node's replica knows by now: another leader, or the outcome of a forwarded write.
+    pub(super) fn poll_requests(&mut self, store: StoreId) {
+        let own = self.routed.iter().filter(|(_, it)| it.store == store);
+        for id in own.map(|(id, _)| *id).collect::<Vec<_>>() {
+            while let Some(event) = self.news_for(id) {
+                self.drive_forwarded(id, event);
+            }
+        }
+    }
+
+    fn news_for(&mut self, id: u64) -> Option<ForwardEvent> {
+        let view = self.view(self.routed.get(&id)?.store);
+        let (leader, routed) = (view.route.as_ref()?.leader(), self.routed.get_mut(&id)?);
+        if routed.tried.take_if(|tried| *tried != leader).is_some() {
+            self.wake_after(id, Duration::ZERO, Wake::Ready);
+            return None;
+        }
+        let state = routed.forwarded.as_mut()?;
+        let listen = state.listen(&view);
+        if listen.successor && leader.is_some_and(|it| it != state.sent.leader) {
+            return Some(ForwardEvent::Successor);
+        }
+        let outcome = listen.own_log.then(|| state.next_outcome().now_or_never());
+        outcome.flatten().map(ForwardEvent::Outcome)
     }
 
     fn finish(&mut self, id: u64, outcome: Outcome) {

@@ -29,6 +29,7 @@ mod forward;
 mod network;
 mod node;
 mod power;
+mod route;
 mod sabotage;
 pub mod sharded;
 mod snapshots;

@@ -368,6 +368,7 @@ impl Node {
         }
         let mut peer =
             Peer::new(config, storage, lease.clone(), now).expect("raft accepts its state");
+        peer.serve(&machine);
         if let Some(root) = root {
             peer.share_time(root.peer.logical_time());
         }

@@ -72,6 +72,10 @@ pub enum Sabotage {
     CompareIndexesOfRegions,
     /// The leaders are asked only once where their logs end.
     CutWithOneQuestion,
+    /// After a broken link, a blocked client is sent again while it is still in the leader's queue.
+    SkipDismissal,
+    /// A flush stops no moves, and a Region flushes whatever slots it has.
+    FlushWhileSlotsMove,
     /// A Peer takes the messages that are meant for a former Peer of its Store.
     IgnoreSeats,
 }

@@ -14,10 +14,9 @@ use storage::ids::{DbIndex, LogIndex, StoreId, Term};
 use storage::level::{self, Level};
 use storage::proto::command::{RaftMessage, RequestHeader};
 use storage::snapshot::ReceivedSnapshot;
-use transport::ForwardError;
 
 use super::client::{Client, History, Outcome, key_name, request};
-use super::forward::{Answers, Forwarded, Respond, Routed};
+use super::forward::{Answers, Forwarded, Respond, Routed, Wake};
 use super::network::{Network, Weather};
 use super::node::{
     AppliedEntry, Collected, Node, Outcomes, Running, draw_anew, entries_of, lose_command,
@@ -81,10 +80,8 @@ pub(super) enum Happening {
     DeliverSnapshot(u64),
     /// A request that another Store forwards.
     Forwarded(Box<Forwarded>),
-    /// What became of an attempt at an operation that was forwarded.
-    Answered(u64, u64, Result<Outcome, ForwardError>),
-    /// An operation is tried again.
-    RouteAgain(u64),
+    /// An event for an attempt at an operation.
+    Wake(u64, u64, Wake),
 }
 
 struct Event {
@@ -517,10 +514,7 @@ impl World {
             Happening::Apply => self.apply_one(store),
             Happening::Checkpoint => self.finish_checkpoint(store),
             Happening::Forwarded(forwarded) => self.run_forwarded(store, *forwarded),
-            Happening::Answered(id, attempt, result) => {
-                self.on_answer(id, attempt, result);
-            }
-            Happening::RouteAgain(id) => self.route(id),
+            Happening::Wake(id, attempt, wake) => self.wake(id, attempt, wake),
             Happening::Deliver(message) => self.deliver(store, *message, None),
             Happening::DeliverSnapshot(number) => self.deliver_snapshot(number),
         }
@@ -742,7 +736,7 @@ impl World {
         for to in stopped {
             self.stop_snapshot(store, to);
         }
-        self.ask_log(store);
+        self.poll_requests(store);
         self.note_outcomes();
     }
 

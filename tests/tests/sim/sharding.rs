@@ -123,6 +123,10 @@ fn no_seed_breaks_a_promise() {
         "little got through: {sum:?}"
     );
     assert!(
+        sum.popped > SEEDS * 10 && sum.locked > SEEDS * 3 && sum.flushes > 0,
+        "few jobs, locks or flushes: {sum:?}"
+    );
+    assert!(
         sum.moved > SEEDS * 3 && sum.planned > sum.moved && sum.ended > 0 && sum.snapshots > 0,
         "little happened: {sum:?}"
     );
@@ -152,6 +156,38 @@ fn slots_that_are_not_checked_at_apply_are_noticed() {
 #[test]
 fn a_write_that_is_sent_twice_is_noticed() {
     assert_swarm_notices(Sabotage::SendTwice, NOT_LINEARIZABLE);
+}
+
+#[test]
+fn a_blocked_client_that_stays_in_a_queue_is_noticed() {
+    assert_swarm_notices(
+        Sabotage::SkipDismissal,
+        "a job was popped for a client that did not get it",
+    );
+}
+
+/// A flush right after a shard command of a move. Nearly all counters are in the slots that move.
+fn flush_during_move(step: MoveStep, sabotage: Sabotage) {
+    let world = world(0, Durability::Synced, sabotage);
+    world.count();
+    world.pin(MOST_SLOTS, 2);
+    world.run_until_executed(step);
+    world.flush();
+    assert!(world.finish().flushes > 0);
+}
+
+#[test]
+fn a_flush_covers_every_slot_at_any_point_of_a_move() {
+    for step in MoveStep::ALL {
+        flush_during_move(step, Sabotage::None);
+    }
+}
+
+#[test]
+fn a_flush_that_lets_slots_move_is_noticed() {
+    assert_noticed_in(0..MoveStep::ALL.len() as u64, NOT_LINEARIZABLE, |at| {
+        flush_during_move(MoveStep::ALL[at as usize], Sabotage::FlushWhileSlotsMove)
+    });
 }
 
 #[test]

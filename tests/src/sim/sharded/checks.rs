@@ -14,8 +14,8 @@ use storage::proto::shard::step::Action;
 use storage::shard::Shard;
 
 use super::clients::request_of;
-use super::routing::read;
 use super::scene::Scene;
+use super::serve::read;
 use crate::sim::Sabotage;
 use crate::sim::accounts::account;
 use crate::sim::node::AppliedEntry;
@@ -83,6 +83,12 @@ pub struct Summary {
     pub acknowledged: u64,
     /// Waves of commands that a Region refused.
     pub rerouted: u64,
+    /// Jobs that blocked clients have got.
+    pub popped: u64,
+    /// Locks that were taken.
+    pub locked: u64,
+    /// Flushes that were acknowledged.
+    pub flushes: u64,
     /// Moves that were planned.
     pub planned: u64,
     /// Moves that were committed.
@@ -112,6 +118,9 @@ impl std::iter::Sum for Summary {
         runs.fold(Self::default(), |sum, run| Self {
             acknowledged: sum.acknowledged + run.acknowledged,
             rerouted: sum.rerouted + run.rerouted,
+            popped: sum.popped + run.popped,
+            locked: sum.locked + run.locked,
+            flushes: sum.flushes + run.flushes,
             planned: sum.planned + run.planned,
             moved: sum.moved + run.moved,
             ended: sum.ended + run.ended,

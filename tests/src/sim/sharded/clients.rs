@@ -3,16 +3,17 @@
 use std::collections::BTreeMap;
 use std::rc::Rc;
 
+use base::session::Reads;
 use bytes::BytesMut;
 use machine::batch;
 use node::region::outcome;
 use node::region::segment::Segment;
+use node::route::sender::{Destination, Purpose, Route};
 use prost::Message;
 use resp::{Frame, FrameDecoder};
 use storage::dataset::{Watch, slot_of};
-use storage::ids::{LogIndex, RegionId};
+use storage::ids::LogIndex;
 use storage::proto::command::{Request, Transaction, WatchedKey};
-use storage::proto::shard::SlotRange;
 
 use super::store::Store;
 use crate::sim::accounts::{ACCOUNTS, account};
@@ -78,7 +79,7 @@ impl Store {
     }
 
     async fn ask_anything(self: &Rc<Self>) {
-        match self.scene.any(0..10) {
+        match self.scene.any(0..16) {
             0..4 => self.pipeline().await,
             4 | 5 => drop(self.perform(self.any_register(), Client::Read).await),
             6 | 7 => {
@@ -95,6 +96,13 @@ impl Store {
                 .await;
             }
             8 => self.audit().await,
+            9 | 10 => self.push_job().await,
+            // A connection of its own, because it may wait for long.
+            11 | 12 => drop(self.spawn(Self::pop_job)),
+            13 => self.take_lock().await,
+            // Each flush stops all moves for a second, so they are rare.
+            14 if self.scene.any(0..40) == 0 => self.flush_counters().await,
+            14 => self.count().await,
             _ => {
                 if let Some(watched) = self.watch(self.any_register()).await {
                     self.scene.rest_ms(0..60).await;
@@ -112,7 +120,7 @@ impl Store {
         1_000 * (self.scene.history.borrow().asked() + 1)
     }
 
-    fn invoke(&self, key: u8, action: Client) -> u64 {
+    pub(super) fn invoke(&self, key: u8, action: Client) -> u64 {
         let id = self
             .scene
             .history
@@ -122,7 +130,7 @@ impl Store {
         id
     }
 
-    fn settle(&self, id: u64, outcome: Outcome) -> Outcome {
+    pub(super) fn settle(&self, id: u64, outcome: Outcome) -> Outcome {
         tracing::info!(target: "sim", "operation {id}: {outcome:?}");
         self.scene
             .history
@@ -237,7 +245,6 @@ impl Store {
     /// WATCH and GET. `None` if either is refused, or if this Store lacks the Region.
     pub(super) async fn watch(self: &Rc<Self>, key: u8) -> Option<Watched> {
         let slot = slot_of(key_name(key).as_bytes());
-        let region = RegionId(self.owners.borrow().of(slot).region);
         let watched = vec![WatchedKey {
             key: key_name(key).into(),
             ..WatchedKey::default()
@@ -248,18 +255,17 @@ impl Store {
             ..Transaction::default()
         }));
         let question = Request {
-            region: region.get(),
-            slots: vec![SlotRange::of(slot)],
             transaction,
             ..Request::default()
         };
-        let told = Transaction::decode(
-            self.run_in(region, &Segment::own(question))
-                .await
-                .ok()?
-                .replies,
-        )
-        .expect("the answer to WATCH");
+        let (purpose, to) = (
+            Purpose::Commands(Reads::Leader),
+            Destination::Slot(Some(slot)),
+        );
+        let mut sender = self.sender(Segment::own(question), purpose, to);
+        let response = self.send(&mut sender, None).await.ok()?;
+        let told = Transaction::decode(response.replies).expect("the answer to WATCH");
+        let region = sender.route().region();
         let mut watch = None;
         self.machine(region)?.dataset().read().watch(
             told.watched,
@@ -312,7 +318,7 @@ impl Store {
     }
 }
 
-fn outcome_of(reply: &Frame) -> Outcome {
+pub(super) fn outcome_of(reply: &Frame) -> Outcome {
     match reply {
         Frame::Simple(_) => Outcome::Written,
         Frame::Integer(number) => Outcome::Number(*number as u64),

@@ -2,7 +2,7 @@
 
 use std::rc::Rc;
 
-use node::region::segment::Segment;
+use node::route::sender::{NodeView, Route};
 use node::route::step_request;
 use ops::sharding::mover::Mover;
 use prost::Message;
@@ -12,9 +12,9 @@ use storage::proto::command::{Request, SettingChange};
 use storage::proto::shard::step::Action;
 use storage::proto::shard::{Decision, Empty, Move, Owner, ShardState, StepOutcome};
 
-use super::routing::HOLD;
 use super::store::Store;
 use crate::sim::Sabotage;
+use crate::sim::route::HOLD;
 
 /// About a dozen records, so that a move takes several pieces.
 const PIECE_BYTES: usize = 2_000;
@@ -29,13 +29,12 @@ impl Store {
         revision: u64,
     ) -> Option<StepOutcome> {
         let response = self
-            .run_in(
-                region,
-                &Segment::step(step_request(region, action, revision)),
-            )
+            .log_in(region, step_request(region, action, revision))
             .await
             .ok()?;
-        Some(StepOutcome::decode(response.replies).expect("the outcome of a step"))
+        let outcome = StepOutcome::decode(response.replies).expect("the outcome of a step");
+        self.learn(outcome.state.as_ref().map_or(&[], |it| &it.owners));
+        Some(outcome)
     }
 
     /// The same. In foul weather a copy may follow: at once, or when its move is long over.
@@ -64,11 +63,11 @@ impl Store {
             name: "timeout".to_owned(),
             value: Some(self.scene.any(0..1_000).to_string()),
         }];
-        let segment = Segment::step(Request {
+        let request = Request {
             settings,
             ..Request::default()
-        });
-        self.run_in(FIRST_REGION, &segment).await.ok().map(drop)
+        };
+        self.log_in(FIRST_REGION, request).await.ok().map(drop)
     }
 
     /// Runs as long as the replica.
@@ -143,12 +142,12 @@ impl Store {
 
     /// Only a replica can tell what a Region lacks. Without one, its leader is asked to.
     async fn bring_catalog(self: &Rc<Self>, region: RegionId) -> Option<StepOutcome> {
-        let way = self.way(region)?;
-        if !way.is_remote() {
+        let route = self.route(region)?;
+        if route.remote().is_none() {
             return self.send_catalog(region).await;
         }
         let send = async move |leader: Rc<Self>| leader.send_catalog(region).await;
-        self.call(way.known.leader?, send).await.ok()?
+        self.call(route.leader()?, send).await.ok()?
     }
 
     /// One try, if the Region seems to lack something.

@@ -4,6 +4,7 @@ use std::collections::BTreeMap;
 use std::rc::Rc;
 use std::sync::Arc;
 
+use node::route::sender::NodeView;
 use raftstore::first_descriptor;
 use storage::engine::Engine;
 use storage::ids::{FIRST_REGION, RegionId};
@@ -53,12 +54,11 @@ impl Store {
             scene.snapshots.path(),
             scene.options.sabotage,
         )?;
-        self.owners
-            .borrow_mut()
-            .learn(running.machine.shard().owners().ranges());
+        self.learn(running.machine.shard().owners().ranges());
         replicas.insert(region, running);
         let alive = watch::Sender::new(());
         self.spawn(|store| until_ended(alive.subscribe(), store.move_out_of(region)));
+        self.spawn(|store| until_ended(alive.subscribe(), store.serve_due(region)));
         if scene.placing.is_some() {
             self.spawn(|store| until_ended(alive.subscribe(), store.lead(region)));
         }

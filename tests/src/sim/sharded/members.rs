@@ -2,7 +2,6 @@
 
 use std::rc::Rc;
 
-use node::region::segment::Segment;
 use node::route::step_request;
 use ops::cluster::follow_root::{self, Next};
 use ops::sharding::leaders;
@@ -107,14 +106,14 @@ impl Store {
             }),
             seat: 0,
         };
-        let segment = Segment::step(Request {
+        let request = Request {
             membership: Some(Box::new(MembershipChange { steps: vec![step] })),
             ..Request::default()
-        });
+        };
         while self.root_members().list.is_empty() {
-            let (ids, segment) = (self.scene.ids(), segment.clone());
+            let (ids, request) = (self.scene.ids(), request.clone());
             let other = ids[self.scene.any(0..ids.len() as u64) as usize];
-            let add = async move |other: Rc<Self>| other.run_in(FIRST_REGION, &segment).await;
+            let add = async move |other: Rc<Self>| other.log_in(FIRST_REGION, request).await;
             // The snapshot tells whether it has worked.
             let _ = self.call(other, add).await;
             self.scene.rest_ms(50..150).await;

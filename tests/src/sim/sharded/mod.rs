@@ -2,15 +2,16 @@
 //! unless the world is [placed](ShardedWorld::placed).
 //!
 //! The server's own code decides: Peers and their shared Ready, machines, `Mover`, the balancer, placement, `follow_root`, the life of a
-//! replica, `Division`, `attempts` and `Cutting`. The loops that wait and send between those decisions are the world's, because the server's
-//! use threads, sockets and clocks. Nodes, disks, the network and the checkers of histories are those of the
+//! replica, `Cutting`, and routing (`Division`, `Flush`, `RequestSender`). The world only carries their decisions out, with its own network
+//! and time. Nodes, disks, the network and the checkers of histories are those of the
 //! [world of one Region](super::World).
 //!
 //! | file | what it holds |
 //! |---|---|
 //! | `tasks`, `scene` | futures that run in simulated time; what all Stores share |
 //! | `store`, `keeper` | a Store's process: its Peers, their Readies, entries and checkpoints; how it makes and deletes them |
-//! | `routing`, `remote`, `clients` | the way of a request; the same without a replica; what clients ask for |
+//! | `routing`, `remote`, `serve` | the driver of routing; questions to a Region's replicas; the leader's end of a request |
+//! | `clients`, `jobs` | pipelines and transactions; blocked clients, keys that expire, and flushes |
 //! | `balancing`, `members`, `duties` | the Root's leader; members and leaders that follow the map; moves, the catalog and cuts |
 //! | `checks`, `rest` | what must hold after every entry; what must hold at rest |
 //! | `world`, `placed`, [`swarm`] | the verbs of tests; those of placed clusters; random runs |
@@ -20,6 +21,7 @@ mod balancing;
 mod checks;
 mod clients;
 mod duties;
+mod jobs;
 mod keeper;
 mod large;
 mod members;
@@ -29,6 +31,7 @@ mod remote;
 mod rest;
 mod routing;
 mod scene;
+mod serve;
 mod store;
 pub mod swarm;
 mod tasks;

@@ -2,7 +2,6 @@
 
 use std::rc::Rc;
 
-use node::region::segment::Segment;
 use ops::sharding::placement::{Health, Node};
 use storage::dataset::slot_of;
 use storage::ids::{FIRST_REGION, RegionId, StoreId, Term};
@@ -104,8 +103,8 @@ impl ShardedWorld {
 
     /// Logs an entry of the Root that changes nothing. A change would be followed by a step of the balancer, which syncs the log.
     pub fn log_in_the_root(&self) {
-        let entry = Segment::step(Request::default());
-        let logged = self.complete(async move |store| store.run_in(FIRST_REGION, &entry).await);
+        let entry = Request::default();
+        let logged = self.complete(async move |store| store.log_in(FIRST_REGION, entry).await);
         assert!(logged.is_ok(), "the entry is logged");
     }
 

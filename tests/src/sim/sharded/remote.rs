@@ -1,166 +1,119 @@
-//! The two ways to a Region. A Store without a replica asks the seats for the leader, and for the outcome of a write.
-//!
-//! Unlike in the server, a new leader does not announce itself. So every change of leader costs such a Store a failed request.
+//! A node without a replica asks the replicas for the leader, and for the outcome of a write.
 
-use std::cell::RefCell;
 use std::rc::Rc;
 use std::sync::Arc;
 
-use machine::{Outstanding, Verdict};
-use raftstore::Leadership;
-use storage::ids::{LogIndex, RegionId, StoreId, Term};
-use storage::proto::command::{Origin, RaftCmdResponse};
-use storage::proto::store::RegionEpoch;
+use futures_util::StreamExt;
+use futures_util::stream::FuturesUnordered;
+use machine::Verdict;
+use node::route::Remote;
+use node::route::sender::Route;
+use storage::ids::{FIRST_REGION, LogIndex, RegionId, StoreId, Term};
+use storage::proto::remote::{Outcome, Sight};
 
 use super::store::Store;
-
-/// A Region with seats, as any Store knows it.
-pub(super) struct Remote {
-    /// The newest that was heard.
-    known: Leadership,
-    /// An entry that a replica has executed.
-    executed: LogIndex,
-    outstanding: Arc<Outstanding>,
-    /// The Stores that are being asked for the leader.
-    asked: Vec<StoreId>,
-}
-
-/// Where one attempt of a request begins.
-pub(super) struct Way {
-    pub(super) known: Leadership,
-    pub(super) outstanding: Arc<Outstanding>,
-    /// `None`: this Store's replica.
-    remote: Option<Rc<RefCell<Remote>>>,
-}
-
-impl Way {
-    pub(super) fn is_remote(&self) -> bool {
-        self.remote.is_some()
-    }
-
-    /// An entry behind which a request lands that is sent now. A replica needs none.
-    pub(super) fn executed(&self) -> LogIndex {
-        self.remote
-            .as_ref()
-            .map_or(LogIndex(0), |it| it.borrow().executed)
-    }
-
-    pub(super) fn note_answer(&self, response: &RaftCmdResponse) {
-        if let Some(mut remote) = self.remote.as_ref().map(|it| it.borrow_mut()) {
-            remote.executed = remote.executed.max(LogIndex(response.index));
-        }
-    }
-}
+use crate::sim::route::SimRoute;
 
 impl Store {
-    /// `None` if the Region has ended, or this Store does not know it yet. A replica that joins or leaves does not count.
-    pub(super) fn way(&self, region: RegionId) -> Option<Way> {
-        let root = self.root();
-        let placement = root.map().placement(region);
-        let is_taken = placement.is_none_or(|it| it.taken().any(|store| store == self.id));
-        let own = self.look(region, |it| Way {
-            known: it.peer.status().leadership(),
-            outstanding: Arc::clone(it.machine.outstanding()),
-            remote: None,
-        });
-        own.filter(|_| is_taken || self.leads(region))
-            .or_else(|| placement.map(|_| self.remote_way(region)))
-    }
-
-    fn remote_way(&self, region: RegionId) -> Way {
+    pub(super) fn remote(&self, region: RegionId) -> Arc<Remote> {
         let mut remotes = self.remotes.borrow_mut();
-        let remote = remotes.entry(region).or_insert_with(|| {
-            let first = self.scene.any(0..u64::MAX);
-            Rc::new(RefCell::new(Remote {
-                known: Leadership {
-                    leader: None,
-                    term: Term(0),
-                    epoch: RegionEpoch::default(),
-                    region,
-                },
-                executed: LogIndex(0),
-                outstanding: Arc::new(Outstanding::with_lanes(self.id, first)),
-                asked: Vec::new(),
-            }))
-        });
-        let seen = remote.borrow();
-        Way {
-            known: seen.known,
-            outstanding: Arc::clone(&seen.outstanding),
-            remote: Some(Rc::clone(remote)),
-        }
+        Arc::clone(remotes.entry(region).or_insert_with(|| {
+            let (root, seed) = (self.machine(FIRST_REGION), self.scene.any(0..u64::MAX));
+            Arc::new(Remote::new(
+                region,
+                self.id,
+                seed,
+                root.expect("the Root").notices(),
+            ))
+        }))
     }
 
-    /// The other Stores that have a seat in a Region.
-    fn others_seated(&self, region: RegionId) -> Vec<StoreId> {
+    /// The other nodes that the map gives a replica of a Region.
+    fn other_replicas(&self, region: RegionId) -> Vec<StoreId> {
         let root = self.root();
-        let stores = root
-            .map()
-            .placement(region)
-            .into_iter()
-            .flat_map(|it| it.stores());
+        let placement = root.map().placement(region).into_iter();
+        let stores = placement.flat_map(|it| it.stores());
         stores.filter(|it| *it != self.id).collect()
     }
 
-    /// Asks all seats for the leader, in the background. A replica needs no help.
-    pub(super) fn look_for_leader(self: &Rc<Self>, way: &Way) {
-        let (Some(remote), region) = (&way.remote, way.known.region) else {
+    fn sight(&self, region: RegionId) -> Option<Sight> {
+        self.look(region, |it| {
+            let known = it.peer.status().leadership();
+            Sight {
+                leader: known.leader.map_or(0, StoreId::get),
+                term: known.term.get(),
+                epoch: Some(known.epoch),
+                executed: it.peer.applied().get(),
+                is_low_on_disk: false,
+            }
+        })
+    }
+
+    fn learn_leader(&self, region: RegionId, sight: &Sight) {
+        self.remote(region).learn(sight);
+        self.changed.notify_waiters();
+    }
+
+    /// Asks all replicas for the leader, in the background. A node with a replica needs no help.
+    pub(super) fn look_for_leader(&self, route: &SimRoute) {
+        let (Some(own), Some(remote)) = (self.scene.store(self.id), route.remote()) else {
             return;
         };
-        for other in self.others_seated(region) {
-            if !remote.borrow().asked.contains(&other) {
-                remote.borrow_mut().asked.push(other);
-                self.spawn(|store| store.ask_for_leader(other, Rc::clone(remote)));
-            }
-        }
-    }
-
-    async fn ask_for_leader(self: Rc<Self>, other: StoreId, remote: Rc<RefCell<Remote>>) {
-        let region = remote.borrow().known.region;
-        let look = async move |other: Rc<Self>| {
-            other.look(region, |it| {
-                (it.peer.status().leadership(), it.peer.applied())
-            })
-        };
-        let sight = self.call(other, look).await;
-        let mut remote = remote.borrow_mut();
-        remote.asked.retain(|it| *it != other);
-        if let Ok(Some((told, executed))) = sight {
-            remote.executed = remote.executed.max(executed);
-            if told.leader.is_some() && told.term > remote.known.term {
-                remote.known = told;
-            }
-        }
-    }
-
-    /// What the replicas say of a write that was sent after the entry `since`. It takes until one is certain, or all say that they never
-    /// will be.
-    pub(super) async fn ask_for_verdict(
-        &self,
-        way: &Way,
-        origin: Origin,
-        since: LogIndex,
-    ) -> Verdict {
-        let region = way.known.region;
-        let ask = async move |other: Rc<Self>| {
-            let machine = other.machine(region)?;
-            let is_over = machine.outstanding().has_passed(Term(origin.term));
-            machine.kept_replies().verdict(&origin, since, is_over)
-        };
-        let mut open = self.others_seated(region);
-        while !open.is_empty() {
-            for other in open.clone() {
-                match self.call(other, ask).await {
-                    Ok(Some(Verdict::Unknown)) => open.retain(|it| *it != other),
-                    Ok(Some(verdict)) => {
-                        if let Verdict::Executed(response) = &verdict {
-                            way.note_answer(response);
-                        }
-                        self.scene.summary.borrow_mut().verdicts += 1;
-                        return verdict;
+        let region = remote.id();
+        for other in self.other_replicas(region) {
+            if self.asked_for_leader.borrow_mut().insert((region, other)) {
+                own.spawn(async move |own| {
+                    let asked = own.call(other, async move |other| other.sight(region));
+                    if let Ok(Some(sight)) = asked.await {
+                        own.learn_leader(region, &sight);
                     }
+                    own.asked_for_leader.borrow_mut().remove(&(region, other));
+                });
+            }
+        }
+    }
+
+    /// A new leader announces itself. To keep large worlds quick, only to the nodes that have used its Region without a replica.
+    pub(super) fn announce(self: &Rc<Self>, region: RegionId) {
+        let has_used = |it: &Rc<Self>| it.remotes.borrow().contains_key(&region);
+        let sight = self.sight(region).expect("it leads");
+        for other in self.scene.running().into_iter().filter(has_used) {
+            let (to, learn) = (other.id, async move |other: Rc<Self>| {
+                other.learn_leader(region, &sight)
+            });
+            self.spawn(async move |store| store.call(to, learn).await);
+        }
+    }
+
+    /// The outcome of a request. It takes until one replica is certain, or all say that they never will be.
+    pub(super) async fn ask_for_verdict(&self, region: RegionId, question: Outcome) -> Verdict {
+        let origin = question.origin.expect("a forwarded request");
+        let answer = async move |other: Rc<Self>| {
+            if question.is_dismissed {
+                other.barrier(region).await.ok()?;
+            }
+            let machine = other.machine(region)?;
+            let is_over =
+                question.is_dismissed || machine.outstanding().has_passed(Term(origin.term));
+            machine
+                .kept_replies()
+                .verdict(&origin, LogIndex(question.since), is_over)
+        };
+        let ask = async |other| {
+            while self.other_replicas(region).contains(&other) {
+                match self.call(other, answer).await {
+                    Ok(Some(verdict)) => return verdict,
                     Ok(None) | Err(_) => self.scene.rest_ms(5..30).await,
                 }
+            }
+            Verdict::Unknown
+        };
+        let mut answers: FuturesUnordered<_> =
+            self.other_replicas(region).into_iter().map(ask).collect();
+        while let Some(verdict) = answers.next().await {
+            if verdict != Verdict::Unknown {
+                self.scene.summary.borrow_mut().verdicts += 1;
+                return verdict;
             }
         }
         Verdict::Unknown

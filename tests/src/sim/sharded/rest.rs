@@ -10,6 +10,7 @@ use storage::proto::shard::Map;
 use storage::shard::Shard;
 
 use super::checks::assert_counts_own_keys;
+use super::jobs::has_locks;
 use super::placed::Placing;
 use super::scene::Scene;
 use super::store::Store;
@@ -196,6 +197,7 @@ fn unrest_of(
             "a replica is behind",
         ),
         (machine.shard().open().is_some(), "a move is open"),
+        (has_locks(&machine), "a lock has not expired"),
         (
             machine.shard().catalog() != root.catalog(),
             "a Region lacks the catalog",

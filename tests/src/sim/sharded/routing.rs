@@ -1,39 +1,78 @@
-//! The way of a request to its Regions and their leaders. [`Division`] and [`attempts`] decide; the world adds the network and the time.
+//! Drives the server's routing ([`Division`], [`Flush`], [`Sender`]) with this world's network and time.
 
+use std::borrow::Cow;
+use std::future::pending;
+use std::pin::pin;
 use std::rc::Rc;
+use std::sync::Arc;
 use std::time::Duration;
 
 use base::session::Reads;
-use bytes::{Bytes, BytesMut};
-use machine::{Call, ReadEffects, Verdict, batch};
-use node::region::header_of;
+use commands::spread::Cover;
+use futures_util::future::join_all;
 use node::region::outcome::{self, Failure};
 use node::region::segment::{Segment, response_of};
-use node::route::attempts::{self, Attempts, Place, RETRY_INTERVAL};
+use node::route::Answer;
 use node::route::division::{Division, Next};
-use node::route::{Answer, LONGEST_HOLD};
-use prost::Message;
-use raftstore::{Error, Proposal};
-use resp::{Protocol, Writer};
-use storage::dataset::Dataset;
-use storage::ids::{DbIndex, FIRST_REGION, RegionId, StoreId};
-use storage::proto::command::{RaftCmdResponse, Request, Transaction};
-use storage::skew::ClockSkew;
-use tokio::sync::oneshot;
+use node::route::flush::{self, Flush};
+use node::route::sender::{
+    Action, Destination, Event, ForwardEvent, Forwarded, Listen, NodeView, Purpose, Route, Sent,
+};
+use storage::ids::{FIRST_REGION, RegionId, StoreId};
+use storage::proto::command::Request;
+use storage::proto::shard::Owner;
+use storage::shard::Owners;
 use transport::ForwardError;
 
-use super::remote::Way;
 use super::store::Store;
 use crate::sim::Sabotage;
-
-/// `election-hold-ms`: how long a request waits for a leader, and for the word of the log.
-pub(super) const HOLD: Duration = Duration::from_secs(2);
+use crate::sim::route::{HOLD, Sender, SimRoute, reported};
 
 /// A connection is given up after this silence. It is short, so that late requests arrive after it.
 const SILENCE: Duration = Duration::from_millis(200);
 
+impl NodeView for Store {
+    type Route = SimRoute;
+
+    fn id(&self) -> StoreId {
+        self.id
+    }
+
+    fn now_ns(&self) -> u64 {
+        self.now().monotonic_ns
+    }
+
+    fn election_hold(&self) -> Duration {
+        HOLD
+    }
+
+    fn was_removed(&self) -> bool {
+        false
+    }
+
+    fn owners(&self) -> Arc<Owners> {
+        Arc::clone(&self.owners.borrow())
+    }
+
+    fn learn(&self, told: &[Owner]) {
+        if self.owners.borrow().lacks(told) {
+            Arc::make_mut(&mut self.owners.borrow_mut()).learn(told);
+        }
+    }
+
+    /// A replica that joins or leaves does not count.
+    fn route(&self, region: RegionId) -> Option<SimRoute> {
+        let root = self.root();
+        let placement = root.map().placement(region);
+        let is_taken = placement.is_none_or(|it| it.taken().any(|store| store == self.id));
+        let own = self.look(region, SimRoute::of);
+        own.filter(|_| is_taken || self.leads(region))
+            .or_else(|| placement.map(|_| SimRoute::Remote(self.remote(region))))
+    }
+}
+
 impl Store {
-    /// Runs a client's segment.
+    /// Runs a client's batch.
     pub(super) async fn run(self: &Rc<Self>, segment: &Segment) -> Answer {
         if !self.root().is_sharded() {
             match self.run_in(FIRST_REGION, segment).await {
@@ -41,107 +80,257 @@ impl Store {
                 answer => return answer,
             }
         }
-        let (mut division, mut waited) = (
-            Division::new(segment, self.scene.any(0..4) == 0),
-            Duration::ZERO,
-        );
+        let mut division = Division::new(segment, self.scene.any(0..4) == 0, &**self);
         loop {
-            let parts = match division.next(&self.owners.borrow()) {
+            match division.next(&**self) {
                 Next::Done(response) => return Ok(response),
-                Next::Parts(parts) => parts,
+                Next::WaitForOwners(delay) => self.wait_for_owners(delay).await,
+                Next::Parts(parts) => {
+                    let run = parts
+                        .iter()
+                        .map(|part| self.run_in(part.region, &part.segment));
+                    for (part, answer) in parts.iter().zip(join_all(run).await) {
+                        division.answer(&part.items, answer);
+                    }
+                }
+                Next::Everywhere(Cover::Flush, part) => {
+                    division.answer(&part.items, self.flush(&part.segment).await)
+                }
                 Next::Everywhere(..) | Next::Catalog(_) => {
-                    unreachable!("every command of these clients has keys")
+                    unreachable!("all other commands of these clients have keys")
                 }
-            };
-            let running = parts.into_iter().map(|part| {
-                self.spawn(async |store| (store.run_in(part.region, &part.segment).await, part))
-            });
-            let mut is_refused = false;
-            for running in running.collect::<Vec<_>>() {
-                let (answer, part) = running.await.expect("a task of this process");
-                is_refused |= answer == Err(Failure::Elsewhere);
-                division.answer(&part.items, answer);
-            }
-            if is_refused && waited > HOLD + LONGEST_HOLD {
-                division.give_up(&Failure::Elsewhere);
-            } else if is_refused {
-                let pause = (waited / 4).max(RETRY_INTERVAL);
-                waited += pause;
-                self.scene.summary.borrow_mut().rerouted += 1;
-                self.scene.tasks.sleep(pause).await;
             }
         }
     }
 
-    /// Runs a segment at the leader of one Region.
-    pub(super) async fn run_in(self: &Rc<Self>, region: RegionId, segment: &Segment) -> Answer {
-        let mut attempts = Attempts::new(segment.reads_only() || self.breaks(Sabotage::SendTwice));
+    async fn flush(self: &Rc<Self>, segment: &Segment) -> Answer {
+        let mut flush = Flush::new(segment, &**self);
+        let is_careless = self.breaks(Sabotage::FlushWhileSlotsMove);
         loop {
-            let way = self.way(region).ok_or(Failure::Elsewhere)?;
-            attempts.begin(way.known.leader, self.now().monotonic_ns);
-            let answer = self.attempt(&way, segment.clone()).await;
-            if !answer.as_ref().is_ok_and(|it| it.elsewhere.is_none()) {
-                self.look_for_leader(&way);
-            }
-            let failure = match answer {
-                Ok(RaftCmdResponse {
-                    elsewhere: Some(elsewhere),
-                    ..
-                }) => {
-                    self.owners.borrow_mut().learn(&elsewhere.owners);
-                    return Err(Failure::Elsewhere);
+            match flush.next(&**self) {
+                flush::Next::Done(reply) => return Ok(response_of(reply)),
+                flush::Next::WaitForOwners(delay) => self.wait_for_owners(delay).await,
+                flush::Next::Step(..) if is_careless => flush.answer_step(Ok(Default::default())),
+                flush::Next::Step(region, action) => {
+                    let outcome = self.step(region, action, 0).await;
+                    flush.answer_step(outcome.ok_or(outcome::AGAIN));
                 }
-                Ok(response) => return Ok(response),
-                Err(failure) => failure,
-            };
-            let wait = attempts.fail(failure, self.now().monotonic_ns, HOLD, false)?;
-            self.scene.tasks.sleep(wait.min(4 * RETRY_INTERVAL)).await;
+                flush::Next::Parts(parts) => {
+                    let run = parts.iter().cloned().map(async |mut part| {
+                        if is_careless {
+                            (part.request.slots, part.request.names_all_slots) =
+                                (Vec::new(), false);
+                        }
+                        self.run_in(RegionId(part.request.region), &part).await
+                    });
+                    for (part, answer) in parts.iter().zip(join_all(run).await) {
+                        flush.answer_part(part, answer);
+                    }
+                }
+            }
         }
     }
 
-    async fn attempt(self: &Rc<Self>, way: &Way, mut segment: Segment) -> Answer {
-        let (region, since) = (way.known.region, way.executed());
-        // The checker of cuts reads from the log when a request was sent.
-        segment.request.client = self.scene.tasks.time_ns();
-        let Place::There(leader) = Place::of(self.id, way.known.leader, Reads::Leader)? else {
-            return Ok(self.serve(region, segment).await?);
-        };
-        let (request, mut claim) = (segment.request.clone(), None);
-        if !segment.reads_only() {
-            claim = attempts::bind(&mut segment.request, leader, way.known, &way.outstanding)?;
-        }
-        let error = match self
-            .call(leader, async move |leader| {
-                leader.serve(region, segment).await
-            })
+    /// Runs a batch at the leader of one Region.
+    async fn run_in(self: &Rc<Self>, region: RegionId, segment: &Segment) -> Answer {
+        let (purpose, to) = (
+            Purpose::Commands(Reads::Leader),
+            Destination::Region(region),
+        );
+        self.send(&mut self.sender(segment.clone(), purpose, to), None)
             .await
-        {
-            Ok(Ok(response)) => {
-                way.note_answer(&response);
-                return Ok(response);
-            }
-            Ok(Err(error)) => outcome::to_forward_error(error),
-            Err(error) => error,
-        };
-        let mut claim = attempts::ask_log(
-            error,
-            claim.filter(|_| !self.breaks(Sabotage::SendTwice)),
-            &request,
-            leader,
-        )?;
-        let verdict = async {
-            match way.is_remote() {
-                true => self.ask_for_verdict(way, claim.origin(), since).await,
-                false => claim.next_verdict().await,
-            }
-        };
-        let verdict = self.scene.tasks.timeout(HOLD, verdict).await;
-        outcome::of_verdict(verdict.unwrap_or(Verdict::Unknown))
     }
 
-    /// Runs `work` in another Store's process. The question or the answer may be late, or lost.
+    /// Puts the server's own request into a Region's log.
+    pub(super) async fn log_in(self: &Rc<Self>, region: RegionId, request: Request) -> Answer {
+        let (segment, to) = (Segment::step(request), Destination::Region(region));
+        self.send(&mut self.sender(segment, Purpose::Internal, to), None)
+            .await
+    }
+
+    pub(super) fn sender(&self, segment: Segment, purpose: Purpose, to: Destination) -> Sender {
+        Sender::new(Cow::Owned(segment), purpose, to, self)
+    }
+
+    /// Drives a request to its result. A blocked client has a time of the world at which it is released.
+    pub(super) async fn send(
+        self: &Rc<Self>,
+        sender: &mut Sender,
+        released_ns: Option<u64>,
+    ) -> Answer {
+        let mut event = Event::Ready;
+        loop {
+            event = match sender.handle(event, &**self) {
+                Action::Prepare => {
+                    // The checker of cuts reads from the log when a request was sent.
+                    sender.request_mut().client = self.scene.tasks.time_ns();
+                    Event::Ready
+                }
+                Action::RunHere => {
+                    let mut segment = sender.segment().clone();
+                    segment.request.waiting =
+                        released_ns.map(|_| sender.blocked_times(&**self).to_message());
+                    let served = self.serve(sender.route().region(), segment, released_ns);
+                    Event::Answer(served.await.map_err(Failure::from))
+                }
+                Action::Forward(attempt, request) => {
+                    let facts = sender.segment().facts;
+                    Event::Answer(
+                        self.forward(attempt, Segment { request, facts }, released_ns)
+                            .await,
+                    )
+                }
+                Action::WaitForLeader(tried, delay) => {
+                    let route = sender.route();
+                    self.look_for_leader(route);
+                    let changed = self.until(|| self.leader_on(route) != tried);
+                    self.scene.tasks.timeout(delay, changed).await;
+                    Event::Ready
+                }
+                Action::WaitForOwners(delay) => {
+                    self.wait_for_owners(delay).await;
+                    Event::Ready
+                }
+                Action::WaitForUnpause(_) => unreachable!("no client of this world pauses"),
+                Action::Done(answer) => return answer,
+            };
+        }
+    }
+
+    async fn forward(
+        self: &Rc<Self>,
+        mut attempt: Forwarded<SimRoute>,
+        segment: Segment,
+        released_ns: Option<u64>,
+    ) -> Answer {
+        let (region, leader) = (attempt.sent.route.region(), attempt.sent.leader);
+        // The link of a blocked client breaks at any time, and the leader does not notice.
+        let limit = released_ns.map_or(SILENCE, |_| {
+            Duration::from_millis(self.scene.any(20..1_000))
+        });
+        let on_the_way = Rc::new(());
+        let arrival = Rc::downgrade(&on_the_way);
+        let answer = async {
+            let served = self.call_within(limit, leader, async move |leader| {
+                drop(on_the_way);
+                let served = leader.serve(region, segment, None).await;
+                served.map_err(outcome::to_forward_error)
+            });
+            let served = served.await.flatten();
+            Ok(served.map_err(|error| reported(error, self.scene.options.sabotage))?)
+        };
+        let has_arrived = move || arrival.strong_count() == 0;
+        let answer = self
+            .drive_forwarded(&mut attempt, answer, released_ns, &has_arrived)
+            .await;
+        if attempt.is_unresolved() {
+            // The server would put the element back. For the checker the outcome stays unknown.
+            self.spawn(async move |store| {
+                store
+                    .drive_forwarded(&mut attempt, pending(), None, &has_arrived)
+                    .await
+            });
+        }
+        answer
+    }
+
+    /// Drives a forwarded attempt to its end. As on a real link, no dismissal overtakes its request: it waits until that `has_arrived`.
+    async fn drive_forwarded(
+        &self,
+        attempt: &mut Forwarded<SimRoute>,
+        answer: impl Future<Output = Answer>,
+        released_ns: Option<u64>,
+        has_arrived: &impl Fn() -> bool,
+    ) -> Answer {
+        let (mut answer, sent) = (pin!(answer), attempt.sent.clone());
+        let mut renewal = pin!(self.scene.rest_ms(100..1_000));
+        let is_replaced = || match sent.route.remote() {
+            Some(remote) => remote.leadership().term > sent.term,
+            None => self
+                .leader_on(&sent.route)
+                .is_some_and(|it| it != sent.leader),
+        };
+        loop {
+            let (listen, tasks) = (attempt.listen(self), &self.scene.tasks);
+            let event = tokio::select! {
+                biased;
+                answer = &mut answer, if listen.answer => ForwardEvent::Answer(answer),
+                outcome = attempt.next_outcome(), if listen.own_log => ForwardEvent::Outcome(outcome),
+                () = self.until(is_replaced), if listen.successor => ForwardEvent::Successor,
+                () = tasks.sleep_until(released_ns), if listen.release => ForwardEvent::Released,
+                () = &mut renewal, if listen.renewal => ForwardEvent::Renewal,
+                Some(event) = self.ask_replicas(&sent, &listen) => event,
+                Some(event) = self.dismiss(&sent, &listen, has_arrived) => event,
+                () = self.pass_barrier(sent.route.region()), if listen.barrier => ForwardEvent::Barrier,
+                () = tasks.sleep(listen.timeout.unwrap_or_default()), if listen.timeout.is_some() => ForwardEvent::Timeout,
+            };
+            if let Some(answer) = attempt.handle(event, self).break_value() {
+                return answer;
+            }
+        }
+    }
+
+    async fn ask_replicas(&self, sent: &Sent<SimRoute>, listen: &Listen) -> Option<ForwardEvent> {
+        let outcome = self.ask_for_verdict(sent.route.region(), listen.replicas?);
+        Some(ForwardEvent::Outcome(outcome.await))
+    }
+
+    async fn dismiss(
+        &self,
+        sent: &Sent<SimRoute>,
+        listen: &Listen,
+        has_arrived: &impl Fn() -> bool,
+    ) -> Option<ForwardEvent> {
+        let (region, origin) = (sent.route.region(), sent.origin?);
+        self.scene.tasks.sleep(listen.dismissal?).await;
+        if !listen.answer && self.breaks(Sabotage::SkipDismissal) {
+            return Some(ForwardEvent::Dismissed(true));
+        }
+        while !has_arrived() {
+            self.scene.rest_ms(1..10).await;
+        }
+        let dismissed = self.call(sent.leader, async move |leader| {
+            leader.machine(region)?.waits().dismiss(&origin).await;
+            Some(())
+        });
+        let is_dismissed = dismissed.await.is_ok();
+        if !is_dismissed {
+            self.look_for_leader(&sent.route);
+        }
+        Some(ForwardEvent::Dismissed(is_dismissed))
+    }
+
+    async fn pass_barrier(&self, region: RegionId) {
+        while self.barrier(region).await.is_err() {
+            self.scene.rest_ms(5..30).await;
+        }
+    }
+
+    /// The leader that this node knows by now.
+    fn leader_on(&self, route: &SimRoute) -> Option<StoreId> {
+        match route.remote() {
+            Some(remote) => remote.leadership().leader,
+            None => self.look(route.region(), |it| it.peer.leader_store())?,
+        }
+    }
+
+    async fn wait_for_owners(&self, delay: Duration) {
+        self.scene.summary.borrow_mut().rerouted += 1;
+        self.scene.tasks.sleep(delay).await;
+    }
+
+    /// Runs `work` in another node's process. The question or the answer may be late, or lost.
     pub(super) async fn call<F: Future + 'static>(
         &self,
+        to: StoreId,
+        work: impl FnOnce(Rc<Self>) -> F + 'static,
+    ) -> Result<F::Output, ForwardError> {
+        self.call_within(SILENCE, to, work).await
+    }
+
+    async fn call_within<F: Future + 'static>(
+        &self,
+        limit: Duration,
         to: StoreId,
         work: impl FnOnce(Rc<Self>) -> F + 'static,
     ) -> Result<F::Output, ForwardError> {
@@ -158,108 +347,7 @@ impl Store {
             let answer = done.await.ok()??;
             scene.travel(to, from).await.map(|()| answer)
         };
-        scene
-            .tasks
-            .timeout(SILENCE, answer)
-            .await
-            .flatten()
-            .ok_or(ForwardError::Unknown)
+        let answer = scene.tasks.timeout(limit, answer).await;
+        answer.flatten().ok_or(ForwardError::Unknown)
     }
-
-    /// The leader's end.
-    async fn serve(
-        &self,
-        region: RegionId,
-        Segment { mut request, facts }: Segment,
-    ) -> raftstore::Result<RaftCmdResponse> {
-        let refusal = |elsewhere| {
-            Ok(RaftCmdResponse {
-                elsewhere: Some(elsewhere),
-                ..RaftCmdResponse::default()
-            })
-        };
-        if !facts.writes && !self.has_lease(region) {
-            self.barrier(region).await?;
-        }
-        let machine = self.machine(region).ok_or(Error::RegionNotFound)?;
-        let is_checked = facts.writes || !self.breaks(Sabotage::ReadForeignKeys);
-        if is_checked && !machine.shard().accepts(&request) {
-            return refusal(machine.shard().refusal(&request));
-        }
-        if !facts.writes {
-            return Ok(response_of(read(&machine.dataset().read(), &request)));
-        }
-        if facts.commands > 0 && self.scene.any(0..4) == 0 {
-            // An admission that takes time.
-            self.scene.rest_ms(0..20).await;
-        }
-        if self.breaks(Sabotage::CheckSlotsOnlyAtArrival) {
-            request.slots.clear();
-        }
-        self.propose(region, request).await
-    }
-
-    pub(super) async fn propose(
-        &self,
-        region: RegionId,
-        mut request: Request,
-    ) -> raftstore::Result<RaftCmdResponse> {
-        let (tell, told) = oneshot::channel();
-        let proposal = Proposal::new(
-            header_of(&mut request),
-            request,
-            Box::new(|result| drop(tell.send(result))),
-        );
-        self.stir(region, |peer, now| {
-            peer.propose_raft_command(vec![proposal], now)
-        })
-        .ok_or(Error::RegionNotFound)?;
-        told.await.unwrap_or(Err(Error::StaleCommand))
-    }
-
-    /// Ready when this Store's replica has all that was acknowledged before.
-    pub(super) async fn barrier(&self, region: RegionId) -> raftstore::Result<()> {
-        let (tell, told) = oneshot::channel();
-        self.stir(region, |peer, _| {
-            peer.read_index(Box::new(|result| drop(tell.send(result))))
-        });
-        told.await.unwrap_or(Err(Error::RegionNotFound))
-    }
-}
-
-/// The replies to reads, or the answer to WATCH.
-pub(super) fn read(dataset: &Dataset, request: &Request) -> Bytes {
-    let (db, now_ms, mut replies) = (DbIndex(request.db as u8), dataset.now_ms(), BytesMut::new());
-    if let Some(asked) = &request.transaction {
-        let told = Transaction {
-            unchanged_up_to: dataset.apply_state().applied_index,
-            last_commit: dataset.shard().last_commit(),
-            watched: asked
-                .watched
-                .iter()
-                .map(|it| {
-                    dataset
-                        .watched(db, &it.key, now_ms)
-                        .expect("the engine works")
-                })
-                .collect(),
-            ..Transaction::default()
-        };
-        return told.encode_to_vec().into();
-    }
-    for args in batch::iter(&request.commands).flatten() {
-        let (call, mut out) = (
-            Call::find(&args).expect("a data command"),
-            Writer::new(&mut replies, Protocol::Resp2),
-        );
-        call.read(
-            dataset.view(db, now_ms),
-            0,
-            ClockSkew::default(),
-            &mut ReadEffects::default(),
-            &mut out,
-        )
-        .expect("the engine works");
-    }
-    replies.freeze()
 }

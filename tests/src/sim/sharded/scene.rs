@@ -11,6 +11,7 @@ use rand_chacha::ChaCha8Rng;
 use storage::ids::{SLOT_COUNT, StoreId};
 
 use super::checks::{Record, Summary};
+use super::jobs::Jobs;
 use super::meter::Meter;
 use super::placed::Placing;
 use super::store::Store;
@@ -32,6 +33,7 @@ pub(super) struct Scene {
     pub(super) network: RefCell<Network>,
     pub(super) snapshots: tempfile::TempDir,
     pub(super) history: RefCell<History>,
+    pub(super) jobs: RefCell<Jobs>,
     pub(super) record: RefCell<Record>,
     pub(super) summary: RefCell<Summary>,
     pub(super) meter: Meter,
@@ -64,6 +66,7 @@ impl Scene {
             network: Network::new(Weather::FAIR).into(),
             snapshots: tempfile::tempdir().expect("a temporary directory"),
             history: RefCell::default(),
+            jobs: RefCell::default(),
             record: RefCell::default(),
             summary: RefCell::default(),
             meter: Meter::default(),

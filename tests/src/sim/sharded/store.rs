@@ -7,17 +7,18 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use machine::Machine;
+use node::route::Remote;
+use node::route::sender::NodeView;
 use raftstore::clock::Now;
-use raftstore::{ApplyTask, Members, Outbox, Peer, handle_raft_readies};
+use raftstore::{ApplyTask, Members, Outbox, Peer, Upkeep, handle_raft_readies};
 use storage::engine::Durability;
-use storage::ids::{FIRST_REGION, RegionId, StoreId};
+use storage::ids::{FIRST_REGION, RegionId, StoreId, Term};
 use storage::proto::command::RaftMessage;
 use storage::shard::{Owners, Shard};
 use storage::snapshot::SnapshotSource;
 use tokio::sync::{Notify, oneshot};
 
 use super::keeper::Kept;
-use super::remote::Remote;
 use super::scene::Scene;
 use super::tasks::Process;
 use crate::sim::node::{Clock, Node, Running, entries_of};
@@ -27,15 +28,24 @@ use crate::sim::{Sabotage, snapshots};
 /// The most by which a tick is late.
 const LATE_TICK_PERCENT: u64 = 8;
 
+/// The most keys that one entry removes.
+const EXPIRED_KEYS: usize = 2;
+
 pub(super) struct Store {
     pub(super) scene: Rc<Scene>,
     pub(super) id: StoreId,
     pub(super) process: Rc<Process>,
     pub(super) replicas: RefCell<BTreeMap<RegionId, Running>>,
     /// The newest that it knows of all slots.
-    pub(super) owners: RefCell<Owners>,
+    pub(super) owners: RefCell<Arc<Owners>>,
     /// The Regions that it has reached without a replica.
-    pub(super) remotes: RefCell<BTreeMap<RegionId, Rc<RefCell<Remote>>>>,
+    pub(super) remotes: RefCell<BTreeMap<RegionId, Arc<Remote>>>,
+    /// The nodes that it is asking for the leader of a Region.
+    pub(super) asked_for_leader: RefCell<BTreeSet<(RegionId, StoreId)>>,
+    /// The last term in which it has announced that it leads a Region.
+    announced: RefCell<BTreeMap<RegionId, Term>>,
+    /// Rings when a leader or the slots of a replica may have changed.
+    pub(super) changed: Notify,
     pub(super) kept: RefCell<Kept>,
     /// The revision of the Root's map whose owners it has learnt.
     learnt: Cell<u64>,
@@ -58,6 +68,9 @@ impl Store {
             replicas: RefCell::default(),
             owners: RefCell::default(),
             remotes: RefCell::default(),
+            asked_for_leader: RefCell::default(),
+            announced: RefCell::default(),
+            changed: Notify::new(),
             kept: RefCell::default(),
             learnt: Cell::default(),
             stirred: RefCell::default(),
@@ -130,6 +143,13 @@ impl Store {
         Some(self.scene.meter.charge(self.id, || input(peer, now)))
     }
 
+    /// Ready when `condition` holds. It may depend on this node's leaders and slots.
+    pub(super) async fn until(&self, condition: impl Fn() -> bool) {
+        while !condition() {
+            self.changed.notified().await;
+        }
+    }
+
     pub(super) fn regions(&self) -> Vec<RegionId> {
         self.replicas.borrow().keys().copied().collect()
     }
@@ -183,6 +203,7 @@ impl Store {
             }
             for region in self.regions() {
                 self.stir(region, Peer::tick);
+                self.propose_expired(region);
                 // A new member waits for a snapshot that lists it.
                 let is_new = |it: &Running| it.machine.dataset().read().has_new_configuration();
                 if self.look(region, is_new) == Some(true) {
@@ -192,10 +213,24 @@ impl Store {
         }
     }
 
+    fn propose_expired(&self, region: RegionId) {
+        if let Some(machine) = self.machine(region).filter(|_| self.leads(region)) {
+            self.stir(region, |peer, now| {
+                let keys = machine
+                    .dataset()
+                    .read()
+                    .expired(peer.logical_time().at(now), EXPIRED_KEYS);
+                if !keys.is_empty() {
+                    peer.propose_work(Upkeep::DeleteExpired(keys), now);
+                }
+            });
+        }
+    }
+
     fn learn_owners(&self) {
         let root = self.root();
         if self.learnt.replace(root.map().revision) != root.map().revision {
-            self.owners.borrow_mut().learn(root.owners().ranges());
+            self.learn(root.owners().ranges());
         }
     }
 
@@ -219,7 +254,15 @@ impl Store {
             self.bell.notified().await;
             // Inputs of other Regions come meanwhile, and share the write.
             self.scene.rest_ms(0..1).await;
+            let stirred = self.stirred.borrow().clone();
             self.handle_readies()?;
+            for region in stirred.into_iter().filter(|region| self.leads(*region)) {
+                let term = self.look(region, |it| it.peer.term()).expect("it leads");
+                if self.announced.borrow_mut().insert(region, term) != Some(term) {
+                    self.announce(region);
+                }
+            }
+            self.changed.notify_waiters();
         }
     }
 

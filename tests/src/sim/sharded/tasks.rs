@@ -91,6 +91,17 @@ impl Tasks {
         .await
     }
 
+    /// Ready at this time of the world. Never without one.
+    pub(super) async fn sleep_until(&self, end_ns: Option<u64>) {
+        match end_ns {
+            Some(end_ns) => {
+                self.sleep(Duration::from_nanos(end_ns.saturating_sub(self.time_ns())))
+                    .await
+            }
+            None => std::future::pending().await,
+        }
+    }
+
     pub(super) async fn timeout<T>(
         &self,
         limit: Duration,

@@ -179,6 +179,16 @@ impl ShardedWorld {
         self.complete(async move |store| store.perform(key, Client::Increment).await)
     }
 
+    /// INCR of the counters.
+    pub fn count(&self) {
+        self.complete(async |store| store.count().await);
+    }
+
+    /// FLUSHDB of the counters.
+    pub fn flush(&self) {
+        self.complete(async |store| store.flush_counters().await);
+    }
+
     /// WATCH and GET of a register, then `between`, then MULTI, SET and EXEC.
     pub fn swap_around(&self, key: u8, between: impl FnOnce()) -> Outcome {
         let watched = self
@@ -215,7 +225,9 @@ impl ShardedWorld {
             .iter()
             .for_each(|store| store.write_checkpoints());
         scene.ids().into_iter().for_each(|id| scene.end(id, &end));
+        scene.jobs.borrow_mut().accept_jump_of_time();
         if scene.options.durability == Durability::Buffered {
+            scene.jobs.borrow_mut().accept_loss();
             let mut history = scene.history.borrow_mut();
             history.assert_linearizable(scene.options.seed, scene.tasks.time_ns());
             history.forget();
@@ -275,6 +287,8 @@ impl ShardedWorld {
                 "no write of register {key} succeeds at rest"
             );
         }
+        self.count();
+        self.complete(Store::check_pops);
         self.come_to_rest();
         self.scene.check_history();
         let root = self.scene.running()[0].root();
