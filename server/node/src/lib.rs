@@ -4,5 +4,6 @@ pub mod client;
 pub mod health;
 pub mod region;
 pub mod route;
+pub mod rpc;
 pub mod services;
 pub mod store;

@@ -3,14 +3,16 @@
 use std::sync::Arc;
 
 use machine::{Question, RequestKind};
-use node::health::report;
-use node::region::segment::response_of;
+use node::health::report::{self, Topic};
+use node::region::outcome::to_forward_error;
+use node::rpc::marks::{
+    GET_REPORT, GET_SETTINGS, GIVE_UP, REPORT_USES, RUNNING_SCRIPT, SYNC_USERS,
+};
+use node::rpc::remote::RegionCall;
 use node::services::{Shared, clients, feeds, loans, pubsub, settings, users};
-use prost::Message;
 use storage::ids::{RegionId, StoreId};
 use storage::proto::command::Request;
-use storage::proto::remote::{self, question::About};
-use transport::{ForwardError, ForwardReply};
+use transport::{ForwardError, ForwardReply, ForwardResult};
 
 /// Does not block; `reply` is called when the request is done, or at once with a refusal.
 pub fn run(shared: &Arc<Shared>, request: Request, reply: ForwardReply) {
@@ -35,50 +37,63 @@ pub fn run(shared: &Arc<Shared>, request: Request, reply: ForwardReply) {
             reply(Err(ForwardError::Refused { reason }));
         }
         RequestKind::Question(question) => match question {
-            Question::Users(message) => {
-                users::arrived(shared, message.clone(), request.region, reply)
-            }
-            Question::Settings => settings::arrived(shared, request, reply),
-            Question::Report => report::arrived(shared, &request, reply),
             Question::PubSub => pubsub::arrived(shared, request, reply),
             Question::Clients => clients::arrived(shared, request, reply),
-            Question::Uses => match regions.named_by(&request) {
-                Some(region) => region.count_uses(request, reply),
-                None => reply(Ok(Default::default())),
-            },
-            Question::Region => about_region(shared, request, reply),
             Question::Cut => regions.serve_step(request, reply),
-            Question::Script => regions.serve_script_question(request, reply),
             Question::GivesUp => match regions.named_by(&request) {
                 Some(region) => region.dismiss(*request.origin.unwrap_or_default(), reply),
+                None => reply(Ok(GIVE_UP.respond(()))),
+            },
+            Question::Users(message) => {
+                let (message, region) = (message.clone(), RegionId(request.region));
+                spawn(shared, reply, |shared| async move {
+                    let answer = users::answer(&shared, &message, region).await;
+                    Ok(SYNC_USERS.respond(answer.map_err(to_forward_error)?))
+                });
+            }
+            Question::Settings => spawn(shared, reply, |shared| async move {
+                Ok(GET_SETTINGS.respond(settings::answer(&shared, &request).await))
+            }),
+            Question::Report => spawn(shared, reply, |shared| async move {
+                Ok(GET_REPORT.respond(report::own(Topic::of(&request), &shared).await))
+            }),
+            Question::Uses => match regions.named_by(&request) {
+                Some(region) => spawn(shared, reply, |_| async move {
+                    Ok(REPORT_USES.respond(region.count_uses(request).await))
+                }),
                 None => reply(Ok(Default::default())),
             },
+            Question::Script => spawn(shared, reply, |shared| async move {
+                Ok(RUNNING_SCRIPT.respond(shared.regions.serve_script_question(&request)))
+            }),
+            Question::Region => spawn(shared, reply, |shared| about_region(shared, request)),
         },
     }
 }
 
-/// On the main thread, because an answer may take the Region's lock.
-fn about_region(shared: &Arc<Shared>, request: Request, reply: ForwardReply) {
-    let Ok(remote::Question { about: Some(about) }) = remote::Question::decode(request.commands)
-    else {
+/// Answers on the main thread, because an answer may wait or take the Region's lock.
+fn spawn<F>(shared: &Arc<Shared>, reply: ForwardReply, answer: impl FnOnce(Arc<Shared>) -> F)
+where
+    F: Future<Output = ForwardResult> + Send + 'static,
+{
+    let (background, answer) = (&shared.store.background, answer(Arc::clone(shared)));
+    background.spawn(async move { reply(answer.await) });
+}
+
+async fn about_region(shared: Arc<Shared>, request: Request) -> ForwardResult {
+    let Some(call) = RegionCall::decode(request.commands) else {
         let reason = "this node does not know the question: update it".to_owned();
-        return reply(Err(ForwardError::Refused { reason }));
+        return Err(ForwardError::Refused { reason });
     };
     let from = StoreId(request.origin.unwrap_or_default().store_id);
-    let (own, region) = (Arc::clone(shared), RegionId(request.region));
-    shared.store.background.spawn(async move {
-        let answer = match about {
-            About::Poll(poll) => feeds::answer(&own, region, poll)
-                .await
-                .map(|news| news.encode_to_vec()),
-            About::Loan(loan) => loans::answer(&own, from, region, loan).await,
-            about => own.regions.answer(from, region, about).await,
-        };
-        // Whatever has failed, the other Store looks for the leader and asks again.
-        reply(
-            answer
-                .map(|bytes| response_of(bytes.into()))
-                .map_err(|_| ForwardError::NotLeader { leader: None }),
-        );
-    });
+    let region = RegionId(request.region);
+    let answer = match call {
+        RegionCall::Poll(poll, method) => feeds::answer(&shared, region, poll)
+            .await
+            .map(|news| method.respond(news)),
+        RegionCall::Loan(loan) => loans::answer(&shared, from, region, loan).await,
+        call => shared.regions.answer(from, region, call).await,
+    };
+    // Whatever has failed, the other Store looks for the leader and asks again.
+    answer.map_err(|_| ForwardError::NotLeader { leader: None })
 }

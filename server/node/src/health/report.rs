@@ -3,22 +3,19 @@
 //! A report does not wait for a Region's lock, and needs no leader: it is wanted most when something hangs.
 
 use std::cmp::Reverse;
-use std::sync::Arc;
 use std::time::Duration;
 
 use base::insight::hot;
 use base::os::version::TINYKV_VERSION;
-use bytes::BytesMut;
 use machine::batch;
-use prost::Message;
 use storage::ids::{RegionId, StoreId};
 use storage::proto::command::Request;
 use storage::proto::insight::{HotSpots, MoveReport, RegionReport, Report, SlowCommand};
-use transport::ForwardReply;
 
 use super::{findings, survey};
+use crate::rpc::marks::GET_REPORT;
+use crate::rpc::{self, NoAnswer};
 use crate::services::Shared;
-use crate::store::others::{self, NoAnswer};
 
 /// A Store that takes longer is left out.
 pub const PATIENCE: Duration = Duration::from_millis(500);
@@ -49,7 +46,8 @@ impl Topic {
         }
     }
 
-    fn of(question: &Request) -> Self {
+    /// The topic that another node asks for.
+    pub fn of(question: &Request) -> Self {
         let args = batch::iter(&question.commands)
             .flatten()
             .next()
@@ -83,45 +81,24 @@ impl Reports {
 
     /// The same with another patience.
     pub async fn within(patience: Duration, topic: Topic, shared: &Shared) -> Self {
-        let (own, mut reports) =
-            tokio::join!(own(topic, shared), Self::of_others(patience, topic, shared));
-        reports.answered.push(own);
-        reports
-            .answered
-            .sort_unstable_by_key(|report| report.store_id);
-        reports
-    }
-
-    async fn of_others(patience: Duration, topic: Topic, shared: &Shared) -> Self {
-        let mut reports = Self {
-            answered: Vec::new(),
-            missing: Vec::new(),
-        };
         // The members do not answer a Store that was removed, and that is not their fault.
-        let Some(transport) = shared
-            .store
-            .transport()
-            .filter(|_| !shared.regions.was_removed())
-        else {
-            return reports;
+        let others = match shared.regions.was_removed() {
+            true => Default::default(),
+            false => shared.store.others(),
         };
-        let mut commands = BytesMut::new();
-        batch::push(&mut commands, &[topic.word()]);
-        let question = Request {
-            commands: commands.freeze(),
-            asks_for_report: true,
-            ..Request::default()
-        };
-        for (store, answer) in
-            others::ask(transport, &transport.others(), &question, Some(patience)).await
-        {
-            match answer.and_then(|bytes| Report::decode(bytes).map_err(|_| NoAnswer::Older)) {
-                Ok(report) => reports.answered.push(report),
-                Err(why) => reports.missing.push((store, why)),
+        let question = GET_REPORT.with(rpc::commands(&[&[topic.word()]]));
+        let asked = question.call_each(&shared.store, &others, Some(patience));
+        let (own, answers) = tokio::join!(own(topic, shared), asked);
+        let (mut answered, mut missing) = (vec![own], Vec::new());
+        for (store, answer) in answers {
+            match answer {
+                Ok(report) => answered.push(report),
+                Err(why) => missing.push((store, why)),
             }
         }
-        reports.missing.sort_unstable_by_key(|(store, _)| *store);
-        reports
+        answered.sort_unstable_by_key(|report| report.store_id);
+        missing.sort_unstable_by_key(|(store, _)| *store);
+        Self { answered, missing }
     }
 
     /// The report of one Store.
@@ -170,17 +147,8 @@ impl Reports {
     }
 }
 
-/// Answers another Store.
-pub fn arrived(shared: &Arc<Shared>, question: &Request, reply: ForwardReply) {
-    let (asked, topic) = (Arc::clone(shared), Topic::of(question));
-    shared.store.background.spawn(async move {
-        let mut answer = others::begin_answer();
-        answer.extend_from_slice(&own(topic, &asked).await.encode_to_vec());
-        reply(Ok(others::respond(answer)));
-    });
-}
-
-async fn own(topic: Topic, shared: &Shared) -> Report {
+/// This node's report.
+pub async fn own(topic: Topic, shared: &Shared) -> Report {
     match topic {
         Topic::State => state(shared),
         Topic::Health => health(shared),

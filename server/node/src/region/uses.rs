@@ -14,16 +14,15 @@ use std::time::Duration;
 
 use base::os::beat;
 use base::os::logging::Recurring;
-use bytes::{BufMut, Bytes, BytesMut};
+use bytes::{Bytes, BytesMut};
 use machine::batch;
 use parking_lot::Mutex;
 use storage::ids::{DB_COUNT, DbIndex};
 use storage::proto::command::Request;
 use tokio::sync::Notify;
-use transport::ForwardReply;
 
 use super::Region;
-use crate::store::others;
+use crate::rpc::marks::REPORT_USES;
 
 /// How long uses are gathered. The time of a key's last use is kept in seconds.
 const INTERVAL: Duration = Duration::from_millis(100);
@@ -124,18 +123,19 @@ pub(super) async fn serve(region: Arc<Region>) {
         }
         // A Root without slots has all Stores as followers, and no keys.
         let asks_policy = !may_evict && !region.shard().slots().is_empty();
-        match (other, region.store.transport()) {
-            (Some(leader), Some(transport)) if asks_policy || !gathered.times.is_empty() => {
+        match other {
+            Some(leader) if asks_policy || !gathered.times.is_empty() => {
                 let mut request = request(&gathered);
                 if region.is_sharded() {
                     request.region = region.id().get();
                 }
-                let answers = others::ask(transport, &[leader], &request, Some(PATIENCE)).await;
-                if let [(_, Ok(answer))] = &answers[..] {
-                    leader_evicts = answer[..] == [1];
+                let report = REPORT_USES.with(request);
+                let sent = report.call(&region.store, leader);
+                if let Ok(Ok(evicts)) = tokio::time::timeout(PATIENCE, sent).await {
+                    leader_evicts = evicts;
                 }
             }
-            (None, _) if !gathered.times.is_empty() => {
+            None if !gathered.times.is_empty() => {
                 count(&region, request(&gathered).commands).await;
             }
             _ => {}
@@ -156,21 +156,15 @@ fn request(gathered: &Gathered) -> Request {
     }
     Request {
         commands: commands.freeze(),
-        about_uses: true,
         ..Request::default()
     }
 }
 
 impl Region {
     /// Counts the uses that another Store sends, and answers whether this one wants more.
-    pub fn count_uses(self: &Arc<Self>, request: Request, reply: ForwardReply) {
-        let region = Arc::clone(self);
-        self.store.background.spawn(async move {
-            count(&region, request.commands).await;
-            let mut answer = others::begin_answer();
-            answer.put_u8(evicts(&region).into());
-            reply(Ok(others::respond(answer)));
-        });
+    pub async fn count_uses(self: Arc<Self>, request: Request) -> bool {
+        count(&self, request.commands).await;
+        evicts(&self)
     }
 }
 

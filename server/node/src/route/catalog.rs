@@ -18,8 +18,7 @@ use parking_lot::RwLock;
 use storage::dataset::Digest;
 use storage::ids::{FIRST_REGION, RegionId};
 use storage::proto::command::Request;
-use storage::proto::remote::question::About;
-use storage::proto::remote::{Scripts, SyncedCatalog};
+use storage::proto::remote::SyncedCatalog;
 use storage::proto::shard::step::Action;
 use storage::proto::shard::{Catalog, Empty};
 
@@ -27,6 +26,7 @@ use super::{Answer, Regions, Target};
 use crate::region::Region;
 use crate::region::outcome::Failure;
 use crate::region::segment::Segment;
+use crate::rpc::remote::{get_scripts, sync_catalog};
 
 /// [`KeptScripts`] begins anew beyond this number.
 const MOST_KEPT: usize = 16 << 10;
@@ -75,7 +75,7 @@ impl Regions {
     /// Brings these Regions the catalog as this Store has it, or a newer one.
     pub async fn send_catalog(&self, regions: &[Target]) -> Result<(), Failure> {
         let whole = &self.root.memory().catalog();
-        let about = &About::Catalog(name_of(whole));
+        let name = name_of(whole);
         // It syncs the Root's log, so no power cut takes this version back.
         self.step_surely(FIRST_REGION, Action::Look(Empty {}))
             .await?;
@@ -83,7 +83,7 @@ impl Regions {
             match &target {
                 Target::Replica(region) => self.send_catalog_to(region, whole).await,
                 // Only a replica can tell what it lacks.
-                Target::Remote(_) => self.ask_leader_of(&target, about).await,
+                Target::Remote(_) => self.ask_leader_of(&target, sync_catalog, name).await,
             }
         };
         let sent = join_all(regions.iter().map(|it| self.by_any_way(it.id(), send))).await;
@@ -213,8 +213,9 @@ impl Regions {
         if let Target::Replica(region) = target {
             return Ok(sources_in(region, digest));
         }
-        let about = About::Scripts(digest.iter().flatten().copied().collect());
-        Ok(self.ask_leader_of::<Scripts>(target, &about).await?.sources)
+        let digest = digest.iter().flatten().copied().collect();
+        let scripts = self.ask_leader_of(target, get_scripts, digest).await?;
+        Ok(scripts.sources)
     }
 
     /// Brings the Root the scripts of a Region that is about to end.

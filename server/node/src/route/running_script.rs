@@ -7,17 +7,18 @@ use std::collections::BTreeSet;
 use std::sync::Arc;
 use std::time::Duration;
 
-use bytes::BytesMut;
+use bytes::{Bytes, BytesMut};
 use commands::error::CommandResult;
 use commands::script::Kept;
 use machine::batch;
 use resp::Writer;
 use storage::proto::command::Request;
-use transport::ForwardReply;
+use tokio::time::timeout;
 
 use super::{Regions, Target};
 use crate::region::Region;
-use crate::region::segment::response_of;
+use crate::rpc;
+use crate::rpc::marks::RUNNING_SCRIPT;
 
 /// For so long a leader is asked, before this Store answers for itself.
 const PATIENCE: Duration = Duration::from_secs(1);
@@ -46,42 +47,29 @@ impl Regions {
 
     /// Answers SCRIPT KILL and its kin: here if a script runs here, else at the leader where one does.
     pub async fn ask_about_script(&self, protocol: u32, args: &[&[u8]]) -> BytesMut {
-        let mut commands = BytesMut::new();
-        batch::push(&mut commands, args);
-        let request = Request {
-            protocol,
-            commands: commands.freeze(),
-            about_scripts: true,
-            ..Request::default()
-        };
+        let mut request = rpc::commands(&[args]);
+        request.protocol = protocol;
         if let Some(region) = self.with_long_script() {
             return answer_here(&region, &request);
         }
         let without_script = answer_here(&self.root, &request);
         let leaders: BTreeSet<_> = self.targets().iter().filter_map(Target::leader).collect();
-        for leader in leaders
-            .into_iter()
-            .filter(|leader| *leader != self.store.id)
-        {
-            if let Some(transport) = self.store.transport()
-                && let Ok(Ok(response)) =
-                    tokio::time::timeout(PATIENCE, transport.forward(leader, request.clone())).await
-                && response.replies != without_script
+        let question = RUNNING_SCRIPT.with(request);
+        for leader in leaders {
+            if leader != self.store.id
+                && let Ok(Ok(reply)) = timeout(PATIENCE, question.call(&self.store, leader)).await
+                && reply != without_script
             {
-                return response.replies.into();
+                return reply.into();
             }
         }
         without_script
     }
 
-    /// Answers it for a client of another Store.
-    pub fn serve_script_question(&self, request: Request, reply: ForwardReply) {
-        let region = self
-            .with_long_script()
-            .unwrap_or_else(|| Arc::clone(&self.root));
-        // It may have to wait for the lock.
-        let answer = async move { reply(Ok(response_of(answer_here(&region, &request).freeze()))) };
-        self.store.background.spawn(answer);
+    /// Answers it for a client of another Store. It may wait for the lock.
+    pub fn serve_script_question(&self, request: &Request) -> Bytes {
+        let region = self.with_long_script();
+        answer_here(region.as_ref().unwrap_or(&self.root), request).freeze()
     }
 }
 

@@ -6,8 +6,7 @@ use prost::Message;
 use storage::ids::{FIRST_REGION, RegionId};
 use storage::level::{CLUSTER_COPIES, FIRST, HEIRS, PLACEMENT, SHARDING};
 use storage::proto::command::Request;
-use storage::proto::remote::question::About;
-use storage::proto::remote::{Batch, Link};
+use storage::proto::remote::Batch;
 use storage::proto::shard::step::Action;
 use storage::proto::shard::{Empty, SlotRange, Step, StepOutcome};
 use storage::proto::store::Primary;
@@ -16,6 +15,7 @@ use storage::shard::Slots;
 use super::{Regions, Target};
 use crate::region::Region;
 use crate::region::outcome::{AGAIN, Failure, Refusal};
+use crate::rpc::remote::{fit_slots, get_link};
 
 /// How many leaders may be lost while a step is on its way.
 const MOST_TRIES: usize = 4;
@@ -97,13 +97,11 @@ impl Regions {
         batch: &Batch,
     ) -> Result<Vec<SlotRange>, Failure> {
         let fit = |target| async move {
-            match target {
-                Target::Replica(region) => self.fit(region, batch.clone()).await,
-                remote => {
-                    let about = About::Batch(batch.clone());
-                    Ok(self.ask_leader_of::<Batch>(&remote, &about).await?.slots)
-                }
+            if let Target::Replica(region) = target {
+                return self.fit(region, batch.clone()).await;
             }
+            let asked = self.ask_leader_of(&target, fit_slots, batch.clone());
+            Ok(asked.await?.slots)
         };
         self.by_any_way(source, fit).await
     }
@@ -111,13 +109,11 @@ impl Regions {
     /// The [link](Region::link) of any Region, as this Store's replica or the leader has it.
     pub async fn link_of(&self, region: RegionId) -> Result<Option<Primary>, Failure> {
         let ask = |target| async move {
-            match target {
-                Target::Replica(region) => Ok(region.link()),
-                remote => {
-                    let about = About::Link(Empty {});
-                    Ok(self.ask_leader_of::<Link>(&remote, &about).await?.primary)
-                }
+            if let Target::Replica(region) = target {
+                return Ok(region.link());
             }
+            let link = self.ask_leader_of(&target, get_link, Empty {}).await?;
+            Ok(link.primary)
         };
         self.by_any_way(region, ask).await
     }

@@ -8,12 +8,10 @@ use std::time::Duration;
 
 use bytes::Bytes;
 use parking_lot::Mutex;
-use prost::Message;
 use raft::eraftpb::EntryType;
 use storage::ids::{FIRST_REGION, LogIndex, RegionId, StoreId};
-use storage::proto::remote::loan::Of;
-use storage::proto::remote::question::About;
-use storage::proto::remote::{Cursor, Entries, Entry, Loan, Record, Records, Span, Stand};
+use storage::proto::command::RaftCmdResponse;
+use storage::proto::remote::{Entries, Entry, Loan, Record, Records, Span, Stand};
 use storage::proto::shard::Empty;
 use storage::snapshot::SnapshotSource;
 use tokio::time::{Instant, sleep, timeout};
@@ -21,6 +19,7 @@ use tokio::time::{Instant, sleep, timeout};
 use super::Shared;
 use crate::region::Region;
 use crate::region::outcome::{AGAIN, Failure};
+use crate::rpc::remote::{BackupCall, save_logs};
 
 /// An answer ends with the entry or record that exceeds this size.
 const PAGE_BYTES: usize = 1 << 20;
@@ -118,51 +117,49 @@ pub async fn answer(
     from: StoreId,
     id: RegionId,
     loan: Loan,
-) -> Result<Vec<u8>, Failure> {
+) -> Result<RaftCmdResponse, Failure> {
     let (region, lent) = (shared.regions.get(id).ok_or(AGAIN), &shared.loans.0);
-    match loan.of.ok_or(AGAIN)? {
-        Of::Stand(confirms) => {
+    Ok(match loan.of.ok_or(AGAIN)?.into() {
+        BackupCall::Stand(confirms, method) => {
             let region = region?;
             if confirms {
                 region.barrier().await?;
             }
-            read(move || Ok(stand(&region))).await
+            method.respond(read(move || Ok(stand(&region))).await?)
         }
-        Of::Entries(span) => {
+        BackupCall::Entries(span, method) => {
             let region = region?;
-            read(move || entries(&region, span)).await
+            method.respond(read(move || entries(&region, span)).await?)
         }
-        Of::Open(checkpoint) => {
+        BackupCall::Open(checkpoint, method) => {
             let region = region?;
             region.barrier().await?;
             region.checkpoint().await?;
             let source = region.snapshot().map_err(|_| AGAIN)?;
-            let header = source.header().encode_to_vec();
+            let header = source.header().clone();
             lent.lock().insert((from, checkpoint), source);
-            Ok(header)
+            method.respond(header)
         }
-        Of::Records(Cursor {
-            checkpoint,
-            from_key,
-        }) => {
+        BackupCall::Records(cursor, method) => {
+            let source = lent.lock().get(&(from, cursor.checkpoint)).cloned();
             // The files of a replica that has ended are being deleted.
-            let source = region.and(lent.lock().get(&(from, checkpoint)).cloned().ok_or(AGAIN))?;
-            read(move || records(&source, from_key)).await
+            let source = region.and(source.ok_or(AGAIN))?;
+            method.respond(read(move || records(&source, cursor.from_key)).await?)
         }
-        Of::Close(checkpoint) => {
+        BackupCall::Close(checkpoint, method) => {
             lent.lock().remove(&(from, checkpoint));
-            Ok(Vec::new())
+            method.respond(())
         }
-        Of::Save(_) => save_now(shared).await.map(|()| Vec::new()),
-    }
+        BackupCall::Save(_, method) => save_now(shared).await.map(|()| method.respond(()))?,
+    })
 }
 
 /// On another thread, because it waits for the lock or the disk.
-async fn read<A: Message + 'static>(
+async fn read<A: Send + 'static>(
     read: impl FnOnce() -> storage::Result<A> + Send + 'static,
-) -> Result<Vec<u8>, Failure> {
+) -> Result<A, Failure> {
     let read = tokio::task::spawn_blocking(read).await.map_err(|_| AGAIN)?;
-    read.map(|answer| answer.encode_to_vec()).map_err(|error| {
+    read.map_err(|error| {
         tracing::warn!("backup: cannot read for another node: {error}");
         AGAIN
     })
@@ -193,19 +190,14 @@ async fn save_now(shared: &Shared) -> Result<(), Failure> {
 
 /// Ready when backups have all entries so far. A replica that leaves may be the last one with some of them.
 pub async fn until_log_is_saved(shared: &Shared) {
+    let save = save_logs(FIRST_REGION, Empty {});
+    let is_saved = async || match shared.regions.root().leader() {
+        Some(leader) if leader == shared.store.id => save_now(shared).await.is_ok(),
+        Some(leader) => save.call(&shared.store, leader).await.is_ok(),
+        None => false,
+    };
     let saved = async {
-        loop {
-            let save = About::Loan(Loan {
-                of: Some(Of::Save(Empty {})),
-            });
-            let saved = match shared.regions.root().leader() {
-                Some(leader) if leader == shared.store.id => save_now(shared).await,
-                Some(leader) => shared.regions.ask(leader, FIRST_REGION, save).await,
-                None => Err(AGAIN),
-            };
-            if saved.is_ok() {
-                return;
-            }
+        while !is_saved().await {
             sleep(LOOK_INTERVAL).await;
         }
     };

@@ -15,20 +15,19 @@ use std::time::Duration;
 use base::config::directives::{self, Directive};
 use base::config::key_events;
 use base::os::beat;
-use bytes::{Buf, BytesMut};
+use bytes::Buf;
 use machine::batch;
 use parking_lot::Mutex;
-use prost::Message;
 use storage::ids::StoreId;
 use storage::level::{REDIS_8, SETTINGS};
 use storage::proto::command::{Request, SettingChange, StoreSettings};
 use tokio::sync::watch;
 use tokio::time::{sleep, timeout};
-use transport::ForwardReply;
 
 use super::Shared;
 use crate::region::outcome::Failure;
-use crate::store::others::{self, NoAnswer};
+use crate::rpc::marks::GET_SETTINGS;
+use crate::rpc::{self, NoAnswer, Rpc};
 
 /// A Store that takes longer to adopt the settings and answer is left out.
 const PATIENCE: Duration = Duration::from_secs(1);
@@ -157,8 +156,7 @@ pub async fn compare(shared: Arc<Shared>) {
         comparison.is_outdated.store(false, Ordering::Relaxed);
         let has_changed = told.as_ref().is_none_or(|it| !Arc::ptr_eq(it, &own));
         let round = ask(&shared, version, has_changed).await;
-        let others = shared.store.transport().map_or(0, |it| it.others().len());
-        let is_whole = round.answers.len() == others;
+        let is_whole = round.answers.len() == shared.store.others().len();
         told = is_whole.then(|| Arc::clone(&own)).or(told);
         *comparison.last.lock() = round;
         let due = async {
@@ -178,27 +176,22 @@ pub async fn compare(shared: Arc<Shared>) {
     }
 }
 
-/// Asks the other Stores for their values, once they have adopted `version`.
+/// Asks a node for its values, once it has adopted `version`.
+fn question(version: u64, has_changed: bool) -> Rpc<StoreSettings> {
+    let words = [QUESTION, &version.to_be_bytes(), CHANGED];
+    GET_SETTINGS.with(rpc::commands(&[&words[..2 + usize::from(has_changed)]]))
+}
+
+/// Asks all other nodes.
 async fn ask(shared: &Shared, version: u64, has_changed: bool) -> Round {
     let mut round = Round {
         version,
         ..Round::default()
     };
-    let Some(transport) = shared.store.transport() else {
-        return round;
-    };
-    let mut commands = BytesMut::new();
-    let words = [QUESTION, &version.to_be_bytes(), CHANGED];
-    batch::push(&mut commands, &words[..2 + usize::from(has_changed)]);
-    let question = Request {
-        commands: commands.freeze(),
-        about_settings: true,
-        ..Request::default()
-    };
-    let answers = others::ask(transport, &transport.others(), &question, Some(PATIENCE)).await;
-    for (store, answer) in answers {
-        match answer.map(StoreSettings::decode) {
-            Ok(Ok(told)) if told.version == version => round.answers.push((store, told)),
+    let question = question(version, has_changed);
+    for (store, answer) in question.call_all(&shared.store, PATIENCE).await {
+        match answer {
+            Ok(told) if told.version == version => round.answers.push((store, told)),
             Err(NoAnswer::Older) => round.older.push(store),
             _ => {}
         }
@@ -207,20 +200,15 @@ async fn ask(shared: &Shared, version: u64, has_changed: bool) -> Round {
 }
 
 /// Answers another Store.
-pub fn arrived(shared: &Arc<Shared>, question: Request, reply: ForwardReply) {
-    let own = Arc::clone(shared);
-    shared.store.background.spawn(async move {
-        let args = batch::iter(&question.commands).flatten().next();
-        let arg = |at: usize| args.as_ref()?.get(at).copied();
-        let version = arg(1).and_then(|mut it| it.try_get_u64().ok());
-        if arg(2) == Some(CHANGED) {
-            own.settings.is_outdated.store(true, Ordering::Relaxed);
-        }
-        own.settings.until_adopted(version.unwrap_or(0)).await;
-        let mut answer = others::begin_answer();
-        answer.extend_from_slice(&own.store.config.cluster_wide().encode_to_vec());
-        reply(Ok(others::respond(answer)));
-    });
+pub async fn answer(shared: &Shared, question: &Request) -> StoreSettings {
+    let args = batch::iter(&question.commands).flatten().next();
+    let arg = |at: usize| args.as_ref()?.get(at).copied();
+    let version = arg(1).and_then(|mut it| it.try_get_u64().ok());
+    if arg(2) == Some(CHANGED) {
+        shared.settings.is_outdated.store(true, Ordering::Relaxed);
+    }
+    shared.settings.until_adopted(version.unwrap_or(0)).await;
+    shared.store.config.cluster_wide()
 }
 
 /// A directive that does not have the same value everywhere.

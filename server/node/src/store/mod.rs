@@ -1,6 +1,5 @@
 //! What belongs to the Store, and to none of its Regions: identity, configuration, clock, disk, and the links to other Stores.
 
-pub mod others;
 pub mod pause;
 pub mod stats;
 
@@ -17,6 +16,7 @@ use base::notify::tracking::Tracking;
 use base::os::tls::Tls;
 use machine::AllCalled;
 use raftstore::LogicalTime;
+use smallvec::SmallVec;
 use storage::engine::reserve::Reserve;
 use storage::ids::StoreId;
 use tokio::runtime::Handle;
@@ -88,6 +88,11 @@ impl Store {
     /// The links to other Stores; `None` for a single Store, and until they are started.
     pub fn transport(&self) -> Option<&Arc<Transport>> {
         self.transport.get()
+    }
+
+    /// All other nodes that this one has links to, or tries to have.
+    pub fn others(&self) -> SmallVec<[StoreId; 4]> {
+        self.transport().map(|it| it.others()).unwrap_or_default()
     }
 
     /// Whether that is this Store, or one to which it has a link just now.

@@ -18,8 +18,8 @@ use storage::proto::insight::{Finding, SlowCommand};
 pub use self::memory::of_memory;
 pub use self::sharding::{missing_copies, of_moves, of_placement, of_size};
 use super::report::Reports;
+use crate::rpc::NoAnswer;
 use crate::services::Shared;
-use crate::store::others::NoAnswer;
 
 /// Looks at this Store. It avoids the Region's lock, because findings are wanted most when something hangs.
 type Look = fn(&Shared) -> Vec<Finding>;

@@ -4,9 +4,8 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use machine::Verdict;
-use prost::Message;
 use storage::ids::{LogIndex, RegionId, StoreId, Term};
-use storage::proto::remote::question::About;
+use storage::proto::command::RaftCmdResponse;
 use storage::proto::remote::verdict::Is;
 use storage::proto::remote::{self as pb, Batch, Link, Look, Outcome, Scripts, Sight};
 use tokio::time::{Instant, sleep};
@@ -15,6 +14,7 @@ use super::sight_of;
 use crate::region::Region;
 use crate::region::outcome::{AGAIN, Failure};
 use crate::route::{Regions, catalog};
+use crate::rpc::remote::RegionCall;
 
 /// How long a question for an outcome waits here, and the time between two looks. The other Store then asks again.
 const OUTCOME_PATIENCE: Duration = Duration::from_millis(500);
@@ -26,51 +26,50 @@ impl Regions {
         &self,
         from: StoreId,
         id: RegionId,
-        about: About,
-    ) -> Result<Vec<u8>, Failure> {
+        call: RegionCall,
+    ) -> Result<RaftCmdResponse, Failure> {
+        use RegionCall as Call;
         let region = || self.get(id).ok_or(AGAIN);
-        Ok(match about {
-            About::Look(look) => self.look(&*region()?, look).await?.encode_to_vec(),
-            About::Elected(sight) => {
+        Ok(match call {
+            Call::Look(look, method) => method.respond(self.look(&*region()?, look).await?),
+            Call::Elected(sight, method) => {
                 self.remote(id).inspect(|remote| remote.learn(&sight));
                 self.note_change();
-                Vec::new()
+                method.respond(())
             }
-            About::Outcome(outcome) => verdict(&*region()?, outcome).await?.encode_to_vec(),
-            About::Lodge(lodge) => self
-                .lodgings
-                .lodge(from, &*region()?, lodge)
-                .encode_to_vec(),
-            About::CheckWatch(watch) => self.check_lodged(from, watch).await.encode_to_vec(),
-            About::EndWatch(watch) => {
+            Call::Outcome(outcome, method) => method.respond(verdict(&*region()?, outcome).await?),
+            Call::Lodge(lodge, method) => {
+                method.respond(self.lodgings.lodge(from, &*region()?, lodge))
+            }
+            Call::CheckWatch(watch, method) => method.respond(self.check_lodged(from, watch).await),
+            Call::EndWatch(watch, method) => {
                 self.lodgings.end(from, watch);
-                Vec::new()
+                method.respond(())
             }
-            About::Scripts(digest) => {
+            Call::Scripts(digest, method) => {
                 let region = self.current(id).await?;
                 let sources = catalog::sources_in(&region, digest[..].try_into().ok());
-                Scripts { sources }.encode_to_vec()
+                method.respond(Scripts { sources })
             }
-            About::Catalog(synced) => {
+            Call::Catalog(synced, method) => {
                 self.take_catalog(self.current(id).await?, synced).await?;
-                Vec::new()
+                method.respond(())
             }
-            About::Batch(batch) => {
+            Call::Batch(batch, method) => {
                 let slots = self.fit(self.current(id).await?, batch).await?;
-                Batch { slots, bytes: 0 }.encode_to_vec()
+                method.respond(Batch { slots, bytes: 0 })
             }
-            About::Excess(excess) => {
+            Call::Excess(excess, method) => {
                 region()?.heed_excess(excess);
-                Vec::new()
+                method.respond(())
             }
-            About::Fits(limit) => self.data_fits(limit).await.encode_to_vec(),
-            About::Link(_) => {
-                let primary = region()?.link();
-                Link { primary }.encode_to_vec()
-            }
-            About::Remains(_) => region()?.remains().await.ok_or(AGAIN)?.encode_to_vec(),
+            Call::Fits(limit, method) => method.respond(self.data_fits(limit).await),
+            Call::Link(_, method) => method.respond(Link {
+                primary: region()?.link(),
+            }),
+            Call::Remains(_, method) => method.respond(region()?.remains().await.ok_or(AGAIN)?),
             // `services` answers these.
-            About::Poll(_) | About::Loan(_) => return Err(AGAIN),
+            Call::Poll(..) | Call::Loan(_) => return Err(AGAIN),
         })
     }
 

@@ -20,17 +20,16 @@ use std::time::Duration;
 use futures_util::StreamExt;
 use futures_util::stream::FuturesUnordered;
 use machine::Verdict;
-use prost::Message;
 use storage::ids::{LogIndex, RegionId, StoreId};
-use storage::proto::command::{Origin, Request};
-use storage::proto::remote::question::About;
 use storage::proto::remote::verdict::Is;
-use storage::proto::remote::{self as pb, Look, Outcome, Question, Sight};
+use storage::proto::remote::{self as pb, Look, Outcome, Sight};
 use tokio::time::{sleep, timeout};
 
 use super::{Regions, Target};
 use crate::region::Region;
-use crate::region::outcome::{AGAIN, Failure, Refusal};
+use crate::region::outcome::{AGAIN, Failure};
+use crate::rpc::Rpc;
+use crate::rpc::remote::{announce_leader, get_leader, get_outcome};
 
 pub use state::Remote;
 
@@ -52,40 +51,18 @@ fn sight_of(region: &Region) -> Sight {
 }
 
 impl Regions {
-    /// Asks another Store about a Region, once.
-    pub async fn ask<A: Message + Default>(
-        &self,
-        store: StoreId,
-        region: RegionId,
-        about: About,
-    ) -> Result<A, Failure> {
-        let request = Request {
-            about_region: true,
-            region: region.get(),
-            commands: Question { about: Some(about) }.encode_to_vec().into(),
-            origin: Some(Box::new(Origin {
-                store_id: self.store.id.get(),
-                ..Origin::default()
-            })),
-            ..Request::default()
-        };
-        let transport = self.store.transport().ok_or(AGAIN)?;
-        let answer = transport.forward(store, request).await?.replies;
-        A::decode(answer)
-            .map_err(|error| Failure::Refused(Refusal::Remote(format!("its answer: {error}"))))
-    }
-
     /// Asks the leader, and waits through an election. The question may be answered twice.
-    pub(super) async fn ask_leader_of<A: Message + Default>(
+    pub(super) async fn ask_leader_of<Q, R>(
         &self,
         target: &Target,
-        about: &About,
-    ) -> Result<A, Failure> {
+        question: fn(RegionId, Q) -> Rpc<R>,
+        query: Q,
+    ) -> Result<R, Failure> {
+        let question = &question(target.id(), query);
         let attempt = |leader: Option<StoreId>| async move {
             let leader = leader.ok_or(AGAIN)?;
-            target
-                .answer_of(leader, self.ask(leader, target.id(), about.clone()))
-                .await
+            let asked = question.call(&self.store, leader);
+            target.answer_of(leader, asked).await
         };
         self.held_in(target, true, attempt).await
     }
@@ -93,14 +70,9 @@ impl Regions {
     /// An entry behind everything that was acknowledged in a Region. Its leader is known afterwards. With `syncs`, all replicas are
     /// asked to sync their logs up to there.
     pub async fn confirm(&self, remote: &Arc<Remote>, syncs: bool) -> Result<LogIndex, Failure> {
-        let (target, look) = (
-            Target::Remote(Arc::clone(remote)),
-            Look {
-                confirms: true,
-                syncs,
-            },
-        );
-        let sight: Sight = self.ask_leader_of(&target, &About::Look(look)).await?;
+        let (target, confirms) = (Target::Remote(Arc::clone(remote)), true);
+        let look = Look { confirms, syncs };
+        let sight = self.ask_leader_of(&target, get_leader, look).await?;
         remote.learn(&sight);
         Ok(LogIndex(sight.executed))
     }
@@ -112,8 +84,9 @@ impl Regions {
         };
         match target.leader() {
             Some(leader) if leader != self.store.id => {
-                let asked = self.ask::<Sight>(leader, id, About::Look(Look::default()));
-                matches!(timeout(LOOK_PATIENCE, asked).await, Ok(Ok(sight)) if sight.is_low_on_disk)
+                let question = get_leader(id, Look::default());
+                let answer = timeout(LOOK_PATIENCE, question.call(&self.store, leader)).await;
+                matches!(answer, Ok(Ok(sight)) if sight.is_low_on_disk)
             }
             _ => target
                 .replica()
@@ -128,10 +101,10 @@ impl Regions {
         };
         for store in remote.placement().stores() {
             if store != self.store.id && remote.asked.lock().insert(store) {
-                let (regions, remote) = (self.clone(), Arc::clone(remote));
+                let (own, remote) = (Arc::clone(&self.store), Arc::clone(remote));
                 self.store.background.spawn(async move {
-                    let look = About::Look(Look::default());
-                    if let Ok(sight) = regions.ask(store, remote.id, look).await {
+                    let question = get_leader(remote.id, Look::default());
+                    if let Ok(sight) = question.call(&own, store).await {
                         remote.learn(&sight);
                     }
                     remote.asked.lock().remove(&store);
@@ -143,24 +116,20 @@ impl Regions {
     /// Tells all Stores that this one leads a Region. Otherwise they would go on sending requests to a leader that is frozen.
     pub(super) fn announce(&self, region: &Region) {
         let (id, sight) = (region.id(), sight_of(region));
-        for store in self
-            .store
-            .transport()
-            .map(|it| it.others())
-            .unwrap_or_default()
-        {
-            let regions = self.clone();
+        for store in self.store.others() {
+            let own = Arc::clone(&self.store);
             // Who misses it asks.
-            let tell = async move { regions.ask::<()>(store, id, About::Elected(sight)).await };
+            let tell = async move { announce_leader(id, sight).call(&own, store).await };
             self.store.background.spawn(tell);
         }
     }
 
     /// What the replicas say of a request. It takes until one is certain, or all say that they never will be.
     pub(super) async fn ask_for_verdict(&self, remote: &Remote, outcome: Outcome) -> Verdict {
+        let question = &get_outcome(remote.id, outcome);
         let ask = |store| async move {
             loop {
-                match self.ask(store, remote.id, About::Outcome(outcome)).await {
+                match question.call(&self.store, store).await {
                     Ok(pb::Verdict { is: Some(is) }) => return is,
                     Ok(_) => {}
                     Err(_) if self.was_removed() || remote.placement().seat_of(store).is_none() => {

@@ -16,13 +16,13 @@ use parking_lot::Mutex;
 use storage::dataset;
 use storage::ids::{LogIndex, StoreId};
 use storage::proto::command::Transaction;
-use storage::proto::remote::question::About;
 use storage::proto::remote::{Lodge, WatchState};
 use tokio::sync::oneshot;
 
 use super::unchanged_in;
 use crate::region::Region;
 use crate::route::{Regions, Target};
+use crate::rpc::remote::{add_watch, check_watch, end_watch};
 
 /// The watches that this Store hosts, by the Store of the client and their id.
 #[derive(Default)]
@@ -103,7 +103,7 @@ pub(super) fn new(regions: &Regions, target: &Target, told: &Transaction) -> Box
     regions.store.background.spawn(async move {
         // Nothing is ever sent.
         let _ = ended.await;
-        own.ask::<()>(host, region, About::EndWatch(id)).await
+        end_watch(region, id).call(&own.store, host).await
     });
     Box::new(Lodged {
         region,
@@ -126,10 +126,8 @@ pub(super) async fn add(regions: &Regions, watch: &mut Lodged, told: &Transactio
         since: told.unchanged_up_to,
         last_commit: watch.last_commit,
     };
-    let state = match regions
-        .ask::<WatchState>(watch.host, watch.region, About::Lodge(lodge))
-        .await
-    {
+    let question = add_watch(watch.region, lodge);
+    let state = match question.call(&regions.store, watch.host).await {
         Ok(state) if !state.is_late => state,
         Err(_) if goes_on => WatchState::default(),
         _ => return false,
@@ -154,6 +152,7 @@ pub(super) fn remember(watch: &mut Lodged, told: &Transaction, unchanged_up_to: 
 
 /// Asks the host up to which entry the keys are unchanged.
 pub(super) async fn check(regions: &Regions, watch: &Lodged) -> Option<LogIndex> {
-    let asked = regions.ask::<WatchState>(watch.host, watch.region, About::CheckWatch(watch.id));
-    asked.await.ok()?.unchanged_up_to.map(LogIndex)
+    let question = check_watch(watch.region, watch.id);
+    let state = question.call(&regions.store, watch.host).await.ok()?;
+    state.unchanged_up_to.map(LogIndex)
 }

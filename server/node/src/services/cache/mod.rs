@@ -19,11 +19,11 @@ use futures_util::future::join_all;
 use storage::dataset::CACHE_SETTING;
 use storage::ids::FIRST_REGION;
 use storage::proto::command::SettingChange;
-use storage::proto::remote::question::About;
 
 use super::{Shared, settings};
 use crate::region::Region;
 use crate::region::eviction::{Evictor, Exceeded, Stand};
+use crate::rpc::remote::{data_fits, report_excess};
 use vote::Vote;
 
 /// Between two looks while memory is full, or it is open whether keys may be deleted: a new leader has to decide before much is written.
@@ -71,11 +71,9 @@ async fn keep_room_in(shared: &Shared, region: &Region) -> Infallible {
 
 async fn tell_excess(shared: &Shared, region: &Region) {
     if let Some((excess, leader)) = region.excess().zip(region.leader()) {
-        let told = shared
-            .regions
-            .ask::<()>(leader, region.id(), About::Excess(excess));
+        let report = report_excess(region.id(), excess);
         // It is told again at the next look.
-        let _ = tokio::time::timeout(SETTLED_INTERVAL, told).await;
+        let _ = tokio::time::timeout(SETTLED_INTERVAL, report.call(&shared.store, leader)).await;
     }
 }
 
@@ -151,22 +149,13 @@ async fn may_become_sharded_cache(shared: &Shared) -> bool {
 
 /// Without seats, all Stores have the same data.
 async fn fits_on_all_others(shared: &Shared, limit: u64) -> bool {
-    let Some(transport) = shared
-        .store
-        .transport()
-        .filter(|_| shared.regions.is_placed())
-    else {
+    if !shared.regions.is_placed() {
         return true;
-    };
-    let ask = |store| {
-        shared
-            .regions
-            .ask::<bool>(store, FIRST_REGION, About::Fits(limit))
-    };
-    let fits = join_all(transport.others().into_iter().map(ask))
-        .await
-        .iter()
-        .all(|answer| *answer == Ok(true));
+    }
+    let question = data_fits(FIRST_REGION, limit);
+    let ask = |store| question.call(&shared.store, store);
+    let answers = join_all(shared.store.others().into_iter().map(ask)).await;
+    let fits = answers.iter().all(|answer| *answer == Ok(true));
     if !fits {
         tokio::time::sleep(SETTLED_INTERVAL).await;
     }

@@ -4,22 +4,21 @@ use std::fmt::Write;
 use std::sync::Arc;
 use std::time::{Duration, SystemTime, UNIX_EPOCH};
 
-use bytes::{BufMut, BytesMut};
 use commands::args::Args;
 use commands::error::{CommandError, CommandResult};
 use commands::number::parse_i64;
 use machine::batch;
 use prost::Message;
 use storage::ids::StoreId;
-use storage::proto::command::Request;
+use storage::proto::command::{RaftCmdResponse, Request};
 use storage::proto::store::Pause;
 use transport::{ForwardError, ForwardReply};
 
 use super::filter::Filter;
 use super::line;
 use super::unlogged::leads;
+use crate::rpc::marks::{CLIENTS, LIST_CLIENTS};
 use crate::services::Shared;
-use crate::store::others;
 use crate::store::pause::{self, ANY_VERSION, Mode};
 
 /// See [`Errand::HoldBack`].
@@ -173,9 +172,8 @@ pub fn arrived(shared: &Arc<Shared>, request: Request, reply: ForwardReply) {
     let errand = match errand {
         Ok(errand) => errand,
         Err(error) => {
-            return reply(Err(ForwardError::Refused {
-                reason: error.to_string(),
-            }));
+            let reason = error.to_string();
+            return reply(Err(ForwardError::Refused { reason }));
         }
     };
     let mut version = ANY_VERSION;
@@ -197,25 +195,23 @@ pub fn arrived(shared: &Arc<Shared>, request: Request, reply: ForwardReply) {
     }
     let own = Arc::clone(shared);
     // The thread that hears it must not wait.
-    shared.store.background.spawn(async move {
-        reply(Ok(others::respond(finish(&own, errand).await)));
-    });
+    let answer = async move { reply(Ok(finish(&own, errand).await)) };
+    shared.store.background.spawn(answer);
 }
 
 /// Does what is left of an errand, and answers it.
-async fn finish(shared: &Shared, errand: Errand) -> BytesMut {
-    let mut answer = others::begin_answer();
-    match errand {
-        Errand::List(filter) => answer.put_slice(list(shared, &filter, None).as_bytes()),
-        Errand::Kill(filter) => answer.put_u64_le(kill(shared, &filter, None)),
-        Errand::Unblock { id, with_error } => {
-            answer.put_u64_le(unblock(shared, id, with_error).into());
+async fn finish(shared: &Shared, errand: Errand) -> RaftCmdResponse {
+    CLIENTS.respond(match errand {
+        Errand::List(filter) => return LIST_CLIENTS.respond(list(shared, &filter, None)),
+        Errand::Kill(filter) => Some(kill(shared, &filter, None)),
+        Errand::Unblock { id, with_error } => Some(unblock(shared, id, with_error).into()),
+        Errand::Pause(..) => {
+            super::pause::settled(shared).await;
+            None
         }
-        Errand::Pause(..) => super::pause::settled(shared).await,
-        Errand::HoldBack(..) => answer.put_u64_le(leads(shared).await.into()),
-        Errand::Unpause | Errand::Learn => {}
-    }
-    answer
+        Errand::HoldBack(..) => Some(leads(shared).await.into()),
+        Errand::Unpause | Errand::Learn => None,
+    })
 }
 
 #[cfg(test)]

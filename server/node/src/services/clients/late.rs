@@ -9,9 +9,10 @@ use parking_lot::Mutex;
 use storage::ids::StoreId;
 
 use super::pause::SETTLE_LIMIT;
-use super::{PATIENCE, send};
+use super::{PATIENCE, command};
+use crate::rpc::NoAnswer;
+use crate::rpc::marks::CLIENTS;
 use crate::services::Shared;
-use crate::store::others::NoAnswer;
 use crate::store::pause::Mode;
 
 /// Between two attempts.
@@ -44,8 +45,7 @@ pub(super) fn tell(shared: &Arc<Shared>, store: StoreId, until: Instant) {
 
 /// Whether there is nothing to tell a Store any more; then it is forgotten.
 fn has_ended(shared: &Shared, store: StoreId) -> bool {
-    let transport = shared.store.transport();
-    let is_member = transport.is_some_and(|transport| transport.others().contains(&store));
+    let is_member = shared.store.others().contains(&store);
     let mut late = shared.late.0.lock();
     let is_left = late
         .get(&store)
@@ -79,6 +79,7 @@ async fn say(shared: &Shared, store: StoreId, paused: Option<(Mode, Instant)>) -
         None => "client unpause".to_owned(),
     };
     let args: Vec<&[u8]> = words.split(' ').map(str::as_bytes).collect();
-    let answers = send(shared, &[store], &args, SETTLE_LIMIT + PATIENCE).await;
+    let (rpc, limit) = (command(shared, CLIENTS, &args), SETTLE_LIMIT + PATIENCE);
+    let answers = rpc.call_each(&shared.store, &[store], Some(limit)).await;
     !answers.contains(&(store, Err(NoAnswer::Silent)))
 }

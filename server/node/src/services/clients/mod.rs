@@ -28,15 +28,12 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use base::os::logging::Recurring;
-use bytes::{Buf, BytesMut};
-use machine::batch;
 use prost::Message;
 use storage::ids::StoreId;
-use storage::proto::command::Request;
-use storage::proto::store::Pause;
 
 use super::Shared;
-use crate::store::others::{self, Answer, NoAnswer};
+use crate::rpc::marks::{CLIENTS, LIST_CLIENTS};
+use crate::rpc::{self, Answer, Method, NoAnswer, Rpc};
 
 pub use errand::{Errand, arrived};
 pub use filter::Filter;
@@ -64,9 +61,8 @@ pub async fn list(asked: ClientsCommand<'_>, filter: &Filter) -> String {
     let own = errand::list(asked.shared, filter, Some(asked.by));
     let mut lists = vec![(asked.shared.store.id, own)];
     let others = asked.others(|store| filter.may_choose_of(store));
-    for (store, answer) in asked.ask(&others, PATIENCE).await {
-        let lines = answer.unwrap_or_default();
-        lists.push((store, String::from_utf8_lossy(&lines).into_owned()));
+    for (store, answer) in asked.ask(LIST_CLIENTS, &others, PATIENCE).await {
+        lists.push((store, answer.unwrap_or_default()));
     }
     lists.sort_unstable_by_key(|(store, _)| *store);
     filter.arrange(lists.into_iter().map(|(_, lines)| lines).collect())
@@ -94,15 +90,19 @@ impl ClientsCommand<'_> {
         if self.shared.store.cluster_enabled {
             return Vec::new();
         }
-        let transport = self.shared.store.transport();
-        let others = transport.map(|transport| transport.others());
-        let others = others.unwrap_or_default().into_iter();
+        let others = self.shared.store.others().into_iter();
         others.filter(|store| may_matter(*store)).collect()
     }
 
     /// Sends the command to Stores, and tells the log whom it has not reached.
-    async fn ask(&self, stores: &[StoreId], patience: Duration) -> Vec<(StoreId, Answer)> {
-        let answers = send(self.shared, stores, self.args, patience).await;
+    async fn ask<R>(
+        &self,
+        method: Method<R>,
+        stores: &[StoreId],
+        patience: Duration,
+    ) -> Vec<(StoreId, Answer<R>)> {
+        let (own, command) = (&self.shared.store, command(self.shared, method, self.args));
+        let answers = command.call_each(own, stores, Some(patience)).await;
         for (store, answer) in &answers {
             let why = match answer {
                 Ok(_) => continue,
@@ -120,47 +120,15 @@ impl ClientsCommand<'_> {
 
     /// The sum of the numbers that Stores answer.
     async fn count(&self, stores: &[StoreId]) -> u64 {
-        let answers = self.ask(stores, PATIENCE).await.into_iter();
-        answers.map(|(_, answer)| number(answer)).sum()
-    }
-}
-
-/// The number in an answer; 0 without one.
-fn number(answer: Answer) -> u64 {
-    let number = answer.unwrap_or_default().try_get_u64_le();
-    number.unwrap_or_default()
-}
-
-async fn send(
-    shared: &Shared,
-    stores: &[StoreId],
-    args: &[&[u8]],
-    patience: Duration,
-) -> Vec<(StoreId, Answer)> {
-    match shared.store.transport() {
-        Some(transport) if !stores.is_empty() => {
-            others::ask(
-                transport,
-                stores,
-                &request(args, shared.store.pause.known()),
-                Some(patience),
-            )
-            .await
-        }
-        _ => Vec::new(),
+        let answers = self.ask(CLIENTS, stores, PATIENCE).await.into_iter();
+        answers.filter_map(|(_, answer)| answer.ok()?).sum()
     }
 }
 
 /// The command, and then the newest pause of the log that this Store knows. An older version reads only the command.
-fn request(args: &[&[u8]], known: Pause) -> Request {
-    let mut commands = BytesMut::new();
-    batch::push(&mut commands, args);
-    batch::push(&mut commands, &[&known.encode_to_vec()]);
-    Request {
-        commands: commands.freeze(),
-        about_clients: true,
-        ..Request::default()
-    }
+fn command<R>(shared: &Shared, method: Method<R>, args: &[&[u8]]) -> Rpc<R> {
+    let known = shared.store.pause.known().encode_to_vec();
+    method.with(rpc::commands(&[args, &[&known]]))
 }
 
 #[cfg(test)]
@@ -173,7 +141,7 @@ mod tests {
         for words in [&["client", "list"][..], &["client", "hold-back", "1"]] {
             let args: Vec<&[u8]> = words.iter().map(|word| word.as_bytes()).collect();
             assert!(
-                Facts::of(&request(&args, Pause::default())).is_err(),
+                Facts::of(&rpc::commands(&[&args, &[b""]])).is_err(),
                 "{words:?}"
             );
         }

@@ -27,8 +27,9 @@ use tokio::time::{sleep, timeout};
 
 use super::super::users;
 use super::errand::LEARN;
-use super::{ClientsCommand, PATIENCE, request, unlogged};
+use super::{ClientsCommand, PATIENCE, command, unlogged};
 use crate::region::outcome::{self, Failure, Refusal};
+use crate::rpc::marks::CLIENTS;
 use crate::services::Shared;
 use crate::store::pause::{self, ANY_VERSION, Mode};
 
@@ -64,7 +65,7 @@ pub async fn pause(asked: ClientsCommand<'_>, mode: Mode, length: Duration) -> C
         false => SETTLE_LIMIT + PATIENCE,
     };
     let others = asked.others(|_| true);
-    let (answers, ()) = tokio::join!(asked.ask(&others, patience), settled(shared));
+    let (answers, ()) = tokio::join!(asked.ask(CLIENTS, &others, patience), settled(shared));
     if shared.store.cluster_enabled {
         return Ok(());
     }
@@ -74,11 +75,7 @@ pub async fn pause(asked: ClientsCommand<'_>, mode: Mode, length: Duration) -> C
         length_ms: length.as_millis() as u64,
     };
     let Err(not_logged) = log(shared, change).await else {
-        users::announce(
-            shared,
-            &request(&[b"client", LEARN], shared.store.pause.known()),
-        )
-        .await;
+        users::announce(shared, command(shared, CLIENTS, &[b"client", LEARN])).await;
         return Ok(());
     };
     unlogged::tell_later(shared, &answers, shared.store.pause.present());
@@ -105,7 +102,7 @@ pub async fn unpause(asked: ClientsCommand<'_>) -> CommandResult {
         ..PauseChange::default()
     };
     let logged = log(shared, change).await;
-    let answers = asked.ask(&asked.others(|_| true), PATIENCE).await;
+    let answers = asked.ask(CLIENTS, &asked.others(|_| true), PATIENCE).await;
     if logged.is_err() {
         unlogged::tell_later(shared, &answers, ended);
     }

@@ -15,15 +15,16 @@ use storage::proto::command::Request;
 
 use super::errand::HOLD_BACK;
 use super::pause::SETTLE_LIMIT;
-use super::{PATIENCE, late, number, send};
+use super::{PATIENCE, command, late};
+use crate::rpc::marks::CLIENTS;
+use crate::rpc::{Answer, NoAnswer};
 use crate::services::Shared;
-use crate::store::others::{Answer, NoAnswer};
 use crate::store::pause::{self, ANY_VERSION, Mode};
 
 /// Makes the `left` time of a pause hold for the Stores that have not answered it. False if the leader's clients may write.
 pub(super) async fn cover(
     shared: &Shared,
-    answers: &[(StoreId, Answer)],
+    answers: &[(StoreId, Answer<Option<u64>>)],
     mode: Mode,
     left: Duration,
 ) -> bool {
@@ -35,7 +36,7 @@ pub(super) async fn cover(
 /// Has those told that did not answer, as long as a pause would have lasted.
 pub(super) fn tell_later(
     shared: &Arc<Shared>,
-    answers: &[(StoreId, Answer)],
+    answers: &[(StoreId, Answer<Option<u64>>)],
     pause: Option<(Mode, Instant)>,
 ) {
     let Some((_, until)) = pause else {
@@ -55,23 +56,17 @@ async fn hold_all_back(shared: &Shared, mode: Mode, length: Duration, untold: &[
     let mut leaders = shared.regions.root().subscribe_leader();
     let found = leaders.wait_for(|leader| leader.as_ref().is_some_and(is_told));
     let _ = tokio::time::timeout(PATIENCE, found).await;
-    let others = shared.store.transport().map(|transport| transport.others());
-    let told: Vec<StoreId> = others
-        .unwrap_or_default()
-        .into_iter()
-        .filter(is_told)
-        .collect();
+    let mut told = shared.store.others();
+    told.retain(|store| is_told(store));
     pause::begin(&shared.store, mode, length, untold, ANY_VERSION);
     let mut words = vec![length.as_millis().to_string(), mode.name().to_owned()];
     words.extend(untold.iter().map(StoreId::to_string));
     let mut args: Vec<&[u8]> = vec![b"client", HOLD_BACK];
     args.extend(words.iter().map(String::as_bytes));
-    let (answers, leads_here) = tokio::join!(
-        send(shared, &told, &args, SETTLE_LIMIT + PATIENCE),
-        leads(shared)
-    );
-    let mut answers = answers.into_iter();
-    leads_here || answers.any(|(_, answer)| number(answer) == 1)
+    let hold_back = command(shared, CLIENTS, &args);
+    let sent = hold_back.call_each(&shared.store, &told, Some(SETTLE_LIMIT + PATIENCE));
+    let (answers, leads_here) = tokio::join!(sent, leads(shared));
+    leads_here || answers.iter().any(|(_, answer)| *answer == Ok(Some(1)))
 }
 
 /// Whether this Store leads. What was written before is executed then, and not only in the log.

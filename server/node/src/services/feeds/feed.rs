@@ -10,7 +10,6 @@ use storage::dataset::Changed;
 use storage::ids::{LogIndex, RegionId, StoreId};
 use storage::peer_storage::bootstrap::FIRST_INDEX;
 use storage::proto::remote::item::Is;
-use storage::proto::remote::question::About;
 use storage::proto::remote::{Changes, News, Poll};
 use storage::proto::shard::Placement;
 use storage::shard::Slots;
@@ -20,6 +19,7 @@ use super::answer::{LONGEST_WAIT, answer};
 use super::{Demand, Needs, PATIENCE, review};
 use crate::region::outcome::{AGAIN, Failure};
 use crate::route::{Remote, Target};
+use crate::rpc::remote::poll_feed;
 use crate::services::pubsub::{self, Teller};
 use crate::services::{Shared, notices};
 
@@ -264,7 +264,7 @@ async fn ask(
 ) -> Result<News, Failure> {
     match store == shared.store.id {
         true => answer(shared, region, poll).await,
-        false => shared.regions.ask(store, region, About::Poll(poll)).await,
+        false => Ok(poll_feed(region, poll).call(&shared.store, store).await?),
     }
 }
 

@@ -5,13 +5,12 @@ use std::sync::atomic::{AtomicUsize, Ordering};
 use std::sync::{Arc, OnceLock};
 use std::time::Instant;
 
-use storage::proto::command::{RaftCmdResponse, Request};
+use storage::proto::command::Request;
 use tokio::sync::mpsc::{UnboundedReceiver, UnboundedSender, unbounded_channel};
 use transport::ForwardReply;
 
 use super::{starts, wire};
 use crate::services::Shared;
-use crate::store::others;
 
 /// With up to so many clients, messages are in all mailboxes within a moment.
 const BRIEF_UP_TO_CLIENTS: usize = 256;
@@ -36,7 +35,7 @@ pub fn arrived(shared: &Arc<Shared>, request: Request, reply: ForwardReply) {
     // None may overtake another.
     let is_idle = arrivals.waiting.load(Ordering::Acquire) == 0 && !shared.pubsub.order.holds();
     if is_idle && shared.clients.len() <= BRIEF_UP_TO_CLIENTS {
-        return reply(Ok(run(shared, &request, now)));
+        return reply(Ok(wire::run_here(shared, &request, now)));
     }
     arrivals.waiting.fetch_add(1, Ordering::AcqRel);
     let queue = arrivals.queue.get_or_init(|| {
@@ -51,7 +50,7 @@ pub fn arrived(shared: &Arc<Shared>, request: Request, reply: ForwardReply) {
 
 async fn serve(shared: Arc<Shared>, mut requests: UnboundedReceiver<Arrival>) {
     while let Some((request, arrived, reply)) = requests.recv().await {
-        let response = run(&shared, &request, arrived);
+        let response = wire::run_here(&shared, &request, arrived);
         shared
             .pubsub
             .arrivals
@@ -60,8 +59,4 @@ async fn serve(shared: Arc<Shared>, mut requests: UnboundedReceiver<Arrival>) {
         reply(Ok(response));
         tokio::task::yield_now().await;
     }
-}
-
-fn run(shared: &Arc<Shared>, request: &Request, arrived: Instant) -> RaftCmdResponse {
-    others::respond(wire::run_here(shared, request, arrived))
 }

@@ -30,8 +30,8 @@ use transport::Sign;
 use super::hearing::{Hearing, RETURN_LIMIT, Verdict};
 use super::wire;
 use crate::region::Region;
+use crate::rpc::{NoAnswer, SILENCE_LIMIT};
 use crate::services::Shared;
-use crate::store::others::{self, NoAnswer, SILENCE_LIMIT};
 
 /// Between two attempts to tell a Store what it has missed.
 const RETRY_INTERVAL: Duration = Duration::from_millis(100);
@@ -127,7 +127,9 @@ async fn tell(shared: Arc<Shared>, store: StoreId) {
             continue;
         }
         behind.lock().insert(store, Behind::Told);
-        let told = others::ask(transport, &[store], &wire::missed(), None).await;
+        let told = wire::missed()
+            .call_each(&shared.store, &[store], None)
+            .await;
         let is_silent = told.contains(&(store, Err(NoAnswer::Silent)));
         let mut behind = behind.lock();
         if is_silent {
@@ -142,8 +144,7 @@ async fn tell(shared: Arc<Shared>, store: StoreId) {
 
 /// Messages were not sent to any other Store: all will be told.
 pub fn others_have_missed(shared: &Arc<Shared>) {
-    let others = shared.store.transport().map(|transport| transport.others());
-    for store in others.unwrap_or_default() {
+    for store in shared.store.others() {
         missed(shared, store, Instant::now());
     }
 }

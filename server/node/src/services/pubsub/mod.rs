@@ -6,7 +6,7 @@
 //! | file | what it does |
 //! |---|---|
 //! | this one | messages and questions to all Stores |
-//! | `wire` | what they consist of; [`crate::store::others`] sends them |
+//! | `wire` | what they consist of; [`crate::rpc`] sends them |
 //! | `arrivals` | where requests of other Stores run |
 //! | `starts` | where in the log a subscription begins |
 //! | `order` | messages that wait for those of earlier entries |
@@ -49,13 +49,11 @@ use std::sync::Arc;
 use std::time::Instant;
 
 use base::notify::pubsub::{Broker, Message, Space};
-use bytes::Bytes;
-use smallvec::SmallVec;
 use storage::ids::StoreId;
-use storage::proto::command::Request;
 
 use super::Shared;
-use crate::store::others::{self, Answer, NoAnswer};
+use crate::rpc::marks::Numbers;
+use crate::rpc::{Answer, NoAnswer, Rpc};
 use order::Behind;
 
 pub use arrivals::arrived;
@@ -78,9 +76,6 @@ pub struct PubSub {
     order: order::Order,
     starts: starts::Starts,
 }
-
-/// For each message how many it has reached, or for each name how many have subscribed to it.
-pub type Numbers = SmallVec<[u64; 1]>;
 
 /// Publishes messages in their order, behind those of earlier entries; answers how many clients of all Stores each reaches.
 pub async fn publish(shared: &Arc<Shared>, messages: &[Message<'_>]) -> Numbers {
@@ -146,7 +141,7 @@ pub async fn subscribers(shared: &Arc<Shared>, space: Space, names: &[&[u8]]) ->
 pub async fn names(shared: &Arc<Shared>, space: Space, pattern: Option<&[u8]>) -> Vec<Vec<u8>> {
     let mut all = shared.pubsub.broker.names(space, pattern);
     for (_, answer) in ask_others(shared, || wire::ask_for_names(space, pattern)).await {
-        all.extend(wire::names(&answer.unwrap_or_default()));
+        all.extend(answer.unwrap_or_default());
     }
     all.sort_unstable();
     all.dedup();
@@ -175,14 +170,14 @@ pub fn deliver(shared: &Shared, message: &Message<'_>) -> u64 {
 }
 
 /// Adds what other Stores have answered; which of them have not.
-fn add(numbers: &mut Numbers, answers: Vec<(StoreId, Answer)>) -> Vec<StoreId> {
+fn add(numbers: &mut Numbers, answers: Vec<(StoreId, Answer<Numbers>)>) -> Vec<StoreId> {
     let mut silent = Vec::new();
     for (store, answer) in answers {
-        let Ok(answer) = answer else {
+        // An older version has no subscribers.
+        if answer == Err(NoAnswer::Silent) {
             silent.push(store);
-            continue;
-        };
-        for (sum, more) in numbers.iter_mut().zip(wire::numbers(answer)) {
+        }
+        for (sum, more) in numbers.iter_mut().zip(answer.unwrap_or_default()) {
             *sum += more;
         }
     }
@@ -190,23 +185,13 @@ fn add(numbers: &mut Numbers, answers: Vec<(StoreId, Answer)>) -> Vec<StoreId> {
 }
 
 /// Asks all other Stores at the same time, but for those that are known not to be reached.
-async fn ask_others(
+async fn ask_others<R>(
     shared: &Arc<Shared>,
-    request: impl FnOnce() -> Request,
-) -> Vec<(StoreId, Answer)> {
-    let Some(transport) = shared.store.transport() else {
-        return Vec::new();
-    };
-    let others = shared.pubsub.contact.reached(transport.others());
+    question: impl FnOnce() -> Rpc<R>,
+) -> Vec<(StoreId, Answer<R>)> {
+    let others = shared.pubsub.contact.reached(shared.store.others());
     if others.is_empty() {
         return Vec::new();
     }
-    let mut answers = others::ask(transport, &others, &request(), None).await;
-    for (_, answer) in &mut answers {
-        // It has no subscribers.
-        if *answer == Err(NoAnswer::Older) {
-            *answer = Ok(Bytes::new());
-        }
-    }
-    answers
+    question().call_each(&shared.store, &others, None).await
 }

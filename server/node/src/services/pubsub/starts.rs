@@ -23,9 +23,9 @@ use super::{contact, order, wire};
 use crate::region::Region;
 use crate::region::outcome::{AGAIN, Failure, to_forward_error};
 use crate::route::Target;
+use crate::rpc::marks::{Numbers, PUBSUB};
 use crate::services::Shared;
 use crate::services::feeds::{self, Listener};
-use crate::store::others;
 
 /// How long a subscription waits for a leader: longer than an election takes.
 const PATIENCE: Duration = Duration::from_secs(1);
@@ -82,14 +82,14 @@ impl Newest {
 
     fn into_response(self) -> RaftCmdResponse {
         let (mut numbers, more) = (
-            vec![self.entry.get()],
+            Numbers::from([self.entry.get()]),
             [self.with_notices.get(), self.last_region.get()],
         );
         if more != [0; 2] {
             numbers.extend(more);
             numbers.extend(self.regions.iter().map(|region| region.get()));
         }
-        others::respond(wire::answer_of(numbers))
+        PUBSUB.respond(numbers)
     }
 }
 
@@ -185,31 +185,21 @@ async fn find(shared: &Shared, id: RegionId, is_patient: bool) -> Option<Newest>
 }
 
 async fn ask(shared: &Shared, target: &Target, leader: StoreId) -> Result<Newest, Failure> {
-    let replica = target.replica().ok_or(AGAIN);
-    let told = match shared
-        .store
-        .transport()
-        .filter(|_| leader != shared.store.id)
-    {
-        Some(transport) => match transport
-            .forward(leader, wire::ask_for_newest(target.id()))
-            .await
-        {
-            Ok(response) => Newest::decode(wire::numbers(
-                others::open(response.replies).unwrap_or_default(),
-            )),
+    let replica = target.replica();
+    let told = if leader != shared.store.id && shared.store.transport().is_some() {
+        let question = wire::ask_for_newest(target.id());
+        match question.call(&shared.store, leader).await {
+            Ok(numbers) => Newest::decode(numbers.into_iter()),
             Err(ForwardError::Refused { .. }) => None,
             Err(error) => return Err(error.into()),
-        },
-        None => replica
-            .as_ref()
-            .ok()
-            .and_then(|it| it.under_lease(|| Newest::of(it))),
+        }
+    } else {
+        replica.and_then(|it| it.under_lease(|| Newest::of(it)))
     };
     match told {
         Some(newest) => Ok(newest),
         // This Store leads, or the leader's version does not know the question.
-        None => Ok(catch_up(replica?).await?),
+        None => Ok(catch_up(replica.ok_or(AGAIN)?).await?),
     }
 }
 

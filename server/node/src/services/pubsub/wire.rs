@@ -9,7 +9,7 @@
 //! | `receivers` space channel | how many clients a message would reach |
 //! | `newest` | the index of an entry that is as new as all that were answered, in the request's Region; more in a sharded cluster (`starts`) |
 //! | `subscribers` space [name …] | for each name the number of subscribers |
-//! | `names` space [pattern] | names with subscribers, framed as one command |
+//! | `names` space [pattern] | names with subscribers |
 //! | `missed` | nothing: the clients of this Store have missed messages of the sender |
 //!
 //! Numbers are `u64`, little endian. A space is a byte.
@@ -18,15 +18,16 @@ use std::sync::Arc;
 use std::time::{Duration, Instant};
 
 use base::notify::pubsub::{Message, Said, Space};
-use bytes::{Buf, BufMut, Bytes, BytesMut};
+use bytes::{Buf, BytesMut};
 use machine::{Question, RequestKind, batch};
 use storage::ids::{FIRST_REGION, LogIndex, RegionId, StoreId};
-use storage::proto::command::Request;
+use storage::proto::command::{RaftCmdResponse, Request};
 
 use super::contact;
 use super::order::{self, Behind};
+use crate::rpc::marks::{Numbers, PUBSUB, PUBSUB_NAMES};
+use crate::rpc::{self, Rpc};
 use crate::services::Shared;
-use crate::store::others;
 
 const PUBLISH: &[u8] = b"publish";
 const SPUBLISH: &[u8] = b"spublish";
@@ -39,15 +40,7 @@ const SUBSCRIBERS: &[u8] = b"subscribers";
 const NAMES: &[u8] = b"names";
 const MISSED: &[u8] = b"missed";
 
-fn request(commands: BytesMut) -> Request {
-    Request {
-        commands: commands.freeze(),
-        about_pubsub: true,
-        ..Request::default()
-    }
-}
-
-pub(super) fn messages(messages: &[Message<'_>], behind: &Behind) -> Request {
+pub(super) fn messages(messages: &[Message<'_>], behind: &Behind) -> Rpc<Numbers> {
     let mut commands = BytesMut::new();
     if let Some(origin) = behind.origin {
         batch::push(&mut commands, &[FROM, &origin.get().to_le_bytes()]);
@@ -73,27 +66,23 @@ pub(super) fn messages(messages: &[Message<'_>], behind: &Behind) -> Request {
         };
         batch::push(&mut commands, &[name, message.channel, message.text]);
     }
-    request(commands)
+    PUBSUB.with(Request {
+        commands: commands.freeze(),
+        ..Request::default()
+    })
 }
 
-pub(super) fn ask_for_receivers(message: &Message<'_>) -> Request {
-    let mut commands = BytesMut::new();
-    let space = [message.space as u8];
-    batch::push(&mut commands, &[RECEIVERS, &space, message.channel]);
-    request(commands)
+pub(super) fn ask_for_receivers(message: &Message<'_>) -> Rpc<Numbers> {
+    let args = [RECEIVERS, &[message.space as u8], message.channel];
+    PUBSUB.with(rpc::commands(&[&args]))
 }
 
-pub(super) fn ask_for_newest(region: RegionId) -> Request {
-    let mut commands = BytesMut::new();
-    batch::push(&mut commands, &[NEWEST]);
-    Request {
-        region: if region == FIRST_REGION {
-            0
-        } else {
-            region.get()
-        },
-        ..request(commands)
+pub(super) fn ask_for_newest(region: RegionId) -> Rpc<Numbers> {
+    let mut request = rpc::commands(&[&[NEWEST]]);
+    if region != FIRST_REGION {
+        request.region = region.get();
     }
+    PUBSUB.with(request)
 }
 
 /// Whether a request of another Store brings messages for subscribers.
@@ -111,48 +100,18 @@ pub(super) fn asks_for_newest(request: &Request) -> bool {
     matches!(first, Some(Ok(args)) if args[..] == [NEWEST])
 }
 
-pub(super) fn ask_for_subscribers(space: Space, names: &[&[u8]]) -> Request {
-    let mut commands = BytesMut::new();
-    let space = [space as u8];
-    let args = [&[SUBSCRIBERS, &space], names].concat();
-    batch::push(&mut commands, &args);
-    request(commands)
+pub(super) fn ask_for_subscribers(space: Space, names: &[&[u8]]) -> Rpc<Numbers> {
+    let head = [SUBSCRIBERS, &[space as u8]];
+    PUBSUB.with(rpc::commands(&[&[&head, names].concat()]))
 }
 
-pub(super) fn ask_for_names(space: Space, pattern: Option<&[u8]>) -> Request {
-    let mut commands = BytesMut::new();
-    let space = [space as u8];
-    let args = [&[NAMES, &space], pattern.as_slice()].concat();
-    batch::push(&mut commands, &args);
-    request(commands)
+pub(super) fn ask_for_names(space: Space, pattern: Option<&[u8]>) -> Rpc<Vec<Vec<u8>>> {
+    let head = [NAMES, &[space as u8]];
+    PUBSUB_NAMES.with(rpc::commands(&[&[&head, pattern.as_slice()].concat()]))
 }
 
-pub(super) fn missed() -> Request {
-    let mut commands = BytesMut::new();
-    batch::push(&mut commands, &[MISSED]);
-    request(commands)
-}
-
-/// An answer that consists of numbers.
-pub(super) fn answer_of(numbers: Vec<u64>) -> BytesMut {
-    let mut answer = others::begin_answer();
-    numbers
-        .into_iter()
-        .for_each(|number| answer.put_u64_le(number));
-    answer
-}
-
-/// The numbers in an answer.
-pub(super) fn numbers(mut answer: Bytes) -> impl Iterator<Item = u64> {
-    std::iter::from_fn(move || answer.try_get_u64_le().ok())
-}
-
-/// The names in an answer.
-pub(super) fn names(answer: &[u8]) -> Vec<Vec<u8>> {
-    match batch::iter(answer).next() {
-        Some(Ok(names)) => names.iter().map(|name| name.to_vec()).collect(),
-        _ => Vec::new(),
-    }
+pub(super) fn missed() -> Rpc<Numbers> {
+    PUBSUB.with(rpc::commands(&[&[MISSED]]))
 }
 
 fn space(byte: &[u8]) -> Option<Space> {
@@ -168,21 +127,32 @@ struct Told {
 }
 
 /// Does what another Store asks for.
-pub(super) fn run_here(shared: &Arc<Shared>, request: &Request, arrived: Instant) -> BytesMut {
-    let mut answer = others::begin_answer();
+pub(super) fn run_here(
+    shared: &Arc<Shared>,
+    request: &Request,
+    arrived: Instant,
+) -> RaftCmdResponse {
+    let mut answer = Numbers::new();
     let mut told = Told {
         arrived,
         age: Duration::ZERO,
         behind: Behind::default(),
     };
     for args in batch::iter(&request.commands).map_while(Result::ok) {
+        // It is the only command of its request.
+        if let [NAMES, kind, ref pattern @ ..] = args[..]
+            && let Some(space) = space(kind)
+        {
+            let names = shared.pubsub.broker.names(space, pattern.first().copied());
+            return PUBSUB_NAMES.respond(names);
+        }
         run(shared, &args, &mut told, &mut answer);
     }
-    answer
+    PUBSUB.respond(answer)
 }
 
 /// What is not known is of a newer version, and has no answer.
-fn run(shared: &Arc<Shared>, args: &[&[u8]], told: &mut Told, answer: &mut BytesMut) {
+fn run(shared: &Arc<Shared>, args: &[&[u8]], told: &mut Told, answer: &mut Numbers) {
     let broker = &shared.pubsub.broker;
     let number = |mut bytes: &[u8]| bytes.try_get_u64_le().unwrap_or_default();
     match args {
@@ -208,7 +178,7 @@ fn run(shared: &Arc<Shared>, args: &[&[u8]], told: &mut Told, answer: &mut Bytes
                 text,
                 said: Said::At(at.unwrap_or(shared.store.started)),
             };
-            answer.put_u64_le(order::offer(shared, &message, &told.behind));
+            answer.push(order::offer(shared, &message, &told.behind));
         }
         [RECEIVERS, kind, channel] => {
             if let Some(space) = space(kind) {
@@ -218,22 +188,13 @@ fn run(shared: &Arc<Shared>, args: &[&[u8]], told: &mut Told, answer: &mut Bytes
                     text: &[],
                     said: Said::Now,
                 };
-                answer.put_u64_le(broker.receivers(&message));
+                answer.push(broker.receivers(&message));
             }
         }
         [SUBSCRIBERS, kind, names @ ..] => {
             if let Some(space) = space(kind) {
                 for name in names {
-                    answer.put_u64_le(broker.subscribers(space, name));
-                }
-            }
-        }
-        [NAMES, kind, pattern @ ..] => {
-            if let Some(space) = space(kind) {
-                let names = broker.names(space, pattern.first().copied());
-                if !names.is_empty() {
-                    let names: Vec<&[u8]> = names.iter().map(Vec::as_slice).collect();
-                    batch::push(answer, &names);
+                    answer.push(broker.subscribers(space, name));
                 }
             }
         }
@@ -260,25 +221,23 @@ mod tests {
         };
         let mut behind = Behind::default();
         behind.entries.raise(FIRST_REGION, LogIndex(7));
-        for request in [
+        let names = ask_for_names(Space::Patterns, None);
+        assert!(Facts::of(&names.request(StoreId(1))).is_err());
+        for question in [
             messages(&[message], &Behind::default()),
             messages(&[message], &behind),
             ask_for_receivers(&message),
             ask_for_newest(FIRST_REGION),
             ask_for_subscribers(Space::Channels, &[b"c"]),
-            ask_for_names(Space::Patterns, None),
             missed(),
         ] {
+            let request = question.request(StoreId(1));
             assert!(Facts::of(&request).is_err(), "it would get into the log");
         }
     }
 
     #[test]
-    fn numbers_and_spaces_come_back() {
-        let mut answer = BytesMut::new();
-        answer.put_u64_le(7);
-        answer.put_u64_le(8);
-        assert_eq!(numbers(answer.freeze()).collect::<Vec<_>>(), [7, 8]);
+    fn spaces_come_back() {
         for space in Space::ALL {
             assert_eq!(super::space(&[space as u8]), Some(space));
         }

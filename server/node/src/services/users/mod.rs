@@ -17,26 +17,27 @@ use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};
 use std::time::Duration;
 
-use bytes::BytesMut;
 use futures_util::StreamExt;
 use futures_util::stream::FuturesUnordered;
 use storage::dataset::StoredUsers;
 use storage::ids::{FIRST_REGION, RegionId, StoreId};
 use storage::level::{SHORT_WAITS, USERS};
-use storage::proto::command::{RaftCmdResponse, Request, UsersAction, UsersMessage};
+use storage::proto::command::{Request, UsersAction, UsersMessage};
+use storage::proto::store::Pause;
 use tokio::time::{Instant, sleep, sleep_until, timeout};
 
 pub use self::start::seed;
 use super::{Shared, clients};
-use crate::region::outcome::{Failure, to_forward_error};
+use crate::region::outcome::{AGAIN, Failure};
 use crate::route::Target;
-use crate::store::{others, pause, unreadable};
+use crate::rpc::Rpc;
+use crate::rpc::marks::SYNC_USERS;
+use crate::store::{pause, unreadable};
 use base::acl::{Refusal, Users};
 use base::config::Secret;
 use base::session::{Client, Session};
 use commands::error::{CommandError, CommandResult};
 use raftstore::clock::monotonic_ns;
-use transport::ForwardReply;
 
 /// How long a Store trusts the leader's answer.
 const LEASE_NS: u64 = 500_000_000;
@@ -168,35 +169,23 @@ async fn fetch_from(
     leader: Option<StoreId>,
 ) -> Result<(), Failure> {
     let (region, begun_ns) = (target.id(), monotonic_ns());
-    match (leader, shared.store.transport()) {
-        (Some(leader), _) if leader == shared.store.id => catch_up_by(shared, region).await?,
-        (Some(leader), Some(transport)) => {
-            let version = shared.store.users.version();
-            let mut question = request(
-                UsersAction::Fetch,
-                StoredUsers {
-                    version,
-                    ..StoredUsers::default()
-                },
-            );
-            question.region = if region == FIRST_REGION {
-                0
-            } else {
-                region.get()
-            };
-            // A leader of an older version sees a read without commands. It has no users.
-            let response = target
-                .answer_of(leader, transport.forward(leader, question))
-                .await?;
-            if let Some(known) = &response.pause {
-                pause::learn(&shared.store, known);
-            }
-            let answer = others::open(response.replies);
-            if let Some(newer) = StoredUsers::decode(&answer.unwrap_or_default()) {
-                learn(shared, &newer);
-            }
+    let leader = leader.ok_or(AGAIN)?;
+    if leader == shared.store.id {
+        catch_up_by(shared, region).await?;
+    } else {
+        let known = StoredUsers {
+            version: shared.store.users.version(),
+            ..StoredUsers::default()
+        };
+        let mut request = request(UsersAction::Fetch, known);
+        if region != FIRST_REGION {
+            request.region = region.get();
         }
-        _ => return Err(Failure::TryAgain { leader: None }),
+        let question = SYNC_USERS.with(request);
+        let asked = question.call(&shared.store, leader);
+        let (paused, newer) = target.answer_of(leader, asked).await?;
+        paused.inspect(|known| pause::learn(&shared.store, known));
+        newer.inspect(|users| learn(shared, users));
     }
     let lease = &shared.users_lease;
     lease
@@ -229,41 +218,22 @@ fn request(action: UsersAction, StoredUsers { version, table }: StoredUsers) -> 
 }
 
 /// Answers another Store's Fetch or Announce.
-pub fn arrived(shared: &Arc<Shared>, message: UsersMessage, region: u64, reply: ForwardReply) {
-    let (own, region) = (Arc::clone(shared), RegionId(region).max(FIRST_REGION));
-    shared.store.background.spawn(async move {
-        let answer = answer(&own, message, region).await;
-        let respond = |answer| RaftCmdResponse {
-            pause: Some(Box::new(own.store.pause.known())),
-            ..others::respond(answer)
-        };
-        reply(answer.map(respond).map_err(to_forward_error));
-    });
-}
-
-async fn answer(
+pub async fn answer(
     shared: &Shared,
-    message: UsersMessage,
+    message: &UsersMessage,
     region: RegionId,
-) -> Result<BytesMut, raftstore::Error> {
-    let mut answer = others::begin_answer();
-    if message.action() == UsersAction::Announce {
-        learn(
-            shared,
-            &StoredUsers {
-                version: message.version,
-                table: message.table,
-            },
-        );
+) -> raftstore::Result<(Option<Pause>, Option<StoredUsers>)> {
+    let (version, table) = (message.version, message.table.clone());
+    let newer = if message.action() == UsersAction::Announce {
+        learn(shared, &StoredUsers { version, table });
         until_connections_follow(shared).await;
-        return Ok(answer);
-    }
-    catch_up_by(shared, region).await?;
-    let users = shared.store.users.newest();
-    if users.version() > message.version {
-        answer.extend_from_slice(&users.encode().encode());
-    }
-    Ok(answer)
+        None
+    } else {
+        catch_up_by(shared, region.max(FIRST_REGION)).await?;
+        let users = shared.store.users.newest();
+        (users.version() > version).then(|| users.encode())
+    };
+    Ok((Some(shared.store.pause.known()), newer))
 }
 
 /// Changes the users. When this returns, the change holds on every Store. `edit` may run several times.
@@ -274,14 +244,15 @@ pub async fn change<T>(
     shared.regions.require(USERS, "users").await?;
     let result = commit(shared, edit).await?;
     let users = shared.store.users.newest().encode();
-    announce(shared, &request(UsersAction::Announce, users)).await;
+    let change = SYNC_USERS.with(request(UsersAction::Announce, users));
+    announce(shared, change).await;
     until_connections_follow(shared).await;
     Ok(result)
 }
 
 /// Sends news that the leader has committed to all other Stores. When this returns, each has answered or has lost its lease.
-pub(super) async fn announce(shared: &Shared, news: &Request) {
-    if let Some(transport) = shared.store.transport() {
+pub(super) async fn announce<R>(shared: &Shared, news: Rpc<R>) {
+    if shared.store.transport().is_some() {
         let lease_ns = match shared.regions.root().level() >= SHORT_WAITS {
             true => LEASE_NS,
             false => LONG_LEASE_NS,
@@ -289,7 +260,7 @@ pub(super) async fn announce(shared: &Shared, news: &Request) {
         // With a margin for the drift of clocks.
         let wait = Duration::from_nanos(lease_ns + lease_ns / 10);
         let leases_end = Instant::now() + wait;
-        let answers = others::ask(transport, &transport.others(), news, Some(wait)).await;
+        let answers = news.call_all(&shared.store, wait).await;
         if answers.iter().any(|(_, answer)| answer.is_err()) {
             sleep_until(leases_end).await;
         }

@@ -3,14 +3,12 @@
 use std::io;
 
 use bytes::Bytes;
-use node::region::outcome::Failure;
 use node::route::Target;
+use node::rpc::Rpc;
+use node::rpc::remote::{close_snapshot, open_snapshot, read_records};
 use node::services::Shared;
-use prost::Message;
 use storage::ids::{LogIndex, RegionId, StoreId};
-use storage::proto::remote::loan::Of;
-use storage::proto::remote::question::About;
-use storage::proto::remote::{Cursor, Loan, Records};
+use storage::proto::remote::Cursor;
 use storage::proto::store::SnapshotHeader;
 use storage::snapshot::SnapshotSource;
 use tokio::runtime;
@@ -23,21 +21,8 @@ pub(super) fn block_on<T>(future: impl Future<Output = T>) -> io::Result<T> {
     Ok(runtime.block_on(future))
 }
 
-/// Asks a Store for something of its replica.
-pub(super) async fn ask<A: Message + Default>(
-    shared: &Shared,
-    store: StoreId,
-    region: RegionId,
-    of: Of,
-) -> Result<A, Failure> {
-    shared
-        .regions
-        .ask(store, region, About::Loan(Loan { of: Some(of) }))
-        .await
-}
-
 /// A backup takes this as it takes an election: it begins anew.
-fn lender_is_gone(_: Failure) -> raftstore::Error {
+fn lender_is_gone<E>(_: E) -> raftstore::Error {
     raftstore::Error::NotLeader { leader: None }
 }
 
@@ -82,7 +67,7 @@ impl<'s> Checkpoint<'s> {
             id: shared.store.random(),
             header: SnapshotHeader::default(),
         });
-        borrowed.header = borrowed.ask(Of::Open(borrowed.id))?;
+        borrowed.header = borrowed.ask(open_snapshot(borrowed.region, borrowed.id))?;
         Ok(Self::Borrowed(borrowed))
     }
 
@@ -113,8 +98,8 @@ impl<'s> Checkpoint<'s> {
 }
 
 impl Borrowed<'_> {
-    fn ask<A: Message + Default>(&self, of: Of) -> anyhow::Result<A> {
-        Ok(block_on(ask(self.shared, self.lender, self.region, of))?.map_err(lender_is_gone)?)
+    fn ask<R>(&self, question: Rpc<R>) -> anyhow::Result<R> {
+        Ok(block_on(question.call(&self.shared.store, self.lender))?.map_err(lender_is_gone)?)
     }
 
     fn scan(&self) -> impl Iterator<Item = anyhow::Result<(Bytes, Bytes)>> {
@@ -125,7 +110,7 @@ impl Borrowed<'_> {
                     checkpoint: self.id,
                     from_key: from_key.clone(),
                 };
-                let records = match self.ask::<Records>(Of::Records(cursor)) {
+                let records = match self.ask(read_records(self.region, cursor)) {
                     Ok(answer) => answer.records,
                     Err(error) => return Some(Err(error)),
                 };
@@ -141,6 +126,6 @@ impl Borrowed<'_> {
 impl Drop for Borrowed<'_> {
     fn drop(&mut self) {
         // If the link has ended, so has the loan.
-        let _ = self.ask::<()>(Of::Close(self.id));
+        let _ = self.ask(close_snapshot(self.region, self.id));
     }
 }

@@ -9,15 +9,15 @@ use anyhow::{Context, anyhow, bail, ensure};
 use futures_util::future::join_all;
 use node::region::outcome;
 use node::route::Target;
+use node::rpc::remote::get_log_status;
 use node::services::{Shared, loans};
 use raftstore::cut::{self, Cutting, Mark, STOP_LIMITS_MS, Validity};
 use storage::ids::{FIRST_REGION, LogIndex, RegionId, Term};
 use storage::proto::backup::Cut;
-use storage::proto::remote::loan::Of;
 use storage::proto::shard::Empty;
 use storage::proto::shard::step::Action;
 
-use super::borrow::{self, block_on};
+use super::borrow::block_on;
 use super::describe;
 use super::layout::Layout;
 use super::log::Log;
@@ -101,12 +101,8 @@ async fn catch_up(shared: &Shared, regions: &[Target]) -> anyhow::Result<BTreeMa
     let stand = async |target: &Target| match target {
         Target::Replica(region) => region.barrier().await.ok().map(|()| loans::stand(region)),
         Target::Remote(_) => {
-            let asked = async {
-                borrow::ask(shared, target.leader()?, target.id(), Of::Stand(true))
-                    .await
-                    .ok()
-            };
-            let stand = asked.await;
+            let question = get_log_status(target.id(), true);
+            let stand = async { question.call(&shared.store, target.leader()?).await.ok() }.await;
             if stand.is_none() {
                 shared.regions.look_for_leader(target);
             }

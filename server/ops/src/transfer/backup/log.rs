@@ -8,13 +8,13 @@ use bytes::{Bytes, BytesMut};
 use futures_util::future::join_all;
 use machine::batch;
 use node::region::Region;
+use node::rpc::remote::{get_log_status, read_entries};
 use node::services::{Shared, loans};
 use storage::ids::{FIRST_REGION, LogIndex, RegionId, StoreId, Term};
-use storage::proto::remote::loan::Of;
 use storage::proto::remote::{Entries, Span, Stand};
 use tokio::time::timeout;
 
-use super::borrow::{self, block_on};
+use super::borrow::block_on;
 use super::repository::OBJECT_BYTES;
 
 /// A Store that takes longer to tell how far its log is, is left out for this time.
@@ -51,10 +51,11 @@ impl<'s> Log<'s> {
                 .placement(id)
                 .into_iter()
                 .flat_map(|it| it.stores());
+            let question = get_log_status(id, false);
             let stands = stores
                 .filter(|store| *store != shared.store.id)
                 .map(async |store| {
-                    let asked = borrow::ask(shared, store, id, Of::Stand(false));
+                    let asked = question.call(&shared.store, store);
                     Some((store, timeout(STAND_PATIENCE, asked).await.ok()?.ok()?))
                 });
             let others = join_all(stands).await.into_iter().flatten().collect();
@@ -100,15 +101,10 @@ impl<'s> Log<'s> {
         let able = |(_, stand): &&(StoreId, Stand)| {
             (stand.first_index..=stand.applied_index).contains(&span.first)
         };
+        let question = read_entries(self.id, span);
         let borrowed = self.others.iter().filter(able).filter_map(|(store, _)| {
-            block_on(borrow::ask::<Entries>(
-                self.shared,
-                *store,
-                self.id,
-                Of::Entries(span),
-            ))
-            .ok()?
-            .ok()
+            let asked = question.call(&self.shared.store, *store);
+            block_on(asked).ok()?.ok()
         });
         Ok(own
             .into_iter()

@@ -3,10 +3,10 @@
 use std::time::Duration;
 
 use futures_util::future::join_all;
+use node::rpc::remote::get_replica_state;
 use node::services::Shared;
 use storage::ids::{RegionId, StoreId};
 use storage::proto::remote::Remains;
-use storage::proto::remote::question::About;
 use storage::proto::shard::Empty;
 use storage::shard::Shard;
 use tokio::time::timeout;
@@ -89,6 +89,7 @@ async fn remains(shared: &Shared, store: StoreId, region: RegionId) -> Option<Re
     if store == shared.store.id {
         return shared.regions.get(region)?.remains().await;
     }
-    let asked = shared.regions.ask(store, region, About::Remains(Empty {}));
+    let question = get_replica_state(region, Empty {});
+    let asked = question.call(&shared.store, store);
     timeout(PATIENCE, asked).await.ok()?.ok()
 }

@@ -1,0 +1,145 @@
+//! Calls between nodes, about state that is not in the log. Each question carries the type of its answer.
+//!
+//! A [`Method`] is a kind of question. The caller makes an [`Rpc`] of it, and sends that to one node, to several, or to a Region's leader
+//! (`Regions::ask_leader_of`). The other node answers through the same method, so both ends agree on the type.
+//!
+//! **A new kind** is a field of the `oneof` in `storage/proto/remote.proto`, and a row in [`remote`]. `Request` gets no further marks.
+//! [`marks`] has the older kinds, whose bytes must stay.
+
+pub mod marks;
+pub mod remote;
+
+use std::time::Duration;
+
+use bytes::BytesMut;
+use futures_util::future::join_all;
+use machine::batch;
+use storage::ids::StoreId;
+use storage::proto::command::{RaftCmdResponse, Request};
+use tokio::time::sleep;
+use transport::{ForwardError, ForwardResult};
+
+use crate::store::Store;
+
+/// How long a call without a timeout waits for a node that gives no sign of life.
+pub const SILENCE_LIMIT: Duration = Duration::from_millis(1_100);
+
+/// Between two checks of its link after that.
+const CHECK_INTERVAL: Duration = Duration::from_millis(20);
+
+/// Why a node has not answered.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum NoAnswer {
+    /// It could not be reached, or did not answer in time: it may have got the question, or not.
+    Silent,
+    /// Its version does not know such questions.
+    Older,
+}
+
+/// What one of several nodes has answered.
+pub type Answer<R> = Result<R, NoAnswer>;
+
+/// A kind of question, whose answer is an `R`.
+pub struct Method<R> {
+    /// Marks a request of the given node.
+    mark: fn(&mut Request, StoreId),
+    encode: fn(R) -> RaftCmdResponse,
+    decode: fn(RaftCmdResponse) -> Result<R, ForwardError>,
+}
+
+impl<R> Method<R> {
+    /// A question of this kind.
+    pub fn with(self, request: Request) -> Rpc<R> {
+        Rpc {
+            method: self,
+            request,
+        }
+    }
+
+    /// Encodes the answer.
+    pub fn respond(&self, answer: R) -> RaftCmdResponse {
+        (self.encode)(answer)
+    }
+}
+
+/// A question whose answer is an `R`.
+pub struct Rpc<R> {
+    method: Method<R>,
+    request: Request,
+}
+
+impl<R> Rpc<R> {
+    /// Asks one node, once. An answer that does not decode counts as a refusal.
+    pub async fn call(&self, store: &Store, to: StoreId) -> Result<R, ForwardError> {
+        let transport = store.transport().ok_or(ForwardError::NotSent)?;
+        (self.method.decode)(transport.forward(to, self.request(store.id)).await?)
+    }
+
+    /// Asks these nodes at the same time. One that exceeds `timeout` is silent. Without a timeout, one that is only slow is waited for.
+    pub async fn call_each(
+        &self,
+        store: &Store,
+        to: &[StoreId],
+        timeout: Option<Duration>,
+    ) -> Vec<(StoreId, Answer<R>)> {
+        let send = |to: &StoreId| forward_within(store, *to, self.request(store.id), timeout);
+        let results = join_all(to.iter().map(send)).await.into_iter();
+        let answers = results.map(|it| it.and_then(self.method.decode).map_err(NoAnswer::from));
+        to.iter().copied().zip(answers).collect()
+    }
+
+    /// Asks all other nodes at the same time.
+    pub async fn call_all(&self, store: &Store, timeout: Duration) -> Vec<(StoreId, Answer<R>)> {
+        self.call_each(store, &store.others(), Some(timeout)).await
+    }
+
+    /// The request as the node `from` sends it.
+    pub(crate) fn request(&self, from: StoreId) -> Request {
+        let mut request = self.request.clone();
+        (self.method.mark)(&mut request, from);
+        request
+    }
+}
+
+/// A request with these commands. The first must be no data command, so that a version which does not know the mark refuses it.
+pub fn commands(commands: &[&[&[u8]]]) -> Request {
+    let mut out = BytesMut::new();
+    commands.iter().for_each(|args| batch::push(&mut out, args));
+    Request {
+        commands: out.freeze(),
+        ..Request::default()
+    }
+}
+
+async fn forward_within(
+    store: &Store,
+    to: StoreId,
+    request: Request,
+    timeout: Option<Duration>,
+) -> ForwardResult {
+    let transport = store.transport().ok_or(ForwardError::NotSent)?;
+    let given_up = async {
+        sleep(timeout.unwrap_or(SILENCE_LIMIT)).await;
+        while timeout.is_none() && !transport.is_silent(to) {
+            sleep(CHECK_INTERVAL).await;
+        }
+    };
+    tokio::select! {
+        biased;
+        result = transport.forward(to, request) => result,
+        () = given_up => Err(ForwardError::Unknown),
+    }
+}
+
+impl From<ForwardError> for NoAnswer {
+    fn from(error: ForwardError) -> Self {
+        match error {
+            ForwardError::NotSent | ForwardError::Unknown | ForwardError::Busy => Self::Silent,
+            // An older version refuses commands that it does not know, for one of these reasons.
+            ForwardError::NotLeader { .. }
+            | ForwardError::Full
+            | ForwardError::OutOfMemory
+            | ForwardError::Refused { .. } => Self::Older,
+        }
+    }
+}

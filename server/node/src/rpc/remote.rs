@@ -1,0 +1,84 @@
+//! The questions of `storage/proto/remote.proto`, each with the type of its answer.
+
+use bytes::Bytes;
+use prost::Message;
+use storage::ids::RegionId;
+use storage::proto::command::Request;
+use storage::proto::remote::loan::Of;
+use storage::proto::remote::question::About;
+use storage::proto::remote::{self as pb, Question};
+use storage::proto::shard::Empty;
+use storage::proto::store::SnapshotHeader;
+
+use super::{Method, Rpc, marks};
+
+/// Makes a function for the caller from each row, and a variant for the node that answers. The variant holds the [`Method`] that encodes
+/// the answer. The field behind `..` is a nested `oneof`.
+macro_rules! questions {
+    ($name:ident from $oneof:ident in $wrap:expr, {
+        $($field:ident => $function:ident($query:ty) -> $answer:ty,)* $(..$nested:ident)?
+    }) => {
+        /// A question that has arrived.
+        #[expect(missing_docs, reason = "remote.proto describes each")]
+        pub enum $name {
+            $($field($query, Method<$answer>),)*
+            $($nested(pb::$nested),)?
+        }
+
+        impl From<$oneof> for $name {
+            fn from(question: $oneof) -> Self {
+                match question {
+                    $($oneof::$field(query) => Self::$field(query, marks::protobuf()),)*
+                    $($oneof::$nested(nested) => Self::$nested(nested),)?
+                }
+            }
+        }
+
+        $(#[doc = concat!("Asks [`", stringify!($oneof), "::", stringify!($field), "`].")]
+        pub fn $function(region: RegionId, query: $query) -> Rpc<$answer> {
+            marks::protobuf().with(request(region, $wrap($oneof::$field(query))))
+        })*
+    };
+}
+
+questions!(RegionCall from About in std::convert::identity, {
+    Look => get_leader(pb::Look) -> pb::Sight,
+    Elected => announce_leader(pb::Sight) -> (),
+    Outcome => get_outcome(pb::Outcome) -> pb::Verdict,
+    Lodge => add_watch(pb::Lodge) -> pb::WatchState,
+    CheckWatch => check_watch(u64) -> pb::WatchState,
+    EndWatch => end_watch(u64) -> (),
+    Poll => poll_feed(pb::Poll) -> pb::News,
+    Scripts => get_scripts(Bytes) -> pb::Scripts,
+    Catalog => sync_catalog(pb::SyncedCatalog) -> (),
+    Batch => fit_slots(pb::Batch) -> pb::Batch,
+    Excess => report_excess(pb::Excess) -> (),
+    Fits => data_fits(u64) -> bool,
+    Link => get_link(Empty) -> pb::Link,
+    Remains => get_replica_state(Empty) -> pb::Remains,
+    ..Loan
+});
+
+questions!(BackupCall from Of in |of| About::Loan(pb::Loan { of: Some(of) }), {
+    Stand => get_log_status(bool) -> pb::Stand,
+    Entries => read_entries(pb::Span) -> pb::Entries,
+    Open => open_snapshot(u64) -> SnapshotHeader,
+    Records => read_records(pb::Cursor) -> pb::Records,
+    Close => close_snapshot(u64) -> (),
+    Save => save_logs(Empty) -> (),
+});
+
+impl RegionCall {
+    /// `None` if the question is of a newer version.
+    pub fn decode(commands: Bytes) -> Option<Self> {
+        Some(Question::decode(commands).ok()?.about?.into())
+    }
+}
+
+fn request(region: RegionId, about: About) -> Request {
+    Request {
+        region: region.get(),
+        commands: Question { about: Some(about) }.encode_to_vec().into(),
+        ..Request::default()
+    }
+}
