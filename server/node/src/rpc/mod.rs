@@ -16,7 +16,7 @@ use futures_util::future::join_all;
 use machine::batch;
 use storage::ids::StoreId;
 use storage::proto::command::{RaftCmdResponse, Request};
-use tokio::time::sleep;
+use tokio::time::{Instant, sleep, sleep_until};
 use transport::{ForwardError, ForwardResult};
 
 use crate::store::Store;
@@ -38,6 +38,15 @@ pub enum NoAnswer {
 
 /// What one of several nodes has answered.
 pub type Answer<R> = Result<R, NoAnswer>;
+
+/// What covers a node that does not confirm a change.
+#[derive(Clone, Copy)]
+pub enum Fallback {
+    /// Its lease ends within this time, and the change waits for that. Then the node asks the leader before its next data command.
+    Lease(Duration),
+    /// The change waits this long at most. The node gets it from the log later.
+    Log(Duration),
+}
 
 /// A kind of question, whose answer is an `R`.
 pub struct Method<R> {
@@ -91,6 +100,16 @@ impl<R> Rpc<R> {
     /// Asks all other nodes at the same time.
     pub async fn call_all(&self, store: &Store, timeout: Duration) -> Vec<(StoreId, Answer<R>)> {
         self.call_each(store, &store.others(), Some(timeout)).await
+    }
+
+    /// Announces a committed change, which a node answers once it is in force there. Ready when each has, or `fallback` covers it.
+    pub async fn until_all_have(&self, store: &Store, fallback: Fallback) {
+        let (Fallback::Lease(timeout) | Fallback::Log(timeout)) = fallback;
+        let deadline = Instant::now() + timeout;
+        let answers = self.call_all(store, timeout).await;
+        if matches!(fallback, Fallback::Lease(_)) && answers.iter().any(|(_, it)| it.is_err()) {
+            sleep_until(deadline).await;
+        }
     }
 
     /// The request as the node `from` sends it.

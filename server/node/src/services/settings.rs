@@ -27,7 +27,7 @@ use tokio::time::{sleep, timeout};
 use super::Shared;
 use crate::region::outcome::Failure;
 use crate::rpc::marks::GET_SETTINGS;
-use crate::rpc::{self, NoAnswer, Rpc};
+use crate::rpc::{self, Fallback, NoAnswer, Rpc};
 
 /// A Store that takes longer to adopt the settings and answer is left out.
 const PATIENCE: Duration = Duration::from_secs(1);
@@ -103,9 +103,10 @@ pub async fn change(shared: &Shared, changes: Vec<SettingChange>) -> Result<(), 
     }
     let mut reply = shared.regions.log(request(changes)).await?.replies;
     let version = reply.try_get_u64().map_err(|_| Failure::Unknown)?;
+    let change = question(version, false);
     tokio::join!(
         shared.settings.until_adopted(version),
-        ask(shared, version, false)
+        change.until_all_have(&shared.store, Fallback::Log(PATIENCE))
     );
     Ok(())
 }
@@ -182,7 +183,7 @@ fn question(version: u64, has_changed: bool) -> Rpc<StoreSettings> {
     GET_SETTINGS.with(rpc::commands(&[&words[..2 + usize::from(has_changed)]]))
 }
 
-/// Asks all other nodes.
+/// One round of the comparison.
 async fn ask(shared: &Shared, version: u64, has_changed: bool) -> Round {
     let mut round = Round {
         version,

@@ -75,7 +75,9 @@ pub async fn pause(asked: ClientsCommand<'_>, mode: Mode, length: Duration) -> C
         length_ms: length.as_millis() as u64,
     };
     let Err(not_logged) = log(shared, change).await else {
-        users::announce(shared, command(shared, CLIENTS, &[b"client", LEARN])).await;
+        let change = command(shared, CLIENTS, &[b"client", LEARN]);
+        let lease = users::lease(shared);
+        change.until_all_have(&shared.store, lease).await;
         return Ok(());
     };
     unlogged::tell_later(shared, &answers, shared.store.pause.present());

@@ -24,13 +24,13 @@ use storage::ids::{FIRST_REGION, RegionId, StoreId};
 use storage::level::{SHORT_WAITS, USERS};
 use storage::proto::command::{Request, UsersAction, UsersMessage};
 use storage::proto::store::Pause;
-use tokio::time::{Instant, sleep, sleep_until, timeout};
+use tokio::time::{Instant, sleep, timeout};
 
 pub use self::start::seed;
 use super::{Shared, clients};
 use crate::region::outcome::{AGAIN, Failure};
 use crate::route::Target;
-use crate::rpc::Rpc;
+use crate::rpc::Fallback;
 use crate::rpc::marks::SYNC_USERS;
 use crate::store::{pause, unreadable};
 use base::acl::{Refusal, Users};
@@ -245,26 +245,19 @@ pub async fn change<T>(
     let result = commit(shared, edit).await?;
     let users = shared.store.users.newest().encode();
     let change = SYNC_USERS.with(request(UsersAction::Announce, users));
-    announce(shared, change).await;
+    change.until_all_have(&shared.store, lease(shared)).await;
     until_connections_follow(shared).await;
     Ok(result)
 }
 
-/// Sends news that the leader has committed to all other Stores. When this returns, each has answered or has lost its lease.
-pub(super) async fn announce<R>(shared: &Shared, news: Rpc<R>) {
-    if shared.store.transport().is_some() {
-        let lease_ns = match shared.regions.root().level() >= SHORT_WAITS {
-            true => LEASE_NS,
-            false => LONG_LEASE_NS,
-        };
-        // With a margin for the drift of clocks.
-        let wait = Duration::from_nanos(lease_ns + lease_ns / 10);
-        let leases_end = Instant::now() + wait;
-        let answers = news.call_all(&shared.store, wait).await;
-        if answers.iter().any(|(_, answer)| answer.is_err()) {
-            sleep_until(leases_end).await;
-        }
-    }
+/// The lease of the other nodes. It covers changes of the users and of the pause.
+pub(super) fn lease(shared: &Shared) -> Fallback {
+    let lease_ns = match shared.regions.root().level() >= SHORT_WAITS {
+        true => LEASE_NS,
+        false => LONG_LEASE_NS,
+    };
+    // With a margin for the drift of clocks.
+    Fallback::Lease(Duration::from_nanos(lease_ns + lease_ns / 10))
 }
 
 /// Waits for the connections that a change concerns without their next command. Blocked clients leave the leader's queue if they have
