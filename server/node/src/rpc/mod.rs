@@ -17,7 +17,7 @@ use machine::batch;
 use storage::ids::StoreId;
 use storage::proto::command::{RaftCmdResponse, Request};
 use tokio::time::{Instant, sleep, sleep_until};
-use transport::{ForwardError, ForwardResult};
+use transport::ForwardError;
 
 use crate::store::Store;
 
@@ -91,22 +91,21 @@ impl<R> Rpc<R> {
         to: &[StoreId],
         timeout: Option<Duration>,
     ) -> Vec<(StoreId, Answer<R>)> {
-        let send = |to: &StoreId| forward_within(store, *to, self.request(store.id), timeout);
-        let results = join_all(to.iter().map(send)).await.into_iter();
-        let answers = results.map(|it| it.and_then(self.method.decode).map_err(NoAnswer::from));
-        to.iter().copied().zip(answers).collect()
-    }
-
-    /// Asks all other nodes at the same time.
-    pub async fn call_all(&self, store: &Store, timeout: Duration) -> Vec<(StoreId, Answer<R>)> {
-        self.call_each(store, &store.others(), Some(timeout)).await
+        let call = |to| async move {
+            tokio::select! {
+                biased;
+                result = self.call(store, to) => (to, result.map_err(NoAnswer::from)),
+                () = until_silent(store, to, timeout) => (to, Err(NoAnswer::Silent)),
+            }
+        };
+        join_all(to.iter().copied().map(call)).await
     }
 
     /// Announces a committed change, which a node answers once it is in force there. Ready when each has, or `fallback` covers it.
     pub async fn until_all_have(&self, store: &Store, fallback: Fallback) {
         let (Fallback::Lease(timeout) | Fallback::Log(timeout)) = fallback;
         let deadline = Instant::now() + timeout;
-        let answers = self.call_all(store, timeout).await;
+        let answers = self.call_each(store, &store.others(), Some(timeout)).await;
         if matches!(fallback, Fallback::Lease(_)) && answers.iter().any(|(_, it)| it.is_err()) {
             sleep_until(deadline).await;
         }
@@ -130,23 +129,10 @@ pub fn commands(commands: &[&[&[u8]]]) -> Request {
     }
 }
 
-async fn forward_within(
-    store: &Store,
-    to: StoreId,
-    request: Request,
-    timeout: Option<Duration>,
-) -> ForwardResult {
-    let transport = store.transport().ok_or(ForwardError::NotSent)?;
-    let given_up = async {
-        sleep(timeout.unwrap_or(SILENCE_LIMIT)).await;
-        while timeout.is_none() && !transport.is_silent(to) {
-            sleep(CHECK_INTERVAL).await;
-        }
-    };
-    tokio::select! {
-        biased;
-        result = transport.forward(to, request) => result,
-        () = given_up => Err(ForwardError::Unknown),
+async fn until_silent(store: &Store, to: StoreId, timeout: Option<Duration>) {
+    sleep(timeout.unwrap_or(SILENCE_LIMIT)).await;
+    while timeout.is_none() && store.transport().is_some_and(|it| !it.is_silent(to)) {
+        sleep(CHECK_INTERVAL).await;
     }
 }
 

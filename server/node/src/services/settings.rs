@@ -189,8 +189,9 @@ async fn ask(shared: &Shared, version: u64, has_changed: bool) -> Round {
         version,
         ..Round::default()
     };
-    let question = question(version, has_changed);
-    for (store, answer) in question.call_all(&shared.store, PATIENCE).await {
+    let (question, others) = (question(version, has_changed), shared.store.others());
+    let answers = question.call_each(&shared.store, &others, Some(PATIENCE));
+    for (store, answer) in answers.await {
         match answer {
             Ok(told) if told.version == version => round.answers.push((store, told)),
             Err(NoAnswer::Older) => round.older.push(store),

@@ -216,11 +216,7 @@ pub(super) fn answer(shared: &Shared, question: &Request, reply: ForwardReply) {
         return reply(Ok(newest.into_response()));
     }
     shared.store.background.spawn(async move {
-        reply(
-            catch_up(&region)
-                .await
-                .map(Newest::into_response)
-                .map_err(to_forward_error),
-        );
+        let newest = catch_up(&region).await.map_err(to_forward_error);
+        reply(newest.map(Newest::into_response));
     });
 }

@@ -306,13 +306,8 @@ async fn commit<T>(
             ..request(UsersAction::Replace, stored.clone())
         };
         if shared.regions.log(request).await?.replies == ":1\r\n" {
-            learn(
-                shared,
-                &StoredUsers {
-                    version: stored.version + 1,
-                    ..stored
-                },
-            );
+            let version = stored.version + 1;
+            learn(shared, &StoredUsers { version, ..stored });
             return Ok(result);
         }
     }
