@@ -1,6 +1,6 @@
 //! A Store with an empty directory asks a cluster to become a member of it.
 
-use std::io::{self, Read};
+use std::io;
 use std::net::IpAddr;
 use std::time::{Duration, Instant};
 
@@ -8,7 +8,7 @@ use anyhow::Context;
 use base::config::{Settings, peers};
 use base::os::outbound::Outbound;
 use base::os::tls::Tls;
-use resp::{Frame, FrameDecoder};
+use resp::Frame;
 use storage::ids::StoreId;
 use storage::proto::store::StoreAddress;
 use transport::joining;
@@ -84,25 +84,27 @@ fn refused(address: &str) -> String {
 }
 
 fn ask_one(settings: &Settings, tls: &Tls, address: &str) -> Result<Joined, Failed> {
+    let address = peers::split_host_port(address);
+    let address = address.ok_or(io::Error::from(io::ErrorKind::InvalidInput))?;
     // A plain connection could tell the password to anyone, so it is never tried in the place of TLS.
     let encrypted = settings.tls.port != 0 && settings.tls.links();
-    let mut member = Member::connect(address, encrypted.then_some(tls))?;
+    let member = &mut Outbound::connect(address, encrypted.then_some(tls), IO_TIMEOUT, &|| true)?;
     let password = match settings.join_password.is_empty() {
         true => settings.requirepass.expose(),
         false => settings.join_password.expose(),
     };
     if settings.join_user.as_bytes() != base::acl::DEFAULT_USER {
-        member.call(&["AUTH", &settings.join_user, password])?;
+        call(member, &["AUTH", &settings.join_user, password])?;
     } else if !password.is_empty() {
-        member.call(&["AUTH", password])?;
+        call(member, &["AUTH", password])?;
     }
-    let own = own_address(settings, member.server.local_ip()?)?;
-    let reply = match member.add(settings, settings.node_id, &own) {
+    let own = own_address(settings, member.local_ip()?)?;
+    let reply = match add(member, settings, settings.node_id, &own) {
         // There it only names a line, and the cluster gives another id.
         Err(Failed::ForGood(error))
             if !settings.cluster_peers.is_empty() && error.to_string().contains(GIVEN_BEFORE) =>
         {
-            member.add(settings, 0, &own)?
+            add(member, settings, 0, &own)?
         }
         reply => reply?,
     };
@@ -163,72 +165,50 @@ fn hex<const N: usize>(text: &str) -> Option<[u8; N]> {
     Some(bytes)
 }
 
-/// A connection to a member, as a client.
-struct Member {
-    server: Outbound<'static>,
-    decoder: FrameDecoder,
+/// Sends RAFT.NODE ADD with a proof of the secret. Without that check, a node with another secret would join, and no member would talk to it.
+fn add(
+    member: &mut Outbound<'_>,
+    settings: &Settings,
+    id: u64,
+    own: &str,
+) -> Result<Frame, Failed> {
+    let id = id.to_string();
+    let ask = ["RAFT.NODE", "ADD", &id, own];
+    let secrets = settings.cluster_secrets();
+    let secrets = secrets.map_err(|error| Failed::ForGood(anyhow::Error::msg(error)))?;
+    let mut refused = anyhow::anyhow!("no cluster-secret is set");
+    for secret in &secrets {
+        let proof = joining::prove(secret.expose().as_bytes(), own);
+        let proof = proof.map_err(|error| Failed::ForGood(error.into()))?;
+        match call(member, &[&ask[..], &["PROOF", &proof]].concat()) {
+            // The first release knows no proof.
+            Err(Failed::ForGood(error)) if error.to_string().contains("syntax error") => {
+                return call(member, &ask);
+            }
+            // While the secret is changed, the cluster may know another one of them.
+            Err(Failed::ForGood(error)) if error.to_string().contains(joining::WRONG_SECRET) => {
+                refused = error;
+            }
+            reply => return reply,
+        }
+    }
+    Err(Failed::ForGood(refused))
 }
 
-impl Member {
-    fn connect(address: &str, tls: Option<&Tls>) -> io::Result<Self> {
-        let address = peers::split_host_port(address).ok_or(io::ErrorKind::InvalidInput)?;
-        Ok(Self {
-            server: Outbound::connect(address, tls, IO_TIMEOUT, &|| true)?,
-            decoder: FrameDecoder::new(),
-        })
-    }
-
-    /// Asks to become a member, proving the secret: whoever has another one would join, and nobody would talk to it.
-    fn add(&mut self, settings: &Settings, id: u64, own: &str) -> Result<Frame, Failed> {
-        let id = id.to_string();
-        let ask = ["RAFT.NODE", "ADD", &id, own];
-        let secrets = settings.cluster_secrets();
-        let secrets = secrets.map_err(|error| Failed::ForGood(anyhow::Error::msg(error)))?;
-        let mut refused = anyhow::anyhow!("no cluster-secret is set");
-        for secret in &secrets {
-            let proof = joining::prove(secret.expose().as_bytes(), own);
-            let proof = proof.map_err(|error| Failed::ForGood(error.into()))?;
-            match self.call(&[&ask[..], &["PROOF", &proof]].concat()) {
-                // The first release knows no proof.
-                Err(Failed::ForGood(error)) if error.to_string().contains("syntax error") => {
-                    return self.call(&ask);
-                }
-                // While the secret is changed, the cluster may know another one of them.
-                Err(Failed::ForGood(error))
-                    if error.to_string().contains(joining::WRONG_SECRET) =>
-                {
-                    refused = error;
-                }
-                reply => return reply,
-            }
-        }
-        Err(Failed::ForGood(refused))
-    }
-
-    /// Sends a command and waits for its reply; an error reply is a failure, and one for good unless the cluster is busy with
-    /// an election or another change.
-    fn call(&mut self, args: &[&str]) -> Result<Frame, Failed> {
-        self.server.send(args)?;
-        loop {
-            let frame = self.decoder.next_frame();
-            let frame = frame.map_err(|error| Failed::ForGood(error.into()))?;
-            if let Some(frame) = frame {
-                if !frame.is_error() {
-                    return Ok(frame);
-                }
-                let text = frame.as_str().unwrap_or_default().to_owned();
-                let error = anyhow::anyhow!("{text}");
-                return Err(if is_passing(&text) {
-                    Failed::Now(error)
-                } else {
-                    Failed::ForGood(error)
-                });
-            }
-            let mut chunk = [0; 4096];
-            let read = self.server.input().read(&mut chunk)?;
-            self.decoder.push(&chunk[..read]);
-        }
-    }
+/// Sends a command and waits for its reply. A retry may help after an I/O error, or if the cluster is busy with an election or another
+/// change. Any other error reply is final, and so is a protocol error.
+fn call(member: &mut Outbound<'_>, args: &[&str]) -> Result<Frame, Failed> {
+    let reply = match member.exchange(args, usize::MAX) {
+        Ok(reply) if !reply.is_error() => return Ok(reply),
+        Ok(reply) => reply,
+        Err(error) if error.is::<io::Error>() => return Err(Failed::Now(error)),
+        Err(error) => return Err(Failed::ForGood(error)),
+    };
+    let text = reply.as_str().unwrap_or_default();
+    Err(match is_passing(text) {
+        true => Failed::Now(anyhow::anyhow!("{text}")),
+        false => Failed::ForGood(anyhow::anyhow!("{text}")),
+    })
 }
 
 fn is_passing(text: &str) -> bool {
