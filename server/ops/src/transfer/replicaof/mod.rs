@@ -30,7 +30,7 @@ mod locator;
 pub(crate) mod login;
 pub(crate) mod nodes;
 mod precheck;
-mod source;
+pub(crate) mod source;
 mod steps;
 mod stream;
 pub(crate) mod switch;

@@ -19,8 +19,8 @@ const NODE_REPLY_LIMIT: Duration = Duration::from_secs(2);
 /// A longer reply is an error. The longest is that to FUNCTION DUMP.
 const MAX_REPLY_BYTES: usize = 64 << 20;
 
-/// Every Sentinel subscribes to this channel on the servers that it watches.
-const SENTINEL_CHANNEL: &str = "__sentinel__:hello";
+/// Counts the Sentinels that watch a server: each of them subscribes to this channel there.
+pub(crate) const COUNT_SENTINELS: &[&str] = &["PUBSUB", "NUMSUB", "__sentinel__:hello"];
 
 /// What to do if the primary does not let its writers be stopped.
 pub(super) const OR_STOP_WRITERS: &str =
@@ -108,7 +108,7 @@ impl<'a> Source<'a> {
 
     /// How many Sentinels watch it.
     pub(super) fn sentinels(&mut self) -> anyhow::Result<i64> {
-        let reply = self.ask(&["PUBSUB", "NUMSUB", SENTINEL_CHANNEL], OR_BY_HAND)?;
+        let reply = self.ask(COUNT_SENTINELS, OR_BY_HAND)?;
         let count = reply.as_slice().and_then(|pair| pair.get(1)?.as_integer());
         count.context("the primary's PUBSUB NUMSUB has no number")
     }

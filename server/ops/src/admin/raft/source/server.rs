@@ -16,6 +16,7 @@ use super::report::listed;
 use crate::transfer::replicaof::cluster::addresses_of_masters;
 use crate::transfer::replicaof::nodes::Nodes;
 use crate::transfer::replicaof::own_capability;
+use crate::transfer::replicaof::source::COUNT_SENTINELS;
 
 const BY_FILE: &str = "Stop the writers, export an RDB file and import it: see docs/migration.md.";
 
@@ -239,10 +240,7 @@ pub(super) fn pause(check: &mut Check<'_>) -> Answer<()> {
 }
 
 pub(super) fn sentinels(check: &mut Check<'_>) -> Answer<()> {
-    // Each Sentinel subscribes to this channel on the servers that it watches.
-    let reply = check
-        .source
-        .list(&["PUBSUB", "NUMSUB", "__sentinel__:hello"])?;
+    let reply = check.source.list(COUNT_SENTINELS)?;
     match reply.get(1).and_then(Frame::as_integer) {
         None => return Err(Unanswered::strange("PUBSUB NUMSUB")),
         Some(0) => check.report.fine("no Sentinel watches the source"),
