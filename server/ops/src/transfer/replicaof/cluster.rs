@@ -1,4 +1,4 @@
-//! All nodes of a Redis Cluster, each as it tells of itself. Every call blocks.
+//! Surveys a Redis Cluster: each node is asked about itself. Every call blocks.
 
 use anyhow::{Context, anyhow, ensure};
 use bytes::BytesMut;
@@ -13,23 +13,22 @@ use super::source::{Refused, Source};
 
 pub(crate) use super::functions::replace as replace_functions;
 
-/// How many nodes are asked where another one is. If none tells, that one stays at the address where it has answered.
+/// The most nodes that are asked for another node's address. If none knows it, that node keeps the address at which it answered.
 const MAX_WITNESSES: usize = 3;
 
-/// The server is no node of a Redis Cluster.
 #[derive(Debug, thiserror::Error)]
 #[error("the server is no node of a Redis Cluster")]
 pub(crate) struct NoCluster;
 
-/// What REPLICAOF needs to begin.
+/// The facts that REPLICAOF needs to begin.
 pub(crate) struct Survey {
-    /// In the order of their slots, and without Regions.
+    /// The masters in slot order, with no Regions assigned.
     pub(crate) masters: Vec<Master>,
-    /// For [`replace_functions`].
+    /// The commands for [`replace_functions`].
     pub(crate) functions: BytesMut,
 }
 
-/// Looks at the cluster that the node at `address` belongs to.
+/// Surveys the cluster of the node at `address`.
 pub(crate) fn survey(shared: &Shared, address: Address) -> anyhow::Result<Survey> {
     let listed = with_own_address(shared, listed(shared, &[address])?);
     let mut sources = reach_masters(shared, &listed);
@@ -52,13 +51,13 @@ pub(crate) fn survey(shared: &Shared, address: Address) -> anyhow::Result<Survey
     })
 }
 
-/// Where [`survey`] finds the masters, in the order of their slots.
+/// The addresses at which [`survey`] finds the masters, in slot order.
 pub(crate) fn addresses_of_masters(shared: &Shared, listed: Nodes) -> Vec<Address> {
     let sources = reach_masters(shared, &with_own_address(shared, listed)).into_iter();
     sources.map(|it| it.address).collect()
 }
 
-/// In the order of their slots.
+/// One [`Source`] for each master, in slot order.
 fn reach_masters<'a>(shared: &'a Shared, listed: &Nodes) -> Vec<Source<'a>> {
     let mut masters: Vec<_> = listed.all().filter(|it| !it.slots.is_empty()).collect();
     masters.sort_by_key(|it| it.slots.iter().next());
@@ -68,7 +67,7 @@ fn reach_masters<'a>(shared: &'a Shared, listed: &Nodes) -> Vec<Source<'a>> {
         .collect()
 }
 
-/// Asks the others where the node is that has answered. The operator may have named a load balancer, which leads to any node.
+/// Asks the other nodes for the address of the answering node. The operator may have named a load balancer, which leads to any node.
 fn with_own_address(shared: &Shared, mut listed: Nodes) -> Nodes {
     let witnesses = listed.others.iter().filter(|it| !it.has_failed);
     let found = witnesses.take(MAX_WITNESSES).find_map(|witness| {
@@ -81,7 +80,7 @@ fn with_own_address(shared: &Shared, mut listed: Nodes) -> Nodes {
     listed
 }
 
-/// The nodes as the first of `seeds` lists them that answers.
+/// CLUSTER NODES from the first of `seeds` that answers.
 pub(super) fn listed(shared: &Shared, seeds: &[Address]) -> anyhow::Result<Nodes> {
     let mut listed = Err(anyhow!("no node of the source is known"));
     for seed in seeds {
@@ -93,7 +92,7 @@ pub(super) fn listed(shared: &Shared, seeds: &[Address]) -> anyhow::Result<Nodes
     })
 }
 
-/// Those that have slots, in their order. An error unless each slot has one master, and stays there.
+/// The nodes that have slots, in slot order. Fails unless each slot has exactly one master, and no slot is migrating.
 pub(super) fn masters(nodes: &[Node]) -> anyhow::Result<Vec<&Node>> {
     let (mut masters, mut all) = (Vec::new(), Slots::default());
     for node in nodes {

@@ -1,5 +1,5 @@
-//! A full sync. The RDB file goes from the socket into the staging databases, as an import's would. Clients read the old data until the
-//! file's checksum has been seen, and one step switches keys and functions over. A key or a library that cannot be taken makes the
+//! A full sync. The RDB file goes from the socket into the staging databases, as in an import. Clients read the old data until the file's
+//! checksum is verified. Then one replication entry switches keys and functions over. An unsupported key or library makes the
 //! copy [`Stuck`] before that.
 
 use std::io::{BufRead, Read};
@@ -28,15 +28,15 @@ const PROGRESS_INTERVAL: Duration = Duration::from_secs(5);
 #[error("the copy has failed")]
 pub(super) struct Failed;
 
-/// What a file has besides keys.
+/// The contents of an RDB file besides its keys.
 #[derive(Default)]
 struct Extras {
     functions: Functions,
-    /// Where the stream begins, as far as the file tells. A primary that is itself a replica sends no SELECT first.
+    /// The start of the stream, as far as the file records it. A primary that is itself a replica sends no SELECT first.
     position: StreamPosition,
 }
 
-/// Receives the copy that stands for `position`, which is `None` after SYNC. Answers where the stream begins.
+/// Receives the RDB file for `position`, which is `None` after SYNC. Returns the position at which the stream begins.
 pub(super) fn run(
     server: &mut Outbound<'_>,
     steps: &mut Steps<'_>,
@@ -50,7 +50,7 @@ pub(super) fn run(
             "PSYNC is refused, and so is SYNC ({error}). Allow one of them. From a hosted service, export a file and import it"
         ),
     })?;
-    // Without a disk the primary does not know the length, and ends the file with a mark.
+    // In a diskless sync the primary does not know the length, and ends the file with a mark.
     let (len, mark) = match header.strip_prefix("EOF:") {
         Some(mark) => (None, mark),
         None => (Some(header.parse().context("the length of the file")?), ""),
@@ -87,7 +87,7 @@ pub(super) fn run(
         ..Primary::default()
     };
     let functions = match steps.primary.is_of_cluster() {
-        // They belong to the Root: see `functions`.
+        // A cluster's functions belong to the Root: see `functions`.
         true => BytesMut::new(),
         false => extras.functions.commands(),
     };
@@ -118,7 +118,7 @@ fn read(file: impl BufRead, mut feed: Feed) -> anyhow::Result<Extras> {
     Ok(extras)
 }
 
-/// A broken connection is worth another try. The next file would have the same content, though.
+/// A broken connection is worth a retry. Any other error is [`Stuck`], because the next file would have the same content.
 fn unread(error: FileError) -> anyhow::Error {
     match error {
         FileError::Io(error) => error.into(),
@@ -127,7 +127,7 @@ fn unread(error: FileError) -> anyhow::Error {
     }
 }
 
-/// Takes what a field of the file tells of the stream. Redis writes these fields from version 4 on.
+/// Updates `position` from an auxiliary field of the file. Redis writes these fields from version 4 on.
 fn note_position(name: &[u8], value: &[u8], position: &mut StreamPosition) -> anyhow::Result<()> {
     let number = parse_i64(value).unwrap_or(0).max(0);
     match name {

@@ -7,15 +7,14 @@ use super::source::{OR_BY_HAND, OR_STOP_WRITERS, Source, field};
 
 const MIN_REPLICAS: &str = "min-replicas-to-write";
 
-/// [`TooFewReplicas`] adds this to [`MIN_REPLICAS`]. So any Store can lift it, without knowing the value before.
+/// [`TooFewReplicas`] adds this to [`MIN_REPLICAS`]. So any node can lift the fence without knowing the previous value.
 const MORE_REPLICAS: u64 = 1_000_000;
 
-/// Whether a server is as [`Fence::close`] leaves it.
 #[derive(Clone, Copy, PartialEq, Eq)]
 pub(super) enum State {
     Open,
     Closed,
-    /// It takes writes all the same. With the reason, and what to do.
+    /// The server still accepts writes. Holds the reason and the advice.
     Leaks(&'static str),
 }
 
@@ -26,7 +25,7 @@ pub(super) trait Fence {
     fn state(&self, server: &mut Source<'_>) -> anyhow::Result<State>;
 }
 
-/// A plain server becomes a replica of no server.
+/// Makes a standalone server a replica of an unused port.
 pub(super) struct ReplicaOfNobody;
 
 impl Fence for ReplicaOfNobody {
@@ -48,7 +47,7 @@ impl Fence for ReplicaOfNobody {
     }
 }
 
-/// A node of a Redis Cluster refuses REPLICAOF, so it is told to need more replicas than it can have.
+/// Fences a node of a Redis Cluster, which refuses REPLICAOF, by requiring more replicas than it can have.
 pub(super) struct TooFewReplicas;
 
 impl Fence for TooFewReplicas {

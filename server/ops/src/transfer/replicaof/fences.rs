@@ -1,7 +1,7 @@
-//! The servers that RAFT.SWITCH stops: the primary, or all nodes of a Redis Cluster. Every call blocks.
+//! Pauses and fences the source for RAFT.SWITCH: the primary, or all nodes of a Redis Cluster. Every call blocks.
 //!
-//! A cluster's replicas are fenced too, so no failover brings a master that takes writes. One that has come before shows afterwards: with
-//! all fences closed, each node must still have the role and the slots that it had.
+//! A cluster's replicas are fenced too, so no failover can promote a writable master. An earlier failover is detected afterwards: with
+//! all fences closed, each node must still have its original role and slots.
 
 use std::time::Duration;
 
@@ -19,7 +19,6 @@ use super::locator::address_of;
 use super::nodes::Node;
 use super::source::{Refused, Source, Standing};
 
-/// See the module's page.
 pub(super) struct Fences<'a> {
     primary: &'a Primary,
     fence: &'static dyn Fence,
@@ -28,9 +27,9 @@ pub(super) struct Fences<'a> {
 
 struct Server<'a> {
     source: Source<'a>,
-    /// The Region that copies it. A replica has none.
+    /// The Region that copies this server; `None` for a replica.
     region: Option<RegionId>,
-    /// Its cluster takes it for dead. If it does not answer, it is left out.
+    /// Its cluster has marked it as failed. If it does not answer, it is left out.
     has_failed: bool,
     may_be_paused: bool,
     may_be_fenced: bool,
@@ -49,7 +48,7 @@ impl<'a> Server<'a> {
 }
 
 impl<'a> Fences<'a> {
-    /// The servers behind the Root's record. Which of a cluster's nodes are masters is left to [`Self::check`].
+    /// Finds the servers of the source that the Root's record names. [`Self::check`] later determines a cluster's masters.
     pub(super) fn find(shared: &'a Shared, primary: &'a Primary) -> anyhow::Result<Self> {
         let mut servers = Vec::new();
         let fence: &dyn Fence = if primary.is_of_cluster() {
@@ -75,13 +74,13 @@ impl<'a> Fences<'a> {
         })
     }
 
-    /// Forgets the nodes that have failed, unless they answer all the same.
+    /// Drops the failed nodes, unless they still answer.
     pub(super) fn leave_out_dead(&mut self) {
         self.servers
             .retain_mut(|it| !it.has_failed || it.source.nodes().is_ok());
     }
 
-    /// Refuses a source that would get writes after the switch. `masters` are those that are copied, if it is a cluster.
+    /// Refuses a source that would get writes after the switch. For a cluster, `masters` lists the copied masters.
     pub(super) fn check(&mut self, masters: &[Master]) -> anyhow::Result<()> {
         if !self.primary.is_of_cluster() {
             return check_plain(&mut self.servers[0].source);
@@ -106,7 +105,7 @@ impl<'a> Fences<'a> {
         Ok(())
     }
 
-    /// The Region that copies each node of a cluster, by what the nodes say of themselves.
+    /// The Region that copies each node of a cluster, based on the slots that each node reports for itself.
     fn regions(&mut self, masters: &[Master]) -> anyhow::Result<Vec<Option<RegionId>>> {
         let nodes = self.servers.iter_mut().map(|it| Ok(it.source.nodes()?.own));
         let nodes = nodes.collect::<anyhow::Result<Vec<_>>>()?;
@@ -125,7 +124,7 @@ impl<'a> Fences<'a> {
         Ok(regions)
     }
 
-    /// An error if a cluster has other masters than at [`Self::check`].
+    /// Fails if a cluster's masters have changed since [`Self::check`].
     pub(super) fn check_again(&mut self, masters: &[Master]) -> anyhow::Result<()> {
         if self.primary.is_of_cluster() {
             let now = self.regions(masters)?;
@@ -138,7 +137,7 @@ impl<'a> Fences<'a> {
         Ok(())
     }
 
-    /// How far each master is, by its Region.
+    /// Each master's replication position, with its Region.
     pub(super) fn standings(&mut self) -> anyhow::Result<Vec<(RegionId, Standing)>> {
         let masters = self
             .servers
@@ -149,12 +148,12 @@ impl<'a> Fences<'a> {
             .collect()
     }
 
-    /// See [`cluster::functions`].
+    /// Commands that load the functions of all masters.
     pub(super) fn functions(&mut self) -> anyhow::Result<BytesMut> {
         cluster::functions(self.masters().map(|it| &mut it.source))
     }
 
-    /// Makes the writers wait, for `length` at most.
+    /// Pauses the writers for at most `length`.
     pub(super) fn pause(&mut self, length: Duration) -> anyhow::Result<()> {
         self.masters().try_for_each(|server| {
             let paused = server.source.pause(length);
@@ -163,7 +162,7 @@ impl<'a> Fences<'a> {
         })
     }
 
-    /// Lifts the pauses that this one has begun.
+    /// Lifts the pauses that [`Self::pause`] has begun.
     pub(super) fn unpause(&mut self) {
         for server in &mut self.servers {
             if std::mem::take(&mut server.may_be_paused)
@@ -174,7 +173,7 @@ impl<'a> Fences<'a> {
         }
     }
 
-    /// Ready when no server takes writes.
+    /// Fences all servers. On success, none of them accepts writes.
     pub(super) fn close(&mut self) -> anyhow::Result<()> {
         for server in &mut self.servers {
             let fenced = self.fence.close(&mut server.source);
@@ -195,7 +194,7 @@ impl<'a> Fences<'a> {
         self.servers.iter().any(|it| it.may_be_fenced)
     }
 
-    /// Lifts all fences, whoever has closed them, as long as `is_allowed` says so. A server that fails does not hold up the others.
+    /// Lifts all fences, also those that another node has closed, while `is_allowed` returns true. A failing server does not stop the rest.
     pub(super) async fn open(
         &mut self,
         is_allowed: impl AsyncFn() -> anyhow::Result<bool>,
@@ -204,7 +203,7 @@ impl<'a> Fences<'a> {
         for server in &mut self.servers {
             let lifted = match self.fence.state(&mut server.source) {
                 Ok(State::Open) => Ok(()),
-                // Connecting may have taken long, and the fence be that of a later switch.
+                // Connecting may have taken long, so the fence may belong to a later switch.
                 Ok(_) if !is_allowed().await? => return Ok(false),
                 Ok(_) => self.fence.open(&mut server.source),
                 Err(_) if server.has_failed => {

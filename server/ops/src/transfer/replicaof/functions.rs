@@ -1,7 +1,7 @@
-//! The libraries of functions that take the place of the cluster's own.
+//! Copies the source's function libraries, which replace this cluster's own.
 //!
-//! Those of one server come with its file and its stream. Each master of a Redis Cluster has its own, but a sharded cluster has one set, in
-//! the Root. So they are asked for when the copy begins, and again during the switch.
+//! A standalone server sends its libraries in its RDB file and its stream. In a Redis Cluster each master has its own set, but a sharded
+//! cluster has only one, in the Root. So the masters' libraries are fetched when the copy begins, and again during the switch.
 
 use anyhow::{Context, anyhow, ensure};
 use bytes::BytesMut;
@@ -14,7 +14,6 @@ use storage::proto::store::Primary;
 
 use super::precheck::Precheck;
 
-/// See the module's page.
 #[derive(Default)]
 pub(super) struct Functions {
     libraries: Vec<Vec<u8>>,
@@ -22,7 +21,7 @@ pub(super) struct Functions {
 }
 
 impl Functions {
-    /// An error if the library does not load here. One that is there already is left out.
+    /// Adds a library, unless it is a duplicate. Fails if it does not load here.
     pub(super) fn add(&mut self, library: &[u8]) -> anyhow::Result<()> {
         if self.libraries.iter().any(|known| known == library) {
             return Ok(());
@@ -48,7 +47,7 @@ impl Functions {
         commands
     }
 
-    /// The same, or an error if libraries of several masters have one name.
+    /// Returns [`Self::commands`], or an error if different libraries of the masters share a name.
     pub(super) fn merged(&self) -> anyhow::Result<BytesMut> {
         let commands = self.commands();
         if let Some(error) = Precheck::first_error(commands.clone().freeze())? {
@@ -64,7 +63,7 @@ fn loading(library: &[u8]) -> [&[u8]; 3] {
     [b"FUNCTION", b"LOAD", library]
 }
 
-/// Has the Root execute [`Functions::merged`] for a copy of a Redis Cluster. The other Regions get them with the catalog.
+/// Executes [`Functions::merged`] in the Root, for a copy of a Redis Cluster. The other Regions get the functions with the catalog.
 pub(crate) async fn replace(shared: &Shared, copy: u64, commands: BytesMut) -> anyhow::Result<()> {
     let step = PrimaryStep {
         action: PrimaryAction::Functions.into(),

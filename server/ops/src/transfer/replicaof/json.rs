@@ -1,6 +1,6 @@
-//! Learns which module for JSON the primary has. Each step names it, so that JSON writes follow that module's rules.
+//! Detects the primary's JSON module. Each replication entry names the module, so that JSON writes follow its rules.
 //!
-//! INFO tells it at each connection. If INFO is refused, the last answer counts, or else a guess from the file of the full copy.
+//! Each new connection asks INFO. If INFO is refused, the link uses the last answer, or else a guess from the full sync's RDB file.
 
 use std::io::Read;
 
@@ -16,7 +16,7 @@ use storage::types::json::ALTERED;
 /// A longer reply to `INFO modules` is an error.
 const MAX_INFO_BYTES: usize = 1 << 20;
 
-/// `None` if the primary has no such module, or does not tell.
+/// `None` if the primary has no JSON module, or does not report it.
 pub(super) fn ask_module(server: &mut Outbound<'_>) -> anyhow::Result<Option<JsonModule>> {
     let header = server.call(&["INFO", "modules"])?.ok();
     let Some(len) = header.and_then(|len| len.parse().ok()) else {
@@ -29,7 +29,7 @@ pub(super) fn ask_module(server: &mut Outbound<'_>) -> anyhow::Result<Option<Jso
     Ok(String::from_utf8_lossy(&info).lines().find_map(module))
 }
 
-/// A position for a step at this level. Older members would drop the module.
+/// The position for an entry at `level`. Older members would drop the module.
 pub(super) fn for_step(position: &StreamPosition, level: Level) -> StreamPosition {
     StreamPosition {
         json_module: position.json_module.filter(|_| level >= EXACT_JSON),
@@ -37,7 +37,7 @@ pub(super) fn for_step(position: &StreamPosition, level: Level) -> StreamPositio
     }
 }
 
-/// An error if the entry could not notice that this write has another result than on the primary.
+/// Fails if this write could have another result here than on the primary, and applying the entry would not detect that.
 pub(super) fn check(
     call: &Call<'_>,
     module: Option<JsonModule>,

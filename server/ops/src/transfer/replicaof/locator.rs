@@ -1,7 +1,7 @@
-//! Finds the node of a Redis Cluster that is the master of some slots now. Every call blocks.
+//! Finds the current master of a set of slots in a Redis Cluster. Every call blocks.
 //!
-//! It goes on asking while the link runs, because the stream does not tell everything: a master that is frozen says nothing of its
-//! successor, and a slot that leaves shows only as deletions.
+//! The locator keeps polling while the link runs, because the stream does not show everything. A frozen master does not announce its
+//! successor, and a slot that migrates away shows only as deletions.
 
 use std::convert::Infallible;
 use std::sync::atomic::{AtomicBool, Ordering};
@@ -18,14 +18,13 @@ use super::nodes::{Node, Nodes};
 use super::source::Source;
 use super::steps::Steps;
 
-/// Between two looks while the link runs.
+/// The poll interval while the link runs.
 const WATCH_INTERVAL: Duration = Duration::from_secs(1);
 
-/// See the module's page.
 pub(super) struct Locator<'a> {
     shared: &'a Shared,
     slots: Slots,
-    /// Who is asked, the last master first.
+    /// The nodes to ask, the last known master first.
     seeds: Vec<Address>,
     /// The node that has answered last.
     asked: Option<Source<'a>>,
@@ -46,7 +45,7 @@ impl<'a> Locator<'a> {
         locator
     }
 
-    /// One connection to the present master, until it fails or is the master no more.
+    /// Runs one connection to the current master, until it fails or the master changes.
     pub(super) fn run_link(
         &mut self,
         steps: &mut Steps<'_>,
@@ -54,7 +53,7 @@ impl<'a> Locator<'a> {
     ) -> anyhow::Result<Infallible> {
         let located = self.locate();
         if located.as_ref().is_err_and(anyhow::Error::is::<Stuck>) {
-            // Only the newest link can stop.
+            // Only the newest link may record a stop, so become that link.
             steps.connect()?;
         }
         let master = located?;
@@ -72,7 +71,7 @@ impl<'a> Locator<'a> {
         })
     }
 
-    /// Asks until the link to `master` has ended, or must end. Silence is no reason for that: the link has a timeout of its own.
+    /// Polls until the link to `master` has ended, or must end. A silent source does not end it: the link has its own timeout.
     fn watch(&mut self, master: &Address, has_ended: &AtomicBool) -> Option<anyhow::Error> {
         loop {
             std::thread::park_timeout(WATCH_INTERVAL);
@@ -89,7 +88,7 @@ impl<'a> Locator<'a> {
         }
     }
 
-    /// [`Stuck`] if the master has other slots than at first.
+    /// Finds the master. [`Stuck`] if its slots have changed.
     fn locate(&mut self) -> anyhow::Result<Address> {
         let (mut silent, mut first_error) = (Vec::new(), None);
         for seed in self.seeds.clone() {
@@ -105,7 +104,7 @@ impl<'a> Locator<'a> {
         Err(first_error.unwrap_or_else(|| anyhow!("no node of the source is known")))
     }
 
-    /// The reply of the node that `seed` names as the master of the first slot, if that node agrees.
+    /// Asks `seed` for the master of the first slot. Returns that master's CLUSTER NODES, if it confirms that it has the slot.
     fn master_by(&mut self, seed: &Address, silent: &mut Vec<Address>) -> anyhow::Result<Nodes> {
         let first = self
             .slots
@@ -131,7 +130,7 @@ impl<'a> Locator<'a> {
         Ok(nodes)
     }
 
-    /// A node that is `silent` is not waited for twice.
+    /// A node that fails is added to `silent`, and not waited for twice.
     fn ask(&mut self, address: &Address, silent: &mut Vec<Address>) -> anyhow::Result<Nodes> {
         ensure!(
             !silent.contains(address),
@@ -145,7 +144,6 @@ impl<'a> Locator<'a> {
         nodes.inspect_err(|_| silent.push(address.clone()))
     }
 
-    /// Replaces the seeds.
     fn prefer<'s>(&mut self, seeds: impl Iterator<Item = &'s Address>) {
         self.seeds.clear();
         for seed in seeds {
@@ -156,7 +154,7 @@ impl<'a> Locator<'a> {
     }
 }
 
-/// Where a link has connected last.
+/// The address to which a link last connected.
 pub(super) fn address_of(primary: &Primary) -> Address {
     Address {
         host: primary.host.clone(),

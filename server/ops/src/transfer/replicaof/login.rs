@@ -1,4 +1,4 @@
-//! Logs in to the Redis server that is copied, as `tls-replication`, `masteruser` and `masterauth` say. Every call blocks.
+//! Connects and logs in to the source, using `tls-replication`, `masteruser` and `masterauth`. Every call blocks.
 
 use std::io;
 use std::time::Duration;
@@ -29,7 +29,7 @@ pub(crate) fn begin<'a>(
     Ok(server)
 }
 
-/// What to do about a refused login. It shows only the `code` of the error, because the rest may repeat the password.
+/// The advice for a refused login. It shows only the error's `code`, because the rest may repeat the password.
 pub(crate) fn refusal_advice(shared: &Shared, code: &str) -> String {
     let node = shared.store.id;
     format!("{code}: check masteruser and masterauth on node {node}")

@@ -1,24 +1,24 @@
-//! The link of REPLICAOF: the leader is a replica of a Redis server, and puts all that it receives into the log.
+//! REPLICAOF: the leader acts as a replica of a Redis server, the *source*. Its *link* puts everything it receives into the Raft log.
 //!
-//! Which server that is, and how far its stream is executed, is replicated state (`machine::admin::primary`). So the link needs no memory of
-//! its own: after a broken connection, a restart or an election, the leader reads the position and asks the primary for the rest.
-//! What cannot be executed here stops the link, and that is replicated too.
+//! The source's address and the executed offset are replicated state (`machine::admin::primary`). So the link keeps no state of its own.
+//! After a broken connection, a restart or an election, the leader reads the position and asks the primary for the rest.
+//! A write that cannot be executed here stops the link. The stop is replicated too.
 //!
 //! A sharded cluster copies a Redis Cluster. Then the leader of each Region has such a link to one master.
 //!
 //! | module | what it does |
 //! |---|---|
 //! | `login` | connects and logs in; RAFT.SOURCE CHECK uses it too |
-//! | `steps` | proposes in order, and looks at the replies |
-//! | `copy` | the RDB file of a full sync, into the staging databases |
-//! | `stream` | the writes behind it |
-//! | `precheck` | finds out ahead of the log that a command fails |
-//! | `json` | the primary's module for JSON |
-//! | `functions` | the libraries of the source |
-//! | `switch`, `fences` | RAFT.SWITCH; how it stops the writers of the source |
-//! | `source` | questions to one server, beside the link |
+//! | `steps` | proposes replication entries in order, and checks their replies |
+//! | `copy` | loads the RDB file of a full sync into the staging databases |
+//! | `stream` | follows the writes after the file |
+//! | `precheck` | detects a failing command before it reaches the log |
+//! | `json` | detects the primary's JSON module |
+//! | `functions` | copies the source's function libraries |
+//! | `switch`, `fence`, `fences` | RAFT.SWITCH; how it stops the source's writers |
+//! | `source` | sends commands to one server, on a second connection |
 //! | `cluster`, `nodes` | the nodes of a Redis Cluster; one reply to CLUSTER NODES |
-//! | `locator` | finds a master through failovers, and notices that it moves slots |
+//! | `locator` | tracks a master through failovers, and detects slot migrations |
 
 pub(crate) mod cluster;
 mod copy;
@@ -59,22 +59,22 @@ use locator::Locator;
 use steps::Steps;
 use stream::Sign;
 
-/// Between two looks whether this Store is to have the link.
+/// The interval at which this node checks whether it should run a link.
 const LOOK_INTERVAL: Duration = Duration::from_millis(50);
 
-/// Between the starts of two connections.
+/// The least time between the starts of two connections.
 const RETRY_INTERVAL: Duration = Duration::from_secs(1);
 
-/// Each copy costs the primary a fork. While copies fail or the stream is stuck, the interval doubles up to this.
+/// Each full sync costs the primary a fork. So while syncs fail or the stream is stuck, the retry interval doubles up to this.
 const MAX_RETRY_INTERVAL: Duration = Duration::from_secs(64);
 
-/// The id of a stream whose primary has not told one.
+/// The replication id that is recorded if the primary has not sent one.
 const UNKNOWN_STREAM: &str = "0000000000000000000000000000000000000000";
 
 /// No server listens on this port. REPLICAOF with it makes a server read-only, and leaves its data alone.
 const NO_PORT: u16 = 0;
 
-/// The primary has sent something that cannot be taken. The next connection would end at the same place.
+/// The primary has sent something that TinyKV cannot execute. A new connection would fail at the same place.
 #[derive(Debug, thiserror::Error)]
 #[error("{0}")]
 struct Stuck(String);
@@ -85,10 +85,10 @@ impl Stuck {
     }
 }
 
-/// Tells a primary of TinyKV that this link reads the newest formats of Redis, though it has named a version as Valkey does.
+/// The capability for a TinyKV primary: this link reads Redis's newest formats, although it announces a version as Valkey does.
 pub(crate) const READS_REDIS_8: &str = "tinykv-redis-8";
 
-/// What the link adds to `REPLCONF capa`, so that a node can refuse its own cluster. Redis ignores it.
+/// The `REPLCONF capa` value that names this cluster, so that a node can refuse a link from its own cluster. Redis ignores it.
 pub(crate) fn own_capability(shared: &Shared) -> String {
     format!(
         "tinykv-{:032x}",
@@ -96,14 +96,14 @@ pub(crate) fn own_capability(shared: &Shared) -> String {
     )
 }
 
-/// The threads of this Store: a link for each Region that it leads, and one that takes a switch back.
+/// This node's threads: a link for each Region that it leads, and one that rolls back an interrupted switch.
 #[derive(Default)]
 struct Threads {
     links: BTreeMap<RegionId, Option<JoinHandle<()>>>,
     repair: Option<JoinHandle<()>>,
 }
 
-/// Has the links of the Regions that this Store leads, and takes back a switch that has broken off.
+/// Runs the links of the Regions that this node leads, and rolls back an interrupted switch.
 pub async fn keep_links(shared: &Arc<Shared>) -> Infallible {
     let (root, mut threads) = (shared.regions.root(), Threads::default());
     loop {
@@ -161,14 +161,14 @@ fn leads(shared: &Shared, region: &Region) -> bool {
     region.leads() && !region.has_ended() && *shared.store.stop.borrow() == Stop::No
 }
 
-/// Whether this Store is to have a Region's link.
+/// Whether this node should run the Region's link.
 fn is_due(shared: &Shared, region: &Region, primary: &Primary) -> bool {
     leads(shared, region)
         && !primary.is_stopped()
         && (!primary.is_of_cluster() || master_of(shared, region, primary).is_some())
 }
 
-/// The master that a Region copies. Its first copy waits until slots and leaders are where they belong.
+/// The master that a Region copies. The first sync waits until slots and leaders are balanced.
 fn master_of(shared: &Shared, region: &Region, primary: &Primary) -> Option<Master> {
     let root = shared.regions.root().shard();
     let (map, has_begun) = (root.map(), primary.link != 0 || primary.position.is_some());
@@ -176,12 +176,12 @@ fn master_of(shared: &Shared, region: &Region, primary: &Primary) -> Option<Mast
     master.filter(|_| map.copy() == primary.copy && (has_begun || map.is_balanced))
 }
 
-/// The primary as of the last entry that this Store has executed, if this Store is to connect to it.
+/// The primary as of this node's last applied entry, if this node should connect to it.
 fn wanted(shared: &Shared, region: &Region) -> Option<Primary> {
     region.primary().filter(|it| is_due(shared, region, it))
 }
 
-/// Connects again and again, until the link is stopped, another server is wanted or another Store leads.
+/// Keeps reconnecting until the link is stopped, the source changes, or another node leads.
 fn follow(shared: &Shared, region: &Region) {
     let _named = region_span(region.id()).entered();
     let Some(primary) = &wanted(shared, region) else {
@@ -214,7 +214,7 @@ fn follow(shared: &Shared, region: &Region) {
         }
         while started.elapsed() < interval && is_wanted() {
             std::thread::sleep(LOOK_INTERVAL);
-            // REPLICAOF was given anew between two looks, which clears the error.
+            // A new REPLICAOF between two checks has cleared the error.
             if current().is_some_and(|now| now.error.is_empty()) {
                 interval = RETRY_INTERVAL;
             }
@@ -233,7 +233,7 @@ fn stop(steps: Steps<'_>, cause: String) {
     {
         steps.disconnect(format!("{cause}, and later writes may be executed"));
     } else {
-        // The record cannot say so yet. The position is still right, so every new connection ends at the same place.
+        // At this level the record cannot hold a stop. The position is still right, so each new connection fails at the same place.
         let error = format!(
             "{cause}. Remove the cause on the primary, then send REPLICAOF NO ONE and REPLICAOF again"
         );
@@ -242,7 +242,7 @@ fn stop(steps: Steps<'_>, cause: String) {
     }
 }
 
-/// One connection, until it fails.
+/// Runs one connection until it fails.
 fn run_link(
     steps: &mut Steps<'_>,
     is_wanted: &(dyn Fn() -> bool + Sync),
@@ -272,15 +272,15 @@ fn run_link(
     stream::run(&mut server, steps, position, sign, timeout, is_wanted)
 }
 
-/// What the primary sends first.
+/// How the primary starts the replication.
 enum Start {
-    /// The stream from here on.
+    /// A partial resync: the stream continues from this position.
     Resume(StreamPosition),
-    /// A file, which stands for this position. SYNC does not tell it.
+    /// A full sync: an RDB file as of this position. SYNC does not report the position.
     Copy(Option<StreamPosition>),
 }
 
-/// Asks for all that lies behind `known`.
+/// Requests everything after `known`, with PSYNC or else SYNC.
 fn ask_for_stream(
     server: &mut Outbound<'_>,
     known: Option<StreamPosition>,
@@ -291,7 +291,7 @@ fn ask_for_stream(
     };
     let reply = match reply {
         Ok(reply) => reply,
-        // Other errors pass, such as LOADING and NOMASTERLINK.
+        // Other errors, such as LOADING and NOMASTERLINK, are temporary.
         Err(error) if error.starts_with("ERR") || error.starts_with("NOPERM") => {
             tracing::warn!(
                 "REPLICAOF: PSYNC is refused ({error}). With SYNC, each break of the link needs a full copy"
@@ -316,14 +316,14 @@ fn ask_for_stream(
     })
 }
 
-/// Tells what this replica can read. A primary may refuse any of it.
+/// Announces this replica's capabilities. A primary may refuse any of them.
 fn introduce(shared: &Shared, server: &mut Outbound<'_>) -> anyhow::Result<Sign> {
     let port = shared.store.config.snapshot().client_port().to_string();
     let sign = match server.call(&["REPLCONF", "listening-port", &port])? {
         Ok(_) => Sign::Acknowledgement,
         Err(_) => Sign::EmptyLine,
     };
-    // Only Valkey knows of versions: it sends fields that expire to those from 9.0 on.
+    // Only Valkey knows REPLCONF version. It sends expiring fields to replicas of version 9.0 or later.
     let _refused_or_not = server.call(&["REPLCONF", "version", "9.0.0"])?;
     let own = own_capability(shared);
     let mut capabilities = vec!["REPLCONF", "capa", "eof", "capa", "psync2", "capa", &own];

@@ -1,6 +1,6 @@
-//! One reply to CLUSTER NODES. A node is right about itself; what it tells of the others may be old.
+//! Parses a reply to CLUSTER NODES. A node is right about itself, but its view of the other nodes may be stale.
 //!
-//! Addresses are the exception. After a restart at a new IP address, a node goes on naming its old one, and only the others know better.
+//! Addresses are the exception. After a restart at a new IP address, a node still reports its old one. Only the others know the new one.
 
 use anyhow::{Context, ensure};
 use storage::proto::shard::{Address, SlotRange};
@@ -10,30 +10,29 @@ use storage::shard::Slots;
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(crate) struct Node {
     pub(super) id: String,
-    /// Where the others reach it. For the node that has answered, where it was asked.
+    /// The address at which the other nodes reach it. For the answering node, the address that was asked.
     pub(super) address: Address,
-    /// The same by its announced host name, which may be a mere label.
+    /// The address with its announced host name, which may be a mere label.
     pub(super) by_name: Option<Address>,
     /// The id of its master, if it is a replica.
     pub(super) master: Option<String>,
-    /// A majority of the masters takes it for dead.
+    /// A majority of the masters has marked it as failed.
     pub(super) has_failed: bool,
     /// Empty for a replica.
     pub(crate) slots: Slots,
-    /// A slot is open: its keys are on their way in or out.
+    /// A slot is importing or migrating.
     pub(crate) moves_slots: bool,
 }
 
-/// See the module's page.
 pub(crate) struct Nodes {
     /// The node that has answered.
     pub(crate) own: Node,
-    /// Without those that have no address yet, or no more.
+    /// The other nodes, except those without an address or still in the handshake.
     pub(crate) others: Vec<Node>,
 }
 
 impl Nodes {
-    /// Reads the reply of the node at `asked`.
+    /// Parses the reply of the node at `asked`.
     pub(crate) fn parse(text: &str, asked: &Address) -> anyhow::Result<Self> {
         let (mut own, mut others) = (None, Vec::new());
         for line in text.lines().filter(|line| !line.is_empty()) {
@@ -53,19 +52,19 @@ impl Nodes {
         Ok(Self { own, others })
     }
 
-    /// The node itself first.
+    /// All nodes, the answering one first.
     pub(crate) fn all(&self) -> impl Iterator<Item = &Node> {
         std::iter::once(&self.own).chain(&self.others)
     }
 }
 
 impl Node {
-    /// Where it may be. The name comes first, because a certificate is made out to it.
+    /// The addresses to try. The host name comes first, because certificates are issued for it.
     pub(super) fn addresses(&self) -> impl Iterator<Item = &Address> {
         self.by_name.iter().chain([&self.address])
     }
 
-    /// An error unless it has exactly these slots, and keeps them.
+    /// Fails unless the node has exactly these slots, and no slot is importing or migrating.
     pub(super) fn check_slots(&self, expected: &Slots) -> anyhow::Result<()> {
         let (Address { host, port }, slots) = (&self.address, &self.slots);
         ensure!(

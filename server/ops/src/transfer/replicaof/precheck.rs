@@ -1,6 +1,6 @@
-//! Runs a command of the primary on an empty data set, to see ahead of the log whether it fails.
+//! Runs a command from the primary on an empty data set, to detect a failure before the command reaches the log.
 //!
-//! That finds an option, a payload or a library that does not exist here. It cannot find a failure that depends on the data.
+//! This finds an unsupported option, payload or library. It cannot find a failure that depends on the data.
 
 use anyhow::bail;
 use bytes::{Bytes, BytesMut};
@@ -10,22 +10,21 @@ use storage::engine::memory::MemoryEngine;
 
 use crate::transfer::import::scratch::Scratch;
 
-/// Commands after which the data set is replaced, because it remembers each key that it has deleted.
+/// The data set is replaced after this number of commands, because it remembers each deleted key.
 const MAX_TRIES: usize = 4096;
 
-/// The starts of errors that say only that a key, a group or a path is missing.
+/// Prefixes of errors that mean only that a key, a group or a path is missing.
 const OF_MISSING_DATA: [&[u8]; 7] = [
     b"ERR no such key",
     b"NOGROUP",
     b"ERR The XGROUP subcommand requires the key",
-    // Of Bloom filters, and of JSON documents.
+    // Errors of Bloom filters and JSON documents.
     b"ERR not found",
     b"ERR could not perform this operation on a key that doesn't exist",
     b"ERR new objects must be created at the root",
     b"ERR Path does not exist",
 ];
 
-/// See the module's page.
 #[derive(Default)]
 pub(super) struct Precheck {
     data: Option<Scratch>,
@@ -33,7 +32,7 @@ pub(super) struct Precheck {
 }
 
 impl Precheck {
-    /// An error if `call` fails in database `db` whatever the data is.
+    /// Fails if `call` would fail in database `db` on any data.
     pub(super) fn check(&mut self, call: &Call<'_>, db: u32) -> anyhow::Result<()> {
         let spec = &call.command.spec;
         // A fixed number of arguments leaves no room for options. BITFIELD may fill 512 MB, and a script may need its keys.
@@ -51,7 +50,7 @@ impl Precheck {
         Ok(())
     }
 
-    /// The first error of `commands`, which run one after the other and answer no arrays.
+    /// Runs `commands` in order, and returns the first error. No command may reply with an array.
     pub(super) fn first_error(commands: Bytes) -> anyhow::Result<Option<String>> {
         let replies = Scratch::open(MemoryEngine::new(), 0, 0)?.execute(0, commands)?;
         let text = String::from_utf8_lossy(&replies);
@@ -61,7 +60,7 @@ impl Precheck {
             .map(str::to_owned))
     }
 
-    /// Executes `call`, and deletes what it has made. The replies begin with that of `call`.
+    /// Executes `call`, and deletes the keys or functions that it has created. The reply to `call` comes first.
     fn execute(&mut self, call: &Call<'_>, db: u32) -> anyhow::Result<Bytes> {
         let mut commands = BytesMut::new();
         batch::push(&mut commands, call.args);

@@ -1,4 +1,4 @@
-//! Questions and orders to one server of the source, on a connection beside the link. Every call blocks.
+//! Sends commands to one server of the source, on a connection apart from the link. Every call blocks.
 
 use std::time::Duration;
 
@@ -12,7 +12,7 @@ use storage::{level, rdb};
 use super::login;
 use super::nodes::{Node, Nodes};
 
-/// The longest wait for a reply. For a cluster's node it is shorter, because there are others to ask.
+/// The reply timeouts. A cluster's node gets the shorter one, because other nodes can be asked instead.
 const REPLY_LIMIT: Duration = Duration::from_secs(5);
 const NODE_REPLY_LIMIT: Duration = Duration::from_secs(2);
 
@@ -22,11 +22,11 @@ const MAX_REPLY_BYTES: usize = 64 << 20;
 /// Counts the Sentinels that watch a server: each of them subscribes to this channel there.
 pub(crate) const COUNT_SENTINELS: &[&str] = &["PUBSUB", "NUMSUB", "__sentinel__:hello"];
 
-/// What to do if the primary does not let its writers be stopped.
+/// The advice if the primary refuses a command that stops its writers.
 pub(super) const OR_STOP_WRITERS: &str =
     "Allow it, or stop all writers yourself and send RAFT.SWITCH WRITERS-STOPPED";
 
-/// What to do if it does not even tell its state.
+/// The advice if the primary refuses even to report its state.
 pub(super) const OR_BY_HAND: &str = "Allow it, or stop all writers and Sentinels, wait until slave_repl_offset is at the primary's master_repl_offset, \
     and send REPLICAOF NO ONE";
 
@@ -55,14 +55,12 @@ pub(super) struct Standing {
     pub(super) offset: u64,
 }
 
-/// See the module's page.
 pub(super) struct Source<'a> {
     shared: &'a Shared,
     pub(super) address: Address,
-    /// For messages.
     pub(super) name: String,
     reply_limit: Duration,
-    /// Made again after a failure, so that a pause can still be lifted.
+    /// Reopened after a failure, so that a pause can still be lifted.
     connection: Option<Outbound<'static>>,
 }
 
@@ -85,7 +83,7 @@ impl<'a> Source<'a> {
         }
     }
 
-    /// At its host name if that leads to this node, or else at its IP address.
+    /// Uses the node's host name if that leads to this very node, or else its IP address.
     pub(super) fn of_node(shared: &'a Shared, node: &Node) -> Self {
         if let Some(address) = &node.by_name {
             let mut source = Self::of_cluster(shared, address);
@@ -106,7 +104,7 @@ impl<'a> Source<'a> {
         })
     }
 
-    /// How many Sentinels watch it.
+    /// The number of Sentinels that watch the server.
     pub(super) fn sentinels(&mut self) -> anyhow::Result<i64> {
         let reply = self.ask(COUNT_SENTINELS, OR_BY_HAND)?;
         let count = reply.as_slice().and_then(|pair| pair.get(1)?.as_integer());
@@ -118,7 +116,7 @@ impl<'a> Source<'a> {
         Nodes::parse(reply.as_str().unwrap_or_default(), &self.address)
     }
 
-    /// The code of its libraries of functions.
+    /// The code of the server's function libraries.
     pub(super) fn libraries(&mut self) -> anyhow::Result<Vec<Vec<u8>>> {
         if !self.is_redis_7()? {
             return Ok(Vec::new());
@@ -128,7 +126,7 @@ impl<'a> Source<'a> {
             .map_err(|_| anyhow!("the functions of {} cannot be read", self.name))
     }
 
-    /// Makes its writers wait. The server ends that by itself after `length`.
+    /// Pauses the server's writers. The server lifts the pause by itself after `length`.
     pub(super) fn pause(&mut self, length: Duration) -> anyhow::Result<()> {
         let length_ms = length.as_millis().to_string();
         self.order(&["CLIENT", "PAUSE", &length_ms, "WRITE"])
@@ -138,19 +136,19 @@ impl<'a> Source<'a> {
         self.order(&["CLIENT", "UNPAUSE"])
     }
 
-    /// Also true of later versions, and of Valkey.
+    /// True for Redis 7 or later, and for Valkey.
     pub(super) fn is_redis_7(&mut self) -> anyhow::Result<bool> {
         let info = self.ask(&["INFO", "server"], ALLOW)?;
         let major = field(&info, "redis_version").and_then(|it| it.split('.').next()?.parse().ok());
         Ok(major.is_none_or(|major: u32| major >= 7))
     }
 
-    /// For a command that stops writers, or lets them go on.
+    /// Sends a command that stops or resumes writers.
     pub(super) fn order(&mut self, args: &[&str]) -> anyhow::Result<()> {
         self.ask(args, OR_STOP_WRITERS).map(drop)
     }
 
-    /// An error reply is [`Refused`], with `advice`.
+    /// An error reply becomes [`Refused`], with `advice`.
     pub(super) fn ask(&mut self, args: &[&str], advice: &'static str) -> anyhow::Result<Frame> {
         let (server, command) = (self.name.clone(), args.join(" "));
         let reply = self.exchange(args);
@@ -179,7 +177,7 @@ impl<'a> Source<'a> {
     }
 }
 
-/// Of a reply to INFO.
+/// A field of a reply to INFO.
 pub(super) fn field<'r>(info: &'r Frame, name: &str) -> Option<&'r str> {
     let mut lines = info.as_str()?.lines();
     lines.find_map(|line| line.strip_prefix(name)?.strip_prefix(':'))

@@ -1,4 +1,4 @@
-//! Proposes the steps of one link, in order.
+//! Proposes the replication entries of one link, in order.
 
 use std::collections::VecDeque;
 
@@ -14,11 +14,10 @@ use storage::proto::store::{Primary, StreamPosition};
 use super::Stuck;
 use crate::cluster::identity;
 
-/// See the module's page.
 pub(super) struct Steps<'a> {
     pub(super) shared: &'a Shared,
     pub(super) region: &'a Region,
-    /// Its [name](Primary::name).
+    /// Only the fields that [identify](Primary::name) the primary.
     pub(super) primary: Primary,
     link: u64,
     proposed: u64,
@@ -37,7 +36,7 @@ impl<'a> Steps<'a> {
         }
     }
 
-    /// Shuts out all earlier links. Answers how far they have come.
+    /// Invalidates all earlier links. Returns the position that they have reached.
     pub(super) fn connect(&mut self) -> anyhow::Result<Option<StreamPosition>> {
         self.link = identity::random_u64()?.max(1);
         let told = Primary {
@@ -51,7 +50,7 @@ impl<'a> Steps<'a> {
         Ok(primary.position)
     }
 
-    /// The level in force. No step may hold a command that needs a higher one.
+    /// The level in force. No entry may hold a command that needs a higher one.
     pub(super) fn level(&self) -> Level {
         self.region.level()
     }
@@ -61,7 +60,7 @@ impl<'a> Steps<'a> {
         self.level() >= EXACT_LINK
     }
 
-    /// Tells all members why the link is down, if this Store still can.
+    /// Replicates why the link is down, if this node still can.
     pub(super) fn disconnect(self, error: String) {
         let told = Primary {
             error,
@@ -70,7 +69,7 @@ impl<'a> Steps<'a> {
         self.end(PrimaryAction::Disconnect, told);
     }
 
-    /// The same for a link that is to stay down. Needs [`Self::are_exact`].
+    /// Replicates why the link must stay down. Needs [`Self::are_exact`].
     pub(super) fn stop(self, error: String) {
         let told = Primary {
             link: self.link,
@@ -87,14 +86,14 @@ impl<'a> Steps<'a> {
         }
     }
 
-    /// Whether this is still the link, and this Store leads in the term in which it connected.
+    /// Whether this is still the current link, and this node leads in the term in which it connected.
     pub(super) fn are_wanted(&self) -> bool {
         let term = self.region.status().term.get();
         super::wanted(self.shared, self.region)
             .is_some_and(|primary| primary.link == self.link && primary.term >= term)
     }
 
-    /// Proposes the next step, whose commands begin in `db`.
+    /// Proposes the next entry, whose commands begin in `db`.
     pub(super) fn propose(
         &mut self,
         action: PrimaryAction,
@@ -105,8 +104,8 @@ impl<'a> Steps<'a> {
         self.propose_step(step(action, told), db, commands.freeze())
     }
 
-    /// Executes commands of the stream, which begin in `db` at the offsets `starts`, and lead to `end`. An entry that has changed much
-    /// stops early, so that may take several.
+    /// Executes commands of the stream. They begin in `db` at the offsets `starts`, and lead to `end`. That may take several entries,
+    /// because an entry stops early once it has changed much data.
     pub(super) fn stream(
         &mut self,
         mut db: u32,
@@ -158,7 +157,7 @@ impl<'a> Steps<'a> {
         Ok(())
     }
 
-    /// Waits until at most `left` steps are under way. A command that has failed is [`Stuck`].
+    /// Waits until at most `left` entries are in flight. A failed command is [`Stuck`].
     pub(super) fn wait(&mut self, left: usize) -> anyhow::Result<()> {
         while self.under_way.len() > left
             && let Some(answer) = self.under_way.pop_front()

@@ -1,4 +1,5 @@
-//! The primary's writes. All that has arrived while one step was on its way becomes the next one, up to the last whole transaction.
+//! Follows the primary's stream of writes. The writes that arrive while one replication entry is in flight form the next entry, up to
+//! the last complete transaction.
 //!
 //! An offset is acknowledged only when its entry is committed. So WAIT at the primary means that a majority here has the write.
 //! Nothing is skipped: the stream is [`Stuck`] before a write that cannot be executed.
@@ -19,24 +20,24 @@ use super::precheck::Precheck;
 use super::steps::Steps;
 use super::{Stuck, json};
 
-/// Of the stream, for one step. Readers wait while it is executed.
+/// Stream bytes per entry. Readers wait while the entry is applied.
 const STEP_BYTES: usize = 512 << 10;
 
-/// Between two acknowledgements while nothing arrives. A primary without a disk begins its stream at one.
+/// The interval of acknowledgements while nothing arrives. A diskless primary starts its stream only after one.
 const ACK_INTERVAL: Duration = Duration::from_millis(200);
 
-/// Commands of a cluster's master that are left out. Its [functions](super::functions) take another way, and no scripts are copied.
+/// Commands that are skipped if a cluster's master sends them. [Functions](super::functions) are copied separately, scripts not at all.
 const OF_CATALOG: &[&str] = &["FUNCTION", "SCRIPT"];
 
 /// Commands that a master sends only while it gets or loses slots.
 const OF_SLOT_MOVES: &[&str] = &["RESTORE-ASKING", "CLUSTER", "TRIMSLOTS"];
 
-/// How the primary hears that this replica is alive.
+/// The kind of heartbeat that this replica sends to the primary.
 #[derive(Clone, Copy)]
 pub(super) enum Sign {
     /// REPLCONF ACK.
     Acknowledgement,
-    /// For a primary without REPLCONF, which would hang up at it.
+    /// An empty line, for a primary that lacks REPLCONF and would hang up on it.
     EmptyLine,
 }
 
@@ -55,7 +56,7 @@ pub(super) fn run(
     loop {
         splitter.level = steps.level();
         let split = splitter.split();
-        // The first step tells that the link is up.
+        // The first entry records that the link is up.
         let has_news = splitter.whole.offset > executed.offset || acknowledged.is_none();
         if has_news {
             let (commands, starts) = splitter.take_whole();
@@ -65,7 +66,7 @@ pub(super) fn run(
         }
         split.map_err(Stuck::at)?;
         if has_news || acknowledged.is_some_and(|at| at.elapsed() >= ACK_INTERVAL) {
-            // A broken connection shows when all that it has brought is read.
+            // A broken connection is noticed later, once all its received bytes are read.
             let _ = match sign {
                 Sign::Acknowledgement => {
                     server.send(&["REPLCONF", "ACK", &executed.offset.to_string()])
@@ -94,11 +95,11 @@ struct Splitter {
     parser: RequestParser,
     request: Request,
     commands: BytesMut,
-    /// The offset at which each of them begins.
+    /// The stream offset at which each of `commands` begins.
     starts: Vec<u64>,
-    /// Behind the last command.
+    /// The position after the last parsed command.
     parsed: StreamPosition,
-    /// Behind the last command outside a transaction, and how much of `commands` leads there.
+    /// The position after the last command outside a transaction, and the length of `commands` up to there.
     whole: StreamPosition,
     whole_bytes: usize,
     in_transaction: bool,
@@ -130,7 +131,7 @@ impl Splitter {
         }
     }
 
-    /// Takes all complete commands from the input. It stops with an error before one that cannot be executed: none is skipped.
+    /// Takes all complete commands from the input. Fails before a command that cannot be executed: none is skipped.
     fn split(&mut self) -> anyhow::Result<()> {
         loop {
             let parsed = self.parser.parse(&self.input, &mut self.request);
@@ -183,7 +184,7 @@ impl Splitter {
                     "the primary has sent {}, which needs a version that not all nodes here run yet",
                     name.escape_ascii()
                 ),
-                // An entry cannot take back the first half of a transaction. Below the level it cannot even stop.
+                // An entry cannot roll back the first half of a transaction. Below `EXACT_LINK` it cannot even stop.
                 Replicated::Data(call) if self.in_transaction || !is_exact => {
                     self.precheck.check(&call, self.parsed.db)?;
                 }
@@ -232,7 +233,7 @@ impl Splitter {
 mod tests {
     use super::*;
 
-    /// Feeds commands byte by byte. Answers the number of whole commands and the position behind them.
+    /// Feeds commands byte by byte. Returns the number of complete commands, and the position after them.
     fn feed(splitter: &mut Splitter, commands: &[&str]) -> anyhow::Result<(usize, u64, u32)> {
         let mut bytes = BytesMut::new();
         for command in commands {

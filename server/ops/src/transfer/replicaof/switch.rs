@@ -1,6 +1,6 @@
 //! RAFT.SWITCH: the cluster takes over from its primary, and no acknowledged write is lost.
 //!
-//! The Store that is asked does the work, on a thread of its own:
+//! The node that gets the command does the work, on a thread of its own:
 //!
 //! 1. It checks the link and the primary, and waits until the copy is close behind.
 //! 2. It records a *handover* in the log, and pauses the primary's writers for a bounded time.
@@ -8,18 +8,18 @@
 //! 4. It checks again that the copy has everything. So nothing depends on how long the pause has held.
 //! 5. It finishes the handover in the log, which makes the cluster writable, and lifts the pause.
 //!
-//! With a Redis Cluster, each step is taken for all masters, and the handover is in the Root's log. The other Regions learn of its end by
+//! With a Redis Cluster, each step is taken for all masters, and the handover is in the Root's log. The other Regions learn of its end from
 //! the catalog.
 //!
-//! The fence comes first, so the two never take writes at the same time. It is lifted only after the log has given the handover up, because
-//! an entry that finishes it may still be on its way.
+//! The fence comes first, so the two sides never accept writes at the same time. The fence is lifted only after the log has aborted the
+//! handover, because an entry that finishes it may still be in flight.
 //!
-//! | what goes | what happens |
+//! | failure | what happens |
 //! |---|---|
-//! | the client, or a check fails | this Store lifts the fence and the pause |
-//! | the leader | the next one resumes the link, and the switch goes on if there is time |
-//! | this Store | the pause runs out. When the handover is overdue, the leader lifts the fence ([`repair`]) |
-//! | the majority | the pause is lifted. A fence stays until there is a leader, and the reply is UNCERTAIN |
+//! | the client leaves, or a check fails | this node lifts the fence and the pause |
+//! | the leader fails | the next leader resumes the link, and the switch goes on if there is time |
+//! | this node fails | the pause runs out. When the handover is overdue, the leader lifts the fence ([`repair`]) |
+//! | the majority is lost | the pause is lifted. A fence stays until there is a leader, and the reply is UNCERTAIN |
 
 use std::future::Future;
 use std::sync::Arc;
@@ -44,10 +44,10 @@ use super::fences::Fences;
 use super::{RETRY_INTERVAL, UNKNOWN_STREAM, functions};
 use crate::cluster::identity;
 
-/// Between two looks at how far the copy is.
+/// The interval at which the copy's progress is polled.
 const LOOK_INTERVAL: Duration = Duration::from_millis(2);
 
-/// Enough for an election.
+/// The least timeout for the log: enough for an election.
 const LOG_WAIT: Duration = Duration::from_secs(5);
 
 /// A handover is overdue this long after its pause.
@@ -61,16 +61,16 @@ const ANOTHER: &str =
 pub(crate) struct Wishes {
     /// The longest pause, and the longest wait before it.
     pub(crate) timeout: Duration,
-    /// The operator has seen to that: the primary is neither paused nor fenced.
+    /// The operator has stopped the writers, so the primary is neither paused nor fenced.
     pub(crate) writers_are_stopped: bool,
 }
 
-/// This Store cannot tell how the switch ends, or cannot lift its fence.
+/// This node does not know how the switch ends, or cannot lift its fence.
 #[derive(Debug, thiserror::Error)]
 #[error("{0}")]
 struct Uncertain(String);
 
-/// Does the switch. Dropping the future gives it up, unless the copy has everything by then.
+/// Runs the switch. Dropping the future aborts it, unless the copy has everything by then.
 pub(crate) async fn run(shared: &Arc<Shared>, wishes: Wishes) -> CommandResult {
     let (own, (done, outcome)) = (Arc::clone(shared), oneshot::channel());
     let work = move || {
@@ -93,7 +93,7 @@ pub(crate) async fn run(shared: &Arc<Shared>, wishes: Wishes) -> CommandResult {
     result.map_err(CommandError::reply)
 }
 
-/// Takes back the handover of a Store that has not ended it.
+/// Rolls back a handover that its node has left unfinished.
 pub(super) fn repair(shared: &Shared) {
     let seen = shared
         .link
@@ -104,14 +104,14 @@ pub(super) fn repair(shared: &Shared) {
         return;
     };
     let take_back = async { Switch::new(shared, &primary, handover)?.take_back().await };
-    // A finding tells of a failure, and this is tried again.
+    // A failure shows as a health finding, and the repair is retried.
     if on_this_thread(take_back).is_ok_and(|is_taken_back| is_taken_back) {
         tracing::warn!("RAFT.SWITCH has broken off, and is taken back: the primary takes writes");
     }
     std::thread::sleep(RETRY_INTERVAL);
 }
 
-/// Routing needs a runtime and a `LocalSet`. With its own ones, `work` may also block.
+/// Runs `work` with its own runtime and `LocalSet`, which routing needs. So `work` may also block.
 fn on_this_thread<T>(work: impl Future<Output = anyhow::Result<T>>) -> anyhow::Result<T> {
     let mut runtime = tokio::runtime::Builder::new_current_thread();
     runtime.enable_time().on_thread_park(gather::hand_over);
@@ -169,7 +169,7 @@ async fn switch(
         Err(error) => Err(switch.give_up(error).await),
     };
     if outcome.is_ok() {
-        // A Region without a leader gets it from its next one.
+        // A Region without a leader gets the catalog from its next leader.
         let _ = in_time(LOG_WAIT, shared.regions.spread_catalog()).await;
     }
     switch.fences.unpause();
@@ -179,7 +179,7 @@ async fn switch(
     Ok(())
 }
 
-/// A Region's link to `source`. Refuses a copy that differs, or that cannot be compared with the primary.
+/// Returns a Region's link to `source`. Fails if the copy differs, or cannot be compared with the primary.
 async fn whole_copy(
     shared: &Shared,
     source: &Primary,
@@ -200,7 +200,7 @@ async fn whole_copy(
     Ok(primary)
 }
 
-/// Waits for the log for `limit`, but at least for [`LOG_WAIT`].
+/// Waits for the log up to `limit`, but at least [`LOG_WAIT`].
 async fn in_time<T>(
     limit: Duration,
     work: impl Future<Output = Result<T, Failure>>,
@@ -212,11 +212,11 @@ async fn in_time<T>(
     Ok(outcome.map_err(CommandError::from)?)
 }
 
-/// One handover, and what it has done to the source.
+/// One handover, and its pauses and fences on the source.
 struct Switch<'a> {
     log: Log<'a>,
     fences: Fences<'a>,
-    /// Those that are copied, if the source is a cluster.
+    /// The copied masters, if the source is a cluster.
     masters: Vec<Master>,
     may_be_finished: bool,
 }
@@ -235,7 +235,7 @@ impl<'a> Switch<'a> {
         })
     }
 
-    /// Ready when the source takes no writes, and the copy has all that it took.
+    /// Stops the source's writers, and waits until the copy has all their writes.
     async fn stop_writers(
         &mut self,
         wishes: Wishes,
@@ -258,7 +258,7 @@ impl<'a> Switch<'a> {
         Ok(())
     }
 
-    /// Waits until the copy has all that the source has now.
+    /// Waits until the copy has reached the source's current offsets.
     async fn until_copied(
         &mut self,
         deadline: Instant,
@@ -303,11 +303,11 @@ impl<'a> Switch<'a> {
         }
     }
 
-    /// Lets the source take writes again after `error`. Answers what the client is told.
+    /// Makes the source writable again after `error`. Returns the error for the client.
     async fn give_up(&mut self, error: anyhow::Error) -> anyhow::Error {
         let may_be_fenced = self.fences.may_be_closed();
         if !may_be_fenced {
-            // First, because the log may be what has failed.
+            // Unpause first, because the log itself may have failed.
             self.fences.unpause();
         }
         let outcome = match may_be_fenced {
@@ -327,7 +327,7 @@ impl<'a> Switch<'a> {
         anyhow!(Uncertain(format!("{error:#}. {advice}")))
     }
 
-    /// Gives the handover up, and lifts its fences. False if the cluster has left this source, or another handover is under way.
+    /// Aborts the handover, and lifts its fences. False if the cluster has left this source, or another handover is under way.
     async fn take_back(&mut self) -> anyhow::Result<bool> {
         let log = self.log;
         let give_up = async || log.step(PrimaryAction::GiveUpHandover).await;
@@ -349,7 +349,7 @@ struct Log<'a> {
 }
 
 impl Log<'_> {
-    /// Answers whether the step counts.
+    /// Proposes `action`. Returns whether it took effect.
     async fn step(self, action: PrimaryAction) -> anyhow::Result<bool> {
         let told = Primary {
             handover: Some(self.handover),
