@@ -1,16 +1,15 @@
-//! Which node `--chaos` kills, and when.
+//! Decides which node `--chaos` kills, and when.
 //!
-//! It kills only while all nodes are ready. So it never takes a majority away, also if the user has killed or stopped a node.
+//! It kills only while all nodes are ready. So a majority always survives, even if the user has killed or stopped a node.
 
 use std::time::{Duration, Instant};
 
-/// From the moment at which all nodes are ready to the next kill.
+/// The delay of the next kill, once all nodes are ready.
 const CALM: Duration = Duration::from_secs(3);
 
-/// One of this many kills hits a follower. The others hit the leader.
+/// One kill per round hits a follower. The others hit the leader.
 const KILLS_PER_ROUND: usize = 3;
 
-/// See the module's page.
 #[derive(Default)]
 pub(super) struct Chaos {
     kills: usize,

@@ -1,22 +1,21 @@
-//! One client's counter: which of its writes were acknowledged, and which of these the cluster no longer has.
+//! One client's counter. It tracks the client's acknowledged writes, and detects when the cluster has lost some.
 //!
-//! With INCR, a write of unknown outcome could make up for a lost one. So a write is `SET key n+1 IFEQ n GET`. It changes nothing unless
-//! all earlier writes are there, and it may be repeated until a reply comes. Each reply tells what the cluster had.
+//! With INCR, a write of unknown outcome could hide a lost one. So a write is `SET key n+1 IFEQ n GET`. It changes nothing unless all
+//! earlier writes are there, so it is safe to repeat until a reply comes. Each reply holds the previous value.
 
-/// See the module's page. Nobody else is meant to write its key.
+/// No other client should write the counter's key.
 pub(super) struct Counter {
     key: String,
-    /// What the key must hold; `None` if it is missing.
+    /// The expected value; `None` if the key is missing.
     value: Option<String>,
-    /// The acknowledged writes that `value` includes. It is lower than the value if somebody else has raised that.
+    /// The number of acknowledged writes in `value`. It is lower than `value` if another client has raised the counter.
     own: u64,
 }
 
-/// What a reply has shown.
 #[derive(Debug, PartialEq, Eq)]
 pub(super) enum Outcome {
     Acknowledged,
-    /// The write was not made, and this many earlier ones are missing.
+    /// The write had no effect. Holds the number of earlier writes that are missing.
     Lost(u64),
 }
 
@@ -60,7 +59,7 @@ impl Counter {
         Outcome::Lost(self.note_read(found))
     }
 
-    /// Notes what the key holds, and goes on from there. Returns how many acknowledged writes are missing.
+    /// Takes `found` as the new expected value. Returns how many acknowledged writes are missing.
     pub(super) fn note_read(&mut self, found: Option<&str>) -> u64 {
         let lost = number(self.value.as_deref()).saturating_sub(number(found));
         let lost = lost.min(self.own);

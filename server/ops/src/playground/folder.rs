@@ -1,7 +1,7 @@
 //! The temporary folder with the nodes' data and logs.
 //!
 //! A process that gets SIGKILL cannot clean up. So a shell reads a pipe that the playground and all nodes hold open, and deletes the
-//! folder when the last of them has ended. It is not this program, so that it also survives `killall -9 tinykv-server`.
+//! folder when the last of them has exited. Being a shell, it also survives `killall -9 tinykv-server`.
 
 use std::fs::{self, DirBuilder};
 use std::io::{self, PipeWriter};
@@ -16,10 +16,9 @@ use crate::cluster::identity::random_hex;
 
 const CLEANER: &str = r#"trap '' HUP INT TERM; read -r line; rm -rf -- "$0""#;
 
-/// The random part of the folder's name.
 const NAME_DIGITS: usize = 8;
 
-/// Only its owner can enter it. Dropping it deletes it.
+/// The folder, accessible only to its owner. Dropping it deletes it.
 pub(super) struct Folder {
     path: PathBuf,
     pipe: PipeWriter,
@@ -44,7 +43,7 @@ impl Folder {
             .stdin(end)
             .stdout(Stdio::null())
             .stderr(Stdio::null())
-            // A signal to the playground's process group must not reach it.
+            // A signal to the playground's process group must not reach the shell.
             .process_group(0)
             .spawn()
             .inspect_err(|_| drop(fs::remove_dir(&path)))
@@ -60,7 +59,7 @@ impl Folder {
         &self.path
     }
 
-    /// The shell waits for each process that has this open.
+    /// A handle of the pipe. The shell waits for every process that holds one.
     pub(super) fn hold(&self) -> io::Result<PipeWriter> {
         self.pipe.try_clone()
     }
@@ -76,7 +75,7 @@ impl Drop for Folder {
                 self.path.display()
             );
         }
-        // An error means that it has ended already.
+        // An error means that the shell has already exited.
         let _ = self.cleaner.kill();
         let _ = self.cleaner.wait();
     }

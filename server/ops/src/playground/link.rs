@@ -1,7 +1,7 @@
-//! One address for the status page. A node's own page is gone while that node is, which is when people want to look.
+//! An HTTP proxy that gives the status page one address. A node's own page is down with the node, just when people want to see it.
 //!
-//! Each request is passed on to a node that answers. The node checks the password. No node knows which writes the clients of `--chaos`
-//! have seen acknowledged, so the link adds their figures to the response, as a header that the page shows.
+//! The proxy forwards each request to a node that answers, and that node checks the password. Only the clients of `--chaos` know which
+//! writes were acknowledged. So the proxy adds their figures to the response, in a header that the page shows.
 
 use std::cmp::Reverse;
 use std::io;
@@ -22,13 +22,12 @@ const ACCEPT_PAUSE: Duration = Duration::from_millis(100);
 /// A connection is closed if its request, or the body of its response, takes longer.
 const REQUEST_LIMIT: Duration = Duration::from_secs(5);
 
-/// Then the next node is asked. The page waits twice as long.
+/// After this timeout the proxy tries the next node. The page waits twice as long.
 const NODE_LIMIT: Duration = Duration::from_secs(2);
 
-/// A longer head ends the connection.
+/// A longer HTTP head closes the connection.
 const MAX_HEAD_BYTES: u64 = 32 << 10;
 
-/// See the module's page.
 pub(super) struct Link {
     port: u16,
     state: watch::Sender<State>,
@@ -64,7 +63,7 @@ impl Link {
         format!("http://{USER}:{password}@{HOST}:{}/", self.port)
     }
 
-    /// Prefers the nodes that are ready. The leader has no precedence, because it is killed most often.
+    /// Ready nodes come first. The leader is not preferred, because it is killed most often.
     pub(super) fn follow(&self, nodes: &[Node], tally: Option<Tally>) {
         let mut nodes: Vec<_> = nodes.iter().collect();
         nodes.sort_by_key(|node| (node.health() != Health::Ready, Reverse(node.health())));
@@ -73,7 +72,7 @@ impl Link {
     }
 }
 
-/// Answers one request, by the first node that answers in time.
+/// Proxies one request to the first node that answers in time.
 async fn pass_on(mut browser: TcpStream, State { ports, tally }: State) -> io::Result<()> {
     let request = timeout(REQUEST_LIMIT, read_head(&mut BufReader::new(&mut browser))).await??;
     for port in ports {
@@ -90,7 +89,7 @@ async fn pass_on(mut browser: TcpStream, State { ports, tally }: State) -> io::R
     Ok(())
 }
 
-/// The head of a node's response, and its body.
+/// Returns the head of a node's response, and a reader for its body.
 async fn ask(port: u16, request: &str) -> io::Result<(String, BufReader<TcpStream>)> {
     let mut node = BufReader::new(TcpStream::connect((HOST, port)).await?);
     node.write_all(format!("{request}Connection: close\r\n\r\n").as_bytes())
@@ -98,7 +97,7 @@ async fn ask(port: u16, request: &str) -> io::Result<(String, BufReader<TcpStrea
     Ok((read_head(&mut node).await?, node))
 }
 
-/// The lines before the first empty one.
+/// Reads the lines before the first empty one.
 async fn read_head(input: &mut (impl AsyncBufRead + Unpin)) -> io::Result<String> {
     let (mut input, mut head) = (input.take(MAX_HEAD_BYTES), String::new());
     loop {

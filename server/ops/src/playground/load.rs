@@ -16,25 +16,25 @@ use super::plan::{HOST, Plan, USER};
 
 pub(super) const CLIENTS: usize = 4;
 
-/// A counter's key is this and the number of its client, from 1.
+/// A counter's key is this prefix plus its client's number, from 1.
 pub(super) const KEY_PREFIX: &str = "playground:counter:";
 
-/// After each write, so that the machine has time for the user's own programs.
+/// The pause after each write. It leaves the machine time for the user's own programs.
 const WRITE_PAUSE: Duration = Duration::from_millis(1);
 
-/// After a failure, before the next node is asked.
+/// The pause after a failure, before the client tries the next node.
 const RETRY_PAUSE: Duration = Duration::from_millis(10);
 
-/// How soon a client tries its own node again. Otherwise all would gather on one node, whose end would empty the status page's charts.
+/// A client retries its own node after this time. Otherwise all would gather on one node, and its death would empty the page's charts.
 const RETURN_AFTER: Duration = Duration::from_secs(1);
 
 /// A client leaves a node that is silent for longer.
 const REPLY_LIMIT: Duration = Duration::from_secs(2);
 
-/// A longer reply is a failure. Only somebody else's value can be that long.
+/// A longer reply is a failure. Only a value from another writer can be that long.
 const MAX_REPLY_BYTES: usize = 1 << 20;
 
-/// The user is told why a write waits for longer than this.
+/// If a write waits longer than this, the playground prints the reason.
 const TROUBLE_AFTER: Duration = Duration::from_secs(5);
 
 /// A counter that cannot be read for this long at the end is reported as not read back.
@@ -45,9 +45,9 @@ const READ_BACK_LIMIT: Duration = Duration::from_secs(15);
 pub(super) struct Tally {
     pub(super) acknowledged: u64,
     pub(super) lost: u64,
-    /// From the first try of a write to its acknowledgement, or until now.
+    /// The longest time from a write's first try to its acknowledgement, or until now.
     pub(super) longest_wait: Duration,
-    /// The counters that were read after their last write.
+    /// The number of counters that were read after their last write.
     pub(super) read_back: usize,
 }
 
@@ -74,7 +74,6 @@ struct Common {
     stopped: OnceLock<Instant>,
 }
 
-/// The running clients.
 pub(super) struct Load {
     common: Arc<Common>,
     threads: Vec<JoinHandle<()>>,
@@ -125,7 +124,7 @@ impl Load {
 struct Client {
     common: Arc<Common>,
     counter: Counter,
-    /// The indexes of its own node, and of the one that it uses now.
+    /// The indexes of the client's own node, and of its current node.
     home: usize,
     node: usize,
     last_failure: Instant,

@@ -1,19 +1,19 @@
-//! `tinykv-server --playground`: a cluster on this machine, for trying failovers. Each node is a process of this program.
+//! `tinykv-server --playground` runs a cluster on this machine, for trying failovers. Each node is a child process of this program.
 //!
-//! The playground starts the nodes, tells which one leads, and starts again each node that ends. With `--chaos` it also writes, kills
-//! nodes, and counts the acknowledged writes that the cluster no longer has.
+//! The playground starts the nodes, prints the leader, and restarts each node that exits. With `--chaos` it also writes, kills
+//! nodes, and counts the acknowledged writes that the cluster has lost.
 //!
-//! Nothing stays behind, even after SIGKILL: the kernel kills the nodes, and a shell that waits for their end deletes the folder.
+//! Nothing stays behind, even after SIGKILL: the kernel kills the nodes, and a shell then deletes the folder.
 //!
 //! | module | its job |
 //! |---|---|
 //! | `request` | takes `--playground` and `--chaos` from the command line, and refuses options that cannot go to all nodes |
 //! | `plan` | the ports and the arguments of each node |
 //! | `folder` | the temporary folder |
-//! | `node` | one process: its start, its end, and its probes |
-//! | `link` | one address for the status page, whichever nodes run |
+//! | `node` | starts, probes and kills one process |
+//! | `link` | a proxy that gives the status page one address |
 //! | `chaos` | which node is killed, and when |
-//! | `load`, `counter` | the clients that write; which of their writes are lost |
+//! | `load`, `counter` | the clients that write; the detection of lost writes |
 //! | `screen` | the terminal |
 
 mod chaos;
@@ -44,12 +44,11 @@ use plan::Plan;
 pub use request::Request;
 use screen::Screen;
 
-/// Between two looks at the nodes.
 const LOOK_INTERVAL: Duration = Duration::from_millis(100);
 
-/// Runs the playground until a signal ends it. `settings` are those of the further options alone. Lost writes are an error.
+/// Runs the playground until a signal ends it. `settings` come from the options for all nodes only. Lost writes are an error.
 ///
-/// Call it on the main thread: the kernel kills a node when the thread ends that has started it.
+/// Call it on the main thread: the kernel kills a node when the thread that started it exits.
 pub fn run(request: &Request, settings: &Settings) -> anyhow::Result<()> {
     request.check(settings)?;
     let plan = Plan::new(request, settings)?;
@@ -66,7 +65,6 @@ pub fn run(request: &Request, settings: &Settings) -> anyhow::Result<()> {
     })
 }
 
-/// The signals that end the playground.
 struct Signals([Signal; 3]);
 
 impl Signals {
@@ -85,15 +83,15 @@ impl Signals {
 
 struct Playground {
     plan: Plan,
-    /// Stands before `folder`, so that the nodes end before it is deleted.
+    /// Declared before `folder`, so that the nodes are killed before the folder is deleted.
     nodes: Vec<Node>,
     folder: Folder,
     link: Link,
     screen: Screen,
-    /// The index of the node that was last seen to lead, while it runs.
+    /// The index of the last known leader, while its process runs.
     leader: Option<usize>,
     load: Option<Load>,
-    /// How often a node has ended, and how often that was the leader.
+    /// The number of node exits, and of leader exits among them.
     ends: (u64, u64),
 }
 
@@ -115,7 +113,7 @@ impl Playground {
         })
     }
 
-    /// Ends if a node cannot start, or nobody reads the output any more.
+    /// The main loop. It returns if a node cannot start, or the output is closed.
     async fn play(&mut self, has_chaos: bool) -> anyhow::Result<()> {
         let leader = loop {
             self.look().await?;
@@ -144,7 +142,7 @@ impl Playground {
         self.leader.filter(|_| self.nodes.iter().all(is_ready))
     }
 
-    /// Waits a moment, starts the nodes that are due, and tells what has changed.
+    /// Waits for one poll interval, restarts the nodes that are due, and prints the changes.
     async fn look(&mut self) -> anyhow::Result<()> {
         sleep(LOOK_INTERVAL).await;
         for (at, node) in self.nodes.iter_mut().enumerate() {
@@ -181,14 +179,14 @@ impl Playground {
         Ok(())
     }
 
-    /// Reads the counters a last time, unless another signal comes. Then ends the nodes, and deletes the folder.
+    /// Reads the counters a last time, unless another signal comes. Then kills the nodes, and deletes the folder.
     async fn finish(mut self, signals: &mut Signals) -> anyhow::Result<()> {
         let mut lost = 0;
         if let Some(load) = self.load.take() {
             load.stop();
             self.screen.event("reading the counters back");
             while !load.has_ended() {
-                // The majority may need a node that is still to come back.
+                // The majority may need a node that has yet to restart.
                 tokio::select! {
                     looked = self.look() => looked?,
                     () = signals.next() => break,

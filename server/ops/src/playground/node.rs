@@ -1,4 +1,4 @@
-//! One node's process: its start, its end, and what its probes say.
+//! Starts, probes and kills the process of one node.
 
 use std::ffi::OsString;
 use std::fmt;
@@ -17,26 +17,26 @@ use tokio::time::timeout;
 use super::folder::Folder;
 use super::plan::HOST;
 
-/// How long a node stays away. The status page refreshes every two seconds, so it shows the gap.
+/// How long a node stays down. The status page refreshes every two seconds, so it shows the gap.
 pub(super) const DOWNTIME: Duration = Duration::from_secs(3);
 
 /// A node that takes longer for a probe counts as silent.
 const PROBE_LIMIT: Duration = Duration::from_secs(1);
 
-/// What the program writes before the reason why it cannot serve.
+/// The prefix of the message in which a node says why it cannot serve.
 const REFUSAL: &str = "tinykv-server: ";
 
-/// The lines of the log that are shown of a node that crashes at its start.
+/// The number of log lines shown for a node that crashes at its start.
 const LAST_LINES: usize = 40;
 
-/// What the probes say, from worst to best.
+/// The result of the probes, from worst to best.
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
 pub(super) enum Health {
     Silent,
     Answers,
-    /// It has caught up in each of its Regions, so another node may end.
+    /// The node has caught up in each of its Regions, so another node may be killed.
     Ready,
-    /// It is ready, and leads the Root.
+    /// The node is ready, and leads the Root.
     Leads,
 }
 
@@ -48,14 +48,14 @@ pub(super) struct Node {
     command: Command,
     log: PathBuf,
     process: Process,
-    /// One of its processes has been ready.
+    /// The node has been ready in one of its runs.
     has_served: bool,
 }
 
-/// One start of a node.
+/// One run of a node.
 struct Process {
     child: Child,
-    /// Where its lines begin in the log.
+    /// Where this run's lines begin in the log.
     log_offset: u64,
     health: Health,
     has_been_ready: bool,
@@ -86,7 +86,7 @@ impl Node {
         let mut command = Command::new(std::env::current_exe()?);
         command
             .args(args)
-            // A node never reads it, and keeps it when it restarts itself.
+            // The cleaner's pipe. A node never reads stdin, and keeps it open when it restarts itself.
             .stdin(folder.hold()?)
             .stdout(output.try_clone()?)
             .stderr(output)
@@ -104,7 +104,7 @@ impl Node {
         })
     }
 
-    /// Of its last start.
+    /// The process id of the latest run.
     pub(super) fn pid(&self) -> u32 {
         self.process.child.id()
     }
@@ -113,14 +113,14 @@ impl Node {
         self.process.health
     }
 
-    /// Whether it has been away for [`DOWNTIME`].
+    /// Whether the node has been down for [`DOWNTIME`].
     pub(super) fn is_due(&self) -> bool {
         self.process
             .ended
             .is_some_and(|at| at.elapsed() >= DOWNTIME)
     }
 
-    /// Starts it again after its end.
+    /// Restarts the node after its exit.
     pub(super) fn start(&mut self) -> anyhow::Result<()> {
         let log_offset = fs::metadata(&self.log).map_or(0, |log| log.len());
         let child = self.command.spawn();
@@ -129,14 +129,14 @@ impl Node {
         Ok(())
     }
 
-    /// Sends SIGKILL, which also ends a stopped process, and waits for the end.
+    /// Sends SIGKILL, which also ends a stopped process, and waits for the exit.
     pub(super) fn kill(&mut self) {
-        // An error means that it has ended already.
+        // An error means that the process has already exited.
         let _ = self.process.child.kill();
         let _ = self.process.child.wait();
     }
 
-    /// Tells once how the process has ended. It is an error, with the node's own words, if it has never started.
+    /// Reports once how the process has exited. Fails with the node's own message if the node has never started.
     pub(super) fn reap(&mut self) -> anyhow::Result<Option<String>> {
         let status = self.process.child.try_wait()?;
         let Some(status) = status.filter(|_| self.process.ended.is_none()) else {
@@ -148,7 +148,7 @@ impl Node {
             Some(libc::SIGKILL | libc::SIGTERM | libc::SIGINT) => "was killed".to_owned(),
             _ if status.success() => "has shut down".to_owned(),
             _ => match self.refusal(status) {
-                // It has run before, so the cause may pass, as when another program holds its port for a moment.
+                // The node has run before, so the cause may be temporary: another program may hold its port for a moment.
                 Some(reason) if self.has_served => format!("cannot start: {reason}"),
                 Some(reason) => bail!("node {} cannot start: {reason}", self.id),
                 None => format!("has failed ({status})"),
@@ -156,7 +156,7 @@ impl Node {
         }))
     }
 
-    /// The node's own words if it has refused to serve, or has crashed before it was ready.
+    /// The node's own message if it has refused to serve, or has crashed before it was ready.
     fn refusal(&self, status: ExitStatus) -> Option<String> {
         let log = fs::read(&self.log).unwrap_or_default();
         let log = log.get(self.process.log_offset as usize..);
@@ -212,7 +212,7 @@ impl Drop for Node {
     }
 }
 
-/// Makes the kernel kill the command's processes when the thread ends that has started them.
+/// Makes the kernel kill the command's processes when the thread that started them exits.
 #[expect(
     unsafe_code,
     reason = "pre_exec and prctl have no safe form in the standard library"

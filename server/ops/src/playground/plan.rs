@@ -1,7 +1,6 @@
 //! The ports and the arguments of each node.
 //!
-//! A port that is given is the first node's, and the other nodes count up from it. No secret is among the arguments, because `ps`
-//! shows them.
+//! The first node gets each configured port, and the other nodes count up from it. The arguments hold no secret, because `ps` shows them.
 
 use std::collections::BTreeMap;
 use std::ffi::OsString;
@@ -20,22 +19,21 @@ use crate::cluster::identity::random_hex;
 /// Where all nodes listen.
 pub(super) const HOST: &str = "127.0.0.1";
 
-/// The user of the status page and of the playground's own clients. The user `default` stays as the options have it.
+/// The user of the status page and of the playground's own clients. The user `default` stays as configured.
 pub(super) const USER: &str = "playground";
 const RULES: &str = "on +info +slowlog|stages +hotkeys|get +get +set ~playground:*";
 
 /// 80 bits, and the link still fits a line.
 const PASSWORD_DIGITS: usize = 20;
 
-/// From `port` to `metrics-port`, unless that is given. It follows `port`, so that a second playground needs only one option.
+/// The default distance from `port` to `metrics-port`. It is relative, so that a second playground needs only `--port`.
 const METRICS_PORT_OFFSET: u16 = BUS_PORT_OFFSET + 100;
 
-/// The ports of one node.
 pub(super) struct Ports {
     pub(super) client: u16,
     bus: u16,
     pub(super) metrics: u16,
-    /// 0: none. The same holds for `sentinel`.
+    /// 0 turns the port off, here and in `sentinel`.
     tls: u16,
     sentinel: u16,
 }
@@ -74,11 +72,10 @@ impl Ports {
     }
 }
 
-/// See the module's page.
 pub(super) struct Plan {
     /// In the order of the nodes' ids, which begin at 1.
     pub(super) ports: Vec<Ports>,
-    /// Of [`USER`].
+    /// The password of [`USER`].
     pub(super) password: String,
     /// The command that connects to the first node.
     pub(super) redis_cli: String,

@@ -1,4 +1,4 @@
-//! The playground's own words on the command line, and the options that cannot go to all nodes.
+//! Parses `--playground` and `--chaos`, and refuses options that cannot go to all nodes.
 
 use std::ffi::OsString;
 
@@ -7,10 +7,10 @@ use base::config::{Settings, directives};
 
 const DEFAULT_NODES: u16 = 3;
 
-/// Each node takes 100 MB of disk and a dozen threads. More are refused.
+/// More nodes are refused: each takes 100 MB of disk and a dozen threads.
 const MAX_NODES: u16 = 15;
 
-/// With fewer nodes or copies, each kill takes a majority away.
+/// With fewer nodes or replicas, every kill would destroy the majority.
 const LEAST_FOR_CHAOS: u16 = 3;
 
 /// Directives that the playground refuses, and why.
@@ -40,17 +40,17 @@ const REFUSED: &[(&[&str], &str)] = &[
     ),
 ];
 
-/// What `--playground [NODES] [--chaos]` asks for.
+/// The parsed `--playground [NODES] [--chaos]`.
 #[derive(Debug)]
 pub struct Request {
     pub(super) nodes: u16,
     pub(super) has_chaos: bool,
-    /// The further options, for all nodes.
+    /// The remaining options, which go to all nodes.
     pub(super) options: Vec<OsString>,
 }
 
 impl Request {
-    /// Removes the playground's words from the program's arguments, wherever they stand. `None` if there are none.
+    /// Removes the playground's options from the program's arguments, at any position. `None` if there are none.
     pub fn take(args: &mut Vec<OsString>) -> anyhow::Result<Option<Self>> {
         let (nodes, chaos) = (
             take_option(args, "--playground"),
@@ -96,7 +96,7 @@ impl Request {
         }))
     }
 
-    /// Checks the values that the further options and their files result in.
+    /// Checks the settings that result from the remaining options and their files.
     pub(super) fn check(&self, settings: &Settings) -> anyhow::Result<()> {
         let defaults = Settings::default();
         refuse(|name| {

@@ -1,4 +1,4 @@
-//! What the playground prints. On a terminal the figures of `--chaos` are one live line below the events; elsewhere they are plain lines.
+//! The playground's output. On a terminal the figures of `--chaos` are one live line below the events; elsewhere they are plain lines.
 
 use std::cell::Cell;
 use std::io::{self, IsTerminal, Write};
@@ -16,13 +16,12 @@ const ERASE_LINE: &str = "\r\x1b[K";
 const WRAP_OFF: &str = "\x1b[?7l";
 const WRAP_ON: &str = "\x1b[?7h";
 
-/// Between two plain lines of figures.
+/// The interval between two plain lines of figures.
 const PLAIN_INTERVAL: Duration = Duration::from_secs(2);
 
-/// See the module's page.
 pub(super) struct Screen {
     is_terminal: bool,
-    /// When the cluster became ready. Events are told from then on, with the time since.
+    /// When the cluster became ready. Events are printed from then on, with the elapsed time.
     ready: Option<Instant>,
     last_figures: Instant,
     is_closed: Cell<bool>,
@@ -39,7 +38,7 @@ impl Screen {
         }
     }
 
-    /// Whether a line has met a closed pipe.
+    /// Whether a write has failed on a closed pipe.
     pub(super) fn is_closed(&self) -> bool {
         self.is_closed.get()
     }
@@ -108,7 +107,7 @@ impl Screen {
         }
     }
 
-    /// `ends` is how often a node has ended, and how often that was the leader.
+    /// `ends` counts the node exits, and `of_leaders` the leader exits among them.
     pub(super) fn summary(&self, tally: &Tally, (ends, of_leaders): (u64, u64)) {
         let verdict = match (tally.lost, CLIENTS - tally.read_back) {
             (0, 0) => "The cluster has every acknowledged write.".to_owned(),
@@ -126,11 +125,11 @@ impl Screen {
         self.print("All nodes have ended, and their data is deleted.\n");
     }
 
-    /// Replaces the live line, if there is one.
+    /// Prints `text` in place of the live line, if there is one.
     fn print(&self, text: &str) {
         let erase = if self.is_terminal { ERASE_LINE } else { "" };
         let mut out = io::stdout().lock();
-        // After SIGHUP the terminal is gone, and the playground must still end in order.
+        // After SIGHUP the terminal is gone, and the playground must still shut down cleanly.
         let written = write!(out, "{erase}{text}").and_then(|()| out.flush());
         if written.is_err_and(|error| error.kind() == io::ErrorKind::BrokenPipe) {
             self.is_closed.set(true);
