@@ -1,8 +1,8 @@
 //! MIGRATE: moves keys to another server.
 //!
-//! Redis stops all clients meanwhile. Here they go on, and the keys are watched instead: they are deleted only if none has changed since it
-//! was read, and otherwise sent again. So no acknowledged write is lost between the two servers.
-//! A sharded cluster does that for one slot at a time.
+//! Redis blocks all clients during MIGRATE. TinyKV watches the keys instead. It deletes them only if none has changed since it was read,
+//! and otherwise sends them again. So no acknowledged write is lost between the two servers.
+//! A sharded cluster moves one slot at a time.
 
 use std::collections::BTreeMap;
 use std::io;
@@ -29,16 +29,16 @@ use storage::proto::command::Request;
 
 use super::answer::encode;
 
-/// How often keys are sent that keep changing.
+/// Attempts for keys that keep changing; then TRYAGAIN.
 const MAX_TRIES: usize = 16;
 
-/// For a timeout that is not positive, as in Redis.
+/// Replaces a timeout that is not positive, as in Redis.
 const DEFAULT_TIMEOUT: Duration = Duration::from_secs(1);
 
 const LISTED: KeySpec =
     KeySpec::new(&["RW", "access", "delete", "incomplete"]).placed(Place::Listed);
 
-/// The family.
+/// The command table.
 pub static COMMANDS: &[AdminCommand] = &[AdminCommand::new("migrate", -6, Group::Generic, migrate)
     .flags(Flags::WRITE)
     .keys(&[TAKE.at(3), LISTED])];
@@ -61,7 +61,7 @@ struct MovingKey {
     name: Vec<u8>,
     /// The payload and the time to live in milliseconds, as last read.
     value: Option<(Bytes, i64)>,
-    /// The target has it from this command.
+    /// This MIGRATE has restored the key on the target.
     has_arrived: bool,
 }
 
@@ -120,7 +120,7 @@ impl Migration {
         Ok(migration)
     }
 
-    /// One for each set of keys that a transaction may have.
+    /// One part for each transaction: by slot, if the cluster is sharded.
     fn parts(mut self, is_sharded: bool) -> Vec<Self> {
         let mut by_slot = BTreeMap::<Option<Slot>, Vec<_>>::new();
         for key in std::mem::take(&mut self.keys) {
@@ -199,7 +199,7 @@ impl Migration {
         Ok(())
     }
 
-    /// Makes the target's keys what was read. Answers the first refusal of a key; the others have arrived all the same.
+    /// Sends the values last read to the target. Returns the first error reply for a key; the other keys still arrive.
     fn send(&mut self, tls: Option<&Tls>) -> CommandResult<Option<CommandError>> {
         let failed = |what: &'static str| {
             move |_: io::Error| CommandError::reply(format!("IOERR error or timeout {what}"))
@@ -265,7 +265,7 @@ impl Migration {
     }
 }
 
-/// Runs a transaction; only one that watches keys writes. `None` if one of them has changed.
+/// Runs a transaction, which writes only if `watch` is given. `None` if a watched key has changed.
 async fn execute(
     call: &AdminCall,
     commands: BytesMut,

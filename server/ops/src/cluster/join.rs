@@ -1,4 +1,4 @@
-//! A Store with an empty directory asks a cluster to become a member of it.
+//! Joining: a node with an empty directory asks a running cluster to add it as a member.
 
 use std::io;
 use std::net::IpAddr;
@@ -13,30 +13,29 @@ use storage::ids::StoreId;
 use storage::proto::store::StoreAddress;
 use transport::joining;
 
-/// How long a cluster is asked: long enough for an election there.
+/// How long the node keeps trying: long enough for an election in the cluster.
 const PATIENCE: Duration = Duration::from_secs(30);
 
-/// Between two attempts.
+/// The pause between two attempts.
 const RETRY_INTERVAL: Duration = Duration::from_millis(500);
 
-/// One wait for a reply.
+/// The timeout for each read and write.
 const IO_TIMEOUT: Duration = Duration::from_secs(10);
 
-/// What the cluster answered.
+/// The cluster's reply to a successful join.
 pub struct Joined {
-    /// The id that it gave this Store.
+    /// The id assigned to this node.
     pub(crate) store: StoreId,
     /// The cluster's id.
     pub(crate) cluster_id: [u8; 16],
-    /// Where the members are.
+    /// The members' addresses.
     pub(crate) members: Vec<StoreAddress>,
 }
 
-/// Why an attempt failed.
 enum Failed {
     /// Trying again may help.
     Now(anyhow::Error),
-    /// It cannot: someone must change something first.
+    /// A retry cannot help: the operator must change something first.
     ForGood(anyhow::Error),
 }
 
@@ -46,11 +45,11 @@ impl From<io::Error> for Failed {
     }
 }
 
-/// What a member says of an id that another Store has, or had.
+/// Part of a member's error reply for an id that another node has, or had.
 const GIVEN_BEFORE: &str = "was given before";
 
-/// Asks the addresses of `join` by turns until one answers. Safe to repeat after a crash: the cluster gives the same id to a
-/// Store at the same address while that has received nothing.
+/// Tries the addresses of `join` in turn until one answers. It is safe to repeat after a crash: a node at the same address gets the same
+/// id, as long as it has received nothing.
 pub(crate) fn ask(settings: &Settings, tls: &Tls) -> anyhow::Result<Joined> {
     if !settings.has_cluster_secret() {
         anyhow::bail!("join needs the cluster's cluster-secret: set it as on the other nodes");
@@ -86,7 +85,7 @@ fn refused(address: &str) -> String {
 fn ask_one(settings: &Settings, tls: &Tls, address: &str) -> Result<Joined, Failed> {
     let address = peers::split_host_port(address);
     let address = address.ok_or(io::Error::from(io::ErrorKind::InvalidInput))?;
-    // A plain connection could tell the password to anyone, so it is never tried in the place of TLS.
+    // Never fall back from TLS to a plain connection: that could reveal the password to anyone.
     let encrypted = settings.tls.port != 0 && settings.tls.links();
     let member = &mut Outbound::connect(address, encrypted.then_some(tls), IO_TIMEOUT, &|| true)?;
     let password = match settings.join_password.is_empty() {
@@ -100,7 +99,7 @@ fn ask_one(settings: &Settings, tls: &Tls, address: &str) -> Result<Joined, Fail
     }
     let own = own_address(settings, member.local_ip()?)?;
     let reply = match add(member, settings, settings.node_id, &own) {
-        // There it only names a line, and the cluster gives another id.
+        // With `cluster-peers`, `node-id` only selects this node's line. So let the cluster assign another id.
         Err(Failed::ForGood(error))
             if !settings.cluster_peers.is_empty() && error.to_string().contains(GIVEN_BEFORE) =>
         {
@@ -111,7 +110,7 @@ fn ask_one(settings: &Settings, tls: &Tls, address: &str) -> Result<Joined, Fail
     parse(&reply).map_err(Failed::ForGood)
 }
 
-/// `host:port@bus-port`. Where nothing says it, the address from which this Store reaches the member.
+/// This node's `host:port@bus-port`. If no host is configured, it is the IP address from which this node reaches the member.
 fn own_address(settings: &Settings, local_ip: IpAddr) -> Result<String, Failed> {
     let advertised = settings.advertised(StoreId(settings.node_id));
     let (host, port, bus_port) = match advertised {
@@ -132,7 +131,7 @@ fn own_address(settings: &Settings, local_ip: IpAddr) -> Result<String, Failed> 
     Ok(format!("{}@{bus_port}", peers::host_port(&host, port)))
 }
 
-/// The reply to RAFT.NODE ADD: the id, the cluster's id, the members as `cluster-peers` writes them.
+/// Parses the reply to RAFT.NODE ADD: the node's id, the cluster's id, and the members as in `cluster-peers`.
 fn parse(reply: &Frame) -> anyhow::Result<Joined> {
     let unexpected = || format!("unexpected answer {reply:?}: is a TinyKV server there?");
     let parts = reply.as_slice().with_context(unexpected)?;
@@ -165,7 +164,7 @@ fn hex<const N: usize>(text: &str) -> Option<[u8; N]> {
     Some(bytes)
 }
 
-/// Sends RAFT.NODE ADD with a proof of the secret. Without that check, a node with another secret would join, and no member would talk to it.
+/// Sends RAFT.NODE ADD with a proof of the secret. Otherwise a node with a wrong secret could join, and no member would talk to it.
 fn add(
     member: &mut Outbound<'_>,
     settings: &Settings,
@@ -181,11 +180,11 @@ fn add(
         let proof = joining::prove(secret.expose().as_bytes(), own);
         let proof = proof.map_err(|error| Failed::ForGood(error.into()))?;
         match call(member, &[&ask[..], &["PROOF", &proof]].concat()) {
-            // The first release knows no proof.
+            // The first release does not know PROOF.
             Err(Failed::ForGood(error)) if error.to_string().contains("syntax error") => {
                 return call(member, &ask);
             }
-            // While the secret is changed, the cluster may know another one of them.
+            // During a rotation of the secret, the cluster may know only another of this node's secrets.
             Err(Failed::ForGood(error)) if error.to_string().contains(joining::WRONG_SECRET) => {
                 refused = error;
             }

@@ -1,5 +1,5 @@
-//! Asks the source. Each reply is bounded in time and size. After a failure the next question opens a new connection, because some
-//! proxies hang up on a command that they forbid.
+//! The check's connection to the source. Each reply is bounded in time and size. After a failure the next command opens a new connection,
+//! because some proxies hang up on a forbidden command.
 
 use std::fmt;
 use std::time::{Duration, Instant};
@@ -15,19 +15,17 @@ use crate::transfer::replicaof::login;
 /// The longest wait for a reply, unless `repl-timeout` is shorter.
 const REPLY_LIMIT: Duration = Duration::from_secs(10);
 
-/// The connection is closed on a larger reply. A sample of commands ends at this size.
+/// A larger reply closes the connection. A MONITOR sample ends at this size.
 const MAX_BYTES: usize = 16 << 20;
 
-/// What is read at once.
 const READ_BYTES: usize = 256 << 10;
 
-/// A name of the source's is cut to this length in the report.
+/// The report cuts names from the source to this length.
 const MAX_NAME_CHARS: usize = 64;
 
-/// A result, or why there is none.
 pub(super) type Answer<T> = Result<T, Unanswered>;
 
-/// Why the source has not told something. It never holds the text of an error reply, which may quote arguments.
+/// Why a query has no result. It never holds the text of an error reply, which may quote arguments.
 #[derive(Clone, Debug, thiserror::Error)]
 pub(super) enum Unanswered {
     #[error("the source does not know {0}: it is renamed, disabled, or newer than the source")]
@@ -37,7 +35,7 @@ pub(super) enum Unanswered {
     /// The command exists.
     #[error("the source refuses the arguments of {0}")]
     Arguments(String),
-    /// With the code of the error.
+    /// The command, and the error's code.
     #[error("the source answers {0} with the error {1}")]
     Refused(String, String),
     #[error("{0}")]
@@ -60,7 +58,7 @@ impl Unanswered {
         }
     }
 
-    /// For a reply that has another form than Redis's.
+    /// The error for a reply that is not in Redis's format.
     pub(super) fn strange(command: &str) -> Self {
         Self::Other(format!("the source's reply to {command} is not understood"))
     }
@@ -74,7 +72,7 @@ impl Unanswered {
     }
 }
 
-/// A name of the source's, made fit for the report.
+/// Makes a name from the source safe for the report.
 pub(super) fn shown(name: &str) -> String {
     let letters = name.chars().filter(char::is_ascii_graphic);
     letters.take(MAX_NAME_CHARS).collect()
@@ -122,19 +120,18 @@ impl Info {
     }
 }
 
-/// A part of a value of INFO, such as `keys=1,expires=0`.
+/// Extracts the part `name` from an INFO value such as `keys=1,expires=0`.
 pub(super) fn part<'a>(value: &'a str, name: &str) -> Option<&'a str> {
     let mut parts = value.split(',');
     parts.find_map(|part| part.strip_prefix(name)?.strip_prefix('='))
 }
 
-/// The same of a number; 0 if it is missing.
+/// Parses a [`part`] as a number; 0 if it is missing.
 pub(super) fn count(value: &str, name: &str) -> u64 {
     let number = part(value, name).and_then(|number| number.parse().ok());
     number.unwrap_or(0)
 }
 
-/// See the module's page.
 pub(super) struct Connection<'a> {
     shared: &'a Shared,
     address: (&'a str, u16),
@@ -144,7 +141,7 @@ pub(super) struct Connection<'a> {
 }
 
 impl<'a> Connection<'a> {
-    /// Connects and logs in. It answers no questions after `time_limit`.
+    /// Connects and logs in. All queries fail after `time_limit`.
     pub(super) fn open(
         shared: &'a Shared,
         address: (&'a str, u16),
@@ -162,7 +159,7 @@ impl<'a> Connection<'a> {
         Ok(connection)
     }
 
-    /// An error once the check has to end.
+    /// Fails if the deadline has passed, or the check is cancelled.
     pub(super) fn has_time(&self) -> Answer<()> {
         match Instant::now() < self.deadline && (self.is_wanted)() {
             true => Ok(()),
@@ -175,7 +172,7 @@ impl<'a> Connection<'a> {
         REPLY_LIMIT.min(Duration::from_secs(timeout_seconds))
     }
 
-    /// With the settings of REPLICAOF.
+    /// Connects and logs in with the settings of REPLICAOF.
     fn connect(&self) -> Answer<(Outbound<'a>, FrameDecoder)> {
         let outbound = login::begin(self.shared, self.address, self.patience(), self.is_wanted)
             .map_err(|error| Unanswered::Other(format!("cannot connect to the source: {error}")))?;
@@ -198,7 +195,6 @@ impl<'a> Connection<'a> {
         }))
     }
 
-    /// Waits for the next `count` replies.
     fn replies(
         &self,
         (outbound, decoder): &mut (Outbound<'a>, FrameDecoder),
@@ -226,7 +222,7 @@ impl<'a> Connection<'a> {
         Ok(replies)
     }
 
-    /// Sends commands of one name together. Fails if one of them does.
+    /// Pipelines commands that have the same name. Fails if one of them does.
     pub(super) fn ask_all<A: AsRef<[u8]>>(&mut self, commands: &[Vec<A>]) -> Answer<Vec<Frame>> {
         self.has_time()?;
         let mut link = self.link.take().map_or_else(|| self.connect(), Ok)?;
@@ -249,7 +245,7 @@ impl<'a> Connection<'a> {
         Ok(reply.unwrap_or(Frame::Null))
     }
 
-    /// Asks a command that answers an array.
+    /// Sends a command whose reply is an array.
     pub(super) fn list(&mut self, command: &[&str]) -> Answer<Vec<Frame>> {
         match self.ask(command)? {
             Frame::Array(items) => Ok(items),
@@ -257,7 +253,7 @@ impl<'a> Connection<'a> {
         }
     }
 
-    /// Asks a command that answers as INFO does.
+    /// Sends a command whose reply has the format of INFO.
     pub(super) fn info(&mut self, command: &[&str]) -> Answer<Info> {
         let reply = self.ask(command)?;
         let text = reply.as_bytes();
@@ -267,8 +263,8 @@ impl<'a> Connection<'a> {
         })
     }
 
-    /// The lines of MONITOR, until `length` has passed or about `max_lines` have come. They are judged only afterwards, so that nothing
-    /// piles up in the source's memory.
+    /// Collects MONITOR's lines for `length`, or up to about `max_lines`. The caller examines them only afterwards, so that no output piles
+    /// up in the source's memory.
     pub(super) fn monitor(&mut self, length: Duration, max_lines: usize) -> Answer<BytesMut> {
         self.ask(&["MONITOR"])?;
         // Closing the connection ends MONITOR on every version.

@@ -1,4 +1,4 @@
-//! Whether the source's data has a place here: its databases, the types of its keys, and its functions.
+//! Checks that this cluster can hold the source's data: its databases, key types and functions.
 
 use std::collections::BTreeMap;
 use std::time::{Duration, Instant};
@@ -16,25 +16,25 @@ use super::report::listed;
 use super::server::major_version;
 use super::support::SupportCheck;
 
-/// Keys whose type is asked, of all databases together. SCAN gives them in the order of their hashes, so they are a fair sample.
+/// The most keys whose type is sampled, over all databases. SCAN returns keys in hash order, so the sample is fair.
 const MAX_KEYS: u64 = 10_000;
 
-/// Keys of one SCAN. The source serves its other clients between two of them.
+/// Keys per SCAN. The source serves its other clients between two SCANs.
 const SCAN_COUNT: u64 = 100;
 
-/// The sample of keys ends after this time, which leaves the rest for other steps if the source is far away.
+/// Key sampling ends after this time, so that a distant source leaves time for the other steps.
 const SCAN_LIMIT: Duration = Duration::from_secs(10);
 
-/// Valkey lists its engine for scripts as a module.
+/// Valkey lists its scripting engine as a module.
 const LUA_MODULE: &str = "lua";
 
-/// The modules for JSON of Redis and of Valkey.
+/// The JSON modules of Redis and Valkey.
 const JSON_MODULES: [&str; 2] = ["ReJSON", "json"];
 
-/// The module for Bloom filters of both.
+/// The Bloom filter module of Redis and Valkey.
 const BLOOM_MODULE: &str = "bf";
 
-/// Names of types and modules, and what they have that does not exist here.
+/// Types and modules, each with its features that TinyKV lacks.
 const MISSING: [(&str, &str); 10] = [
     ("vectorset", "vector sets"),
     ("array", "arrays"),
@@ -48,20 +48,20 @@ const MISSING: [(&str, &str); 10] = [
     (BLOOM_MODULE, "CF.*, CMS.*, TOPK.*, TDIGEST.*"),
 ];
 
-/// What is missing of a type or module.
+/// The features of a type or module that TinyKV lacks.
 fn missing(name: &str) -> Option<&'static str> {
     let found = MISSING.iter().find(|(known, _)| *known == name);
     found.map(|(_, missing)| *missing)
 }
 
-/// The type here for keys of which the source's TYPE answers `name`.
+/// Maps a reply of the source's TYPE to TinyKV's type.
 fn kind_of(name: &str) -> Option<Kind> {
     Kind::ALL.into_iter().find(|kind| {
         kind.name() == name || kind.module_types().iter().any(|it| it.to_string() == name)
     })
 }
 
-/// The databases that have keys, and how many.
+/// The non-empty databases, each with its number of keys.
 fn keyspace(info: &Info) -> Vec<(u64, u64)> {
     let databases = info.fields().filter_map(|(name, value)| {
         Some((name.strip_prefix("db")?.parse().ok()?, count(value, "keys")))
@@ -150,7 +150,7 @@ pub(super) fn types(check: &mut Check<'_>) -> Answer<()> {
     Ok(())
 }
 
-/// Adds the types of about `most` keys of the selected database to `types`. True if these are all of its keys.
+/// Samples about `most` keys of the selected database, and counts their types in `types`. True if it has seen all keys.
 fn count_types(
     source: &mut Connection<'_>,
     most: u64,
@@ -186,7 +186,7 @@ fn module_names(check: &mut Check<'_>) -> Answer<Vec<String>> {
         }
         Err(why) => why,
     };
-    // Hosted services forbid MODULE. From Redis 6 on, INFO tells the same.
+    // Hosted services forbid MODULE. From Redis 6 on, INFO lists the modules too.
     let info = check.info().map_err(|_| why.clone())?;
     if !info.has_section("Modules") {
         return Err(why);
@@ -226,7 +226,7 @@ pub(super) fn modules(check: &mut Check<'_>) -> Answer<()> {
     Ok(())
 }
 
-/// What a JSON write does depends on its document, so no sample shows whether the link can follow it.
+/// A JSON write depends on its document, so no sample shows that the link can follow it.
 fn json_rules(check: &mut Check<'_>) {
     let module = check.info().ok().and_then(|info| {
         let mut modules = info.fields().filter(|(name, _)| *name == "module");
@@ -260,7 +260,7 @@ fn json_rules(check: &mut Check<'_>) {
     );
 }
 
-/// Redis passes BF.ADD on as it came, so a new filter has the defaults of the server that executes it.
+/// Redis replicates BF.ADD verbatim, so a new filter gets the executing server's defaults.
 fn bloom_defaults(check: &mut Check<'_>) {
     let own = Plan::DEFAULT;
     let defaults = [
@@ -309,7 +309,7 @@ pub(super) fn functions(check: &mut Check<'_>) -> Answer<()> {
     Ok(())
 }
 
-/// From a first line such as `#!lua name=shop`.
+/// Reads the name from a first line such as `#!lua name=shop`.
 fn library_name(code: &[u8]) -> String {
     let code = String::from_utf8_lossy(code);
     let mut words = code.lines().next().unwrap_or_default().split_whitespace();

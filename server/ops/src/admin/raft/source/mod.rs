@@ -1,16 +1,17 @@
-//! RAFT.SOURCE CHECK: tells whether this cluster can copy a Redis server and replace it. A sharded one checks each master of a Redis Cluster.
+//! RAFT.SOURCE CHECK reports whether this cluster can copy and replace a Redis server, the *source*.
+//! A sharded cluster checks each master of a Redis Cluster.
 //!
-//! The check changes nothing on either side, and keeps no state. It runs on the node that was asked, and needs no leader. It ends by
-//! itself within [`TIME_LIMIT`] and the time of its sample, also if its client leaves. Its report holds no keys, values, code or
+//! The check changes nothing on either side, and keeps no state. It runs on the node that got the command, and needs no leader. It ends
+//! within [`TIME_LIMIT`] plus the sampling time, even if its client leaves. The report holds no keys, values, code or
 //! passwords, and no error texts, which may quote them.
 //!
 //! | module | what it does |
 //! |---|---|
-//! | `connection` | asks the source, within limits |
-//! | `server` | what the source is, and what it allows |
+//! | `connection` | queries the source, within limits |
+//! | `server` | the source's version, mode and permissions |
 //! | `data` | its databases, keys and functions |
-//! | `usage`, `sample`, `support` | the commands of its clients: by their statistics, and by a sample that is executed here |
-//! | `settings` | its memory and settings, against this cluster's |
+//! | `usage`, `sample`, `support` | its clients' commands, from its statistics and from a sample that is executed here |
+//! | `settings` | compares its memory and settings with this cluster's |
 
 mod connection;
 mod data;
@@ -36,23 +37,23 @@ use super::report::{self, Report};
 use super::{Form, tell};
 use connection::{Answer, Connection, Info};
 
-/// For all questions but the sample. What is not asked by then is reported as not checked.
+/// The time for all queries except the sample. Steps that are left by then are reported as not checked.
 const TIME_LIMIT: Duration = Duration::from_secs(30);
 
-/// How long commands are sampled without the option SAMPLE, and at most.
+/// The default and the maximum of the option SAMPLE.
 const SAMPLE_SECONDS: u64 = 3;
 const MAX_SAMPLE_SECONDS: u64 = 300;
 
-/// Of a Redis Cluster. Each takes a thread, and the memory of its sample.
+/// Masters checked in parallel. Each takes a thread, and memory for its sample.
 const MASTERS_AT_ONCE: usize = 8;
 
-/// One check at a time, so that a client that repeats the command adds no load. Another one is refused.
+/// Allows one check at a time and refuses a second, so that a client that repeats the command adds no load.
 static TURN: Semaphore = Semaphore::const_new(1);
 
-/// One part of the check. It adds its results to the report, or tells why it could not get them.
+/// One part of the check. It adds its results to the report, or returns why it has none.
 type Step = fn(&mut Check<'_>) -> Answer<()>;
 
-/// In the order of the report: the subject, the step, and what to do if it cannot be checked.
+/// In the report's order: the subject, the step, and the advice if it cannot be checked.
 const STEPS: &[(&str, Step, &str)] = &[
     (
         "version",
@@ -136,16 +137,15 @@ const STEPS: &[(&str, Step, &str)] = &[
     ),
 ];
 
-/// What the steps share.
 struct Check<'a> {
     shared: &'a Shared,
     source: Connection<'a>,
     /// The source's INFO at the start.
     info: Answer<Arc<Info>>,
     sample: Duration,
-    /// Of the Redis Cluster that is copied as a whole, or 0.
+    /// The number of masters if a whole Redis Cluster is copied, or else 0.
     masters: u64,
-    /// Whether the type of each key of the source is known.
+    /// Whether the sample of types has covered all keys of the source.
     saw_all_keys: bool,
     report: Report,
 }
@@ -180,7 +180,7 @@ impl<'a> Check<'a> {
         self.report
     }
 
-    /// What a node here gets, if the source or each of its masters has these `bytes`.
+    /// The bytes that each node here gets, if the source (or each of its masters) has `bytes`.
     fn for_each_node(&self, bytes: u64) -> u64 {
         let root = self.shared.regions.root();
         let (nodes, masters) = (root.status().nodes.max(1) as u64, self.masters.max(1));
@@ -195,7 +195,7 @@ impl<'a> Check<'a> {
         self.info.clone()
     }
 
-    /// What needs a higher level does not exist here yet. A single node raises its level a moment after its start.
+    /// The level that decides which features exist here. A single node counts as newest: it raises its level just after its start.
     fn level(&self) -> Level {
         let region = self.shared.regions.root();
         match region.status().members.list.len() {
@@ -204,7 +204,7 @@ impl<'a> Check<'a> {
         }
     }
 
-    /// The value of a directive on this node, as CONFIG GET tells it.
+    /// The value of a directive on this node, as CONFIG GET returns it.
     fn own_setting(&self, name: &str) -> String {
         let found = self.shared.store.config.get(&[name], |_| false).pop();
         found.map(|(_, value)| value).unwrap_or_default()

@@ -1,9 +1,9 @@
-//! Reads the lines of MONITOR: `+1700000000.123456 [0 127.0.0.1:50000] "SET" "key" "value"`.
+//! Parses the lines of MONITOR: `+1700000000.123456 [0 127.0.0.1:50000] "SET" "key" "value"`.
 
 /// A command that the source has executed.
 pub(super) struct Sampled {
     pub(super) db: u64,
-    /// The name first. Never empty.
+    /// The name comes first. Never empty.
     args: Vec<Vec<u8>>,
 }
 
@@ -13,7 +13,7 @@ impl Sampled {
     }
 }
 
-/// The commands of all whole lines; `None` for a line that is not understood.
+/// Parses each complete line. A malformed line yields `None`.
 pub(super) fn commands(lines: &[u8]) -> impl Iterator<Item = Option<Sampled>> {
     let lines = lines.split_inclusive(|byte| *byte == b'\n');
     lines
@@ -33,7 +33,7 @@ fn parse(line: &[u8]) -> Option<Sampled> {
     Some(Sampled { db, args })
 }
 
-/// Takes an argument in quotes off the front.
+/// Takes a quoted argument off the front of `rest`.
 fn quoted(rest: &mut &[u8]) -> Option<Vec<u8>> {
     *rest = rest.strip_prefix(b"\"")?;
     let mut arg = Vec::new();

@@ -1,6 +1,6 @@
-//! What the source is, and whether it allows the commands of a copy and of the switch.
+//! Checks the source's version and mode, and that it allows the commands that a copy and the switch need.
 //!
-//! PSYNC, SYNC and CLIENT PAUSE must not run. They are sent only with arguments that every version refuses: the error tells whether
+//! PSYNC, SYNC and CLIENT PAUSE must not run. So they are sent only with arguments that every version refuses. The error shows whether
 //! they exist.
 
 use commands::error::{CommandError, CommandResult};
@@ -30,7 +30,7 @@ pub(super) fn major_version(info: &Info) -> Answer<u32> {
     major.ok_or_else(|| Unanswered::strange("INFO"))
 }
 
-/// A Sentinel has no data. The error names the servers that it watches.
+/// Fails for a Sentinel, which has no data. The error names the servers that it watches.
 pub(super) fn refuse_sentinel(info: &Info) -> CommandResult {
     if info.get("sentinel_masters").is_none() {
         return Ok(());
@@ -59,7 +59,7 @@ pub(super) fn version(check: &mut Check<'_>) -> Answer<()> {
         );
         return Ok(());
     }
-    // Each payload names the version of the source's format, and this one needs no key.
+    // Every dump names the version of the source's format, and FUNCTION DUMP needs no key.
     let payload = check.source.ask(&["FUNCTION", "DUMP"]).map_err(|why| {
         Unanswered::Other(format!(
             "the data format of {product} is not known, because {why}"
@@ -82,7 +82,7 @@ pub(super) fn version(check: &mut Check<'_>) -> Answer<()> {
     Ok(())
 }
 
-/// The masters that REPLICAOF would copy. None unless this cluster is sharded, and the source at `address` names them.
+/// The masters that REPLICAOF would copy. Empty unless this cluster is sharded, and the source at `address` lists them.
 pub(super) fn masters(check: &mut Check<'_>, address: &Address) -> Vec<Address> {
     let nodes = check
         .shared
@@ -99,7 +99,7 @@ fn nodes(check: &mut Check<'_>, address: &Address) -> Answer<Nodes> {
         .map_err(|_| Unanswered::strange("CLUSTER NODES"))
 }
 
-/// For a master of a cluster that is copied as a whole.
+/// The step [`mode`] for a master of a Redis Cluster that is copied as a whole.
 fn master(check: &mut Check<'_>) -> Answer<()> {
     let nodes = nodes(check, &Address::default())?;
     let slots: usize = nodes.all().map(|it| it.slots.len()).sum();
@@ -156,7 +156,7 @@ pub(super) fn mode(check: &mut Check<'_>) -> Answer<()> {
     Ok(())
 }
 
-/// Whether the source has a command, by the error that it gives to wrong arguments. `Err` inside tells why not.
+/// Sends a command with wrong arguments, to see from the error whether it exists. The inner `Err` says why it is unavailable.
 fn probe(check: &mut Check<'_>, wrong: &[&str]) -> Answer<Answer<()>> {
     match check.source.ask(wrong) {
         Err(Unanswered::Arguments(_)) => Ok(Ok(())),
@@ -166,7 +166,7 @@ fn probe(check: &mut Check<'_>, wrong: &[&str]) -> Answer<Answer<()>> {
     }
 }
 
-/// Whether the user may run `command`, which [`probe`] cannot tell where the number of arguments is wrong.
+/// Checks that the user may run `command`. [`probe`] cannot see permissions if the number of arguments is wrong.
 fn allows(check: &mut Check<'_>, command: &[&str], wrong: &[&str]) -> Answer<Answer<()>> {
     if let Err(why) = probe(check, wrong)? {
         return Ok(Err(why));

@@ -8,7 +8,7 @@ use super::connection::{Answer, Unanswered, shown};
 use super::server::major_version;
 use crate::admin::info::text::human;
 
-/// With a smaller backlog, a busy source has forgotten the missed writes after an election here.
+/// With a smaller backlog, a busy source drops the writes that the link misses during an election here.
 const MIN_BACKLOG_BYTES: u64 = 16 << 20;
 
 const NO_EVICTION: &str = "noeviction";
@@ -27,7 +27,7 @@ fn describe(cache: Option<&Cache>) -> String {
     }
 }
 
-/// Behind a figure of [`Check::for_each_node`].
+/// The suffix for a figure from [`Check::for_each_node`].
 fn of_node(check: &Check<'_>) -> &'static str {
     if check.masters > 1 {
         " for each node here"
@@ -135,7 +135,7 @@ pub(super) fn events(check: &mut Check<'_>) -> Answer<()> {
     let theirs = reply.get(1).and_then(|value| value.as_str());
     let theirs = shown(theirs.ok_or_else(|| Unanswered::strange("CONFIG GET"))?);
     let ours = check.own_setting(NAME);
-    // `A` includes no channel, and not the classes of missed, new, overwritten and retyped keys.
+    // `A` includes neither the channel flags nor the classes of missed, new, overwritten and retyped keys.
     let is_here =
         |class| ours.contains(class) || ours.contains('A') && !"KESTIVmnoc".contains(class);
     match theirs.chars().all(is_here) {

@@ -1,7 +1,7 @@
-//! Finds out whether TinyKV takes the arguments of a command, by executing it on a private data set. So the real handlers decide, and no
-//! list of options has to follow them.
+//! Tests whether TinyKV accepts a command's arguments, by executing it on a private data set. The real handlers decide, so no list of
+//! options has to be kept in sync with them.
 //!
-//! That data set lacks the source's data, so a command may fail there for other reasons than its form. An error counts only if it is a
+//! That data set lacks the source's data, so a well-formed command may fail on it too. An error therefore counts only if it is a
 //! syntax error, or if it is the same with and without the command's keys.
 
 use std::borrow::Cow;
@@ -19,13 +19,12 @@ use storage::engine::memory::MemoryEngine;
 use super::connection::{Answer, Unanswered};
 use crate::transfer::import::scratch::Scratch;
 
-/// Greater numbers are lowered to this, so that no offset or count takes much memory or time.
+/// Larger numbers are clamped to this, so that no offset or count takes much memory or time.
 const MAX_NUMBER: i64 = 64;
 
 /// No option has a longer name.
 const MAX_WORD_BYTES: usize = 16;
 
-/// See the module's page.
 pub(super) struct SupportCheck {
     scratch: Scratch,
     /// The [shapes](shape) of accepted commands. They are not executed again.
@@ -51,7 +50,7 @@ impl SupportCheck {
         Ok(error.is_none())
     }
 
-    /// Whether the handler takes the arguments in database `db`. Their number must fit the command.
+    /// Whether the handler accepts the arguments in database `db`. The caller must have checked the arity.
     pub(super) fn accepts(&mut self, call: Call<'_>, db: u32) -> Answer<bool> {
         let group = call.command.spec.group;
         // A script needs the source's data. MONITOR shows the commands that it has called.
@@ -83,7 +82,7 @@ impl SupportCheck {
         Ok(!is_refused)
     }
 
-    /// Executes commands on empty databases. Answers the error of the last one.
+    /// Executes commands on empty databases. Returns the error of the last one.
     fn error_of(&self, db: u32, commands: &[Vec<&[u8]>]) -> Answer<Option<String>> {
         let mut all = BytesMut::new();
         batch::push(&mut all, &[b"FLUSHALL"]);
@@ -98,7 +97,7 @@ impl SupportCheck {
     }
 }
 
-/// A command that makes `key` a collection for the commands of `group`.
+/// A command that creates `key` with the type that the commands of `group` expect.
 fn maker(group: Group, key: &[u8]) -> Option<Vec<&[u8]>> {
     Some(match group {
         Group::Hash => vec![b"HSET", key, b"a", b"1"],
@@ -112,7 +111,7 @@ fn maker(group: Group, key: &[u8]) -> Option<Vec<&[u8]>> {
     })
 }
 
-/// The words of a command that may be options, in their places. A payload counts by its type.
+/// Reduces a command to the words that may be options, in their positions. A payload is reduced to its type byte.
 fn shape(args: &[&[u8]], keys: &BTreeSet<usize>) -> Vec<u8> {
     let mut shape = Vec::new();
     for (at, arg) in args.iter().enumerate() {
@@ -130,7 +129,7 @@ fn shape(args: &[&[u8]], keys: &BTreeSet<usize>) -> Vec<u8> {
 }
 
 fn with_small_numbers<'a>(args: &[&'a [u8]], keys: &BTreeSet<usize>) -> Vec<Cow<'a, [u8]>> {
-    // A number that counts arguments has to stay.
+    // A number that counts arguments must not be clamped.
     let most = MAX_NUMBER.max(args.len() as i64);
     let lower = |(at, arg): (usize, &&'a [u8])| {
         // BITFIELD has offsets such as `#5`.

@@ -1,5 +1,5 @@
-//! Whether this cluster takes the commands that the source's clients send. The source's statistics name all commands since its start,
-//! but not their options. Those come from a sample.
+//! Checks that this cluster accepts the commands of the source's clients. The source's statistics list all commands since its start, but
+//! not their options. The options come from a MONITOR sample.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::Instant;
@@ -20,17 +20,16 @@ use super::support::SupportCheck;
 /// MONITOR slows the source, so the sample ends at this number of commands.
 const MAX_SAMPLED: usize = 20_000;
 
-/// Options that are shown of one command.
+/// The most options that the report shows for one command.
 const MAX_OPTIONS: usize = 12;
 
-/// The source's count of one command.
 #[derive(Clone, Copy, Default)]
 struct Calls {
     all: u64,
     failed: u64,
 }
 
-/// By the name of the command in lower case; of a subcommand, `container|name`.
+/// Call counts by lower-case command name. A subcommand is `container|name`.
 type Statistics = BTreeMap<String, Calls>;
 
 fn statistics(source: &mut Connection<'_>) -> Answer<Statistics> {
@@ -50,7 +49,7 @@ fn statistics(source: &mut Connection<'_>) -> Answer<Statistics> {
     Ok(commands.collect())
 }
 
-/// As the manual writes it: `CLIENT LIST`.
+/// A command's name as the manual writes it: `CLIENT LIST`.
 fn title(name: &str) -> String {
     shown(name).replace('|', " ").to_ascii_uppercase()
 }
@@ -91,9 +90,9 @@ pub(super) fn commands(check: &mut Check<'_>) -> Answer<()> {
     Ok(())
 }
 
-/// False only if the source tells that the command neither reads nor writes keys.
+/// False only if the source reports that the command neither reads nor writes keys.
 fn may_use_data(source: &mut Connection<'_>, name: &str) -> bool {
-    // Every cluster was made with these.
+    // Every Redis Cluster was set up with these commands.
     if name.starts_with("cluster|") {
         return false;
     }
@@ -106,11 +105,10 @@ fn may_use_data(source: &mut Connection<'_>, name: &str) -> bool {
     flags.any(|flag| matches!(flag, "write" | "readonly" | "module"))
 }
 
-/// What a sample has shown.
 #[derive(Default)]
 struct Judged {
     data_commands: usize,
-    /// By their name: commands that exist here, but refuse their arguments.
+    /// Commands that exist here but refuse the sampled arguments, by name.
     refused: BTreeMap<&'static str, (&'static Spec, Vec<Sampled>)>,
     /// Names that do not exist here, in lower case.
     unknown: BTreeSet<String>,
@@ -138,7 +136,7 @@ pub(super) fn options(check: &mut Check<'_>) -> Answer<()> {
         };
         report_refused(check, spec, refused, failed_there);
     }
-    // The others are reported from the statistics.
+    // The step `commands` reports the unknown commands that the statistics list.
     let is_counted = |name: &str| after.keys().any(|it| it.split('|').next() == Some(name));
     if judged.unknown.iter().any(|name| !is_counted(name)) {
         check.report.obstacle(
@@ -167,7 +165,7 @@ pub(super) fn options(check: &mut Check<'_>) -> Answer<()> {
     }
 }
 
-/// Fills `judged` as far as the time allows.
+/// Fills `judged` from the sample, until the deadline.
 fn judge(check: &Check<'_>, lines: &[u8], judged: &mut Judged) -> Answer<()> {
     let mut support = SupportCheck::new(check.shared)?;
     for sampled in sample::commands(lines).take(MAX_SAMPLED) {
@@ -182,7 +180,7 @@ fn judge(check: &Check<'_>, lines: &[u8], judged: &mut Judged) -> Answer<()> {
         };
         let (spec, call) = (entry.spec, Call::find(&args));
         judged.data_commands += usize::from(call.is_some());
-        // A higher database is an obstacle of its own.
+        // A database that is missing here is reported separately.
         let db = sampled.db.min(u64::from(DB_COUNT) - 1) as u32;
         let is_accepted = spec.accepts(args.len())
             && call.is_none_or(|call| call.command.needs_level(&args) <= check.level())
@@ -195,7 +193,7 @@ fn judge(check: &Check<'_>, lines: &[u8], judged: &mut Judged) -> Answer<()> {
     Ok(())
 }
 
-/// `failed_there` calls of the same command have failed on the source during the sample.
+/// `failed_there` counts the command's failures on the source during the sample.
 fn report_refused(check: &mut Check<'_>, spec: &Spec, refused: &[Sampled], failed_there: u64) {
     let mut options = BTreeSet::new();
     if let Ok(docs) = check.source.ask(&["COMMAND", "DOCS", spec.name]) {
@@ -230,7 +228,7 @@ fn report_refused(check: &mut Check<'_>, spec: &Spec, refused: &[Sampled], faile
     );
 }
 
-/// Adds the words that a reply to COMMAND DOCS names as options.
+/// Collects the option names from a reply to COMMAND DOCS.
 fn gather_options(docs: &Frame, options: &mut BTreeSet<String>) {
     let items = docs.as_slice().unwrap_or_default();
     for pair in items.chunks_exact(2) {
@@ -241,7 +239,7 @@ fn gather_options(docs: &Frame, options: &mut BTreeSet<String>) {
     items.iter().for_each(|item| gather_options(item, options));
 }
 
-/// The command with its `options`, and dots for all other arguments: `SET ... IFEQ ...`.
+/// Formats a command with its `options`, and dots for all other arguments: `SET ... IFEQ ...`.
 fn form(spec: &Spec, args: &[&[u8]], options: &BTreeSet<String>) -> String {
     const DOTS: &str = "...";
     let keys: BTreeSet<_> = spec.keys.positions(args).collect();
