@@ -1,6 +1,6 @@
-//! The catalog: users, functions, loaded scripts, settings, the pause, and whether a Redis Cluster is copied. Entries of every Region need it.
+//! The catalog, which entries of every Region need: users, functions, loaded scripts, settings, the pause, and any Redis Cluster copy.
 //!
-//! It changes only in the Root, which counts the changes. Each other Region has a copy, which a step brings up to date.
+//! It changes only in the Root, which counts the changes. Each other Region has a copy, which a shard command brings up to date.
 
 pub(super) mod pause;
 pub(super) mod primary;
@@ -16,7 +16,7 @@ use crate::{Error, Result};
 use users::StoredUsers;
 
 impl Dataset {
-    /// The whole catalog. Its cost is that of a pointer for each program.
+    /// The whole catalog. It costs one pointer copy for each script or library.
     pub fn catalog(&self) -> Catalog {
         Catalog {
             base: 0,
@@ -31,7 +31,7 @@ impl Dataset {
         }
     }
 
-    /// What this Region's copy lacks of the Root's `whole` catalog.
+    /// Reduces the Root's `whole` catalog to the changes that this Region's copy lacks.
     pub fn lacking_of(&self, mut whole: Catalog) -> Catalog {
         whole.base = self.shard.catalog();
         whole.programs = self.programs.changes_to(whole.programs);
@@ -41,7 +41,7 @@ impl Dataset {
         whole
     }
 
-    /// An entry has changed the catalog.
+    /// Counts a change of the catalog, if this is the Root of a sharded cluster.
     pub(super) fn count_catalog_change(&mut self, flushes_scripts: bool) {
         if self.shard.is_sharded() && self.shard.is_root() {
             let shard = Arc::make_mut(&mut self.shard);
@@ -52,7 +52,7 @@ impl Dataset {
         }
     }
 
-    /// Executes the step. True if the copy has its version afterwards, or a later one.
+    /// Applies a catalog update. Returns true if the copy then has the update's version, or a later one.
     pub(super) fn adopt_catalog(&mut self, catalog: &Catalog) -> Result<bool> {
         if catalog.base != self.shard.catalog() || catalog.version <= catalog.base {
             return Ok(self.shard.catalog() >= catalog.version);

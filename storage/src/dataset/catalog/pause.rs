@@ -1,4 +1,4 @@
-//! CLIENT PAUSE as the log has it. It is kept with the data, so a Store that restarts or joins knows it.
+//! The replicated state of CLIENT PAUSE. It is kept with the data, so a node that restarts or joins knows it.
 
 use crate::dataset::Dataset;
 use crate::proto::store::Pause;

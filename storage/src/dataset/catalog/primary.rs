@@ -1,13 +1,13 @@
 //! The data set as the copy of a Redis server, its *primary*.
 //!
-//! The primary alone removes keys, whether they expire or have to make room. Its commands arrive late, and may prolong a key whose time
-//! has passed here. Readers do not see such a key meanwhile.
+//! Only the primary removes keys, by expiry or by eviction. Its commands arrive late, and may extend the life of a key that has already
+//! expired here. Readers do not see such a key meanwhile.
 
 use crate::dataset::Dataset;
 use crate::proto::store::Primary;
 
 impl Primary {
-    /// Whether the primary has sent something that cannot be taken. The link then stays down until an operator asks for a new copy.
+    /// Whether a command from the primary has failed here. The link then stays down until an operator asks for a new copy.
     pub fn is_stopped(&self) -> bool {
         self.failed_commands > 0
     }
@@ -23,7 +23,7 @@ impl Primary {
             && (self.is_of_cluster() || (&self.host, self.port) == (&other.host, other.port))
     }
 
-    /// Only what names it.
+    /// A copy with only the fields that identify the primary.
     pub fn name(&self) -> Self {
         Self {
             host: self.host.clone(),
@@ -41,7 +41,7 @@ impl Dataset {
         self.primary.as_ref()
     }
 
-    /// Keys that expired before the result may be removed at `now_ms`.
+    /// The time before which a key must have expired to be removed at `now_ms`. It is 0 while the Region copies a primary.
     pub(crate) fn removal_time_ms(&self, now_ms: u64) -> u64 {
         if self.primary.is_some() { 0 } else { now_ms }
     }

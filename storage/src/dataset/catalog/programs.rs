@@ -1,6 +1,6 @@
-//! Scripts and libraries of functions: a part of the state that belongs to no key, so that every Store finds the same.
+//! Scripts and function libraries. They belong to no key, but are replicated state, so every node has the same ones.
 //!
-//! Sources alone are kept. What the server makes of one, a compiled script, stays with it in memory ([`Program::made`]).
+//! Only the sources are saved. The compiled form of a source is cached with it in memory ([`Program::made`]).
 
 use std::any::Any;
 use std::collections::{BTreeMap, BTreeSet};
@@ -14,19 +14,19 @@ use crate::proto::shard::CatalogProgram;
 /// The SHA-1 of a script's source.
 pub type Digest = [u8; 20];
 
-/// Scripts that were only run, not loaded, are kept up to this number and these bytes; the first ones go.
+/// The most scripts, and bytes of scripts, that are cached after being run but not loaded. The oldest are evicted first.
 const MOST_CACHED: usize = 512;
 const MOST_CACHED_BYTES: usize = 16 << 20;
 
-/// A source, and what was made of it.
+/// The source of a script or library, and its cached compiled form.
 pub struct Program {
-    /// As the client has sent it.
+    /// The source, as the client sent it.
     pub source: Bytes,
     made: OnceLock<Box<dyn Any + Send + Sync>>,
 }
 
 impl Program {
-    /// One that is not kept, so far.
+    /// A program that is not stored in the data set yet.
     pub fn new(source: Bytes) -> Arc<Self> {
         Arc::new(Self {
             source,
@@ -34,10 +34,10 @@ impl Program {
         })
     }
 
-    /// What the first caller has made of the source. All make the same type.
+    /// The compiled form. The first caller builds it with `make`. All callers must use the same type `T`.
     ///
     /// # Panics
-    /// When it is another one.
+    /// If an earlier caller used another type.
     #[expect(clippy::expect_used, reason = "a mistake of the programmer")]
     pub fn made<T: Any + Send + Sync>(&self, make: impl FnOnce(&[u8]) -> T) -> &T {
         let made = self.made.get_or_init(|| Box::new(make(&self.source)));
@@ -47,7 +47,7 @@ impl Program {
 
 struct Script {
     program: Arc<Program>,
-    /// Which one it was, among those that were only run; none if it was loaded: then it stays.
+    /// The sequence number of a script that was only run. `None` for a loaded script, which is never evicted.
     cached: Option<u64>,
 }
 
@@ -55,11 +55,11 @@ struct Script {
 #[derive(Default)]
 pub struct Programs {
     scripts: BTreeMap<Digest, Script>,
-    /// Those that may go, the first one first.
+    /// The scripts that may be evicted, oldest first.
     cached: BTreeMap<u64, Digest>,
     cached_bytes: usize,
     next: u64,
-    /// Scripts that have made room for others.
+    /// The number of evicted scripts.
     pub(crate) evicted: u64,
     libraries: BTreeMap<Box<[u8]>, Arc<Program>>,
     /// Names of records that the next checkpoint writes or deletes.
@@ -93,7 +93,7 @@ impl Programs {
             .map(|(name, program)| (&**name, program))
     }
 
-    /// Keeps a script that was run, or for good one that was loaded.
+    /// Stores a script. With `for_good` it counts as loaded, and is never evicted.
     pub(crate) fn keep_script(
         &mut self,
         digest: Digest,
@@ -189,7 +189,7 @@ impl Programs {
         .collect()
     }
 
-    /// What [`Self::adopt`] needs so that [`Self::loaded`] gives `wanted`.
+    /// The changes for [`Self::adopt`] after which [`Self::loaded`] returns `wanted`.
     pub(crate) fn changes_to(&self, mut wanted: Vec<CatalogProgram>) -> Vec<CatalogProgram> {
         let mut own: BTreeMap<_, _> = self
             .loaded()
@@ -204,7 +204,7 @@ impl Programs {
         wanted
     }
 
-    /// Makes one such change. `None` if it names no program.
+    /// Applies one change from [`Self::changes_to`]. Returns `None` if its name is invalid.
     pub(crate) fn adopt(&mut self, program: &CatalogProgram) -> Option<()> {
         match (program.name.split_first()?, &program.source) {
             ((&LIBRARY, name), Some(source)) => drop(self.set_library(name, source)),
@@ -228,7 +228,7 @@ impl Programs {
             .is_some_and(|script| script.cached.is_none())
     }
 
-    /// The records that have changed since the last call; none: it is gone.
+    /// Takes the records that have changed since the last call. A value of `None` means deleted.
     pub(crate) fn take_changed(&mut self) -> Vec<(Vec<u8>, Option<Bytes>)> {
         let changed = std::mem::take(&mut self.changed);
         let records = changed.into_iter().map(|name| {
@@ -253,7 +253,7 @@ impl Programs {
         Some(value.into())
     }
 
-    /// Takes in a record that [`Self::take_changed`] gave.
+    /// Loads a record that [`Self::take_changed`] returned.
     pub(crate) fn load(&mut self, name: &[u8], value: &Bytes) -> Option<()> {
         let (kind, rest) = name.split_first()?;
         if *kind == LIBRARY {

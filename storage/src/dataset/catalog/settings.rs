@@ -4,7 +4,7 @@
 use crate::dataset::Dataset;
 use crate::proto::store::ClusterSettings;
 
-/// This setting exists while the data is a cache's, so that keys may be evicted. No directive has this name.
+/// This setting exists while the data is a cache, whose keys may be evicted. No directive has this name.
 pub const CACHE_SETTING: &str = "cache";
 
 impl Dataset {
