@@ -15,13 +15,13 @@ use crate::{Result, keys};
 
 /// Records deleted by one run of a [`Cleanup`].
 const RECORDS_PER_RUN: usize = 50_000;
-/// Collections that one run looks at.
+/// The most collections that one run handles.
 const PLACES_PER_RUN: usize = 1000;
 
-/// The name of a note among the system records: before slot, database, incarnation.
+/// The first byte of a note's name among the system records. Slot, database and incarnation follow.
 pub(crate) const NOTE: u8 = b'g';
 
-/// Which collections are gone and not cleaned up.
+/// The deleted collections whose records are still on disk.
 #[derive(Default)]
 pub(crate) struct Cleaning {
     /// Noted in the checkpoint under way.
@@ -29,22 +29,22 @@ pub(crate) struct Cleaning {
     /// Noted on disk.
     durable: Vec<ElementPlace>,
     running: bool,
-    /// The last deleted key of each collection that takes several runs. From its start, each run would read all earlier deletions again.
+    /// The last deleted key of each collection that takes several runs. Without it, each run would read all earlier deletions again.
     deleted_up_to: BTreeMap<ElementPlace, Bytes>,
 }
 
 impl Cleaning {
-    /// Collections that are gone since the last freeze, whose notes travel with the next checkpoint.
+    /// Adds the collections deleted since the last freeze. The next checkpoint writes their notes.
     pub(crate) fn note(&mut self, places: Vec<ElementPlace>) {
         self.noted.extend(places);
     }
 
-    /// The checkpoint is durable.
+    /// The checkpoint with the notes is durable, so their cleanup may begin.
     pub(crate) fn burials_are_durable(&mut self) {
         self.durable.append(&mut self.noted);
     }
 
-    /// A note read from the disk.
+    /// Loads a note from the disk.
     pub(crate) fn load(&mut self, name: &[u8]) -> Option<()> {
         self.durable.push(parse_name(name)?);
         Some(())
@@ -69,21 +69,21 @@ fn parse_name(name: &[u8]) -> Option<ElementPlace> {
     })
 }
 
-/// Deletes some of the records that nobody can see any more. Runs on any thread, while the data set goes on.
+/// Deletes some records of deleted collections. It runs on any thread, while the data set stays in use.
 pub struct Cleanup {
     region: RegionId,
     places: Vec<ElementPlace>,
     deleted_up_to: BTreeMap<ElementPlace, Bytes>,
 }
 
-/// What a [`Cleanup`] did, for [`Dataset::cleanup_done`].
+/// The result of a [`Cleanup`], for [`Dataset::cleanup_done`].
 pub struct CleanupDone {
     finished: Vec<ElementPlace>,
     deleted_up_to: BTreeMap<ElementPlace, Bytes>,
 }
 
 impl Cleanup {
-    /// Deletes a bounded number of records by one ingestion into the kv engine. None while that is congested: checkpoints come first.
+    /// Deletes a bounded number of records by one ingestion. Deletes nothing while the kv engine is congested: checkpoints come first.
     pub fn run(&self, engine: &dyn Engine) -> Result<CleanupDone> {
         let (mut deleted, mut finished) = (Vec::new(), Vec::new());
         let mut deleted_up_to = self.deleted_up_to.clone();
@@ -123,7 +123,7 @@ impl Cleanup {
 }
 
 impl Dataset {
-    /// The next records to be deleted; none when there are none, or while a cleanup is under way.
+    /// The next cleanup to run. `None` if there is nothing to delete, or while a cleanup is under way.
     pub fn next_cleanup(&mut self) -> Option<Cleanup> {
         if self.cleaning.running || self.cleaning.durable.is_empty() {
             return None;
@@ -139,7 +139,7 @@ impl Dataset {
         })
     }
 
-    /// Takes note of what a cleanup did. Answers whether nothing is left to be deleted.
+    /// Notes the result of a cleanup. Returns true if nothing is left to delete.
     pub fn cleanup_done(&mut self, done: CleanupDone) -> bool {
         self.cleaning.running = false;
         self.cleaning.deleted_up_to = done.deleted_up_to;
@@ -150,7 +150,7 @@ impl Dataset {
         self.cleaning.durable.is_empty()
     }
 
-    /// Large collections that are gone, but not all of their records.
+    /// The number of deleted large collections whose records are not all deleted yet.
     pub fn cleanups_pending(&self) -> usize {
         let buried = self.databases.iter().map(|database| database.dead.len());
         buried.sum::<usize>() + self.cleaning.noted.len() + self.cleaning.durable.len()

@@ -17,13 +17,13 @@ use crate::dataset::cold::run::{Run, RunBuilder};
 use crate::dataset::format::record::{ELEMENTS_PREFIX_BYTES, ElementPlace, Incarnation};
 use crate::engine::{Reader, Scan};
 
-/// The longest chain of changed copies of changed copies, all of which a read passes. The next copy is written at once.
+/// The longest chain of pending copies, each made from a changed copy. A read passes through all. A further copy is written at once.
 const MAX_DEPTH: usize = 8;
 
 /// The records of one collection at one moment. It can be read without the lock, and holds back the removal of old files.
 pub(crate) struct Snapshot {
     place: ElementPlace,
-    /// Sorted by the first reader, which usually does not hold the lock.
+    /// Sorted lazily by the first reader, which usually does not hold the lock.
     changes: LazyLock<Run, Box<dyn FnOnce() -> Run + Send>>,
     below: Arc<dyn Reader>,
     depth: usize,
@@ -31,7 +31,7 @@ pub(crate) struct Snapshot {
 }
 
 impl Snapshot {
-    /// `changes` above a view of the disk.
+    /// A snapshot made of `changes` on top of a view of the disk.
     pub(crate) fn new(
         place: ElementPlace,
         changes: RunBuilder,
@@ -55,7 +55,7 @@ impl Snapshot {
         self.place
     }
 
-    /// Does the work of the first read now.
+    /// Sorts the changes now, so that the first read need not.
     pub(crate) fn sort(&self) {
         LazyLock::force(&self.changes);
     }
@@ -87,12 +87,12 @@ impl Reader for Snapshot {
     }
 }
 
-/// A snapshot, read under the engine keys of another collection. It answers for these keys only.
+/// A snapshot, read under the engine keys of another collection. Only that collection's keys may be looked up in it.
 #[derive(Clone)]
 pub(crate) struct PendingCopy {
     pub(crate) source: Arc<Snapshot>,
     pub(crate) place: ElementPlace,
-    /// An estimate of what the checkpoint will write.
+    /// An estimate of the bytes that the checkpoint will write.
     pub(crate) disk_bytes: usize,
 }
 
@@ -102,7 +102,7 @@ impl PendingCopy {
         self.source.depth < MAX_DEPTH
     }
 
-    /// The copy with the changes that were made to it since.
+    /// A snapshot of the copy, with the `changes` made to it since.
     pub(crate) fn snapshot(&self, changes: RunBuilder) -> Arc<Snapshot> {
         if changes.is_empty() {
             return Arc::clone(&self.source);
@@ -146,7 +146,7 @@ impl Reader for PendingCopy {
     }
 }
 
-/// Moves an engine key from one collection to another. Records of order and ends of ranges keep their distance from the incarnation.
+/// Moves an engine key from one collection to another. Order records and range ends keep their offset from the incarnation.
 fn relocate(key: &[u8], from: ElementPlace, to: ElementPlace) -> Vec<u8> {
     let (prefix, element) = key.split_at(ELEMENTS_PREFIX_BYTES);
     debug_assert!((&from.prefix()[..]..=&from.end_of_all()[..]).contains(&prefix));
@@ -202,7 +202,7 @@ impl PendingCopies {
         }
     }
 
-    /// An estimate of what the checkpoint will write.
+    /// An estimate of the bytes that the checkpoint will write.
     pub(crate) fn disk_bytes(&self) -> usize {
         self.disk_bytes
     }

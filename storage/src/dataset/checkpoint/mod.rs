@@ -1,4 +1,4 @@
-//! From the write set to the disk: frozen at once, written in the background by one sorted ingestion.
+//! Checkpoints. The write set is frozen at once, and then written to disk in the background by one sorted ingestion.
 
 pub(super) mod cleanup;
 pub(super) mod copies;
@@ -21,7 +21,7 @@ use crate::proto::store::{PeerState, RegionLocalState};
 use crate::{Result, keys};
 use write_set::{FrozenSet, Pending, WriteSet, rank_records};
 
-/// What changed up to an entry, immutable. Lookups ask it until the checkpoint is durable.
+/// The changes up to one entry, immutable. Lookups read them until the checkpoint is durable.
 pub(super) struct Frozen {
     index: LogIndex,
     /// RaftApplyState and the system records.
@@ -36,7 +36,7 @@ impl Frozen {
         self.sets.get(usize::from(db.0))?.pending(key)
     }
 
-    /// What changed in a database.
+    /// The changes of one database.
     pub(super) fn set(&self, db: PhysicalDb) -> Option<&FrozenSet> {
         self.sets.get(usize::from(db.0))
     }
@@ -47,7 +47,7 @@ impl Frozen {
             .sum()
     }
 
-    /// An estimate of what the checkpoint writes.
+    /// An estimate of the bytes that the checkpoint writes.
     fn disk_bytes(&self) -> usize {
         let sets = self.sets.iter();
         sets.map(|set| set.size_bytes() + set.copies.disk_bytes())
@@ -55,7 +55,7 @@ impl Frozen {
     }
 }
 
-/// A checkpoint to be written. Runs on any thread, while the data set goes on.
+/// A checkpoint to be written. It runs on any thread, while the data set stays in use.
 pub struct Checkpoint {
     frozen: Arc<Frozen>,
 }
@@ -72,13 +72,13 @@ impl Checkpoint {
         self.frozen.index
     }
 
-    /// Number of records, the system's included.
+    /// The number of records, including system records.
     pub fn records(&self) -> usize {
         self.frozen.system.len() + self.frozen.sets.iter().map(FrozenSet::len).sum::<usize>()
     }
 
-    /// Writes all records and RaftApplyState, atomically and durably, by one ingestion into the kv engine. An error other
-    /// than [`crate::Error::Full`] is fatal; after that one it may be run again.
+    /// Writes all records and RaftApplyState, atomically and durably, by one ingestion into the kv engine. After [`crate::Error::Full`] it
+    /// may be run again. Any other error is fatal.
     pub fn run(&self, engine: &dyn Engine) -> Result<CheckpointDone> {
         engine.check_room(self.frozen.disk_bytes() as u64)?;
         let sets = &self.frozen.sets;
@@ -141,7 +141,7 @@ impl Dataset {
         self.databases.iter().map(|database| &database.write_set)
     }
 
-    /// What has changed and is in no durable checkpoint, about.
+    /// The approximate bytes of the changes that are in no durable checkpoint yet.
     pub fn unsaved_bytes(&self) -> usize {
         let frozen = self.frozen.as_ref().map_or(0, |frozen| frozen.disk_bytes());
         let sets = self.write_sets();
@@ -154,9 +154,9 @@ impl Dataset {
         self.write_sets().map(WriteSet::len).sum()
     }
 
-    /// Takes what changed since the last call as a checkpoint to be run. None when no entry was applied since, or while
-    /// a checkpoint is under way. Its cost does not depend on how much changed, but for values above 4 KB, each of
-    /// which costs the sharing of a pointer.
+    /// Turns the changes since the last freeze into a checkpoint to be run. Returns `None` if no entry was applied since, or while a
+    /// checkpoint is under way. The cost does not depend on the amount of changes, except that each value above 4 KB costs one shared
+    /// pointer.
     pub fn freeze(&mut self) -> Option<Checkpoint> {
         let index = LogIndex(self.applied.applied_index);
         if self.frozen.is_some() || index <= self.checkpoint_index {
@@ -186,7 +186,7 @@ impl Dataset {
             })
         };
         let sets = self.databases.iter_mut().map(freeze).collect();
-        // Only now, because it takes the dead collections.
+        // This comes after the freeze of the write sets, because it takes the list of dead collections.
         system.extend(system::records(self));
         system.sort_unstable();
         let flushed_at = self
@@ -203,8 +203,8 @@ impl Dataset {
         Some(Checkpoint { frozen })
     }
 
-    /// Takes note that a checkpoint is durable. What it wrote may now be dropped from memory. Answers whether a flush became
-    /// durable with it, so that what it hid is only in the way on the disk.
+    /// Notes that a checkpoint is durable, so the values that it wrote may be dropped from memory. Returns whether a flush became durable
+    /// with it. The flushed records are then garbage on disk.
     pub fn checkpoint_done(&mut self, done: CheckpointDone) -> bool {
         debug_assert!(
             self.frozen
@@ -255,8 +255,8 @@ impl Dataset {
     }
 }
 
-/// Tells which records on disk a durable FLUSHDB, FLUSHALL has hidden for good, so that compactions of the kv engine can
-/// drop them. Cheap to clone; all clones agree. Made before the engine is opened, then given to [`Dataset::set_obsolete`].
+/// Identifies the records on disk that a durable FLUSHDB or FLUSHALL has hidden, so that the kv engine's compactions can drop them. Clones
+/// are cheap and share their state. Create it before the engine is opened, then pass it to [`Dataset::set_obsolete`].
 #[derive(Clone, Default)]
 pub struct Obsolete {
     flushed_at: Arc<[AtomicU64; ALL_DB_COUNT as usize]>,
@@ -276,7 +276,7 @@ impl Obsolete {
             .is_some_and(|(flushed_at, index)| index.get() < flushed_at.load(Ordering::Relaxed))
     }
 
-    /// Answers whether something changed.
+    /// Sets each database's flush index. Returns whether any index changed.
     pub(super) fn set(&self, flushed_at: &[LogIndex; ALL_DB_COUNT as usize]) -> bool {
         let mut changed = false;
         for (shared, index) in self.flushed_at.iter().zip(flushed_at) {

@@ -1,7 +1,7 @@
 //! Large strings that are on their way through the log, part by part.
 //!
-//! An upload is an incarnation without a key: its pieces are ordinary records, which no reader finds. The command that completes it writes
-//! only the key's own record. An upload whose sender is gone is buried like a deleted collection.
+//! An upload is an incarnation without a key. Its chunks are ordinary records, which no reader finds. The command that completes it writes
+//! only the key's own record. An upload whose sender is gone is cleaned up like a deleted collection.
 
 use std::collections::BTreeMap;
 
@@ -21,10 +21,10 @@ pub(crate) struct Upload {
     pub(crate) last_part_ms: u64,
 }
 
-/// By the ids that their senders have drawn.
+/// The uploads under way, by the random id that each sender chose.
 pub(crate) type Uploads = BTreeMap<u64, Upload>;
 
-/// The value of their system record; `None` without any.
+/// Encodes the uploads as a system record. `None` if there are no uploads.
 pub(crate) fn encode(uploads: &Uploads) -> Option<Bytes> {
     let mut bytes = Vec::new();
     for (&id, upload) in uploads {
@@ -61,7 +61,7 @@ pub(crate) fn decode(mut bytes: &[u8]) -> Option<Uploads> {
 }
 
 impl Dataset {
-    /// Runs before an entry, by that entry's time.
+    /// Discards the abandoned uploads. It runs before each entry, and uses that entry's time.
     #[cold]
     pub(crate) fn bury_abandoned_uploads(&mut self) {
         let mut uploads = std::mem::take(&mut self.uploads);

@@ -15,13 +15,13 @@ use super::RecordPlace;
 use crate::dataset::format::record::{ELEMENTS_PREFIX_BYTES, ElementsPrefix};
 use crate::random;
 
-/// What a record in an order takes besides its key, about.
+/// The approximate bytes that a record takes in a sorted index, besides its key.
 const ORDERED_BYTES: usize = 72;
 
 /// Where records are, by engine key.
 pub(super) type RecordPlaces = BTreeMap<Bytes, RecordPlace>;
 
-/// Records as a checkpoint will write them, by engine key; none: deleted.
+/// Records as a checkpoint will write them, by engine key. `None` means deleted.
 pub(super) type Written = BTreeMap<Bytes, Option<Bytes>>;
 
 /// The changed records of one collection.
@@ -29,7 +29,7 @@ pub(super) struct ChangedRecords {
     prefix: ElementsPrefix,
     /// Whether these are members with scores.
     has_scores: bool,
-    /// One that has moved is here twice, and the last place counts.
+    /// A record that has moved is listed twice, and its last place counts.
     places: SmallVec<[RecordPlace; 2]>,
     in_order: OnceLock<Box<RecordPlaces>>,
     /// What will change in the order of scores on disk.
@@ -41,13 +41,13 @@ pub(super) struct ChangedRecords {
 pub(super) struct Collections {
     table: HashTable<ChangedRecords>,
     places: usize,
-    /// Collections whose changes have an order of scores.
+    /// The number of collections whose changes have a score order.
     by_score: AtomicUsize,
-    /// Taken by orders, about.
+    /// The approximate bytes of all sorted indexes.
     ordered_bytes: AtomicUsize,
 }
 
-/// Incarnations are numbered, and the table wants all bits to differ.
+/// Mixes the incarnation: incarnations are sequential numbers, and the table needs all bits to vary.
 fn hash_of(prefix: &ElementsPrefix) -> u64 {
     let incarnation = prefix.last_chunk().copied().map_or(0, u64::from_be_bytes);
     random::next(&mut { incarnation })
@@ -64,7 +64,7 @@ impl Collections {
             .find_mut(hash_of(prefix), |changed| changed.prefix == *prefix)
     }
 
-    /// A collection's record is in a new place.
+    /// Notes that a collection's record is in a new place.
     #[inline]
     pub(super) fn note(
         &mut self,
@@ -123,7 +123,7 @@ impl Collections {
         Some(order)
     }
 
-    /// What will change in a sorted set's order of scores; `written` gives that of one member.
+    /// The coming changes to a sorted set's score order on disk. `written` returns the changes for one member.
     pub(super) fn by_score<I: IntoIterator<Item = (Bytes, Option<Bytes>)>>(
         &self,
         prefix: &ElementsPrefix,
@@ -144,7 +144,7 @@ impl Collections {
         self.ordered_bytes.fetch_add(bytes, Ordering::Relaxed);
     }
 
-    /// The order of scores that somebody has asked for: it has to be told what changes.
+    /// The score order, if a reader has built one. The caller must keep it up to date.
     #[inline]
     pub(super) fn by_score_mut(&mut self, prefix: &ElementsPrefix) -> Option<&mut Written> {
         if *self.by_score.get_mut() == 0 {
@@ -154,7 +154,7 @@ impl Collections {
         order.map(|order| &mut **order)
     }
 
-    /// The collection is in memory, and its records are not looked for any more.
+    /// Frees a collection's sorted indexes. Once the collection is in memory, no reader needs them.
     pub(super) fn forget_orders(&mut self, prefix: &ElementsPrefix) {
         let Some(changed) = self.get_mut(prefix) else {
             return;
@@ -174,7 +174,7 @@ impl Collections {
         sorted_sets.map(|changed| (&changed.prefix, &changed.places[..]))
     }
 
-    /// Bytes allocated, about.
+    /// The approximate bytes allocated.
     pub(super) fn memory_bytes(&self) -> usize {
         self.table.allocation_size()
             + self.places * size_of::<RecordPlace>()

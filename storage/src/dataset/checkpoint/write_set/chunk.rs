@@ -1,4 +1,4 @@
-//! A piece of a write set's arena. It can be shared with snapshots, and is copied when it is written while they hold it.
+//! A chunk of a write set's arena. Snapshots can share it, and a write then copies it first.
 
 use bytes::Bytes;
 
@@ -18,7 +18,7 @@ impl AsRef<[u8]> for Chunk {
 }
 
 impl Chunk {
-    /// Its bytes, to be changed.
+    /// The bytes, for writing. A shared chunk is made private first.
     #[inline]
     pub(super) fn writable(&mut self) -> &mut Vec<u8> {
         if let Self::Shared(bytes) = self {
@@ -36,7 +36,7 @@ impl Chunk {
         }
     }
 
-    /// Its bytes, if they can be had without a copy.
+    /// The bytes if the chunk is shared, so that no copy is needed.
     pub(super) fn shared(&self) -> Option<Bytes> {
         match self {
             Self::Own(_) => None,

@@ -1,4 +1,4 @@
-//! Which records of moving slots change while they are copied: see [`crate::dataset::sharded::export`].
+//! Tracks which records of moving slots change while they are copied, for [`crate::dataset::sharded::export`].
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -6,7 +6,7 @@ use crate::dataset::format::record::{ElementPlace, ElementsPrefix, RecordKey};
 use crate::ids::Slot;
 use crate::shard::Slots;
 
-/// More changes than this are not noted, and the move is aborted. Its writers are slowed long before.
+/// Beyond this many changes, tracking stops and the move is aborted. Writers are throttled long before.
 const MOST_CHANGES: usize = 2 << 20;
 
 type EngineKey = Vec<u8>;
@@ -17,13 +17,13 @@ pub(crate) struct Departures {
     keys: BTreeSet<EngineKey>,
     /// The large collections whose copy has begun. Their elements may lie in any slot.
     collections: BTreeMap<ElementsPrefix, Collection>,
-    /// Of all of them.
+    /// The number of changed elements in all these collections.
     elements: usize,
     is_lost: bool,
 }
 
 struct Collection {
-    /// Of the key's own record.
+    /// The engine key of the key's own record.
     key: EngineKey,
     changed: BTreeSet<EngineKey>,
 }
@@ -39,7 +39,7 @@ impl Departures {
         }
     }
 
-    /// A record has changed.
+    /// Notes that a record has changed.
     #[cold]
     pub(super) fn note(&mut self, record: &RecordKey<'_>) {
         self.is_lost |= self.len() >= MOST_CHANGES;
@@ -54,7 +54,7 @@ impl Departures {
     }
 
     fn note_element(&mut self, mut prefix: ElementsPrefix, record: &RecordKey<'_>) {
-        // Expiries lie under the odd incarnation behind that of their collection.
+        // A collection's expiry records use the odd incarnation that follows its own.
         let [.., last] = &mut prefix;
         *last &= !1;
         if let Some(collection) = self.collections.get_mut(&prefix) {
@@ -70,12 +70,12 @@ impl Departures {
         self.keys.len() + self.elements
     }
 
-    /// Whether there were more changes than are noted.
+    /// Whether there were too many changes to track.
     pub(crate) fn is_lost(&self) -> bool {
         self.is_lost
     }
 
-    /// Takes the changed key behind `last`, round and round, so that a busy key keeps no other one waiting.
+    /// Takes the next changed key after `last`, wrapping around, so that a busy key cannot starve the others.
     pub(crate) fn take_key_behind(&mut self, last: &[u8]) -> Option<EngineKey> {
         let behind = self.keys.range([last, &[0]].concat()..).next();
         let next = behind.or(self.keys.first())?.clone();
@@ -89,7 +89,7 @@ impl Departures {
             .is_some_and(|it| it.key == key)
     }
 
-    /// Notes them from now on, for this key alone.
+    /// Starts to track the changes at `place`, for this key alone.
     pub(crate) fn follow(&mut self, place: ElementPlace, key: EngineKey) {
         self.unfollow(place);
         self.collections.insert(
@@ -119,7 +119,7 @@ impl Departures {
         Some(element)
     }
 
-    /// Its key comes again if elements are left.
+    /// Queues the collection's key again if changed elements are left.
     pub(crate) fn keep_rest(&mut self, place: ElementPlace) {
         let unfinished = self
             .collections

@@ -9,7 +9,7 @@ use super::{Chunk, RecordPlace, Records, WriteSet};
 use crate::dataset::cold::run::RunBuilder;
 use crate::dataset::format::record::ElementPlace;
 
-/// The arena is shared for a collection with at least one in this many of its records. Otherwise it would be held for too little.
+/// The arena is shared if the collection has more than one in this many of its records. Fewer are not worth holding the whole arena.
 const SHARED_FROM_ONE_IN: usize = 4;
 
 impl WriteSet {
@@ -20,7 +20,7 @@ impl WriteSet {
         }
     }
 
-    /// Adds the changed records of a collection to `run`, with their records of order.
+    /// Adds the changed records of a collection to `run`, with their order records.
     pub(crate) fn export(&self, collection: ElementPlace, run: &mut RunBuilder) {
         self.records.export(collection, Chunk::shared, run);
     }

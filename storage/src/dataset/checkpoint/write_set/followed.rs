@@ -1,23 +1,23 @@
-//! Which elements of one collection change while it is read: see [`crate::dataset::cold::loading`].
+//! Tracks which elements of one collection change while it is loaded, for [`crate::dataset::cold::loading`].
 
 use std::collections::BTreeSet;
 
 use crate::dataset::format::record::{ElementsPrefix, RecordKey};
 
-/// More changes than this are not followed.
+/// Beyond this many changes, tracking stops.
 const MAX_FOLLOWED: usize = 1 << 20;
 
-/// The elements that have changed since it was noted that their collection is to be read, by engine key.
+/// The engine keys of the elements that have changed since the collection's load began.
 pub(crate) struct Followed {
     load: u64,
     prefix: ElementsPrefix,
     changed: BTreeSet<Box<[u8]>>,
-    /// There were too many.
+    /// Whether there were too many changes to track.
     is_lost: bool,
 }
 
 impl Followed {
-    /// For the load of this number, of the collection whose elements' engine keys begin so.
+    /// Tracks, for load number `load`, the collection whose elements' engine keys begin with `prefix`.
     pub(crate) fn new(load: u64, prefix: ElementsPrefix) -> Self {
         Self {
             load,
@@ -31,7 +31,7 @@ impl Followed {
         self.load
     }
 
-    /// An element's record has changed.
+    /// Notes a changed record, if it belongs to the collection.
     #[inline]
     pub(super) fn note(&mut self, key: &RecordKey<'_>) {
         if key.head().starts_with(&self.prefix) {
@@ -46,12 +46,12 @@ impl Followed {
         }
     }
 
-    /// Whether there were more changes than are followed.
+    /// Whether there were too many changes to track.
     pub(crate) fn is_lost(&self) -> bool {
         self.is_lost
     }
 
-    /// Up to `most` of the changes, which are forgotten here, and whether there are others.
+    /// Takes up to `most` changes. Also returns whether more are left.
     pub(crate) fn take(&mut self, most: usize) -> (Vec<Box<[u8]>>, bool) {
         let keys = std::iter::from_fn(|| self.changed.pop_first());
         let keys = keys.take(most).collect();

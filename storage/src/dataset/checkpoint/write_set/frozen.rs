@@ -18,11 +18,11 @@ pub(crate) struct FrozenSet {
     pub(super) large: BTreeMap<RecordPlace, SharedValue>,
     pub(super) size_bytes: usize,
     pub(crate) copies: PendingCopies,
-    /// Collections that are gone. Their records are not written: the cleanup would only have to delete them again.
+    /// Deleted collections. Their records are not written: the cleanup would only have to delete them again.
     pub(super) dead: BTreeSet<ElementsPrefix>,
 }
 
-/// Where a frozen record is, and the part of its engine key that tells nearly all apart.
+/// The place of a frozen record, and a prefix of its engine key that decides nearly all comparisons.
 #[derive(Clone, Copy)]
 pub(crate) struct FrozenRecord {
     order: u128,
@@ -37,12 +37,12 @@ impl FrozenRecord {
 }
 
 impl FrozenSet {
-    /// The last record of a key; none: not written since; an inner none: deleted.
+    /// The last record of a key. `None` if this set did not write the key, `Some(None)` if it deleted the key.
     pub(crate) fn get(&self, key: &RecordKey<'_>) -> Option<Option<Bytes>> {
         self.records.get(key)
     }
 
-    /// See [`super::WriteSet::range`].
+    /// The changed records of a collection's elements, like [`super::WriteSet::range`].
     pub(crate) fn range<'s>(
         &'s self,
         collection: &ElementsPrefix,
@@ -51,7 +51,7 @@ impl FrozenSet {
         self.records.range(collection, range)
     }
 
-    /// See [`super::WriteSet::by_score`].
+    /// The changes to a sorted set's score order, like [`super::WriteSet::by_score`].
     pub(crate) fn by_score<'s>(
         &'s self,
         collection: &ElementsPrefix,
@@ -60,7 +60,7 @@ impl FrozenSet {
         self.records.by_score(collection, range)
     }
 
-    /// See [`super::WriteSet::export`].
+    /// Adds the changed records of a collection to `run`, like [`super::WriteSet::export`].
     pub(crate) fn export(&self, collection: ElementPlace, run: &mut RunBuilder) {
         self.records
             .export(collection, |chunk| Some(chunk.clone()), run);
@@ -106,7 +106,7 @@ impl FrozenSet {
         })
     }
 
-    /// Asks for the memory of one of [`Self::records`].
+    /// Prefetches one of [`Self::records`].
     pub(crate) fn prefetch(&self, record: FrozenRecord) {
         self.records.prefetch(record.place);
     }
@@ -116,7 +116,7 @@ impl FrozenSet {
         self.records.key(record.place).unwrap_or_default()
     }
 
-    /// Engine key and value of one of [`Self::records`]; no value: the key is to be deleted.
+    /// The engine key and value of one of [`Self::records`]. A value of `None` deletes the key.
     pub(crate) fn record(&self, record: FrozenRecord) -> (Bytes, Option<Bytes>) {
         let place = record.place;
         let (Some(lengths), Some(chunk)) = (

@@ -1,6 +1,6 @@
 //! Finds the records of a write set by hash: linear probing, without removal.
 //!
-//! A lookup reads one place in memory, and that place can be prefetched. hashbrown reads two, and does not tell where they are.
+//! A lookup reads one place in memory, and that place can be prefetched. hashbrown reads two, and does not expose their addresses.
 
 use std::num::NonZeroU32;
 
@@ -10,7 +10,7 @@ use crate::prefetch;
 /// The fewest buckets of an index that has any.
 const MIN_BUCKETS: usize = 16;
 
-/// What one record takes of the index, at least.
+/// The fewest bytes that one record takes in the index.
 pub(super) const BUCKET_BYTES: usize = size_of::<Bucket>();
 
 /// Tag, chunk and offset; all zero if it is empty. So a large index is fresh memory from the system, and a freeze need not fill it.
@@ -42,7 +42,7 @@ pub(super) struct Index {
 }
 
 impl Index {
-    /// It takes this many records, and a few more, before it grows.
+    /// An index that holds `records` records, and a few more, before it grows.
     pub(super) fn with_capacity(records: usize) -> Self {
         Self {
             buckets: vec![EMPTY; records + records / 2],
@@ -58,7 +58,7 @@ impl Index {
         self.buckets.len() * BUCKET_BYTES
     }
 
-    /// In no particular order.
+    /// The places of all records, in no particular order.
     pub(super) fn places(&self) -> impl Iterator<Item = RecordPlace> {
         self.buckets
             .iter()
@@ -66,7 +66,7 @@ impl Index {
             .map(|(_, place)| place)
     }
 
-    /// Asks for the memory that a lookup of this hash reads.
+    /// Prefetches the memory that a lookup of this hash reads.
     #[inline]
     pub(super) fn prefetch(&self, hash: u32) {
         let from_home = self.buckets.get(self.home(Tag::of(hash))..);
@@ -86,7 +86,7 @@ impl Index {
         Some(place)
     }
 
-    /// Adds a record whose key has none.
+    /// Adds a record for a key that is not in the index yet.
     #[inline]
     pub(super) fn insert(&mut self, hash: u32, place: RecordPlace) {
         self.len += 1;
@@ -96,7 +96,7 @@ impl Index {
         self.put(Tag::of(hash), None, place);
     }
 
-    /// A record has moved.
+    /// Notes that a record has moved from `old` to `new`.
     pub(super) fn replace(&mut self, hash: u32, old: RecordPlace, new: RecordPlace) {
         self.put(Tag::of(hash), Some(old), new);
     }
@@ -126,7 +126,7 @@ impl Index {
         at
     }
 
-    /// It rises with the tag, so growing reads and writes memory in order.
+    /// The first bucket to probe. It rises with the tag, so growing reads and writes memory in order.
     #[inline]
     fn home(&self, tag: Tag) -> usize {
         ((u64::from(tag.0.get()) * self.buckets.len() as u64) >> 32) as usize

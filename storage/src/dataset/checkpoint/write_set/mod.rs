@@ -1,8 +1,8 @@
 //! The records of one database that changed since the last checkpoint, coalesced.
 //!
-//! Small records are copied, as they will be on disk, into an append-only arena with a hash index; writing a key again
-//! overwrites its record in place where it fits. A large value is only marked: its bytes are shared with the checkpoint
-//! when the set is frozen. Everything is moved, never walked, at a freeze, except the marks of large values.
+//! Small records are copied, in their disk format, into an append-only arena with a hash index. Writing a key again overwrites its record
+//! in place if it fits. A large value is only marked: its bytes are shared with the checkpoint when the set is frozen. A freeze moves the
+//! structures without walking them. It walks only the marks of large values.
 
 mod changed;
 mod chunk;
@@ -41,17 +41,17 @@ const LAST_CHUNK_BYTES: usize = 1 << 20;
 
 /// Lengths before each record: of the key, of the room for the value, of the value.
 const LENGTHS_BYTES: usize = 12;
-/// In place of the value's length.
+/// Markers that are stored in place of the value's length.
 const TOMBSTONE: u32 = u32::MAX;
 const LARGE: u32 = u32::MAX - 1;
 const SHARED: u32 = u32::MAX - 2;
 /// Room beyond the value, for a number or an expiry that becomes longer.
 const SPARE_BYTES: usize = 3;
 
-/// Most records are not longer: so much of one is asked for ahead.
+/// How many bytes of a record are prefetched. Most records are no longer.
 const USUAL_BYTES: usize = 128;
 
-/// What a key's last write was.
+/// The kind of a key's last write.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum Pending {
     Put,
@@ -70,11 +70,11 @@ struct Records<C> {
     chunks: Vec<C>,
     /// Where the records of elements are, by collection.
     collections: Collections,
-    /// Values that are not copied but shared with who put them.
+    /// Values that are shared with their writer instead of copied.
     shared: BTreeMap<RecordPlace, SharedValue>,
 }
 
-/// The score before the first change, at the end of the room of a record with a score; NaN: there was none.
+/// A member's record keeps the score from before its first change at the end of its room. NaN means that the member is new.
 const SCORE_BYTES: usize = size_of::<f64>();
 
 struct Lengths {
@@ -258,31 +258,31 @@ impl Default for WriteSet {
 }
 
 impl WriteSet {
-    /// An empty set with an index for so many records: it need not grow under the writers.
+    /// An empty set whose index has room for `records` records, so that writers need not wait for it to grow.
     pub(crate) fn with_capacity(records: usize) -> Self {
         let mut set = Self::default();
         set.records.index = Index::with_capacity(records);
         set
     }
 
-    /// Notes from now on what changes in these collections.
+    /// Starts to track the changes of these collections.
     pub(crate) fn follow(&mut self, followed: impl IntoIterator<Item = Followed>) {
         self.followed.extend(followed);
     }
 
-    /// What has been noted for the load of this number.
+    /// The changes tracked for the load with this number.
     pub(crate) fn followed(&mut self, load: u64) -> Option<&mut Followed> {
         self.followed
             .iter_mut()
             .find(|followed| followed.load() == load)
     }
 
-    /// Nobody asks for it any more.
+    /// Stops tracking changes for this load.
     pub(crate) fn unfollow(&mut self, load: u64) {
         self.followed.retain(|followed| followed.load() != load);
     }
 
-    /// Puts `next` in its place, which goes on noting. Returns the former set.
+    /// Replaces this set with `next`, which takes over the tracking of changes. Returns the former set.
     pub(crate) fn replace(&mut self, mut next: Self) -> Self {
         next.followed = std::mem::take(&mut self.followed);
         next.departures = self.departures.take();
@@ -294,7 +294,7 @@ impl WriteSet {
         self.records.index.len()
     }
 
-    /// Bytes held, the large values that are only marked included.
+    /// Bytes held, including the large values that are only marked.
     pub(crate) fn size_bytes(&self) -> usize {
         self.arena_bytes + self.large_bytes + self.len() * BUCKET_BYTES
     }
@@ -308,13 +308,13 @@ impl WriteSet {
             + self.copies.memory_bytes()
     }
 
-    /// Asks for the place in the index of the key with this hash.
+    /// Prefetches the index bucket of the key with this hash.
     #[inline]
     pub(crate) fn prefetch_place(&self, hash: u32) {
         self.records.index.prefetch(hash);
     }
 
-    /// Asks for its record, once that place has arrived.
+    /// Prefetches the record of the key with this hash. Call it after [`Self::prefetch_place`].
     #[inline]
     pub(crate) fn prefetch_record(&self, hash: u32) {
         if let Some(place) = self.records.index.find(hash, |_| true) {
@@ -322,7 +322,7 @@ impl WriteSet {
         }
     }
 
-    /// Both for several keys, which are waited for together.
+    /// Prefetches the buckets and then the records of several keys, so that the waits overlap.
     #[inline]
     pub(crate) fn warm(&self, hashes: impl Iterator<Item = u32>) {
         let hashes: SmallVec<[u32; prefetch::WARM_KEYS]> = hashes.collect();
@@ -330,17 +330,17 @@ impl WriteSet {
         hashes.iter().for_each(|&hash| self.prefetch_record(hash));
     }
 
-    /// The last write of a key; none: not since the last freeze.
+    /// The last write of a key. `None` if the key was not written since the last freeze.
     pub(crate) fn pending(&self, key: &RecordKey<'_>) -> Option<Pending> {
         self.records.pending(key)
     }
 
-    /// The last record of a key; none: not written since; an inner none: deleted.
+    /// The last record of a key. `None` if the key was not written since the last freeze, `Some(None)` if it was deleted.
     pub(crate) fn get(&self, key: &RecordKey<'_>) -> Option<Option<Bytes>> {
         self.records.get(key)
     }
 
-    /// The records of a collection's elements that have changed, between two engine keys, in order; none: nothing has changed.
+    /// The changed records of a collection's elements between two engine keys, in order. `None` if the collection has not changed.
     pub(crate) fn range<'s>(
         &'s self,
         collection: &ElementsPrefix,
@@ -349,7 +349,7 @@ impl WriteSet {
         self.records.range(collection, range)
     }
 
-    /// The same of the records that a checkpoint writes for the order of a sorted set's members.
+    /// Like [`Self::range`], for the records that a checkpoint writes to keep a sorted set's members in score order.
     pub(crate) fn by_score<'s>(
         &'s self,
         collection: &ElementsPrefix,
@@ -358,12 +358,12 @@ impl WriteSet {
         self.records.by_score(collection, range)
     }
 
-    /// The collection is in memory: nobody looks for its records in order any more.
+    /// Frees the sorted indexes of a collection's changed records. Once the collection is in memory, no reader needs them.
     pub(crate) fn forget_orders(&mut self, collection: &ElementsPrefix) {
         self.records.collections.forget_orders(collection);
     }
 
-    /// A member's record becomes `head` and the score; `old` is the one that it had.
+    /// Sets a member's record to `head` followed by `score`. `old` is the member's previous score.
     pub(crate) fn put_score(
         &mut self,
         key: &RecordKey<'_>,
@@ -379,7 +379,7 @@ impl WriteSet {
         });
     }
 
-    /// The record of a member that had the score `old` is to be deleted; `head_bytes` stand before the score.
+    /// Deletes the record of a member that had the score `old`. In the record, `head_bytes` bytes precede the score.
     pub(crate) fn delete_score(&mut self, key: &RecordKey<'_>, head_bytes: usize, old: f64) {
         let place = self.member_place(key, head_bytes + SCORE_BYTES, Some(old));
         self.change_rank(key, place, |set| {
@@ -387,7 +387,7 @@ impl WriteSet {
         });
     }
 
-    /// Writes a member's record. An order of scores that somebody has asked for stays true.
+    /// Writes a member's record, and updates the score order if a reader has built one.
     #[inline]
     fn change_rank(
         &mut self,
@@ -434,7 +434,7 @@ impl WriteSet {
         place
     }
 
-    /// Writes bytes of a record behind its lengths.
+    /// Writes `bytes` into a record, at offset `at` after its lengths.
     fn write_room(&mut self, place: RecordPlace, at: usize, bytes: &[u8]) {
         let at = place.offset as usize + LENGTHS_BYTES + at;
         let chunk = self
@@ -447,7 +447,7 @@ impl WriteSet {
         }
     }
 
-    /// The record becomes these parts, one behind the other.
+    /// Sets the record to the concatenation of `parts`.
     #[inline]
     pub(crate) fn put(&mut self, key: &RecordKey<'_>, parts: &[&[u8]]) {
         let length = parts.iter().map(|part| part.len()).sum();
@@ -456,7 +456,7 @@ impl WriteSet {
         self.write_value(place, length as u32, parts, key.len());
     }
 
-    /// The value of `key`, which is too large to be copied now, is to be taken from memory at the freeze.
+    /// Marks the value of `key` as too large to copy now. The freeze takes it from memory.
     pub(crate) fn put_large(&mut self, key: &RecordKey<'_>, full_key: &[u8], bytes: usize) {
         let (place, was) = self.place(key, 0);
         self.unmark(place, was);
@@ -471,7 +471,7 @@ impl WriteSet {
         self.large_bytes += bytes;
     }
 
-    /// The record becomes `head` and `bytes`, which nobody changes as long as they are shared.
+    /// Sets the record to `head` followed by `bytes`. The bytes are shared, and stay unchanged as long as they are.
     pub(crate) fn put_shared(
         &mut self,
         key: &RecordKey<'_>,
@@ -493,7 +493,7 @@ impl WriteSet {
         self.write_value(place, TOMBSTONE, &[], key.len());
     }
 
-    /// A value that is kept elsewhere, as the length says that it had, is not needed any more.
+    /// Releases a record's old value if it is kept outside the arena. `length` is the record's old length or marker.
     #[inline]
     fn unmark(&mut self, place: RecordPlace, length: u32) {
         if length != LARGE && length != SHARED {
@@ -526,14 +526,14 @@ impl WriteSet {
             return (old, was.1);
         }
         self.unmark(old, was.1);
-        // What has grown is likely to grow again: the copies that are left behind are no more than the last one.
+        // A value that has grown is likely to grow again. With doubling, all abandoned copies together are no larger than the last one.
         let place = self.append(key, (2 * length).min(length.max(LARGE_BYTES)) + SPARE_BYTES);
         self.records.index.replace(hash, old, place);
         self.note_element(key, place, false);
         (place, 0)
     }
 
-    /// The records of elements are also found by their collections.
+    /// Indexes an element's record by its collection too.
     #[inline]
     fn note_element(&mut self, key: &RecordKey<'_>, place: RecordPlace, has_scores: bool) {
         if let Some(prefix) = key.elements_prefix() {
@@ -615,7 +615,7 @@ impl WriteSet {
         }
     }
 
-    /// What changed, for good. `value_of` gives a large value's head and bytes by its key. The collections of `dead` are gone.
+    /// Makes the set immutable. `value_of` returns a large value's head and bytes by its key. `dead` lists the deleted collections.
     pub(crate) fn freeze(
         self,
         dead: &[ElementPlace],

@@ -152,7 +152,7 @@ fn elements_are_in_order_once_somebody_asks_and_cost_no_memory_when_written_agai
                 .iter()
                 .all(|(_, value)| value.as_deref() == Some(longer))
         );
-        // They move to where they have room: in an order that is there, and before one is made.
+        // The records grow and move: once while a sorted index exists, and before another is built.
         (0..200).for_each(|number| write(&mut set, number, &[b'3'; 900]));
     }
     let ordered = set.memory_bytes();
@@ -161,7 +161,7 @@ fn elements_are_in_order_once_somebody_asks_and_cost_no_memory_when_written_agai
     assert_eq!(elements(&set).len(), 200);
 }
 
-/// An order of scores that was asked for early is the one that is made at the end, and what the checkpoint writes.
+/// A score order that was built early and kept up to date equals one built at the end, and equals what the checkpoint writes.
 #[test]
 fn the_order_of_scores_is_what_a_checkpoint_writes() {
     let hasher = KeyHasher::new(&[2; 16]);
