@@ -1,10 +1,10 @@
-//! Reads from the disk what an entry needs, before the entry takes the exclusive lock. So readers do not wait for a writer's disk.
+//! Reads an entry's records from the disk before the entry takes the exclusive lock. So readers do not wait for a writer's disk reads.
 //!
-//! [`EarlyReads`] stands between [`super::layers`] and the kv engine, and remembers what passes. The entry asks the same again, and is
-//! answered from memory. Whatever else it asks for comes from the disk.
+//! [`EarlyReads`] sits between [`super::layers`] and the kv engine, and caches the results of reads. When the entry repeats these reads,
+//! they are served from memory. Its other reads go to the disk.
 //!
-//! What is remembered holds until the next checkpoint is done. Before that, the engine changes only in records that a layer above it has
-//! too, or that no key refers to.
+//! The cache is valid until the next checkpoint is done. Before that, the engine changes only in records that a layer above it has too, or
+//! that no key refers to.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -17,10 +17,10 @@ use crate::Result;
 use crate::engine::{Reader, Scan};
 use crate::ids::LogIndex;
 
-/// Bytes of keys and records that are remembered. Further reads only fill the caches of the engine and the system.
+/// The most bytes of keys and records that are cached. Further reads only fill the caches of the engine and the operating system.
 const MAX_BYTES: usize = 1 << 20;
 
-/// See the module's page.
+/// A cache of the disk reads that were made for one entry before it takes the lock.
 pub struct EarlyReads {
     disk: Arc<dyn Reader>,
     checkpoint_index: LogIndex,
@@ -55,7 +55,7 @@ impl EarlyReads {
         }
     }
 
-    /// Stops remembering. `None` if nothing was read, or a checkpoint was done since.
+    /// Stops caching. Returns `None` if nothing was read, or if a checkpoint has finished since.
     pub(crate) fn finish(mut self, checkpoint_index: LogIndex) -> Option<Self> {
         *self.room_bytes.get_mut() = 0;
         let is_empty = self.records.get_mut().is_empty() && self.scans.get_mut().is_empty();
@@ -127,7 +127,7 @@ impl ScanRange {
     }
 }
 
-/// Gives the pairs that are remembered, and then goes on with the disk.
+/// A scan that returns the cached pairs, and then continues on the disk.
 struct RememberedScan<'e> {
     early: &'e EarlyReads,
     range: ScanRange,
@@ -153,7 +153,7 @@ impl Iterator for RememberedScan<'_> {
             }
         };
         let next = rest.next();
-        // After an error or a lack of room there would be a gap.
+        // Cache only the next pair in order. After an error or a lack of room, a later pair would leave a gap.
         if nth == pairs.len() {
             match &next {
                 Some(Ok(pair)) if self.early.take_room(pair.0.len() + pair.1.len()) => {

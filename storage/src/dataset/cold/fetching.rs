@@ -14,25 +14,25 @@ use crate::types::Kind;
 /// A fetched part takes `maxmemory` divided by this, at most.
 const FETCHED_PARTS: u64 = 8;
 
-/// A key whose collection is large and only on disk, and was needed.
+/// A large cold collection that a command needed but did not read.
 #[derive(Clone, Debug, PartialEq)]
 pub struct UnreadKey {
     /// The logical database.
     pub db: DbIndex,
     /// The key.
     pub key: Box<[u8]>,
-    /// What a command needs of it, if that is fetched instead of all because all would take too much memory.
+    /// The part that the command needs. Set if only that part is fetched, because the whole collection would take too much memory.
     pub selection: Option<LongSelection>,
 }
 
-/// What is to be fetched, as it is at one moment.
+/// A part to be fetched, with a snapshot of its collection.
 pub struct Fetch {
     collection: CollectionSnapshot,
     selection: LongSelection,
     effort: Effort,
 }
 
-/// A part of a collection as it was at one moment, for the one who asked: it is not in memory for others.
+/// A part of a collection as it was at one moment. Only the reader that asked for it can see it.
 pub struct Fetched {
     db: PhysicalDb,
     key: Box<[u8]>,
@@ -41,7 +41,7 @@ pub struct Fetched {
 }
 
 impl Fetch {
-    /// Reads it, and tells how many bytes of elements it has. None if all of the collection has to be loaded to know it.
+    /// Reads the part, and returns it with the bytes of its elements. `None` if the whole collection must be loaded instead.
     pub fn read(self) -> Result<Option<(Fetched, u64)>> {
         let Some((object, bytes)) = self.part()? else {
             return Ok(None);
@@ -80,7 +80,7 @@ impl Fetch {
         let bytes = |(key, value): (&Bytes, &Bytes)| (key.len() + value.len()) as u64;
         let bytes = found.records.iter().map(bytes).sum();
         if stored.kind == Kind::ZSet {
-            // Whoever has asked for it changes nothing.
+            // The reader changes nothing, so the scores of the other members do not matter.
             found.missing.scores.get_or_insert_default();
         }
         let part = found.load(stored.kind, meta)?;
@@ -89,7 +89,7 @@ impl Fetch {
 }
 
 impl Fetched {
-    /// Whether it is what somebody looks for.
+    /// Whether this is the part that a lookup of `key` with `focus` needs.
     pub(crate) fn is_for(&self, db: PhysicalDb, key: &[u8], focus: Option<&Focus>) -> bool {
         let selection = focus.and_then(|focus| focus.long_selection(&self.found.stored));
         (self.db, &*self.key) == (db, key) && selection.as_ref() == Some(&self.selection)
@@ -102,7 +102,7 @@ impl Fetched {
 }
 
 impl Dataset {
-    /// What is to be fetched for a reader who met this key. None if it is not there any more, in memory by now, or to be loaded.
+    /// Prepares the fetch for `unread`. `None` if the key is gone, is in memory by now, or must be loaded whole.
     pub fn fetch(&self, unread: &UnreadKey) -> Result<Option<Fetch>> {
         let (db, key) = (self.physical(unread.db), &unread.key);
         let at = self.hasher.position(key);

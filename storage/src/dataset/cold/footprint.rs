@@ -1,7 +1,7 @@
 //! Estimates the memory that a large collection takes once it is loaded.
 //!
-//! The figure follows from the records alone, so it is the same on all replicas. Entries refuse commands by it: other figures need a new
-//! level.
+//! The estimate follows from the records alone, so it is the same on all replicas. Entries use it to refuse commands, so changing the
+//! formula needs a new level.
 
 use super::part::ElementReader;
 use crate::Result;
@@ -10,23 +10,23 @@ use crate::dataset::memory::collection::LargeValue;
 use crate::types::stream::Shape;
 use crate::types::{Kind, Layout};
 
-/// What the allocator adds to each member. [`LargeValue::memory_bytes`] leaves it out.
+/// The bytes that the allocator adds to each member. [`LargeValue::memory_bytes`] leaves them out.
 const ROUNDING_BYTES: u64 = 16;
 
 /// The key of an element's record begins with a hash.
 const HASH_BYTES: usize = 4;
 
-/// What a member takes besides the bytes of its record.
+/// The bytes that a member takes besides those of its record.
 fn of_member(kind: Kind) -> u64 {
     match kind.layout() {
-        // It is in a table and in a tree.
+        // A sorted set's member is in a table and in a tree.
         Layout::Members if kind == Kind::ZSet => 60 + ROUNDING_BYTES,
         Layout::Members => 20 + ROUNDING_BYTES,
         Layout::Nodes | Layout::Pieces | Layout::Blocks => 0,
     }
 }
 
-/// The estimate. It keeps no record, and stops reading above `most_bytes`.
+/// Estimates a cold collection's memory. Keeps no record, and stops reading above `most_bytes`.
 pub(crate) fn of(reader: &ElementReader<'_>, stored: &Stored, most_bytes: u64) -> Result<u64> {
     let kind = stored.kind;
     let mut bytes = elements_of(stored.meta()?).saturating_mul(of_member(kind));
@@ -43,7 +43,7 @@ pub(crate) fn of(reader: &ElementReader<'_>, stored: &Stored, most_bytes: u64) -
     Ok(bytes)
 }
 
-/// At least the estimate, for a collection in memory. It reads nothing.
+/// An upper bound of the estimate, for a collection in memory. Reads nothing from the disk.
 pub(crate) fn at_most(value: &LargeValue) -> u64 {
     let members = match value.kind().layout() {
         Layout::Members => value.len() as u64,

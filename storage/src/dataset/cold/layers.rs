@@ -17,23 +17,23 @@ use crate::engine::Reader;
 /// Records that are newer than those below them.
 #[derive(Clone, Copy)]
 enum Layer<'d> {
-    /// Nothing of what is looked for has changed.
+    /// A layer without relevant changes.
     Nothing,
     Newest(&'d WriteSet),
     Frozen(&'d FrozenSet),
 }
 
-/// In which order of a collection's records something is looked for.
+/// The order in which a collection's records are searched.
 #[derive(Clone, Copy, PartialEq, Eq)]
 pub(crate) enum By {
-    /// As they are: elements by hash, nodes by id, fields by the time at which they expire.
+    /// By engine key: elements by hash, list nodes by id, field expiries by time.
     Key,
     /// Members of a sorted set by score.
     Score,
 }
 
 impl<'d> Layer<'d> {
-    /// An inner none: it is deleted.
+    /// The key's record in this layer. `Some(None)` means deleted.
     fn get(self, key: &RecordKey<'_>) -> Option<Option<Bytes>> {
         match self {
             Self::Nothing => None,
@@ -83,7 +83,7 @@ impl<'d> Layer<'d> {
     }
 }
 
-/// Where the records of one database are looked for.
+/// The places that may hold a database's records, newest first.
 #[derive(Clone, Copy)]
 pub(crate) struct Layers<'d> {
     newest: Layer<'d>,
@@ -111,13 +111,13 @@ impl Dataset {
         copy.is_none_or(PendingCopy::may_be_source)
     }
 
-    /// The same as [`Self::snapshot_elements`], and quick even if the collection was just written.
+    /// Like [`Self::snapshot_elements`], but quick even if the collection was just written.
     pub(crate) fn share_elements(&mut self, place: ElementPlace) -> Arc<Snapshot> {
         self.database_mut(place.db).write_set.prepare_export(place);
         self.snapshot_elements(place)
     }
 
-    /// The records of a large collection as they are now. Copies those that changed since the last checkpoint, and nothing else.
+    /// A snapshot of a large collection's records. Copies only the records that changed since the last checkpoint.
     pub(crate) fn snapshot_elements(&self, place: ElementPlace) -> Arc<Snapshot> {
         let layers = self.layers(place.db);
         let mut changes = RunBuilder::default();
@@ -131,7 +131,7 @@ impl Dataset {
 }
 
 impl<'d> Layers<'d> {
-    /// A reader that has the newest records by itself.
+    /// Layers that consist of `disk` alone, which must have the newest records.
     pub(crate) fn only(disk: &'d dyn Reader) -> Self {
         Self {
             newest: Layer::Nothing,
@@ -140,7 +140,7 @@ impl<'d> Layers<'d> {
         }
     }
 
-    /// The same layers above another way to the disk.
+    /// Replaces the reader of the disk, and keeps the layers above it.
     pub(crate) fn above(self, disk: &'d dyn Reader) -> Self {
         Self { disk, ..self }
     }
@@ -164,7 +164,7 @@ impl<'d> Layers<'d> {
         newest.or_else(|| self.frozen.pending_copy(place))
     }
 
-    /// The record that waits to be written under this key; an inner none: its deletion.
+    /// The unsaved record of this key. `Some(None)` means an unsaved deletion.
     pub(crate) fn waiting(&self, key: &RecordKey<'_>) -> Option<Option<Bytes>> {
         self.newest.get(key).or_else(|| self.frozen.get(key))
     }
@@ -177,7 +177,7 @@ impl<'d> Layers<'d> {
         }
     }
 
-    /// The records of a collection from one engine key on, before another one.
+    /// The records of a collection with `start <= key < end`.
     pub(crate) fn range(
         &self,
         place: ElementPlace,

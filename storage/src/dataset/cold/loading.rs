@@ -1,10 +1,10 @@
 //! Loads a large collection without the lock.
 //!
-//! The loader reads a snapshot, while commands go on working on parts. It then reads the elements again that changed meanwhile, in batches.
-//! It takes the lock for the last batch only.
+//! The loader reads a snapshot, while commands go on working on parts. It then reads again, in batches, the elements that have changed
+//! meanwhile. Only the last batch is applied under the lock.
 //!
-//! A collection is loaded when a command needs all of it, when it is used often, or after a start if memory has room. A collection that
-//! is written while an excerpt shares it comes back the same way. Its loader copies the shared one, and reads only the changes.
+//! A collection is loaded when a command needs all of it, when it is used often, or after a start if memory has room. A collection that is
+//! written while a read snapshot shares it is reloaded the same way. Its loader copies the shared value, and reads only the changes.
 
 use std::collections::VecDeque;
 use std::sync::Arc;
@@ -29,16 +29,16 @@ use crate::{Result, level};
 
 /// A collection above `maxmemory` divided by this stays on disk, however much it is used.
 pub(crate) const LOADED_PARTS: u64 = 8;
-/// Changes that are read again while the lock is held: some milliseconds.
+/// The most changes that are read again under the lock at once. They take a few milliseconds.
 const CHANGES_AT_ONCE: usize = 2048;
-/// How often a load tells how far it is.
+/// A load reports its progress each time it has read this many bytes.
 const PROGRESS_BYTES: u64 = 256 << 10;
 
-/// The loads under way are numbered, and some are still to begin.
+/// The loads that have not begun, and the counter that numbers loads.
 #[derive(Default)]
 pub(crate) struct Loads {
     due: VecDeque<(PhysicalDb, Box<[u8]>)>,
-    /// Copies of shared collections. Their changes are followed already.
+    /// Copies of shared collections. Their changes are tracked already.
     copies: VecDeque<Load>,
     begun: u64,
 }
@@ -50,7 +50,7 @@ impl Loads {
     }
 }
 
-/// Which load something belongs to.
+/// Identifies a load.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct LoadId {
     pub(crate) db: PhysicalDb,
@@ -61,7 +61,7 @@ pub struct LoadId {
 pub struct Load {
     subject: Subject,
     source: Source,
-    /// See [`Self::within`].
+    /// The limit set by [`Self::within`].
     most_bytes: u64,
 }
 
@@ -84,13 +84,13 @@ pub struct Loaded {
     object: LargeValue,
 }
 
-/// How far a collection has come that was read while others changed it.
+/// The state of a loaded collection that commands may have changed during its load.
 pub enum Admission {
-    /// These changes are to be made to it, without the lock; then the question is asked again.
+    /// The caller applies these changes without the lock, and then calls [`Dataset::admit_loaded`] again.
     Behind(Box<Loaded>, Changes),
-    /// It is in memory.
+    /// The collection is in memory now.
     Admitted,
-    /// It stays on disk for now: it is gone, or in memory already, or was changed too much.
+    /// The load is discarded: the collection is gone, is in memory already, or has changed too much.
     Left,
 }
 
@@ -98,12 +98,12 @@ pub enum Admission {
 pub struct Changes(Vec<(Bytes, Option<Bytes>)>);
 
 impl Load {
-    /// To be told to [`Dataset::end_load`] if it cannot be read.
+    /// The id to pass to [`Dataset::end_load`] if the read fails.
     pub fn id(&self) -> LoadId {
         self.subject.id
     }
 
-    /// About the memory that it will take, or more than `most_bytes`. Reads up to that many, and keeps none.
+    /// Estimates the collection's memory. Stops reading once the estimate exceeds `most_bytes`, and keeps no record.
     pub fn footprint(&self, most_bytes: u64) -> Result<u64> {
         match &self.source {
             Source::Records(it) => footprint::of(&it.reader(), &it.stored, most_bytes),
@@ -111,13 +111,13 @@ impl Load {
         }
     }
 
-    /// The same load, which gives up once it has read more than `most_bytes`. So it need not be [measured](Self::footprint) first.
+    /// Makes the load give up once it has read more than `most_bytes`. So it need not be [measured](Self::footprint) first.
     pub fn within(self, most_bytes: u64) -> Self {
         Self { most_bytes, ..self }
     }
 
-    /// Reads it, or gives up. A million elements take about a second. `progress` is told how many bytes of elements were read so far,
-    /// after every 256 KB.
+    /// Reads the collection, or returns `None` if the load gives up. A million elements take about a second. After every 256 KB, `progress`
+    /// gets the bytes of elements read so far.
     pub fn read(self, mut progress: impl FnMut(u64)) -> Result<Option<Loaded>> {
         let subject = self.subject;
         let object = match self.source {
@@ -153,18 +153,18 @@ fn read_records(
         read <= most_bytes
     });
     let object = LargeValue::load(stored.kind, meta, &mut elements.fuse());
-    // If elements were left out, it seems corrupt.
+    // If the limit cut the elements short, the collection looks corrupt. That error is ignored.
     (read <= most_bytes).then_some(object).transpose()
 }
 
 impl Loaded {
-    /// Makes changes to it, while it is nobody else's.
+    /// Applies `changes` to the collection, while the loader still owns it alone.
     pub fn catch_up(&mut self, changes: &Changes) -> Result<()> {
         take_in(&mut self.object, changes)
     }
 }
 
-/// In the order that [`crate::types::Large::set_record`] asks for.
+/// Applies the changes in the order that [`crate::types::Large::set_record`] requires.
 fn take_in(object: &mut LargeValue, Changes(changes): &Changes) -> Result<()> {
     let gone = changes.iter().rev().filter(|(_, value)| value.is_none());
     for (key, _) in gone {
@@ -180,8 +180,8 @@ fn take_in(object: &mut LargeValue, Changes(changes): &Changes) -> Result<()> {
 }
 
 impl Dataset {
-    /// Whether the collection at `key`, of which a command needs all, or `need` of it, is to be loaded first: it is large and only on disk, and
-    /// no part of it is enough.
+    /// Whether the collection at `key` must be loaded before a command runs: it is large and cold, and no part of it is enough. `need`
+    /// names the elements that the command needs; `None` means all.
     pub fn is_to_be_loaded(
         &self,
         db: DbIndex,
@@ -227,7 +227,7 @@ impl Dataset {
         Ok(stored.map(|stored| (at.slot, stored)))
     }
 
-    /// Begins to load the collection at a key. None if there is no large one, or it is in memory.
+    /// Begins to load the collection at `key`. `None` if there is no large collection, or it is in memory.
     pub fn begin_load(&mut self, db: DbIndex, key: &[u8]) -> Result<Option<Load>> {
         let db = self.physical(db);
         match self.only_on_disk(db, key)? {
@@ -245,7 +245,7 @@ impl Dataset {
         Ok(self.follow(key, place, Source::Records(Box::new(collection))))
     }
 
-    /// Notes from now on which elements change.
+    /// Creates a load, and starts to track which elements change.
     fn follow(&mut self, key: &[u8], place: ElementPlace, source: Source) -> Load {
         self.loads.begun += 1;
         let (db, number) = (place.db, self.loads.begun);
@@ -263,10 +263,10 @@ impl Dataset {
         }
     }
 
-    /// Whether an excerpt shares the collection at `key`, and a copy takes too long for the lock. Copies of a string share its pieces.
+    /// Whether a read snapshot shares the collection at `key`, and copying it under the lock would take too long. Strings share chunks.
     pub(crate) fn is_slow_to_copy(&self, db: PhysicalDb, at: Position, key: &[u8]) -> bool {
         let shared = self.database(db).find(at, key).and_then(Entry::shared);
-        // The loader's copy has its elements in another order, which entries show below this level.
+        // The loader's copy has its elements in another order. Below this level, the results of entries depend on that order.
         let shared = shared.filter(|_| self.level() >= level::COMMON_ORDER);
         shared.is_some_and(|(_, object)| {
             object.kind().layout() != Layout::Pieces && self.is_long(object.work(usize::MAX))
@@ -288,7 +288,7 @@ impl Dataset {
         database.unsaved_cold_keys.insert(record_key, index);
     }
 
-    /// A collection is to be loaded that nobody waits for.
+    /// Queues the load of a collection that no client waits for.
     pub(crate) fn load_later(&mut self, db: PhysicalDb, key: &[u8]) {
         let due = &mut self.loads.due;
         if !due
@@ -299,7 +299,7 @@ impl Dataset {
         }
     }
 
-    /// Begins the next load that nobody waits for, if there is one and memory seems to have room.
+    /// Begins the next queued load, if there is one and memory seems to have room.
     pub fn next_load(&mut self) -> Result<Option<Load>> {
         if let Some(copy) = self.loads.copies.pop_front() {
             return Ok(Some(copy));
@@ -323,14 +323,14 @@ impl Dataset {
         Ok(None)
     }
 
-    /// Takes a collection into memory, or tells what has changed in it since its load began.
+    /// Takes a loaded collection into memory, or returns the changes since its load began.
     pub fn admit_loaded(&mut self, loaded: Loaded) -> Result<Admission> {
         let Loaded {
             subject,
             mut object,
         } = loaded;
         let (id, place) = (subject.id, subject.place);
-        // Another memory may have taken the place of the one in which it has begun.
+        // The data set in which the load began may have been replaced.
         let followed = self.database_mut(id.db).write_set.followed(id.number);
         let Some(followed) = followed.filter(|followed| !followed.is_lost()) else {
             self.end_load(id);
@@ -342,7 +342,7 @@ impl Dataset {
             let newest = match RecordKey::of_element(&key) {
                 Some(record_key) => {
                     let newest = self.layers(id.db).get(&record_key)?;
-                    // Which one a long element was that is gone, its key does not tell.
+                    // The key of a long element is truncated. If such an element was deleted, its key cannot identify it.
                     (newest.is_some() || !record_key.is_cut()).then_some(newest)
                 }
                 None => None,
@@ -366,7 +366,7 @@ impl Dataset {
             return Ok(Admission::Left);
         };
         let (own, meta) = now.elements(id.db, at.slot)?;
-        // Changes that came in several pieces may contradict each other: then it is left.
+        // Changes that came in several batches may contradict each other. The load is then discarded.
         let is_whole =
             own == place && take_in(&mut object, &changes).is_ok() && object.finish(meta).is_ok();
         if !is_whole {
@@ -376,12 +376,12 @@ impl Dataset {
         Ok(Admission::Admitted)
     }
 
-    /// A load is over, whatever has come of it: its changes are not followed any more.
+    /// Ends a load, whatever its result, and stops tracking its changes.
     pub fn end_load(&mut self, id: LoadId) {
         self.database_mut(id.db).write_set.unfollow(id.number);
     }
 
-    /// The bytes that a collection may take if nobody waits for it: a small share of the memory, or all that is free.
+    /// The most bytes for a load that no client waits for: a small share of the memory, or all free memory if that is more.
     fn room_for_load(&self) -> u64 {
         let free_bytes = self
             .drop_above_bytes()

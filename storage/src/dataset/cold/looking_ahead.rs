@@ -1,4 +1,4 @@
-//! Looks at keys on disk before their commands are executed, and keeps no reader waiting for it.
+//! Reads cold keys before their commands are executed, without making readers wait.
 
 use std::sync::Arc;
 
@@ -13,10 +13,10 @@ use crate::engine::Reader;
 use crate::ids::DbIndex;
 use crate::types::{Kind, Limits};
 
-/// The blocks for more items of a Bloom filter are not read early.
+/// A Bloom filter's blocks are read early only for up to this many items.
 const MOST_EARLY_ITEMS: usize = 100;
 
-/// Keys whose newest records are on disk. It reads them without any lock, to tell whether one may have to be loaded.
+/// Keys whose newest records are on disk. They are read without any lock, to find out whether one may have to be loaded.
 pub struct ColdKeys {
     disk: Arc<dyn Reader>,
     /// The engine key of each, and the number of elements from which its collection may be loaded.
@@ -32,7 +32,7 @@ impl ColdKeys {
     /// False if [`Dataset::is_to_be_loaded`] is false for all of them.
     pub fn may_need_loading(&self) -> Result<bool> {
         let mut is_any = false;
-        // All are read, so that the next look finds them in a cache.
+        // Read all keys, so that the next check finds them in a cache.
         for (key, from_elements) in &self.keys {
             if let Some(record) = self.disk.get(key)? {
                 let stored = Stored::decode(&record)?;
@@ -53,7 +53,7 @@ impl Dataset {
         }
     }
 
-    /// Adds `key` if only the disk has its record. False otherwise. `need` is as for [`Self::is_to_be_loaded`].
+    /// Adds `key` and returns true if only the disk has its record. `need` is as for [`Self::is_to_be_loaded`].
     pub fn add_cold_key(
         &self,
         cold: &mut ColdKeys,
@@ -125,7 +125,7 @@ impl Dataset {
         Ok(())
     }
 
-    /// Lets `execute` find in memory what was read early. It must not end a checkpoint.
+    /// Runs `execute` with the early reads in place of the disk. `execute` must not finish a checkpoint.
     pub fn with_early_reads<R>(
         &mut self,
         early: Option<EarlyReads>,

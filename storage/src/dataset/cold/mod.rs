@@ -38,22 +38,22 @@ use loading::LOADED_PARTS;
 const WANTED_MAX: usize = 4096;
 /// A key on disk is loaded after this many uses, on average. So hot keys reach memory soon, and others are read only once.
 const USES_PER_LOAD: u64 = 8;
-/// A use of a part of a collection may cost as much again as loading so many elements.
+/// Each read of a part of a collection pays for loading this many of its elements, on average.
 const ELEMENTS_PER_USE: u64 = 4;
 
 /// One call stops loading when memory has grown by this. It holds the lock, and one record may stand for thousands of elements.
 const SLICE_BYTES: u64 = 256 << 10;
 
-/// Objects whose last uses are compared before the less used half of them is dropped. More choose better and cost more.
+/// The size of a sample of objects, of which the less used half is dropped. A larger sample chooses better and costs more.
 const SAMPLE_ENTRIES: usize = 256;
-/// Entries looked at per object to be dropped: most may be in the write set, and one call must not take long.
+/// The most entries checked per object to be dropped. Most entries may be in the write set, and one call must not take long.
 const LOOKS_PER_DROP: usize = 32;
 
 /// Keys on disk that are to be loaded, because they were used.
 #[derive(Default)]
 pub(super) struct Promotions {
     keys: Mutex<VecDeque<(PhysicalDb, Box<[u8]>)>>,
-    /// How many uses there were: the number by which it is drawn which of them load their keys.
+    /// Counts the uses. It seeds the random choice of the uses that load their keys.
     uses: AtomicU64,
 }
 
@@ -64,13 +64,13 @@ impl Promotions {
         random::next(&mut state).is_multiple_of(uses)
     }
 
-    /// Adds keys, however many there are.
+    /// Adds keys, ignoring `WANTED_MAX`.
     pub(super) fn extend(&mut self, keys: impl IntoIterator<Item = (PhysicalDb, Box<[u8]>)>) {
         self.keys.get_mut().extend(keys);
     }
 
     fn push(&self, db: PhysicalDb, key: &[u8]) {
-        // Whoever holds the lock notes another key: one less does not matter.
+        // If the lock is taken, its holder is noting another key. Skipping this key does no harm.
         if let Some(mut keys) = self.keys.try_lock()
             && keys.len() < WANTED_MAX
         {
@@ -79,12 +79,12 @@ impl Promotions {
     }
 }
 
-/// How far loading after the start has come.
+/// The progress of loading keys after the start.
 #[derive(Default)]
 pub(super) struct WarmUp {
     next: DiskPosition,
     done: bool,
-    /// A store has dropped objects. Loading more would read the whole disk, and push out what clients use.
+    /// Set once a store (not a cache) has dropped objects. Loading more would read the whole disk, and push out keys that clients use.
     has_filled_memory: bool,
 }
 
@@ -119,7 +119,7 @@ impl DiskPosition {
         }
     }
 
-    /// In the same slot of the same database.
+    /// Whether both are in the same slot of the same database.
     pub(super) fn is_with(self, other: Self) -> bool {
         (self.slot, self.db) == (other.slot, other.db)
     }
@@ -135,7 +135,7 @@ impl DiskPosition {
     }
 }
 
-/// Where dropping goes on: over the slots of one database after the other.
+/// The clock hand: where dropping continues. It moves over the slots of one database after another.
 #[derive(Default)]
 pub(super) struct Hand {
     db: u8,
@@ -154,7 +154,7 @@ impl Dataset {
         self.read_record(self.layers(db), db, key)
     }
 
-    /// The same through given layers. It finds nothing in a slot of another Region: a collection there may lack elements.
+    /// Like [`Self::read_cold`], through `layers`. Finds nothing in a slot of another Region: a collection there may lack elements.
     pub(super) fn read_record(
         &self,
         layers: Layers<'_>,
@@ -167,7 +167,7 @@ impl Dataset {
         }
     }
 
-    /// The same in any slot.
+    /// Like [`Self::read_record`], but also in slots of other Regions.
     pub(super) fn read_any_record(
         &self,
         layers: Layers<'_>,
@@ -181,8 +181,8 @@ impl Dataset {
         Ok((stored.index >= self.database(db).flushed_at).then_some(stored))
     }
 
-    /// True when the key changed since the last durable checkpoint. Of a key that is not in memory: it was deleted, or a part of
-    /// it was changed.
+    /// Whether the key has changed since the last durable checkpoint. For a key that is not in memory, this means that it was deleted, or
+    /// that a part of it was changed.
     pub(super) fn is_pending(&self, db: PhysicalDb, key: &RecordKey<'_>) -> bool {
         self.database(db).write_set.pending(key).is_some()
             || self
@@ -191,14 +191,14 @@ impl Dataset {
                 .is_some_and(|frozen| frozen.pending(db, key).is_some())
     }
 
-    /// Notes that all of what is at a key was read from the disk. Chance decides whether it is loaded.
+    /// Notes that a key's whole value was read from the disk. A random draw decides whether the key is loaded.
     pub(super) fn note_cold_use(&self, db: PhysicalDb, key: &[u8]) {
         if self.promotions.is_drawn(USES_PER_LOAD) {
             self.promotions.push(db, key);
         }
     }
 
-    /// Notes that a part of a large collection was read from the disk. The more elements it has, the rarer is it loaded.
+    /// Notes that a part of a large collection was read from the disk. The more elements it has, the less likely it is to be loaded.
     pub(super) fn note_use_of_part(&self, db: PhysicalDb, key: &[u8], stored: &Stored) {
         let Ok(meta) = stored.meta() else {
             return;
@@ -238,7 +238,7 @@ impl Dataset {
         Ok(())
     }
 
-    /// Takes a large collection into memory that was read.
+    /// Takes a large collection into memory after its elements were read.
     pub(super) fn admit_large(
         &mut self,
         (at, key): (Position, &[u8]),
@@ -274,7 +274,7 @@ impl Dataset {
         Ok((place, object))
     }
 
-    /// Loads objects that were used on disk and drawn: at most `budget`, fewer if they are large. Answers how many keys were looked at.
+    /// Loads the cold keys that were chosen because of their use: at most `budget`, fewer if they are large. Returns how many it checked.
     pub fn promote(&mut self, budget: usize) -> Result<usize> {
         let (mut seen, end_bytes) = (0, self.data_bytes() + SLICE_BYTES);
         while seen < budget
@@ -293,7 +293,7 @@ impl Dataset {
         Ok(seen)
     }
 
-    /// Takes a record into memory that nobody waits for. If that takes long, it is left to the loader.
+    /// Loads a record that no client waits for. If that would take long, it is left to the loader thread.
     fn admit_now_or_later(
         &mut self,
         db: PhysicalDb,
@@ -312,8 +312,8 @@ impl Dataset {
         Ok(())
     }
 
-    /// Loads about `budget` further records after [`Dataset::open`], fewer if they are large, in the order of the disk. False
-    /// when there is nothing left to load, or no room.
+    /// Loads about `budget` further records after [`Dataset::open`], in disk order, and fewer if they are large. Returns false when nothing
+    /// is left to load, or memory is full.
     pub fn load_next(&mut self, budget: usize) -> Result<bool> {
         if self.warm_up.done || self.bytes_to_weigh() >= self.load_below_bytes() {
             return Ok(false);
@@ -335,19 +335,19 @@ impl Dataset {
         let start = record::prefix(PhysicalDb(from.db), from.position());
         let (_, end) = keys::data_records(0, SLOT_COUNT);
         let mut seen = 0;
-        // The first record may be an element whose key is not on disk yet, as of an upload.
+        // The first record may be an element whose key is not on disk yet, such as a chunk of an upload.
         self.warm_up.next = from;
         for pair in engine.scan(&start, &end) {
             let (key, value) = pair?;
             let ParsedKey::Meta { db, position, rest } = record::parse_key(&key)? else {
-                // Elements stand after all keys of their slot and database, and are read with their keys.
+                // Elements come after all keys of their slot and database, and are read with their keys.
                 self.warm_up.next = self.warm_up.next.next_database();
                 return Ok(seen);
             };
             let place = DiskPosition::of(db, position);
             let resumed = place != self.warm_up.next;
             self.warm_up.next = place;
-            // All keys of one place are loaded together, or the next call would not know where to go on.
+            // Keys with the same position are loaded together, or the next call would not know where to resume.
             if resumed
                 && (seen >= budget
                     || self.data_bytes() >= end_bytes
@@ -419,12 +419,12 @@ impl Dataset {
         })
     }
 
-    /// The limit of memory, in bytes; 0: none.
+    /// The memory limit in bytes. 0 means no limit.
     pub fn maxmemory(&self) -> u64 {
         self.maxmemory_bytes
     }
 
-    /// Sets the limit of memory, in bytes; 0: none.
+    /// Sets the memory limit in bytes. 0 means no limit.
     pub fn set_maxmemory(&mut self, bytes: u64) {
         let grown = bytes == 0 || (self.maxmemory_bytes > 0 && bytes > self.maxmemory_bytes);
         self.maxmemory_bytes = bytes;
@@ -441,15 +441,14 @@ impl Dataset {
         }
     }
 
-    /// What the data may take when less than the limit of memory is left for it, because the process needs the rest: caches of
-    /// the engines, the log, buffers, what the allocator holds. Objects are dropped above it; keys are evicted only
-    /// above the limit itself.
+    /// Sets how much of the memory limit the data may take. The process needs the rest: for the engines' caches, the log, buffers and the
+    /// allocator's free memory. Objects are dropped above this budget. Keys are evicted only above the limit itself.
     pub fn set_data_budget(&mut self, bytes: u64) {
         self.data_budget_bytes = bytes;
     }
 
-    /// Drops up to `budget` objects from memory that are on disk as they are and were not used for long, while memory
-    /// exceeds its limit. Answers how many. Commands see no difference.
+    /// Drops up to `budget` objects from memory while it exceeds its limit, and returns how many. It picks long-unused objects that are
+    /// saved on disk. Commands see no difference.
     pub fn drop_cold(&mut self, budget: usize) -> usize {
         let mut dropped = 0;
         let mut selection = budget.saturating_mul(LOOKS_PER_DROP).max(SAMPLE_ENTRIES);
@@ -465,7 +464,7 @@ impl Dataset {
             dropped += gone;
             selection = selection.saturating_sub(entries);
             if gone == 0 && entries < SAMPLE_ENTRIES {
-                // These are all that there are, and finding them took a walk over all slots.
+                // The sample had all objects, and finding them took a walk over all slots.
                 break;
             }
         }
@@ -477,7 +476,7 @@ impl Dataset {
         dropped
     }
 
-    /// Memory is full. From now on a store loads only what is used. A cache needs all keys, and goes on.
+    /// Called when memory is full. From now on a store loads only the keys that are used. A cache needs all keys, and keeps loading.
     fn end_warm_up(&mut self) {
         if !self.warm_up.has_filled_memory && !self.is_meant_as_cache() {
             (self.warm_up.has_filled_memory, self.warm_up.done) = (true, true);
@@ -485,7 +484,7 @@ impl Dataset {
         }
     }
 
-    /// Drops every object that is on disk as it is, whatever the limit. Answers how many.
+    /// Drops every object that is saved on disk, whatever the limit. Returns how many.
     pub fn drop_all_clean(&mut self) -> usize {
         let mut dropped = 0;
         for db in (0..ALL_DB_COUNT).map(PhysicalDb) {
@@ -503,7 +502,7 @@ impl Dataset {
     pub(super) fn next_sample(&mut self) -> Option<(Vec<(PhysicalDb, u16)>, usize)> {
         let mut sample = Vec::new();
         let mut entries = 0;
-        // Once round at most, from the place where the last sample ended.
+        // At most one full circle, from the place where the last sample ended.
         for _ in 0..=ALL_DB_COUNT {
             let db = PhysicalDb(self.hand.db);
             let mut full = None;
@@ -559,8 +558,8 @@ impl Dataset {
         dropped
     }
 
-    /// Drops the objects of a slot that `goes` and that are on disk as they are. Of a large collection the newest records may
-    /// also wait to be written, where reads find them: one that changes all the time could not be dropped otherwise.
+    /// Drops the objects of a slot for which `goes` is true and that are saved on disk. A large collection is dropped even with unsaved
+    /// changes, because reads find them in the write set. Otherwise a collection that changes all the time could never be dropped.
     pub(super) fn drop_from(
         &mut self,
         db: PhysicalDb,

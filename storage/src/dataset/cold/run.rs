@@ -33,13 +33,13 @@ impl Extent {
 pub(crate) struct RunBuilder {
     buffer: Vec<u8>,
     extents: Vec<Extent>,
-    /// Adds the records that come before those in the buffer.
+    /// Builds the records that come before those in the buffer.
     earlier: Option<Box<dyn FnOnce() -> RunBuilder + Send>>,
     earlier_bytes: usize,
 }
 
 impl RunBuilder {
-    /// Lets `push` add its records, in this place of the order, only when the run is sorted. Until then it holds `held_bytes`.
+    /// Defers `push` until the run is sorted. Its records still count as added now. Until then, `push` holds `held_bytes` of memory.
     pub(crate) fn push_later(
         &mut self,
         held_bytes: usize,
@@ -54,7 +54,7 @@ impl RunBuilder {
         }));
     }
 
-    /// The same with all records in the buffer.
+    /// Runs the deferred pushes, so that all records are in the buffer.
     fn gathered(mut self) -> Self {
         let Some(earlier) = self.earlier.take() else {
             return self;
@@ -116,7 +116,7 @@ impl RunBuilder {
         } = self.gathered();
         let with_prefix = |extent: Extent| (sort_prefix(extent.key(&buffer)), extent);
         let mut order: Vec<_> = extents.into_iter().map(with_prefix).collect();
-        // Of equal keys the newest comes first, and stays.
+        // Among equal keys the newest record sorts first, and is kept.
         order.sort_unstable_by(|(a_prefix, a), (b_prefix, b)| {
             let by_key = || (a.key(&buffer), b.start).cmp(&(b.key(&buffer), a.start));
             a_prefix.cmp(b_prefix).then_with(by_key)
@@ -136,7 +136,7 @@ pub(crate) struct Run {
 }
 
 impl Run {
-    /// The record of a key; an inner `None` if the run deletes it.
+    /// The record of a key. `Some(None)` if the run deletes the key.
     pub(crate) fn get(&self, key: &[u8]) -> Option<Option<Bytes>> {
         let (found, value) = self.range(key, &[]).next()?;
         (found == key).then_some(value)

@@ -1,4 +1,4 @@
-//! A large collection that is only on disk, as it is at one moment: to be read without the lock, while commands go on.
+//! A snapshot of a large cold collection. It is read without the lock, while commands go on.
 
 use std::sync::Arc;
 
@@ -10,7 +10,7 @@ use crate::dataset::checkpoint::copies::Snapshot;
 use crate::dataset::format::record::{ElementPlace, PhysicalDb, Stored};
 use crate::types::KeyHasher;
 
-/// See the module's page.
+/// A cold collection's key, record and elements at one moment.
 pub(crate) struct CollectionSnapshot {
     pub(crate) key: Box<[u8]>,
     pub(crate) stored: Stored,
@@ -30,7 +30,7 @@ impl CollectionSnapshot {
 }
 
 impl Dataset {
-    /// Of the collection at a key whose newest record this is.
+    /// Takes a snapshot of the collection at `key`, whose newest record is `stored`.
     pub(crate) fn collection_snapshot(
         &self,
         db: PhysicalDb,

@@ -1,4 +1,4 @@
-//! Finds expired keys that are only on disk, by walking the records. Keys in memory have an index of their times.
+//! Finds expired cold keys by walking the records on disk. Keys in memory have an expiry index instead.
 
 use bytes::Bytes;
 
@@ -12,23 +12,23 @@ use crate::ids::{ALL_DB_COUNT, DbIndex, SLOT_COUNT};
 use crate::proto::command::ExpiredKey;
 use crate::{Error, Result, keys};
 
-/// What beginning to read at another place costs, in records.
+/// The cost of a seek, counted in records.
 const SEEK_COST: usize = 16;
 
-/// Where a sweep goes on. The default is the beginning.
+/// Where a sweep resumes. The default is the beginning.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub struct SweepCursor(DiskPosition);
 
-/// What a slice of a sweep found.
+/// The result of one slice of a sweep.
 #[derive(Clone, Debug, Default)]
 pub struct Swept {
-    /// Where the next slice goes on; none at the end.
+    /// Where the next slice resumes. `None` at the end.
     pub next: Option<SweepCursor>,
-    /// Keys that have expired; one that changes meanwhile is spared by [`crate::dataset::Txn::remove_expired`].
+    /// Keys that have expired. [`crate::dataset::Txn::remove_expired`] spares a key that changes meanwhile.
     pub expired: Vec<ExpiredKey>,
-    /// Large hashes among them of which some fields have expired: an entry removes a bounded number, and there may be more.
+    /// The large hashes in `expired` with only some expired fields. An entry removes a bounded number, so more may be left.
     pub partly: Vec<UnreadKey>,
-    /// Records looked at, and what seeking cost.
+    /// The number of records read, plus the cost of seeks.
     pub cost: usize,
 }
 
@@ -40,8 +40,8 @@ impl Dataset {
             .any(|database| database.resident < database.counts.total())
     }
 
-    /// Looks at about `budget` records on disk, of slots that are not wholly in memory, for keys that have expired at
-    /// `now_ms`, and hashes of which fields have; of large ones, all fields.
+    /// Reads about `budget` records of slots that are not wholly in memory. Finds the keys that have expired at `now_ms`, and the hashes
+    /// with expired fields.
     pub fn expired_on_disk(&self, from: SweepCursor, now_ms: u64, budget: usize) -> Result<Swept> {
         let now_ms = self.removal_time_ms(now_ms);
         let mut swept = Swept::default();
@@ -56,7 +56,7 @@ impl Dataset {
         Ok(swept)
     }
 
-    /// Walks records from a place on, until the budget is used or something can be left out; answers where to go on.
+    /// Walks the records from `from` on, until the budget is used up or records can be skipped. Returns where to resume.
     fn sweep_from(
         &self,
         from: DiskPosition,
@@ -71,7 +71,7 @@ impl Dataset {
         for pair in self.engine.scan(&start, &end) {
             let (key, value) = pair?;
             let ParsedKey::Meta { db, position, rest } = record::parse_key(&key)? else {
-                // Elements stand after all keys of their slot and database.
+                // Elements come after all keys of their slot and database.
                 return Ok(last.next_database());
             };
             if db.0 >= ALL_DB_COUNT {
@@ -79,7 +79,7 @@ impl Dataset {
             }
             let place = DiskPosition::of(db, position);
             let left_out = !place.is_with(last) && self.database(db).is_complete(position.slot);
-            // Keys of one place are looked at together, or the next slice would not know where to go on.
+            // Keys with the same position are read together, or the next slice would not know where to resume.
             if left_out || (swept.cost >= budget && place != last) {
                 return Ok(place);
             }
@@ -132,7 +132,7 @@ impl Dataset {
         Ok(())
     }
 
-    /// The large hash at a key, if it is only on disk and fields of it have expired at `now_ms`.
+    /// The large hash at `key`, if it is cold and has fields that have expired at `now_ms`.
     pub fn expired_fields_on_disk(
         &self,
         key: &UnreadKey,

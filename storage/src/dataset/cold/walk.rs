@@ -1,4 +1,4 @@
-//! The keys of a slot in order, those in memory and those only on disk merged.
+//! Walks the keys of a slot in order, merging those in memory with those only on disk.
 
 use std::borrow::Cow;
 use std::hash::Hasher;
@@ -16,7 +16,7 @@ use crate::dataset::memory::entry::Entry;
 use crate::dataset::object::Object;
 use crate::ids::DbIndex;
 
-/// A key on the way, whether it has expired or not.
+/// A key that a walk has found. It may have expired.
 pub(crate) struct WalkedKey<'a> {
     pub(crate) key: Cow<'a, [u8]>,
     pub(crate) object: Object<'a>,
@@ -30,7 +30,7 @@ pub(crate) type Group<'a> = Vec<WalkedKey<'a>>;
 pub(crate) struct Range {
     pub(crate) db: PhysicalDb,
     pub(crate) from: Position,
-    /// Included.
+    /// The last hash to walk, inclusive.
     pub(crate) last_hash: u32,
     pub(crate) now_ms: u64,
     /// Whether the elements of large collections that are only on disk are wanted.
@@ -38,7 +38,7 @@ pub(crate) struct Range {
 }
 
 impl Range {
-    /// Without elements, and at a time when nothing has expired.
+    /// A range that reads no elements, at time 0, when nothing has expired.
     pub(crate) fn of_names(db: PhysicalDb, from: Position, last_hash: u32) -> Self {
         Self {
             db,
@@ -174,7 +174,7 @@ impl<'a> SlotOnDisk<'a> {
         Ok(Object::disk(stored, object, self.range.now_ms))
     }
 
-    /// Finds the next key that is on disk, there, and not in memory.
+    /// Finds the next key that is on disk, is not deleted, and is not in memory.
     fn advance(&mut self) -> Result<()> {
         let Range { db, .. } = self.range;
         let database = self.dataset.database(db);
@@ -212,8 +212,8 @@ impl<'a> SlotOnDisk<'a> {
     }
 }
 
-/// The sum over all keys of a hash of database, key, type, encoding, expiry and value: it does not depend on what is in
-/// memory, and needs no order.
+/// The sum over all keys of a hash of database, key, type, encoding, expiry and value. It does not depend on which keys are in memory, or
+/// on their order.
 pub(crate) fn digest(dataset: &Dataset) -> Result<u64> {
     let mut digest = 0u64;
     let mut bytes = Vec::new();
@@ -247,7 +247,7 @@ fn digest_of(db: DbIndex, found: &WalkedKey<'_>, bytes: &mut Vec<u8>) -> u64 {
     end_digest(bytes)
 }
 
-/// The same without the elements of large collections.
+/// The digest of one key, without the elements of a large collection.
 pub(crate) fn outline(db: DbIndex, found: &WalkedKey<'_>, bytes: &mut Vec<u8>) -> u64 {
     begin_digest(db, found, bytes);
     if found.object.encoding().is_flat() {

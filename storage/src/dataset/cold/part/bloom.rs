@@ -1,4 +1,4 @@
-//! Parts of large Bloom filters: the blocks that decide on some items, or that cover a range of the bitmaps.
+//! Parts of large Bloom filters: the blocks that hold the bits of some items, or that cover a range of the bitmaps.
 
 use std::collections::BTreeMap;
 use std::collections::btree_map::Entry;
@@ -13,11 +13,11 @@ use crate::dataset::format::record::{self, RecordKey};
 use crate::types::bloom::{BLOCK_BYTES, CHUNK_BYTES, Header, ZEROS, block_numbers, header_of_meta};
 use crate::types::split_key;
 
-/// By their numbers. Those of zeros are among them, though they have no record.
+/// Blocks by number. All-zero blocks are included, though they have no record.
 type KnownBlocks = BTreeMap<u32, Bytes>;
 
 impl ElementReader<'_> {
-    /// Reads the blocks that a command looks at.
+    /// Reads the blocks that a command needs.
     pub(super) fn of_bloom(&self, meta: &[u8], focus: &Focus) -> Result<PartElements> {
         let header = header_of_meta(meta)?;
         let mut known = KnownBlocks::new();
@@ -47,7 +47,7 @@ impl ElementReader<'_> {
         })
     }
 
-    /// Goes the way that a search for the item goes. A write needs all its bits in the last sub-filter: earlier items may set some of them.
+    /// Reads the blocks that a search for `item` visits. A write needs all its bits in the last sub-filter: earlier items may set some.
     fn read_for_item(
         &self,
         header: Header<'_>,

@@ -1,4 +1,4 @@
-//! Parts of hashes whose fields expire. The records of order tell a part when the fields expire that it does not hold.
+//! Parts of hashes whose fields expire. The order records give the expiries of the fields that a part does not hold.
 
 use bytes::Bytes;
 
@@ -8,10 +8,10 @@ use crate::dataset::object::is_expired;
 use crate::types::{MissingExpiries, expiry_bounds_of_meta, record_without_value};
 use crate::{Error, Result};
 
-/// Fields that have expired are counted one by one. Where they are more, all of the hash is read.
+/// Expired fields are counted one by one, up to this many. If there are more, the whole hash is read.
 const PART_MAX_OVER: usize = 4096;
 
-/// A time, and the key (hash and rest) of the field that expires then.
+/// Splits an order record's key into a time and the key (hash and rest) of the field that expires then.
 fn parse(key: &Bytes) -> Result<(u64, Bytes)> {
     match key.split_first_chunk::<TIME_BYTES>() {
         Some((time, field)) => Ok((u64::from_be_bytes(*time), key.slice_ref(field))),
@@ -20,8 +20,8 @@ fn parse(key: &Bytes) -> Result<(u64, Bytes)> {
 }
 
 impl ElementReader<'_> {
-    /// When fields expire, from the first or the last time on, with their keys. `meta` tells both times: what was removed before and
-    /// behind them, often thousands of records, need not be looked through.
+    /// The fields' expiries and keys, from the earliest on, or `backwards` from the latest. `meta` has both bounds, so the scan skips the
+    /// deleted records outside them, often thousands.
     fn expiries(&self, meta: &[u8], backwards: bool) -> impl Iterator<Item = Result<(u64, Bytes)>> {
         let walk = expiry_bounds_of_meta(meta).map(|(next, latest)| {
             let (from, behind) = (next.to_be_bytes(), latest.saturating_add(1).to_be_bytes());
@@ -31,8 +31,8 @@ impl ElementReader<'_> {
         walk.into_iter().flatten().map(|pair| parse(&pair?.0))
     }
 
-    /// What is known of the expiries of fields that are not among `records`; an outer none if too many of them have expired at
-    /// `now_ms`. They are counted only if somebody `counts` them.
+    /// Summarizes the expiries of the fields that are not in `records`. The outer `None` means that too many of them have expired at
+    /// `now_ms`. Expired fields are counted only if `counts` is true.
     pub(super) fn missing_expiries(
         &self,
         meta: &[u8],
@@ -63,8 +63,8 @@ impl ElementReader<'_> {
         Ok(Some(times))
     }
 
-    /// The fields that have expired at `now_ms`, up to `limit`, the first ones first. Their values are not read: they are about to be
-    /// removed, and reading thousands takes long.
+    /// Up to `limit` fields that have expired at `now_ms`, earliest first. Their values are not read: the fields are about to be removed,
+    /// and reading thousands takes long.
     pub(super) fn expired_fields(
         &self,
         meta: &[u8],

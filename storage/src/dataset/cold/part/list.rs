@@ -9,14 +9,14 @@ use crate::dataset::memory::collection::{IsCollected, LargeValue};
 use crate::types::listpack::ListpackRef;
 use crate::types::{End, JOINED_MAX_BYTES, Limits, List, ListEnds};
 
-/// Nodes behind those that elements are taken from: with them the ends are known, and what is joined when elements are gone.
+/// Extra nodes read beyond those that lose elements. They give the list's new ends, and the nodes that may be merged afterwards.
 const SPARE_NODES: usize = 2;
 
-/// The node at an end of a list is looked at alone for no more elements than these: it hardly has more.
+/// Up to this many elements, the end node alone is tried first. A node rarely has more.
 const ONE_NODE_ELEMENTS: usize = 16;
 
 impl ElementReader<'_> {
-    /// The nodes of a list that a command looks at; none if these are too many.
+    /// The nodes of a list that a command needs. `None` if they are too many.
     pub(super) fn of_list(&self, meta: &[u8], focus: &Focus) -> Result<Option<PartElements>> {
         let Some(ends) = &ListEnds::of(meta) else {
             return Ok(None);
@@ -38,7 +38,7 @@ impl ElementReader<'_> {
         Ok(Some(part))
     }
 
-    /// Takes the nodes at one end of a list that hold so many elements; false if these are too many, or use up `room_bytes`.
+    /// Reads the nodes within `reach` of one end of a list. Returns false if they are too many, or use up `room_bytes`.
     fn run(
         &self,
         ends: &ListEnds,
@@ -80,23 +80,23 @@ impl ElementReader<'_> {
     }
 }
 
-/// How far a command looks into a list from one end.
+/// How far a command reaches into a list from one end.
 #[derive(Clone, Copy, Default)]
 struct EndReach {
     elements: usize,
     /// Further nodes.
     spare: usize,
-    /// Bytes of nodes behind the elements, by which the list is known to stay large without them.
+    /// Bytes of nodes to read beyond the elements, to prove that the list stays large without these elements.
     left_bytes: usize,
 }
 
 impl EndReach {
-    /// Whether the node at the end is worth a look of its own.
+    /// Whether it pays to try the end node alone first.
     fn may_be_one_node(self) -> bool {
         self.left_bytes == 0 && self.elements <= ONE_NODE_ELEMENTS
     }
 
-    /// Whether the node at the end is all that is looked at: it has the elements, and what is left of it is not joined with others.
+    /// Whether the end node is enough: it has all the elements, and its remainder will not be merged with another node.
     fn is_within(self, node: &[u8], backwards: bool) -> bool {
         let node = ListpackRef::new(node);
         let Some(left) = node.len().checked_sub(self.elements) else {
@@ -117,7 +117,7 @@ impl EndReach {
     }
 }
 
-/// None for an end at which nothing is looked at: the list's own record tells which node is there.
+/// A command's reach at both ends. `None` for an end that it does not read: the list's own record names the node there.
 #[derive(Default)]
 struct ListReach {
     head: Option<EndReach>,
@@ -125,7 +125,7 @@ struct ListReach {
 }
 
 impl ListReach {
-    /// None if the command looks at too much.
+    /// Returns `None` if the command needs too many elements.
     fn of(selection: &Selection, len: usize, limits: &Limits) -> Option<Self> {
         let read = |elements| {
             Some(EndReach {
@@ -149,7 +149,7 @@ impl ListReach {
                     spare: SPARE_NODES,
                     left_bytes,
                 };
-                // Trimming joins the first nodes where they fit, though it takes nothing from them.
+                // Trimming merges the first nodes where they fit, even if it removes nothing from them.
                 let joins = matches!(selection, Selection::KeepRange { .. });
                 let at_head = (head > 0 || joins).then(|| taken(head, left_bytes));
                 let left_bytes = if at_head.is_some() { 0 } else { left_bytes };
@@ -158,13 +158,13 @@ impl ListReach {
         };
         let both = [head, tail].into_iter().flatten();
         let elements: usize = both.map(|reach| reach.elements).sum();
-        // A node has an element at least, and about a dozen of a usual length.
+        // A node has at least one element, and about a dozen if they have a usual length.
         (elements <= PART_MAX_NODES * 64).then_some(Self { head, tail })
     }
 }
 
 impl Selection {
-    /// How many elements go from the head of a list of `len`, and how many others from its tail.
+    /// How many elements the command removes from the head of a list of `len` elements, and how many from its tail.
     fn taken(&self, len: usize) -> (usize, usize) {
         match *self {
             Self::Take { head, tail } => {
@@ -179,7 +179,7 @@ impl Selection {
         }
     }
 
-    /// Whether what is gathered for this is enough, though elements go: a list must not become flat.
+    /// Whether `part` is enough for a command that removes elements. It is not if the list would become flat.
     pub(super) fn keeps_large(&self, part: &LargeValue, limits: &Limits) -> bool {
         match (self, List::large(part)) {
             (Self::Take { .. } | Self::KeepRange { .. }, Some(list)) => {

@@ -41,18 +41,18 @@ use crate::types::{Draw, Drawn, Kind, split_key};
 
 /// Larger collections are not loaded under the lock: it would take tens of milliseconds. See [`super::loading`].
 pub(crate) const LOADED_MAX_ELEMENTS: u64 = 20_000;
-/// What an element takes in memory, about.
+/// The approximate bytes that an element takes in memory.
 pub(crate) const ELEMENT_BYTES: u64 = 128;
 /// A collection above `maxmemory` divided by this is not loaded for a rank query.
 const READ_PARTS: u64 = 2;
 
-/// Of a collection that memory has no room for; it may take tens of milliseconds.
+/// The most elements drawn from a part of a collection that does not fit into memory. This may take tens of milliseconds.
 pub(crate) const DRAWN_MAX_WITHOUT_ROOM: usize = 128;
-/// And no more places are looked at.
+/// The most hash ranges that one draw reads.
 const DRAWN_MAX_WINDOWS: usize = 1024;
 
 impl PartElements {
-    /// Adds the elements with some hashes.
+    /// Adds all elements whose hashes are in `hashes`.
     fn complete(&mut self, reader: &ElementReader<'_>, hashes: HashRange) -> Result<()> {
         if self.missing.complete.contains(&hashes) {
             return Ok(());
@@ -90,7 +90,7 @@ impl ElementReader<'_> {
     }
 }
 
-/// Makes the part of what was found; none if all is needed to know what it has to know of the others.
+/// Builds a part from the records in `found`. `None` if the part needs facts about the other elements that only a whole load gives.
 fn load(
     reader: &ElementReader<'_>,
     stored: &Stored,
@@ -114,8 +114,8 @@ fn load(
     found.load(stored.kind, meta)
 }
 
-/// The elements that a walk meets, all of a hash or none, and the first one behind them, by which the walk sees
-/// that there are more.
+/// The elements for one call of a scan. Elements with the same hash stay together. One more element is included, so that the scan sees that
+/// there are more.
 pub(crate) fn walked(
     elements: impl Iterator<Item = Result<(Bytes, Bytes)>>,
     count: usize,
@@ -136,19 +136,19 @@ pub(crate) fn walked(
 }
 
 impl Dataset {
-    /// The elements of a large collection that is only on disk.
+    /// A reader for the elements of a large cold collection.
     pub(crate) fn reader(&self, place: ElementPlace, stored: &Stored) -> ElementReader<'_> {
         self.reader_in(self.layers(place.db), place, stored)
     }
 
-    /// The same through given layers.
+    /// Like [`Self::reader`], through `layers`.
     pub(crate) fn reader_in<'d>(
         &'d self,
         layers: Layers<'d>,
         place: ElementPlace,
         stored: &Stored,
     ) -> ElementReader<'d> {
-        // Whoever changes an element writes the key's own record too.
+        // Every change of an element also writes the key's own record.
         let has_changed = stored.index > self.checkpoint_index;
         ElementReader {
             layers: if has_changed {
@@ -161,7 +161,7 @@ impl Dataset {
         }
     }
 
-    /// The part of a large collection that a command looks at, at a time; none if the collection is to be loaded instead.
+    /// The part of a large collection that a command needs at `now_ms`. `None` if the collection must be loaded instead.
     pub(crate) fn part_of(
         &self,
         db: PhysicalDb,
@@ -175,7 +175,7 @@ impl Dataset {
         Ok(part.map(|part| (place, part)))
     }
 
-    /// The same through a given reader.
+    /// Like [`Self::part_of`], through `reader`.
     pub(crate) fn read_part(
         &self,
         reader: ElementReader<'_>,
@@ -194,7 +194,7 @@ impl Dataset {
                 &Selection::Walk { cursor, count } => match u32::try_from(cursor) {
                     Ok(_) if count > WALKED_MAX => return Ok(None),
                     Ok(from) => walked(reader.elements_from(from), count)?,
-                    // No step gave it.
+                    // No scan returns such a cursor.
                     Err(_) => PartElements::default(),
                 },
                 Selection::Ranks(selection) if kind == Kind::ZSet => {
@@ -221,17 +221,17 @@ impl Dataset {
         Ok(part.filter(|part| focus.selection.keeps_large(part, &focus.limits)))
     }
 
-    /// Whether so many elements are drawn from a part, unless many fields of the hash have expired.
+    /// Whether a part can serve this draw. It may still fail if many fields of a hash have expired.
     pub(crate) fn may_draw(&self, meta: &[u8], drawn: Drawn) -> bool {
         let (count, elements) = (drawn.count(), elements_of(meta));
-        // What takes all there are takes no part.
+        // A draw of all elements needs the whole collection.
         let is_part = (count as u64) < elements;
         is_part
             && (count <= DRAWN_MAX
                 || (count <= DRAWN_MAX_WITHOUT_ROOM && !self.has_room_for(elements, READ_PARTS)))
     }
 
-    /// The elements among which some are drawn.
+    /// A part with the elements that a random draw needs.
     fn drawn(
         &self,
         reader: &ElementReader<'_>,
@@ -262,7 +262,7 @@ impl Dataset {
         Ok(None)
     }
 
-    /// Fields that have expired of a large hash that is only on disk, up to `limit`.
+    /// A part with up to `limit` expired fields of a large cold hash.
     pub(crate) fn expired_part(
         &self,
         db: PhysicalDb,
@@ -280,7 +280,7 @@ impl Dataset {
         Ok(part.map(|part| (place, part)))
     }
 
-    /// What is to be read without the lock, if the collection is so large that it is not loaded for that.
+    /// The part to fetch without the lock, if the collection is too large to be loaded for a read.
     pub(crate) fn long_selection(
         &self,
         stored: &Stored,
@@ -297,13 +297,13 @@ impl Dataset {
         self.share_bytes(parts).is_none_or(|share| bytes < share)
     }
 
-    /// `maxmemory` divided by `parts`; of a cache, all of it. `None` without a limit.
+    /// `maxmemory` divided by `parts`, or all of `maxmemory` for a cache. `None` without a limit.
     pub(crate) fn share_bytes(&self, parts: u64) -> Option<u64> {
         let parts = if self.is_meant_as_cache() { 1 } else { parts };
         (self.maxmemory_bytes > 0).then(|| self.maxmemory_bytes / parts)
     }
 
-    /// True when a key at this place may be on disk only.
+    /// Whether a key at this position may be only on disk.
     pub(crate) fn may_be_cold(&self, db: PhysicalDb, at: Position) -> bool {
         !self.database(db).is_complete(at.slot)
     }

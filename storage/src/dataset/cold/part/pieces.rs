@@ -1,4 +1,4 @@
-//! Parts of large strings: the pieces that cover a range of bytes.
+//! Parts of large strings: the chunks that cover a range of bytes.
 
 use super::reader::{ElementReader, PartElements};
 use super::selection::Selection;
@@ -7,11 +7,11 @@ use crate::dataset::format::record::{self, RecordKey};
 use crate::types::table::HashRange;
 use crate::types::{len_of_meta, numbers};
 
-/// A part has no more pieces than these: what needs more needs the whole. Reading so many takes a few milliseconds.
+/// The most chunks in a part. Reading them takes a few milliseconds. A command that needs more loads the whole string.
 const PART_MAX_PIECES: usize = 1024;
 
 impl ElementReader<'_> {
-    /// Reads the pieces that a command looks at; none if they are too many.
+    /// Reads the chunks that a command needs. `None` if they are too many.
     pub(super) fn of_string(
         &self,
         meta: &[u8],
@@ -19,7 +19,7 @@ impl ElementReader<'_> {
     ) -> Result<Option<PartElements>> {
         let mut found = PartElements::default();
         let &Selection::Range { start, stop } = selection else {
-            // Its length is all that is asked for, unless the whole is.
+            // The command needs either the whole string or only its length.
             return Ok(Some(found).filter(|_| *selection != Selection::String));
         };
         let len = len_of_meta(meta)?;
@@ -27,7 +27,7 @@ impl ElementReader<'_> {
             Ok(at) => at,
             Err(_) => len.saturating_sub(usize::try_from(at.unsigned_abs()).unwrap_or(usize::MAX)),
         };
-        // Behind the last piece there is nothing to be read.
+        // There is nothing to read after the last chunk.
         let there = numbers(&(0..len)).end;
         let looked_at = numbers(&(from_start(start)..from_start(stop).saturating_add(1)));
         let looked_at = looked_at.start..looked_at.end.min(there);

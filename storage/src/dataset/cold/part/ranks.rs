@@ -12,59 +12,59 @@ use crate::dataset::format::record::order::{self, RankPlace, before_score, place
 use crate::dataset::format::record::{self, LONG_KEY_BYTES, RecordKey, elements_of};
 use crate::types::{MissingScores, score_bounds_of_meta};
 
-/// So many are counted from one end before the other end is tried.
+/// This many members are counted from one end before the other end is tried.
 const NEAR_STEPS: usize = 1 << 10;
 
-/// How much is done for a part at most: what takes more takes the whole set.
+/// The most work for one part. A command that needs more loads the whole set.
 #[derive(Clone, Copy, Debug)]
 pub(crate) struct Effort {
-    /// Members that the part has.
+    /// The most members in the part.
     pub(crate) members: usize,
-    /// Members that are counted or passed over.
+    /// The most members that are counted or skipped.
     pub(crate) steps: usize,
 }
 
 impl Effort {
-    /// Under the Region's lock: it takes a few milliseconds.
+    /// The limits under the Region's lock. This much work takes a few milliseconds.
     pub(crate) const UNDER_LOCK: Self = Self {
         members: 4096,
         steps: 16 << 10,
     };
 }
 
-/// What a command looks at of a sorted set by the order of its members.
+/// The members of a sorted set that a command selects by their order.
 #[derive(Clone, Debug, PartialEq)]
 pub enum RankSelection {
     /// The members of these ranks, negative ones counted from the end.
     Ranks {
-        /// The first one.
+        /// The first rank.
         start: i64,
-        /// The last one, included.
+        /// The last rank, inclusive.
         stop: i64,
     },
-    /// How many members stand before this one, and its score.
+    /// The rank and the score of this member.
     RankOf(Box<[u8]>),
-    /// How many members there are between two ends.
+    /// The number of members between two bounds.
     Count(RankSpan),
-    /// The first members between two ends, or the last.
+    /// The first or the last members between two bounds.
     Span {
-        /// Between which ends.
+        /// The bounds.
         span: RankSpan,
-        /// How many of them at most.
+        /// The most members to select.
         most: usize,
-        /// From the last on.
+        /// Whether to select the last members.
         backwards: bool,
     },
     /// Some members by name, and those that a search finds.
     Search(Searched),
 }
 
-/// Two ends in the order of members.
+/// A lower and an upper bound in the order of members.
 #[derive(Clone, Debug, PartialEq)]
 pub enum RankSpan {
-    /// Scores.
+    /// Bounds on scores.
     Scores(Bound<f64>, Bound<f64>),
-    /// ElementNames, where all have one score.
+    /// Bounds on member names, for a set in which all scores are equal.
     Members(Bound<Box<[u8]>>, Bound<Box<[u8]>>),
 }
 
@@ -72,7 +72,7 @@ pub enum RankSpan {
 type ScoredMembers = Vec<(f64, Bytes)>;
 
 impl PartElements {
-    /// Takes note of the scores of the members of a sorted set that the part does not have.
+    /// Notes the lowest and the highest score among the members that the part does not hold.
     pub(crate) fn know_scores(&mut self, reader: &ElementReader<'_>, meta: &[u8]) -> Result<()> {
         let known = self.missing.scores.unwrap_or_default();
         let ends = reader.missing_scores(meta, &self.records)?;
@@ -90,7 +90,7 @@ impl<'d> ElementReader<'d> {
         RecordKey::element(self.hasher, self.place, self.hasher.hash(member), member)
     }
 
-    /// Members with their scores from one place to before another, in order or in opposite order.
+    /// The members in `from..to` with their scores, in ascending order or `backwards`.
     fn ranked(
         &self,
         (from, to): &(RankPlace, RankPlace),
@@ -106,7 +106,7 @@ impl<'d> ElementReader<'d> {
         })
     }
 
-    /// The members that a command looks at, and where they stand among the others; none if it takes more than this.
+    /// The members that a command needs, and their ranks. `None` if that takes more than `effort`.
     pub(crate) fn of_ranks(
         &self,
         meta: &[u8],
@@ -155,8 +155,8 @@ impl<'d> ElementReader<'d> {
         }
     }
 
-    /// The first and the last score among the members that a part does not hold; none if there are no others. `meta` tells those
-    /// of all.
+    /// The first and the last score among the members that a part does not hold. `None` if it holds all members. `meta` has the first and
+    /// the last score of the whole set.
     fn missing_scores(&self, meta: &[u8], held: &PartRecords) -> Result<Option<(f64, f64)>> {
         let Some((first, last)) = score_bounds_of_meta(meta) else {
             return Ok(None);
@@ -187,7 +187,7 @@ impl<'d> ElementReader<'d> {
         [&hash.to_be_bytes()[..], member].concat().into()
     }
 
-    /// Members of a span from one end on, in order; none if the order of some is not known.
+    /// Members from one end of a span, in ascending order. `None` if the order of some is unknown.
     fn members(
         &self,
         span: &(RankPlace, RankPlace),
@@ -200,7 +200,7 @@ impl<'d> ElementReader<'d> {
         let walk = self.ranked(span, backwards).take(limit);
         for (nth, found) in walk.enumerate() {
             let (score, member) = found?;
-            // Long ones lie in the order of what keys have of them.
+            // Long members are ordered on disk by their truncated keys, not by their whole names.
             if member.len() >= LONG_KEY_BYTES {
                 return Ok(None);
             }
@@ -214,7 +214,7 @@ impl<'d> ElementReader<'d> {
         Ok(Some(members))
     }
 
-    /// A part of these members, before which so many others stand, and so many behind the first.
+    /// A part with `members`. `before` other members precede them, and `behind_first` others follow the first one.
     fn part_of(
         &self,
         members: &[(f64, Bytes)],
@@ -236,7 +236,7 @@ impl<'d> ElementReader<'d> {
         part
     }
 
-    /// How many members are in a span; none if they are too many.
+    /// The number of members in a span. `None` above `most_steps`.
     fn count(
         &self,
         span: &(RankPlace, RankPlace),
@@ -276,7 +276,7 @@ impl<'d> ElementReader<'d> {
         Ok(Some(self.part_of(&members, 0, between)))
     }
 
-    /// What a search finds, and the members that it names.
+    /// The members that a search finds, and those that it names.
     fn found(
         &self,
         all: &(RankPlace, RankPlace),
@@ -321,7 +321,7 @@ impl<'d> ElementReader<'d> {
         Ok(Some(part))
     }
 
-    /// A member, and how many stand before it.
+    /// A part with one member and its rank.
     fn rank_of(
         &self,
         all: &(RankPlace, RankPlace),
@@ -354,8 +354,8 @@ impl<'d> ElementReader<'d> {
     }
 }
 
-/// The places of two ends; none if they are not known: members have an order of their own only where all scores are equal, and long ones
-/// are not in it on disk.
+/// The positions of a span's bounds. `None` if they are unknown: members are ordered by name only if all scores are equal, and long members
+/// are not in that order on disk.
 fn places(span: &RankSpan, (first, last): (f64, f64)) -> Option<(RankPlace, RankPlace)> {
     Some(match span {
         RankSpan::Scores(min, max) => (
@@ -378,7 +378,7 @@ fn places(span: &RankSpan, (first, last): (f64, f64)) -> Option<(RankPlace, Rank
             if first != last || !is_short(min) || !is_short(max) {
                 return None;
             }
-            // One more zero byte is what comes next.
+            // One more zero byte is the next possible key.
             let behind = |member: &[u8]| {
                 let mut place = place_of(first, member);
                 place.push(0);
@@ -400,7 +400,7 @@ fn places(span: &RankSpan, (first, last): (f64, f64)) -> Option<(RankPlace, Rank
     })
 }
 
-/// Not beyond the first and the last member: there may be many deletions.
+/// Limits a span to the first and the last member. There may be many deleted records outside them.
 fn clamp(from: RankPlace, to: RankPlace, all: &(RankPlace, RankPlace)) -> (RankPlace, RankPlace) {
     (from.max(all.0.clone()), to.min(all.1.clone()))
 }

@@ -10,13 +10,13 @@ use crate::dataset::memory::collection::LargeValue;
 use crate::types::{KeyHasher, Kind, Missing};
 use crate::{Error, Result};
 
-/// A part has no more nodes than these: what needs more needs the whole. Reading so many takes a few milliseconds.
+/// The most nodes in a part. Reading them takes a few milliseconds. A command that needs more loads the whole collection.
 pub(super) const PART_MAX_NODES: usize = 1024;
 
 /// Nodes and other records of a part, by the elements' keys (hash and rest).
 pub(crate) type PartRecords = BTreeMap<Bytes, Bytes>;
 
-/// The records of a part, and what is known of others.
+/// The records of a part, and a summary of the elements that it lacks.
 #[derive(Default)]
 pub(crate) struct PartElements {
     pub(crate) records: PartRecords,
@@ -24,7 +24,7 @@ pub(crate) struct PartElements {
 }
 
 impl PartElements {
-    /// The part of a collection with this meta; none of a type that has no parts.
+    /// Builds the part of a collection with this `meta`. `None` for a type that has no parts.
     pub(crate) fn load(&self, kind: Kind, meta: &[u8]) -> Result<Option<LargeValue>> {
         let records = self.records.iter();
         let mut elements = records.map(|(key, value)| Ok((key.clone(), value.clone())));
@@ -32,7 +32,7 @@ impl PartElements {
     }
 }
 
-/// Where the elements of a collection are looked for.
+/// Reads the element records of one collection.
 #[derive(Clone, Copy)]
 pub(crate) struct ElementReader<'d> {
     pub(crate) layers: Layers<'d>,
@@ -62,12 +62,12 @@ impl<'d> ElementReader<'d> {
     ) -> impl Iterator<Item = Result<(Bytes, Bytes)>> + use<'d> {
         let prefix = self.place.prefix();
         let start = [&prefix[..], from].concat();
-        // One more zero byte is what comes next.
+        // One more zero byte is the next possible key.
         let end = [&prefix[..], to, &[0]].concat();
         self.records((&start, &end), backwards)
     }
 
-    /// The elements from a hash on, in order of their keys: that of hashes, and of a list's nodes.
+    /// The elements from `hash` on, in key order. That is the order of their hashes, or of a list's nodes.
     pub(crate) fn elements_from(
         &self,
         hash: u32,
@@ -76,13 +76,13 @@ impl<'d> ElementReader<'d> {
         self.records((&start, &self.place.end()), false)
     }
 
-    /// The element of this key, which is known to be there.
+    /// The element with this key, which must exist.
     pub(crate) fn element(&self, key: &[u8]) -> Result<(Bytes, Bytes)> {
         self.find(key)?
             .ok_or_else(|| Error::corrupt("collection", format!("no record {key:02x?}")))
     }
 
-    /// The element of this key, if it is there.
+    /// The element with this key, if it exists.
     pub(crate) fn find(&self, key: &[u8]) -> Result<Option<(Bytes, Bytes)>> {
         let (hash, rest) = crate::types::split_key(key)?;
         let record = RecordKey::element(self.hasher, self.place, hash, rest);
@@ -92,7 +92,7 @@ impl<'d> ElementReader<'d> {
     }
 }
 
-/// The half-open range of elements that a first and a last index mean, negative ones counted from the end; none if it is empty.
+/// Turns inclusive indexes into a half-open range. Negative indexes count from the end. `None` if the range is empty.
 #[inline]
 pub fn index_range(start: i64, stop: i64, len: usize) -> Option<(usize, usize)> {
     let len = i64::try_from(len).unwrap_or(i64::MAX);

@@ -1,30 +1,30 @@
-//! Searches for members of a sorted set by what their scores stand for, like places near a point.
+//! Searches for members of a sorted set by the meaning of their scores, such as places near a point.
 
 use std::any::Any;
 use std::fmt::Debug;
 use std::sync::Arc;
 
-/// How members are searched for. `around` is the score of the last of the members that the command names, if that is there.
+/// A search by score. `around` is the score of the last member that the command names, if that member exists.
 pub trait Search: Any + Debug + Send + Sync {
-    /// Where they may be: spans of scores, the first one of each included and the last one not, in the order in which the command
-    /// looks into them.
+    /// The spans of scores that may hold matches, in the order in which the command searches them. Each includes its start and excludes its
+    /// end.
     fn spans(&self, around: Option<f64>) -> Vec<(f64, f64)>;
 
-    /// Whether a member with this score, which is in one of the spans, is searched for.
+    /// Whether a member with this score matches. The score is in one of the spans.
     fn finds(&self, around: Option<f64>, score: f64) -> bool;
 
-    /// Whether another search finds the same.
+    /// Whether `other` finds the same members.
     fn is_same(&self, other: &dyn Search) -> bool;
 }
 
-/// What a command looks at of a sorted set that it searches.
+/// The members that a command needs when it searches a sorted set.
 #[derive(Clone, Debug)]
 pub struct Searched {
-    /// Members that it names.
+    /// The members that the command names.
     pub members: Vec<Box<[u8]>>,
-    /// How it searches.
+    /// The search.
     pub by: Arc<dyn Search>,
-    /// So many of the first that are found are enough; none: it looks at all.
+    /// The search may stop after this many matches. `None` means that the command needs all.
     pub enough: Option<usize>,
 }
 

@@ -9,84 +9,84 @@ use crate::dataset::format::record::Stored;
 use crate::types::stream::{Keep, StreamId};
 use crate::types::{Drawn, End, Kind, Layout, Limits};
 
-/// No more elements are read under the lock for a step of a walk: it takes a few milliseconds.
+/// The most elements that one call of a scan reads under the lock. They take a few milliseconds.
 pub(super) const WALKED_MAX: usize = 2048;
 
-/// No more elements than these are drawn from a part: each takes a few reads.
+/// The most elements that are drawn from a part. Each takes a few reads.
 pub(super) const DRAWN_MAX: usize = 32;
 
 /// Elements that a command names.
 pub type ElementNames<'a> = SmallVec<[&'a [u8]; 4]>;
 
-/// A key of a command and what it looks at there, besides how many elements there are.
+/// A key of a command, and the elements that the command needs there. The number of elements is always available.
 #[derive(Clone, Debug, PartialEq)]
 pub struct KeyNeed<'a> {
     /// The key.
     pub key: &'a [u8],
-    /// All that is looked at or changed.
+    /// All elements that the command reads or changes.
     pub selection: Selection<ElementNames<'a>>,
 }
 
-/// What of a collection a command looks at. What does not fit the type of the collection means nothing but its size.
+/// The elements of a collection that a command needs. A selection that does not fit the collection's type gives only its size.
 #[derive(Clone, Debug, PartialEq)]
 pub enum Selection<M = Vec<Box<[u8]>>> {
     /// All of a string.
     String,
     /// These members or fields, or these items of a Bloom filter.
     Elements(M),
-    /// Where elements are added to a list or, at its tail, to a stream.
+    /// The end of a list, or the tail of a stream, at which elements are added.
     Add(End),
-    /// About so many elements of a hash, set or sorted set that follow a cursor of a walk over them.
+    /// About `count` elements of a hash, set or sorted set that follow a scan cursor.
     Walk {
         /// The cursor, 0 at the start.
         cursor: u64,
-        /// How many elements the walk asks for.
+        /// How many elements the scan asks for.
         count: usize,
     },
     /// Members of a sorted set by their order.
     Ranks(RankSelection),
     /// Elements of a hash, set or sorted set that are drawn at random.
     Draw(Drawn),
-    /// Elements of a list, or bytes of a string or Bloom filter, from a first to a last position, negative ones counted from the end.
+    /// A range of a list's elements, or of the bytes of a string or Bloom filter. Negative positions count from the end.
     Range {
-        /// The first one.
+        /// The first position.
         start: i64,
-        /// The last one, included.
+        /// The last position, inclusive.
         stop: i64,
     },
-    /// So many elements at either end of a list, which go.
+    /// Elements that are removed from the ends of a list.
     Take {
-        /// At the first.
+        /// How many are removed from the head.
         head: usize,
-        /// At the last.
+        /// How many are removed from the tail.
         tail: usize,
     },
-    /// What is outside of this range of a list, and goes.
+    /// The elements of a list outside this range, which are removed.
     KeepRange {
         /// The first position that stays.
         start: i64,
-        /// The last one, included.
+        /// The last position that stays.
         stop: i64,
     },
-    /// The first entries of a stream with these ids, or the last.
+    /// The first or the last entries of a stream in a range of ids.
     Entries {
-        /// Which entries.
+        /// The range of ids.
         ids: RangeInclusive<StreamId>,
-        /// How many of them at most.
+        /// The most entries to select.
         count: usize,
-        /// From the last on.
+        /// Whether to select the last entries.
         backwards: bool,
     },
-    /// These entries of a stream, which go.
+    /// Entries of a stream that are deleted.
     Delete(Vec<StreamId>),
-    /// The first entries of a stream, which go, when one may have been added.
+    /// The first entries of a stream, which are trimmed. The command may add one entry first.
     KeepEntries {
-        /// What stays.
+        /// Which entries stay.
         keep: Keep,
-        /// How many go at most; 0: any number.
+        /// The most entries to remove. 0 means no limit.
         limit: usize,
     },
-    /// What a stream remembers of a producer's message, besides some entries.
+    /// A stream's record of a producer's message, and some of its entries.
     Message {
         /// The producer's name.
         producer: Box<[u8]>,
@@ -98,7 +98,7 @@ pub enum Selection<M = Vec<Box<[u8]>>> {
 }
 
 impl<M> Selection<M> {
-    /// Whether it takes a few reads of the disk only.
+    /// Whether the selection takes only a few disk reads.
     pub fn is_small(&self) -> bool {
         match self {
             Self::Elements(_) | Self::Add(_) => true,
@@ -111,7 +111,7 @@ impl<M> Selection<M> {
 }
 
 impl<'a> KeyNeed<'a> {
-    /// Of members or fields.
+    /// A need for these members or fields.
     pub fn new(key: &'a [u8], members: impl IntoIterator<Item = &'a [u8]>) -> Self {
         Self {
             key,
@@ -120,12 +120,12 @@ impl<'a> KeyNeed<'a> {
     }
 }
 
-/// What takes too long to be read under the lock, though it is not all of a collection.
+/// A selection that is less than the whole collection, but takes too long to read under the lock.
 #[derive(Clone, Debug, PartialEq)]
 pub enum LongSelection {
     /// Members of a sorted set by their order.
     Ranks(RankSelection),
-    /// See [`Selection::Walk`].
+    /// Elements that follow a scan cursor, like [`Selection::Walk`].
     Walk {
         /// The cursor.
         cursor: u64,
@@ -139,18 +139,18 @@ pub enum LongSelection {
 pub(crate) struct Focus {
     pub(crate) key: Box<[u8]>,
     pub(super) selection: Selection,
-    /// Of an entry at work: when a list becomes flat.
+    /// The entry's limits, which decide when a list becomes flat.
     pub(super) limits: Limits,
-    /// Of a command: where the numbers begin by which it draws.
+    /// The seed of the command's random draws.
     pub(super) seed: u64,
-    /// Whether the part may be changed: then the collection's own record has to be known without the elements that it holds.
+    /// Whether the command may change the part. The part must then know enough about the other elements to rewrite the key's record.
     pub(super) changes: bool,
-    /// See [`Self::within`].
+    /// The most bytes of a list's or stream's part, set by [`Self::within`].
     pub(super) most_bytes: usize,
 }
 
 impl Focus {
-    /// Of a command that changes what it looks at.
+    /// The focus of a command that may change the elements.
     pub(crate) fn to_change(need: KeyNeed<'_>, limits: &Limits, seed: u64) -> Self {
         Self {
             limits: *limits,
@@ -159,7 +159,7 @@ impl Focus {
         }
     }
 
-    /// Of a command that only reads.
+    /// The focus of a command that only reads.
     pub(crate) fn to_read(need: KeyNeed<'_>, seed: u64) -> Self {
         let selection = match need.selection {
             Selection::Elements(members) => {
@@ -204,8 +204,8 @@ impl Focus {
         }
     }
 
-    /// Makes no part of a list or stream that takes more memory than a load of `load_max_bytes` would. Only for those who can still
-    /// refuse the command: an entry would load all of the collection instead.
+    /// Limits a part of a list or stream to the memory that a load of `load_max_bytes` would take. Only for callers that can still refuse
+    /// the command: an entry would load the whole collection instead.
     pub(crate) fn within(self, load_max_bytes: u64) -> Self {
         /// More than the largest part of short elements, so these work at any limit.
         const LEAST_BYTES: u64 = 16 << 20;
@@ -215,19 +215,19 @@ impl Focus {
         Self { most_bytes, ..self }
     }
 
-    /// Whether it is about `key`. That of a command for strings is about all keys.
+    /// Whether the focus applies to `key`. The focus of a string command applies to all keys.
     pub(crate) fn covers(&self, key: &[u8]) -> bool {
         *self.key == *key || matches!(self.selection, Selection::String)
     }
 
-    /// What it looks at of a collection with this record, if that may be read without the lock.
+    /// The selection for a collection with this record, if it can be fetched without the lock.
     pub(crate) fn long_selection(&self, stored: &Stored) -> Option<LongSelection> {
         let has_members = stored.kind.layout() == Layout::Members;
         match self.selection {
             Selection::Ranks(ref selection) if stored.kind == Kind::ZSet => {
                 Some(LongSelection::Ranks(selection.clone()))
             }
-            // Of a hash whose fields expire a part knows more than it is told there.
+            // A part of a hash with expiring fields needs the other fields' expiries too, and a fetch does not read them.
             Selection::Walk { cursor, count }
                 if has_members && count > WALKED_MAX && stored.field_expiries_ms().0.is_none() =>
             {

@@ -1,5 +1,5 @@
-//! Parts of streams: the nodes that hold a range of ids, and the records of their deleted entries. For XADD with IDMP,
-//! also the few producers and messages that it meets.
+//! Parts of streams: the nodes that hold a range of ids, and the records of their deleted entries. For XADD with IDMP, also the few
+//! producers and messages that the command reads.
 
 use std::ops::RangeInclusive;
 
@@ -12,7 +12,7 @@ use crate::types::stream::{Idmp, Keep, SWEPT, Shape, StreamId};
 use crate::{Error, Result};
 
 impl ElementReader<'_> {
-    /// The nodes of a stream that a command looks at, and the records of their deleted entries; none if these are too many.
+    /// The nodes of a stream that a command needs, and the records of their deleted entries. `None` if they are too many.
     pub(super) fn of_stream(&self, meta: &[u8], focus: &Focus) -> Result<Option<PartElements>> {
         let Some(shape) = &Shape::of(meta) else {
             return Ok(None);
@@ -63,9 +63,9 @@ struct StreamPart<'n, 'd> {
     reader: &'n ElementReader<'d>,
     shape: &'n Shape,
     records: PartRecords,
-    /// Entries that are about to be deleted: nodes without any stay, and are what the ends are known by.
+    /// Entries that are about to be deleted. Nodes without such an entry remain, and determine the stream's new ends.
     deleted: &'n [StreamId],
-    /// No further node is taken once these are used up.
+    /// The bytes left for nodes. At 0, no further node is read.
     room_bytes: usize,
 }
 
@@ -80,7 +80,7 @@ impl StreamPart<'_, '_> {
         self.reader.walk(&from, &to, backwards)
     }
 
-    /// Takes nodes until `is_enough`, told of each its first id and the bytes; false if these are too many.
+    /// Reads nodes until `is_enough` returns true for a node's first id and bytes. Returns false if the nodes are too many.
     fn take(
         &mut self,
         ids: RangeInclusive<StreamId>,
@@ -114,7 +114,7 @@ impl StreamPart<'_, '_> {
         Ok(done || self.records.len() < PART_MAX_NODES)
     }
 
-    /// Takes the records of entries that were deleted alone, in the nodes from `first` to `last`.
+    /// Reads the records of individually deleted entries in the nodes from `first` to `last`.
     fn take_deletions(&mut self, first: StreamId, last: StreamId, last_node: &[u8]) -> Result<()> {
         if self.shape.max_deleted_id < first {
             return Ok(());
@@ -128,7 +128,7 @@ impl StreamPart<'_, '_> {
         Ok(())
     }
 
-    /// A node that is there.
+    /// Reads the node that begins at `first`, which must exist.
     fn node(&mut self, first: StreamId) -> Result<()> {
         self.add_node(first, self.reader.element(&Shape::node_key(first))?)
     }
@@ -139,7 +139,7 @@ impl StreamPart<'_, '_> {
         Ok(())
     }
 
-    /// The last node, to which entries are added. Old records do not tell the first: then that one, too.
+    /// Reads the last node, to which entries are added. Old records do not name the first node, so for them it is read too.
     fn tail(&mut self) -> Result<bool> {
         match (self.shape.first, self.shape.last) {
             (Some(_), Some(last)) => self.node(last).map(|()| true),
@@ -147,7 +147,7 @@ impl StreamPart<'_, '_> {
         }
     }
 
-    /// The first and the last node that will be there when the command is done, and those before and behind these.
+    /// Reads the nodes that will be first and last after the command, and all nodes outside these two.
     fn ends(&mut self) -> Result<bool> {
         if let (true, Some(first), Some(last)) =
             (self.deleted.is_empty(), self.shape.first, self.shape.last)
@@ -175,13 +175,13 @@ impl StreamPart<'_, '_> {
     fn node_of(&self, id: StreamId) -> Result<Option<(Bytes, Bytes)>> {
         match (self.shape.first, self.shape.last) {
             (Some(first), _) if id < first => Ok(None),
-            // Readers follow the end. A read by key passes over most tables, and a walk opens all.
+            // Most readers follow the end. A read by key skips most of the engine's tables, but a scan opens all.
             (_, Some(last)) if id >= last => self.reader.element(&Shape::node_key(last)).map(Some),
             _ => self.walk(StreamId::MIN..=id, true).next().transpose(),
         }
     }
 
-    /// So many entries of these ids, from one end.
+    /// Reads the nodes that hold `count` entries within `ids`, from one end.
     fn entries(
         &mut self,
         ids: &RangeInclusive<StreamId>,
@@ -193,7 +193,7 @@ impl StreamPart<'_, '_> {
             return Ok(true);
         }
         let mut found = 0;
-        // Deletions that have records of their own are not counted: as many nodes more are read as entries may be missing.
+        // Entries with a deletion record are not counted exactly. More nodes are read to make up for all entries that may be missing.
         let mut count_in = |first: StreamId, bytes: &[u8], shape: &Shape| {
             found += shape.live_at_least(first, bytes, start..=end);
             found >= count
@@ -219,7 +219,7 @@ impl StreamPart<'_, '_> {
         })
     }
 
-    /// The nodes of these ids.
+    /// Reads the nodes that hold these ids.
     fn around(&mut self, ids: &[StreamId]) -> Result<bool> {
         for &id in ids {
             if !self.take(StreamId::MIN..=id, true, |_, _| true)? {
@@ -233,7 +233,7 @@ impl StreamPart<'_, '_> {
     fn trimmed(&mut self, keep: Keep, limit: usize) -> Result<bool> {
         let first = self.shape.first.unwrap_or(StreamId::MIN);
         let most = if limit == 0 { usize::MAX } else { limit };
-        // An entry may be added before.
+        // The command may add an entry first.
         let excess = match keep {
             Keep::Last(kept) => (self.shape.len + 1).saturating_sub(kept),
             Keep::From(_) => usize::MAX,
@@ -274,7 +274,7 @@ impl StreamPart<'_, '_> {
         Ok(())
     }
 
-    /// Takes the first `count` messages from a place on, up to those of the producer `last`. Answers their keys.
+    /// Reads up to `count` messages from `from` on, ending with the producer `last`. Returns their keys.
     fn messages(&mut self, from: (u64, u64), last: u64, count: usize) -> Result<Vec<Bytes>> {
         let (from, to) = (Idmp::message_key(from), Idmp::message_key((last, u64::MAX)));
         let found = self.reader.walk(&from, &to, false).take(count);
@@ -283,7 +283,7 @@ impl StreamPart<'_, '_> {
         Ok(found.into_iter().map(|(key, _)| key).collect())
     }
 
-    /// Takes a producer. Answers its count of messages, and where they begin.
+    /// Reads a producer. Returns its number of messages, and where they begin.
     fn producer(&mut self, number: u64) -> Result<(u64, u64)> {
         let key = Idmp::producer_key(number);
         let value = match self.records.get(&key[..]) {

@@ -1,6 +1,6 @@
-//! Tells whether a collection that is only on disk may be read under the lock.
+//! Decides whether a cold collection may be read under the lock.
 //!
-//! Its record has the number of elements, but not their size. So a collection with few elements is read until its bytes are too many.
+//! Its record has the number of elements, but not their size. So a collection with few elements is read until it exceeds a byte limit.
 
 use bytes::Bytes;
 
@@ -24,7 +24,7 @@ impl Dataset {
         Ok(!stored.encoding.is_flat() && records()?.is_none())
     }
 
-    /// Whether it [takes long](Self::takes_long) by the number of its elements alone. This needs no read.
+    /// Whether the number of elements alone makes the load [take long](Self::takes_long). This needs no disk read.
     pub(crate) fn has_many(&self, stored: &Stored) -> Result<bool> {
         Ok(!stored.encoding.is_flat() && elements_of(stored.meta()?) >= self.preload_from_elements)
     }
@@ -40,7 +40,7 @@ impl Dataset {
         records.map(|it| value_of(stored, it)).transpose()
     }
 
-    /// Reads a large collection that nobody waits for. `None` if it is left to the loader.
+    /// Reads a large collection that no client waits for. `None` if it is left to the loader.
     pub(crate) fn read_for_upkeep(
         &self,
         db: PhysicalDb,
