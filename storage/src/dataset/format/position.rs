@@ -5,7 +5,7 @@ use crc::{CRC_16_XMODEM, Crc, Table};
 use crate::ids::{SLOT_COUNT, Slot};
 use crate::types::KeyHasher;
 
-/// Sliced by 16 bytes: a short key costs a few nanoseconds.
+/// CRC16 with slice-by-16 tables: a short key costs a few nanoseconds.
 static CRC16: Crc<u16, Table<16>> = Crc::<u16, Table<16>>::new(&CRC_16_XMODEM);
 
 /// Bits of a cursor below the slot.
@@ -28,7 +28,7 @@ pub fn first_cursor(slot: Slot) -> u64 {
     .cursor()
 }
 
-/// The slot in which a cursor of SCAN goes on; `None` beyond the last.
+/// The slot in which a SCAN cursor resumes. `None` beyond the last slot.
 pub fn slot_of_cursor(cursor: u64) -> Option<Slot> {
     Position::from_cursor(cursor).map(|at| Slot(at.slot))
 }
@@ -46,8 +46,8 @@ fn hash_tag(key: &[u8]) -> &[u8] {
     }
 }
 
-/// A key's place in the order of SCAN, in memory and on disk: slots ascending, hashes ascending within a slot. It
-/// never changes, whatever grows, shrinks, loads or is dropped around it.
+/// A key's place in the order of SCAN, in memory and on disk: by slot, then by hash. It never changes, even when tables grow or shrink, or
+/// keys are loaded or dropped.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub(crate) struct Position {
     pub(crate) slot: u16,
@@ -60,7 +60,7 @@ impl Position {
         (u64::from(self.slot) << HASH_BITS) | u64::from(self.hash)
     }
 
-    /// The position that a cursor names; none beyond the last slot, which only a cursor that no SCAN gave can name.
+    /// The position that a cursor names. `None` beyond the last slot; SCAN never returns such a cursor.
     pub(crate) fn from_cursor(cursor: u64) -> Option<Self> {
         let slot = u16::try_from(cursor >> HASH_BITS)
             .ok()
@@ -71,7 +71,7 @@ impl Position {
         })
     }
 
-    /// The position after this one; none after the last.
+    /// The next position. `None` after the last.
     pub(crate) fn next(self) -> Option<Self> {
         Self::from_cursor(self.cursor() + 1)
     }

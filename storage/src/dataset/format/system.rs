@@ -7,7 +7,7 @@
 //! | `n` db:u8 chunk:u8 | keys per slot of 128 slots; absent when all are 0 |
 //! | `w` | the newest changes, so that all replicas decide alike whether a watched key has changed; from level 2 on |
 //! | `k` | pins of watched keys: their end, then fingerprint and entry of each; from level 7 on, absent without any |
-//! | `s` digest:20 | a script: which of those that may go it is, from 1 on, or 0; the source |
+//! | `s` digest:20 | a script: its number among the evictable scripts (from 1), or 0 if it was loaded; then the source |
 //! | `l` name | a library of functions: its source |
 //! | `u` | the users: version:u64, then their table; absent until the first change |
 //! | `c` | ClusterSettings; absent until the first change |
@@ -34,7 +34,7 @@ use crate::proto::store::{ClusterSettings, Pause, Primary};
 use crate::shard::Shard;
 use crate::{Error, Result, keys, level};
 
-/// The databases of clients, or the staging ones.
+/// The number of client databases. There are as many staging databases.
 const HALF: usize = DB_COUNT as usize;
 
 const FORMAT: u8 = 1;
@@ -49,7 +49,7 @@ const SHARD: &[u8] = b"m";
 const USERS: &[u8] = b"u";
 const RECENT: &[u8] = b"w";
 
-/// The state record and the changed counts of the data set, as key and value; no value: to be deleted.
+/// The system records that the next checkpoint writes, as key and value. A value of `None` deletes the record.
 pub(crate) fn records(dataset: &mut Dataset) -> Vec<(Bytes, Option<Bytes>)> {
     let region = dataset.region;
     let mut records = vec![(
@@ -138,7 +138,7 @@ fn encode_state(dataset: &Dataset) -> Bytes {
     bytes.into()
 }
 
-/// Reads what [`records`] wrote; nothing of a new Region.
+/// Loads the records that [`records`] produced. A new Region has no records.
 pub(crate) fn load(dataset: &mut Dataset) -> Result<()> {
     let engine = std::sync::Arc::clone(&dataset.engine);
     let region = dataset.region;

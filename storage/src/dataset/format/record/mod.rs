@@ -4,22 +4,22 @@
 //! |---|---|
 //! | `01` slot:u16 db:u8 `00` hash:u32 key | one key: format, kind and encoding, write index, expiry, payload |
 //! | `01` slot:u16 db:u8 `01` incarnation:u64 hash:u32 rest | one element of a large collection, or a node of a few: a byte of flags, payload |
-//! | `01` slot:u16 db:u8 `01` incarnation:u64 number:u32 | one piece of a large string: a byte of flags, its bytes |
+//! | `01` slot:u16 db:u8 `01` incarnation:u64 number:u32 | one chunk of a large string: a byte of flags, its bytes |
 //! | `01` slot:u16 db:u8 `01` incarnation + 1:u64 expiry:u64 hash:u32 field | one field of a large hash that expires, in the order of times: a byte of flags |
 //! | `01` slot:u16 db:u8 `01` incarnation + 1:u64 score:u64 member | one member of a large sorted set, in their order: a byte of flags; one more for a score of -0 |
 //!
-//! Integers are big endian, so that the order on disk is the order of SCAN. `db` is the physical database: SWAPDB only
-//! changes which logical one it is. A key of [`LONG_KEY_BYTES`] or more is cut and completed by a keyed digest, because
-//! the engine bounds keys; the value then holds it in full. The value: a format byte, a byte of kind, encoding and
-//! flags, the write index as varint, the expiry as varint if flagged, the key if it is a long one, then the payload: of
-//! a string or flat collection its bytes, of a large collection its incarnation as varint and what its type says.
+//! Integers are big endian, so that the order on disk is the order of SCAN. `db` is the physical database: SWAPDB only changes which
+//! logical one it is. The engine limits key lengths, so a key of [`LONG_KEY_BYTES`] or more is truncated and ends with a keyed digest. The
+//! value then holds the full key. A value has: a format byte; a byte of kind, encoding and flags; the write index as varint; the expiry as
+//! varint, if flagged; the key, if it is long; and the payload. The payload of a string or flat collection is its bytes. That of a large
+//! collection is its incarnation as varint, then data that its type defines.
 //!
-//! An incarnation is an even number made from the index of the entry in which the collection became large, so that it is unique in
-//! the Region, and RENAME within a slot, DEL and overwriting need not touch elements: another incarnation hides the old one's.
-//! For members and fields, `hash` is their keyed hash and `rest` the bytes: on disk, too, they lie in order of SCAN. A member of
-//! [`LONG_KEY_BYTES`] or more is cut as keys are; its value then begins with its length as varint and the member.
+//! An incarnation is an even number, unique in the Region, made from the index of the entry in which the collection became large. So RENAME
+//! within a slot, DEL and overwriting need not touch elements: a new incarnation hides the old one's elements. For members and fields,
+//! `hash` is their keyed hash and `rest` their bytes, so they are in SCAN order on disk too. A member of [`LONG_KEY_BYTES`] or more is
+//! truncated like a key. Its value then begins with its length as varint and the full member.
 //!
-//! A record whose write index, or the index in whose incarnation, is below its database's `flushed_at` is not there.
+//! A record counts as deleted if its write index, or the index in its incarnation, is below its database's `flushed_at`.
 
 pub(crate) mod order;
 
@@ -38,26 +38,26 @@ const DATA: u8 = 0x01;
 const META: u8 = 0x00;
 const ELEMENT: u8 = 0x01;
 
-/// Keys from this length on are cut on disk.
+/// Keys of this length or more are truncated on disk.
 pub(crate) const LONG_KEY_BYTES: usize = 1024;
 const DIGEST_BYTES: usize = 16;
 
-/// What stands before the key.
+/// The length of the prefix before the key.
 pub(crate) const PREFIX_BYTES: usize = 9;
-/// What stands before an element's hash.
+/// The length of the prefix before an element's hash.
 pub(crate) const ELEMENTS_PREFIX_BYTES: usize = 13;
-/// What the engine keys of one collection's elements begin with.
+/// The common prefix of the engine keys of one collection's elements.
 pub(crate) type ElementsPrefix = [u8; ELEMENTS_PREFIX_BYTES];
-/// What stands before the rest of an element's key.
+/// The length of the prefix and the hash, before the rest of an element's key.
 pub(crate) const ELEMENT_HEAD_BYTES: usize = 17;
 /// Bits of an incarnation below the log index.
 const INCARNATION_BITS: u32 = 21;
-/// From one collection's incarnation to the next one's: two, the second for the times at which fields expire, or the order of
-/// members with scores.
+/// The distance between the incarnations of two collections. The odd number in between holds the order records: fields by expiry, or
+/// members by score.
 const INCARNATION_STEP: u64 = 2;
-/// The time at the beginning of the key of an expiry.
+/// The length of the time that begins the key of an expiry record.
 pub(crate) const TIME_BYTES: usize = 8;
-/// In an element's value: the member stands before the payload.
+/// A flag in an element's value: the full member precedes the payload.
 pub(crate) const LONG_MEMBER: u8 = 0x01;
 
 const FORMAT: u8 = 1;
@@ -71,13 +71,13 @@ const EXPIRES: u8 = 0x80;
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub(crate) struct PhysicalDb(pub(crate) u8);
 
-/// Which life of a large collection an element belongs to: the index of the entry in which it became large, and a number
-/// within the entry.
+/// Identifies one life of a large collection: the index of the entry in which it became large, and a number within that entry. Element
+/// records are keyed by it.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub(crate) struct Incarnation(pub(crate) u64);
 
 impl Incarnation {
-    /// The `nth` one of an entry.
+    /// The `nth` incarnation that begins in the entry `index`.
     pub(crate) fn new(index: LogIndex, nth: u32) -> Self {
         let nth = u64::from(nth) * INCARNATION_STEP;
         assert!(
@@ -102,7 +102,7 @@ pub(crate) struct RecordKey<'a> {
 }
 
 impl<'a> RecordKey<'a> {
-    /// Of the key at `position`.
+    /// The record key of `key`, which is at `position`.
     #[inline]
     pub(crate) fn new(
         hasher: &KeyHasher,
@@ -124,7 +124,7 @@ impl<'a> RecordKey<'a> {
         }
     }
 
-    /// Of the key with this engine key; `None` if it is an element's.
+    /// Parses the engine key of a key's record. `None` if it belongs to an element.
     pub(crate) fn of_key(key: &'a [u8]) -> Option<Self> {
         let ParsedKey::Meta { db, position, rest } = parse_key(key).ok()? else {
             return None;
@@ -132,7 +132,7 @@ impl<'a> RecordKey<'a> {
         Some(Self::at(db, position, Cow::Borrowed(rest)))
     }
 
-    /// Of an element.
+    /// The record key of an element.
     #[inline]
     pub(crate) fn element(
         hasher: &KeyHasher,
@@ -143,7 +143,7 @@ impl<'a> RecordKey<'a> {
         Self::with_rest(place, hash, bounded(hasher, rest))
     }
 
-    /// Of the element with this engine key; none if it is no element's.
+    /// Parses the engine key of an element's record. `None` for any other record.
     pub(crate) fn of_element(key: &'a [u8]) -> Option<Self> {
         let &[DATA, s0, s1, db, ELEMENT, a, b, c, d, e, f, g, h] = key.first_chunk()? else {
             return None;
@@ -161,14 +161,14 @@ impl<'a> RecordKey<'a> {
         ))
     }
 
-    /// What the engine keys of all elements of its collection begin with; none if it is no element's.
+    /// The common prefix of all element keys in this element's collection. `None` if this is not an element's key.
     #[inline]
     pub(crate) fn elements_prefix(&self) -> Option<&ElementsPrefix> {
         let head = self.head.first_chunk();
         head.filter(|_| usize::from(self.head_bytes) == ELEMENT_HEAD_BYTES)
     }
 
-    /// Whether the rest of an element's key is only the beginning of a longer one.
+    /// Whether the key, or the rest of an element's key, was truncated.
     pub(crate) fn is_cut(&self) -> bool {
         self.rest.len() >= LONG_KEY_BYTES
     }
@@ -190,7 +190,7 @@ impl<'a> RecordKey<'a> {
         }
     }
 
-    /// What stands before the key or the rest of an element's key.
+    /// The bytes before the key, or before the rest of an element's key.
     #[inline]
     pub(crate) fn head(&self) -> &[u8] {
         self.head
@@ -204,7 +204,7 @@ impl<'a> RecordKey<'a> {
         usize::from(self.head_bytes) + self.rest.len()
     }
 
-    /// In one piece, as the engine wants it.
+    /// The whole engine key in one buffer.
     pub(crate) fn to_vec(&self) -> Vec<u8> {
         [self.head(), &self.rest].concat()
     }
@@ -226,12 +226,12 @@ impl ElementPlace {
         [DATA, s0, s1, self.db.0, ELEMENT, a, b, c, d, e, f, g, h]
     }
 
-    /// The end, not included, of the engine keys of all elements.
+    /// The exclusive end of the engine keys of all elements.
     pub(crate) fn end(self) -> ElementsPrefix {
         self.behind(1).prefix()
     }
 
-    /// The end, not included, of the engine keys of elements, and of their expiries or ranks.
+    /// The exclusive end of the engine keys of the elements and of their order records.
     pub(crate) fn end_of_all(self) -> ElementsPrefix {
         self.behind(INCARNATION_STEP).prefix()
     }
@@ -270,7 +270,7 @@ pub(crate) fn decode_element(key: &Bytes, value: &Bytes) -> Result<(Bytes, Bytes
     decode().ok_or_else(|| Error::corrupt("element", format!("key {key:02x?}")))
 }
 
-/// What stands before an element's payload.
+/// The bytes that precede an element's payload.
 #[inline]
 pub(crate) fn element_head(rest: &[u8]) -> SmallVec<[u8; 32]> {
     let mut head = SmallVec::new();
@@ -311,7 +311,7 @@ pub(crate) fn prefix(db: PhysicalDb, position: Position) -> [u8; PREFIX_BYTES] {
     [DATA, slot_high, slot_low, db.0, META, a, b, c, d]
 }
 
-/// The end, not included, of the records of all keys of a slot in a database.
+/// The exclusive end of the records of all keys of a slot in a database.
 pub(crate) fn slot_end(db: PhysicalDb, slot: u16) -> [u8; 5] {
     let [slot_high, slot_low] = slot.to_be_bytes();
     [DATA, slot_high, slot_low, db.0, META + 1]
@@ -352,7 +352,7 @@ pub(crate) fn parse_key(key: &[u8]) -> Result<ParsedKey<'_>> {
     Ok(parsed)
 }
 
-/// Everything of a record's value but the payload.
+/// A record's value without its payload.
 #[derive(Clone, Copy)]
 pub(crate) struct Head<'a> {
     pub(crate) kind: Kind,
@@ -363,7 +363,7 @@ pub(crate) struct Head<'a> {
 }
 
 impl Head<'_> {
-    /// As it stands before the payload.
+    /// Encodes the bytes that precede the payload.
     #[inline]
     pub(crate) fn encode(&self) -> SmallVec<[u8; 32]> {
         let long = self.key.len() >= LONG_KEY_BYTES;
@@ -401,7 +401,7 @@ pub(crate) struct Stored {
 }
 
 impl Stored {
-    /// Whether its key is still as it was, according to the newest record; of a large collection: its elements, too.
+    /// Whether the key is unchanged according to its `newest` record. For a large collection, this covers the elements too.
     pub(crate) fn is_unchanged(&self, newest: &Self) -> bool {
         (self.index, &self.payload) == (newest.index, &newest.payload)
     }
@@ -451,12 +451,12 @@ impl Stored {
     }
 }
 
-/// How many elements a record says that its collection has.
+/// The number of elements of a collection, from the `meta` in its record.
 pub(crate) fn elements_of(meta: &[u8]) -> u64 {
     meta.first_chunk().map_or(0, |len| u64::from_le_bytes(*len))
 }
 
-/// The first bytes of an engine key as a number, which sorts nearly all keys without a look at their bytes.
+/// The first bytes of an engine key as a number. It decides nearly all comparisons without reading the keys.
 pub(crate) fn sort_prefix(key: &[u8]) -> u128 {
     // All keys share the first byte.
     let key = key.get(1..).unwrap_or_default();

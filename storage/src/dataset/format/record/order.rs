@@ -1,8 +1,8 @@
-//! Records of order: members of sorted sets by score, and fields of hashes by expiry. Both lie under the incarnation after that of the
-//! elements.
+//! Order records: members of sorted sets by score, and fields of hashes by expiry. Both use the incarnation that follows the elements'
+//! incarnation.
 //!
-//! A command writes the record of an expiry itself. It does not write the record of a score, because ZADD would write three records in
-//! place of one. The write set notes a member's score before its first change, and the checkpoint derives the records from that
+//! A command writes an expiry's order record itself. It does not write a score's order record, because ZADD would then write three records
+//! instead of one. The write set notes a member's score before its first change, and the checkpoint derives the order records from that
 //! ([`ScoreChange`]). Readers see these future records above those on disk, like any other change.
 
 use bytes::Bytes;
@@ -11,15 +11,15 @@ use smallvec::SmallVec;
 use crate::dataset::format::record::{self, ELEMENTS_PREFIX_BYTES, LONG_MEMBER};
 use crate::{Error, Result};
 
-/// In a record: the score is -0, which has the place of 0.
+/// Marks a score of -0, which sorts in the place of 0.
 const NEGATIVE_ZERO: u8 = 1;
 
-/// A place in the order of one set's members: what follows the incarnation in a key. A place need not be that of a member.
+/// A position in the order of a set's members: the part of a key after the incarnation. It need not belong to a member.
 pub(crate) type RankPlace = SmallVec<[u8; 32]>;
 
-/// Scores in order as numbers in order; the two zeros are one.
+/// Maps scores to integers in the same order. 0 and -0 map to the same integer.
 fn sortable(score: f64) -> u64 {
-    // Adding 0 makes -0 to 0.
+    // Adding 0 turns -0 into 0.
     let bits = (score + 0.0).to_bits();
     if bits >> 63 == 0 {
         bits | 1 << 63
@@ -36,7 +36,7 @@ fn score_of(sortable: u64) -> f64 {
     })
 }
 
-/// The place before all members with this score, or its next greater one.
+/// The position before all members with this score. With `next`, the position after them.
 pub(crate) fn before_score(score: f64, next: bool) -> RankPlace {
     SmallVec::from_slice(&(sortable(score) + u64::from(next)).to_be_bytes())
 }
@@ -72,9 +72,9 @@ pub(crate) fn decode(key: &Bytes, value: &Bytes) -> Result<(f64, Bytes)> {
 pub(crate) struct ScoreChange<'a> {
     /// The engine key.
     pub(crate) key: &'a [u8],
-    /// The record, which ends with the score; none: the member is gone.
+    /// The record, which ends with the score. `None` if the member was removed.
     pub(crate) value: Option<&'a [u8]>,
-    /// The score before.
+    /// The score before the first change. `None` if the member is new.
     pub(crate) was: Option<f64>,
 }
 
@@ -85,7 +85,7 @@ pub(crate) struct RankChange<'a> {
 }
 
 impl<'a> ScoreChange<'a> {
-    /// The place that the member had is left, and the one that it has now is taken.
+    /// The changes to the order: a deletion at the member's old position, and a record at its new one.
     pub(crate) fn changes(&self) -> impl Iterator<Item = RankChange<'a>> + use<'a> {
         let now = self.value.and_then(<[u8]>::split_last_chunk);
         let now = now.map(|(head, score)| (f64::from_le_bytes(*score), head));
@@ -110,7 +110,7 @@ impl<'a> ScoreChange<'a> {
     /// Appends the engine key of the member's place with this score.
     pub(crate) fn write_rank_key(&self, score: f64, out: &mut Vec<u8>) {
         let (elements, rest) = self.key.split_at(ELEMENTS_PREFIX_BYTES);
-        // An incarnation is even: the one behind it differs in the last bit.
+        // An incarnation is even, so the next one differs only in the last bit.
         if let Some((last, others)) = elements.split_last() {
             out.extend_from_slice(others);
             out.push(last | 1);
@@ -129,7 +129,7 @@ impl<'a> ScoreChange<'a> {
     }
 }
 
-/// Hash and rest of the record, in [`super::ElementPlace::expiries`], that tells when an element expires.
+/// The hash and rest of the key of an element's expiry record, in [`super::ElementPlace::expiries`].
 pub(crate) fn expiry_key(at_ms: u64, hash: u32, rest: &[u8]) -> (u32, SmallVec<[u8; 64]>) {
     let mut key = SmallVec::new();
     key.extend_from_slice(&(at_ms as u32).to_be_bytes());
