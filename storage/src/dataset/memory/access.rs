@@ -9,14 +9,14 @@ const COUNTER_MASK: u32 = (1 << COUNTER_BITS) - 1;
 const SECONDS_MASK: u32 = (1 << 24) - 1;
 const MINUTE_SECONDS: u32 = 60;
 
-/// A new object starts here, so that it is not the first to go before it had a chance.
+/// The counter of a new object. It is above 0, so that the object is not evicted before it can be used.
 const INITIAL_COUNTER: u32 = 5;
 /// Redis's `lfu-log-factor`: how much more rarely the counter rises the higher it is.
 static LOG_FACTOR: AtomicU32 = AtomicU32::new(10);
-/// Redis's `lfu-decay-time`: the counter falls by one in so many minutes; 0: never.
+/// Redis's `lfu-decay-time`: the minutes in which the counter falls by one. 0 means never.
 static DECAY_MINUTES: AtomicU32 = AtomicU32::new(1);
 
-/// Sets how uses are counted, of all objects of the process: Redis's `lfu-log-factor` and `lfu-decay-time`.
+/// Sets Redis's `lfu-log-factor` and `lfu-decay-time` for all objects of the process.
 pub fn set_counting(log_factor: u32, decay_minutes: u32) {
     LOG_FACTOR.store(log_factor, Ordering::Relaxed);
     DECAY_MINUTES.store(decay_minutes, Ordering::Relaxed);
@@ -28,7 +28,7 @@ pub fn set_counting(log_factor: u32, decay_minutes: u32) {
 pub(crate) struct Access(AtomicU32);
 
 impl Access {
-    /// Of an object made now.
+    /// The state of a new object.
     pub(crate) fn new(now_ms: u64) -> Self {
         Self(AtomicU32::new(
             seconds(now_ms) << COUNTER_BITS | INITIAL_COUNTER,
@@ -47,12 +47,12 @@ impl Access {
         }
         let new = seconds(now_ms) << COUNTER_BITS | counter;
         if new != old {
-            // Two readers at once may lose one of two steps: it is a statistic.
+            // Two concurrent readers may lose an increment. That is acceptable for a statistic.
             self.0.store(new, Ordering::Relaxed);
         }
     }
 
-    /// Makes it look as if the last use was `idle_ms` ago, or as if it was used so often.
+    /// Makes it look as if the last use was `idle_ms` ago, or sets the counter of uses.
     pub(crate) fn pretend(&self, now_ms: u64, idle_ms: Option<u64>, counter: Option<u8>) {
         let used_ms = now_ms.saturating_sub(idle_ms.unwrap_or(0));
         let counter = counter.map_or_else(
@@ -82,7 +82,7 @@ impl Clone for Access {
     }
 }
 
-/// For [`Access::touch`] by a write to a key of this hash in the entry at `index`.
+/// The random number for [`Access::touch`] when the entry at `index` writes a key with this hash.
 #[inline]
 pub(crate) fn chance(hash: u32, index: LogIndex) -> u64 {
     (u64::from(hash) ^ index.get()).wrapping_mul(0x9e37_79b9_7f4a_7c15)
@@ -96,7 +96,7 @@ fn idle_seconds(word: u32, now_ms: u64) -> u32 {
     seconds(now_ms).wrapping_sub(word >> COUNTER_BITS) & SECONDS_MASK
 }
 
-/// Full minutes of the clock count, as in Redis: what is used all the time loses a step in each, too.
+/// The decayed counter. As in Redis, it counts full minutes of the clock, so a key in constant use decays too.
 fn decayed(word: u32, now_ms: u64) -> u32 {
     let idle = idle_seconds(word, now_ms);
     let into_minute = (word >> COUNTER_BITS) % MINUTE_SECONDS;

@@ -32,7 +32,7 @@ macro_rules! large_values {
                 match self { $(Self::$name(_) => <$type as Collection>::Large::ENCODING,)* }
             }
 
-            /// Number of elements; of a string, of bytes.
+            /// The number of elements, or of bytes for a string.
             pub(crate) fn len(&self) -> usize {
                 match self { $(Self::$name(object) => object.len(),)* }
             }
@@ -47,12 +47,12 @@ macro_rules! large_values {
                 match self { $(Self::$name(object) => object.memory_bytes(),)* }
             }
 
-            /// See [`Large::work`].
+            /// The work of going through up to `elements` elements, from [`Large::work`].
             pub(crate) fn work(&self, elements: usize) -> u64 {
                 match self { $(Self::$name(object) => object.work(elements) as u64,)* }
             }
 
-            /// What the key's own record holds behind the incarnation.
+            /// Appends the bytes that follow the incarnation in the key's own record.
             pub(crate) fn meta(&self, out: &mut Vec<u8>) {
                 match self { $(Self::$name(object) => object.meta(out),)* }
             }
@@ -62,22 +62,22 @@ macro_rules! large_values {
                 match self { $(Self::$name(object) => object.write_all(edit),)* }
             }
 
-            /// See [`Large::missing_for`].
+            /// The hash ranges that a part still lacks for `draw`, from [`Large::missing_for`].
             pub(crate) fn missing_for(&self, draw: Draw) -> Vec<HashRange> {
                 match self { $(Self::$name(object) => object.missing_for(draw),)* }
             }
 
-            /// See [`Large::set_record`].
+            /// Applies one changed element record, with [`Large::set_record`].
             pub(crate) fn set_record(&mut self, key: &[u8], record: Option<&[u8]>) -> Result<()> {
                 match self { $(Self::$name(object) => object.set_record(key, record),)* }
             }
 
-            /// See [`Large::finish`].
+            /// Completes the collection after its changed records were applied, with [`Large::finish`].
             pub(crate) fn finish(&mut self, meta: &[u8]) -> Result<()> {
                 match self { $(Self::$name(object) => object.finish(meta),)* }
             }
 
-            /// Puts what changes have left for later.
+            /// Writes the records that earlier changes have deferred.
             pub(crate) fn write_unwritten(&mut self, edit: &mut Edit<'_>) {
                 match self { $(Self::$name(object) => object.write_unwritten(edit),)* }
             }
@@ -92,7 +92,7 @@ macro_rules! large_values {
                 Ok(match kind { $(Kind::$name => Self::$name(Box::new(Large::load(meta, elements)?)),)* })
             }
 
-            /// Builds a part of a collection from some of its records; none of a type that has no parts.
+            /// Builds a part of a collection from some of its records. `None` for a type that has no parts.
             pub(crate) fn load_part(
                 kind: Kind,
                 meta: &[u8],
@@ -104,17 +104,17 @@ macro_rules! large_values {
                 })
             }
 
-            /// Asks for the object itself.
+            /// Prefetches the object itself.
             pub(crate) fn prefetch_object(&self) {
                 match self { $(Self::$name(object) => prefetch::object(&**object),)* }
             }
 
-            /// Asks for what a look for the element with this hash will read in a step.
+            /// Prefetches the memory that one step of a lookup of this hash will read.
             pub(crate) fn prefetch(&self, step: Step, hash: u32) {
                 match self { $(Self::$name(object) => object.prefetch(step, hash),)* }
             }
 
-            /// The same elements, for another key.
+            /// A copy of the collection, for another key.
             pub(crate) fn duplicate(&self) -> Self {
                 match self { $(Self::$name(object) => Self::$name(object.clone()),)* }
             }
@@ -148,12 +148,12 @@ macro_rules! large_values {
 collected!(large_values);
 
 impl LargeValue {
-    /// The collection itself if nobody else holds it, or else a copy.
+    /// Unwraps the collection if this is the only reference, and copies it otherwise.
     pub(crate) fn own(shared: Arc<Self>) -> Self {
         Arc::try_unwrap(shared).unwrap_or_else(|shared| shared.duplicate())
     }
 
-    /// To read it, if it is of this type.
+    /// A reference for reading, if the collection has type `C`.
     #[inline]
     pub(crate) fn read<C: IsCollected>(&self) -> Option<C::Ref<'_>> {
         C::large(self).map(C::large_ref)
@@ -164,18 +164,18 @@ impl LargeValue {
 pub(crate) trait IsCollected: Collection {
     /// The type.
     const KIND: Kind;
-    /// Its structure, among all types'.
+    /// Wraps this type's large structure in a [`LargeValue`].
     fn wrap(large: Box<Self::Large>) -> LargeValue;
-    /// Its structure, if it is of this type.
+    /// Unwraps the large structure, if `object` has this type.
     fn unwrap(object: LargeValue) -> Option<Box<Self::Large>>;
-    /// Its structure, if it is of this type.
+    /// Borrows the large structure, if `object` has this type.
     fn large(object: &LargeValue) -> Option<&Self::Large>;
 }
 
-/// An incarnation is even. Where it is odd in a key's own record, the elements stayed in the slot of a former key, which follows.
+/// Incarnations are even. In a key's record, this bit means that the elements stayed in a former key's slot. That slot follows.
 const IN_OTHER_SLOT: u64 = 1;
 
-/// The payload of the own record of a key in a slot.
+/// The payload of the record of a large collection's key, which is in `slot`.
 pub(crate) fn payload(place: ElementPlace, slot: u16, object: &LargeValue) -> Vec<u8> {
     let mut out = payload_head(place, slot);
     object.meta(&mut out);
@@ -195,7 +195,7 @@ pub(crate) fn payload_head(place: ElementPlace, slot: u16) -> Vec<u8> {
 }
 
 impl Stored {
-    /// Where the elements of a large collection are whose key is in this slot, and what the key's own record tells of them.
+    /// The place of a large collection's elements, and its type's metadata. `slot` is the slot of the key.
     pub(crate) fn elements(&self, db: PhysicalDb, slot: u16) -> Result<(ElementPlace, &[u8])> {
         let mut rest = &self.payload[..];
         let mut parse = || {
@@ -216,19 +216,19 @@ impl Stored {
         Ok((place, rest))
     }
 
-    /// What the own record of a large collection tells of its elements.
+    /// The type's metadata in the record of a large collection's key.
     pub(crate) fn meta(&self) -> Result<&[u8]> {
         let (_, meta) = self.elements(PhysicalDb(0), 0)?;
         Ok(meta)
     }
 
-    /// When the first field of a hash expires, and when the last one does if all do, as the key's own record tells.
+    /// When the first field of a hash expires, and when the last one does if all do, according to the key's own record.
     pub(crate) fn field_expiries_ms(&self) -> (Option<u64>, Option<u64>) {
         if self.encoding == Encoding::ListpackEx {
             let hash = Hash::flat_ref(self.encoding, &self.payload);
             (hash.next_expiry_ms(), hash.last_expiry_ms())
         } else if (self.kind, self.encoding) == (Kind::Hash, Encoding::Hashtable) {
-            // Whoever reads the elements will find the damage.
+            // A corrupt record is reported later, when the elements are read.
             self.meta().map_or((None, None), expiries_of_meta)
         } else {
             (None, None)
@@ -258,7 +258,7 @@ pub(crate) struct ElementRecords<'a> {
     pub(crate) incarnations: &'a mut Incarnations,
     pub(crate) db: PhysicalDb,
     pub(crate) slot: u16,
-    /// Where they are; none of a flat collection.
+    /// The place of the elements. `None` for a flat collection.
     pub(crate) place: Option<ElementPlace>,
 }
 

@@ -4,8 +4,8 @@ use crate::ids::SLOT_COUNT;
 
 use crate::dataset::format::record::{put_varint, take_varint};
 
-/// Slots whose counts are summed, and persisted, together: so many bytes are written for one changed slot, and so many
-/// steps find the slot of the n-th key.
+/// The number of slots whose counts are summed and persisted together. One changed slot writes about this many bytes, and finding the slot
+/// of the n-th key takes about this many steps.
 const CHUNK_SLOTS: usize = 128;
 /// Number of chunks.
 pub(crate) const CHUNKS: usize = SLOT_COUNT as usize / CHUNK_SLOTS;
@@ -15,7 +15,7 @@ pub(crate) struct Counts {
     per_slot: Vec<u32>,
     per_chunk: [u64; CHUNKS],
     total: u64,
-    /// Chunks that differ from what is persisted, a bit each.
+    /// One bit for each chunk that has changed since it was persisted.
     changed: u128,
 }
 
@@ -44,7 +44,7 @@ impl Counts {
         self.per_slot.get(usize::from(slot)).copied().unwrap_or(0)
     }
 
-    /// One key more.
+    /// Counts one more key in the slot.
     #[inline]
     pub(crate) fn add(&mut self, slot: u16) {
         if self.per_slot.is_empty() {
@@ -57,7 +57,7 @@ impl Counts {
         self.change(slot, 1);
     }
 
-    /// One key less.
+    /// Counts one key less in the slot.
     #[inline]
     pub(crate) fn subtract(&mut self, slot: u16) {
         if let Some(count) = self.per_slot.get_mut(usize::from(slot)) {
@@ -76,7 +76,7 @@ impl Counts {
         self.changed |= 1 << chunk;
     }
 
-    /// No keys any more.
+    /// Sets all counts to 0.
     pub(crate) fn clear(&mut self) {
         let had_keys = self
             .per_chunk
@@ -115,7 +115,7 @@ impl Counts {
         None
     }
 
-    /// The slot that holds the n-th key, counted from 0 in order of slots; none beyond the last.
+    /// The slot that holds the n-th key, counted from 0 in order of slots. `None` beyond the last key.
     pub(crate) fn slot_of_nth(&self, mut n: u64) -> Option<u16> {
         for (chunk, &sum) in self.per_chunk.iter().enumerate() {
             if n >= sum {
@@ -138,7 +138,7 @@ impl Counts {
         None
     }
 
-    /// The chunks that changed since the last call, encoded; none for a chunk without keys.
+    /// Takes the chunks that changed since the last call, encoded. A chunk without keys is `None`.
     pub(crate) fn take_changed(&mut self) -> Vec<(u8, Option<Vec<u8>>)> {
         let changed = std::mem::take(&mut self.changed);
         let chunks = (0..CHUNKS).filter(|chunk| changed >> chunk & 1 == 1);
@@ -161,7 +161,7 @@ impl Counts {
         Some(bytes)
     }
 
-    /// Takes over a persisted chunk. None if it does not decode.
+    /// Loads a persisted chunk. Returns `None` if it does not decode.
     pub(crate) fn load_chunk(&mut self, chunk: u8, mut bytes: &[u8]) -> Option<()> {
         if self.per_slot.is_empty() {
             self.per_slot = vec![0; usize::from(SLOT_COUNT)];

@@ -1,4 +1,4 @@
-//! One physical database: what of it is in memory, how many keys it has, and what changed since the last checkpoint.
+//! One physical database: its keys in memory, its key counts, and its changes since the last checkpoint.
 
 use std::collections::BTreeMap;
 
@@ -13,10 +13,10 @@ use crate::dataset::format::record::{ElementPlace, Head, RecordKey};
 use crate::ids::{LogIndex, SLOT_COUNT};
 use crate::types::table::Table;
 
-/// What a slot's entries are in.
+/// The hash table of one slot's entries.
 pub(crate) type SlotTable = Table<Entry>;
 
-/// Objects of more elements are freed elsewhere: their garbage is worth a message.
+/// Objects with more elements than this are freed on another thread. Smaller ones are not worth the message.
 const GARBAGE_MIN_ELEMENTS: usize = 64;
 
 /// Invariants: memory holds a subset of the keys. Every other key is on disk or in `unsaved_cold_keys`. A flat value stays in memory
@@ -31,15 +31,15 @@ pub(crate) struct Database {
     pub(crate) expiry: ExpiryIndex,
     /// Hashes in memory by when the first of their fields expires.
     pub(crate) field_expiry: ExpiryIndex,
-    /// Records on disk that were written before this entry are not there.
+    /// The index of the last flush. Records on disk that were written before it count as deleted.
     pub(crate) flushed_at: LogIndex,
     pub(crate) write_set: WriteSet,
-    /// Engine keys of large collections that may be neither in memory nor on disk, so that walks find them. Each stays until a checkpoint
-    /// has the entry of this index.
+    /// Engine keys of large collections that may be neither in memory nor on disk, so that walks find them. Each key stays until a
+    /// checkpoint includes its log index.
     pub(crate) unsaved_cold_keys: BTreeMap<Vec<u8>, LogIndex>,
-    /// Large collections that are gone since the last freeze, whose elements' records are not.
+    /// Large collections deleted since the last freeze, whose element records still exist.
     pub(crate) dead: Vec<ElementPlace>,
-    /// Large objects that are gone, to be freed where it disturbs nobody.
+    /// Removed large objects, to be freed on another thread.
     pub(crate) discarded: Vec<Entry>,
     /// Entries in memory.
     pub(crate) resident: u64,
@@ -63,7 +63,7 @@ impl Database {
         self.slot(at.slot)?.find(at.hash, key)
     }
 
-    /// True when every key of the slot is in memory: then a miss needs no look at the disk.
+    /// Whether every key of the slot is in memory. A miss then needs no disk read.
     #[inline]
     pub(crate) fn is_complete(&self, slot: u16) -> bool {
         let count = self.counts.of(slot);
@@ -76,7 +76,7 @@ impl Database {
         self.resident == self.counts.total()
     }
 
-    /// What the entries in memory have allocated.
+    /// The bytes that the entries in memory have allocated.
     pub(crate) fn entry_bytes(&self) -> usize {
         self.entry_bytes
     }
@@ -91,7 +91,7 @@ impl Database {
             + self.field_expiry.memory_bytes()
     }
 
-    /// Adds an entry whose key is not in memory. The key counts are the caller's business.
+    /// Adds an entry whose key is not in memory. The caller updates the key counts.
     pub(crate) fn insert(&mut self, at: Position, entry: Entry) {
         if self.slots.is_empty() {
             self.slots
@@ -108,7 +108,7 @@ impl Database {
         }
     }
 
-    /// Takes an entry out of memory. The key counts are the caller's business.
+    /// Takes an entry out of memory. The caller updates the key counts.
     pub(crate) fn take(&mut self, at: Position, key: &[u8]) -> Option<Entry> {
         let (entry, change) = self.slot_mut(at.slot)?.remove(at.hash, key)?;
         self.table_bytes = self.table_bytes.wrapping_add_signed(change);
@@ -124,7 +124,7 @@ impl Database {
             .update(entry.next_field_expiry_ms(), None, at);
     }
 
-    /// Takes the entries of a slot out of memory that `goes`; answers how many.
+    /// Drops the entries of a slot for which `goes` is true. Returns how many.
     pub(crate) fn drop_entries(
         &mut self,
         slot: u16,
@@ -153,7 +153,7 @@ impl Database {
         count
     }
 
-    /// Frees an entry that was taken out: here, or elsewhere if it takes long.
+    /// Frees an entry that was taken out, or queues it for another thread if that takes long.
     pub(crate) fn discard(&mut self, entry: Entry) {
         if let Some((_, object)) = entry.collected()
             && object.len() > GARBAGE_MIN_ELEMENTS
@@ -162,7 +162,7 @@ impl Database {
         }
     }
 
-    /// Deletes a key that is in memory: entry, counts and record; the records of its elements go later.
+    /// Deletes a key that is in memory: its entry, counts and record. Its element records are deleted later.
     pub(crate) fn erase(&mut self, record_key: &RecordKey<'_>, key: &[u8]) {
         let at = record_key.position;
         let Some(entry) = self.take(at, key) else {
@@ -175,20 +175,20 @@ impl Database {
         self.discard(entry);
     }
 
-    /// Notes that the elements of an entry are gone.
+    /// Marks the element records of an entry for cleanup.
     pub(crate) fn bury(&mut self, entry: &Entry) {
         if let Some((place, _)) = entry.collected() {
             self.bury_elements(place);
         }
     }
 
-    /// Notes that the elements at a place are gone.
+    /// Marks the element records at `place` for cleanup.
     pub(crate) fn bury_elements(&mut self, place: ElementPlace) {
         self.write_set.copies.remove(place);
         self.dead.push(place);
     }
 
-    /// Changes an entry in memory, and keeps the accounts.
+    /// Changes an entry in memory, and updates the byte counts and expiry indexes.
     #[inline]
     pub(crate) fn update<R>(
         &mut self,
@@ -212,7 +212,7 @@ impl Database {
         Some(result)
     }
 
-    /// Changes a collection in memory, whose records go to the write set, and keeps the accounts.
+    /// Changes a collection in memory, whose records go to the write set. Updates the byte counts and the index of field expiries.
     pub(crate) fn edit<R>(
         &mut self,
         at: Position,
@@ -245,7 +245,7 @@ impl Database {
         self.insert(at, Entry::flat(at.hash, key, parts, Access::new(now_ms)));
     }
 
-    /// Puts an entry in memory into the write set as it is now.
+    /// Writes the current state of an entry in memory to the write set.
     pub(crate) fn write_back(&mut self, record_key: &RecordKey<'_>, key: &[u8], index: LogIndex) {
         let at = record_key.position;
         let Some(entry) = self
@@ -270,7 +270,7 @@ impl Database {
         }
     }
 
-    /// Puts a flat value of these parts into the write set; it is in memory already.
+    /// Writes a flat value to the write set. The value must be in memory already.
     #[inline]
     pub(crate) fn write_flat(
         &mut self,
@@ -308,7 +308,7 @@ impl Database {
         })
     }
 
-    /// A checkpoint is durable: room is given back that was kept for records which did not come, and for keys when there are none.
+    /// Called when a checkpoint is durable. Frees the capacity of an empty write set, and the tables of an empty database.
     pub(crate) fn give_back(&mut self) {
         if self.write_set.len() == 0 {
             self.write_set.replace(WriteSet::default());
@@ -320,12 +320,12 @@ impl Database {
         }
     }
 
-    /// Empties the database. What it held is answered, to be freed where it disturbs nobody.
+    /// Empties the database. Returns its contents, to be freed on another thread.
     pub(crate) fn flush(&mut self, index: LogIndex) -> Garbage {
         self.counts.clear();
         self.expiring = 0;
         self.flushed_at = index;
-        // What was written of them before is hidden by the flush like everything else.
+        // The flush hides the records of dead collections too.
         self.dead.clear();
         self.unsaved_cold_keys.clear();
         self.entry_bytes = 0;
@@ -351,7 +351,7 @@ fn head(entry: &Entry, index: LogIndex) -> Head<'_> {
     }
 }
 
-/// What a flush took out of memory, or large objects that are gone. Dropping it takes time in proportion to what it holds.
+/// The contents of a flushed database, or removed large objects. Dropping it takes time in proportion to its size.
 pub struct Garbage {
     objects: u64,
     _slots: Vec<SlotTable>,
@@ -367,7 +367,7 @@ impl Garbage {
         self.objects
     }
 
-    /// Of single objects.
+    /// Garbage that consists of single entries.
     pub(crate) fn of(entries: Vec<Entry>) -> Self {
         Self {
             objects: entries.len() as u64,

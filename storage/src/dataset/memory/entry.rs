@@ -14,7 +14,7 @@ use crate::types::{Collection, Encoding, Hash, HashRef, Kind};
 
 const HEADER_BYTES: usize = 13;
 const EXPIRE_BYTES: usize = 8;
-/// What an entry may hold (expiry, key, value) and still be packed. Beyond it an object of its own costs little more.
+/// The most bytes (expiry, key, value) of a packed entry. Beyond that, a separate allocation costs little more.
 const PACKED_MAX_BYTES: usize = 1024 - HEADER_BYTES;
 
 const EXPIRES: u8 = 0x80;
@@ -40,7 +40,7 @@ pub(crate) struct Packed<D: ?Sized> {
     data: D,
 }
 
-/// Anything else.
+/// An entry that is not packed.
 pub(crate) struct Large {
     access: Access,
     hash: u32,
@@ -57,12 +57,12 @@ pub(crate) enum Value {
         kind: Kind,
         encoding: Encoding,
     },
-    /// Elements with records of their own.
+    /// A large collection: its elements have records of their own.
     Elements {
         place: ElementPlace,
         object: LargeValue,
     },
-    /// The same, which an excerpt may hold too. An edit copies it if one still does.
+    /// A large collection that a read snapshot may share. An edit copies it if it is still shared.
     Shared {
         place: ElementPlace,
         object: Arc<LargeValue>,
@@ -130,7 +130,7 @@ impl Entry {
         }))
     }
 
-    /// The same flat value, encoding and expiry under another key; none of a large collection.
+    /// A copy of a flat entry under another key. `None` for a large collection.
     pub(crate) fn with_key(&self, hash: u32, key: &[u8], access: Access) -> Option<Self> {
         match self {
             Self::Packed(packed) => Some(Self::flat(hash, key, packed.parts(), access)),
@@ -237,7 +237,7 @@ impl Entry {
         }
     }
 
-    /// The same value under another key.
+    /// Moves the value to another key.
     pub(crate) fn rekeyed(self, hash: u32, key: &[u8], access: Access) -> Self {
         match self {
             Self::Large(mut large) => {
@@ -250,7 +250,7 @@ impl Entry {
         }
     }
 
-    /// The bytes of a flat value; empty of a large collection.
+    /// The bytes of a flat value. Empty for a large collection.
     #[inline]
     pub(crate) fn bytes(&self) -> &[u8] {
         match self {
@@ -286,7 +286,7 @@ impl Entry {
         }
     }
 
-    /// A large collection, to be changed. `None` of a shared one, which has not changed since it was shared.
+    /// A large collection, for writing. `None` for a shared one, which has not changed since it was shared.
     pub(crate) fn collected_mut(&mut self) -> Option<(ElementPlace, &mut LargeValue)> {
         match self {
             Self::Large(large) => match &mut large.value {
@@ -306,7 +306,7 @@ impl Entry {
         }
     }
 
-    /// Takes a large collection out; it, or another value, is to be put back at once.
+    /// Takes a large collection out. The caller must put it, or another value, back at once.
     pub(crate) fn take_collected(&mut self) -> Option<LargeValue> {
         match self {
             Self::Large(large) => match std::mem::replace(&mut large.value, Value::Taken) {
@@ -358,8 +358,8 @@ impl Entry {
         }
     }
 
-    /// Takes the bytes of a flat value out, into `scratch` if they are packed; they, or others, are to be
-    /// [`Self::put_bytes`] back.
+    /// Takes the bytes of a flat value out. Packed bytes are copied into the buffer of `scratch`. The caller must then call
+    /// [`Self::put_bytes`].
     pub(crate) fn take_bytes(&mut self, scratch: &mut Vec<u8>) -> Vec<u8> {
         match self {
             Self::Packed(packed) => {
@@ -375,7 +375,7 @@ impl Entry {
         }
     }
 
-    /// Stores the bytes of a flat value where one, or a large collection, of the same type was taken out. What is not needed of them goes to `scratch`.
+    /// Stores a flat value in place of a value of the same type that was taken out. A buffer that is left over goes to `scratch`.
     pub(crate) fn put_bytes(
         &mut self,
         kind: Kind,
@@ -405,7 +405,7 @@ impl Entry {
         *scratch = value;
     }
 
-    /// Becomes a large collection. Key, expiry and use stay.
+    /// Makes the entry a large collection. Key, expiry and access statistics stay.
     pub(crate) fn set_collected(&mut self, place: ElementPlace, object: LargeValue) {
         let value = Value::Elements { place, object };
         match self {
@@ -502,8 +502,8 @@ impl Keyed for Entry {
 }
 
 impl Packed<[u8]> {
-    /// Zeroed, with room for `length` bytes of data. A table of sized allocations, because a header with a slice behind
-    /// it can only be made from an array.
+    /// Allocates a zeroed entry with room for `length` bytes of data. It needs a table of sizes, because a header followed by a slice can
+    /// only be made from an array.
     fn allocate(length: usize) -> Box<Self> {
         macro_rules! classes {
             ($($bytes:literal)*) => {
@@ -517,7 +517,7 @@ impl Packed<[u8]> {
                 }
             };
         }
-        // The size classes of common allocators, so that none pads.
+        // The size classes of common allocators, so that they add no padding.
         classes!(32 48 64 80 96 112 128 160 192 224 256 320 384 448 512 640 768 896 1024)
     }
 
@@ -558,7 +558,7 @@ impl Packed<[u8]> {
 
     #[inline]
     fn kind(&self) -> Kind {
-        // Only what has a code is filled in.
+        // Only valid codes are ever stored.
         Kind::from_code((self.flags & KIND) >> KIND_SHIFT).unwrap_or(Kind::String)
     }
 
@@ -576,7 +576,7 @@ impl Packed<[u8]> {
         }
     }
 
-    /// True when the value fits in place: the expiry neither comes nor goes, and not more than half would be unused.
+    /// Whether the value fits in place: no expiry is added or removed, and at most half of the room would be unused.
     fn fits(&self, parts: Flat<'_>) -> bool {
         let needed = self.expire_bytes() + usize::from(self.key_len) + parts.value.len();
         parts.expire_at_ms.is_some() == (self.flags & EXPIRES != 0)
@@ -631,7 +631,7 @@ mod tests {
         }
     }
 
-    /// As strings are edited.
+    /// Edits an entry the way string commands do.
     fn edit_string<R>(entry: &mut Entry, edit: impl FnOnce(&mut Vec<u8>) -> R) -> R {
         let mut scratch = Vec::new();
         let mut bytes = entry.take_bytes(&mut scratch);

@@ -1,17 +1,17 @@
-//! Which keys go when memory is full and the operator allows it: the server is a cache then, in Redis's sense.
+//! Eviction: which keys are deleted when memory is full and the operator allows it. The server is then a cache, in Redis's sense.
 //!
-//! **A store and a cache.** With `noeviction` the data set is a store: its data may be larger than memory, and objects that
-//! nobody uses are only on disk. With another policy and a limit it is a cache: all keys are in memory, the limit counts
-//! them, and what is over it is deleted, from memory and disk alike.
+//! **A store and a cache.** With `noeviction` the data set is a store: its data may be larger than memory, and unused objects are only on
+//! disk. With another policy and a limit it is a cache: all keys are in memory, and count towards the limit. Keys beyond the limit are
+//! deleted, from memory and disk alike.
 //!
-//! **What may be deleted.** Only a cache's data. The log *declares* that ([`crate::dataset::CACHE_SETTING`]), whatever a Store has in memory.
-//! Until then a Store may *presume* it: when all data is in memory and within the limit, or when the operator agrees
-//! ([`Dataset::agree_to_evict`]). A follower presumes it from the leader's evictions. Otherwise objects are dropped, as in a store.
-//! A sharded Region presumes nothing, because it holds only a part of the data.
+//! **What may be deleted.** Only a cache's data. The log *declares* the data a cache ([`crate::dataset::CACHE_SETTING`]), whatever a node
+//! has in memory. Until then a node may *presume* it: when all data is in memory and within the limit, or when the operator agrees
+//! ([`Dataset::agree_to_evict`]). A follower presumes it from the leader's evictions. Otherwise objects are dropped, as in a store. A
+//! sharded Region presumes nothing, because it holds only a part of the data.
 //!
-//! The leader chooses victims among the keys in memory and proposes their deletion, so that all replicas delete the same. A
-//! choice is among a sample, as in Redis, but of some hundred keys at a time: the worst of a piece of the key space, one piece after
-//! the other.
+//! The leader chooses victims among the keys in memory and proposes their deletion, so that all replicas delete the same keys. As in Redis,
+//! it chooses from a sample, but the sample has a few hundred keys. It takes the worst keys of one range of the key space, then of the next
+//! range.
 
 use std::cmp::Reverse;
 
@@ -23,36 +23,35 @@ use crate::dataset::object::is_expired;
 use crate::ids::{ALL_DB_COUNT, DbIndex, SLOT_COUNT, Slot};
 use crate::random;
 
-/// Keys that are compared.
+/// The number of keys in a sample.
 const SAMPLE_KEYS: usize = 256;
 
-/// `maxmemory-samples` of Redis's are compared for one that goes, and the best of earlier samples with them: that is about as good as
-/// twice as many.
+/// Redis compares `maxmemory-samples` keys for each victim, plus the best of earlier samples. That is about as good as comparing twice as
+/// many keys.
 const KEYS_PER_SAMPLE: usize = 2;
 
-/// Keys that expire are found in all keys when at least one in so many does, else by their times.
+/// If at least one key in this many expires, volatile policies sample from all keys. Otherwise they sample from the expiry index.
 const MANY_EXPIRE_PARTS: u64 = 8;
-/// Keys that are looked at from each of the times that are drawn then.
+/// The keys taken from the expiry index at each randomly drawn time.
 const KEYS_PER_TIME: usize = 8;
 
-/// A Store that does not choose, or may not delete, drops objects that are on disk when memory exceeds its limit by one part in so
-/// many: a follower that has less memory than its leader, or a store's data under a cache's policy.
+/// A node that does not choose victims, or may not evict, drops saved objects once memory exceeds the limit by the limit divided by this.
+/// Examples are a follower with less memory than its leader, and a store's data under a cache's policy.
 const SLACK_PARTS: u64 = 5;
 
-/// A cache goes on loading what is only on disk until it exceeds its limit by one part in so many: what is used least goes, and there is
-/// room for more.
+/// A cache keeps loading cold keys until memory exceeds the limit by the limit divided by this. The least used keys are then evicted, which
+/// makes room for more.
 const LOAD_PARTS: u64 = 8;
 
-/// A little more goes than must, one part in so many of the limit, or every write would need a deletion.
+/// Eviction frees an extra `maxmemory` divided by this. Otherwise every write would need a deletion.
 const SPARE_PARTS: u64 = 512;
 
-/// Keys that were found on the disk after a start look as if they were last used so long ago: whatever has been used since is
-/// worth more.
+/// The idle time given to keys that are loaded from the disk after a start. Any key that was used since is worth more.
 const UNKNOWN_IDLE_MS: u64 = 3_600_000;
 
-/// A checkpoint starts when what waits for it takes one part in so many of the memory.
+/// A checkpoint starts when the write set takes `maxmemory` divided by this.
 const CHECKPOINT_PARTS: u64 = 16;
-/// But not for less.
+/// The lower bound of that threshold.
 const MIN_CHECKPOINT_BYTES: usize = 1 << 20;
 /// The largest write set while a large string is uploaded.
 const UPLOAD_CHECKPOINT_BYTES: usize = 16 << 20;
@@ -75,7 +74,7 @@ pub enum EvictionPolicy {
     VolatileLfu,
     /// Of the keys that expire, any.
     VolatileRandom,
-    /// The keys that expire next. Not exactly in that order: a key that is written again and again would go each time.
+    /// The keys that expire next. The order is not exact, or a key that is written again and again would be evicted each time.
     VolatileTtl,
 }
 
@@ -85,12 +84,12 @@ impl EvictionPolicy {
         self != Self::NoEviction
     }
 
-    /// Whether the keys go that are used least often.
+    /// Whether the least often used keys are evicted.
     pub fn is_lfu(self) -> bool {
         matches!(self, Self::AllKeysLfu | Self::VolatileLfu)
     }
 
-    /// Whether only keys that expire are.
+    /// Whether only keys with an expiry are evicted.
     fn is_volatile(self) -> bool {
         matches!(
             self,
@@ -98,7 +97,7 @@ impl EvictionPolicy {
         )
     }
 
-    /// The greater, the sooner a key goes.
+    /// The higher the result, the sooner the key is evicted.
     fn badness(self, entry: &Entry, now_ms: u64, random: &mut u64) -> u64 {
         let access = entry.access();
         match self {
@@ -111,19 +110,19 @@ impl EvictionPolicy {
     }
 }
 
-/// What may be deleted, and who does it.
+/// Whether keys may be evicted, and whether this node chooses them.
 #[derive(Default)]
 pub(crate) struct Eviction {
     policy: EvictionPolicy,
-    /// The log says that the data is a cache's.
+    /// The log declares that the data is a cache.
     is_declared: bool,
-    /// A cache has taken the data in, or the operator agreed.
+    /// The data was written to a cache, or the operator agreed to eviction.
     is_presumed: bool,
-    /// Other Stores contradict the policy, so nothing is presumed.
+    /// Other nodes contradict the policy, so nothing is presumed.
     is_disputed: bool,
-    /// The operator agrees, whatever the data is.
+    /// The operator agrees to eviction, whatever the data is.
     agreed: bool,
-    /// This Store chooses what goes.
+    /// This node chooses the victims.
     chooses: bool,
 }
 
@@ -134,11 +133,11 @@ pub struct Victim {
     pub db: DbIndex,
     /// The key.
     pub key: Box<[u8]>,
-    /// What it takes in memory.
+    /// The bytes that it takes in memory.
     pub bytes: u64,
 }
 
-/// Where choosing goes on. The chooser's own, so that the shared lock will do.
+/// The slot at which sampling resumes. The caller owns it, so the shared lock is enough.
 #[derive(Debug, Default)]
 pub struct Chooser {
     slot: u16,
@@ -151,12 +150,12 @@ impl Dataset {
         self.judge_cache();
     }
 
-    /// Which keys go when memory is full.
+    /// Which keys are evicted when memory is full.
     pub fn eviction_policy(&self) -> EvictionPolicy {
         self.eviction.policy
     }
 
-    /// Whether limit and policy say that keys are deleted when memory is full. [`Self::is_cache`] says whether these may be.
+    /// Whether limit and policy ask for eviction. [`Self::is_cache`] says whether this data may be evicted.
     #[inline]
     pub fn is_meant_as_cache(&self) -> bool {
         self.has_cache_limit() && self.primary.is_none()
@@ -177,56 +176,56 @@ impl Dataset {
         (self.eviction.is_declared || self.is_presumed_cache()) && self.is_meant_as_cache()
     }
 
-    /// Whether this Store has its own reason to take the data for a cache's.
+    /// Whether this node presumes, without the log, that the data is a cache.
     pub fn is_presumed_cache(&self) -> bool {
         self.eviction.is_presumed && !self.shard.is_sharded()
     }
 
-    /// Whether it had one before it was sharded. [`Self::choose_victims`] ends that, so that it does not come back later.
+    /// Whether a presumption is left from before sharding. [`Self::choose_victims`] clears it, so that it cannot return later.
     pub fn has_void_presumption(&self) -> bool {
         self.eviction.is_presumed && self.shard.is_sharded()
     }
 
-    /// Notes what the log says. A change of it ends a presumption.
+    /// Notes whether the log declares the data a cache. A change ends any presumption.
     pub(crate) fn declare_cache(&mut self, is_declared: bool) {
         self.eviction.is_presumed &= is_declared == self.eviction.is_declared;
         self.eviction.is_declared = is_declared;
     }
 
-    /// Sets whether other Stores contradict this one's policy.
+    /// Sets whether other nodes contradict this node's policy.
     pub fn dispute_cache(&mut self, is_disputed: bool) {
         self.eviction.is_disputed = is_disputed;
         self.judge_cache();
     }
 
-    /// Whether they do.
+    /// Whether other nodes contradict this node's policy.
     pub fn is_disputed_cache(&self) -> bool {
         self.eviction.is_disputed
     }
 
-    /// This data is known to be a cache's, from before a restart. No effect with a store's policy.
+    /// Notes that the data was a cache before the restart. No effect under a store's policy.
     pub fn go_on_as_cache(&mut self) {
         self.eviction.is_presumed = self.may_presume();
     }
 
-    /// Sets whether the operator agrees that keys are deleted which a store has taken in.
+    /// Sets whether the operator agrees to evict keys that were written to a store.
     pub fn agree_to_evict(&mut self, agreed: bool) {
         self.eviction.agreed = agreed;
         self.judge_cache();
     }
 
-    /// Sets whether this Store chooses what goes: it leads, and memory has everything that was acknowledged.
+    /// Sets whether this node chooses victims. It does when it leads, and its memory has all acknowledged writes.
     pub fn choose_victims(&mut self, chooses: bool) {
         self.eviction.chooses = chooses;
         self.judge_cache();
     }
 
-    /// Whether it does.
+    /// Whether this node chooses victims.
     pub fn chooses_victims(&self) -> bool {
         self.eviction.chooses
     }
 
-    /// Takes over limits and policy of the data set whose place it takes. What this one holds came from another Store.
+    /// Takes over the limits and policy of the data set that this one replaces. This one's data came from another node.
     pub fn succeed(&mut self, before: &Self) {
         self.set_maxmemory(before.maxmemory_bytes);
         self.set_command_max_bytes(before.command_max_bytes, before.replies_max_bytes);
@@ -242,14 +241,14 @@ impl Dataset {
         };
     }
 
-    /// Whether more is stored than a cache may have, and may not be deleted.
+    /// Whether the data exceeds a cache's limit, but may not be evicted.
     pub fn is_kept_from_evicting(&self) -> bool {
         self.is_meant_as_cache()
             && !self.is_cache()
             && self.data_bytes() + self.bytes_of_others() >= self.maxmemory_bytes
     }
 
-    /// Nothing is lost by becoming a cache when all keys are in memory, within the limit.
+    /// Updates the presumption. Becoming a cache loses nothing when all keys are in memory, within the limit.
     pub(crate) fn judge_cache(&mut self) {
         let Eviction {
             is_presumed,
@@ -263,14 +262,14 @@ impl Dataset {
         self.eviction.is_presumed = self.may_presume() && !is_disputed && has_reason;
     }
 
-    /// The leader has deleted a key to make room: what is here is a cache's, if it is all in memory.
+    /// Notes that the leader has evicted a key. The data is then presumed to be a cache, if all of it is in memory.
     pub(crate) fn note_eviction(&mut self) {
         if !self.is_cache() && self.is_meant_as_cache() && !self.has_cold_keys() {
             self.eviction.is_presumed = self.may_presume() && !self.eviction.is_disputed;
         }
     }
 
-    /// Objects were dropped. What is only on disk is a store's, unless this Store learns otherwise.
+    /// Notes that objects were dropped. Data with cold keys counts as a store, unless this node learns otherwise.
     pub(crate) fn note_drops(&mut self) {
         self.eviction.is_presumed = false;
     }
@@ -286,7 +285,7 @@ impl Dataset {
         self.data_bytes().saturating_sub(self.maxmemory_bytes)
     }
 
-    /// Bytes to be freed by deleting keys, if this is the Store's only Region; 0: all is well.
+    /// The bytes to free by evicting keys, if this is the node's only Region. 0 if no eviction is needed.
     pub fn bytes_to_evict(&self) -> u64 {
         match self.is_cache() {
             true => self.bytes_over_limit(),
@@ -303,7 +302,7 @@ impl Dataset {
         }
     }
 
-    /// An estimate of the bytes of those keys.
+    /// An estimate of the bytes of the keys that the policy allows to be evicted.
     pub fn evictable_bytes(&self) -> u64 {
         if self.shard.slots().is_empty() {
             return 0;
@@ -322,13 +321,13 @@ impl Dataset {
         .sum()
     }
 
-    /// Bytes that are freed besides, so that the next write does not need a deletion.
+    /// Extra bytes to free, so that the next write does not need a deletion.
     pub fn spare_bytes(&self) -> u64 {
         self.maxmemory_bytes / SPARE_PARTS
     }
 
-    /// The memory that is compared with its limit. Of a cache, its keys and values. Of a store, what waits to be written to disk counts
-    /// too, for a quarter of the limit at most: dropping more would not make it less, and it is written soon
+    /// The bytes that are compared with the memory limit. For a cache, these are its keys and values. For a store, unsaved changes count
+    /// too, up to a quarter of the limit. Dropping more objects would not shrink them, and they are written soon
     /// ([`Self::checkpoint_bytes`]).
     pub(crate) fn bytes_to_weigh(&self) -> u64 {
         let counted = match self.is_meant_as_cache() {
@@ -338,12 +337,12 @@ impl Dataset {
         self.data_bytes() + counted
     }
 
-    /// The memory above which objects are dropped: of a store also by what else the process needs.
+    /// The bytes above which objects are dropped. For a store, this leaves room for the rest of the process.
     pub(crate) fn drop_above_bytes(&self) -> u64 {
         self.memory.weight.allowance(self.store_drops_above_bytes())
     }
 
-    /// Whether the Store has too much in memory, and other Regions have to drop it.
+    /// Whether the node has too much in memory, and other Regions must drop objects.
     pub fn is_crowded(&self) -> bool {
         let own = self.bytes_to_weigh();
         self.maxmemory_bytes > 0
@@ -362,7 +361,7 @@ impl Dataset {
         }
     }
 
-    /// The memory up to which objects are loaded that nobody asked for.
+    /// The bytes up to which objects are loaded without a client's request.
     pub(crate) fn load_below_bytes(&self) -> u64 {
         match self.is_meant_as_cache() {
             true => {
@@ -383,7 +382,7 @@ impl Dataset {
             && self.bytes_to_weigh() < self.load_below_bytes()
     }
 
-    /// The limit of the process's memory; 0: none. That of a cache counts its data only, as Redis's.
+    /// The limit of the process's memory, or 0 for no limit. A cache returns 0: its limit counts only its data, as in Redis.
     pub fn process_limit_bytes(&self) -> u64 {
         match self.is_meant_as_cache() {
             true => 0,
@@ -391,7 +390,7 @@ impl Dataset {
         }
     }
 
-    /// For how long a key that was found on disk after the start seems not to have been used.
+    /// The idle time to give a key that is loaded from the disk after the start. `None` for a store.
     pub(crate) fn unknown_idle_ms(&self) -> Option<u64> {
         self.is_meant_as_cache().then_some(UNKNOWN_IDLE_MS)
     }
@@ -409,7 +408,7 @@ impl Dataset {
         }
     }
 
-    /// Counts uses of a key that was read elsewhere, if it is in memory. They are no lookups. `seed` decides how its frequency rises.
+    /// Counts uses of a key that was read elsewhere, if it is in memory. They do not count as lookups. `seed` drives the LFU counter.
     pub fn count_uses(&self, db: DbIndex, key: &[u8], times: u16, now_ms: u64, mut seed: u64) {
         let database = self.database(self.physical(db));
         if let Some(entry) = database.find(self.hasher.position(key), key) {
@@ -417,8 +416,8 @@ impl Dataset {
         }
     }
 
-    /// Keys whose deletion frees about `bytes`, or some of them: the worst of a sample. None when no key may be deleted.
-    /// `samples` is Redis's `maxmemory-samples`: the more, the closer to the exact order.
+    /// The worst keys of a sample, until their deletion frees about `bytes`; they may free less. Empty if no key may be deleted. `samples`
+    /// is Redis's `maxmemory-samples`: a higher value comes closer to the exact order.
     pub fn victims(
         &self,
         chooser: &mut Chooser,
@@ -437,7 +436,7 @@ impl Dataset {
             .map(|(db, entry)| (policy.badness(entry, now_ms, &mut random), db, entry))
             .collect();
         let one_of = match policy {
-            // A key that is asked for often, but expires soon, would be missed again and again if the choice were as strict as the others.
+            // With a choice as strict as the others, a popular key that expires soon would be evicted and missed again and again.
             EvictionPolicy::VolatileTtl => samples.max(1),
             _ => KEYS_PER_SAMPLE * samples.max(1),
         };
@@ -462,7 +461,7 @@ impl Dataset {
         victims
     }
 
-    /// The keys of the next slots that the Region serves, of all databases, that `may_go`.
+    /// A sample of keys for which `may_go` is true, from the next slots that the Region serves, in all databases.
     fn sample(
         &self,
         chooser: &mut Chooser,
@@ -494,7 +493,7 @@ impl Dataset {
         found
     }
 
-    /// Keys that expire, at any time.
+    /// A sample of keys that have an expiry, however far away.
     fn sample_of_expiring(
         &self,
         chooser: &mut Chooser,
@@ -511,7 +510,7 @@ impl Dataset {
         }
         let mut found = Vec::new();
         for _ in 0..SAMPLE_KEYS / KEYS_PER_TIME {
-            // One may be found twice: it is deleted once.
+            // A key may be found twice. It is still deleted only once.
             let from = random::next(random);
             for db in databases() {
                 self.find_expiring(db, from, KEYS_PER_TIME, &mut found);

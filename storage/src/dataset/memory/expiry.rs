@@ -7,7 +7,7 @@ use crate::dataset::format::position::Position;
 /// Bytes that a key with an expiry costs here: 20 of key and count, in nodes that are two thirds full or better.
 const ENTRY_BYTES: usize = 30;
 
-/// Positions by expiry. Several keys at one position that expire at the same time are counted, not told apart.
+/// Positions by expiry. Keys with the same position and expiry share one counted entry.
 #[derive(Default)]
 pub(crate) struct ExpiryIndex {
     positions: BTreeMap<(u64, Position), u32>,
@@ -59,8 +59,8 @@ impl ExpiryIndex {
             .copied()
     }
 
-    /// Up to `count` positions in order of their times: from a point on, which is `random` between the first and the last
-    /// time, and round.
+    /// Up to `count` positions in order of expiry, wrapping around. They start at a time that `random` picks between the first and the last
+    /// expiry.
     pub(crate) fn sample(&self, random: u64, count: usize) -> impl Iterator<Item = Position> {
         let first = self
             .positions
@@ -78,7 +78,7 @@ impl ExpiryIndex {
         all.map(|((_, position), _)| *position)
     }
 
-    /// How many there are.
+    /// The number of keys in the index.
     pub(crate) fn keys(&self) -> u64 {
         self.keys
     }

@@ -1,7 +1,7 @@
-//! The memory that the Regions of a Store have in common, and reservations in it.
+//! The memory that the Regions of a node share, and reservations in it.
 //!
-//! `maxmemory` limits the sum of their data. A Region may take all that the others leave, and an equal part in any case. So an empty one
-//! does not starve, and the large ones make room for it.
+//! `maxmemory` limits the sum of their data. A Region may take all that the others leave, and an equal share in any case. So an empty
+//! Region does not starve: the large ones make room for it.
 //!
 //! A [`Headroom`] reserves memory for a load or a reply that is not counted yet. Other objects are dropped for it in advance.
 
@@ -12,23 +12,23 @@ use crate::types::Limits;
 /// Headroom is `maxmemory` divided by this, at most. More would drop objects in use, and still not be enough.
 const MOST_PARTS: u64 = 2;
 
-/// What the data sets of a Store take. Clones share it.
+/// The memory that all data sets of a node take. Clones share the counters.
 #[derive(Clone, Default)]
 pub struct StoreMemory {
     weight: Sum,
     headroom: Sum,
 }
 
-/// One data set's part in that.
+/// One data set's share of the node's memory.
 #[derive(Default)]
 pub(crate) struct Memory {
-    /// Its [`Dataset::bytes_to_weigh`], as it was reported last.
+    /// The last reported value of [`Dataset::bytes_to_weigh`].
     pub(crate) weight: Share,
     headroom: Sum,
 }
 
 impl Memory {
-    /// For another data set of the same Store.
+    /// A new share for another data set of the same node.
     pub(crate) fn beside(&self) -> Self {
         Self {
             weight: self.weight.sum().share(),
@@ -37,18 +37,18 @@ impl Memory {
     }
 }
 
-/// Bytes that somebody is about to use: a collection on its way into memory, the reply that holds all of it. Given back when dropped.
+/// Reserves bytes that are about to be used, for a collection being loaded or a reply that holds all of it. Released when dropped.
 pub struct Headroom(Share);
 
 impl Headroom {
-    /// Asks for so many in all, instead of what was asked for before.
+    /// Sets the reservation to `bytes`, replacing the earlier amount.
     pub fn set(&mut self, bytes: u64) {
         self.0.set(bytes);
     }
 }
 
 impl Dataset {
-    /// From now on its limit is that of all data sets of the Store together.
+    /// Makes the memory limit apply to all data sets of the node together.
     pub fn share_memory(&mut self, store: &StoreMemory) {
         self.memory = Memory {
             weight: store.weight.share(),
@@ -63,27 +63,27 @@ impl Dataset {
         (self.command_max_bytes, self.replies_max_bytes) = (bytes, replies_bytes);
     }
 
-    /// See [`Self::set_command_max_bytes`].
+    /// The limit for the replies to all reads of a transaction or pipeline.
     pub fn replies_max_bytes(&self) -> usize {
         self.replies_max_bytes
     }
 
-    /// See [`Self::set_command_max_bytes`].
+    /// The `command-max-memory` for reads outside the log.
     pub fn command_max_bytes(&self) -> usize {
         self.command_max_bytes
     }
 
-    /// The most that a read outside the log may load: see [`Limits::load_limit`].
+    /// The most bytes that a read outside the log may load: see [`Limits::load_limit`].
     pub fn read_load_max_bytes(&self) -> u64 {
         Limits::load_limit(self.maxmemory_bytes, self.replies_max_bytes) as u64
     }
 
-    /// Tells the other data sets how much this one takes.
+    /// Reports this data set's memory to the node's other data sets.
     pub fn report_memory(&self) {
         self.memory.weight.set(self.bytes_to_weigh());
     }
 
-    /// What they have reported.
+    /// The bytes that the other data sets have reported.
     pub(crate) fn bytes_of_others(&self) -> u64 {
         self.memory.weight.others()
     }
