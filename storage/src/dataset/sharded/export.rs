@@ -1,10 +1,10 @@
-//! Reads the keys of moving slots in pieces, while commands go on changing them.
+//! Reads the keys of moving slots in chunks, while commands go on changing them.
 //!
-//! An export passes over the keys once. The write set notes which records change meanwhile, and those are sent again, until none is left.
-//! So the target has the source's exact data as soon as the slots are held and one more piece is complete. A large collection travels as its
-//! elements' records: it is never loaded, and a change costs only the elements that it has touched.
+//! An export passes over the keys once. The write set notes which records change meanwhile, and these records are sent again until no
+//! change is left. So the target has the source's exact data once the slots are held and one more chunk is complete. A large collection is
+//! sent as its element records: it is never loaded, and a change costs only the elements that it has touched.
 //!
-//! An export is one Store's own, and ends with its process. The move is then aborted.
+//! An export is local to one node, and ends with its process. The move is then aborted.
 
 use std::collections::{BTreeMap, BTreeSet, VecDeque};
 use std::ops::{ControlFlow, Deref};
@@ -29,7 +29,7 @@ use crate::proto::shard::{MovedElement, MovedKey};
 use crate::shard::Slots;
 use crate::types::Kind;
 
-/// What a record counts in a piece besides its bytes, for the work that it makes.
+/// The bytes that a record counts in a chunk besides its own, for the work that it causes.
 const RECORD_BYTES: usize = 160;
 /// Keys that are read under one acquisition of the shared lock, for which a write may wait.
 const KEYS_PER_LOCK: usize = 128;
@@ -39,7 +39,7 @@ const KEYS_PER_LOCK: usize = 128;
 pub struct Exported {
     /// In the order in which the target must take them.
     pub keys: Vec<MovedKey>,
-    /// Nothing was left when the piece ended.
+    /// Whether nothing was left to send when the chunk ended.
     pub is_complete: bool,
     bytes_left: usize,
     records_left: usize,
@@ -83,24 +83,24 @@ impl Exported {
     }
 }
 
-/// See the module's page.
+/// The progress of sending the keys of moving slots to their target.
 pub struct Export {
     departures: Arc<Mutex<Departures>>,
-    /// Where the pass goes on, for each slot and database that had keys at the start. Later keys are changes.
+    /// Where the pass resumes, for each slot and database that had keys at the start. Keys created later are sent as changes.
     unvisited: VecDeque<(PhysicalDb, Position)>,
     visited_keys: u64,
-    /// Keys that are to be sent as they are then.
+    /// Keys that wait to be sent. Each is read when its turn comes.
     due: VecDeque<(PhysicalDb, Vec<u8>)>,
     /// The engine key of the last change that was taken.
     last_change: Vec<u8>,
     copying: Option<Copying>,
     /// The collections that the target has, by the engine keys of their own records.
     places: BTreeMap<Vec<u8>, ElementPlace>,
-    /// The keys that the target has, and whose engine keys are too short to name them.
+    /// The long keys that the target has. Their truncated engine keys cannot name them.
     long_keys: BTreeMap<(PhysicalDb, Position), BTreeSet<Vec<u8>>>,
 }
 
-/// A large collection whose elements are being sent, as they were when that began.
+/// A large collection whose elements are being sent from a snapshot.
 struct Copying {
     head: MovedKey,
     elements: Arc<Snapshot>,
@@ -138,7 +138,7 @@ impl Dataset {
 }
 
 impl Export {
-    /// The keys that the pass has copied whole so far.
+    /// The number of keys that the pass has copied completely so far.
     pub fn copied_keys(&self) -> u64 {
         self.visited_keys
             .saturating_sub(self.due.len() as u64 + u64::from(self.copying.is_some()))
@@ -154,8 +154,8 @@ impl Export {
         self.departures.lock().len()
     }
 
-    /// A piece that ends at about `bytes` or `records`. `lock` gives the Region's memory, several times and briefly. `None` if changes were
-    /// missed: the move has ended, a snapshot has replaced the memory, or there were too many.
+    /// Returns the next chunk, which ends at about `bytes` or `records`. `lock` locks the Region's memory, and is called several times,
+    /// briefly. `None` if changes were missed: the move has ended, a snapshot has replaced the memory, or there were too many changes.
     pub fn next_piece<D: Deref<Target = Dataset>>(
         &mut self,
         lock: impl Fn() -> D,
@@ -193,7 +193,7 @@ impl Export {
         }
     }
 
-    /// False if nothing is left.
+    /// Does the next unit of work. Returns false if nothing is left.
     fn advance(&mut self, dataset: &Dataset, piece: &mut Exported) -> Result<bool> {
         if let Some((db, key)) = self.due.pop_front() {
             self.send(dataset, db, &key, piece)?;
@@ -243,7 +243,7 @@ impl Export {
         Ok(())
     }
 
-    /// Finds the key of a changed record.
+    /// Queues the key of a changed record for sending.
     fn make_due(&mut self, dataset: &Dataset, engine_key: &[u8]) -> Result<()> {
         let ParsedKey::Meta { db, position, rest } = record::parse_key(engine_key)? else {
             return Ok(());
@@ -265,7 +265,7 @@ impl Export {
         Ok(())
     }
 
-    /// Adds a key as it is now. Of a collection that the target has already, it adds the changed elements.
+    /// Adds the current state of a key. For a collection that the target has already, it adds only the changed elements.
     fn send(
         &mut self,
         dataset: &Dataset,
@@ -282,7 +282,7 @@ impl Export {
                 .insert(key.to_vec());
         }
         let (engine_key, mut departures) = (record_key.to_vec(), self.departures.lock());
-        // After a RENAME, the place may be followed for another key.
+        // After a RENAME, the place may be tracked for another key.
         let sent = self
             .places
             .remove(&engine_key)
@@ -312,7 +312,7 @@ impl Export {
         Ok(())
     }
 
-    /// Goes on with a large collection. It needs no lock.
+    /// Continues to copy a large collection. This needs no lock.
     fn copy_elements(&mut self, piece: &mut Exported) -> Result<()> {
         let Some(copying) = &mut self.copying else {
             return Ok(());
@@ -401,7 +401,7 @@ fn read(
     ))
 }
 
-/// A key that is gone.
+/// A key with only its name. Without a payload, it means that the key is deleted.
 fn named(dataset: &Dataset, db: PhysicalDb, key: &[u8]) -> MovedKey {
     let logical = dataset.mapping.iter().position(|physical| *physical == db);
     MovedKey {

@@ -1,4 +1,4 @@
-//! Which keys count in a sharded Region: only those of the slots that it owns. See [`crate::shard`].
+//! A sharded Region counts only the keys of the slots that it owns. See [`crate::shard`].
 
 pub(super) mod export;
 
@@ -14,23 +14,23 @@ use crate::ids::{ALL_DB_COUNT, LogIndex, Slot};
 use crate::proto::shard::SlotRange;
 use crate::shard::{Shard, Slots};
 
-/// What one replica notes of keys on their way in or out. No result depends on it.
+/// One replica's notes about keys that move in or out. No command's result depends on them.
 #[derive(Default)]
 pub(super) struct Moving {
     /// Large collections that have arrived. They can be loaded only when their move is committed.
     pub(super) arrived: BTreeSet<(PhysicalDb, Box<[u8]>)>,
     /// The slot of the last purge has no key before this place.
     pub(super) purged: DiskPosition,
-    /// The entry of that purge.
+    /// The index of the entry that ran the last purge.
     pub(super) purged_at: LogIndex,
 }
 
-/// Keys in memory.
+/// The number and size of keys in memory.
 #[derive(Clone, Copy, Debug, Default)]
 pub struct Resident {
-    /// How many.
+    /// The number of keys.
     pub keys: u64,
-    /// What they take there.
+    /// The bytes that they take in memory.
     pub bytes: u64,
 }
 
@@ -53,7 +53,7 @@ impl std::iter::Sum for Resident {
 }
 
 impl Dataset {
-    /// The Region's part in sharding, as of the last entry executed.
+    /// The Region's sharding state, as of the last entry executed.
     #[inline]
     pub fn shard(&self) -> &Arc<Shard> {
         &self.shard
@@ -69,7 +69,7 @@ impl Dataset {
         self.used_slots(db, from).filter(|slot| self.owns(*slot))
     }
 
-    /// The keys of a database in the Region's own slots.
+    /// The number of a database's keys in the Region's own slots.
     pub(super) fn count_owned(&self, database: &Database) -> u64 {
         if !self.shard.is_sharded() || database.counts.total() == 0 {
             return database.counts.total();
@@ -81,7 +81,7 @@ impl Dataset {
             .sum()
     }
 
-    /// The keys of these slots in all databases, whoever owns the slots.
+    /// The number of keys in these slots, in all databases, whichever Region owns the slots.
     pub fn count_keys_in(&self, ranges: &[SlotRange]) -> u64 {
         let count = |database: &Database| {
             let slots = ranges.iter().flat_map(|range| range.slots());
@@ -103,7 +103,7 @@ impl Dataset {
         self.databases.iter().map(of).sum()
     }
 
-    /// The same for a slot. The bytes are estimated from at most `sample` keys of each database.
+    /// The keys of one slot that are in memory. Their bytes are estimated from at most `sample` keys of each database.
     pub fn resident_in(&self, slot: Slot, sample: usize) -> Resident {
         let tables = self
             .databases
@@ -117,7 +117,7 @@ impl Dataset {
         estimates.sum()
     }
 
-    /// The last entry that has purged keys in this process; 0 if none has.
+    /// The last entry that has purged keys in this process; 0 before the first purge.
     pub fn last_purge(&self) -> LogIndex {
         self.moving.purged_at
     }
@@ -127,7 +127,7 @@ impl Dataset {
         self.shard.is_sharded() && self.leftover_slots().next().is_some()
     }
 
-    /// The slots of those keys, by database.
+    /// The slots whose keys wait for a purge, by database.
     pub(super) fn leftover_slots(&self) -> impl Iterator<Item = (PhysicalDb, u16)> {
         let expected = Slots::of(self.shard.incoming().map_or(&[], |plan| &plan.slots));
         let used = (0..ALL_DB_COUNT)
