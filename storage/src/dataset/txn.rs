@@ -48,13 +48,13 @@ use crate::types::{Kind, Limits};
 pub enum Expiry {
     /// The key does not expire any more.
     Clear,
-    /// As it was (KEEPTTL).
+    /// The expiry stays as it was (KEEPTTL).
     Keep,
     /// At a time in milliseconds of Unix time.
     AtMs(u64),
 }
 
-/// The kind of the event of a key that was looked for, and is not there. Only the Store that answers the read tells it.
+/// The event for a key that a read did not find. Only the node that serves the read publishes it.
 pub const MISSED: &str = "keymiss";
 
 /// Something that happened to a key, for keyspace notifications.
@@ -66,27 +66,27 @@ pub struct Event {
     pub db: DbIndex,
     /// The key.
     pub key: Box<[u8]>,
-    /// The fields of a hash that it is about, if [`Dataset::record_fields`] asked for them.
+    /// The hash fields that the event concerns, if [`Dataset::record_fields`] is on.
     pub fields: Vec<Vec<u8>>,
 }
 
-/// What expiry or eviction has removed. A replica of Redis removes nothing on its own, and has to be told.
+/// A removal by expiry or eviction. A Redis replica removes nothing on its own, so each removal must be sent to it.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Removal {
     /// The logical database.
     pub db: DbIndex,
     /// The key.
     pub key: Box<[u8]>,
-    /// Of a hash; `None` for the whole key.
+    /// The removed fields of a hash. `None` if the whole key was removed.
     pub fields: Option<Vec<Vec<u8>>>,
 }
 
 /// Executes one log entry. Everything here is deterministic: the same entries on the same state give the same state.
 ///
-/// A key that has expired at the entry's time is removed when it is met, which is counted and noted as an event.
+/// A key that has expired at the entry's time is removed when a command accesses it. The removal is counted, and noted as an event.
 ///
-/// The commands of an entry often change one collection many times. Its own record goes to the write set when another
-/// collection is changed, and at the end: see `write_back_later`.
+/// The commands of an entry often change one collection many times. So the record of its key goes to the write set only when another
+/// collection is changed, or at the end of the entry: see `write_back_later`.
 pub struct Txn<'a> {
     dataset: &'a mut Dataset,
     db: DbIndex,
@@ -94,19 +94,19 @@ pub struct Txn<'a> {
     index: LogIndex,
     now_ms: u64,
     expiry_ms: u64,
-    /// See [`Self::hold_expiry`].
+    /// Whether expired keys and fields stay visible: see [`Self::hold_expiry`].
     holds_expiry: bool,
-    /// See [`Self::set_json_module`].
+    /// The module whose rules JSON commands follow: see [`Self::set_json_module`].
     json_module: Option<JsonModule>,
-    /// See [`Self::set_delivery_ms`].
+    /// The delivery time of stream entries, if it is not the entry's time: see [`Self::set_delivery_ms`].
     delivery_ms: Option<u64>,
-    /// See [`Self::record_removals`].
+    /// The removals by expiry and eviction, after [`Self::record_removals`].
     removals: Option<Vec<Removal>>,
-    /// See [`Self::trimmed`].
+    /// The result of the last trim of a stream: see [`Self::trimmed`].
     trimmed: Trimmed,
     seed: u64,
     touches: bool,
-    /// What is changed is no change for who watches the key.
+    /// Whether WATCH ignores the current edit.
     quiet: bool,
     limits: Limits,
     reserved: reserved::Reserved,
@@ -114,15 +114,15 @@ pub struct Txn<'a> {
     /// The memory of the collections that this entry has copied.
     copied_bytes: u64,
     incarnations: Incarnations,
-    /// Expired fields that this entry may still remove because it was asked to.
+    /// How many more expired fields this entry may remove at the leader's request.
     removable_fields: usize,
     recent: recent::PositionCache,
     /// The collection whose own record is still to be written.
     unwritten: Option<recent::Unwritten>,
-    /// What the command at work looks at, of keys that are only on disk.
+    /// The elements of cold keys that the current command needs.
     focus: Vec<Focus>,
     cached_part: Option<parts::CachedPart>,
-    /// See [`Self::use_upload`].
+    /// The upload that supplies the next string value: see [`Self::use_upload`].
     upload: Option<Upload>,
 }
 
@@ -177,23 +177,23 @@ impl<'a> Txn<'a> {
         self.physical = self.dataset.physical(db);
     }
 
-    /// Whether lookups count as uses of keys from now on (CLIENT NO-TOUCH). They do at first.
+    /// Sets whether lookups count as uses of keys (CLIENT NO-TOUCH). They do at first.
     pub fn set_touching(&mut self, touches: bool) {
         self.touches = touches;
     }
 
-    /// See [`Dataset::note_reply`].
+    /// Adds a write's reply to the digest of replies, with [`Dataset::note_reply`].
     pub fn note_reply(&mut self, reply: &[u8]) {
         self.dataset.note_reply(reply);
     }
 
-    /// See [`Dataset::level`].
+    /// The feature level in force: see [`Dataset::level`].
     pub fn level(&self) -> Level {
         self.dataset.level()
     }
 
-    /// Brings a level into force, from here on and for good. One that this version does not know stops the process: it could not
-    /// execute what follows.
+    /// Brings a level into force, permanently. A level that this version does not know stops the process, because it could not execute the
+    /// entries that follow.
     pub fn raise_level(&mut self, level: Level) -> Result<()> {
         super::known(level)?;
         let before = self.dataset.level();
@@ -204,13 +204,13 @@ impl<'a> Txn<'a> {
         Ok(())
     }
 
-    /// Whether a transaction may run: none of its watched keys has expired, or changed after the entry `since`. Alike on all replicas.
-    /// If that entry is too long ago to tell, the answer is no, and the keys are pinned for the next try.
+    /// Whether a transaction may run: no watched key has expired, or changed after the entry `since`. All replicas decide alike. If `since`
+    /// is too old to decide, it returns false, and pins the keys for the next try.
     pub fn decide_watch(&mut self, keys: &[WatchedKey], since: LogIndex) -> bool {
         self.dataset.decide_watch(keys, since)
     }
 
-    /// The database at work.
+    /// The selected database.
     pub fn db(&self) -> DbIndex {
         self.db
     }
@@ -235,7 +235,7 @@ impl<'a> Txn<'a> {
         self.delivery_ms.unwrap_or(self.now_ms)
     }
 
-    /// Sets that time to the one of a rehearsal; `None`: to the entry's.
+    /// Sets the delivery time to that of a speculative execution. `None` restores the entry's time.
     #[inline]
     pub fn set_delivery_ms(&mut self, at_ms: Option<u64>) {
         self.delivery_ms = at_ms;
@@ -246,7 +246,7 @@ impl<'a> Txn<'a> {
         self.removals = Some(Vec::new());
     }
 
-    /// That list since the last call.
+    /// Takes the removals recorded since the last call.
     pub fn take_removals(&mut self) -> Vec<Removal> {
         self.removals
             .as_mut()
@@ -254,7 +254,7 @@ impl<'a> Txn<'a> {
             .unwrap_or_default()
     }
 
-    /// Rises with each [`Self::notify`].
+    /// A counter that rises with each [`Self::notify`].
     pub fn changes(&self) -> u64 {
         self.dataset.counters.changes
     }
@@ -269,12 +269,12 @@ impl<'a> Txn<'a> {
         &mut self.seed
     }
 
-    /// Says that these keys are about to be read and written. See [`View::warm`].
+    /// Prefetches these keys, which are about to be read and written. See [`View::warm`].
     pub fn warm<'k>(&mut self, keys: impl IntoIterator<Item = &'k [u8]>) {
         self.warm_commands(keys.into_iter().map(|key| (key, &[][..])));
     }
 
-    /// The same of commands: the members and fields that they look for in large collections, too.
+    /// Like [`Self::warm`], but also prefetches the members and fields that the commands look for in large collections.
     pub fn warm_commands<'k>(&mut self, commands: impl IntoIterator<Item = Ahead<'k>>) {
         let Self {
             dataset,
@@ -289,8 +289,8 @@ impl<'a> Txn<'a> {
         });
     }
 
-    /// Says that so many commands are about to take an element each out of the collection at `key`: drawn with the sequence of
-    /// numbers that begins with the one that [`Self::random`] gives the command, or from an end.
+    /// Prefetches the elements that the next `commands` commands will pop from the collection at `key`, one each. They pop from an end, or
+    /// at random. A random draw is seeded by the number that [`Self::random`] gives the command.
     pub fn warm_taken(&mut self, key: &[u8], taken: Taken, commands: usize) {
         let place = (self.position(key), key);
         let dataset = &self.dataset;
@@ -298,7 +298,7 @@ impl<'a> Txn<'a> {
         database.warm_taken(&dataset.hasher, place, taken, commands, self.seed);
     }
 
-    /// Reads the database at work at the entry's time.
+    /// Reads the selected database at the entry's time.
     pub fn view(&self) -> View<'_> {
         let view = self.view_of(self.db).with_focus(&self.focus);
         if self.touches && self.expiry_ms == self.now_ms {
@@ -314,7 +314,7 @@ impl<'a> Txn<'a> {
             .in_entry(self.order(), self.limits.command_max_bytes)
     }
 
-    /// What an entry reads may decide what it writes or answers, so all replicas must meet elements in the same order.
+    /// An entry's reads may decide its writes and replies, so all replicas must see elements in the same order.
     #[inline]
     fn order(&self) -> Order {
         match self.level() >= level::COMMON_ORDER {
@@ -328,7 +328,7 @@ impl<'a> Txn<'a> {
         self.dataset
     }
 
-    /// Keeps a script that was run, in a cache that forgets the oldest, or for good one that was loaded.
+    /// Stores a script. A script that was only run goes into a cache that evicts the oldest. A loaded one (`for_good`) stays.
     pub fn keep_script(&mut self, digest: Digest, source: &[u8], for_good: bool) -> Arc<Program> {
         if for_good && !self.dataset.programs.is_loaded(&digest) {
             self.dataset.count_catalog_change(false);
@@ -367,18 +367,18 @@ impl<'a> Txn<'a> {
         self.dataset.programs.remove_library(name)
     }
 
-    /// See [`Dataset::take_events`].
+    /// Takes the events since the last call, like [`Dataset::take_events`].
     pub fn take_events(&mut self) -> Vec<Event> {
         self.dataset.take_events()
     }
 
-    /// Notes an event of a key in the database at work, if events are kept. Counts as a change.
+    /// Notes an event of a key in the selected database, if events are recorded. Counts as a change.
     pub fn notify(&mut self, kind: &'static str, key: &[u8]) {
         self.dataset.counters.changes += 1;
         self.note_event(kind, self.db, key);
     }
 
-    /// The same for an event of these fields of a hash.
+    /// Like [`Self::notify`], for an event that concerns these fields of a hash.
     #[inline]
     pub fn notify_fields<'f>(
         &mut self,
@@ -408,13 +408,13 @@ impl<'a> Txn<'a> {
         }
     }
 
-    /// What has changed since the last call, in order, if [`Dataset::record_changes`] asked for it.
+    /// Takes the changes since the last call, in order. Empty unless [`Dataset::record_changes`] is on.
     pub fn take_changes(&mut self) -> Vec<Changed> {
         let changes = self.dataset.changes.as_mut();
         changes.map(std::mem::take).unwrap_or_default()
     }
 
-    /// Where events are kept; none unless [`Dataset::record_events`] asked for them.
+    /// The recorded events. `None` unless [`Dataset::record_events`] is on.
     pub fn events(&mut self) -> Option<&mut Vec<Event>> {
         self.dataset.events.as_mut()
     }
@@ -452,7 +452,7 @@ impl<'a> Txn<'a> {
         Ok(found.and_then(|at| self.object(at, key)))
     }
 
-    /// True when `key` is there. No use of it.
+    /// Whether `key` exists. Does not count as a use.
     pub fn exists(&mut self, key: &[u8]) -> Result<bool> {
         if !self.focus.is_empty() {
             let at = self.position(key);
@@ -464,8 +464,7 @@ impl<'a> Txn<'a> {
         Ok(self.peek_at(key)?.is_some())
     }
 
-    /// Brings a large collection into memory if it is only on disk. A view would read all of it anew at each lookup. Nothing changes that
-    /// a command can see.
+    /// Loads a large cold collection into memory. Otherwise a view would read all of it again at each lookup. Commands see no difference.
     pub fn preload(&mut self, key: &[u8]) -> Result<()> {
         self.unfocus();
         let (db, at) = (self.physical, self.position(key));
@@ -477,7 +476,7 @@ impl<'a> Txn<'a> {
             Some(stored)
                 if !stored.encoding.is_flat()
                     && !is_expired(stored.expire_at_ms, self.expiry_ms)
-                    // A search for places needs only a part, as a rule.
+                    // A geo search usually needs only a part.
                     && (stored.kind != Kind::ZSet
                         || self.dataset.has_room_for(elements_of(stored.meta()?), 1)) =>
             {
@@ -508,8 +507,8 @@ impl<'a> Txn<'a> {
         RecordKey::new(&self.dataset.hasher, db, at, key)
     }
 
-    /// Makes sure that `key` is in memory if it is there at all; removes it if it has expired, or those of its fields that
-    /// have. True when it is there.
+    /// Loads `key` into memory if it exists. Removes it if it has expired, or else its expired fields. Returns whether it exists
+    /// afterwards.
     #[inline]
     fn bring(&mut self, db: PhysicalDb, at: Position, key: &[u8]) -> Result<bool> {
         let database = self.dataset.database(db);
@@ -538,8 +537,8 @@ impl<'a> Txn<'a> {
         Ok(true)
     }
 
-    /// Loads a key from the disk; true if it is there. One that has expired is deleted without being loaded, as is a large hash of
-    /// which all fields have.
+    /// Loads a key from the disk, and returns whether it exists. An expired key is deleted without being loaded, and so is a large hash
+    /// whose fields have all expired.
     #[cold]
     fn load(&mut self, db: PhysicalDb, at: Position, key: &[u8]) -> Result<bool> {
         let Some(stored) = self.dataset.read_cold(db, &self.record_key(db, at, key))? else {
@@ -566,7 +565,7 @@ impl<'a> Txn<'a> {
         Ok(())
     }
 
-    /// See [`Dataset::take_touches`].
+    /// Takes the keys touched since the last call, like [`Dataset::take_touches`].
     pub fn take_touches(&mut self) -> Touches {
         self.dataset.take_touches()
     }
@@ -588,7 +587,7 @@ impl<'a> Txn<'a> {
         }
     }
 
-    /// Notes what time has done to a key in any database.
+    /// Notes a change by expiry of a key in any database.
     fn note(&mut self, db: PhysicalDb, kind: &'static str, key: &[u8]) {
         self.dataset.counters.changes += 1;
         self.dataset.note_changed(|| Changed::Expired(key.into()));
@@ -596,14 +595,14 @@ impl<'a> Txn<'a> {
         self.note_event(kind, logical, key);
     }
 
-    /// Notes the event of a key that did not exist.
+    /// Notes the `new` event for a key that did not exist.
     #[inline]
     pub(super) fn note_new(&mut self, db: PhysicalDb, key: &[u8]) {
         let logical = self.logical(db);
         self.note_event("new", logical, key);
     }
 
-    /// Keeps an event, if events are kept.
+    /// Records an event, if events are recorded.
     #[inline]
     fn note_event(&mut self, kind: &'static str, db: DbIndex, key: &[u8]) {
         if let Some(events) = &mut self.dataset.events
@@ -630,7 +629,7 @@ impl<'a> Txn<'a> {
         DbIndex(logical.unwrap_or_default() as u8)
     }
 
-    /// Notes a change that only rehearsals and blocked clients have to know of.
+    /// Notes a change that matters only to speculative executions and blocked clients.
     #[inline]
     pub(super) fn note_quiet_change(&mut self, db: PhysicalDb, at: Position) {
         let logical = self.logical(db);
@@ -638,7 +637,7 @@ impl<'a> Txn<'a> {
         self.dataset.note_touch(KeyFingerprint::new(logical, at));
     }
 
-    /// Notes a change of a key in any database for those who watch it or keep a copy. Not for what expires: see [`super::watch`].
+    /// Notes a change of a key in any database, for WATCH and client-side caching. Not for expiry: see [`super::watch`].
     #[inline]
     pub(super) fn note_change(
         &mut self,

@@ -1,4 +1,4 @@
-//! Writes of keys that a move brings, and the deletion of those that it has left behind.
+//! Writes the keys that a move brings, and deletes the keys that a move has left behind.
 //!
 //! The Region does not own their slots. So nothing here is an event or a change, and nothing expires.
 
@@ -21,7 +21,7 @@ fn malformed(what: &str) -> Error {
 }
 
 impl Txn<'_> {
-    /// Makes a key as the source has it. A large collection gets only records, because it is not whole before the last piece.
+    /// Makes a key equal to the source's. A large collection gets only records, because it is incomplete until the last chunk.
     pub(super) fn arrive(&mut self, moved: &MovedKey) -> Result<()> {
         let db = u8::try_from(moved.db)
             .ok()
@@ -80,7 +80,7 @@ impl Txn<'_> {
         Ok(())
     }
 
-    /// Counts a large collection, and tells where its elements go.
+    /// Counts an arriving large collection, and returns the place for its elements.
     fn place_of_arrival(&mut self, to: Destination<'_>, moved: &MovedKey) -> Result<ElementPlace> {
         if !moved.goes_on {
             self.count_new(to, moved.expire_at_ms);
@@ -132,7 +132,7 @@ impl Txn<'_> {
         Ok(())
     }
 
-    /// Deletes about `most` keys that moves have left behind. False if there are none.
+    /// Deletes about `most` keys that moves have left behind. Returns false if no such key is left.
     pub(super) fn purge(&mut self, most: usize) -> Result<bool> {
         let mut keys = Vec::new();
         for (db, slot) in self.dataset.leftover_slots() {
@@ -144,7 +144,7 @@ impl Txn<'_> {
                 },
                 self.dataset.moving.purged,
             );
-            // From the start, each purge of a large slot would read the records of all earlier ones.
+            // Resume after the last purge. Otherwise each purge of a large slot would read the records of all earlier ones.
             let from = if purged.is_with(start) { purged } else { start };
             let flow = walk::walk_slot(
                 self.dataset,

@@ -17,7 +17,7 @@ macro_rules! editors {
         impl Txn<'_> {$($(
             #[doc = concat!("Changes the ", $word, " at `key`; an empty one if there is none. The caller has checked the type.")]
             ///
-            /// Its expiry stays. Left empty, the key is deleted, unless its type allows empty values.
+            /// The expiry stays. If the value ends up empty, the key is deleted, unless its type allows empty values.
             pub fn $edit<R>(&mut self, key: &[u8], change: impl FnOnce(&mut $type, &mut Edit<'_>) -> R) -> Result<R> {
                 self.edit(key, change)
             }
@@ -27,8 +27,8 @@ macro_rules! editors {
 collected!(editors);
 
 impl Txn<'_> {
-    /// Changes what the stream at `key` knows of its readers, or its counters. As in Redis, a client that watches the stream waits for
-    /// entries, and takes this for no change.
+    /// Changes the consumer groups or the counters of the stream at `key`. As in Redis, WATCH ignores this: it reacts only to changes of
+    /// the stream's entries.
     pub fn edit_groups<R>(
         &mut self,
         key: &[u8],
@@ -40,18 +40,18 @@ impl Txn<'_> {
         result
     }
 
-    /// Makes the last [`Self::edit_groups`] a change for all, because it has deleted entries too.
+    /// Makes WATCH see the last [`Self::edit_groups`] as a change, because it has deleted entries too.
     pub fn note_entries_changed(&mut self, key: &[u8]) {
         let at = self.position(key);
         self.note_change(self.physical, at, key, Happened::Written);
     }
 
-    /// What the last trim of a stream has removed. The command leaves it here for its effects, because its reply does not tell.
+    /// The result of the last trim of a stream. The command stores it here for its effects, because its reply lacks it.
     pub fn trimmed(&mut self) -> &mut Trimmed {
         &mut self.trimmed
     }
 
-    /// Notes a change of a collection that was there.
+    /// Notes a change of an existing collection.
     pub(super) fn note_edit(&mut self, db: PhysicalDb, at: Position, key: &[u8]) {
         match self.quiet {
             true => self.note_quiet_change(db, at),
@@ -59,7 +59,7 @@ impl Txn<'_> {
         }
     }
 
-    /// When flat collections become large.
+    /// The entry's limits, such as the sizes at which flat collections become large.
     pub fn limits(&self) -> &Limits {
         &self.limits
     }
@@ -179,7 +179,7 @@ impl Txn<'_> {
         let mut edit = Edit::new(limits, hasher, now_ms, &mut records).with_expiry_ms(expiry_ms);
         let result = change(&mut value, &mut edit);
         if !edit.is_changed() || value.is_vacant() {
-            // Its records go, if there are any.
+            // Discard its element records, if it has any.
             records.end();
             return Ok(result);
         }
@@ -213,7 +213,7 @@ impl Txn<'_> {
     }
 }
 
-/// Takes a collection out of its entry; [`put`] is to follow.
+/// Takes a collection out of its entry. The caller must then call [`put`].
 fn take<C: IsCollected>(entry: &mut Entry, scratch: &mut Vec<u8>) -> Option<C> {
     let encoding = entry.encoding();
     if encoding.is_flat() {

@@ -1,7 +1,7 @@
 //! Removes expired fields of hashes.
 //!
-//! Like a key, a field is invisible from its time on, and an entry removes it later. Every write to a hash removes a limited number. The
-//! leader also proposes removals, when a read or its index of times finds expired fields.
+//! Like a key, a field is invisible once it expires, and an entry removes it later. Every write to a hash removes a limited number. The
+//! leader also proposes removals, when a read or its expiry index finds expired fields.
 
 use super::Txn;
 use super::parts::Part;
@@ -11,16 +11,16 @@ use crate::dataset::format::record::{PhysicalDb, Stored, elements_of};
 use crate::dataset::object::is_expired;
 use crate::types::{Edit, Hash, HashRef};
 
-/// Fields that a write removes which meets them: what it does itself must not wait for more. Those that are left stay
-/// invisible, and are found again.
+/// The most expired fields that a write to a hash removes, so that the write itself is not delayed. The others stay invisible, and are
+/// found again.
 pub(super) const MET_FIELDS: usize = 256;
 
-/// Fields that one entry removes because it was asked to, of all hashes together: a few milliseconds' work, every 50 ms.
+/// The most fields, of all hashes together, that one entry removes at the leader's request: a few milliseconds' work, every 50 ms.
 pub(super) const REMOVED_FIELDS: usize = 4096;
 
 impl Txn<'_> {
-    /// Removes fields of the hash at `key` that have expired, and the hash if all have. Nothing happens if there are none any
-    /// more, if it is another type by now, or if this entry has removed a great many already: they will be found again.
+    /// Removes expired fields of the hash at `key`, and the hash itself if all have expired. Does nothing if no field is expired, or the
+    /// key has another type by now. Once this entry has used up its limit, the fields are left to be found again.
     pub fn remove_expired_fields(&mut self, key: &[u8]) -> Result<()> {
         let at = self.position(key);
         let db = self.physical;
@@ -36,7 +36,7 @@ impl Txn<'_> {
                 .dataset
                 .read_cold(db, &self.record_key(db, at, key))?
                 .filter(|stored| !is_expired(stored.expire_at_ms, self.now_ms));
-            // A key that has expired itself is not this one's business, in memory or not.
+            // If the key itself has expired, this function leaves it alone, whether it is in memory or not.
             let Some(stored) = stored else {
                 return Ok(());
             };
@@ -56,7 +56,7 @@ impl Txn<'_> {
         Ok(())
     }
 
-    /// The same of a large hash that is only on disk, where it stays.
+    /// Removes expired fields of a large cold hash, without loading it.
     fn remove_fields_on_disk(&mut self, at: Position, key: &[u8], stored: Stored) -> Result<()> {
         let (next, last) = stored.field_expiries_ms();
         if !is_expired(next, self.now_ms) || self.removable_fields == 0 {
@@ -72,7 +72,7 @@ impl Txn<'_> {
         Ok(())
     }
 
-    /// Deletes a large hash that is only on disk, of which all fields have expired.
+    /// Deletes a large cold hash whose fields have all expired.
     pub(super) fn erase_expired_hash(
         &mut self,
         at: Position,
@@ -95,8 +95,7 @@ impl Txn<'_> {
         Ok(())
     }
 
-    /// Removes up to `limit` fields that have expired of a large hash that is only on disk, of which others have not; answers how
-    /// many.
+    /// Removes up to `limit` expired fields of a large cold hash that has live fields too. Returns how many.
     pub(super) fn remove_fields_of_part(
         &mut self,
         at: Position,
@@ -123,7 +122,7 @@ impl Txn<'_> {
         Ok(removed)
     }
 
-    /// Removes fields that have expired, which a write met, of a hash in memory. True if the hash is still there.
+    /// Removes expired fields of a hash in memory that a write accesses. Returns whether the hash still exists.
     #[cold]
     pub(super) fn bring_fields(
         &mut self,
@@ -135,7 +134,7 @@ impl Txn<'_> {
         Ok(removed.is_some())
     }
 
-    /// Removes up to `limit` fields that have expired of a hash in memory; answers how many. None if the whole hash went.
+    /// Removes up to `limit` expired fields of a hash in memory. Returns how many, or `None` if the whole hash was deleted.
     fn remove_fields(
         &mut self,
         db: PhysicalDb,
@@ -152,7 +151,7 @@ impl Txn<'_> {
         self.note(db, "hexpired", key);
         if is_over {
             self.name_fields(self.logical(db), all);
-            // However many they are: the whole goes at once.
+            // The whole hash is deleted at once, however many fields it has.
             self.dataset.counters.expired_fields += fields as u64;
             self.erase(db, at, key)?;
             self.note(db, "del", key);
@@ -165,7 +164,7 @@ impl Txn<'_> {
         Ok(Some(removed))
     }
 
-    /// Notes what [`Self::remover`] has answered.
+    /// Notes the result of [`Self::remover`].
     fn note_expired_fields(
         &mut self,
         db: PhysicalDb,
@@ -178,7 +177,7 @@ impl Txn<'_> {
         self.dataset.counters.expired_fields += count as u64;
     }
 
-    /// An edit that removes up to `limit` expired fields. It answers their number, and their names if removals or fields are recorded.
+    /// An edit that removes up to `limit` expired fields. It returns their number, and their names if removals or fields are recorded.
     fn remover(
         &self,
         limit: usize,

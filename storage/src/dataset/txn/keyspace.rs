@@ -10,7 +10,7 @@ use crate::dataset::watch::changed::Changed;
 use crate::ids::{DB_COUNT, DbIndex};
 
 impl Txn<'_> {
-    /// Deletes `key`. True when it was there.
+    /// Deletes `key`. Returns whether it existed.
     pub fn remove(&mut self, key: &[u8]) -> Result<bool> {
         let at = self.position(key);
         let there = self.erase_if_there(at, key)?;
@@ -20,7 +20,7 @@ impl Txn<'_> {
         Ok(there)
     }
 
-    /// The same, and notes no change.
+    /// Like [`Self::remove`], but notes no change.
     #[inline]
     pub(super) fn erase_if_there(&mut self, at: Position, key: &[u8]) -> Result<bool> {
         if let Some(stored) = self.cold_collection(at, key)? {
@@ -34,8 +34,8 @@ impl Txn<'_> {
         Ok(there)
     }
 
-    /// Deletes `key` if it had the expiry `expire_at_ms` and that has passed: what a leader found by
-    /// [`crate::dataset::Dataset::expired`] may have changed since. True when it was deleted; that is counted and noted as `expired`.
+    /// Deletes `key` if its expiry is still `expire_at_ms` and has passed. The key may have changed since the leader found it with
+    /// [`crate::dataset::Dataset::expired`]. Returns whether it was deleted. The deletion is counted, and noted as `expired`.
     pub fn remove_expired(&mut self, key: &[u8], expire_at_ms: u64) -> Result<bool> {
         let at = self.position(key);
         let database = self.dataset.database(self.physical);
@@ -66,7 +66,7 @@ impl Txn<'_> {
         Ok(true)
     }
 
-    /// Deletes `key` to make room. True when it was there; that is counted and noted as `evicted`.
+    /// Deletes `key` to make room. Returns whether it existed. The deletion is counted, and noted as `evicted`.
     pub fn evict(&mut self, key: &[u8]) -> Result<bool> {
         let evicted = self.remove(key)?;
         if evicted {
@@ -78,7 +78,7 @@ impl Txn<'_> {
         Ok(evicted)
     }
 
-    /// Sets or clears the expiry of `key`. True when the key is there.
+    /// Sets or clears the expiry of `key`. Returns whether the key exists.
     pub fn set_expiry(&mut self, key: &[u8], expire_at_ms: Option<u64>) -> Result<bool> {
         let at = self.position(key);
         let (db, index) = (self.physical, self.index);
@@ -100,12 +100,12 @@ impl Txn<'_> {
         Ok(true)
     }
 
-    /// Notes a use of `key`. True when it is there.
+    /// Notes a use of `key`. Returns whether it exists.
     pub fn touch(&mut self, key: &[u8]) -> Result<bool> {
         Ok(self.lookup(key)?.is_some())
     }
 
-    /// Counts a use of `key` by a command that has read it before this entry, unless lookups count as none.
+    /// Counts a use of `key` by a command that has read it before this entry. Does nothing under CLIENT NO-TOUCH.
     pub fn count_use(&self, key: &[u8]) {
         if self.touches {
             self.dataset
@@ -113,7 +113,7 @@ impl Txn<'_> {
         }
     }
 
-    /// Makes `key` look as if it was last used `idle_ms` ago, or so often (RESTORE). Each replica's own, as every use is.
+    /// Sets the idle time or the frequency of `key` (RESTORE). Like all access statistics, they are local to each replica.
     pub fn pretend_use(
         &mut self,
         key: &[u8],
@@ -126,7 +126,7 @@ impl Txn<'_> {
         Ok(())
     }
 
-    /// Deletes all keys of the database at work. O(1); memory is freed by who takes the garbage.
+    /// Deletes all keys of the selected database. O(1): the thread that takes the garbage frees the memory.
     pub fn flush_db(&mut self) {
         self.flush(self.physical, self.db);
         self.dataset.note_changed(|| Changed::All);
@@ -152,7 +152,7 @@ impl Txn<'_> {
         self.dataset.garbage.push(garbage);
     }
 
-    /// Exchanges the contents of two databases. O(1), but for who watches keys in them.
+    /// Exchanges the contents of two databases. O(1), apart from the checks of watched keys.
     pub fn swap_db(&mut self, a: DbIndex, b: DbIndex) -> Result<()> {
         self.dataset.note_swap(self.index, a, b)?;
         self.dataset.note_touch_of_all();

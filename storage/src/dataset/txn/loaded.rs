@@ -1,7 +1,7 @@
 //! Drops values from memory between the commands of an entry, when memory is full. No command sees a difference.
 //!
-//! The values that the entry has loaded go first, each only once. Otherwise a script's loop could read the same collection from the disk
-//! at every turn. Values that it has written must stay until a checkpoint, so others go in their place.
+//! The values that the entry has loaded are dropped first, but each only once. Otherwise a script's loop could read the same collection
+//! from the disk in every iteration. Values that the entry has written must stay until a checkpoint, so others are dropped instead.
 
 use std::collections::BTreeSet;
 
@@ -19,14 +19,14 @@ const DROPPED_AT_ONCE: usize = 256;
 /// The database, slot and hash of a key.
 type Name = (PhysicalDb, u16, u32);
 
-/// What an entry has read from the disk into memory.
+/// The keys that an entry has loaded from the disk.
 #[derive(Default)]
 pub(super) struct LoadedKeys {
-    /// Since the last drop.
+    /// The keys loaded since the last drop.
     keys: Vec<Name>,
     bytes: u64,
     earlier: BTreeSet<Name>,
-    /// What the entry had reserved when other values were last dropped for it.
+    /// The entry's reserved bytes when other values were last dropped for it.
     reserved_bytes: usize,
 }
 
@@ -79,7 +79,7 @@ impl Txn<'_> {
         self.unfocus();
     }
 
-    /// Nobody else frees large values before the entry ends.
+    /// Frees the dropped large values here, because no other thread can before the entry ends.
     fn free_discarded(&mut self) {
         for database in &mut self.dataset.databases {
             database.discarded.clear();

@@ -19,7 +19,7 @@ pub(super) struct Part {
     pub(super) object: LargeValue,
 }
 
-/// The part that a command has looked at, which it may change next.
+/// The part that a command has read, and may change next.
 pub(super) struct CachedPart {
     db: PhysicalDb,
     key: Box<[u8]>,
@@ -28,9 +28,9 @@ pub(super) struct CachedPart {
 }
 
 impl Txn<'_> {
-    /// Says that until the next call, these needs are all of the collections at their keys that is looked at or changed, besides
-    /// how many elements they have: one that is large and only on disk need not be loaded. What is drawn is drawn by the sequence of
-    /// numbers that begins with the next one of [`Self::random`].
+    /// Declares that, until the next call, the command reads or changes only these elements of the collections at these keys. It may also
+    /// ask for their sizes. A large cold collection then need not be loaded. Random draws are seeded by the next number of
+    /// [`Self::random`].
     pub fn focus<'m>(&mut self, needs: impl IntoIterator<Item = KeyNeed<'m>>) {
         self.unfocus();
         for need in needs {
@@ -47,7 +47,7 @@ impl Txn<'_> {
         }
     }
 
-    /// The same for a command that looks only at strings. It does not load a collection to find that the type is wrong.
+    /// Sets the focus for a command that uses only strings. It then loads no collection just to find that the type is wrong.
     pub fn focus_on_strings(&mut self) {
         self.unfocus();
         let need = KeyNeed {
@@ -57,12 +57,12 @@ impl Txn<'_> {
         self.focus.push(Focus::to_read(need, 0));
     }
 
-    /// True when a focus means nothing: all keys of the database at work are in memory, and none is shared.
+    /// Whether a focus has no effect: all keys of the selected database are in memory, and no read snapshot is in use.
     pub fn is_complete(&self) -> bool {
         self.dataset.database(self.physical).is_all_in_memory() && !self.dataset.has_excerpts()
     }
 
-    /// Avoids the copy that an edit of a shared collection needs, if that takes long and the focus makes a part. The command then works
+    /// Avoids the copy that an edit of a shared collection needs, if the copy takes long and the focus gives a part. The command then works
     /// on the part.
     #[cold]
     pub(super) fn avoid_copy(&mut self, at: Position, key: &[u8]) -> Result<()> {
@@ -81,15 +81,15 @@ impl Txn<'_> {
         Ok(())
     }
 
-    /// The command looks at whatever it likes.
+    /// Clears the focus, so that the command may use any element.
     pub fn unfocus(&mut self) {
         self.focus.clear();
         self.cached_part = None;
     }
 
-    /// What the focus shows of `key`, if it is a large collection that is only on disk.
+    /// The part of `key` that the focus selects, if `key` is a large cold collection.
     ///
-    /// As whatever meets a hash, it removes fields that have expired, within a limit.
+    /// Like every write to a hash, this removes a limited number of expired fields.
     #[cold]
     pub(super) fn part(&mut self, at: Position, key: &[u8]) -> Result<Option<Part>> {
         let db = self.physical;
@@ -110,12 +110,12 @@ impl Txn<'_> {
             return Ok(None);
         }
         if stored.encoding.is_flat() {
-            // It is read once: the command finds it in memory.
+            // Load the flat value now, so that the command does not read it again.
             self.admit(db, at, key, &stored)?;
             return Ok(None);
         }
         if is_expired(next, self.expiry_ms) {
-            // Whether a part is made is known before anything is removed: else what comes instead would remove more.
+            // Decide whether a part is possible before removing any field. Otherwise the fallback would remove more fields on top.
             let (place, meta) = stored.elements(db, at.slot)?;
             let reader = self.dataset.reader(place, &stored);
             if reader.has_many_over(meta, self.expiry_ms)? {
@@ -143,7 +143,7 @@ impl Txn<'_> {
         }))
     }
 
-    /// The part as a command sees it. It is kept: most commands look at what they change, and reading it again would cost as much.
+    /// Returns the part as an object, and caches it. Most commands read what they then change, and a second read would cost as much.
     pub(super) fn part_object(&mut self, key: &[u8], part: Part) -> Object<'_> {
         let found = ReadValue {
             stored: part.stored,
@@ -163,7 +163,7 @@ impl Txn<'_> {
         let (db, now_ms) = (self.physical, self.expiry_ms);
         let CachedPart { place, found, .. } = self.cached_part.take_if(|cached_part| {
             let (next, _) = cached_part.found.stored.field_expiries_ms();
-            // Every look at a hash removes some of the fields that have expired.
+            // Every access to a hash must remove some expired fields, so such a part is not reused.
             (cached_part.db, &*cached_part.key) == (db, key) && !is_expired(next, now_ms)
         })?;
         Some(Part {
@@ -287,8 +287,8 @@ impl Txn<'_> {
         Ok(())
     }
 
-    /// The record of `key`, if it is a large collection that is only on disk and has not expired. Like every write that meets a hash, it
-    /// removes some expired fields first.
+    /// The record of `key`, if it is a large cold collection that has not expired. Like every write to a hash, this removes some expired
+    /// fields first.
     #[inline]
     pub(super) fn cold_collection(&mut self, at: Position, key: &[u8]) -> Result<Option<Stored>> {
         let db = self.physical;

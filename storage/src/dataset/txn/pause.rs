@@ -7,7 +7,7 @@ impl Txn<'_> {
     /// Begins a pause of writes, or of `all` commands. Of two pauses, the later end and the stricter mode count.
     pub fn begin_pause(&mut self, length_ms: u64, all: bool) {
         let before = self.dataset.pause;
-        // The entry's time is rounded down, and a pause must not be shorter than it was asked for.
+        // The entry's time is rounded down, and a pause must not be shorter than requested.
         let until_ms = self.now_ms.saturating_add(length_ms).saturating_add(1);
         self.dataset.count_catalog_change(false);
         self.dataset.pause = Pause {
@@ -18,7 +18,7 @@ impl Txn<'_> {
         };
     }
 
-    /// Ends the pause. It counts as a change even if there is none.
+    /// Ends the pause. This counts as a change of the catalog even if no pause is active.
     pub fn end_pause(&mut self) {
         self.dataset.count_catalog_change(false);
         self.dataset.pause = Pause {

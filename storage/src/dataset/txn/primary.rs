@@ -22,7 +22,7 @@ impl Txn<'_> {
         }
     }
 
-    /// Takes part in this copy of a Redis Cluster from now on, or in none if it is 0.
+    /// Joins the copy of a Redis Cluster with this number. 0 leaves any such copy.
     pub(super) fn take_part_in_copy(&mut self, copy: u64) {
         if copy != self.dataset.primary().map_or(0, |primary| primary.copy) {
             self.clear_staging();
@@ -33,14 +33,14 @@ impl Txn<'_> {
         }
     }
 
-    /// Sets whether commands find keys and fields whose time has passed, as those of a primary must.
+    /// Sets whether commands see expired keys and fields. Commands from a primary must see them.
     pub fn hold_expiry(&mut self, holds: bool) {
         self.unfocus();
         self.expiry_ms = if holds { 0 } else { self.now_ms };
         self.holds_expiry = holds;
     }
 
-    /// Whether they do. Then another server has executed the commands at work.
+    /// Whether commands see expired keys and fields. If so, another server has already executed the current commands.
     pub fn holds_expiry(&self) -> bool {
         self.holds_expiry
     }
@@ -50,7 +50,7 @@ impl Txn<'_> {
         self.json_module = module;
     }
 
-    /// That module; `None` for the commands of clients.
+    /// The module set by [`Self::set_json_module`]. `None` for the commands of clients.
     pub fn json_module(&self) -> Option<JsonModule> {
         self.json_module
     }
@@ -64,7 +64,7 @@ impl Txn<'_> {
         }
     }
 
-    /// Puts the staging databases in the place of all others, whose keys are deleted. O(1).
+    /// Replaces the client databases with the staging databases, and deletes the old keys. O(1).
     pub fn switch_to_staging(&mut self) -> Result<()> {
         for db in (0..DB_COUNT).map(DbIndex) {
             self.swap_db(db, db.staging())?;

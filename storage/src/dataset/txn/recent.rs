@@ -15,11 +15,11 @@ use crate::types::{Edit, KeyHasher};
 /// Longer keys are not remembered.
 const KEY_MAX_BYTES: usize = 32;
 
-/// The positions of the keys that were announced, or of the one that was asked for last.
+/// Caches the positions of the announced keys, or else of the key that was looked up last.
 #[derive(Default)]
 pub(super) struct PositionCache {
     known: SmallVec<[KnownPosition; WARM_KEYS]>,
-    /// Which of them was asked for last.
+    /// The index in `known` of the last lookup.
     current: usize,
 }
 
@@ -29,13 +29,13 @@ struct KnownPosition {
 }
 
 impl PositionCache {
-    /// Nothing is known any more.
+    /// Empties the cache.
     pub(super) fn forget(&mut self) {
         self.known.clear();
         self.current = 0;
     }
 
-    /// This key will be asked for after those that were announced before it.
+    /// Announces a key that will be looked up after the keys announced so far.
     #[inline]
     pub(super) fn announce(&mut self, key: &[u8], at: Position) {
         if key.len() <= KEY_MAX_BYTES && self.known.last().is_none_or(|known| *known.key != *key) {
@@ -55,7 +55,7 @@ impl PositionCache {
             }
         }
         let at = hasher.position(key);
-        // Out of turn: what was announced is of use again when the turn of its keys comes.
+        // The key was not the next announced one. Announced keys that are still to come stay cached.
         if self.current + 1 >= self.known.len() {
             self.forget();
             self.announce(key, at);
@@ -72,9 +72,9 @@ pub(super) struct Unwritten {
 }
 
 impl Txn<'_> {
-    /// Has the record of a collection in memory written when another one is changed, or at the end of the entry, with what
-    /// the collection itself has left for later. What is written is what is there then; who deletes or replaces a key deals with
-    /// its records, and who gives its value to another key writes them first.
+    /// Defers writing the record of a collection in memory until another collection is changed, or the entry ends. The collection's own
+    /// deferred records are written with it. This writes the state at that moment, not at the call. Code that deletes or replaces the key
+    /// must handle its records. Code that gives its value to another key must write them first.
     pub(super) fn write_back_later(&mut self, db: PhysicalDb, at: Position, key: &[u8]) {
         let is_same = |unwritten: &Unwritten| unwritten.db == db && *unwritten.key == *key;
         if self.unwritten.as_ref().is_some_and(is_same) {
@@ -88,8 +88,7 @@ impl Txn<'_> {
         });
     }
 
-    /// Writes the record that [`Self::write_back_later`] was told of, and what the collection has left for later, if the key is
-    /// still there.
+    /// Writes the record that [`Self::write_back_later`] deferred, and the collection's own deferred records, if the key still exists.
     pub(super) fn write_back_now(&mut self) {
         let Some(Unwritten { db, at, key }) = self.unwritten.take() else {
             return;

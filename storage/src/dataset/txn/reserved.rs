@@ -1,7 +1,7 @@
 //! Counts the memory that the commands of an entry reserve before they write.
 //!
-//! Changed data cannot leave memory before its entry ends. So a *step* may reserve only `command-max-memory`. A step is a command, a
-//! script or a transaction. The figures are estimates from arguments and data, so all replicas count the same.
+//! Changed data cannot leave memory before its entry ends. So an atomic unit (a command, a script or a transaction) may reserve only
+//! `command-max-memory`. The figures are estimates from arguments and data, so all replicas count the same.
 
 use std::collections::BTreeMap;
 
@@ -13,11 +13,11 @@ use crate::ids::DbIndex;
 pub(super) struct Reserved {
     by_entry: usize,
     by_step: usize,
-    /// See [`Txn::count_reply`].
+    /// The bytes of the current atomic unit's replies: see [`Txn::count_reply`].
     replies_of_step: usize,
-    /// See [`Txn::reserve_in`]: by database and the hash of the key.
+    /// The reservations of [`Txn::reserve_in`], by database and the hash of the key.
     in_values: BTreeMap<(DbIndex, u32), InValue>,
-    /// The number of the present step.
+    /// The number of the current atomic unit.
     step: usize,
 }
 
@@ -29,7 +29,7 @@ struct InValue {
 }
 
 impl Txn<'_> {
-    /// The next step may reserve the whole limit.
+    /// Begins an atomic unit, which may reserve the whole limit.
     #[inline]
     pub fn begin_step(&mut self) {
         self.reserved.by_step = 0;
@@ -43,7 +43,7 @@ impl Txn<'_> {
         self.reserved.by_entry
     }
 
-    /// The bytes that the present step may still reserve.
+    /// The bytes that the current atomic unit may still reserve.
     #[inline]
     pub fn room_bytes(&self) -> usize {
         self.limits
@@ -51,18 +51,18 @@ impl Txn<'_> {
             .saturating_sub(self.reserved.by_step)
     }
 
-    /// Whether it may reserve `bytes` more.
+    /// Whether the current atomic unit may reserve `bytes` more.
     pub(in crate::dataset) fn has_room_for(&self, bytes: usize) -> bool {
         self.reserved.by_step.saturating_add(bytes) <= self.limits.command_max_bytes
     }
 
-    /// Reserves `bytes`. False if the step would exceed its limit; then nothing is reserved.
+    /// Reserves `bytes`. Returns false, and reserves nothing, if the atomic unit would exceed its limit.
     #[inline]
     pub fn reserve(&mut self, bytes: usize) -> bool {
         self.add_reserved(bytes, bytes)
     }
 
-    /// The same for scattered changes of the value at `key`. However many there are, they take `most_bytes` together.
+    /// Like [`Self::reserve`], for scattered changes of the value at `key`. Together they reserve at most `most_bytes`.
     pub fn reserve_in(&mut self, key: &[u8], bytes: usize, most_bytes: usize) -> bool {
         let (name, step) = ((self.db, self.position(key).hash), self.reserved.step);
         let mut value = self
@@ -86,19 +86,19 @@ impl Txn<'_> {
         fits
     }
 
-    /// Counts `bytes` only for the entry, because the step may need far less. Nothing is refused for them.
+    /// Counts `bytes` only for the entry, because the atomic unit may need far less. This never causes a refusal.
     pub fn count_for_entry(&mut self, bytes: usize) {
         self.add_reserved(0, bytes);
     }
 
-    /// Counts a reply that all replicas make alike.
+    /// Counts a reply that is the same on all replicas.
     #[inline]
     pub fn count_reply(&mut self, bytes: usize) {
         self.reserved.replies_of_step += bytes;
         self.reserved.by_entry += bytes;
     }
 
-    /// The bytes of such replies in the present step.
+    /// The bytes of the replies that [`Self::count_reply`] has counted in the current atomic unit.
     #[inline]
     pub fn replied_bytes(&self) -> usize {
         self.reserved.replies_of_step

@@ -1,4 +1,4 @@
-//! Executes the steps of sharding. [`crate::shard`] decides whether a step counts; here is what it does to the data.
+//! Executes shard commands. [`crate::shard`] decides whether a command takes effect; this module applies it to the data.
 
 use std::sync::Arc;
 
@@ -12,7 +12,7 @@ use crate::proto::shard::{Decision, Owner, Piece, Step};
 use crate::shard::{Shard, Slots};
 
 impl Txn<'_> {
-    /// Executes a step. False if it is stale, or has nothing to do.
+    /// Executes a shard command. Returns false if it is stale, or has nothing to do.
     pub fn step(&mut self, step: &Step) -> Result<bool> {
         // Earlier commands of this entry may have changed a collection that is about to be held.
         self.write_back_now();
@@ -20,9 +20,9 @@ impl Txn<'_> {
         let (before, now_ms) = (Arc::clone(&self.dataset.shard), self.now_ms);
         let counts = match &step.action {
             None => false,
-            // The server keeps the script, because it knows its digest.
+            // The server stores the script itself, because it knows the script's digest.
             Some(Action::Look(_) | Action::Script(_)) => true,
-            // Its link may still write to these slots, or have a part of a copy.
+            // The link to the primary may still write to these slots, or hold a part of a copy.
             Some(Action::Begin(plan))
                 if self.dataset.primary.is_some() && before.catalog() < plan.catalog =>
             {
@@ -47,7 +47,7 @@ impl Txn<'_> {
                 counts
             }
             Some(Action::TurnOn(_)) if self.dataset.primary.is_some() => false,
-            // Nobody would lift the fences of that switch.
+            // A handover is under way, and nothing would lift its fences afterwards.
             Some(Action::Follow(_))
                 if self
                     .dataset
@@ -67,17 +67,17 @@ impl Txn<'_> {
         Ok(counts)
     }
 
-    /// The data goes to another cluster: the map names no Store any more.
+    /// Removes all nodes from the map, because the data goes to another cluster.
     pub fn forget_stores(&mut self) {
         self.shard().forget_stores();
     }
 
-    /// Gives the Regions of restored data these founders, and this number of `replicas` from now on.
+    /// Gives the Regions of restored data their initial members (`founders`), and this number of `replicas` from now on.
     pub fn place(&mut self, replicas: u32, founders: impl Fn(usize) -> Vec<StoreId>) {
         self.shard().place(replicas, founders);
     }
 
-    /// The data goes to the heir of this Region. It must have no open move, and no keys of slots that it does not own.
+    /// Hands the data to the recovered Region `heir`. This Region must have no open move, and no keys of slots that it does not own.
     pub fn bequeath(&mut self, heir: RegionId, owners: &[Owner]) {
         self.shard().bequeath(heir, owners);
     }
@@ -86,7 +86,7 @@ impl Txn<'_> {
         Arc::make_mut(&mut self.dataset.shard)
     }
 
-    /// The last piece makes the target hold the slots, if it has as many keys as the source.
+    /// Applies one chunk of a move. After the last chunk the target holds the slots, if it has as many keys as the source.
     fn take_piece(&mut self, piece: &Piece) -> Result<bool> {
         let shard = Arc::clone(&self.dataset.shard);
         let (Some(plan), Some(open)) = (
@@ -96,7 +96,7 @@ impl Txn<'_> {
             return Ok(false);
         };
         if piece.number < open.pieces {
-            // It was sent again, and gets the same answer.
+            // The chunk is a duplicate, and gets the same result as before.
             return Ok(piece.total_keys.is_none() || open.is_held);
         }
         if piece.number > open.pieces || open.is_held || Level(piece.level) > self.level() {
@@ -112,7 +112,7 @@ impl Txn<'_> {
     fn release(&mut self, decision: &Decision) -> bool {
         let counts = self.shard().release(decision);
         if counts {
-            // What had expired at the source must not come back.
+            // Keys that had expired at the source must not come back.
             self.now_ms = self.now_ms.max(decision.at_ms);
             (self.expiry_ms, self.dataset.applied.now_ms) = (self.now_ms, self.now_ms);
         }
@@ -128,7 +128,7 @@ impl Txn<'_> {
         }
     }
 
-    /// The move that was open `before` is committed or aborted.
+    /// Cleans up after the move that was open in `before` is committed or aborted.
     fn end_move(&mut self, before: &Shard) {
         let dataset = &mut *self.dataset;
         dataset.note_departures(None);

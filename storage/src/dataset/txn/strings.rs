@@ -20,7 +20,7 @@ impl Txn<'_> {
         self.store(key, value, Encoding::of(value), expiry)
     }
 
-    /// Sets `key` to a string that is not looked at for a number, as INCRBYFLOAT does.
+    /// Sets `key` to a string without checking whether it is an integer, as INCRBYFLOAT does.
     pub fn set_text(&mut self, key: &[u8], value: &[u8], expiry: Expiry) -> Result<()> {
         self.store(key, value, Encoding::of_text(value), expiry)
     }
@@ -115,7 +115,7 @@ impl Txn<'_> {
         Ok(())
     }
 
-    /// Stores a key that is not in memory but may be on disk. Answers its old expiry, and the string as stored.
+    /// Stores a key that is not in memory but may be on disk. Returns its old expiry, and the string as stored.
     #[cold]
     fn store_cold<'v>(
         &mut self,
@@ -132,7 +132,7 @@ impl Txn<'_> {
         let database = self.dataset.database_mut(db);
         let old_expire = stored.as_ref().and_then(|stored| stored.expire_at_ms);
         if stored.is_some() {
-            // The key is counted already; what replaces it counts it again.
+            // The key is counted already, and creating the new value counts it again.
             database.counts.subtract(at.slot);
             database.count_expiring(old_expire, None);
         }
@@ -148,10 +148,10 @@ impl Txn<'_> {
         Ok((old_expire, parts))
     }
 
-    /// Sets `key` to a string that is kept in pieces.
+    /// Sets `key` to a string that is stored in chunks.
     #[cold]
     fn store_in_pieces(&mut self, key: &[u8], value: &[u8], expiry: Expiry) -> Result<()> {
-        // First an empty string takes the place of what was there.
+        // First an empty string replaces the old value.
         self.store(key, b"", Encoding::Raw, expiry)?;
         let (db, at) = (self.physical, self.position(key));
         let was_quiet = std::mem::replace(&mut self.quiet, true);
@@ -161,7 +161,7 @@ impl Txn<'_> {
         stored
     }
 
-    /// Gives the string at `key` the encoding of an edited one. That is no change for those who watch it.
+    /// Gives the string at `key` the encoding of an edited one. WATCH ignores this.
     pub fn make_raw(&mut self, key: &[u8]) -> Result<()> {
         let was_quiet = std::mem::replace(&mut self.quiet, true);
         let edited = self.edit_string(key, |_, _| ());
@@ -169,8 +169,8 @@ impl Txn<'_> {
         edited
     }
 
-    /// Changes the string at `key` in place, an empty one if there is none. Its encoding becomes raw, its expiry stays. The caller
-    /// has checked that it is a string.
+    /// Changes the string at `key` in place, starting from an empty string if the key is missing. Its encoding becomes raw, and its expiry
+    /// stays. The caller has checked that it is a string.
     pub fn edit_string<R>(
         &mut self,
         key: &[u8],
@@ -178,7 +178,7 @@ impl Txn<'_> {
     ) -> Result<R> {
         self.edit(key, |string: &mut StringValue, edit| {
             let result = change(string, edit);
-            // Its encoding, at least.
+            // At least the encoding changes.
             edit.changed();
             result
         })
@@ -186,7 +186,7 @@ impl Txn<'_> {
 }
 
 impl Expiry {
-    /// The expiry of a key that had `old` until `now_ms`.
+    /// The new expiry of a key whose expiry at `now_ms` was `old`.
     #[inline]
     fn after(self, old: Option<u64>, now_ms: u64) -> Option<u64> {
         match self {

@@ -1,7 +1,7 @@
-//! Tells whether a command needs all of collections that do not fit into memory.
+//! Decides whether a command must load whole collections that do not fit into memory.
 //!
-//! All replicas must give the same answer, whatever each has in memory. So it follows from the records. A replica that has the
-//! collections in memory skips reading them only if [`footprint::at_most`] proves the answer.
+//! All replicas must decide alike, whatever each has in memory. So the result follows from the records. A replica that has the collections
+//! in memory skips reading the records only if [`footprint::at_most`] proves that they fit.
 
 use super::Txn;
 use crate::Result;
@@ -10,11 +10,11 @@ use crate::dataset::cold::part::{DRAWN_MAX_WITHOUT_ROOM, Focus, KeyNeed, Selecti
 use crate::dataset::memory::entry::Entry;
 use crate::dataset::object::is_expired;
 
-/// A key of which a command may need all, and the part that would be enough.
+/// A key whose whole value a command may need, and the part that would be enough.
 pub type Source<'a> = (&'a [u8], Option<KeyNeed<'a>>);
 
 impl Txn<'_> {
-    /// Whether the collections that a command needs all of take more than `most_bytes` together.
+    /// Whether the collections that a command must load whole take more than `most_bytes` together.
     pub fn are_too_large(&mut self, sources: &[Source<'_>], most_bytes: u64) -> Result<bool> {
         for trusts_memory in [true, false] {
             let (mut bytes, mut is_exact) = (0_u64, true);
@@ -41,7 +41,7 @@ impl Txn<'_> {
         unreachable!("the second sum is exact")
     }
 
-    /// What a replica without it in memory would load.
+    /// The bytes that a replica would load if it did not have the key in memory.
     #[cold]
     fn bytes_to_load(&mut self, (key, need): &Source<'_>, most_bytes: u64) -> Result<u64> {
         // Whether a replica draws from a part depends on its own memory.

@@ -1,8 +1,8 @@
-//! Gives a value to another key: RENAME, MOVE, COPY, and a value that was built aside.
+//! Gives a value to another key: RENAME, MOVE, COPY, and the installation of a speculative result.
 //!
-//! None of them reads or writes the elements of a very large collection. RENAME leaves them where they are. The others need a new
-//! incarnation, which the next checkpoint writes ([`crate::dataset::checkpoint::copies`]). MOVE is among them because a flush drops all records of
-//! its database.
+//! These operations do not read or write the elements of a very large collection. RENAME leaves the elements where they are. The others
+//! need a new incarnation, which the next checkpoint writes ([`crate::dataset::checkpoint::copies`]). MOVE needs one because a flush drops
+//! all records of its database.
 
 use std::sync::Arc;
 
@@ -22,7 +22,7 @@ use crate::{Result, level};
 /// An entry copies collections in memory until they take `maxmemory` divided by this. It leaves further ones to the checkpoint.
 const COPIED_PARTS: u64 = 8;
 
-/// Where the value of a key that exists is.
+/// Where an existing key's value is.
 enum Residence {
     Memory,
     /// A collection that is too large to be loaded under the lock.
@@ -76,7 +76,7 @@ pub(super) struct Destination<'k> {
 }
 
 impl Txn<'_> {
-    /// Gives the value and expiry of `from` to `to`, replacing what was there. False when `from` is not there.
+    /// Gives the value and expiry of `from` to `to`, replacing any old value. Returns false if `from` does not exist.
     pub fn rename(&mut self, from: &[u8], to: &[u8]) -> Result<bool> {
         let Some(residence) = self.residence(from)? else {
             return Ok(false);
@@ -88,7 +88,7 @@ impl Txn<'_> {
         Ok(true)
     }
 
-    /// Moves `key` to another database. False when it is not there, or there already is one.
+    /// Moves `key` to another database. Returns false if it does not exist here, or already exists there.
     pub fn move_to(&mut self, key: &[u8], to_db: DbIndex) -> Result<bool> {
         if to_db == self.db {
             return Ok(false);
@@ -104,8 +104,8 @@ impl Txn<'_> {
         Ok(true)
     }
 
-    /// Gives a copy of value and expiry of `from` to `to` in database `to_db`, replacing what was there. False when `from`
-    /// is not there. Source and destination must differ.
+    /// Copies the value and expiry of `from` to `to` in database `to_db`, replacing any old value. Returns false if `from` does not exist.
+    /// Source and destination must differ.
     pub fn copy(&mut self, from: &[u8], to: &[u8], to_db: DbIndex) -> Result<bool> {
         let Some(residence) = self.residence(from)? else {
             return Ok(false);
@@ -120,8 +120,8 @@ impl Txn<'_> {
         Ok(true)
     }
 
-    /// Sets `key` to an entry that was built aside, or deletes it, and notes no change or event. A large collection without `records` is
-    /// written at once. True if the key existed.
+    /// Sets `key` to an entry that was built in another data set, or deletes it. Notes no change or event. A large collection without
+    /// `records` is written at once. Returns whether the key existed.
     pub(in crate::dataset) fn install(
         &mut self,
         key: &[u8],
@@ -131,7 +131,7 @@ impl Txn<'_> {
         let (db, at) = (self.physical, self.position(key));
         self.write_back_now();
         let existed = self.erase_if_there(at, key)?;
-        // Removing a hash may have noted it for later.
+        // Removing a hash may have deferred a write of its record.
         self.write_back_now();
         let Some(entry) = entry else {
             return Ok(existed);
@@ -178,7 +178,7 @@ impl Txn<'_> {
     fn clear<'k>(&mut self, db: DbIndex, key: &'k [u8]) -> Result<Destination<'k>> {
         self.write_back_now();
         self.in_database(db, |txn| txn.remove(key))?;
-        // Removing a hash may have noted it for later.
+        // Removing a hash may have deferred a write of its record.
         self.write_back_now();
         Ok(Destination {
             db: self.dataset.physical(db),
@@ -187,7 +187,7 @@ impl Txn<'_> {
         })
     }
 
-    /// Takes the value away from `from`.
+    /// Moves the value of `from` to `to`, and deletes `from`.
     fn transfer(&mut self, from: &[u8], residence: Residence, to: Destination<'_>) {
         let (db, at) = (self.physical, self.position(from));
         let elements_stay = db == to.db
@@ -266,7 +266,7 @@ impl Txn<'_> {
         self.create_cold(to, &Outline { place, ..outline });
     }
 
-    /// Whether a copy of this object is left to the checkpoint. A string is not: the write set shares its pieces.
+    /// Whether a copy of this object is left to the checkpoint. A string's is not: the write set shares its chunks.
     fn is_written_later(&self, object: &LargeValue, place: ElementPlace) -> bool {
         object.kind().layout() != Layout::Pieces
             && object.len() as u64 >= self.dataset.preload_from_elements
@@ -359,7 +359,7 @@ impl Txn<'_> {
         self.note_created(to);
     }
 
-    /// The same without an event or a change.
+    /// Like [`Self::create`], but notes no event or change.
     fn insert(&mut self, to: Destination<'_>, entry: Entry) {
         self.count_new(to, entry.expire_at_ms());
         if let Some((_, object)) = entry.collected() {

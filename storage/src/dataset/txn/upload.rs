@@ -8,14 +8,14 @@ use crate::dataset::format::record::ElementPlace;
 use crate::types::{Encoding, Kind, PIECE_BYTES, Pieces};
 
 impl Txn<'_> {
-    /// The upload, if it has exactly `len` bytes and belongs to the database at work. A flush or SWAPDB loses it.
+    /// The upload, if it has exactly `len` bytes and belongs to the selected database. A flush or SWAPDB loses it.
     fn upload_of_len(&self, id: u64, len: u64) -> Option<Upload> {
         let upload = self.dataset.uploads.get(&id).copied();
         upload.filter(|upload| upload.place.db == self.physical && upload.len == len)
     }
 
-    /// Adds a part to an upload for `key`; offset 0 begins it. All parts but the last must end with a whole piece. False if the upload
-    /// is lost, or does not end at `offset`.
+    /// Adds a part to an upload for `key`; offset 0 begins it. All parts but the last must end with a whole chunk. Returns false if the
+    /// upload is lost, or does not end at `offset`.
     pub fn add_to_upload(&mut self, id: u64, key: &[u8], offset: u64, part: &[u8]) -> bool {
         let place = match self.upload_of_len(id, offset) {
             Some(upload) if offset.is_multiple_of(PIECE_BYTES as u64) => upload.place,
@@ -47,7 +47,7 @@ impl Txn<'_> {
         self.upload.is_some()
     }
 
-    /// Buries the upload unless a key has taken it.
+    /// Discards the upload unless a key has taken it.
     pub fn end_upload(&mut self) {
         if let Some(Upload { place, .. }) = self.upload.take() {
             self.dataset.database_mut(place.db).bury_elements(place);
@@ -61,7 +61,7 @@ impl Txn<'_> {
         upload: Upload,
         expiry: Expiry,
     ) -> Result<()> {
-        // An empty string takes the place of what was there, and settles counts, expiry and watchers. Then only its record changes.
+        // An empty string replaces the old value, and updates counts, expiry and watchers. After that, only the key's record changes.
         self.set_raw(key, b"", expiry)?;
         self.write_back_now();
         let (db, at) = (self.physical, self.position(key));
