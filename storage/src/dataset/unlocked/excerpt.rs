@@ -1,8 +1,8 @@
-//! Some keys as they are at one moment, for a command that takes too long for the lock.
+//! Read snapshots: some keys as they are at one moment, for a command that takes too long to run under the lock.
 //!
-//! An excerpt is a data set of its own, so every handler runs on it unchanged. Making one takes constant time for each key: it shares large
-//! collections with the Region's memory. A shared collection never changes. A write to it makes a copy first, or works on a part while the
-//! loader makes the copy ([`crate::dataset::cold::loading`]).
+//! A read snapshot is a data set of its own, so every handler runs on it unchanged. Making one takes constant time for each key: it shares
+//! large collections with the Region's memory. A shared collection never changes. A write to it makes a copy first, or works on a part
+//! while the loader makes the copy ([`crate::dataset::cold::loading`]).
 
 use std::sync::Arc;
 
@@ -17,22 +17,22 @@ use crate::dataset::object::Object;
 use crate::engine::memory::MemoryEngine;
 use crate::ids::DbIndex;
 
-/// See the module's page.
+/// A read snapshot: a private data set with some keys as they were at one moment.
 pub struct Excerpt {
     pub(crate) dataset: Dataset,
-    /// Counts it among the excerpts of the Region's memory.
+    /// Counts this snapshot among the Region's read snapshots in use.
     _counted: Arc<()>,
 }
 
 impl Excerpt {
-    /// The keys, in the database that they have in the Region.
+    /// The snapshot's data set. Its keys are in the same database as in the Region.
     pub fn dataset(&self) -> &Dataset {
         &self.dataset
     }
 }
 
 impl Dataset {
-    /// An excerpt with these keys; each counts as a lookup. `None` if one is a large collection that is only on disk.
+    /// Takes a read snapshot of these keys. Each counts as a lookup. `None` if one is a cold collection that takes long to load.
     pub fn excerpt(&mut self, logical: DbIndex, keys: &[&[u8]]) -> Result<Option<Excerpt>> {
         let db = self.physical(logical);
         let mut dataset = self.scratch()?;
@@ -59,7 +59,7 @@ impl Dataset {
         Ok(Some(Excerpt { dataset, _counted }))
     }
 
-    /// False if `key` stays on disk.
+    /// Loads a cold `key` if that is quick. Returns false if the key stays on disk.
     fn load_if_quick(&mut self, db: PhysicalDb, at: Position, key: &[u8]) -> Result<bool> {
         if !self.is_cold_at(db, at, key) {
             return Ok(true);
@@ -85,36 +85,36 @@ impl Dataset {
         Ok(scratch)
     }
 
-    /// Whether any excerpt of this data set is in use.
+    /// Whether any read snapshot of this data set is in use.
     #[inline]
     pub(crate) fn has_excerpts(&self) -> bool {
         Arc::strong_count(&self.excerpts) > 1
     }
 
-    /// Whether so much [work](Object::work) takes too long for the lock.
+    /// Whether this amount of [work](Object::work) takes too long to run under the lock.
     #[inline]
     pub fn is_long(&self, work: u64) -> bool {
         work > self.longest_work
     }
 
-    /// The most work that does not.
+    /// The most work that may run under the lock.
     pub fn longest_work(&self) -> u64 {
         self.longest_work
     }
 
-    /// Where commands may take long. A data set that [succeeds](Self::succeed) this one keeps them.
+    /// The slots in which commands may take long. A data set that [succeeds](Self::succeed) this one keeps them.
     pub fn large_slots(&self) -> &Arc<LargeSlots> {
         &self.large_slots
     }
 
-    /// Notes a collection that comes into memory.
+    /// Marks the slot if a collection that comes into memory is large enough to make commands take long.
     pub(crate) fn note_size(&self, slot: u16, object: &LargeValue) {
         if object.work(usize::MAX) >= self.preload_from_elements {
             self.large_slots.add(slot);
         }
     }
 
-    /// The value of `key` if it is in memory, even if it has expired. This counts as no use and no lookup.
+    /// The value of `key` if it is in memory, even if it has expired. Does not count as a use or a lookup.
     pub fn resident(&self, db: DbIndex, key: &[u8]) -> Option<Object<'_>> {
         let database = self.database(self.physical(db));
         let entry = database.find(self.hasher.position(key), key)?;

@@ -1,4 +1,4 @@
-//! Which slots may hold a large value. Connections ask this without the lock, so commands on small values pay for no look at the data.
+//! Which slots may hold a large value. Connections check this without the lock, so commands on small values need no extra lookup.
 
 use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
 
@@ -7,7 +7,7 @@ use crate::ids::SLOT_COUNT;
 
 const SLOTS_PER_WORD: usize = u64::BITS as usize;
 
-/// The slots, of any database, that have had a large value in memory. None is ever forgotten.
+/// The slots, of any database, that have had a large value in memory. Slots are never removed.
 pub struct LargeSlots {
     is_any: AtomicBool,
     words: [AtomicU64; SLOT_COUNT as usize / SLOTS_PER_WORD],
@@ -23,7 +23,7 @@ impl Default for LargeSlots {
 }
 
 impl LargeSlots {
-    /// False if there has been no large value at all.
+    /// Whether any slot has ever had a large value.
     #[inline]
     pub fn is_any(&self) -> bool {
         self.is_any.load(Ordering::Relaxed)

@@ -1,8 +1,8 @@
-//! The results of [rehearsals](super::rehearsal), from their end until their entries take them.
+//! The results of [speculative executions](super::rehearsal), kept until their entries take them.
 //!
-//! An entry takes an offer only if nothing differs that the command depends on: its sources, limits, level and seed. It installs the result
-//! in constant time, and repeats the command's events and changes. Without an offer the entry executes the command itself. Both ways give
-//! the same values and replies.
+//! An entry takes a speculative result only if the command's inputs are unchanged: its sources, limits, level and seed. The entry installs
+//! the result in constant time, and repeats the command's events and changes. Without a result, the entry executes the command itself. Both
+//! ways give the same values and replies.
 
 use std::sync::{Arc, Weak};
 
@@ -19,37 +19,37 @@ use crate::ids::DbIndex;
 use crate::level::Level;
 use crate::types::Limits;
 
-/// The result of a rehearsal, and all that it depends on. Whoever has made it holds it, and withdraws it by dropping it.
+/// A speculative result, and the inputs that it depends on. Its creator holds it, and withdraws it by dropping it.
 pub struct Offer {
     pub(crate) command: Vec<Bytes>,
-    /// The database of its sources. `None` without sources: it also holds behind a SELECT in its transaction.
+    /// The database of the sources. `None` without sources: the result is then also valid after a SELECT in its transaction.
     pub(crate) db: Option<DbIndex>,
     pub(crate) limits: Limits,
     pub(crate) level: Level,
-    /// The entry reserves the same, as a replica without the offer does.
+    /// The bytes that the command reserved. The entry reserves them too, as a replica without the result does.
     pub(crate) reserved_bytes: usize,
-    /// Before and after the command, if it has drawn numbers.
+    /// The seed before and after the command, if it has drawn random numbers.
     pub(crate) seeds: Option<(u64, u64)>,
     pub(crate) sources: Watch,
     pub(crate) outcome: Mutex<Option<Outcome>>,
 }
 
-/// What a rehearsed command has done to its target.
+/// The effect of a speculatively executed command on its target.
 pub struct Outcome {
     pub(crate) target: Box<[u8]>,
     /// `None`: the target is deleted.
     pub(crate) entry: Option<Entry>,
-    /// Of a collection that is too large to be written under the lock.
+    /// The records of a collection that is too large to be written under the lock.
     pub(crate) records: Option<Arc<Snapshot>>,
     pub(crate) changes: Vec<Happened>,
-    /// It has deleted the target and made a new one.
+    /// Whether the command deleted the target and created a new one.
     pub(crate) is_new: bool,
-    /// All but `new`.
+    /// All events except `new`.
     pub(crate) events: Vec<&'static str>,
     pub(crate) reply: Bytes,
 }
 
-/// The offers for requests on their way through the log.
+/// The speculative results for requests on their way through the log.
 #[derive(Default)]
 pub(crate) struct Offers(Mutex<Vec<Weak<Offer>>>);
 
@@ -64,31 +64,31 @@ impl Offers {
 }
 
 impl Offer {
-    /// Whether it holds only in an entry with the seed of the rehearsal.
+    /// Whether the result is valid only in an entry with the seed of the speculative execution.
     pub fn needs_seed(&self) -> bool {
         self.seeds.is_some()
     }
 
-    /// Whether an entry has taken it.
+    /// Whether an entry has taken the result.
     pub fn was_used(&self) -> bool {
         self.outcome.lock().is_none()
     }
 }
 
 impl Dataset {
-    /// Whether the result of any rehearsal waits for its entry.
+    /// Whether any speculative result waits for its entry.
     pub fn has_rehearsals(&self) -> bool {
         self.offers.0.lock().iter().any(|it| it.strong_count() > 0)
     }
 
-    /// Whether the sources of an offer are still as they were.
+    /// Whether the sources of a speculative result are unchanged.
     pub fn is_current(&self, offer: &Offer) -> bool {
         self.unchanged_up_to(&offer.sources).is_some()
     }
 }
 
 impl Txn<'_> {
-    /// Takes an offer that holds in this entry, and for whose command `is_wanted` is true. No key changes yet.
+    /// Takes a speculative result that is valid in this entry, and for whose command `is_wanted` is true. No key changes yet.
     pub fn take_offer(&mut self, is_wanted: impl Fn(&[Bytes]) -> bool) -> Option<Outcome> {
         let seed = *self.seed_mut();
         let dataset = self.dataset();
@@ -121,7 +121,7 @@ impl Txn<'_> {
 }
 
 impl Outcome {
-    /// Does to the target what the command has done, and returns the command's reply.
+    /// Applies the command's effect to the target, and returns the command's reply.
     pub fn install(self, txn: &mut Txn<'_>) -> Result<Bytes> {
         let key = &self.target;
         let is_set = self.entry.is_some();

@@ -1,8 +1,8 @@
-//! Long writes that are executed ahead, without the lock.
+//! Speculative execution: long writes run ahead of their entries, without the lock.
 //!
-//! A *rehearsal* runs the command on an excerpt, before its entry is executed. Its result is an [`Offer`] to that entry.
+//! The command runs on a read snapshot, before its entry is executed. The entry can then take the result, an [`Offer`].
 //!
-//! A rehearsed command changes one key, its *target*. It must not depend on the entry's time: see [`Txn::set_delivery_ms`].
+//! Such a command changes one key, its *target*. It must not depend on the entry's time: see [`Txn::set_delivery_ms`].
 
 use std::sync::Arc;
 
@@ -23,13 +23,13 @@ use crate::types::{Encoding, Kind, Limits};
 /// The key that a command changes.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Target<'k> {
-    /// It sets or deletes this key, whatever is there.
+    /// The command sets or deletes this key, whatever its old value.
     Overwritten(&'k [u8]),
-    /// It changes the value of this key, which is among its sources.
+    /// The command changes the value of this key, which is among its sources.
     Edited(&'k [u8]),
 }
 
-/// A command that is about to be rehearsed.
+/// A command that is about to be executed speculatively.
 pub struct Rehearsal {
     excerpt: Excerpt,
     db: DbIndex,
@@ -39,7 +39,7 @@ pub struct Rehearsal {
 }
 
 impl Dataset {
-    /// Begins a rehearsal of a command that reads the keys `sources`. `None` if there can be none now.
+    /// Prepares the speculative execution of a command that reads the keys `sources`. `None` if that is not possible now.
     pub fn rehearsal(
         &mut self,
         db: DbIndex,
@@ -54,13 +54,13 @@ impl Dataset {
         let (physical, at) = (self.physical(db), self.hasher.position(key));
         let database = scratch.database_mut(physical);
         match (target, database.find(at, key).map(Entry::collected)) {
-            // With something to overwrite, the command shows all its changes and events.
+            // With a placeholder to overwrite, the command produces all its changes and events.
             (Target::Overwritten(_), None) => database.create_flat(at, key, PLACEHOLDER, 0),
             (Target::Edited(_), Some(Some((place, _)))) => {
                 if !self.may_be_source(place) {
                     return Ok(None);
                 }
-                // The records of the result are the changes on top of these.
+                // The result's records are changes on top of the target's current records.
                 database.write_set.copies.insert(PendingCopy {
                     source: self.share_elements(place),
                     place,
@@ -94,8 +94,8 @@ const PLACEHOLDER: Flat<'static> = Flat {
 };
 
 impl Rehearsal {
-    /// Lets `execute` run the command and return its reply, and offers the result. `command` must tell all that the reply depends on
-    /// besides the data. `None` if `execute` gives none, or the command has changed anything but its target, or nothing.
+    /// Runs the command with `execute`, which returns the reply, and registers the result. `command` must hold every input of the reply
+    /// besides the data. Returns `None` if `execute` does, or if the command changed nothing, or any key but its target.
     pub fn run(
         mut self,
         command: Vec<Bytes>,
@@ -133,7 +133,7 @@ impl Rehearsal {
         let scratch = &mut self.excerpt.dataset;
         let at = scratch.hasher.position(&self.target);
         let changes = scratch.recent.only_of(self.db, at)?;
-        // A quiet change does not tell its key, so there must be only one.
+        // A quiet change does not name its key, so the command must have only one source.
         let is_quiet_edit = scratch.counters.quiet_changes > 0 && self.sources.keys().len() == 1;
         if changes.is_empty() && !is_quiet_edit {
             return None;
@@ -141,7 +141,7 @@ impl Rehearsal {
         let physical = scratch.physical(self.db);
         let entry = scratch.database_mut(physical).take(at, &self.target);
         let collected = entry.as_ref().and_then(Entry::collected);
-        // A string is written at once: the write set shares its pieces.
+        // A string is written at once: the write set shares its chunks.
         let records = collected
             .filter(|(_, object)| object.kind() != Kind::String)
             .filter(|(_, object)| object.work(usize::MAX) >= scratch.preload_from_elements)
