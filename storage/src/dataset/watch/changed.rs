@@ -10,7 +10,7 @@ use crate::shard::Slots;
 pub enum Changed {
     /// A key, which a command has written or deleted.
     Key(Box<[u8]>),
-    /// A key whose time has come, or fields of it.
+    /// A key that has expired, or a hash with expired fields.
     Expired(Box<[u8]>),
     /// All keys of a database.
     All,
@@ -19,12 +19,12 @@ pub enum Changed {
 }
 
 impl Dataset {
-    /// Keeps changes from now on, or no more. They gather in [`crate::dataset::Txn::take_changes`].
+    /// Turns the recording of changes on or off. [`crate::dataset::Txn::take_changes`] returns them.
     pub fn record_changes(&mut self, enabled: bool) {
         self.changes = enabled.then(Vec::new);
     }
 
-    /// Whether changes are kept.
+    /// Whether changes are recorded.
     #[inline]
     pub fn records_changes(&self) -> bool {
         self.changes.is_some()

@@ -1,19 +1,19 @@
-//! WATCH: whether keys have changed since a client looked at them.
+//! WATCH: whether keys have changed since a client began to watch them.
 //!
-//! A transaction holds if no key that it watches has changed between WATCH and its execution. Three things together answer that:
+//! A transaction runs only if no watched key has changed between WATCH and its execution. Three mechanisms decide that together:
 //!
-//! - [`Watchers`], this Store's own, follow the keys that its clients watch, entry by entry. They answer for any time, up to the last
-//!   entry that was executed here when EXEC arrives.
-//! - [`RecentChanges`] holds the newest changes of all keys. Every replica has the same, because it is part of the state: it is written
-//!   by checkpoints and travels with snapshots. So all replicas decide alike about the few entries between EXEC's arrival and its
-//!   own. Where it does not reach back far enough, the answer is that a key may have changed.
-//! - A transaction that fails for this reason [pins](pins) its keys. Its Store knows better, and sends it again. The pins then
-//!   decide it, however many other keys have changed.
+//! - [`Watchers`] are local to this node, and track the keys that its clients watch, entry by entry. They cover any length of time, up to
+//!   the last entry that was executed here when EXEC arrives.
+//! - [`RecentChanges`] holds the newest changes of all keys. It is replicated state: checkpoints write it, and snapshots carry it. So all
+//!   replicas decide alike about the few entries between EXEC's arrival and EXEC's own entry. If the list does not reach back far enough,
+//!   the keys count as changed.
+//! - A transaction that fails for this reason [pins](pins) its keys. Its node knows that they are unchanged, and sends it again. The pins
+//!   then decide it, however many other keys have changed.
 //!
 //! Changes are noted by a fingerprint of the key. If two keys share one, a transaction may fail needlessly, but never succeeds wrongly.
 //!
-//! Removing an expired key is no change. A key that the client saw counts as changed from its expiry on, by the clock alone. A key that
-//! had expired before WATCH is absent before and after.
+//! Removing an expired key does not count as a change. A key that the client saw counts as changed from its expiry on, by the clock alone.
+//! A key that had expired before WATCH is absent before and after.
 
 pub(super) mod changed;
 pub(super) mod pins;
@@ -35,8 +35,8 @@ use crate::proto::command::WatchedKey;
 use crate::shard::{Shard, Slots};
 use crate::{Result, level};
 
-/// Changes that [`RecentChanges`] holds at most, and entries that it reaches back: a leader under full load has fewer between it and the
-/// slowest follower that serves clients.
+/// The most changes that [`RecentChanges`] holds, and the most entries that it reaches back. Under full load, the slowest follower that
+/// serves clients lags the leader by less.
 const MOST_CHANGES: usize = 16 << 10;
 const MOST_ENTRIES: u64 = 4 << 10;
 
@@ -45,7 +45,7 @@ const MOST_ENTRIES: u64 = 4 << 10;
 pub(crate) enum Happened {
     /// The key was created or changed.
     Written = 0,
-    /// The key was deleted: nothing new for who saw none.
+    /// The key was deleted. That is no change for a client that saw no key there.
     Deleted = 1,
     /// All keys of the database were deleted.
     Flushed = 2,
@@ -77,12 +77,12 @@ impl Change {
         self.0 & 3 > Happened::Deleted as u64
     }
 
-    /// Whether it is in the database of the key at `place`.
+    /// Whether the change is in the same database as the key at `place`.
     fn is_beside(self, place: u64) -> bool {
         self.place() >> PLACE_BITS == place >> PLACE_BITS
     }
 
-    /// Whether it is one for who watches the key at `place` and saw it, or saw none.
+    /// Whether the change affects a client that watches the key at `place`. `was_there` says whether the client saw that key.
     fn concerns(self, place: u64, was_there: bool) -> bool {
         let is_same = self.place() == place;
         let is_same_db = self.is_beside(place);
@@ -99,7 +99,7 @@ fn place(db: DbIndex, at: Position) -> u64 {
     (u64::from(db.get()) << PLACE_BITS) | at.cursor()
 }
 
-/// Database, slot and hash of a key. Two keys may have the same.
+/// The database, slot and hash of a key. Two keys may share a fingerprint.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash, PartialOrd, Ord)]
 pub struct KeyFingerprint(u64);
 
@@ -114,12 +114,12 @@ impl KeyFingerprint {
 #[derive(Debug, Default)]
 pub(super) struct RecentChanges {
     changes: VecDeque<(LogIndex, Change)>,
-    /// All changes after this entry are there.
+    /// The list has all changes after this entry.
     known_since: LogIndex,
 }
 
 impl RecentChanges {
-    /// Begins here: what was before is not known to all replicas.
+    /// Starts the list at `index`. Not all replicas know the earlier changes.
     pub(super) fn begin(&mut self, index: LogIndex) {
         self.changes.clear();
         self.known_since = index;
@@ -188,10 +188,10 @@ struct Watcher {
     db: DbIndex,
     key: Box<[u8]>,
     was_there: bool,
-    /// Earlier changes are known.
+    /// The client has seen the changes up to this entry.
     since: LogIndex,
     changed: Arc<AtomicBool>,
-    /// See [`Watch::include_quiet_changes`].
+    /// Whether quiet changes count too: see [`Watch::include_quiet_changes`].
     includes_quiet: bool,
 }
 
@@ -203,16 +203,16 @@ impl Watcher {
     }
 }
 
-/// The keys that clients of this Store watch.
+/// The keys that clients of this node watch.
 #[derive(Default)]
 pub(super) struct Watchers {
-    /// Zero nearly always: then a change costs one look.
+    /// The number of watchers. It is nearly always 0, and a change then costs one check.
     count: AtomicUsize,
     by_place: Mutex<BTreeMap<u64, SmallVec<[Watcher; 1]>>>,
 }
 
 impl Watchers {
-    /// The keys that clients watch. The sources of rehearsals do not count.
+    /// The number of keys that clients watch. The sources of speculative executions do not count.
     pub(super) fn keys_of_clients(&self) -> u64 {
         let by_place = self.by_place.lock();
         let is_of_client = |watcher: &Watcher| !watcher.includes_quiet;
@@ -265,7 +265,7 @@ impl Watchers {
         }
     }
 
-    /// Tells those who watch keys of a database for which `is_changed` says so.
+    /// Notifies the watchers of those keys in `db` for which `is_changed` returns true.
     fn tell_all(
         &self,
         index: LogIndex,
@@ -288,13 +288,13 @@ pub struct Watch {
     pub last_commit: u64,
     watchers: Arc<Watchers>,
     changed: Arc<AtomicBool>,
-    /// The earliest entry as of which a key was looked at.
+    /// The earliest entry as of which a watched key was read.
     since: LogIndex,
     keys: Vec<(u64, WatchedKey)>,
 }
 
 impl Watch {
-    /// Whether a move has taken one of the keys out of that Region.
+    /// Whether a move has taken one of the keys out of the watched Region.
     pub fn has_moved(&self, shard: &Shard) -> bool {
         self.keys
             .iter()
@@ -306,12 +306,12 @@ impl Watch {
         self.region
     }
 
-    /// The keys, as they were.
+    /// The watched keys, as they were when the watch began.
     pub fn keys(&self) -> Vec<WatchedKey> {
         self.keys.iter().map(|(_, key)| key.clone()).collect()
     }
 
-    /// From now on a change of a stream's groups counts too, which is none for WATCH.
+    /// Makes changes of a stream's groups count too. WATCH ignores them.
     pub(super) fn include_quiet_changes(&self) {
         let mut by_place = self.watchers.by_place.lock();
         for (place, _) in &self.keys {
@@ -321,7 +321,7 @@ impl Watch {
         }
     }
 
-    /// From now on it counts as if one of the keys had changed.
+    /// Makes the watch count as if one of its keys had changed.
     pub fn count_as_changed(&self) {
         self.changed.store(true, Ordering::Relaxed);
     }
@@ -337,7 +337,7 @@ impl Watch {
         self.keys.len()
     }
 
-    /// What it takes, with what the Region remembers for it.
+    /// The bytes that the watch takes, including its entries in the Region's watchers.
     pub fn memory_bytes(&self) -> usize {
         let keys = self.keys.iter();
         let names: usize = keys.map(|(_, key)| 2 * key.key.len()).sum();
@@ -353,7 +353,7 @@ impl Drop for Watch {
     }
 }
 
-/// What a watch remembers of a key with this value.
+/// The state that a watch remembers of a key with this value.
 pub(super) fn watched(db: DbIndex, key: &[u8], object: Option<Object<'_>>) -> WatchedKey {
     WatchedKey {
         db: db.get().into(),
@@ -364,13 +364,13 @@ pub(super) fn watched(db: DbIndex, key: &[u8], object: Option<Object<'_>>) -> Wa
 }
 
 impl Dataset {
-    /// What WATCH has to remember of a key as it is now.
+    /// The current state of a key, as WATCH must remember it.
     pub fn watched(&self, db: DbIndex, key: &[u8], now_ms: u64) -> Result<WatchedKey> {
         Ok(watched(db, key, self.view(db, now_ms).head(key)?))
     }
 
-    /// Watches keys that were so as of the entry `since`, besides those that `watch` holds already. The leader may have looked at
-    /// them, which can be behind this Store, or ahead of it.
+    /// Adds `keys`, in their state as of the entry `since`, to `watch`. That state may come from the leader, which can be behind this node
+    /// or ahead of it.
     pub fn watch(&self, keys: Vec<WatchedKey>, since: LogIndex, watch: &mut Option<Watch>) {
         let watch = watch.get_or_insert_with(|| Watch {
             region: self.region,
@@ -381,7 +381,7 @@ impl Dataset {
             keys: Vec::new(),
         });
         if !Arc::ptr_eq(&watch.watchers, &self.watchers) {
-            // What it watches was replaced: it does not hold any more, whatever else it watches.
+            // The watched data set was replaced. The watch has failed already, so more keys make no difference.
             return;
         }
         for watched in keys {
@@ -411,15 +411,15 @@ impl Dataset {
         }
     }
 
-    /// Whether what a client watches is as it was, as far as this Store knows: then up to which entry.
+    /// The entry up to which this node knows the watched keys to be unchanged. `None` if one may have changed.
     pub fn unchanged_up_to(&self, watch: &Watch) -> Option<LogIndex> {
-        // A snapshot may have taken the place of the data set that was watched.
+        // A snapshot may have replaced the watched data set.
         let is_known = Arc::ptr_eq(&watch.watchers, &self.watchers);
         let is_unchanged = is_known && !watch.changed.load(Ordering::Relaxed);
         is_unchanged.then_some(watch.since.max(LogIndex(self.applied.applied_index)))
     }
 
-    /// The place of a key.
+    /// The fingerprint of a key.
     pub fn place(&self, db: DbIndex, key: &[u8]) -> KeyFingerprint {
         KeyFingerprint(place(db, self.hasher.position(key)))
     }
@@ -429,7 +429,7 @@ impl Dataset {
         since >= self.recent.known_since
     }
 
-    /// The places of the recent changes after the entry `since`, the newest first. Tests compare replicas by them.
+    /// The fingerprints of the recent changes after the entry `since`, newest first. Tests compare replicas by them.
     pub fn changed_since(&self, since: LogIndex) -> Vec<KeyFingerprint> {
         let newer = self.recent.changes.iter().rev();
         let newer = newer.take_while(|(index, _)| *index > since);
@@ -495,7 +495,7 @@ impl Dataset {
         }
     }
 
-    /// Notes a change of the key at `at` that is none for WATCH.
+    /// Notes a change of the key at `at` that WATCH ignores.
     #[inline]
     pub(super) fn note_quiet_change(&mut self, index: LogIndex, db: DbIndex, at: Position) {
         self.counters.quiet_changes += 1;
@@ -507,23 +507,23 @@ impl Dataset {
     /// Notes that all keys of a database are about to be deleted.
     pub(super) fn note_flush(&mut self, index: LogIndex, db: DbIndex) {
         self.record_change(index, Change::of_database(db, Happened::Flushed));
-        // It looks at no key, and so cannot fail.
+        // The closure reads no key, so this cannot fail.
         let _ = self
             .watchers
             .tell_all(index, db, |_, was_there| Ok(was_there));
     }
 
-    /// A move has brought these slots. Whoever has looked at one of their keys before has not seen its value.
+    /// Notes that a move has brought these slots. A client that watched one of their keys earlier has not seen its value.
     pub(super) fn note_arrival(&self, index: LogIndex, slots: &Slots) {
         for db in (0..DB_COUNT).map(DbIndex) {
-            // It looks at no value, and so cannot fail.
+            // The closure reads no value, so this cannot fail.
             let _ = self
                 .watchers
                 .tell_all(index, db, |key, _| Ok(slots.has(slot_of(key))));
         }
     }
 
-    /// Notes that two databases are about to be exchanged. Who watches a key that is in neither has seen no change.
+    /// Notes that two databases are about to be exchanged. A watched key that exists in neither does not count as changed.
     pub(super) fn note_swap(&mut self, index: LogIndex, a: DbIndex, b: DbIndex) -> Result<()> {
         if a == b {
             return Ok(());

@@ -66,7 +66,7 @@ impl Pins {
         }
     }
 
-    /// The value of their system record; `None` without any.
+    /// Encodes the pins as a system record. `None` if there are no pins.
     pub(crate) fn encode(&self) -> Option<Vec<u8>> {
         let mut bytes = Vec::new();
         put_varint(&mut bytes, self.until_ms);

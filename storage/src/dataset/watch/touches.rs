@@ -1,18 +1,18 @@
 //! The keys that entries have touched, for blocked clients.
 //!
-//! Unlike [`super`] and [`super::changed`] this lists everything that can end a wait: also expiry, and changes of a stream's groups.
-//! It is this Store's own, and nothing that is executed depends on it.
+//! Unlike [`super`] and [`super::changed`], this lists everything that can end a wait, including expiry and changes of a stream's groups.
+//! The list is local to this node, and no entry's result depends on it.
 
 use super::KeyFingerprint;
 use crate::dataset::Dataset;
 
-/// The most keys that are listed between two looks. Beyond it all keys count as touched.
+/// The most keys that are listed between two polls. Beyond that, all keys count as touched.
 const MOST_KEYS: usize = 1 << 16;
 
-/// What was touched since the last look.
+/// The keys touched since the last poll.
 #[derive(Debug, PartialEq, Eq)]
 pub enum Touches {
-    /// These keys. One may stand here several times.
+    /// These keys. A key may be listed several times.
     Keys(Vec<KeyFingerprint>),
     /// Any key.
     All,
@@ -25,13 +25,13 @@ impl Default for Touches {
 }
 
 impl Dataset {
-    /// Lists touched keys from now on, or no more.
+    /// Turns the recording of touched keys on or off.
     #[inline]
     pub fn record_touches(&mut self, enabled: bool) {
         self.touches = enabled.then(Touches::default);
     }
 
-    /// What was touched since the last call.
+    /// Takes the keys touched since the last call.
     pub fn take_touches(&mut self) -> Touches {
         let touches = self.touches.as_mut();
         touches.map(std::mem::take).unwrap_or_default()
