@@ -13,28 +13,28 @@ use super::format::position::Position;
 use crate::ids::{DbIndex, LogIndex, SLOT_COUNT};
 use crate::{Error, Result};
 
-/// Keys after which a check ends, at the end of a slot: under a millisecond's worth in memory.
+/// A check stops at the end of the slot in which it reaches this many keys. In memory they take under a millisecond.
 const KEYS: usize = 512;
 
-/// What a check has found.
+/// The result of a check.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Checked {
-    /// The entry that it was made at.
+    /// The index of the entry at which the check ran.
     pub index: LogIndex,
-    /// Of the slots that were looked at, and of all replies to writes.
+    /// The digest of the checked slots, and of all replies to writes.
     pub digest: u64,
-    /// The first slot that was not looked at; 0 after the last.
+    /// The first slot that was not checked; 0 after the last slot.
     pub next_slot: u16,
 }
 
 impl Dataset {
-    /// Adds what a write has answered to the digest of all replies. Errors are left out: they change nothing, and their texts
-    /// may differ between versions.
+    /// Adds a write's reply to the digest of all replies. Errors are left out: they change nothing, and their texts may differ between
+    /// versions.
     pub fn note_reply(&mut self, reply: &[u8]) {
         self.applied.reply_digest = xxh3_64_with_seed(reply, self.applied.reply_digest);
     }
 
-    /// Digests some slots from `from_slot` on, as of the entry at work.
+    /// Digests some slots from `from_slot` on, as of the current entry.
     pub fn check(&mut self, from_slot: u16) -> Result<Checked> {
         let mut digest = self.applied.reply_digest;
         let (mut keys, mut bytes) = (0, Vec::new());
@@ -74,7 +74,7 @@ impl Dataset {
         self.checked
     }
 
-    /// What a majority has found at `index`. An error, which is fatal, if this replica has found something else.
+    /// Compares this replica's check at `index` with a majority's `digest`. Returns a fatal error if they differ.
     pub fn judge(&self, index: LogIndex, digest: u64) -> Result<()> {
         match self.checked {
             Some(checked) if checked.index == index && checked.digest != digest => {

@@ -1,8 +1,8 @@
 //! The Region's memory: databases, objects, expiry, the write set and its checkpoint.
 //!
 //! Commands run on native structures in memory. The kv engine holds every record as of the last checkpoint. Memory holds a subset of the
-//! keys: unused objects are dropped when it is full, and come back when they are used. Each slot has an exact count of its keys. A slot is
-//! *complete* when all of them are in memory, and a miss there needs no disk read.
+//! keys: unused objects are dropped when memory is full, and loaded again when they are used. A key that is only on disk is *cold*. Each
+//! slot has an exact count of its keys. A slot is *complete* when all its keys are in memory, so a miss there needs no disk read.
 //!
 //! **A read** goes through a [`View`] under the shared lock. It looks in memory first, then in the write set, then on disk.
 //!
@@ -10,8 +10,8 @@
 //! [`Dataset::freeze`] turns the write set into a [`Checkpoint`], which ingests all records together with RaftApplyState. The log is
 //! compacted after that.
 //!
-//! **Order.** Keys are ordered by slot, then by a keyed hash, in memory and on disk. SCAN's cursor is a position in that order. So a scan
-//! returns every key once that exists throughout the scan.
+//! **Order.** Keys are ordered by slot, then by a keyed hash, in memory and on disk. SCAN's cursor is a position in that order. So a key
+//! that exists throughout a scan is returned exactly once.
 //!
 //! **Flush and swap** are O(1). FLUSHDB notes a log index, and older records of the database no longer count. SWAPDB exchanges the physical
 //! databases of two logical ones.
@@ -19,7 +19,7 @@
 //! **Deterministic.** The same entries give the same state and the same digest. Each replica decides for itself which objects it keeps in
 //! memory, and no result depends on that.
 //!
-//! The modules import each other without a circle, which a test checks.
+//! The modules have no import cycle. A test checks this.
 //!
 //! | folder | what it holds |
 //! |---|---|
@@ -29,7 +29,7 @@
 //! | `checkpoint` | the way to the disk: `write_set`, `copies` (of large collections), `cleanup` (of deleted ones), `uploads` (of large strings) |
 //! | `cold` | keys on disk: `layers` (the newest record), `walk` (SCAN's order), `sweep` (expired keys), `looking_ahead` (before their entry) |
 //! | | their collections: `part` (under the lock), `loading` (whole, without the lock), `fetching` (a part for one reader) |
-//! | `unlocked` | commands without the lock: `excerpt` (reads), `rehearsal` (writes), `offers` (their results) |
+//! | `unlocked` | commands without the lock: `excerpt` (read snapshots), `rehearsal` (speculative writes), `offers` (their results) |
 //! | `sharded`, `catalog` | which keys count, and the `export` of moving slots; what all Regions have, such as scripts and users |
 //! | `watch`, `check`, `stats` | WATCH; digests; statistics |
 
@@ -107,14 +107,14 @@ use crate::shard::Shard;
 use crate::types::KeyHasher;
 use crate::{Error, Result, keys};
 
-/// How a data set is opened.
+/// Options for [`Dataset::open`].
 #[derive(Clone, Default)]
 pub struct DatasetOptions {
-    /// Memory above which cold objects are dropped, in bytes; 0: no limit.
+    /// The memory limit in bytes, above which unused objects are dropped. 0 means no limit.
     pub maxmemory_bytes: u64,
-    /// Which keys are deleted when it is full.
+    /// Which keys are deleted when memory is full.
     pub eviction: EvictionPolicy,
-    /// Large collections of fewer elements are read under the lock when a command needs all of one. Others should not wait for more.
+    /// A large collection with fewer elements is read whole under the lock. Reading more would keep other clients waiting too long.
     pub preload_from_elements: u64,
     /// A command with more [work](Object::work) runs on an [`Excerpt`].
     pub longest_work: u64,
@@ -122,29 +122,29 @@ pub struct DatasetOptions {
     pub hash_seed: [u8; 16],
 }
 
-/// The Region's memory. See the module's page.
+/// A Region's data: its keys in memory, its write set, and the way to its records on disk.
 pub struct Dataset {
     region: RegionId,
-    /// What is read: the engine itself, or a view of it.
+    /// The source of disk reads: the engine itself, or a view of it.
     engine: Arc<dyn Reader>,
-    /// The engine, unless this data set is one of [`Self::durable`].
+    /// The engine. `None` in a data set returned by [`Self::durable`].
     source: Option<Arc<dyn Engine>>,
     /// Stands in for the engine while an entry is executed.
     early_reads: Option<EarlyReads>,
     hasher: KeyHasher,
     maxmemory_bytes: u64,
-    /// See [`Self::set_command_max_bytes`].
+    /// The memory limits of reads outside the log: see [`Self::set_command_max_bytes`].
     command_max_bytes: usize,
     replies_max_bytes: usize,
-    /// What the data may take of it: see [`Self::set_data_budget`].
+    /// The share of `maxmemory` that the data may take: see [`Self::set_data_budget`].
     data_budget_bytes: u64,
     memory: headroom::Memory,
-    /// See [`DatasetOptions`].
+    /// This field and the next are copied from [`DatasetOptions`].
     preload_from_elements: u64,
     longest_work: u64,
-    /// Large means `preload_from_elements` of work, or more.
+    /// The slots with a large value: one of at least `preload_from_elements` of work.
     large_slots: Arc<LargeSlots>,
-    /// Each excerpt holds a clone.
+    /// Each read snapshot holds a clone.
     excerpts: Arc<()>,
     eviction: evict::Eviction,
     loads: loading::Loads,
@@ -166,10 +166,10 @@ pub struct Dataset {
     hand: cold::Hand,
     garbage: Vec<Garbage>,
     cleaning: cleanup::Cleaning,
-    /// A buffer that edits of flat collections use one after the other.
+    /// A buffer that edits of flat collections reuse.
     scratch: Vec<u8>,
     events: Option<Vec<Event>>,
-    /// Events of hashes name their fields.
+    /// Whether events of hashes name their fields.
     records_fields: bool,
     changes: Option<Vec<Changed>>,
     /// Kept while clients are blocked.
@@ -211,13 +211,13 @@ impl Dataset {
         Ok(dataset)
     }
 
-    /// The state as of the last checkpoint, for reading: a data set of its own, with nothing in memory, that nothing changes. It
-    /// holds back the removal of old files.
+    /// Returns the state as of the last checkpoint: a separate, read-only data set with no keys in memory. While it exists, the engine
+    /// cannot remove old files.
     pub fn durable(&self) -> Result<Self> {
         Self::read(self.region, self.disk_view(), self.hasher.clone())
     }
 
-    /// The kv engine as it is now, whatever is written later.
+    /// A snapshot of the kv engine, which later writes do not change.
     fn disk_view(&self) -> Arc<dyn Reader> {
         match &self.source {
             Some(engine) => engine.view(),
@@ -296,8 +296,8 @@ impl Dataset {
         &self.applied
     }
 
-    /// Executes the entry that changes the configuration. Both parts of it, Raft's and the Region's, are written by the next
-    /// checkpoint, together with the records as of this index.
+    /// Executes a configuration change entry. The next checkpoint writes both Raft's configuration and the Region, together with the
+    /// records as of this index.
     pub fn configure(
         &mut self,
         index: LogIndex,
@@ -314,7 +314,7 @@ impl Dataset {
         }
     }
 
-    /// Whether an entry changed the configuration and no checkpoint was begun since: a new member waits for one.
+    /// Whether the configuration has changed since the last checkpoint began. A new member waits for the next checkpoint.
     pub fn has_new_configuration(&self) -> bool {
         self.configured.is_some()
     }
@@ -324,7 +324,7 @@ impl Dataset {
         self.applied.now_ms
     }
 
-    /// What entries may ask for now: see [`crate::level`].
+    /// The feature level that entries may use now: see [`crate::level`].
     pub fn level(&self) -> Level {
         Level(self.applied.level)
     }
@@ -334,13 +334,13 @@ impl Dataset {
         &self.programs
     }
 
-    /// Reads database `db` at logical time `now_ms`: what expired before is not there.
+    /// A view of database `db` at logical time `now_ms`. Keys that expired earlier are invisible.
     pub fn view(&self, db: DbIndex, now_ms: u64) -> View<'_> {
         View::new(self, db, now_ms)
     }
 
-    /// Begins the execution of one log entry, in database 0. `index` must be the next one: a replica that skips an entry
-    /// is not a replica. Logical time becomes the greater of `now_ms` and what it was; `seed` feeds [`Txn::random`].
+    /// Begins the execution of one log entry, in database 0. `index` must be the next index: no replica may skip an entry. Logical time
+    /// advances to `now_ms`, and never goes back. `seed` feeds [`Txn::random`].
     pub fn begin(&mut self, index: LogIndex, term: Term, now_ms: u64, seed: u64) -> Txn<'_> {
         assert_eq!(
             index.get(),
@@ -357,9 +357,8 @@ impl Dataset {
         Txn::new(self, seed)
     }
 
-    /// Keys in memory that have expired at `now_ms`, and hashes of which fields have, the earliest first, at most `limit`: what a
-    /// leader proposes to delete. Keys that are only on disk are invisible from their time on; [`Self::expired_on_disk`] finds
-    /// them.
+    /// Returns up to `limit` keys in memory that have expired at `now_ms`, or that have expired hash fields, earliest first. The leader
+    /// proposes their deletion. Cold keys are invisible once they expire; [`Self::expired_on_disk`] finds them.
     pub fn expired(&self, now_ms: u64, limit: usize) -> Vec<ExpiredKey> {
         let now_ms = self.removal_time_ms(now_ms);
         let mut found: Vec<ExpiredKey> = Vec::new();
@@ -397,18 +396,18 @@ impl Dataset {
         found
     }
 
-    /// Keeps events of keys from now on, or no more. They gather in [`Self::take_events`].
+    /// Turns the recording of key events on or off. [`Self::take_events`] returns them.
     pub fn record_events(&mut self, enabled: bool) {
         self.events = enabled.then(Vec::new);
     }
 
-    /// Has the events of hashes name their fields from now on, or no more.
+    /// Sets whether events of hashes name their fields.
     #[inline]
     pub fn record_fields(&mut self, enabled: bool) {
         self.records_fields = enabled;
     }
 
-    /// Whether events of keys are kept.
+    /// Whether key events are recorded.
     #[inline]
     pub fn records_events(&self) -> bool {
         self.events.is_some()
@@ -419,7 +418,7 @@ impl Dataset {
         self.events.as_mut().map(std::mem::take).unwrap_or_default()
     }
 
-    /// What flushes took out of memory, to be dropped where it disturbs nobody: another thread.
+    /// Takes the values that flushes removed from memory. The caller drops them on another thread, where that delays no client.
     pub fn take_garbage(&mut self) -> Vec<Garbage> {
         let mut garbage = std::mem::take(&mut self.garbage);
         for database in &mut self.databases {
@@ -458,7 +457,7 @@ impl Dataset {
     }
 }
 
-/// Refuses a level that a newer version has brought into force.
+/// Refuses a level that only a newer version knows.
 fn known(level: Level) -> Result<()> {
     if level > level::NEWEST {
         return Err(Error::Format {

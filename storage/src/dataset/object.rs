@@ -22,13 +22,13 @@ enum Source<'a> {
     Disk(Held<'a>),
 }
 
-/// What was read from the disk. A large collection's elements may not have been asked for.
+/// A value read from the disk. The elements of a large collection are present only if the reader asked for them.
 pub(crate) struct ReadValue {
     pub(super) stored: Stored,
     pub(super) object: Option<LargeValue>,
 }
 
-/// By the object itself, or by who fetched it.
+/// The owner of a value read from the disk: the object itself, or the reader that fetched it.
 enum Held<'a> {
     Own(Box<ReadValue>),
     Fetched(&'a ReadValue),
@@ -69,7 +69,7 @@ impl<'a> Object<'a> {
         Self::new(Source::Disk(Held::Fetched(found)), now_ms)
     }
 
-    /// The same, whose elements come in this order.
+    /// Sets the order in which the elements are returned.
     #[inline]
     pub(super) fn in_order(self, order: Order) -> Self {
         Self { order, ..self }
@@ -91,7 +91,7 @@ impl<'a> Object<'a> {
         }
     }
 
-    /// When it expires, in milliseconds of Unix time; none: never.
+    /// The expiry, in milliseconds of Unix time. `None` if the key never expires.
     #[inline]
     pub fn expire_at_ms(&self) -> Option<u64> {
         match &self.source {
@@ -100,14 +100,14 @@ impl<'a> Object<'a> {
         }
     }
 
-    /// The bytes of a string; none of any other type. Integers are in their decimal form. [`Self::string_ref`] does not copy a
-    /// large one.
+    /// The bytes of a string, or `None` for any other type. Integers are in their decimal form. [`Self::string_ref`] does not copy a large
+    /// string.
     #[inline]
     pub fn string(&self) -> Option<Cow<'_, [u8]>> {
         Some(self.string_ref()?.bytes())
     }
 
-    /// The bytes of a flat value; of a large collection, nothing that means anything.
+    /// The bytes of a flat value. Meaningless for a large collection.
     #[inline]
     pub(super) fn payload(&self) -> &[u8] {
         match &self.source {
@@ -116,8 +116,8 @@ impl<'a> Object<'a> {
         }
     }
 
-    /// The elements of a large collection, as its record counts them: alike in memory and on disk. A string in pieces has one for every
-    /// 128 bytes. `None` of a flat value.
+    /// The number of elements of a large collection, as its record counts them. It is the same in memory and on disk. A chunked string
+    /// counts one element per 128 bytes. `None` for a flat value.
     pub fn large_len(&self) -> Option<usize> {
         match &self.source {
             Source::Memory(entry) => entry.collected().map(|(_, object)| object.recorded_len()),
@@ -126,7 +126,7 @@ impl<'a> Object<'a> {
         }
     }
 
-    /// The length of a flat value's encoding: alike in memory and on disk. 0 of a large one.
+    /// The length of a flat value's encoding, the same in memory and on disk. 0 for a large value.
     pub fn flat_bytes(&self) -> usize {
         match self.encoding().is_flat() {
             true => self.payload().len(),
@@ -134,7 +134,7 @@ impl<'a> Object<'a> {
         }
     }
 
-    /// A large collection, if this is one and its elements are at hand.
+    /// The large collection, if the value is one and its elements were read.
     pub(super) fn collected(&self) -> Option<&LargeValue> {
         match &self.source {
             Source::Memory(entry) => entry.collected().map(|(_, object)| object),
@@ -154,13 +154,13 @@ impl<'a> Object<'a> {
         }
     }
 
-    /// The work of going through all of it.
+    /// The work of going through the whole value.
     #[inline]
     pub fn all_work(&self) -> u64 {
         self.work(usize::MAX)
     }
 
-    /// The collection; none of any other type.
+    /// The collection, or `None` for any other type.
     #[inline]
     fn collection<C: IsCollected>(&self) -> Option<C::Ref<'_>> {
         if self.kind() != C::KIND {
@@ -193,7 +193,7 @@ impl<'a> Object<'a> {
         self.expire_at_ms().into_iter().chain(next_field).min()
     }
 
-    /// Milliseconds since the last use; 0 of an object just read from the disk.
+    /// Milliseconds since the last use; 0 for an object just read from the disk.
     pub fn idle_ms(&self) -> u64 {
         match &self.source {
             Source::Memory(entry) => entry.access().idle_ms(self.now_ms),
@@ -201,8 +201,8 @@ impl<'a> Object<'a> {
         }
     }
 
-    /// A logarithmic counter of uses that decays by one per minute without use, as Redis's LFU; 0 of an object just
-    /// read from the disk.
+    /// A logarithmic counter of uses, like Redis's LFU counter. By default it decays by one per minute. 0 for an object just read from the
+    /// disk.
     pub fn freq(&self) -> u8 {
         match &self.source {
             Source::Memory(entry) => entry.access().frequency(self.now_ms),
@@ -210,8 +210,8 @@ impl<'a> Object<'a> {
         }
     }
 
-    /// Bytes that key and value take in memory, their share of the table included; of an object just read from the
-    /// disk, what they would take.
+    /// Bytes that key and value take in memory, including their share of the table. For an object just read from the disk, the bytes that
+    /// it would take.
     pub fn memory_bytes(&self) -> usize {
         let allocated = match &self.source {
             Source::Memory(entry) => entry.allocated_bytes(),
@@ -231,7 +231,7 @@ impl<'a> Object<'a> {
         }
     }
 
-    /// See [`super::Txn::pretend_use`].
+    /// Sets the idle time or the frequency of an object in memory, for [`super::Txn::pretend_use`].
     pub(super) fn pretend_use(&self, idle_ms: Option<u64>, frequency: Option<u8>) {
         if let Source::Memory(entry) = &self.source {
             entry.access().pretend(self.now_ms, idle_ms, frequency);
@@ -255,7 +255,7 @@ macro_rules! readers {
                 }
             )*
 
-            /// The number of elements. Those of a large value need not be at hand.
+            /// The number of elements. The elements of a large value need not have been read.
             pub fn element_count(&self) -> u64 {
                 let flat = || match self.kind() { $(Kind::$name => self.$read().map(<$type>::element_count),)* };
                 self.large_len().or_else(flat).unwrap_or(0) as u64
@@ -267,13 +267,13 @@ macro_rules! readers {
                 bytes.unwrap_or(0) as u64
             }
 
-            /// Equal for equal contents, whatever the representation.
+            /// A digest that is equal for equal contents, whatever the representation.
             pub fn value_digest(&self, hash: DigestFn) -> ValueDigest {
                 let digest = match self.kind() { $(Kind::$name => self.$read().map(|it| <$type>::value_digest(it, hash)),)* };
                 digest.unwrap_or_default()
             }
 
-            /// See [`Collection::write_rdb`].
+            /// Writes the value in the RDB format, with [`Collection::write_rdb`].
             pub(crate) fn write_rdb(&self, dialect: Dialect, out: &mut Vec<u8>) -> u16 {
                 let version = match self.kind() { $(Kind::$name => self.$read().map(|it| <$type>::write_rdb(it, dialect, out)),)* };
                 version.unwrap_or_else(|| unreachable!("a value is written with its elements at hand"))
@@ -283,7 +283,7 @@ macro_rules! readers {
 }
 collected!(readers);
 
-/// A key is there in its last millisecond, as in Redis.
+/// Whether the expiry has passed. A key still exists in its last millisecond, as in Redis.
 #[inline]
 pub(super) fn is_expired(expire_at_ms: Option<u64>, now_ms: u64) -> bool {
     expire_at_ms.is_some_and(|at_ms| now_ms > at_ms)

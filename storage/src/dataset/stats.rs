@@ -1,4 +1,4 @@
-//! What INFO tells about the data set.
+//! The data set's statistics for INFO.
 
 use std::sync::atomic::{AtomicU64, Ordering};
 
@@ -18,9 +18,9 @@ pub(super) struct Counters {
     pub(super) loads: u64,
     pub(super) dropped: u64,
     pub(super) evicted_keys: u64,
-    /// Never set back.
+    /// Never reset.
     pub(super) changes: u64,
-    /// Changes that are none for WATCH.
+    /// Changes that WATCH ignores.
     pub(super) quiet_changes: u64,
 }
 
@@ -46,15 +46,15 @@ pub struct DatasetStats {
     pub avg_ttl_ms: [u64; DBS],
     /// Lookups by reads that found a key, since the start.
     pub hits: u64,
-    /// Lookups by reads that found none, since the start.
+    /// Lookups by reads that found no key, since the start.
     pub misses: u64,
     /// Keys removed because they had expired, since the start.
     pub expired_keys: u64,
     /// Fields of hashes removed because they had expired, since the start.
     pub expired_fields: u64,
-    /// Scripts of EVAL that have made room for others, since the start.
+    /// EVAL scripts evicted to make room for other scripts, since the start.
     pub evicted_scripts: u64,
-    /// Keys that this Store's clients watch.
+    /// Keys that this node's clients watch.
     pub watched_keys: u64,
     /// Objects loaded from the disk, since the start.
     pub loads: u64,
@@ -62,7 +62,7 @@ pub struct DatasetStats {
     pub dropped: u64,
     /// Keys deleted to make room, since the start.
     pub evicted_keys: u64,
-    /// Changes of keys: what Redis tells as events; since the start, the entries that it executes again included.
+    /// Changes of keys for which Redis sends an event, since the start. Entries that are replayed count too.
     pub changes: u64,
     /// Values that wait for [`Dataset::take_garbage`].
     pub garbage: u64,
@@ -70,12 +70,12 @@ pub struct DatasetStats {
     pub resident: u64,
     /// Accounted bytes of memory.
     pub memory_bytes: u64,
-    /// Of these, what waits to be written to disk.
+    /// The part of `memory_bytes` that waits to be written to disk.
     pub waiting_bytes: u64,
 }
 
 impl DatasetStats {
-    /// Adds those counts of `other` that [`Dataset::reset_stats`] sets back.
+    /// Adds the counters of `other` that [`Dataset::reset_stats`] resets.
     pub fn add_counts(&mut self, other: &Self) {
         self.hits += other.hits;
         self.misses += other.misses;
@@ -94,7 +94,7 @@ impl Dataset {
         self.data_bytes() + self.waiting_bytes()
     }
 
-    /// Accounted bytes without what waits to be written to disk.
+    /// Accounted bytes, without the write set and the checkpoint under way.
     pub fn data_bytes(&self) -> u64 {
         let databases = self.databases.iter();
         let data: usize = databases
@@ -120,7 +120,7 @@ impl Dataset {
             .map(|database| database.discarded.len() as u64);
         let keys = databases.map(|database| self.count_owned(database));
         let mut expires = databases.map(|database| database.expiring);
-        // These are not counted by slot, so moving keys count at both ends.
+        // Expiries are not counted by slot, so a moving key counts at both the source and the target.
         expires
             .iter_mut()
             .zip(keys)
@@ -148,7 +148,7 @@ impl Dataset {
         }
     }
 
-    /// Counts the lookups and changes of keys. Moves of slots make none.
+    /// The number of lookups and changes of keys. Moving slots adds nothing to it.
     pub fn uses(&self) -> u64 {
         let counters = &self.counters;
         counters.changes
@@ -165,7 +165,7 @@ impl Dataset {
         };
     }
 
-    /// A digest of the whole logical state, what is only on disk included: equal on replicas at equal applied indexes.
+    /// A digest of the whole logical state, including cold keys. It is equal on replicas at the same applied index.
     pub fn digest(&self) -> crate::Result<u64> {
         super::cold::walk::digest(self)
     }

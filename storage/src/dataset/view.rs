@@ -25,18 +25,18 @@ use crate::types::table::Order;
 
 /// Keys that a window of the hash space holds on average, when a random key is drawn from it.
 const WINDOW_KEYS: u64 = 8;
-/// More keys than this are never in a window, for all practical purposes: on average there are 8 to 16.
+/// In practice a window never has more keys than this: the average is 8 to 16.
 const WINDOW_MAX_KEYS: u64 = 48;
-/// Windows tried before any is taken: one in six is accepted at worst.
+/// After this many tries, any window is accepted. At worst, one try in six succeeds.
 const WINDOW_TRIES: usize = 200;
-/// Keys drawn that turn out to have expired, before the next one in order is taken instead.
+/// After drawing this many expired keys, the search takes the next key in order instead.
 const EXPIRED_TRIES: usize = 100;
 
-/// Bytes of expired keys that one view notes; further ones wait for the next view, or for the leader's own search.
+/// The most bytes of expired keys that one view notes. Further keys wait for the next view, or for the leader's own search.
 const MET_MAX_BYTES: usize = 64 << 10;
 
-/// Reads one database at one logical time: what has expired is not there. Counts hits and misses, which reach the data set
-/// when the view is dropped.
+/// Reads one database at one logical time. Expired keys are invisible. The view counts hits and misses, and adds them to the data set's
+/// counters when it is dropped.
 pub struct View<'a> {
     dataset: &'a Dataset,
     db: DbIndex,
@@ -44,39 +44,39 @@ pub struct View<'a> {
     now_ms: u64,
     touches: bool,
     order: Order,
-    /// The `command-max-memory` of the entry in which it reads.
+    /// The `command-max-memory` of the entry for which the view reads.
     entry_max_bytes: Option<NonZeroUsize>,
     hits: Cell<u64>,
     misses: Cell<u64>,
     random: Cell<u64>,
     met: RefCell<Met>,
     focus: Cow<'a, [Focus]>,
-    /// Large collections that are only on disk are not read as a whole: see [`Self::without_loading`].
+    /// Whether the view may read a whole large collection from the disk: see [`Self::without_loading`].
     loads: bool,
-    /// See [`Self::limit_loads`]: the bytes that it has read as a whole.
+    /// Bytes of the collections that the view has read whole. Counted only after [`Self::limit_loads`].
     loaded_bytes: Cell<Option<u64>>,
     notes_missed: bool,
     notes_used: bool,
     fetched: &'a [Fetched],
-    /// What was fetched counts though its keys have changed since.
+    /// Whether fetched parts are used even if their keys have changed since.
     as_of_fetch: bool,
 }
 
-/// What a view met.
+/// The keys that a view has noted during its lookups.
 #[derive(Default)]
 struct Met {
     /// Expired keys.
     keys: Vec<ExpiredKey>,
     bytes: usize,
-    /// Keys that are not there.
+    /// Keys that were not found.
     missed: Vec<Box<[u8]>>,
     /// Keys that were used.
     used: Vec<Box<[u8]>>,
-    /// See [`View::take_unread`].
+    /// The first collection that was needed but not read, for [`View::take_unread`].
     unread: Option<Box<UnreadKey>>,
 }
 
-/// A key that a scan met.
+/// A key that a scan found.
 pub struct ScannedKey<'a> {
     /// The key.
     pub key: Cow<'a, [u8]>,
@@ -108,13 +108,13 @@ impl<'a> View<'a> {
         }
     }
 
-    /// The same view, which notes keys that are not there: see [`Self::take_missed`].
+    /// Sets whether the view notes missing keys, for [`Self::take_missed`].
     pub fn noting_missed(mut self, notes: bool) -> Self {
         self.notes_missed = notes;
         self
     }
 
-    /// Keys that were looked for and are not there.
+    /// Takes the keys that lookups did not find.
     pub fn take_missed(&self) -> Vec<Box<[u8]>> {
         match self.notes_missed {
             true => std::mem::take(&mut self.met.borrow_mut().missed),
@@ -122,7 +122,7 @@ impl<'a> View<'a> {
         }
     }
 
-    /// The same view, which notes each use of a key: see [`Self::take_used`].
+    /// Sets whether the view notes each use of a key, for [`Self::take_used`].
     pub fn noting_used(mut self, notes: bool) -> Self {
         self.notes_used = notes;
         self
@@ -140,7 +140,7 @@ impl<'a> View<'a> {
         self.met.borrow_mut().used.push(key.into());
     }
 
-    /// See [`super::Txn::focus`]: what this view will be asked for. With `seed` begin the numbers by which elements are drawn.
+    /// Declares the elements that the command will ask for, like [`super::Txn::focus`]. `seed` seeds the random draws of elements.
     pub fn focus<'m>(&mut self, needs: impl IntoIterator<Item = KeyNeed<'m>>, seed: u64) {
         let mut focus = Vec::new();
         for need in needs {
@@ -154,7 +154,7 @@ impl<'a> View<'a> {
         self.focus = Cow::Owned(focus);
     }
 
-    /// True when all keys of the database are in memory, and a focus means nothing.
+    /// Whether all keys of the database are in memory. A focus then has no effect.
     pub fn is_complete(&self) -> bool {
         self.dataset.database(self.physical).is_all_in_memory()
     }
@@ -179,7 +179,7 @@ impl<'a> View<'a> {
         !self.is_complete() && dataset.is_cold_at(self.physical, dataset.hasher.position(key), key)
     }
 
-    /// The lookups so far do not count as hits or misses: the command will run again.
+    /// Discards the hits and misses so far, because the command will run again.
     pub fn forget_lookups(&self) {
         self.hits.set(0);
         self.misses.set(0);
@@ -195,53 +195,53 @@ impl<'a> View<'a> {
         self.db
     }
 
-    /// Whether it reads for a log entry.
+    /// Whether the view reads for a log entry.
     pub fn is_in_entry(&self) -> bool {
         self.entry_max_bytes.is_some()
     }
 
-    /// The `command-max-memory` of its entry, or else of this Store.
+    /// The `command-max-memory` of the view's entry, or else of this node.
     #[inline]
     pub fn command_max_bytes(&self) -> usize {
         self.entry_max_bytes
             .map_or(self.dataset.command_max_bytes, NonZeroUsize::get)
     }
 
-    /// With the order and the limit of an entry.
+    /// Sets the element order and the memory limit of an entry.
     pub(super) fn in_entry(mut self, order: Order, max_bytes: usize) -> Self {
         self.entry_max_bytes = NonZeroUsize::new(max_bytes);
         self.order = order;
         self
     }
 
-    /// With the focus of a transaction.
+    /// Uses the focus of a transaction.
     pub(super) fn with_focus(mut self, focus: &'a [Focus]) -> Self {
         self.focus = Cow::Borrowed(focus);
         self
     }
 
-    /// The same view, which does not read all of a large collection that is only on disk: it shows nothing there, and notes what it would
-    /// have had to read. Whoever uses it has to ask [`Self::take_unread`] before an answer counts.
+    /// Forbids reading a whole large collection from the disk. The view shows such a key as missing, and notes it. The caller must check
+    /// [`Self::take_unread`] before it uses a result.
     pub fn without_loading(mut self) -> Self {
         self.loads = false;
         self
     }
 
-    /// From now on it shows nothing in the place of collections that are too large for memory. The caller has to ask
-    /// [`Self::has_refused_load`] before an answer counts.
+    /// From now on, the view shows collections that are too large for memory as missing. The caller must check [`Self::has_refused_load`]
+    /// before it uses a result.
     #[inline]
     pub fn limit_loads(&mut self) {
         self.loaded_bytes.set(Some(0));
     }
 
-    /// See [`Self::limit_loads`].
+    /// Whether the view has hidden a collection because of [`Self::limit_loads`].
     #[inline]
     pub fn has_refused_load(&self) -> bool {
         let is_too_much = |bytes| bytes > 0 && bytes > self.dataset.read_load_max_bytes();
         self.loaded_bytes.get().is_some_and(is_too_much)
     }
 
-    /// A collection that was needed and not read: it is to be loaded first, and what was answered without it means nothing.
+    /// Takes the collection that was needed but not read. If there is one, the result is invalid: load the collection first.
     #[inline]
     pub fn take_unread(&self) -> Option<Box<UnreadKey>> {
         if self.loads {
@@ -250,30 +250,30 @@ impl<'a> View<'a> {
         self.met.borrow_mut().unread.take()
     }
 
-    /// The same view, with what was read for the caller since it was refused. With `as_of_then` also what has changed meanwhile: a command that
-    /// looks at one key only then sees it as it was at a moment after the command had come.
+    /// Adds the parts that were fetched for the caller after an earlier attempt. With `as_of_then`, a part is used even if its key has
+    /// changed since. A command on a single key then sees that key as it was at some moment after the command arrived.
     pub fn with_fetched(mut self, fetched: &'a [Fetched], as_of_then: bool) -> Self {
         self.fetched = fetched;
         self.as_of_fetch = as_of_then;
         self
     }
 
-    /// The same view, whose lookups do not count as uses of the keys (CLIENT NO-TOUCH).
+    /// Stops counting lookups as uses of the keys (CLIENT NO-TOUCH).
     pub fn without_touching(mut self) -> Self {
         self.touches = false;
         self
     }
 
-    /// Expired keys that were met since the last call, and hashes with expired fields. They are not there for anybody any more, but still take room and are
-    /// counted until an entry removes them: what a leader proposes to delete.
+    /// Takes the expired keys, and the hashes with expired fields, that lookups have found since the last call. They are invisible, but
+    /// take memory and are counted until an entry removes them. The leader proposes their deletion.
     pub fn take_expired(&self) -> Vec<ExpiredKey> {
         let mut met = self.met.borrow_mut();
         met.bytes = 0;
         std::mem::take(&mut met.keys)
     }
 
-    /// False for a key that has expired, or a hash of which all fields have. Both are noted, as is a hash of which some fields
-    /// have expired.
+    /// False for an expired key, or a hash whose fields have all expired. Both are noted for deletion, and so is a hash with some expired
+    /// fields.
     #[inline]
     fn is_there(&self, key: &[u8], object: &Object<'_>) -> bool {
         if object.is_expired() {
@@ -305,7 +305,7 @@ impl<'a> View<'a> {
         }
     }
 
-    /// Which keys go when memory is full.
+    /// Which keys are evicted when memory is full.
     pub fn eviction_policy(&self) -> EvictionPolicy {
         self.dataset.eviction_policy()
     }
@@ -326,13 +326,13 @@ impl<'a> View<'a> {
         self.dataset
     }
 
-    /// Says that these keys are about to be looked up. Their memory is fetched at once (of the
-    /// first 16), which is several times faster than one lookup after the other when they are many. Changes nothing.
+    /// Prefetches the memory of the first 16 of these keys, which are about to be looked up. For many keys this is several times faster
+    /// than one lookup after another. Changes nothing.
     pub fn warm<'k>(&self, keys: impl IntoIterator<Item = &'k [u8]>) {
         self.warm_commands(keys.into_iter().map(|key| (key, &[][..])));
     }
 
-    /// The same of commands: the members and fields that they look for in large collections, too.
+    /// Like [`Self::warm`], but also prefetches the members and fields that the commands look for in large collections.
     pub fn warm_commands<'k>(&self, commands: impl IntoIterator<Item = Ahead<'k>>) {
         let database = self.dataset.database(self.physical);
         database.warm(&self.dataset.hasher, commands, false, |_, _| ());
@@ -363,18 +363,18 @@ impl<'a> View<'a> {
         self.find(key, false, true)
     }
 
-    /// True when `key` is there. No use of it; the elements of a large collection are not read.
+    /// Whether `key` exists. Does not count as a use, and reads no elements of a large collection.
     pub fn exists(&self, key: &[u8]) -> Result<bool> {
         Ok(self.find(key, false, false)?.is_some())
     }
 
-    /// The type at `key`, and how many elements it has. No use of it.
+    /// The type of `key` and its number of elements. Does not count as a use.
     pub fn size(&self, key: &[u8]) -> Result<Option<(Kind, usize)>> {
         let object = self.head(key)?;
         Ok(object.map(|object| (object.kind(), object.element_count() as usize)))
     }
 
-    /// The value of `key` without the elements of a large collection. No use of it.
+    /// The value of `key` without the elements of a large collection. Does not count as a use.
     pub fn head(&self, key: &[u8]) -> Result<Option<Object<'a>>> {
         self.find(key, false, false)
     }
@@ -512,13 +512,13 @@ impl<'a> View<'a> {
         Ok(Some(object))
     }
 
-    /// Number of keys, those included that have expired and are not removed yet, as Redis counts.
+    /// The number of keys. As in Redis, it includes expired keys that are not removed yet.
     pub fn len(&self) -> u64 {
         self.dataset
             .count_owned(self.dataset.database(self.physical))
     }
 
-    /// True without keys.
+    /// Whether the database has no keys.
     pub fn is_empty(&self) -> bool {
         self.len() == 0
     }
@@ -528,9 +528,9 @@ impl<'a> View<'a> {
         self.dataset.database(self.physical).expiring
     }
 
-    /// Walks on from `cursor` (0: from the start) until about `count` keys were visited. Answers the next cursor, 0 at the
-    /// end, and the keys. Every key that is there during a whole walk is given exactly once, whatever else changes, on
-    /// whichever replica each step runs. Any number is accepted as a cursor.
+    /// Scans from `cursor` (0 at the start) until about `count` keys were visited. Returns the next cursor (0 at the end) and the keys. A
+    /// key that exists during the whole scan is returned exactly once, whatever else changes, and whichever replica serves each call. Any
+    /// number is accepted as a cursor.
     pub fn scan(&self, cursor: u64, count: usize) -> Result<(u64, Vec<ScannedKey<'a>>)> {
         let Some(start) = Position::from_cursor(cursor) else {
             return Ok((0, Vec::new()));
@@ -576,8 +576,8 @@ impl<'a> View<'a> {
         Ok(())
     }
 
-    /// Gives `visit` every key with its whole value, elements of large collections that are only on disk included, in the order
-    /// of [`Self::scan`], until it breaks. Of a key that has expired and is still counted, no value.
+    /// Calls `visit` with every key and its whole value, in the order of [`Self::scan`], until it breaks. This reads the elements of cold
+    /// collections too. The value is `None` for a key that has expired but is still counted.
     pub fn for_each_value(
         &self,
         mut visit: impl FnMut(&[u8], Option<&Object<'a>>) -> ControlFlow<()>,
@@ -649,8 +649,8 @@ impl<'a> View<'a> {
         }
     }
 
-    /// A key drawn with equal chances from all that are there, in memory or on disk; none of an empty database. The same
-    /// `random` gives the same key on every replica.
+    /// Draws a key uniformly from all keys, in memory or on disk. `None` if the database is empty. The same `random` gives the same key on
+    /// every replica.
     pub fn random_key(&self, random: u64) -> Result<Option<Vec<u8>>> {
         let mut state = random;
         let counts = &self.dataset.database(self.physical).counts;
@@ -670,8 +670,8 @@ impl<'a> View<'a> {
         self.next_key(random::next(&mut state))
     }
 
-    /// Draws a narrow window of the slot's hashes until one is accepted, with a chance in proportion to the keys in it,
-    /// then one of its keys: each key has the same chance, and only few are looked at. None if it has expired.
+    /// Draws narrow windows of the slot's hashes until one is accepted, with a chance in proportion to its number of keys. Then draws a key
+    /// in that window. So all keys have the same chance, and only few are read. `None` if the drawn key has expired.
     fn random_in_slot(&self, slot: u16, state: &mut u64) -> Result<Option<Vec<u8>>> {
         let count = u64::from(self.dataset.database(self.physical).counts.of(slot));
         let bits = (count / WINDOW_KEYS).checked_ilog2().unwrap_or(0).min(31);
@@ -703,7 +703,7 @@ impl<'a> View<'a> {
         Ok(None)
     }
 
-    /// The first key from a random position on, and round: when most keys have expired.
+    /// The first live key from a random position on, wrapping around. Used when most keys have expired.
     fn next_key(&self, random: u64) -> Result<Option<Vec<u8>>> {
         let start = Position {
             slot: (random >> 32) as u16 % SLOT_COUNT,

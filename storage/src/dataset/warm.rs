@@ -1,9 +1,8 @@
-//! Looking ahead: the memory of several keys, and of elements of large collections, is fetched at once.
+//! Prefetches the memory of several keys, and of elements of large collections, at once.
 //!
-//! A lookup waits for memory several times in a row: slot, segment, hashes, place, entry ([`Step`]); at a hundred thousand keys
-//! and more that is nearly all its time. The waits of different keys do not depend on one another, so asking for the slots of all
-//! keys of a pipelined batch, then for their segments, and so on, waits for them together. Elements of large collections are
-//! found likewise.
+//! A lookup waits for memory several times in a row: slot, segment, hashes, place, entry ([`Step`]). From a hundred thousand keys on, these
+//! waits are nearly all its time. The waits of different keys are independent. So prefetching the slots of all keys of a pipelined batch,
+//! then their segments, and so on, overlaps the waits. Elements of large collections are prefetched likewise.
 
 use smallvec::SmallVec;
 
@@ -17,17 +16,17 @@ use crate::random;
 use crate::types::table::{Keyed, Step};
 use crate::types::{KeyHasher, Kind, Layout, Set, SortedSet};
 
-/// What a command is about to look at: its key, and the arguments behind it.
+/// The key of a command that is about to run, and the arguments after the key.
 pub type Ahead<'k> = (&'k [u8], &'k [&'k [u8]]);
 
-/// Which element each of several commands takes out of a collection, one after the other.
+/// Which element each command in a series pops from a collection.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Taken {
     /// A member of a set, drawn at random.
     Drawn,
-    /// The member of a sorted set that stands first.
+    /// The first member of a sorted set.
     First,
-    /// The member that stands last.
+    /// The last member of a sorted set.
     Last,
 }
 
@@ -40,8 +39,8 @@ struct Element<'a> {
 }
 
 impl Database {
-    /// Brings what these commands, at most so many, will read into the processor's caches; `writes`: and what writes will.
-    /// `found` is told where each key is. Changes nothing.
+    /// Prefetches the memory that up to [`WARM_KEYS`] commands will read. With `writes`, also their records in the write set. Calls `found`
+    /// with each key and its position. Changes nothing.
     pub(super) fn warm<'k>(
         &self,
         hasher: &KeyHasher,
@@ -112,8 +111,8 @@ impl Database {
         }
     }
 
-    /// Brings the elements that so many commands, at most [`WARM_KEYS`], will take out of the collection at `key` into the processor's
-    /// caches; `seed` is what [`super::Txn::random`] goes on from.
+    /// Prefetches the elements that the next `commands` commands, at most [`WARM_KEYS`], will pop from the collection at `key`. `seed` is
+    /// the current state of [`super::Txn::random`].
     pub(super) fn warm_taken(
         &self,
         hasher: &KeyHasher,
@@ -158,7 +157,7 @@ impl Database {
         }
     }
 
-    /// Brings what a look for these elements reads into the processor's caches; `writes`: and what writes will.
+    /// Prefetches the memory that lookups of these elements read. With `writes`, also their records in the write set.
     #[inline(never)]
     fn warm_elements(&self, hasher: &KeyHasher, elements: &[Element<'_>], writes: bool) {
         for element in elements {
@@ -174,7 +173,7 @@ impl Database {
         }
     }
 
-    /// The same of the elements' records that wait to be written, if there are any.
+    /// Prefetches the elements' records in the write set, if there are any.
     fn warm_records(&self, hasher: &KeyHasher, elements: &[Element<'_>]) {
         let hash_of = |element: &Element<'_>| {
             let key = RecordKey::element(hasher, element.place, element.hash, element.bytes);
@@ -184,10 +183,10 @@ impl Database {
     }
 }
 
-/// The argument that is nearly always the member or field which a command looks for; touching another changes nothing.
+/// The argument that is nearly always the member or field that a command looks for. Prefetching a wrong one does no harm.
 fn element_of<'k>(object: &LargeValue, args: &'k [&'k [u8]]) -> Option<&'k [u8]> {
     match object.kind().layout() {
-        // Behind its score.
+        // The member follows its score.
         Layout::Members if object.kind() == Kind::ZSet => args.last().copied(),
         Layout::Members => args.first().copied(),
         Layout::Nodes | Layout::Pieces | Layout::Blocks => None,
