@@ -1,7 +1,7 @@
-//! Regions with seats that begin with data: the heir of a Region that has lost its majority, and those of a restore.
+//! Placed Regions that begin with data: a recovered Region, which replaces one that has lost its majority, and the Regions of a restore.
 //!
-//! An heir has a new id, because its log does not go on from the lost one. So nothing that names the old Region reaches it: no message of a
-//! Peer that returns, no index in a feed, and no saved log.
+//! A recovered Region has a new id, because its log does not continue the lost one. So nothing that names the old Region reaches it: no
+//! message of a Peer that returns, no index in a feed, and no saved log.
 
 use super::Shard;
 use crate::ids::{RegionId, StoreId};
@@ -15,7 +15,7 @@ impl Shard {
         self.map.moves.iter().find(takes_part)
     }
 
-    /// It counts only with the decision of the listed move, and with seats that are still there.
+    /// Replaces lost Regions. Takes effect only if `recovery` has the decision of the listed move, and names replicas that still exist.
     pub(super) fn recover(&mut self, recovery: &Recovery) -> bool {
         let is_current = |lost: &Lost| {
             let (region, store) = (RegionId(lost.region), StoreId(lost.store));
@@ -56,7 +56,7 @@ impl Shard {
         self.map.is_balanced = false;
     }
 
-    /// Gives the heir all that the map has given to the lost Region. The slots get a new version, as in a move.
+    /// Gives the recovered Region everything that the map assigned to the lost one. The slots get a new version, as in a move.
     fn hand_down(&mut self, lost: RegionId, heir: RegionId) {
         let map = &mut self.map;
         map.last_move += 1;
@@ -74,13 +74,13 @@ impl Shard {
             if *region == lost.get() {
                 *region = heir.get();
             } else if *region >= heir.get() {
-                // A master waits for a Region that is yet to be made, and the heir has taken the next id.
+                // A master waits for a Region that does not exist yet, and the recovered Region has taken the next id.
                 *region += 1;
             }
         }
     }
 
-    /// Makes the state of a lost Region's replica the first one of its heir.
+    /// Turns the state of a lost Region's replica into the initial state of the recovered Region.
     pub(crate) fn bequeath(&mut self, heir: RegionId, owners: &[Owner]) {
         assert!(
             self.open().is_none(),
@@ -95,7 +95,7 @@ impl Shard {
         self.derive_slots();
     }
 
-    /// `founders` tells the Stores of the first Region besides the Root, of the second, and so on.
+    /// Places the Regions other than the Root. `founders` returns the initial members of the nth one, counted from 0.
     pub(crate) fn place(&mut self, replicas: u32, founders: impl Fn(usize) -> Vec<StoreId>) {
         let mut regions = std::mem::take(&mut self.map.regions);
         for (nth, region) in regions.iter_mut().enumerate() {
@@ -133,7 +133,7 @@ mod tests {
         root.change_map(&action, root.map.revision, 0)
     }
 
-    /// Regions 2 and 3 are on Store 1. The first has [`SLOTS`].
+    /// Regions 2 and 3 are on node 1. The first has [`SLOTS`].
     fn root() -> Shard {
         let (mut root, mut region) = (Shard::new(FIRST_REGION), Region::default());
         found(&mut region, &[StoreId(1)]);

@@ -1,4 +1,4 @@
-//! The steps that change the cluster's map, in the Root. Each answers whether it counts.
+//! The shard commands that change the cluster's map, in the Root. Each returns whether it took effect.
 //!
 //! A move is listed from before it begins until both ends know its decision, and a Region takes part in one at a time. So for a Region
 //! without a listed move, the Root's owners are exact.
@@ -31,7 +31,7 @@ impl Map {
         region == FIRST_REGION || listed.is_ok()
     }
 
-    /// Whether a Region has existed, and does no more. One with a greater id than all is yet to be listed.
+    /// Whether a Region existed and has been removed. An id above all assigned ones belongs to a Region that is not listed yet.
     pub fn has_ended(&self, region: RegionId) -> bool {
         region.get() <= self.last_region && !self.has(region)
     }
@@ -61,7 +61,7 @@ impl Map {
 }
 
 impl Shard {
-    /// Executes a step for the map that was made at `revision`.
+    /// Executes a shard command that was prepared for the map at `revision`.
     pub fn change_map(&mut self, action: &Action, revision: u64, now_ms: u64) -> bool {
         if !self.is_root() || !(self.is_sharded() || matches!(action, Action::TurnOn(_))) {
             return false;
@@ -97,9 +97,9 @@ impl Shard {
         counts
     }
 
-    /// The cluster is not balanced until the balancer has looked at it again, as after a change of the Root's members.
+    /// Marks the cluster as unbalanced until the balancer checks it again, for example after a change of the Root's members.
     ///
-    /// No later step may depend on this, not even by the revision: a restore does not execute changes of members.
+    /// No later shard command may depend on this, not even through the revision: a restore does not execute membership changes.
     pub(crate) fn disturb(&mut self, now_ms: u64) {
         let map = &mut self.map;
         if std::mem::take(&mut map.is_balanced) {
@@ -119,14 +119,14 @@ impl Shard {
         }
     }
 
-    /// The steps that always count.
+    /// Executes the shard commands that always take effect.
     fn obey(&mut self, order: &Action, now_ms: u64) -> bool {
         let map = &mut self.map;
         match *order {
             Action::TurnOn(regions_per_node) => {
                 (map.is_wanted, map.is_balanced, map.regions_per_node) =
                     (true, false, regions_per_node);
-                // So every new Region gets a copy.
+                // A new version makes every new Region get a copy of the catalog.
                 self.state.catalog += 1;
                 self.state.is_sharded = true;
             }
@@ -166,7 +166,7 @@ impl Shard {
 
     fn add_region(&mut self, founded: &Region) -> bool {
         let map = &mut self.map;
-        // A founder that is gone by then could leave the Region without a majority.
+        // An initial member that is being removed could leave the Region without a majority.
         let counts = map.is_wanted && map.leaving.is_empty();
         if counts {
             map.last_region = map.last_region.max(FIRST_REGION.get()) + 1;

@@ -1,18 +1,18 @@
 //! A Region's part in sharding: which slots it serves, and the entries that change that. `storage/proto/shard.proto` has the fields.
 //!
-//! A Region *owns* a set of slots, as its own log says. It *serves* them, except for those that it *holds* at the end of a move. Keys of
-//! other slots may be there, on their way in or out, and are invisible.
+//! A Region *owns* a set of slots, according to its own log. It *serves* them, except the slots that it *holds* (blocks) at the end of a
+//! move. It may also have keys of other slots, on their way in or out. Those keys are invisible.
 //!
 //! | file | what it holds |
 //! |---|---|
 //! | `slots`, `owners` | a set of slots; the Region of every slot |
-//! | `map` | steps that only the Root executes: it lists the Regions, and plans the moves |
-//! | `seats` | the same for the Stores that have each Region |
-//! | `source`, `heirs` | the same for the copy of a Redis Cluster, and for Regions that do not begin empty |
-//! | `moves` | the steps at both ends of a move |
-//! | [`survivor`] | what is left when a majority is lost |
+//! | `map` | shard commands that only the Root executes: it lists the Regions, and plans the moves |
+//! | `seats` | the Root's commands that place the replicas of each Region |
+//! | `source`, `heirs` | the Root's commands for the copy of a Redis Cluster, and for Regions that do not begin empty |
+//! | `moves` | the shard commands at both ends of a move |
+//! | [`survivor`] | which Regions can go on when a majority is lost |
 //!
-//! Every step may come late, or twice. It names its move or the map's revision, and does nothing when that is stale.
+//! Every shard command may arrive late, or twice. It names its move or the map's revision, and does nothing if that is stale.
 
 mod heirs;
 mod map;
@@ -34,7 +34,7 @@ use crate::proto::command::{Request, Transaction};
 use crate::proto::shard::step::Action;
 use crate::proto::shard::{Elsewhere, Map, OpenMove, ShardState, SlotRange};
 
-/// See the module's page.
+/// A Region's sharding state: its slots, its open move and, in the Root, the cluster's map.
 #[derive(Clone, Debug, PartialEq)]
 pub struct Shard {
     region: RegionId,
@@ -47,7 +47,7 @@ pub struct Shard {
 }
 
 impl Shard {
-    /// Of a Region that has executed no step. The Root has all slots, and any other Region none.
+    /// The state of a Region that has executed no shard command. The Root has all slots, and any other Region has no slots.
     pub fn new(region: RegionId) -> Self {
         Self::of(
             region,
@@ -58,7 +58,7 @@ impl Shard {
         )
     }
 
-    /// Of a Region in this state.
+    /// Builds the Shard of a Region from a saved state.
     pub fn of(region: RegionId, mut state: ShardState) -> Self {
         let mut owners = Owners::default();
         owners.learn(&std::mem::take(&mut state.owners));
@@ -75,7 +75,7 @@ impl Shard {
         shard
     }
 
-    /// As it is saved and sent.
+    /// The state in the form that is saved and sent.
     pub fn to_state(&self) -> ShardState {
         ShardState {
             owners: self.owners.ranges().to_vec(),
@@ -116,13 +116,13 @@ impl Shard {
         self.served.has(slot)
     }
 
-    /// The same for the slot of a key.
+    /// Whether it serves the slot of a key. Always true without sharding.
     #[inline]
     pub fn serves_key(&self, key: &[u8]) -> bool {
         !self.is_sharded() || self.serves(slot_of(key))
     }
 
-    /// What it knows of all slots.
+    /// The owners of all slots, as this Region knows them.
     pub fn owners(&self) -> &Owners {
         &self.owners
     }
@@ -164,7 +164,7 @@ impl Shard {
 
     fn serves_slots_of(&self, request: &Request) -> bool {
         if request.region == 0 {
-            // Its sender has not kept to the rules.
+            // The sender has not followed the rules of a sharded cluster.
             let watches = request
                 .transaction
                 .as_ref()
@@ -194,7 +194,7 @@ impl Shard {
         Box::new(Elsewhere { owners })
     }
 
-    /// Whether a watched key has moved since it was watched. Nobody knows then whether it has changed.
+    /// Whether a watched key has moved since it was watched. If so, it is unknown whether the key has changed.
     pub fn has_moved_watched_key(&self, transaction: &Transaction) -> bool {
         transaction
             .watched
@@ -220,7 +220,7 @@ impl Shard {
 pub fn must_be_synced(request: &Request) -> bool {
     match request.step.as_ref().and_then(|step| step.action.as_ref()) {
         None | Some(Action::Purge(_)) => false,
-        // It brings the earlier ones to the disk too.
+        // Syncing the last chunk syncs the earlier ones too.
         Some(Action::Piece(piece)) => piece.total_keys.is_some(),
         Some(_) => true,
     }

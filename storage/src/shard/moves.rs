@@ -1,7 +1,7 @@
-//! The steps at both ends of a move. Each answers whether it counts.
+//! The shard commands at both ends of a move. Each returns whether it took effect.
 //!
-//! One entry of the source decides: `commit`, which counts only while the hold stands. `abort` ends a move that is not committed, and keeps
-//! one from beginning. So after `abort` the source's owners tell the decision, for good.
+//! One entry of the source decides: `commit`, which takes effect only while the slots are held. `abort` ends an uncommitted move, or keeps
+//! the move from beginning. So after `abort`, the source's owners show the final decision.
 
 use super::Shard;
 use crate::proto::shard::{Decision, Move, OpenMove};
@@ -22,7 +22,7 @@ impl Shard {
         self.open().is_some_and(|open| open.is_held)
     }
 
-    /// Whether a move has begun here, or cannot any more.
+    /// Whether a move has begun here, or can no longer begin.
     pub fn has_begun(&self, plan: &Move) -> bool {
         plan.id <= self.state.last_move
     }
@@ -31,12 +31,12 @@ impl Shard {
         self.open()?.plan.as_ref()
     }
 
-    /// Counts only once, so that only one Store ever sends pieces of a move.
+    /// Begins a move at its source. Takes effect only once, so that only one node ever sends chunks of a move.
     pub fn begin(&mut self, plan: &Move) -> bool {
         plan.source == self.region.get() && self.owned.has_all(&plan.slots) && self.enter(plan)
     }
 
-    /// The caller has checked that the slots are empty here.
+    /// Begins a move at its target. The caller has checked that the slots are empty here.
     pub(crate) fn expect(&mut self, plan: &Move) -> bool {
         self.incoming() == Some(plan)
             || (plan.target == self.region.get()
@@ -105,7 +105,7 @@ impl Shard {
         }
     }
 
-    /// A flush has deleted keys that the move has copied.
+    /// Aborts the open move, because a flush has deleted keys that the move has copied.
     pub(crate) fn abort_for_flush(&mut self) {
         assert!(
             !self.is_held(),

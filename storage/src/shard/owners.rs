@@ -1,4 +1,4 @@
-//! The Region of every slot, as far as somebody knows.
+//! The Region of every slot, as known to one Region or node.
 
 use super::Slots;
 use crate::ids::{FIRST_REGION, RegionId, Slot};
@@ -14,7 +14,7 @@ impl Owner {
     }
 }
 
-/// An owner for each slot. Knowledge from anywhere can be added in any order, because the greater version wins.
+/// An owner for each slot. Updates from any source can be merged in any order, because the greater version wins.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Owners(Vec<Owner>);
 
@@ -61,7 +61,7 @@ impl Owners {
         })
     }
 
-    /// Takes over what is newer.
+    /// Merges in the owners that have a greater version than the known ones.
     pub fn learn(&mut self, told: &[Owner]) {
         for new in told {
             let older = self
@@ -102,7 +102,7 @@ fn overlapping(owners: &[Owner], range: SlotRange) -> std::ops::Range<usize> {
         ..owners.partition_point(|it| it.first <= range.last)
 }
 
-/// Puts `new` among ascending owners, in the place of what they say of its slots.
+/// Inserts `new` into ascending owners, replacing the previous owners of its slots.
 pub(super) fn overwrite(owners: &mut Vec<Owner>, new: Owner) {
     if new.first > new.last {
         return;

@@ -1,11 +1,11 @@
-//! Which Stores have each Region, and the steps that change it. Each step answers whether it counts.
+//! Which nodes have a replica of each Region, and the shard commands that change this. Each returns whether it took effect.
 //!
 //! ```text
 //! balancer: reseat ─► joining ─► leader: seated ─► taken ─► replaced, or reseat ─► leaving ─► leader: unseated ─► gone
 //! ```
 //!
-//! A Store makes its Peer when the seat is listed, and deletes it when the seat is gone. In between, the Region's leader makes its members
-//! follow the seats. So no Store deletes a Peer that the Region still counts on.
+//! A node creates its Peer when the replica is listed, and deletes it when the replica is unlisted. In between, the Region's leader adjusts
+//! its members to the listed replicas. So no node deletes a Peer that the Region still relies on.
 
 use crate::ids::{RegionId, StoreId};
 use crate::proto::shard::seat::State;
@@ -13,23 +13,23 @@ use crate::proto::shard::{Leaders, Map, Placement, Reseat, Seat};
 use crate::proto::store::Region;
 
 impl Placement {
-    /// The seat of a Store.
+    /// The replica of a node.
     pub fn seat_of(&self, store: StoreId) -> Option<&Seat> {
         self.seats.iter().find(|seat| seat.store == store.get())
     }
 
-    /// The Stores of all seats.
+    /// The nodes of all replicas.
     pub fn stores(&self) -> impl Iterator<Item = StoreId> {
         self.seats.iter().map(|seat| StoreId(seat.store))
     }
 
-    /// The Stores whose seats are taken.
+    /// The nodes whose replicas are neither joining nor leaving.
     pub fn taken(&self) -> impl Iterator<Item = StoreId> {
         let taken = self.seats.iter().filter(|it| it.state() == State::Taken);
         taken.map(|seat| StoreId(seat.store))
     }
 
-    /// The Stores that have the Region once all changes under way are done.
+    /// The nodes that have the Region once all changes under way are done.
     pub fn staying(&self) -> impl Iterator<Item = StoreId> {
         let stays = |seat: &&Seat| {
             seat.state() != State::Leaving && self.seats.iter().all(|it| it.replaces != seat.store)
@@ -37,12 +37,12 @@ impl Placement {
         self.seats.iter().filter(stays).map(|it| StoreId(it.store))
     }
 
-    /// Whether no seat joins or leaves.
+    /// Whether no replica joins or leaves.
     pub fn is_settled(&self) -> bool {
         self.taken().count() == self.seats.len()
     }
 
-    /// The last seat that is taken never leaves.
+    /// Marks a node's replica as leaving. The last replica in the state `Taken` never leaves.
     fn let_go(&mut self, store: u64, reason: i32) -> bool {
         let has_others = self.taken().any(|other| other.get() != store);
         let seat = self.seats.iter_mut().find(|seat| seat.store == store);
@@ -59,18 +59,18 @@ impl Placement {
 }
 
 impl Map {
-    /// Whether new Regions get seats. Then the Root gives up its slots, because every Store has the Root.
+    /// Whether new Regions are placed on some nodes only. Then the Root gives up its slots, because every node has the Root.
     #[inline]
     pub fn is_placed(&self) -> bool {
         self.replicas > 0
     }
 
-    /// The seats of a Region. `None` if it is on every Store, or does not exist.
+    /// The replicas of a Region. `None` if it is on every node, or does not exist.
     pub fn placement(&self, region: RegionId) -> Option<&Placement> {
         self.placements.get(&region.get())
     }
 
-    /// The id of the seat with which a Store is to have a listed Region, if it is to have it. 0 if every Store has the Region.
+    /// The id of the replica that a node should have of a listed Region, or `None`. 0 if every node has the Region.
     pub fn seat_id(&self, region: RegionId, store: StoreId) -> Option<u64> {
         match self.placement(region) {
             Some(placement) => placement.seat_of(store).map(|seat| seat.id),
@@ -78,7 +78,7 @@ impl Map {
         }
     }
 
-    /// Whether the Peer with this seat is to be deleted. A seat with a greater id than all is yet to be listed.
+    /// Whether the Peer with this replica id must be deleted. An id above all assigned ones belongs to a replica that is not listed yet.
     pub fn is_over(&self, region: RegionId, seat: u64) -> bool {
         let is_listed = |placement: &Placement| placement.seats.iter().any(|it| it.id == seat);
         self.has_ended(region)
@@ -108,7 +108,7 @@ impl Map {
         self.placements.insert(region.id, placement);
     }
 
-    /// A Region gets one new seat at a time. A seat may be taken away at any time, also one that joins.
+    /// Moves a replica. A Region gets one new replica at a time. A replica may be removed at any time, even while it joins.
     pub(super) fn reseat(
         &mut self,
         Reseat {
@@ -187,7 +187,7 @@ mod tests {
 
     const REGION: RegionId = RegionId(2);
 
-    /// Region 2 is on the Stores 1, 2 and 3, with seats of the same ids.
+    /// Region 2 is on the nodes 1, 2 and 3, with replicas of the same ids.
     fn map() -> Map {
         let peer = |id| Peer {
             id,

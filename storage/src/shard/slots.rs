@@ -84,7 +84,7 @@ impl Slots {
         self.0.iter().map(|word| word.count_ones() as usize).sum()
     }
 
-    /// Whether there is none.
+    /// Whether the set is empty.
     pub fn is_empty(&self) -> bool {
         self.0.iter().all(|word| *word == 0)
     }
@@ -110,12 +110,12 @@ impl Slots {
         self.0.get(at).copied().unwrap_or(0)
     }
 
-    /// Those of both.
+    /// The union of both sets.
     pub fn with(&self, others: &Self) -> Self {
         self.ranges().into_iter().chain(others.ranges()).collect()
     }
 
-    /// Those that `others` lacks.
+    /// The slots of this set that are not in `others`.
     pub fn without(&self, others: &Self) -> Self {
         let mut rest = self.clone();
         others

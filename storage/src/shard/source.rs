@@ -1,7 +1,7 @@
 //! The Redis Cluster that a sharded cluster copies.
 //!
 //! The slots of each master are pinned to one Region, so the balancer brings them there and moves nothing afterwards. The copy is a part of
-//! the catalog: every Region learns of its start and its end by the step that brings it users and functions.
+//! the catalog: every Region learns of its start and its end from the shard command that brings it users and functions.
 
 use super::Shard;
 use super::owners::overwrite;
@@ -26,7 +26,7 @@ impl Map {
 }
 
 impl Shard {
-    /// Begins a copy, in the place of any other.
+    /// Begins a copy, replacing any other.
     pub(super) fn follow(&mut self, source: &Source) -> bool {
         let map = &mut self.map;
         if !map.is_wanted {
@@ -53,7 +53,7 @@ impl Shard {
         true
     }
 
-    /// Lets the balancer spread the slots again. The revision stays, because no step that was made before does any harm.
+    /// Ends the copy, so the balancer spreads the slots again. The revision stays, because earlier shard commands do no harm.
     pub(crate) fn end_copy(&mut self, now_ms: u64) {
         if self.map.source.take().is_some() {
             self.state.catalog += 1;

@@ -1,7 +1,7 @@
-//! What is left when a majority is lost for good: whether the Regions of one Store can go on alone, and how an open move ends.
+//! Recovery from a permanently lost majority: whether the Regions of one node can go on alone, and how an open move ends.
 //!
-//! Each step of a move waits until a majority has the step before, but that majority need not include this Store. So its logs may end at
-//! different moments: a source has given slots away that the target never got, or both have them.
+//! Each command of a move waits until a majority has the previous one, but that majority need not include this node. So the node's logs may
+//! end at different moments: a source has given slots away that the target never got, or both have them.
 
 use std::collections::BTreeMap;
 
@@ -15,8 +15,8 @@ use crate::proto::shard::step::Action;
 use crate::proto::shard::{Decision, Move};
 use crate::{Error, Result};
 
-/// Does to `shard` what an entry will do to its slots, without the data. A step that the data could refuse is taken to count. That changes
-/// no owner, because no commit follows a refusal.
+/// Applies an entry's effect on the slots to `shard`, without the data. A shard command that could be refused because of the data is
+/// assumed to take effect. That changes no owner, because no commit follows a refusal.
 pub fn foresee(shard: &mut Shard, entry: &Entry) -> Result<()> {
     if entry.get_entry_type() != EntryType::EntryNormal {
         return Ok(());
@@ -51,13 +51,13 @@ pub fn foresee(shard: &mut Shard, entry: &Entry) -> Result<()> {
     Ok(())
 }
 
-/// Whether a listed move counts as committed, if the state of one end or both may be behind that of a lost majority.
+/// Whether a listed move counts as committed, when one or both ends may lag behind a lost majority.
 ///
-/// A target that holds has all keys as of the source's hold. So it takes them, unless the source is known to have aborted.
+/// A target in the hold has all keys as of the source's hold. So it takes the slots, unless the source is known to have aborted.
 pub fn is_committed(plan: &Move, source: &Shard, target: &Shard) -> bool {
     let is_open = |end: &Shard| end.open().and_then(|it| it.plan.as_ref()) == Some(plan);
     let has_ended = |end: &Shard| end.has_begun(plan) && !is_open(end);
-    // The target first: it was told the true decision, and the source's log may end with an entry that was never committed.
+    // Check the target first: it received the true decision, and the source's log may end with an entry that was never committed.
     match [target, source].into_iter().find(|end| has_ended(end)) {
         Some(end) => end.last_commit() == plan.id,
         None => is_open(target) && target.is_held(),
@@ -65,7 +65,7 @@ pub fn is_committed(plan: &Move, source: &Shard, target: &Shard) -> bool {
 }
 
 /// A Region that disagrees with the Root once the open moves are settled. `None` means that every slot gets exactly one owner. A Region
-/// that is not among `shards` is taken to be new.
+/// that is not among `shards` is assumed to be new.
 pub fn misfit(shards: Vec<Shard>) -> Option<RegionId> {
     let mut shards: BTreeMap<_, _> = shards
         .into_iter()
@@ -86,7 +86,7 @@ pub fn misfit(shards: Vec<Shard>) -> Option<RegionId> {
         source.abort(plan.id);
         let target = of(&mut shards, RegionId(plan.target));
         if !has_begun && target.state.last_move >= plan.id {
-            // The source would begin again, and the target would take its pieces for those that it has.
+            // The source would begin again, and the target would mistake the new chunks for chunks that it already has.
             return Some(target.region);
         }
         target.release(&Decision {
@@ -102,7 +102,7 @@ pub fn misfit(shards: Vec<Shard>) -> Option<RegionId> {
         let shard = of(&mut shards, id);
         shard.open().is_some()
             || shard.state.last_move > map.last_move
-            // It would take the Root's next change of the catalog for one that it has.
+            // The Region would mistake the Root's next catalog change for one that it already has.
             || shard.catalog() > root.catalog
             || shard.owned != owners.slots_of(id)
             || shard
