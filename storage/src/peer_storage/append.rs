@@ -1,4 +1,4 @@
-//! `append`: entries into the raft write batch.
+//! `append`: adds entries to the raft write batch.
 
 use raft::eraftpb::Entry;
 use raft::util::entry_approximate_size;
@@ -9,9 +9,9 @@ use crate::ids::{LogIndex, Term};
 use crate::{Result, keys};
 
 impl PeerStorage {
-    /// Puts `entries` into `batch` and moves `last_index` and `last_term` to the last of them. They can be read at once,
-    /// before the batch is committed. If they overwrite a conflicting tail that is longer than they are, the rest of that
-    /// tail is deleted: left there, it could be taken for entries of this log after a restart.
+    /// Puts `entries` into `batch` and moves `last_index` and `last_term` to the last of them. They can be read at once, before the batch
+    /// is committed. If they overwrite a longer conflicting tail, the rest of that tail is deleted. Otherwise it could be mistaken for
+    /// entries of this log after a restart.
     ///
     /// Appending the same entries again, after their batch was refused, puts the same operations into the new batch.
     ///

@@ -1,4 +1,4 @@
-//! The first records of a Store, and whose directory it is.
+//! Writes the first records of a node, and checks which node a data directory belongs to.
 
 use prost::Message;
 
@@ -15,24 +15,24 @@ use crate::proto::store::{
 };
 use crate::{Error, Result, keys};
 
-/// The format of a Store's directories. Format 1, from before the first release, knew no times of fields in order, format 2 no members by score.
+/// The format of a node's directories. Formats 1 and 2 predate the first release. Format 1 did not order fields by expiry time, and format
+/// 2 did not order members by score.
 pub const STORE_FORMAT: u32 = 3;
 
-/// The index at which a new cluster's log begins, without an entry: it stands for the founding configuration.
+/// The index at which a new cluster's log begins, without an entry: it stands for the initial configuration.
 pub const FIRST_INDEX: LogIndex = LogIndex(1);
 
 /// The term of [`FIRST_INDEX`].
 pub const FIRST_TERM: Term = Term(1);
 
 impl PeerStorage {
-    /// Writes the first records of a Store that has one Region, with an empty log. Data that is [`restored`] stays.
+    /// Writes the first records of a node that has one Region, with an empty log. Data that is [`restored`] stays.
     ///
-    /// A Store of a new cluster is given the Region with its peers, the same on all Stores: each becomes a voter, and the log
-    /// begins after [`FIRST_INDEX`]. A Store that joins later is given the Region without peers: all its indexes are 0, and
-    /// because no log has the entry of index 1, it gets a snapshot first, which tells it the configuration.
-    /// Safe to repeat after a crash, with any `ident`: a single Store draws another cluster id at each attempt. On a Store that is
-    /// already bootstrapped with the same `ident` it does nothing, with another it is [`Error::Foreign`]. The birth does not count:
-    /// it is drawn anew, too.
+    /// A node of a new cluster gets the Region with its peers, the same on all nodes. Each peer becomes a voter, and the log begins after
+    /// [`FIRST_INDEX`]. A node that joins later gets the Region without peers, and all its indexes are 0. No log has an entry at index 1,
+    /// so that node first gets a snapshot, which brings the configuration. Safe to repeat after a crash, with any `ident`: a single node
+    /// draws a new cluster id at each attempt. On a bootstrapped node it does nothing if `ident` is the same, and fails with
+    /// [`Error::Foreign`] otherwise. The birth is not compared, because it is also drawn anew.
     pub fn bootstrap(engines: &Engines, ident: &StoreIdent, region: &Region) -> Result<()> {
         let ident = StoreIdent {
             format: STORE_FORMAT,
@@ -41,7 +41,7 @@ impl PeerStorage {
         if Self::store_ident(engines)?.is_some() {
             return Self::check_ident(engines, &ident);
         }
-        // Without its kv directory a Store that has taken part looks the same, but for its log.
+        // A node that has taken part and lost its kv directory looks the same, except for its log.
         if let Some(started) = read_ident(engines.raft.as_ref())?
             && has_taken_part(engines, RegionId(region.id))?
         {
@@ -51,7 +51,7 @@ impl PeerStorage {
         Self::write_first(engines, &ident, region, &founding)
     }
 
-    /// Writes them, whatever is there.
+    /// Writes the first records, overwriting any that exist.
     pub(super) fn write_first(
         engines: &Engines,
         ident: &StoreIdent,
@@ -62,13 +62,13 @@ impl PeerStorage {
         raft.put(keys::store_ident(), ident.encode_to_vec());
         raft.put(keys::founding_state(), founding.encode_to_vec());
         engines.raft.write(raft, Durability::Synced)?;
-        // The kv engine comes last: a Store is bootstrapped when its ident is there.
+        // The kv engine comes last: a node is bootstrapped when its ident is there.
         kv.put(keys::store_ident(), ident.encode_to_vec());
         engines.kv.write(kv, Durability::Synced)
     }
 
-    /// Who bootstrapped these engines; `None` when nobody did, or not to the end. [`Error::Foreign`] when the two do not
-    /// belong together, [`Error::Format`] when a newer version wrote them.
+    /// The identity with which these engines were bootstrapped; `None` if no bootstrap has finished. Fails with [`Error::Foreign`] if the
+    /// two engines do not belong together, and with [`Error::Format`] if a newer version wrote them.
     pub fn store_ident(engines: &Engines) -> Result<Option<StoreIdent>> {
         let Some(ident) = read_ident(engines.kv.as_ref())? else {
             return Ok(None);
@@ -88,12 +88,12 @@ impl PeerStorage {
         }
     }
 
-    /// The same where the two need not belong together, because something between them was interrupted.
+    /// The identity in the kv engine, not checked against the raft engine. For use when a change of both engines was interrupted.
     pub fn any_ident(engines: &Engines) -> Result<Option<StoreIdent>> {
         read_ident(engines.kv.as_ref())
     }
 
-    /// [`Error::Foreign`] unless these engines were bootstrapped with this cluster and Store id.
+    /// [`Error::Foreign`] unless these engines were bootstrapped with this cluster and node id.
     pub fn check_ident(engines: &Engines, expected: &StoreIdent) -> Result<()> {
         match Self::store_ident(engines)? {
             Some(found) => same_ident(&found, expected),
@@ -104,14 +104,14 @@ impl PeerStorage {
     }
 }
 
-/// What a new Peer begins with, for the raft engine and for the kv engine.
+/// The initial state of a new Peer: one batch for the raft engine and one for the kv engine.
 pub(super) fn first_states(engines: &Engines, region: &Region) -> Result<(WriteBatch, WriteBatch)> {
     let id = RegionId(region.id);
     let restored = restored(engines, id)?.unwrap_or_default();
     let (index, term) = if region.peers.is_empty() {
         (LogIndex(0), Term(0))
     } else {
-        // Records carry the indexes of their entries, so the log goes on behind them.
+        // Records carry the indexes of their entries, so the log continues after them.
         (
             FIRST_INDEX.max(LogIndex(restored.applied_index)),
             FIRST_TERM,
@@ -172,7 +172,7 @@ fn read_ident(engine: &dyn Engine) -> Result<Option<StoreIdent>> {
     Ok(Some(ident))
 }
 
-/// Whether the log has more than a bootstrap writes, or a vote was given.
+/// Whether the log has more than a bootstrap writes, or the node has voted.
 fn has_taken_part(engines: &Engines, id: RegionId) -> Result<bool> {
     let state = local_state(engines, id)?;
     let hard_state = state.hard_state.unwrap_or_default();
@@ -197,7 +197,7 @@ fn same_ident(found: &StoreIdent, expected: &StoreIdent) -> Result<()> {
     Ok(())
 }
 
-/// The Region as it is persisted; [`Error::Corrupt`] when there is none.
+/// The Region as it is persisted; [`Error::Corrupt`] if it is missing.
 pub fn region(engines: &Engines, id: RegionId) -> Result<Region> {
     let value = engines.kv.get(&keys::region_state(id))?;
     let state = value.map(RegionLocalState::decode).transpose();
@@ -207,7 +207,7 @@ pub fn region(engines: &Engines, id: RegionId) -> Result<Region> {
         .ok_or_else(|| Error::corrupt("RegionLocalState", format!("Region {id} is missing")))
 }
 
-/// Of a Store that has not taken part in a cluster: the state of the data that a backup has put into its kv engine, if any.
+/// The apply state of data that a restore has put into the kv engine, if any. Only for a node that has not taken part in a cluster.
 pub fn restored(engines: &Engines, id: RegionId) -> Result<Option<RaftApplyState>> {
     let state = engines
         .kv

@@ -40,8 +40,8 @@ impl LogCache {
         self.entries.iter().skip(skip)
     }
 
-    /// Adds `entries`, which are contiguous; cached entries at and after their first index are stale and go. Returns the
-    /// bytes of those.
+    /// Adds `entries`, which are contiguous. Drops the stale cached entries at and after their first index, and returns their size in
+    /// bytes.
     pub(super) fn append(&mut self, entries: &[Entry]) -> usize {
         let Some(first) = entries.first() else {
             return 0;

@@ -1,4 +1,4 @@
-//! `compact`: gives up entries whose effect is durable in the kv engine.
+//! `compact`: discards entries whose effect is durable in the kv engine.
 
 use super::{PeerStorage, encode_local_state, forget_log};
 use crate::engine::{Durability, WriteBatch};
@@ -6,13 +6,12 @@ use crate::ids::LogIndex;
 use crate::{Error, Result, keys};
 
 impl PeerStorage {
-    /// `truncated_index := to`. Does nothing when it is there already. A snapshot that was being handed out and is now too
-    /// old is dropped, so that its view does not hold back files.
+    /// Moves the truncated index up to `to`; does nothing if it is there already. A snapshot that was being served and is now too old is
+    /// dropped, so that its view does not keep files alive.
     ///
-    /// The new state is synced before the engine may drop the entries: they disappear whenever a compaction of the LSM
-    /// meets them, and after a power cut a state that still names them would be a log with a hole. This is one fsync per
-    /// call, so call it per checkpoint and not per entry. The entries are not deleted one by one; see
-    /// [`crate::engine::Engine::forget`].
+    /// The new state is synced before the engine may drop the entries, which happens whenever an LSM compaction meets them. Otherwise a
+    /// power cut could leave a state that names dropped entries: a log with a hole. Each call costs one fsync, so call it per checkpoint
+    /// and not per entry. The entries are not deleted one by one; see [`crate::engine::Engine::forget`].
     ///
     /// # Panics
     /// When `to` is above the newest durable checkpoint: replay would have a hole.
@@ -45,7 +44,7 @@ impl PeerStorage {
         Ok(())
     }
 
-    /// Nothing of the log can be given up now: what is kept of it leaves the engine's memory, if it is much.
+    /// Call it when the log cannot be compacted now. Moves the retained entries out of the engine's memory, if they are large.
     pub fn spill(&self) {
         forget_log(&self.engines, self.region_id, self.truncated_index);
     }

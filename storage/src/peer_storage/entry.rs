@@ -1,6 +1,6 @@
-//! One log entry as a value of the raft engine: type:u8, term:u64, context length:u32 (big endian), context, data.
-//! The index is in the key. A fixed head instead of a message, because the payload is then copied exactly once and the
-//! term is read without decoding. The engine checksums what it stores.
+//! One log entry as a value of the raft engine: type:u8, term:u64, context length:u32 (big endian), context, data. The index is in the key.
+//! With a fixed head instead of a message, the payload is copied exactly once and the term is read without decoding. The engine checksums
+//! what it stores.
 
 use bytes::{Buf, BufMut, Bytes, BytesMut};
 use raft::eraftpb::{Entry, EntryType};
@@ -9,7 +9,7 @@ use crate::ids::{LogIndex, Term};
 use crate::proto::convert;
 use crate::{Error, Result};
 
-/// Before the context.
+/// The size of the fixed fields before the context.
 pub(super) const HEAD_BYTES: usize = 1 + 8 + 4;
 
 /// The value for `entry`.
@@ -25,7 +25,7 @@ pub(super) fn encode(entry: &Entry) -> Result<Bytes> {
     Ok(value.freeze())
 }
 
-/// What is before the data.
+/// The part of the value before the data.
 pub(super) fn head(entry_type: EntryType, term: Term, context: &[u8]) -> Result<Bytes> {
     let mut head = BytesMut::with_capacity(HEAD_BYTES + context.len());
     put_head(&mut head, entry_type, term, context)?;

@@ -1,4 +1,4 @@
-//! The durable record of the cluster's founders. The module `founding` of the server's `raftstore` explains its purpose.
+//! The durable record of the cluster's initial members. The module `founding` of the server's `raftstore` explains its purpose.
 
 use prost::Message;
 
@@ -9,8 +9,8 @@ use crate::proto::store::{FoundingState, Region, StoreBirth, StoreIdent};
 use crate::{Error, Result, keys};
 
 impl FoundingState {
-    /// Of a Store that was just made. One of several founders must be admitted first; one that is alone, or that joins and gets
-    /// its vote from the log, is.
+    /// The state of a new node. One of several initial members must be admitted first. A node that is alone is admitted at once, and so is
+    /// a node that joins and gets its vote from the log.
     pub(super) fn first(ident: &StoreIdent, region: &Region) -> Self {
         Self {
             admitted: region.peers.len() <= 1,
@@ -22,7 +22,7 @@ impl FoundingState {
         }
     }
 
-    /// The birth of a Store, if it is known.
+    /// The birth of a node, if it is known.
     pub fn birth_of(&self, store_id: u64) -> Option<u64> {
         let known = self.births.iter().find(|known| known.store_id == store_id);
         known.map(|known| known.birth)
@@ -30,12 +30,12 @@ impl FoundingState {
 }
 
 impl PeerStorage {
-    /// As saved last.
+    /// The bootstrap state as last saved.
     pub fn founding(&self) -> &FoundingState {
         &self.founding
     }
 
-    /// Makes it durable.
+    /// Saves the bootstrap state durably.
     pub fn save_founding(&mut self, state: FoundingState) -> Result<()> {
         let mut batch = WriteBatch::new();
         batch.put(keys::founding_state(), state.encode_to_vec());
@@ -45,9 +45,9 @@ impl PeerStorage {
     }
 }
 
-/// As it is persisted. A Store that an earlier version made has none: it takes part, as all members do that it knows.
+/// The persisted bootstrap state. A node created by an earlier version has no such record: it is admitted, as are all members it knows.
 pub(super) fn read(engines: &Engines, region: &Region) -> Result<FoundingState> {
-    // Founding concerns the Root alone.
+    // Only the Root has a bootstrap state.
     let Some(state) = persisted(engines)?.filter(|_| region.id == FIRST_REGION.get()) else {
         let births = region.peers.iter().map(|peer| StoreBirth {
             store_id: peer.store_id,

@@ -1,7 +1,7 @@
 //! Installs a received snapshot.
 //!
-//! Two engines must change together, so the steps are ordered and each can be repeated. A crash after any of them is
-//! finished at the next start ([`super::open`]) by going through all of them again:
+//! Two engines must change together, so the steps are ordered and each can be repeated. After a crash, the next start ([`super::open`])
+//! runs all of them again:
 //!
 //! 1. kv: RegionLocalState := Applying, with the snapshot's metadata, which names the file. From here on the old state is
 //!    given up, and the file must stay.
@@ -56,7 +56,7 @@ impl PeerStorage {
             metadata.index,
             self.applied_index
         );
-        // The old records go only when the new ones are there.
+        // The old records are deleted only after the new ones are written.
         self.engines.kv.check_room(file.size_bytes()?)?;
         let hard_state = ready
             .hs()
@@ -93,7 +93,7 @@ impl PeerStorage {
     }
 }
 
-/// The state to go on with: the snapshot's entry is committed, and its term has been. A vote belongs to its term.
+/// The HardState after the installation: its commit index and term are at least the snapshot's. A new term clears the vote.
 pub(super) fn raised(hard_state: &HardState, file: &ReceivedSnapshot) -> HardState {
     let mut raised = hard_state.clone();
     if raised.term < file.term().get() {
@@ -186,7 +186,7 @@ impl Installation<'_> {
 
 type Ranges = [(Bytes, Bytes); 2];
 
-/// The smallest ranges that hold both; a Region's slots before and after always overlap.
+/// The smallest ranges that cover both; a Region's slots before and after always overlap.
 fn union([system, old]: Ranges, [_, new]: Ranges) -> Ranges {
     [system, (old.0.min(new.0), old.1.max(new.1))]
 }

@@ -1,11 +1,11 @@
-//! The invariants between the positions of a log, checked when a Store opens and asserted on every change.
+//! The invariants between the positions of a log, checked when a node opens and asserted on every change.
 
 use crate::ids::LogIndex;
 
 /// The positions of one Peer's log, least first.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Positions {
-    /// Entries up to here were given up.
+    /// Entries up to here were discarded.
     pub truncated: LogIndex,
     /// The kv engine durably holds the state at this index.
     pub checkpoint: LogIndex,
@@ -20,8 +20,8 @@ pub struct Positions {
 impl Positions {
     /// `truncated ≤ checkpoint ≤ applied ≤ commit ≤ last`; the error names the pair that is wrong.
     ///
-    /// Entries may only be given up when their effect is durable, or replay has a hole; and nothing may be executed that
-    /// is not committed, or committed that is not there.
+    /// Entries may be discarded only when their effect is durable, or replay would have a hole. Only committed entries may be executed, and
+    /// only entries in the log may be committed.
     pub fn check(&self) -> Result<(), String> {
         let chain = [
             ("truncated index", self.truncated),

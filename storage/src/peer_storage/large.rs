@@ -12,7 +12,7 @@ use raft::eraftpb::{Entry, EntryType};
 use super::{PeerStorage, entry};
 use crate::ids::Term;
 
-/// Below this copying is no matter.
+/// Smaller entries are cheap enough to copy.
 pub const LARGE_ENTRY_BYTES: usize = 8 << 20;
 
 /// The value of an ordinary entry as the log keeps it.
@@ -28,8 +28,8 @@ impl LargeEntry {
         entry::HEAD_BYTES + context.len()
     }
 
-    /// Of the data that lies at `place` in `buffer`. What is right before it is overwritten; the buffer comes back when that is not
-    /// enough.
+    /// Builds the entry from the data at `place` in `buffer`, and overwrites the bytes right before it. Returns the buffer as the error if
+    /// there is not enough room.
     pub fn new(
         mut buffer: BytesMut,
         place: Range<usize>,
@@ -59,7 +59,7 @@ impl LargeEntry {
         self.data.clone()
     }
 
-    /// The value of `entry`, if this is its data and not only the same bytes.
+    /// The log value of `entry`, if its data is this very buffer and not just equal bytes.
     fn value_of(&self, entry: &Entry) -> Option<Bytes> {
         let place = |data: &Bytes| (data.as_ptr(), data.len());
         let head = entry::head(entry.entry_type, Term(entry.term), &entry.context).ok()?;
@@ -69,7 +69,7 @@ impl LargeEntry {
 }
 
 impl PeerStorage {
-    /// The next Ready may bring this entry.
+    /// Registers a large entry that the next Ready may bring.
     pub fn expect_large(&mut self, entry: LargeEntry) {
         self.expected.push(entry);
     }

@@ -1,8 +1,8 @@
-//! The life of a Region besides the Root on one Store.
+//! The life cycle, on one node, of a Region other than the Root.
 //!
-//! The Root's map says which Regions exist, but a start replays it from an older checkpoint. So the raft engine has a record for each
-//! Region that the Store ever had. A Peer that was made a second time would have forgotten its votes. So a Store gets a
-//! Region again only with another seat, which the record names too.
+//! The Root's map lists the Regions, but a start replays the map from an older checkpoint. So the raft engine has a record for each Region
+//! that the node ever had. A Peer that was created a second time would have forgotten its votes. So a node gets a Region again only with a
+//! new replica id, which the record also holds.
 //!
 //! | record | the Region's kv engine | after a crash |
 //! |---|---|---|
@@ -22,7 +22,7 @@ use crate::{Error, Result, keys};
 /// Entries that one write deletes. The other Regions' appends wait for it.
 const ENTRIES_PER_BATCH: usize = 1024;
 
-/// See the module's page. The numbers are on disk.
+/// The stage of a Peer's life cycle. The numbers are stored on disk.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Life {
     /// Its Peer has never run.
@@ -33,17 +33,17 @@ pub enum Life {
     Ended = 3,
 }
 
-/// The life of a Store's newest Peer of a Region.
+/// The life cycle record of a node's newest Peer of a Region.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Record {
-    /// How far it is.
+    /// The Peer's stage.
     pub life: Life,
-    /// Its seat; 0 in a Region without seats.
+    /// The Peer's replica id; 0 unless the Region is placed.
     pub seat: u64,
 }
 
 impl Record {
-    /// One byte, and the seat unless that is 0.
+    /// One byte, then the replica id unless that is 0.
     fn encode(self) -> Vec<u8> {
         let seat = (self.seat > 0).then_some(self.seat.to_be_bytes());
         std::iter::once(self.life as u8)
@@ -64,7 +64,7 @@ impl Record {
     }
 }
 
-/// Whether a Peer with this seat is yet to be made, on a Store that has this record of its Region.
+/// Whether the Peer with this replica id must still be created, given the node's record of its Region.
 pub fn is_due(record: Option<Record>, seat: u64) -> bool {
     record.is_none_or(|it| match it.life {
         Life::Begun => it.seat <= seat,
@@ -121,7 +121,7 @@ pub fn delete_log(raft: &dyn Engine, id: RegionId) -> Result<()> {
             batch.delete(next.clone());
         }
         if batch.is_empty() {
-            // An empty range ends the note of what was compacted.
+            // An empty range clears the engine's note of the compacted range.
             raft.forget(&start, &start);
             return Ok(());
         }

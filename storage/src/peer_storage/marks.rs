@@ -1,7 +1,7 @@
 //! Marks that show whether a log may have lost entries.
 //!
 //! If entries are not synced one by one ([`Durability::Buffered`]), a power cut loses the last ones, although they were acknowledged. A
-//! process that ends loses nothing, because the operating system has its writes. So RaftLocalState records:
+//! process exit loses nothing, because the operating system has its writes. So RaftLocalState records:
 //!
 //! - The boot of the machine in which entries were written without a sync (`unsynced_boot`). A log that is opened in another boot may have
 //!   lost its end. The mark is durable before the first such entry. It is cleared when a process shuts down cleanly or syncs each entry.
@@ -17,12 +17,12 @@ use crate::proto::store::RaftLocalState;
 
 use super::PeerStorage;
 
-/// One boot of the machine, told from all others by a number.
+/// One boot of the machine, identified by a number.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Boot(u64);
 
 impl Boot {
-    /// Where the system does not tell: no boot is the same as this one.
+    /// Used if the system reports no boot id. It matches no boot, not even itself.
     pub const UNKNOWN: Self = Self(1);
 
     /// The boot with this number, drawn at random by the system.
@@ -35,7 +35,7 @@ impl Boot {
     }
 }
 
-/// The part of RaftLocalState that this module is about; 0: nothing to tell.
+/// The marks in RaftLocalState. 0 means that a mark is not set.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub(super) struct Marks {
     pub(super) unsynced_boot: u64,
@@ -50,12 +50,12 @@ impl Marks {
         }
     }
 
-    /// Whether a power cut may have taken entries that these marks came with.
+    /// Whether a power cut may have lost entries of the log with these marks.
     pub(super) fn tell_of_a_loss(self, boot: Boot) -> bool {
         self.unsynced_boot != 0 && !boot.wrote(self.unsynced_boot)
     }
 
-    /// Those of a log that is opened now, in this term.
+    /// The marks of a log that is opened now, in this term.
     pub(super) fn reopened(self, boot: Boot, durability: Durability, term: Term) -> Self {
         Self {
             unsynced_boot: match durability {
@@ -71,29 +71,29 @@ impl Marks {
 }
 
 impl PeerStorage {
-    /// Entries may be missing that were acknowledged in this term or an earlier one.
+    /// The newest term whose acknowledged entries may be missing. `None` if the log is complete.
     pub fn forgotten_term(&self) -> Option<Term> {
         Some(Term(self.marks.forgotten_term)).filter(|term| *term != Term(0))
     }
 
-    /// Somebody has proved that entries are missing.
+    /// Records that entries are known to be missing.
     pub fn forget(&mut self) {
         self.marks.forgotten_term = self.hard_state.term;
         self.is_marked = false;
     }
 
-    /// Nothing is missing any more. Durable with whatever is written next; until then the next start knows less than this one.
+    /// Records that the log is complete again. This becomes durable with the next write; a restart before that still finds the mark.
     pub fn close_gap(&mut self) {
         self.marks.forgotten_term = 0;
     }
 
-    /// The process ends in order: makes everything durable, the newest commit index as well, so that the next one can apply at once
-    /// what this one knew to be committed.
+    /// Call it at a clean shutdown. Makes everything durable, including the newest commit index, so that the next process can apply the
+    /// committed entries at once.
     pub fn close(&mut self) -> Result<()> {
         let boot = std::mem::take(&mut self.marks.unsynced_boot);
         let mut batch = WriteBatch::new();
         self.put_local_state(&self.hard_state, &mut batch);
-        // Whatever is written after all marks the log again.
+        // Any later write marks the log again.
         self.marks.unsynced_boot = boot;
         self.is_marked = false;
         self.engines.raft.write(batch, Durability::Synced)

@@ -1,14 +1,13 @@
 //! The Raft log and state of one Peer, over the two engines.
 //!
-//! [`PeerStorage`] is what `RawNode` reads from (`raft::Storage`) and what the raft loop writes to on every Ready. One file
-//! per verb:
+//! `RawNode` reads from [`PeerStorage`] (`raft::Storage`), and the raft loop writes to it on every Ready. There is one file per operation:
 //!
 //! | file | what it does |
 //! |---|---|
-//! | [`bootstrap`] | the first records of a new Store; whose directory this is |
-//! | `founding` | what a founder must not forget of the others |
-//! | [`life`] | makes and deletes the Regions besides the Root |
-//! | [`vacant`] | whether a Store holds anything yet, and founding it anew |
+//! | [`bootstrap`] | the first records of a new node; which node owns a directory |
+//! | `founding` | an initial member's durable record of the other initial members |
+//! | [`life`] | creates and deletes the Regions other than the Root |
+//! | [`vacant`] | whether a node holds anything yet, and bootstrapping it again |
 //! | [`open`] | reads and checks everything at start, finishes an interrupted installation |
 //! | [`append`] | entries into the raft batch; the stale tail is deleted |
 //! | `large` | entries that are not copied on their way into the log |
@@ -20,12 +19,12 @@
 //! | [`read`] | `raft::Storage`, from the cached tail and below it from the engine |
 //! | [`invariants`] | what must always hold |
 //!
-//! The life of an entry here: `save_ready_state` appends it (cache and engine, one fsync for all entries of the Ready);
-//! raft reads it back from the cache to send and to apply it; [`PeerStorage::set_applied`] lets the cache drop it;
-//! [`PeerStorage::checkpointed`] says that its effect is in the kv engine; [`PeerStorage::compact`] gives it up.
+//! The life of an entry here: `save_ready_state` appends it (cache and engine, one fsync for all entries of the Ready); raft reads it back
+//! from the cache to send and to apply it; [`PeerStorage::set_applied`] lets the cache drop it; [`PeerStorage::checkpointed`] says that its
+//! effect is in the kv engine; [`PeerStorage::compact`] discards it.
 //!
 //! Errors: [`crate::Error::Full`] means that nothing happened, and the same call with the same Ready may be made again
-//! when there is room. Every other error is fatal to the Store.
+//! when there is room. Every other error is fatal to the node.
 
 pub mod append;
 pub mod bootstrap;
@@ -71,22 +70,22 @@ pub use snapshot::SnapshotTask;
 /// How a [`PeerStorage`] behaves.
 #[derive(Clone, Debug)]
 pub struct PeerStorageOptions {
-    /// Of entries. Terms and votes are always synced: a vote that is forgotten could elect two leaders.
+    /// The durability of entries. Terms and votes are always synced, because a lost vote could elect two leaders.
     pub durability: Durability,
     /// Entries kept in memory for followers that are a little behind. Entries that are not yet applied are kept in any
     /// case, and counted.
     pub log_cache_bytes: usize,
-    /// Where received snapshots lie.
+    /// The directory for received snapshots.
     pub snapshot_dir: PathBuf,
-    /// The present boot of the machine: in another one the end of the log may have been lost.
+    /// The current boot of the machine. A log written in another boot may have lost its tail.
     pub boot: Boot,
 }
 
 /// The Raft log and state of one Peer. Owned by `RawNode`.
 ///
 /// Invariants, see [`invariants`]: `truncated ≤ checkpoint ≤ applied ≤ commit ≤ last`; the engine holds every entry in
-/// `truncated + 1 ..= last`, but for those of a write that failed with [`crate::Error::Full`]; the cache holds a
-/// contiguous tail of the log, with every entry appended since the start that is not yet applied.
+/// `truncated + 1 ..= last`, except those of a write that failed with [`crate::Error::Full`]; the cache holds a contiguous tail of the log,
+/// with every entry appended since the start that is not yet applied.
 pub struct PeerStorage {
     engines: Engines,
     options: PeerStorageOptions,
@@ -98,7 +97,7 @@ pub struct PeerStorage {
     configured_index: LogIndex,
     hard_state: HardState,
     marks: Marks,
-    /// They are on the disk. Otherwise the next batch must be synced.
+    /// Whether `marks` are on disk. If not, the next batch must be synced.
     is_marked: bool,
     truncated_index: LogIndex,
     truncated_term: Term,
@@ -109,22 +108,22 @@ pub struct PeerStorage {
     /// The greatest index that the engine may hold; above `last_index` between an append and its commit.
     stored_last_index: LogIndex,
     cache: LogCache,
-    /// Counts it among the logs of its Store.
+    /// This log's share of the limits for all logs of the node.
     share: Share,
     sizes: LogSizes,
     snapshots: Mutex<SnapshotSlot>,
     received: Option<ReceivedSnapshot>,
-    /// Until the next Ready is saved.
+    /// Large entries that the next Ready may bring; cleared when it is saved.
     expected: Vec<LargeEntry>,
 }
 
 impl PeerStorage {
-    /// From now on it divides limits with the logs that have the other shares.
+    /// Makes this log divide node-wide limits with the logs that have the other shares.
     pub fn share_limits(&mut self, share: Share) {
         self.share = share;
     }
 
-    /// This log's part of a limit for all logs of the Store.
+    /// This log's part of a limit for all logs of the node.
     pub fn part_of(&self, limit_bytes: u64) -> u64 {
         self.share.equal_part(limit_bytes)
     }
@@ -149,9 +148,8 @@ impl PeerStorage {
         &self.conf_state
     }
 
-    /// The committed entry at `index` has changed the configuration. It becomes durable with the checkpoint that holds this
-    /// index; until then the log has it. Snapshots from before it are not handed out any more: a new member would not find
-    /// itself in them.
+    /// The committed entry at `index` has changed the configuration. The change becomes durable with the checkpoint that holds this index;
+    /// until then the log has it. Older snapshots are no longer served: a new member would not find itself in them.
     pub fn set_configuration(&mut self, index: LogIndex, conf_state: ConfState, region: Region) {
         self.configured_index = index;
         self.conf_state = conf_state;
@@ -178,7 +176,7 @@ impl PeerStorage {
         self.last_term
     }
 
-    /// The newest index whose entry was given up.
+    /// The newest index whose entry was discarded.
     pub fn truncated_index(&self) -> LogIndex {
         self.truncated_index
     }
@@ -204,8 +202,8 @@ impl PeerStorage {
         self.sizes.bytes()
     }
 
-    /// Where the entry at `index` ends, in bytes, approximately. Only differences mean something. An index outside the log counts as
-    /// the nearest end of it.
+    /// Where the entry at `index` ends, in bytes, approximately. Only differences are meaningful. An index outside the log counts as the
+    /// nearest end of it.
     pub fn log_offset(&self, index: LogIndex) -> u64 {
         self.sizes.offset(index)
     }
@@ -273,7 +271,7 @@ impl PeerStorage {
     }
 }
 
-/// RaftLocalState as it is written.
+/// Encodes a RaftLocalState.
 fn encode_local_state(
     hard_state: &HardState,
     last: (LogIndex, Term),

@@ -1,4 +1,4 @@
-//! `open`: reads what an earlier process left, checks it, and finishes what was interrupted.
+//! `open`: reads and checks the state that an earlier process left, and finishes interrupted work.
 
 use parking_lot::Mutex;
 use prost::Message;
@@ -18,12 +18,11 @@ use crate::snapshot::{self, ReceivedSnapshot};
 use crate::{Error, Result, keys};
 
 impl PeerStorage {
-    /// Opens the Region `region_id` of a bootstrapped Store.
+    /// Opens the Region `region_id` of a bootstrapped node.
     ///
-    /// An interrupted snapshot installation is finished, and snapshot files that nothing refers to are removed. When the
-    /// log ends before the checkpoint, as a power cut in a weaker fsync mode may leave it, it begins anew at the
-    /// checkpoint; where entries are synced that is damage. The tail after the checkpoint is read once, to know that it is whole. [`Error::Corrupt`] when the
-    /// invariants do not hold.
+    /// Finishes an interrupted snapshot installation, and removes snapshot files that nothing refers to. A power cut in a weaker fsync mode
+    /// may leave a log that ends before the checkpoint. The log then restarts at the checkpoint; if entries are synced, this is damage
+    /// instead. Reads the tail after the checkpoint once, to check it. Fails with [`Error::Corrupt`] if the invariants do not hold.
     pub fn open(
         engines: Engines,
         region_id: RegionId,
@@ -45,7 +44,7 @@ impl PeerStorage {
             state = restart_log(&engines, region_id, &state, checkpoint)?;
         }
         let mut hard_state = HardState::from(state.hard_state.unwrap_or_default());
-        // The commit index is written with the next batch only, so it may lag; what a checkpoint holds is committed.
+        // The commit index is written with the next batch only, so it may lag; everything in a checkpoint is committed.
         hard_state.commit = hard_state.commit.max(apply_state.applied_index);
         let term = Term(hard_state.term);
         let marks = found.reopened(options.boot, options.durability, term);
@@ -106,7 +105,7 @@ impl PeerStorage {
             self.sizes
                 .append(next, entry_approximate_size(&entry) as u64);
             self.cache.append(std::slice::from_ref(&entry));
-            // What is not applied may be read from the engine after a start: memory is bounded from the beginning.
+            // After a start, unapplied entries may be read from the engine. So the cache is bounded from the beginning.
             self.cache.shrink(next, self.options.log_cache_bytes);
             next = next.next();
         }
@@ -126,7 +125,7 @@ impl PeerStorage {
     }
 }
 
-/// The Region, after a snapshot's installation was finished if one was under way.
+/// Finishes an interrupted snapshot installation, if any, and returns the Region.
 fn finish_installation(
     engines: &Engines,
     region_id: RegionId,
@@ -173,7 +172,7 @@ fn finish_installation(
     Ok(file.region())
 }
 
-/// Entries were executed, so they were synced, and they are not there: with them votes may be gone.
+/// The error for entries that were applied, and so were synced, but are missing. Votes may be lost with them.
 fn lost_entries(state: &RaftLocalState, checkpoint: LogIndex) -> Error {
     Error::corrupt(
         "log",
@@ -186,7 +185,7 @@ fn lost_entries(state: &RaftLocalState, checkpoint: LogIndex) -> Error {
     )
 }
 
-/// A log that begins and ends at the checkpoint, because what was behind it is lost.
+/// Resets the log to begin and end at the checkpoint, because its tail is lost.
 fn restart_log(
     engines: &Engines,
     region_id: RegionId,

@@ -1,4 +1,4 @@
-//! `raft::Storage`: what raft reads.
+//! The implementation of `raft::Storage`, through which raft reads the log.
 
 use raft::eraftpb::{Entry, Snapshot};
 use raft::util::{NO_LIMIT, entry_approximate_size};

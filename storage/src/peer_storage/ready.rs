@@ -1,4 +1,4 @@
-//! `save_ready_state`: what a Ready asks to be persisted.
+//! `save_ready_state`: persists the contents of a Ready.
 
 use raft::Ready;
 use raft::eraftpb::{Entry, EntryType, HardState};
@@ -52,14 +52,13 @@ pub struct Staged(HardState);
 impl PeerStorage {
     /// Persists the snapshot, the entries and the HardState of `ready`.
     ///
-    /// The raft half is one batch: entries, deletions of a stale tail, and RaftLocalState, committed with one fsync when
-    /// durability is [`Durability::Synced`], when term or vote changed, for an entry that [`Self::concerns_others`],
-    /// or when the marks ([`super::marks`]) are not on the disk yet. The kv half is empty but for a snapshot, whose
-    /// installation writes both engines in its own order ([`super::install`]).
+    /// The raft half is one batch: entries, deletions of a stale tail, and RaftLocalState, committed with one fsync when durability is
+    /// [`Durability::Synced`], when term or vote changed, for an entry that [`Self::concerns_others`], or when the marks ([`super::marks`])
+    /// are not on the disk yet. The kv half is empty except for a snapshot, whose installation writes both engines in its own order
+    /// ([`super::install`]).
     ///
-    /// A new commit index alone is not written at all: it travels with the next batch. It may be lost anyway without
-    /// harm, because a leader tells it again, and followers of a busy leader would pay one more write per batch of
-    /// entries for it.
+    /// A new commit index alone is not written; it goes with the next batch. Losing it does no harm, because the leader sends it again.
+    /// Writing it would cost the followers of a busy leader one more write per batch of entries.
     ///
     /// On [`crate::Error::Full`] call again with the same `ready`: nothing was taken from it.
     ///
@@ -90,7 +89,7 @@ impl PeerStorage {
             .hs()
             .cloned()
             .unwrap_or_else(|| self.hard_state.clone());
-        // It may be known to be further already, from `set_applied`.
+        // `set_applied` may already have raised the commit index further.
         hard_state.commit = hard_state.commit.max(self.hard_state.commit);
         let elected =
             (hard_state.term, hard_state.vote) != (self.hard_state.term, self.hard_state.vote);
@@ -113,7 +112,7 @@ impl PeerStorage {
         Ok(Some(Staged(hard_state)))
     }
 
-    /// The second half: the write has succeeded.
+    /// The second half of [`Self::save_ready_state`]. Call it when the write has succeeded.
     pub fn on_written(&mut self, Staged(hard_state): Staged) {
         self.expected.clear();
         self.is_marked = true;
@@ -121,8 +120,8 @@ impl PeerStorage {
         self.hard_state = hard_state;
     }
 
-    /// Whether somebody acts on this entry who is not asked for it after a power cut: another Region if it has [`SYNCED_CONTEXT`], an
-    /// observer, or the subject of a change of members.
+    /// Whether this entry is acted on by a party that is not asked for it after a power cut. That is another Region (if the entry has
+    /// [`SYNCED_CONTEXT`]), an observer, or the subject of a membership change.
     pub fn concerns_others(&self, entry: &Entry) -> bool {
         entry.context == SYNCED_CONTEXT
             || entry.get_entry_type() != EntryType::EntryNormal

@@ -1,4 +1,4 @@
-//! After a majority is lost for good: turns one Store's data into a cluster of its own, or one replica's into that of a new Region.
+//! Recovery from a permanently lost majority: turns one node's data into a cluster of its own, or one replica's data into a new Region.
 
 use std::collections::BTreeMap;
 
@@ -14,11 +14,10 @@ use crate::proto::store::{
 };
 use crate::{Error, Result, keys};
 
-/// Makes this Store the only voter of a cluster with a new id, on the data and the log that it has. The whole log counts: what is
-/// not known to be committed will be, because nobody is left to say otherwise. Safe to repeat after a crash, with any new id.
+/// Makes this node the only voter of a cluster with a new id, with its current data and log. The whole log will be committed, because no
+/// other member is left to contradict it. Safe to repeat after a crash, with any new id.
 ///
-/// Changes of members in the log's tail were about Stores that are gone: they become empty entries. Ids that were given stay
-/// given.
+/// Membership changes in the log's tail concern nodes that are gone, so they become empty entries. Assigned ids are never reused.
 pub fn recover(
     engines: &Engines,
     region_id: RegionId,
@@ -40,7 +39,7 @@ pub fn recover(
     engines.kv.write(kv, Durability::Synced)
 }
 
-/// The same for a Region besides the Root, which knows no cluster id.
+/// Like [`recover`], for a Region other than the Root. Such a Region has no cluster id.
 pub fn recover_beside(
     engines: &Engines,
     region_id: RegionId,
@@ -52,7 +51,7 @@ pub fn recover_beside(
     engines.kv.write(kv, Durability::Synced)
 }
 
-/// The writes that make a Store the only member, for the raft engine and for the kv engine.
+/// The writes that make a node the only member, for the raft engine and for the kv engine.
 fn left_alone(
     engines: &Engines,
     region_id: RegionId,
@@ -120,7 +119,7 @@ fn left_alone(
     Ok((raft, kv))
 }
 
-/// Copies a Region's checkpoint into an empty kv engine, as long as it `is_wanted`. It does not begin without room on the disk.
+/// Copies a Region's checkpoint into an empty kv engine, and stops if `is_wanted` returns false. Fails at once without room on the disk.
 pub fn copy_checkpoint(
     from: &dyn Engine,
     to: &dyn Engine,
@@ -135,7 +134,7 @@ pub fn copy_checkpoint(
     }))
 }
 
-/// Makes the checkpoint in a kv engine that of the Region `heir`. [`super::life::make`] then takes it as restored data.
+/// Reassigns the checkpoint in a kv engine to the recovered Region `heir`. [`super::life::make`] then treats it as restored data.
 pub fn rename(kv: &dyn Engine, region: RegionId, heir: RegionId) -> Result<()> {
     let mut batch = WriteBatch::new();
     let (start, end) = keys::system_records(region);

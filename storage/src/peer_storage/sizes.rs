@@ -1,4 +1,4 @@
-//! How many bytes lie between two indexes of the log, without a read of the entries.
+//! Estimates the bytes between two indexes of the log, without reading the entries.
 
 use std::collections::VecDeque;
 
@@ -7,17 +7,17 @@ use crate::ids::LogIndex;
 /// Marks are at least this far apart.
 const MIN_SPACING_BYTES: u64 = 4 << 10;
 
-/// A new mark is also this part of the log away from the last one. So a log of any size has a few thousand marks.
+/// A new mark is also at least the log's size divided by this away from the last one. So a log of any size has a few thousand marks.
 const SPACING_PARTS: u64 = 1024;
 
-/// The end of an entry, in bytes that were appended up to there.
+/// The end of an entry, as the total bytes appended up to there.
 #[derive(Clone, Copy, Debug)]
 struct Mark {
     index: LogIndex,
     offset: u64,
 }
 
-/// The offsets of some entries. The entries between two marks are taken to be of one size.
+/// The offsets of some entries. The entries between two marks are assumed to have equal sizes.
 #[derive(Debug)]
 pub(super) struct LogSizes {
     start: Mark,
@@ -37,7 +37,7 @@ impl LogSizes {
         }
     }
 
-    /// The entries from `first` on, of `bytes`, are overwritten.
+    /// Records that the entries from `first` on, `bytes` in total, are overwritten.
     pub(super) fn cut(&mut self, first: LogIndex, bytes: u64) {
         if first > self.end.index {
             return;
@@ -51,7 +51,7 @@ impl LogSizes {
         };
     }
 
-    /// Entries of `bytes` were appended, up to `last`.
+    /// Records that entries up to `last` were appended, `bytes` in total.
     pub(super) fn append(&mut self, last: LogIndex, bytes: u64) {
         let spacing = MIN_SPACING_BYTES.max(self.bytes() / SPACING_PARTS);
         if self.end.offset + bytes - self.newest().offset >= spacing {

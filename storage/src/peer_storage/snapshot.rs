@@ -1,9 +1,8 @@
 //! Snapshots for followers that fell behind the log.
 //!
-//! Raft asks ([`raft::Storage::snapshot`]), is told "temporarily unavailable", and asks again with the next heartbeat
-//! response. In between the raft loop takes the [`SnapshotTask`], runs it, and brings the source with
-//! [`PeerStorage::set_snapshot`]; raft then gets its metadata and sends the MsgSnapshot, which the transport accompanies
-//! with the chunks of [`PeerStorage::snapshot_source`].
+//! Raft asks ([`raft::Storage::snapshot`]), gets "temporarily unavailable", and asks again with the next heartbeat response. Meanwhile the
+//! raft loop runs the [`SnapshotTask`], and passes the result to [`PeerStorage::set_snapshot`]. Raft then gets the metadata and sends the
+//! MsgSnapshot. The transport sends the chunks of [`PeerStorage::snapshot_source`] with that message.
 //!
 //! While a follower receives a snapshot, the caller does not compact the log beyond the snapshot's index, within reason. Otherwise the
 //! follower would need another snapshot.
@@ -18,7 +17,7 @@ use crate::engine::Engine;
 use crate::ids::{LogIndex, RegionId};
 use crate::snapshot::{ReceivedSnapshot, SnapshotSource};
 
-/// What raft asked for and what it can have.
+/// Whether raft has asked for a snapshot, and the snapshot that is available.
 #[derive(Default)]
 pub(super) struct SnapshotSlot {
     wanted: bool,
@@ -40,7 +39,7 @@ impl SnapshotTask {
 }
 
 impl PeerStorage {
-    /// Raft asked for a snapshot since the last call and none is under way: run the task, then call
+    /// Returns a task if raft has asked for a snapshot since the last call and no task is running. Run it, then call
     /// [`Self::set_snapshot`].
     pub fn snapshot_needed(&mut self) -> Option<SnapshotTask> {
         let slot = self.snapshots.get_mut();
@@ -55,7 +54,7 @@ impl PeerStorage {
         })
     }
 
-    /// The task's result. Raft gets it when it asks again.
+    /// Keeps the task's result. Raft gets it when it asks again.
     pub fn set_snapshot(&mut self, source: SnapshotSource) {
         let slot = self.snapshots.get_mut();
         slot.under_way = false;
@@ -81,7 +80,7 @@ impl PeerStorage {
             .map(SnapshotSource::index)
     }
 
-    /// No follower needs the snapshot any more: lets go of its view.
+    /// Releases the snapshot's view. Call it when no follower needs the snapshot any more.
     pub fn release_snapshot(&mut self) {
         self.snapshots.get_mut().source = None;
     }
@@ -97,7 +96,7 @@ impl PeerStorage {
         self.received = Some(file);
     }
 
-    /// What raft may send now, or a note that it wants one.
+    /// The metadata of a snapshot that raft may send now. If there is no such snapshot, records that raft wants one.
     pub(super) fn serve_snapshot(&self, request_index: LogIndex) -> Option<SnapshotMetadata> {
         // Raft refuses a snapshot at index 0, and one below the truncated index could not be followed by entries.
         let least = request_index

@@ -1,4 +1,4 @@
-//! A Store that holds nothing yet may still move to a different cluster than it was created for.
+//! A node that holds nothing yet may still move to a different cluster than it was created for.
 
 use prost::Message;
 use raft::eraftpb::EntryType;
@@ -11,12 +11,12 @@ use crate::proto::command::RaftCmdRequest;
 use crate::proto::store::{FoundingState, Region, StoreBirth, StoreIdent};
 use crate::{Result, keys};
 
-/// What a Store holds.
+/// What a node holds.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Holding {
-    /// One of several founders, it has never taken part: it has neither voted nor acknowledged anything.
+    /// The node is one of several initial members, and has never taken part: it has neither voted nor acknowledged anything.
     Nothing {
-        /// It has heard that others have founded the cluster without it.
+        /// It has learned that others have bootstrapped the cluster without it.
         founded: bool,
     },
     /// It was always alone, and no command has ever written anything.
@@ -27,12 +27,12 @@ pub enum Holding {
     Membership,
 }
 
-/// Whether this Store is one of several founders and has never taken part.
+/// Whether this node is one of several initial members and has never taken part.
 pub fn is_new_founder(engines: &Engines) -> Result<bool> {
     Ok(founding::persisted(engines)?.is_some_and(|state| !state.admitted))
 }
 
-/// Looks what a Store holds; of one that is alone it reads the log. It must be bootstrapped.
+/// Finds out what a bootstrapped node holds. If the node is alone, this reads the log.
 pub fn holding(engines: &Engines, id: RegionId) -> Result<Holding> {
     if let Some(state) = founding::persisted(engines)?.filter(|state| !state.admitted) {
         return Ok(Holding::Nothing {
@@ -73,8 +73,8 @@ fn has_records(engines: &Engines) -> Result<bool> {
     Ok(engines.kv.scan(&start, &end).next().transpose()?.is_some())
 }
 
-/// Makes a founder that has never taken part one of another cluster, or with another id. What it remembers of the other founders'
-/// births it keeps, because they may count on it. Safe to repeat after a crash.
+/// Bootstraps an initial member that has never taken part again, for another cluster or with another id. It keeps the recorded births of
+/// the other initial members, because they may rely on that. Safe to repeat after a crash.
 pub fn found_anew(engines: &Engines, ident: &StoreIdent, region: &Region) -> Result<()> {
     let ident = StoreIdent {
         format: STORE_FORMAT,
@@ -85,7 +85,7 @@ pub fn found_anew(engines: &Engines, ident: &StoreIdent, region: &Region) -> Res
         birth: ident.birth,
     };
     let known = founding::persisted(engines)?.unwrap_or_default().births;
-    // The first one is its own, perhaps under another id.
+    // The first birth is the node's own, perhaps under another id.
     let others = known.into_iter().skip(1);
     let others = others.filter(|birth| birth.store_id != own.store_id);
     let founding = FoundingState {
