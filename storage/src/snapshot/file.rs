@@ -1,4 +1,4 @@
-//! The receiver's file, read and verified.
+//! Reads and verifies the receiver's snapshot file.
 
 use std::fs::{self, File};
 use std::io::{BufReader, ErrorKind, Read};
@@ -42,7 +42,7 @@ impl ReceivedSnapshot {
         dir.join(format!("{region}-{index}-{term}.{FINISHED}"))
     }
 
-    /// The same file under another name.
+    /// Renames the file durably.
     pub(super) fn renamed(self, path: &Path) -> Result<Self> {
         fs::rename(&self.path, path)?;
         if let Some(dir) = path.parent() {
@@ -79,7 +79,7 @@ impl ReceivedSnapshot {
         Term(self.apply_state().applied_term)
     }
 
-    /// What raft needs to know of it.
+    /// The snapshot's metadata for raft.
     pub fn metadata(&self) -> eraftpb::SnapshotMetadata {
         metadata(&self.apply_state())
     }
@@ -89,7 +89,7 @@ impl ReceivedSnapshot {
         SnapshotRecords::open(&self.path)
     }
 
-    /// Removes the file. Errors are not important: what is left is removed at the next start.
+    /// Removes the file. Errors are only logged: a leftover file is removed at the next start.
     pub fn discard(self) {
         if let Err(error) = fs::remove_file(&self.path) {
             tracing::warn!(
@@ -222,7 +222,7 @@ impl SnapshotRecords {
         Ok(bytes)
     }
 
-    /// Allocates as bytes arrive, not what a length claims.
+    /// Allocates as bytes arrive, because the length may be damaged.
     fn bytes(&mut self, length: u32) -> Result<Bytes> {
         let mut bytes = Vec::with_capacity(length.min(64 * 1024) as usize);
         (&mut self.reader)
@@ -240,7 +240,7 @@ impl SnapshotRecords {
     }
 }
 
-/// Removes every snapshot file in `dir`, finished or not; creates the folder if needed. For the start of a Store, when no
+/// Removes every snapshot file in `dir`, finished or not; creates the folder if needed. For the start of a node, when no
 /// installation is pending.
 ///
 /// Files that are named after another Region stay.

@@ -1,4 +1,4 @@
-//! The receiver's side: chunks into a file.
+//! The receiver's side: writes chunks into a file.
 
 use std::fs::{self, OpenOptions};
 use std::io::{self, Write};
@@ -10,7 +10,7 @@ use crate::ids::{LogIndex, RegionId, Term};
 use crate::paced::PacedFile;
 use crate::{Error, Result, dirs};
 
-/// Parts of the same snapshot that may be under way at once, from different senders or attempts.
+/// The most partial files of one snapshot that may exist at once, from different senders or attempts.
 const MAX_ATTEMPTS: u32 = 64;
 
 /// Writes the chunks of one snapshot to a file. Dropped before [`SnapshotReceiver::finish`], it removes what it wrote.
@@ -70,7 +70,7 @@ impl SnapshotReceiver {
         Ok(())
     }
 
-    /// All chunks came: makes the file durable, verifies it from beginning to end, and gives it its name.
+    /// Call it after the last chunk. Makes the file durable, verifies it from beginning to end, and gives it its final name.
     pub fn finish(mut self) -> Result<ReceivedSnapshot> {
         if !self.last_seen || self.bytes < TRAILER_BYTES as u64 {
             return Err(self.corrupt("its last chunk has not come".to_owned()));

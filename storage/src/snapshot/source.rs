@@ -17,7 +17,7 @@ use crate::{Error, Result, keys};
 /// Chunks between two positions that are remembered for [`SnapshotSource::rewind`].
 const CHUNKS_PER_BOOKMARK: u64 = 64;
 
-/// Positions that are remembered. They reach further back than the buffers of a link; beyond them the stream is read from its start.
+/// The most positions that are remembered. They reach further back than a link's buffers; an earlier rewind restarts the stream.
 const MAX_BOOKMARKS: usize = 8;
 
 /// A snapshot that can be sent, any number of times: a clone shares the view and has its own position in the stream.
@@ -55,8 +55,7 @@ enum Stage {
 }
 
 impl SnapshotSource {
-    /// The Region's state in `view`, which is a view of the kv engine. An error when the Region is not in a state to be
-    /// sent: it must be Normal.
+    /// The Region's state in `view`, which is a view of the kv engine. Fails unless the Region's state is Normal.
     pub fn new(view: Arc<dyn Reader>, region: RegionId) -> Result<Self> {
         let state = view.get(&keys::region_state(region))?.ok_or_else(|| {
             Error::corrupt(
@@ -104,12 +103,12 @@ impl SnapshotSource {
         Term(self.apply_state.applied_term)
     }
 
-    /// What raft needs to know of it.
+    /// The snapshot's metadata for raft.
     pub fn metadata(&self) -> eraftpb::SnapshotMetadata {
         super::file::metadata(&self.apply_state)
     }
 
-    /// What the records are a state of.
+    /// The Region and the apply state that the records belong to.
     pub fn header(&self) -> &SnapshotHeader {
         &self.header
     }
@@ -119,7 +118,7 @@ impl SnapshotSource {
         self.scan_from(Bytes::new())
     }
 
-    /// Those from a key on.
+    /// The records from `key` on, ascending.
     pub fn scan_from(&self, key: Bytes) -> impl Iterator<Item = Result<(Bytes, Bytes)>> {
         let rest = self
             .ranges
@@ -169,7 +168,7 @@ impl SnapshotSource {
     fn bookmark(&mut self) {
         let position = &self.position;
         let is_due = |mark: &Position| position.sequence >= mark.sequence + CHUNKS_PER_BOOKMARK;
-        // Inside a long record, the copy would hold all the rest of it.
+        // No bookmark inside a long record: it would copy all the rest of that record.
         if self.bookmarks.back().is_none_or(is_due) && position.buffer.len() < CHUNK_BYTES {
             self.bookmarks.push_back(position.clone());
         }
@@ -219,7 +218,7 @@ impl SnapshotSource {
             position.put(&value);
             position.records += 1;
             if position.buffer.len() >= CHUNK_BYTES {
-                // The successor of a key in byte order is the key with a zero behind it.
+                // The successor of a key in byte order is the key followed by a zero.
                 let mut next = BytesMut::with_capacity(key.len() + 1);
                 next.put_slice(&key);
                 next.put_u8(0);
