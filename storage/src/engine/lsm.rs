@@ -1,6 +1,6 @@
 //! The LSM engine: one fjall database with one keyspace, so that an ingestion is atomic over all its records.
 //!
-//! What fjall 3.1 (with lsm-tree 3.1) does that its user must know, from its source:
+//! Behaviour of fjall 3.1 (with lsm-tree 3.1) that this module must allow for, taken from its source:
 //!
 //! - **Commit.** A batch is encoded into the journal under one lock, flushed, `fdatasync`ed when asked, and only then
 //!   becomes visible. The lock is held across the fsync.
@@ -11,20 +11,20 @@
 //!   registers all tables in a new manifest, which is fsynced and renamed into place. So it is durable when it returns,
 //!   all or nothing, and takes earlier unsynced writes along. Tables of an ingestion that did not finish are removed
 //!   at the next start.
-//! - **Recovery** replays the journal up to the first thing that does not decode and cuts the rest off, as a torn tail
-//!   must be, but also what lies behind a damaged byte. A batch whose length is right and whose checksum is wrong makes it
-//!   refuse to open instead; after a power cut the last, unsynced batch can look like that. `repair` looks first, tells the
-//!   one from the other, and leaves nothing to be cut. Then the journal is synced: what a killed process wrote last counts.
-//!   `reread` makes sure before that the disk has it.
+//! - **Recovery** replays the journal up to the first thing that does not decode, and cuts off the rest. That is right for a torn tail, but
+//!   it also drops everything after a damaged byte. If a batch has the right length and a wrong checksum, fjall refuses to open instead;
+//!   after a power cut the last, unsynced batch can look like that. `repair` runs first, distinguishes torn writes from damage, and leaves
+//!   nothing to cut. Then the journal is synced, so the last writes of a killed process count. Before that, `reread` makes sure that the
+//!   disk has them.
 //! - **Manifests** have a checksum that recovery does not compare. `archive` does.
-//! - **Creation** that was interrupted makes every later opening fail, and the names of new keyspaces are not synced.
-//!   `creation` clears that up.
+//! - **Creation** that was interrupted makes every later opening fail, and the names of new keyspaces are not synced. `creation` handles
+//!   both.
 //! - **Options of a keyspace** (memtable size, block size, filters) are stored when it is created; later openings use
 //!   the stored ones. Cache size, journal limit and threads are those of the present opening.
-//! - **Errors** of a write, of a background flush or of a compaction poison the database until it is opened again, and end the
-//!   thread for both. Ingestions do not notice. So an engine that is written by ingestions has no such thread: `compact` compacts.
-//! - **A full disk** is such an error too, and therefore noticed before it happens: whoever writes claims room from the
-//!   [`Reserve`] first. Without any, [`Error::Full`] is answered, fjall is not touched, and work goes on when there is room.
+//! - **Errors** of a write, a background flush or a compaction poison the database until it is reopened, and end the background thread.
+//!   Ingestions do not notice. So an engine that is written by ingestions has no such thread, and `compact` runs its compactions.
+//! - **A full disk** is such an error too, so it is detected in advance: every writer first claims room from the [`Reserve`]. Without room,
+//!   the write returns [`Error::Full`] and does not touch fjall. Work goes on when there is room again.
 
 mod archive;
 mod compact;
@@ -76,11 +76,11 @@ use zeros::Zeros;
 
 const KEYSPACE: &str = "records";
 
-/// Runs of tables in the first level from which on they are compacted into the next. Each checkpoint adds one, and all of them
-/// overlap: a large collection's first record is written again and again. With lsm-tree's 4, p99 at -P 16 was an eighth longer.
+/// The first level is compacted into the next once it has this many runs of tables. Each checkpoint adds one run, and all runs overlap: a
+/// large collection's first record is written again and again. With lsm-tree's 4, p99 at -P 16 was an eighth longer.
 const L0_TABLES: u8 = 8;
 
-/// Of the tables that are held open, one part in so many is for [`keeper`].
+/// [`keeper`] gets the limit on open tables divided by this.
 const KEPT_PART: usize = 3;
 
 /// How an [`LsmEngine`] uses memory, disk and threads. Start from [`LsmOptions::kv`] or [`LsmOptions::raft`].
@@ -88,19 +88,18 @@ const KEPT_PART: usize = 3;
 pub struct LsmOptions {
     /// Block cache: decoded blocks of tables.
     pub cache_bytes: u64,
-    /// Engines with clones of this have one cache, of the size that the first of them asks for.
+    /// Engines with clones of this share one cache. The first of them sets its size.
     pub shared_cache: Option<SharedCache>,
     /// A memtable that has grown to this is flushed to a table; while it is, a second one fills.
     pub memtable_bytes: u64,
     /// Old journals above this make their memtables flush. At least 64 MiB.
     pub journal_bytes: u64,
-    /// Where room on the disk is claimed before writing; without one writes fail when there is none.
+    /// The reserve from which room is claimed before writing. Without one, writes fail when the disk is full.
     pub reserve: Option<Arc<Reserve>>,
-    /// Written by ingestions: batches are few, and become tables at once. Compactions may fail then, and are tried again.
-    /// Otherwise batches go to a journal, and a thread of fjall's flushes and compacts.
+    /// Whether the engine is written by ingestions: batches are few, and become tables at once. Failed compactions are then retried.
+    /// Otherwise batches go to a journal, and a fjall thread flushes and compacts.
     pub ingests: bool,
-    /// Tables that are held open at most, because descriptors are for clients: those that are read, and those that
-    /// `keeper` watches.
+    /// The most tables held open, for reading and by `keeper` together. The limit leaves file descriptors for clients.
     pub open_tables: usize,
     /// Target size of a data block, before compression.
     pub block_bytes: u32,
@@ -108,14 +107,14 @@ pub struct LsmOptions {
     pub filters: bool,
     /// LZ4 from the third level on.
     pub compress: bool,
-    /// A power cut may have torn more than the last write, because writes are not all synced (`appendfsync everysec` or
-    /// `no`): then everything from the first torn one is cut off. Otherwise a torn write with whole ones after it is
-    /// damage, and the engine refuses to open.
+    /// Whether a power cut may have torn more than the last write, because not all writes are synced (`appendfsync everysec` or `no`). If
+    /// so, everything from the first torn write on is cut off. Otherwise a torn write followed by complete ones is damage, and the engine
+    /// refuses to open.
     pub unsynced_tail: bool,
-    /// Zeros are written ahead of the journal's end, so that syncing a write does not wait for blocks to be found for it. For
-    /// an engine whose writes are synced one by one.
+    /// Whether zeros are written ahead of the journal's end, so that a sync does not wait for block allocation. For an engine whose writes
+    /// are synced one by one.
     pub zeros_ahead: bool,
-    /// Tells a compaction which pairs nobody can see any more.
+    /// Lets a compaction drop the pairs that no reader can see any more.
     pub obsolete: Option<ObsoleteFilter>,
     /// Times the compactions of an engine that ingests.
     pub stopwatch: Option<Stopwatch>,
@@ -125,7 +124,7 @@ pub struct LsmOptions {
 #[derive(Clone, Default)]
 pub struct SharedCache(Arc<OnceLock<Arc<lsm_tree::Cache>>>);
 
-/// Called when a compaction begins; what it returns is called when one has replaced tables. This crate has no clock of its own.
+/// Called when a compaction begins. The returned function is called if the compaction replaced tables. This crate has no clock of its own.
 pub type Stopwatch = Arc<dyn Fn() -> Box<dyn FnOnce()> + Send + Sync>;
 
 impl LsmOptions {
@@ -149,11 +148,11 @@ impl LsmOptions {
         }
     }
 
-    /// For the log: written by small synced batches, read seldom and in order, short-lived. The memtable has room for more log than
-    /// is written from one checkpoint's beginning to the next one's end, so that `trim` flushes it, when most of it is dead, and not
-    /// fjall, which would write it all: the log's `fdatasync` waited for up to 30 ms meanwhile. fjall has one thread for it: with more, it
-    /// keeps the first for flushes, and that one spins while a compaction waits for another (12 percent of the process's
-    /// CPU under SET -P 16). Flushes and compactions of a log that is dropped behind checkpoints are short.
+    /// For the log: written by small synced batches, read seldom and in order, short-lived. The memtable holds more log than is written
+    /// from one checkpoint's beginning to the next one's end. So `trim` flushes it when most of it is dead, before fjall would write all of
+    /// it (which delayed the log's `fdatasync` by up to 30 ms). fjall gets one thread. With more, it keeps the first for flushes, and that
+    /// thread spins while a compaction waits for another (12 percent of the process's CPU under SET -P 16). Flushes and compactions are
+    /// short, because the log is dropped after checkpoints.
     pub fn raft() -> Self {
         Self {
             cache_bytes: 2 * 1024 * 1024,
@@ -197,12 +196,12 @@ pub struct LsmEngine {
     database: Database,
     keyspace: Keyspace,
     obsolete: Arc<Obsolete>,
-    /// Where batches go to a journal.
+    /// Present if batches go to a journal.
     trimmer: Option<Trimmer>,
-    /// Where it is written by ingestions.
+    /// Present if the engine is written by ingestions.
     compactor: Option<Compactor>,
     zeros: Option<Arc<Zeros>>,
-    /// Where writes are not synced one by one.
+    /// Present if writes are not synced one by one.
     presync: Option<Presync>,
     keeper: Arc<Keeper>,
     /// Held while a snapshot is being opened.
@@ -342,7 +341,7 @@ impl LsmEngine {
 
 impl Drop for LsmEngine {
     fn drop(&mut self) {
-        // Ends the thread that writes by itself.
+        // Ends the trim thread, which writes on its own.
         self.trimmer = None;
         if self.failure.check().is_ok()
             && self.database.persist(PersistMode::SyncAll).is_ok()
@@ -493,7 +492,7 @@ impl LsmView {
     }
 }
 
-/// A record shares the buffer of its whole block. Whoever holds many small ones, read one by one, would hold a block for each.
+/// Copies a small record out of its block's buffer. Otherwise a caller that holds many small records would keep a block alive for each.
 fn detached(record: fjall::Slice) -> Bytes {
     const COPIED_MAX_BYTES: usize = 4096;
     match record.len() <= COPIED_MAX_BYTES {
@@ -525,7 +524,7 @@ impl Reader for LsmView {
     }
 }
 
-/// Refuses what the engine's files cannot hold.
+/// Refuses keys and values that are too long for the engine's files.
 fn check_lengths(key: &Bytes, value: Option<&Bytes>) -> Result<()> {
     let value_len = value.map_or(0, Bytes::len);
     if key.len() <= MAX_KEY_BYTES && value_len <= MAX_VALUE_BYTES {
@@ -591,7 +590,7 @@ fn engine_error(error: fjall::Error) -> Error {
         fjall::Error::KeyspaceDeleted | fjall::Error::Locked => {
             return Error::Engine(error.to_string());
         }
-        // A checksum is wrong, or what it covers does not decode.
+        // A checksum is wrong, or the data that it covers does not decode.
         damaged => {
             return Error::corrupt(
                 "database",

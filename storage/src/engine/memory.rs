@@ -1,5 +1,5 @@
-//! The engine of tests and of the simulated world: a sorted map, deterministic, whose unsynced writes a power cut loses
-//! and whose disk can fail or be full on command.
+//! The engine for tests and the simulation: a deterministic sorted map. A simulated power cut loses its unsynced writes, and its disk can
+//! be made to fail or be full.
 //!
 //! It is harsher than the LSM where the contract leaves room: [`Engine::forget`] takes effect at once, and a power cut
 //! loses every write that was not synced, unless the caller asks for a random prefix of them to survive.
@@ -44,12 +44,12 @@ struct Faults {
     writes_before_failure: Option<u64>,
 }
 
-/// How often the engine was asked to do what; for tests of "one fsync per Ready" and the like.
+/// Counts the engine's operations, for tests such as "one fsync per Ready".
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub struct Counts {
     /// Batches and ingestions that succeeded.
     pub writes: u64,
-    /// Those of them that were durable when they returned, and explicit syncs.
+    /// Writes that were durable when they returned, and explicit syncs.
     pub syncs: u64,
 }
 
@@ -307,7 +307,7 @@ impl Iterator for MapScan {
     }
 }
 
-/// The same from the end on.
+/// Like [`MapScan`], but descending.
 struct MapScanBack {
     map: Arc<Map>,
     start: Bytes,

@@ -1,7 +1,7 @@
 //! An ordered key-value engine: the seam between TinyKV and the LSM.
 //!
-//! A Store has two, [`Engines::kv`] and [`Engines::raft`], in directories of their own, because one database holds its
-//! journal lock across fsync and across an ingestion's end: in one database a checkpoint would stall log appends.
+//! A node has two, [`Engines::kv`] and [`Engines::raft`], each in its own directory. A database holds its journal lock during an fsync and
+//! at the end of an ingestion. So in a single database, a checkpoint would stall log appends.
 //!
 //! Two implementations: the LSM (fjall) and an in-memory one whose unsynced writes can be dropped, as a power cut would.
 
@@ -18,14 +18,14 @@ use crate::Result;
 /// The longest key, in bytes. The LSM's journal keeps a key's length in 16 bits.
 pub const MAX_KEY_BYTES: usize = 65_535;
 
-/// The longest value, in bytes. Journals and tables keep lengths in 32 bits, that of a block with everything around the value
-/// too. Whoever makes records keeps far below: a longer value is a mistake, and is refused before it can damage anything.
+/// The longest value, in bytes. Journals and tables store lengths in 32 bits, including that of a block with the value and its framing.
+/// Records normally stay far below this: a longer value is a bug, and is refused before it can damage anything.
 pub const MAX_VALUE_BYTES: usize = u32::MAX as usize - (1 << 20);
 
-/// How much of an engine's records must be dead before all others are written anew. The values are divisors.
+/// The part of an engine's records that must be dead before the live ones are rewritten. The values are divisors.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub enum DeadPart {
-    /// That writes no more than it frees.
+    /// The rewrite then writes no more than it frees.
     Half = 2,
     /// For a rare occasion: nodes are added so that the others hold less.
     Tenth = 10,
@@ -99,12 +99,12 @@ pub type Scan<'a> = Box<dyn Iterator<Item = Result<(Bytes, Bytes)>> + 'a>;
 /// Records in strictly ascending key order; `None` deletes the key.
 pub type SortedRecords<'a> = &'a mut dyn Iterator<Item = (Bytes, Option<Bytes>)>;
 
-/// The same from a source that may fail.
+/// Like [`SortedRecords`], from a source that may fail.
 pub type FallibleRecords<'a> = &'a mut dyn Iterator<Item = Result<(Bytes, Option<Bytes>)>>;
 
 /// Reads of one consistent state.
 pub trait Reader: Send + Sync {
-    /// The value of `key`. It may share memory with the block that it was read from: copy what is kept for long.
+    /// The value of `key`. It may share memory with the block that it was read from: copy it to keep it for long.
     fn get(&self, key: &[u8]) -> Result<Option<Bytes>>;
     /// The pairs with `start <= key < end`, ascending. An empty `end` means no upper bound.
     fn scan(&self, start: &[u8], end: &[u8]) -> Scan<'_>;
@@ -120,36 +120,35 @@ pub trait Engine: Reader + 'static {
     fn write(&self, batch: WriteBatch, durability: Durability) -> Result<()>;
     /// Makes everything written so far durable.
     fn sync(&self) -> Result<()>;
-    /// Brings what was written and not synced to the disk while others go on writing: whatever syncs next has little left to do. It
-    /// promises nothing, and does nothing where each write is synced.
+    /// Sends unsynced writes to the disk while other threads go on writing, so that the next sync has little left to do. It guarantees
+    /// nothing, and does nothing if each write is synced.
     fn sync_ahead(&self) -> Result<()> {
         Ok(())
     }
-    /// Adds sorted records, atomically and durably when it returns, together with everything written before, over
-    /// which they win. Errors as [`Engine::write`].
+    /// Adds sorted records atomically; they override earlier writes. When it returns, the records and all earlier writes are durable. Fails
+    /// like [`Engine::write`].
     fn ingest(&self, records: SortedRecords<'_>) -> Result<()> {
         self.try_ingest(&mut records.map(Ok))
     }
     /// Like [`Engine::ingest`]. If the source fails, nothing is added and its error is returned.
     fn try_ingest(&self, records: FallibleRecords<'_>) -> Result<()>;
-    /// An error when the engine has failed in the background. [`crate::Error::Full`] when nothing more should be written for now than what
-    /// deletes: the engine does not get to clearing up.
+    /// Fails if the engine has failed in the background. [`crate::Error::Full`] means that compactions cannot keep up, so only deletions
+    /// should be written for now.
     fn check(&self) -> Result<()> {
         Ok(())
     }
-    /// Whether many ingestions wait for a compaction that is under way. One that can wait should not add to them.
+    /// Whether many ingestions wait for a compaction that is under way. If so, postpone any ingestion that can wait.
     fn is_congested(&self) -> bool {
         false
     }
-    /// [`crate::Error::Full`] when the disk has no room for an ingestion of so many bytes.
+    /// [`crate::Error::Full`] when the disk has no room for an ingestion of this size.
     fn check_room(&self, bytes: u64) -> Result<()>;
-    /// The pairs with `start <= key < end` will never be read again: the engine may drop them whenever it likes, without
-    /// a write. Not remembered over a restart. A later call with the same `start` replaces the earlier one. What is
-    /// left leaves memory, if that is much.
-    /// An empty range ends an earlier one.
+    /// The pairs with `start <= key < end` will never be read again: the engine may drop them whenever it likes, without a write. Not
+    /// remembered over a restart. A later call with the same `start` replaces the earlier one. The remaining pairs leave memory, if they
+    /// are large. An empty range cancels an earlier one.
     fn forget(&self, start: &[u8], end: &[u8]);
-    /// Gives the space of what was deleted, or is obsolete, back in the background if that is this part of what is on disk. Returns
-    /// at once, and changes nothing that can be read.
+    /// Frees the space of deleted and obsolete pairs in the background, if they make up at least this part of the data on disk. Returns at
+    /// once, and does not affect reads.
     fn reclaim(&self, _least: DeadPart) {}
     /// A consistent view of the present state, unaffected by later writes. It holds back the removal of old files.
     fn view(&self) -> Arc<dyn Reader>;
@@ -157,7 +156,7 @@ pub trait Engine: Reader + 'static {
     fn disk_bytes(&self) -> u64;
 }
 
-/// The two engines of a Store.
+/// The two engines of a node.
 #[derive(Clone)]
 pub struct Engines {
     /// Records of the Regions and their apply state; written by checkpoints.

@@ -19,53 +19,53 @@ use crate::sum::{Share, Sum};
 use crate::{Error, Result};
 
 const FILE: &str = "reserve";
-/// The least size: a checkpoint of deletions fits, and a compaction that keeps little.
+/// The minimum size: enough for a checkpoint of deletions, and a compaction that keeps little.
 const LEAST_BYTES: u64 = 96 << 20;
-/// On a small volume that is one part in so many of it.
+/// On a small volume, the minimum size is the volume's size divided by this.
 const VOLUME_PARTS: u64 = 6;
-/// The greatest: a level that is merged into the next, which has eight tables of 64 MB.
+/// The maximum size: enough to merge a level into the next, which has eight tables of 64 MB.
 const MOST_BYTES: u64 = 1 << 30;
-/// What is beyond the least size grows by this.
+/// Beyond the minimum size, the reserve grows by this amount at a time.
 const GROWTH_BYTES: u64 = 16 << 20;
 /// The file grows and shrinks by multiples of this.
 const STEP_BYTES: u64 = 1 << 20;
-/// The unit in which the system tells how many blocks a file has.
+/// The unit in which the system reports a file's blocks.
 const BLOCK_BYTES: u64 = 512;
-/// Free space that is left besides what is written now: others may write between the look and the write.
+/// Free space to leave beyond the current write, because others may write between the check and the write.
 const SLACK_BYTES: u64 = 4 << 20;
-/// Ordinary writes leave this part of the reserve's size free besides it: those that are under way still find room.
+/// Ordinary writes leave the minimum size divided by this free, besides the reserve. So writes under way still find room.
 const MARGIN_PARTS: u64 = 3;
-/// Checkpoints leave this part of it to the log.
+/// Checkpoints leave the minimum size divided by this to the log.
 const LOG_PARTS: u64 = 8;
-/// Compactions leave this part of it to checkpoints, besides what the next ones will write.
+/// Compactions leave the minimum size divided by this to checkpoints, besides the bytes that the next checkpoints will write.
 const CHECKPOINT_PARTS: u64 = 4;
 
-/// Who needs space. The later ones leave some to those before.
+/// The kinds of work that claim space, most urgent first. Each leaves some space to the more urgent ones.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Claim {
     /// The log. Nothing goes on without it.
     Log,
     /// A checkpoint, which makes the log shorter.
     Checkpoint,
-    /// A compaction, which removes what was deleted.
+    /// A compaction, which removes deleted data.
     Compaction,
 }
 
 /// The reserve of a data directory. All engines in it share one.
 pub struct Reserve {
     dir: PathBuf,
-    /// Without this much ordinary writes are refused.
+    /// The minimum size. While the reserve is smaller, ordinary writes are refused.
     least_bytes: u64,
     /// How much there is to be compacted.
     wanted: Sum,
     file: Mutex<File>,
     held_bytes: AtomicU64,
-    /// What was free besides, by the last look.
+    /// The free space besides the reserve, at the last check.
     free_bytes: AtomicU64,
     looks: AtomicU64,
-    /// What the next checkpoints will write.
+    /// The bytes that the next checkpoints will write.
     owed: Sum,
-    /// See [`Self::flushing`].
+    /// The bytes that a flush may write at any moment. See [`Self::flushing`].
     flushing_bytes: AtomicU64,
 }
 
@@ -103,7 +103,7 @@ impl Reserve {
         Ok(reserve)
     }
 
-    /// Of a file system without any free space.
+    /// A reserve on a file system without any free space.
     #[cfg(test)]
     pub(crate) fn of_full_disk() -> Self {
         let dir = tempfile::tempdir().unwrap();
@@ -112,8 +112,8 @@ impl Reserve {
         reserve
     }
 
-    /// Makes sure that so many bytes can be written now; gives up as much of the reserve as that takes. [`Error::Full`] when even all of
-    /// it would not do, or what is left then belongs to others.
+    /// Makes sure that `bytes` can be written now, and releases as much of the reserve as that takes. Fails with [`Error::Full`] if even
+    /// the whole reserve is too small, or if the claim would take space that is kept for other work.
     pub fn claim(&self, claim: Claim, bytes: u64) -> Result<()> {
         let free = self.look()?;
         let flushing = self.flushing_bytes.load(Ordering::Relaxed);
@@ -163,17 +163,17 @@ impl Reserve {
         Ok(())
     }
 
-    /// For an engine to tell how much it has to compact: the reserve should be as large as the sum, if it can.
+    /// A share through which an engine reports how much it has to compact. The reserve grows to the sum of the shares, if it can.
     pub fn want(&self) -> Share {
         self.wanted.share()
     }
 
-    /// Whether [`Self::restore`] would find something, by the last look.
+    /// Whether [`Self::restore`] would enlarge the reserve, as of the last check.
     pub fn can_grow(&self) -> bool {
         self.growth_bytes(self.free_bytes.load(Ordering::Relaxed)) > 0
     }
 
-    /// By how much the reserve may grow. Up to the least size it goes before ordinary writes; beyond it leaves them as much as it
+    /// How much the reserve may grow. Up to the minimum size it has priority over ordinary writes; beyond, it leaves them as much as it
     /// takes.
     fn growth_bytes(&self, free: u64) -> u64 {
         let flushing = self.flushing_bytes.load(Ordering::Relaxed);
@@ -190,7 +190,7 @@ impl Reserve {
         more.min(spare.saturating_sub(beyond) / 2) / GROWTH_BYTES * GROWTH_BYTES
     }
 
-    /// Makes the reserve larger if there is more free space than others need. In pieces: who gives up some meanwhile waits for one.
+    /// Enlarges the reserve if there is spare free space. It grows in chunks, so a concurrent claim waits for only one chunk.
     pub fn restore(&self) -> Result<()> {
         loop {
             let free = self.look()?;
@@ -202,7 +202,7 @@ impl Reserve {
             }
             match allocate(&file, held, more) {
                 Ok(()) => self.held_bytes.store(held + more, Ordering::Relaxed),
-                // Somebody was faster.
+                // Another writer took the space first.
                 Err(error) if error.kind() == io::ErrorKind::StorageFull => {
                     return Ok(file.set_len(held)?);
                 }
@@ -220,7 +220,7 @@ impl Reserve {
         Ok(free)
     }
 
-    /// How often it was asked: whoever follows this sees what changes.
+    /// Counts the checks of the free space. A caller can watch this number to notice changes.
     pub fn looks(&self) -> u64 {
         self.looks.load(Ordering::Relaxed)
     }
@@ -230,16 +230,16 @@ impl Reserve {
         self.owed.share()
     }
 
-    /// Tells what the next checkpoints of one Region will write.
+    /// Reports how many bytes the next checkpoints of one Region will write.
     pub fn owe(&self, debt: &Share, bytes: u64) {
         let before = debt.set(bytes);
         if before / STEP_BYTES != bytes / STEP_BYTES {
-            // There is more or less headroom.
+            // The headroom has changed.
             self.looks.fetch_add(1, Ordering::Relaxed);
         }
     }
 
-    /// Tells how much may be written at any moment by who cannot ask: everybody else leaves that free.
+    /// Reports how many bytes a flush may write at any moment, without a claim. All other writers leave that much free.
     pub fn flushing(&self, bytes: u64) {
         self.flushing_bytes.store(bytes, Ordering::Relaxed);
     }
@@ -260,13 +260,13 @@ impl Reserve {
         self.held_bytes() >= self.least_bytes
     }
 
-    /// Whether a compaction that may write so much is to wait: ordinary writes would be refused for it, and are not yet.
+    /// Whether a compaction that may write `bytes` should wait: ordinary writes are allowed now, but would be refused because of it.
     pub fn would_miss(&self, bytes: u64) -> bool {
         let headroom = self.headroom_bytes();
         headroom > 0 && headroom < bytes
     }
 
-    /// What ordinary writes may take by the last look; 0 while the reserve has less than its least size.
+    /// The bytes that ordinary writes may take, as of the last check; 0 while the reserve is below its minimum size.
     pub fn headroom_bytes(&self) -> u64 {
         let flushing = self.flushing_bytes.load(Ordering::Relaxed);
         let needed = (self.margin_bytes() + flushing).saturating_add(self.owed_bytes());
@@ -279,7 +279,7 @@ impl Reserve {
         }
     }
 
-    /// Whether by the last look not even the log finds room.
+    /// Whether even the log has no room, as of the last check.
     pub fn is_exhausted(&self) -> bool {
         let free = self.free_bytes.load(Ordering::Relaxed);
         free.saturating_add(self.held_bytes()) < 2 * SLACK_BYTES
@@ -297,7 +297,7 @@ fn allocate(file: &File, start: u64, bytes: u64) -> io::Result<()> {
     }
 }
 
-/// False where the file system cannot do it.
+/// Allocates blocks without writing them. Returns false if the file system cannot do that.
 #[cfg(target_os = "linux")]
 fn reserve_blocks(file: &File, start: u64, bytes: u64) -> io::Result<bool> {
     use rustix::fs::{FallocateFlags, fallocate};
@@ -314,7 +314,7 @@ fn reserve_blocks(_file: &File, _start: u64, _bytes: u64) -> io::Result<bool> {
     Ok(false)
 }
 
-/// Such a file system gives blocks to what is written. It is nothing that could be compressed, or found elsewhere.
+/// Allocates blocks by writing them. The data is pseudo-random, so that the file system can neither compress nor deduplicate it.
 fn write_blocks(file: &File, start: u64, bytes: u64) -> io::Result<()> {
     use std::os::unix::fs::FileExt;
     let mut state = start | 1;

@@ -29,7 +29,7 @@ const CONTENTS_AT: usize = 4 + 1 + 1 + 16;
 /// Position, length, and the length of the name.
 const LEAST_ENTRY_BYTES: u64 = 8 + 8 + 2;
 
-/// [`Error::Corrupt`] when something of that is damaged in `dir`, a database's directory.
+/// Fails with [`Error::Corrupt`] if a manifest or the end of a table is damaged in `dir`, a database's directory.
 pub(super) fn check_archives(dir: &Path) -> Result<()> {
     let keyspaces = dir.join("keyspaces");
     if !keyspaces.exists() {
@@ -48,7 +48,7 @@ pub(super) fn check_archives(dir: &Path) -> Result<()> {
     Ok(())
 }
 
-/// A file that is gone, because a process still runs that works on it, is none: opening the database will tell.
+/// Turns a missing file into `None`. Another running process may have deleted it; opening the database then reports that process.
 fn if_there<T>(read: std::io::Result<T>) -> Result<Option<T>> {
     match read {
         Err(error) if error.kind() == ErrorKind::NotFound => Ok(None),
@@ -90,7 +90,7 @@ fn damaged(path: &Path, how: &str) -> Error {
     )
 }
 
-/// What is no archive, or cut off, is left to fjall.
+/// A file that is not an archive, or is truncated, is left to fjall.
 fn check_table(path: &Path) -> Result<()> {
     let Some(mut file) = if_there(File::open(path))? else {
         return Ok(());

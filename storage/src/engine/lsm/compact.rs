@@ -28,34 +28,34 @@ use super::{Stopwatch, engine_error, reclaim, tables, writeback};
 use crate::engine::DeadPart;
 use crate::{Error, Result};
 
-/// Runs of the first level from which on an ingestion waits for a compaction. A manifest counts up to 255.
+/// With this many runs in the first level, an ingestion waits for a compaction. A manifest counts up to 255.
 const MOST_RUNS: usize = 128;
-/// While compactions fail, writes are refused from here on: deletions still find room for many checkpoints.
+/// While compactions fail, writes are refused from this many runs on. That leaves room for many checkpoints of deletions.
 const MANY_RUNS: usize = 32;
-/// After a failure it waits for one, two, four … times this, or as many requests.
+/// After a failure the thread waits for one, two, four … of these intervals, or as many requests.
 const RETRY_INTERVAL: Duration = Duration::from_secs(1);
 const MOST_WAITS: u32 = 64;
-/// After this it looks whether the files that a compaction has replaced can go.
+/// How often the thread checks whether the files that a compaction has replaced can be deleted.
 const RELEASE_LOOK_INTERVAL: Duration = Duration::from_millis(100);
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 enum Request {
     /// A run was added: perhaps there are too many.
     Level,
-    /// Much may be dead.
+    /// Much data may be dead.
     Reclaim(DeadPart),
 }
 
-/// What ingestions and compactions know of each other.
+/// The state that ingestions and compactions share.
 #[derive(Default)]
 pub(super) struct State {
     /// Held while an ingestion makes tables.
     ingesting: Mutex<()>,
-    /// Numbers of tables that were begun and never became part of the engine, or will yet.
+    /// Numbers of tables that failed work left outside the engine. Some may belong to other work, and still join the engine.
     abandoned: Mutex<BTreeSet<u64>>,
-    /// Compactions that have failed since the last one that has not.
+    /// Failed compactions since the last successful one.
     failures: AtomicU32,
-    /// They fail, and much waits for them.
+    /// Whether compactions fail while many runs wait for them.
     is_behind: AtomicBool,
     is_compacting: AtomicBool,
 }
@@ -73,7 +73,7 @@ impl State {
         }
     }
 
-    /// [`Error::Full`] when compactions fail and much waits for them. Waits for nobody: fjall holds its locks while it syncs.
+    /// [`Error::Full`] if compactions fail while many runs wait for them. Takes no lock, because fjall holds its locks while it syncs.
     pub(super) fn check(&self) -> Result<()> {
         match self.is_behind.load(Ordering::Relaxed) {
             true => Err(Error::Full),
@@ -81,12 +81,12 @@ impl State {
         }
     }
 
-    /// See [`crate::engine::Engine::is_congested`].
+    /// Whether a compaction is running while at least [`MANY_RUNS`] runs wait. See [`crate::engine::Engine::is_congested`].
     pub(super) fn is_congested(&self, keyspace: &Keyspace) -> bool {
         self.is_compacting.load(Ordering::Relaxed) && keyspace.tree.l0_run_count() >= MANY_RUNS
     }
 
-    /// Something that has failed began to make tables at this number. Whoever makes others now does not lose them.
+    /// Marks the tables of failed work, numbered from `first` on, for removal. Tables that other work is writing now are not lost.
     pub(super) fn abandon(&self, keyspace: &Keyspace, first: u64) {
         let Ok(numbers) = writeback::numbers(&tables(keyspace)) else {
             // The next start removes them.
@@ -97,8 +97,8 @@ impl State {
         self.abandoned.lock().extend(begun);
     }
 
-    /// Removes what was abandoned. Only between compactions: then a table that is not part of the engine never was, and no older view
-    /// has it.
+    /// Removes the abandoned tables. Call it only between compactions: then a table that is not part of the engine never was, and no older
+    /// view has it.
     fn remove_abandoned(&self, keyspace: &Keyspace) {
         if self.abandoned.lock().is_empty() {
             return;
@@ -123,7 +123,7 @@ fn known(keyspace: &Keyspace) -> BTreeSet<u64> {
     version.iter_tables().map(|table| table.id()).collect()
 }
 
-/// Whether the newest manifest on the disk is that in memory. After an error in between the disk may know more tables.
+/// Whether the newest manifest on disk is the one in memory. After an error between the two updates, the disk may list more tables.
 fn is_newest(keyspace: &Keyspace) -> bool {
     let written = number_of_manifest(keyspace.path());
     written == Some(keyspace.tree.current_version().id())
@@ -143,7 +143,7 @@ pub(super) struct Compactor {
 }
 
 impl Compactor {
-    /// Starts it.
+    /// Starts the thread.
     pub(super) fn start(worker: Worker) -> Result<Self> {
         let (requests, received) = channel();
         let state = Arc::clone(&worker.state);
@@ -161,7 +161,7 @@ impl Compactor {
             stop,
             thread: Some(thread),
         };
-        // What the last process has left to be done.
+        // Does the work that the previous process left undone.
         compactor.request(Request::Level);
         Ok(compactor)
     }
@@ -171,14 +171,14 @@ impl Compactor {
         self.request(Request::Level);
     }
 
-    /// Looks soon whether much is dead, and removes it.
+    /// Asks the thread to check soon whether much data is dead, and to remove it.
     pub(super) fn reclaim(&self, least: DeadPart) {
         self.request(Request::Reclaim(least));
     }
 
     fn request(&self, request: Request) {
         if let Some(requests) = &self.requests {
-            // The thread ends with this value only.
+            // The thread ends only when this Compactor is dropped.
             let _ = requests.send(request);
         }
     }
@@ -195,7 +195,7 @@ impl Drop for Compactor {
     }
 }
 
-/// What is to be done.
+/// The thread's pending work.
 #[derive(Default)]
 struct Duties {
     levels: u32,
@@ -209,7 +209,7 @@ impl Duties {
         match request {
             Request::Level => self.levels += 1,
             Request::Reclaim(least) => {
-                // What was in the way may be dead now.
+                // The data that made a compaction fail may be dead now.
                 self.reclaim = self.reclaim.max(Some(least));
                 self.waits = 0;
             }
@@ -217,11 +217,11 @@ impl Duties {
     }
 }
 
-/// What the thread works on.
+/// The state of the compaction thread.
 pub(super) struct Worker {
     pub(super) database: Database,
     pub(super) keyspace: Keyspace,
-    /// Held by whoever opens a snapshot of the database.
+    /// Held while a snapshot of the database is being opened.
     pub(super) opening: Arc<RwLock<()>>,
     pub(super) filter: Option<ObsoleteFilter>,
     pub(super) stopwatch: Option<Stopwatch>,
@@ -270,7 +270,7 @@ impl Worker {
         }
     }
 
-    /// Does what is to be done; answers whether files were replaced.
+    /// Does the pending work. Returns whether files were replaced.
     fn work(&self, duties: &mut Duties) -> bool {
         let before = self.keyspace.tree.current_version().id();
         while duties.reclaim.is_some() || duties.levels > 0 {
@@ -301,8 +301,8 @@ impl Worker {
         self.keyspace.tree.current_version().id() != before
     }
 
-    /// One compaction, if a level has too many tables: as fjall's own thread does after each run that is added. While there are few
-    /// runs it is put off rather than that ordinary writes are refused because of it.
+    /// Runs one compaction if a level has too many tables, as fjall's own thread does after each new run. While there are few runs, a
+    /// compaction is postponed if its disk space would get ordinary writes refused.
     fn compact_levels(&self) -> fjall::Result<()> {
         let version = self.keyspace.tree.current_version();
         let levels = version.iter_levels().map(|level| level.size());
@@ -314,7 +314,7 @@ impl Worker {
         self.run_one(|seqno| self.keyspace.tree.compact(strategy, seqno))
     }
 
-    /// Runs a compaction, and notes what it leaves when it fails.
+    /// Runs a compaction. If it fails, marks its unfinished tables for removal.
     pub(super) fn run_one(
         &self,
         compaction: impl FnOnce(u64) -> Result<(), fjall::LsmError>,
@@ -329,7 +329,7 @@ impl Worker {
         })
     }
 
-    /// Says what has failed; answers after how many intervals it is tried again.
+    /// Logs the failure. Returns the number of intervals to wait before the retry.
     fn failed(&self, error: fjall::Error) -> u32 {
         if reclaim::is_broken_off(&error) {
             // The engine closes.
@@ -351,9 +351,9 @@ impl Worker {
         waits.min(MOST_WAITS)
     }
 
-    /// What is older than this may be dropped when it is deleted or overwritten: no snapshot sees it.
+    /// Deleted or overwritten values older than this sequence number may be dropped, because no snapshot sees them.
     fn seqno(&self) -> u64 {
-        // Nobody is about to open one meanwhile.
+        // Keeps snapshots from being opened meanwhile.
         let _opening = self.opening.write();
         let snapshots = &self.database.supervisor.snapshot_tracker;
         if snapshots.open_snapshots() > 0 {

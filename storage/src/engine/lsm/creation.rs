@@ -19,15 +19,15 @@ pub(super) const LOCK: &str = "lock";
 const FIRST_JOURNAL: &str = "0.jnl";
 const KEYSPACES: &str = "keyspaces";
 
-/// Makes `dir` as if the creation had not begun, if nothing was ever written there. Refuses a directory that has data
-/// but no version file: that is damage, and not for us to remove.
+/// Undoes an unfinished creation of `dir`, if no data was ever written there. Refuses a directory that has data but no version file: that
+/// is damage, and the data must not be removed.
 pub(super) fn clear_unfinished(dir: &Path) -> Result<()> {
     let version = dir.join(VERSION);
     if is_whole(&version)? {
         return Ok(());
     }
     let lock = dir.join(LOCK);
-    // Whoever is creating it right now holds the lock. After a power cut there may be none.
+    // A process that is creating the database right now holds the lock. After a power cut the lock file may be missing.
     if lock.exists() && File::open(lock)?.try_lock().is_err() {
         return Ok(());
     }

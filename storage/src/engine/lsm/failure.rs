@@ -24,7 +24,7 @@ impl Failure {
         Ok(())
     }
 
-    /// Notes the reason, unless there is one.
+    /// Records the error as the reason, unless there is an earlier one.
     pub(super) fn record(&self, error: Error) -> Error {
         let mut reason = self.reason.lock();
         if !self.failed.swap(true, Ordering::AcqRel) {

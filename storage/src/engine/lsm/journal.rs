@@ -18,19 +18,19 @@ const CLEAR: u8 = 4;
 /// The last bytes of every batch.
 pub(super) const MAGIC: [u8; 4] = [b'F', b'J', b'L', 3];
 
-/// Bytes of an end behind its tag.
+/// The size of a batch's end after its tag.
 const END_BYTES: u64 = 12;
 
-/// What is at a place of a journal.
+/// The content at one position of a journal.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) enum JournalContent {
-    /// A batch as it was written, but for its number, which only its neighbours can confirm.
+    /// A complete batch. Its sequence number is not verified: only its neighbours can confirm it.
     Whole { seqno: u64 },
-    /// Something else.
+    /// Bytes that are not a valid batch.
     Broken,
-    /// A batch that is longer than what is there.
+    /// A batch that continues past the available bytes.
     Cut {
-        /// Where its end would end, if the end is what was cut.
+        /// The position where the batch would end, if the cut is within its end record.
         end: Option<u64>,
     },
 }
@@ -50,7 +50,7 @@ impl<R: BufRead> Batches<R> {
         }
     }
 
-    /// What is next. After anything but a whole batch the position means nothing.
+    /// Reads the next batch. After anything but a complete batch, the position is meaningless.
     pub(super) fn next(&mut self) -> io::Result<JournalContent> {
         let mut end = None;
         match self.batch(&mut end) {
@@ -63,7 +63,7 @@ impl<R: BufRead> Batches<R> {
         }
     }
 
-    /// The number of a whole batch. `end` is set when its end is reached.
+    /// Returns the sequence number of a complete batch. Sets `end` when the batch's end record is reached.
     fn batch(&mut self, end: &mut Option<u64>) -> io::Result<Option<u64>> {
         if self.array()? != [START] {
             return Ok(None);
@@ -105,7 +105,7 @@ impl<R: BufRead> Batches<R> {
         self.body(body, checksum)
     }
 
-    /// Adds the next bytes to the checksum without keeping them: a length that was damaged asks for gigabytes.
+    /// Adds the next bytes to the checksum without keeping them: a damaged length may ask for gigabytes.
     fn body(&mut self, bytes: u64, checksum: &mut Xxh3) -> io::Result<()> {
         let mut left = bytes;
         while left > 0 {
@@ -147,7 +147,7 @@ pub(super) fn journals(dir: &Path) -> io::Result<Vec<PathBuf>> {
     Ok(found.into_iter().map(|(_, path)| path).collect())
 }
 
-/// The journal that is written.
+/// The journal that is currently being written.
 pub(super) fn newest_journal(dir: &Path) -> io::Result<Option<PathBuf>> {
     Ok(journals(dir)?.pop())
 }

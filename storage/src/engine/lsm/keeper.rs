@@ -1,4 +1,4 @@
-//! Keeps deleted files open briefly, so that a background thread frees their blocks in small pieces.
+//! Keeps deleted files open briefly, so that a background thread frees their blocks in small chunks.
 //!
 //! fjall deletes the tables that a compaction replaced while it holds a lock that every read takes. Unlinking is quick. But closing the
 //! last descriptor frees the blocks, which takes tens of milliseconds per table (mounted with `discard`; reads waited up to 190 ms). This
@@ -19,28 +19,28 @@ use std::time::Duration;
 
 use crate::Result;
 
-/// How often it looks for new and deleted files while there are any: no table is replaced sooner after it was made, nearly always.
+/// How often the thread checks for new and deleted files while files change. A table is almost never replaced within this time.
 const LOOK_INTERVAL: Duration = Duration::from_millis(100);
-/// After so many looks that found nothing new it looks seldom, until somebody says that tables are made.
+/// After this many checks without a change, the thread checks seldom, until [`Keeper::wake`] is called.
 const QUIET_LOOKS: u32 = 20;
 const QUIET_INTERVAL: Duration = Duration::from_secs(10);
-/// What of a deleted file is freed at once, and after which pause more of it: 800 MB/s, and a look at the directory takes no longer.
+/// The bytes of a deleted file that are freed at once, and the pause in between: 800 MB/s. A check of the directory takes no longer.
 const FREED_BYTES: u64 = 4 << 20;
 const FREE_INTERVAL: Duration = Duration::from_millis(5);
 /// Smaller files are freed quickly.
 const MIN_BYTES: u64 = 16 << 10;
-/// Directories are looked at so deep: keyspaces, one of them, its tables.
+/// The depth of directories to search: the folder of keyspaces, one keyspace, its tables.
 const MAX_DEPTH: usize = 3;
 
 /// The thread that keeps files open.
 pub(super) struct Keeper {
-    /// Closed, the thread ends.
+    /// The thread ends when this channel is closed.
     wake: Option<SyncSender<()>>,
     thread: Option<JoinHandle<()>>,
 }
 
 impl Keeper {
-    /// Watches the files under `dir`. Beyond `max_files` they are freed where they are deleted.
+    /// Watches the files under `dir`. Files beyond `max_files` are freed by the thread that deletes them.
     pub(super) fn start(dir: &Path, max_files: usize) -> Result<Self> {
         let (wake, woken) = sync_channel(1);
         let files = Files::new(dir, max_files);
@@ -53,10 +53,10 @@ impl Keeper {
         })
     }
 
-    /// Tables are made or replaced now.
+    /// Notifies the thread that tables are being created or replaced.
     pub(super) fn wake(&self) {
         if let Some(wake) = &self.wake {
-            // Full: it is about to look anyway.
+            // If the channel is full, the thread is about to check anyway.
             let _ = wake.try_send(());
         }
     }
@@ -122,7 +122,7 @@ impl Files {
         }
     }
 
-    /// Opens what is new, and begins to free what is not there any more. False when all is as it was.
+    /// Opens new files, and begins to free deleted ones. Returns false if nothing has changed.
     fn look(&mut self) -> bool {
         let mut seen = BTreeSet::new();
         let dir = self.dir.clone();
@@ -134,14 +134,14 @@ impl Files {
             .partition::<BTreeMap<_, _>, _>(|(inode, _)| seen.contains(inode));
         self.open = open;
         let changed = found || !gone.is_empty();
-        // Whatever has another name yet, or whose state is not known, is only closed.
+        // A file that still has another name, or whose state is unknown, is only closed.
         let is_deleted = |file: &File| file.metadata().is_ok_and(|file| file.nlink() == 0);
         self.dying.extend(gone.into_values().filter(is_deleted));
         changed
     }
 
-    /// Frees a piece of a deleted file. fjall takes a file's name away when nothing of it will be read any more: a table's, when its
-    /// last user has let go of it.
+    /// Frees one chunk of a deleted file. This is safe because fjall unlinks a file only when it will not be read again: a table is
+    /// unlinked when its last user has released it.
     fn free_some(&mut self) {
         if let Some(file) = self.dying.front()
             // The rest of a file that cannot be cut is freed when it is closed.
@@ -151,7 +151,7 @@ impl Files {
         }
     }
 
-    /// What cannot be read is not kept open: whoever needs it meets the error.
+    /// Skips files that cannot be read. Any reader that needs one gets the error itself.
     fn look_in(&mut self, dir: &Path, depth: usize, seen: &mut BTreeSet<u64>) {
         let Ok(entries) = std::fs::read_dir(dir) else {
             return;
@@ -181,7 +181,7 @@ impl Files {
     }
 }
 
-/// Cuts a piece off the file's end; answers how long it still is.
+/// Cuts one chunk off the file's end. Returns the remaining length.
 fn shorten(file: &File) -> io::Result<u64> {
     let left = file.metadata()?.size().saturating_sub(FREED_BYTES);
     file.set_len(left)?;

@@ -20,13 +20,13 @@ use super::space::{LOOK_BYTES, Space};
 use super::writeback::Writeback;
 use crate::engine::reserve::Claim;
 
-/// `filter(key, value)` is true when the pair, and every older value of the same key, can never be seen again in the
-/// state that is on the disk. What is only deleted in memory, and would be back after a crash, must be kept: replay
-/// from the last checkpoint needs it. Runs on the LSM's threads; must not panic or block.
+/// `filter(key, value)` is true if the pair, and every older value of the same key, can never be seen again in the state on disk. A pair
+/// that is deleted only in memory must be kept: after a crash, replay from the last checkpoint needs it. Runs on the LSM's threads; must
+/// not panic or block.
 pub type ObsoleteFilter =
     Arc<dyn Fn(&[u8], &[u8]) -> bool + Send + Sync + UnwindSafe + RefUnwindSafe>;
 
-/// What an engine may drop.
+/// Decides which pairs an engine may drop.
 pub(super) struct Obsolete {
     filter: Option<ObsoleteFilter>,
     /// Forgotten ranges, start to end.
@@ -53,12 +53,12 @@ impl Obsolete {
 
     /// Compactions make their tables here.
     pub(super) fn set_tables(&self, tables: PathBuf) {
-        // Set before: by the same opening, to the same.
+        // If it is already set, the same opening set it to the same path.
         let _ = self.tables.set(tables);
     }
 
-    /// Notes a range; answers where the part of it begins that was not forgotten before. Nothing for the first range of
-    /// its start: that one is as old as the directory.
+    /// Records a forgotten range, and returns the start of its newly forgotten part. Returns `None` for the first range with this `start`,
+    /// because that range is as old as the directory.
     pub(super) fn forget(&self, start: &[u8], end: &[u8]) -> Option<Vec<u8>> {
         let mut forgotten = self
             .forgotten
@@ -115,16 +115,16 @@ impl Factory for FilterFactory {
     }
 }
 
-/// One compaction's filter: the ranges are those of its beginning.
+/// One compaction's filter. It uses the forgotten ranges as of the compaction's start.
 struct Filter {
     filter: Option<ObsoleteFilter>,
     forgotten: BTreeMap<Vec<u8>, Vec<u8>>,
-    /// Sees what the compaction writes.
+    /// Starts the writeback of the compaction's tables.
     writeback: Option<Writeback>,
-    /// Breaks the compaction off once it is true. Only compactions that have this may fail.
+    /// Aborts the compaction once it is true. Only compactions that have this flag may fail.
     stop: Option<Arc<AtomicBool>>,
     space: Space,
-    /// Kept since room was claimed.
+    /// Bytes that the filter has kept since room was last claimed.
     unclaimed_bytes: u64,
     #[cfg(test)]
     fails: bool,
@@ -139,7 +139,7 @@ impl Filter {
             .is_some_and(|(_, end)| end.is_empty() || key < end.as_slice())
     }
 
-    /// Room for so many bytes more.
+    /// Claims disk room for `bytes` more.
     fn claim(&mut self, bytes: usize) -> io::Result<()> {
         self.unclaimed_bytes += bytes as u64;
         if self.unclaimed_bytes < LOOK_BYTES {
@@ -152,7 +152,7 @@ impl Filter {
                 .claim(Claim::Compaction, LOOK_BYTES)
                 .map_err(|_| ErrorKind::StorageFull.into()),
             None => {
-                // What the log's own compactions write is little. Where there is no room at all they end the process.
+                // The log's own compactions write little. If there is no room at all, they end the process.
                 let _ = self.space.claim(Claim::Log, LOOK_BYTES);
                 Ok(())
             }
@@ -172,7 +172,7 @@ impl CompactionFilter for Filter {
             return Err(io::Error::other("the filter fails").into());
         }
         let key = item.key();
-        // Destroy leaves no tombstone, so an older value of the key may come back: harmless, it is as obsolete.
+        // Destroy leaves no tombstone, so an older value of the key may come back: harmless, because it is obsolete too.
         if self.is_forgotten(key) {
             return Ok(Verdict::Destroy);
         }

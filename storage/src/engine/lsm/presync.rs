@@ -11,25 +11,25 @@ use std::path::{Path, PathBuf};
 
 use super::journal::newest_journal;
 
-/// The second time it is what was written during the first.
+/// The second pass syncs the writes made during the first.
 const PASSES: usize = 2;
 
-/// The journal of a database.
+/// Syncs the journal of a database.
 #[derive(Clone)]
 pub(super) struct Presync {
     dir: PathBuf,
 }
 
 impl Presync {
-    /// Of the database in `dir`.
+    /// For the database in `dir`.
     pub(super) fn new(dir: &Path) -> Self {
         Self {
             dir: dir.to_owned(),
         }
     }
 
-    /// Syncs what the newest journal holds. An error is as fatal as one of fjall's own sync, which will meet it too: the system
-    /// tells it once to each who has the file open, and may have dropped what it could not write.
+    /// Syncs the newest journal. An error is as fatal as one of fjall's own sync, which will get it too: the system reports it once to each
+    /// open descriptor, and may have dropped the data that it could not write.
     pub(super) fn run(&self) -> io::Result<()> {
         for _ in 0..PASSES {
             let Some(newest) = newest_journal(&self.dir)? else {
@@ -37,7 +37,7 @@ impl Presync {
             };
             match File::open(newest) {
                 Ok(journal) => journal.sync_data()?,
-                // Deleted since, and with that another one is the newest, which was synced when it was made.
+                // The journal was deleted meanwhile. So there is a newer one, which was synced when it was created.
                 Err(error) if error.kind() == ErrorKind::NotFound => {}
                 Err(error) => return Err(error),
             }

@@ -16,9 +16,9 @@ use crate::engine::DeadPart;
 
 /// Less than this on disk is not worth a compaction.
 const MIN_BYTES: u64 = 16 << 20;
-/// Where pairs are looked at in each table, to learn how many of it are dead.
+/// How many places in each table are sampled to estimate its dead pairs.
 const SAMPLES: u32 = 6;
-/// How many there.
+/// How many pairs are read at each place.
 const SAMPLE_PAIRS: usize = 16;
 /// Tables are cut at this size, as fjall's own compactions cut them.
 const TABLE_BYTES: u64 = 64_000_000;
@@ -27,18 +27,18 @@ thread_local! {
     static STOP: RefCell<Option<Arc<AtomicBool>>> = const { RefCell::new(None) };
 }
 
-/// From now on this breaks off the compactions of this thread.
+/// Sets the flag that aborts the compactions of this thread.
 pub(super) fn stop_this_thread_by(stopped: Arc<AtomicBool>) {
     STOP.with(|stop| *stop.borrow_mut() = Some(stopped));
 }
 
-/// What breaks off a compaction of this thread. Only of ours: an error in one of fjall's own would make the database refuse all
-/// writes.
+/// The flag that aborts this thread's compactions. fjall's own threads have no flag, because an error in their compactions would make the
+/// database refuse all writes.
 pub(super) fn stop_of_this_thread() -> Option<Arc<AtomicBool>> {
     STOP.with(|stop| stop.borrow().clone())
 }
 
-/// The error with which a compaction is broken off.
+/// The error with which a compaction is aborted.
 pub(super) fn broken_off() -> fjall::LsmError {
     fjall::LsmError::Io(io::Error::from(ErrorKind::Interrupted))
 }
@@ -60,8 +60,8 @@ impl Worker {
         Ok(())
     }
 
-    /// Whether at least this part of the pairs on disk is obsolete, deletions, or deleted by one. Obsolete ones are counted among some
-    /// pairs of every table.
+    /// Whether at least this part of the pairs on disk is dead: obsolete, a tombstone, or hidden by a tombstone. The obsolete pairs are
+    /// estimated from samples of every table.
     fn is_dead(&self, least: DeadPart) -> bool {
         let (mut pairs, mut dead) = (0, 0);
         for table in self.keyspace.tree.current_version().iter_tables() {
@@ -69,7 +69,7 @@ impl Worker {
             let range = &table.metadata.key_range;
             let (mut seen, mut obsolete) = (0, 0);
             for start in sample_starts(range.min(), range.max()) {
-                // A pair that cannot be read is met by who needs it.
+                // Skips unreadable pairs. Any reader that needs one gets the error itself.
                 let some = table.range(UserKey::from(start)..).flatten();
                 for pair in some.take(SAMPLE_PAIRS) {
                     seen += 1;
@@ -156,7 +156,7 @@ mod tests {
     fn samples_come_nearer_to_the_last_key() {
         let starts: Vec<[u8; 8]> = sample_starts(&[0, 2], &[1, 0x3f, 0xff]).collect();
         assert!(starts.is_sorted() && starts.len() == SAMPLES as usize);
-        // Between system records and data the gap is wide: most samples are behind it nevertheless.
+        // Between system records and data the gap is wide: most samples are still after it.
         let behind = starts.iter().filter(|start| start[0] == 1).count();
         assert!(behind >= 4, "{starts:02x?}");
         assert_eq!(

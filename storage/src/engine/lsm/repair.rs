@@ -26,31 +26,31 @@ use super::reread;
 use crate::error::ADVICE;
 use crate::{Error, Result};
 
-/// A disk writes at least so much at once.
+/// The smallest unit that a disk writes.
 const SECTOR_BYTES: u64 = 512;
 
-/// So many zeros where a sector ends show that it was not written. Other than in values they do not come together in a
-/// batch: numbers have 7 at most.
+/// This many zeros at the end of a sector show that it was not written. Outside of values, a batch has no such run: its numbers have at
+/// most 7 zeros in a row.
 const MISSING_BYTES: usize = 8;
 
-/// Numbers are also used up by flushes and compactions, but not so many from one batch to the next.
+/// The largest gap between the sequence numbers of two neighbouring batches. Flushes and compactions use up numbers too.
 const MAX_SEQNO_GAP: u64 = 1 << 32;
 
-/// Greater numbers are none.
+/// Sequence numbers from here on are invalid.
 const MAX_SEQNO: u64 = 1 << 56;
 
 const READ_BYTES: usize = 256 << 10;
 
-/// Checks the journals in `dir`, and cuts the newest one where an unfinished write begins. [`Error::Corrupt`] when something that
-/// was synced is damaged. With `unsynced_tail`, where a power cut may have torn more than the last write, the newest journal is
-/// cut at the first batch that is not whole, whatever is behind it.
+/// Checks the journals in `dir`, and cuts the newest one where an unfinished write begins. [`Error::Corrupt`] when something that was
+/// synced is damaged. With `unsynced_tail`, where a power cut may have torn more than the last write, the newest journal is cut at the
+/// first batch that is incomplete, whatever follows it.
 pub(super) fn check_journals(dir: &Path, unsynced_tail: bool) -> Result<()> {
     let lock = dir.join(LOCK);
     if !lock.exists() {
         return Ok(());
     }
     let lock = OpenOptions::new().read(true).write(true).open(lock)?;
-    // Whoever writes into the journals right now holds the lock: opening the database will tell.
+    // Another process that is writing the journals holds the lock. Opening the database will report that.
     match lock.try_lock() {
         Ok(()) => check_locked(dir, unsynced_tail),
         Err(_) => Ok(()),
@@ -106,12 +106,12 @@ fn cut(journal: &Path, rest: &JournalTail) -> Result<()> {
     Ok(())
 }
 
-/// Whether a batch with the number `next` may come after that with `seqno`.
+/// Whether a batch with the sequence number `next` may follow the batch with `seqno`.
 fn follows(seqno: Option<u64>, next: u64) -> bool {
     next < MAX_SEQNO && seqno.is_none_or(|seqno| next > seqno && next - seqno <= MAX_SEQNO_GAP)
 }
 
-/// What a journal holds behind its whole batches, up to the last byte that is not zero.
+/// The bytes of a journal after its complete batches, up to the last non-zero byte.
 struct JournalTail {
     /// Where it begins.
     start: u64,
@@ -120,8 +120,8 @@ struct JournalTail {
     file_bytes: u64,
 }
 
-/// Reads the whole batches of a journal, whose numbers rise from `seqno`, which is set to the last. What is behind them, if it
-/// is anything but zeros.
+/// Reads the complete batches of a journal. Their numbers must rise from `seqno`, which is set to the last one. Returns the bytes after
+/// them, unless those are all zeros.
 fn read(journal: &Path, seqno: &mut Option<u64>) -> Result<Option<JournalTail>> {
     let file = File::open(journal)?;
     let file_bytes = file.metadata()?.len();
@@ -151,8 +151,8 @@ fn read(journal: &Path, seqno: &mut Option<u64>) -> Result<Option<JournalTail>> 
 
 static ZEROS: [u8; READ_BYTES] = [0; READ_BYTES];
 
-/// Where the last byte that is not zero ends, from `start` on; `start` if there is none. Holes, which most of a journal is, are not
-/// read: the system would make pages of zeros of them first.
+/// The end of the last non-zero byte from `start` on; `start` if there is no such byte. Most of a journal is holes. They are not read,
+/// because the system would first fill pages with zeros for them.
 fn last_written(mut file: &File, start: u64) -> std::io::Result<u64> {
     let (mut position, mut written) = (start, start);
     while let Some((from, to)) = next_data(file, position)? {
@@ -164,7 +164,7 @@ fn last_written(mut file: &File, start: u64) -> std::io::Result<u64> {
             if there.is_empty() {
                 break;
             }
-            // Nearly all of it is: compared as a whole, which takes no time even without optimisation.
+            // Nearly all of it is zeros. Comparing whole slices is fast even without optimisation.
             let zeros = ZEROS.get(..there.len());
             if zeros != Some(there)
                 && let Some(last) = there.iter().rposition(|byte| *byte != 0)
@@ -176,14 +176,14 @@ fn last_written(mut file: &File, start: u64) -> std::io::Result<u64> {
             data.consume(bytes);
         }
         if position < to {
-            // It has become shorter.
+            // The file has become shorter.
             break;
         }
     }
     Ok(written)
 }
 
-/// The bytes from `position` on, or behind it, that are no hole; `None` if only a hole follows, or nothing.
+/// The next range of data at or after `position`, skipping holes. `None` if no data follows.
 #[cfg(target_os = "linux")]
 pub(super) fn next_data(file: &File, position: u64) -> std::io::Result<Option<(u64, u64)>> {
     use rustix::fs::{SeekFrom, seek};
@@ -195,7 +195,7 @@ pub(super) fn next_data(file: &File, position: u64) -> std::io::Result<Option<(u
     }
 }
 
-/// The bytes from `position` on: where holes are is not known.
+/// The range from `position` to the end, because holes cannot be detected on this system.
 #[cfg(not(target_os = "linux"))]
 pub(super) fn next_data(file: &File, position: u64) -> std::io::Result<Option<(u64, u64)>> {
     let end = file.metadata()?.len();
@@ -207,8 +207,8 @@ impl JournalTail {
         format!("what is at byte {} is no whole write", self.start)
     }
 
-    /// Whether a batch that may come after `seqno` is anywhere in here. The first one counts with any number: it is whole, so its
-    /// number is damaged.
+    /// Whether the tail contains a complete batch that may follow `seqno`. A batch at the tail's start counts with any number: it is
+    /// complete, so its number must be damaged.
     fn has_whole_batch(&self, seqno: Option<u64>) -> bool {
         let found = self.bytes.iter().enumerate().try_for_each(|(at, tag)| {
             let here = self.bytes.get(at..).unwrap_or_default();
@@ -225,7 +225,7 @@ impl JournalTail {
         found.is_break()
     }
 
-    /// Whether this may be a single batch of which not everything was written.
+    /// Whether the tail may be a single, partly written batch.
     fn may_be_unfinished(&self) -> bool {
         self.lacks_a_sector() || self.lacks_its_end()
     }
@@ -250,7 +250,7 @@ impl JournalTail {
         }
     }
 
-    /// Whether the batch goes on where nothing was written. Its end, which is written at once, is cut between sectors only.
+    /// Whether the batch continues past the written bytes. Its end record is written at once, so it can be cut only between sectors.
     fn lacks_its_end(&self) -> bool {
         if self.bytes.ends_with(&MAGIC) {
             return false;
@@ -317,7 +317,7 @@ mod tests {
             let mut file = bytes.to_vec();
             file.resize(file.len().max(self.bytes.len() + self.zeros), 0);
             fs::write(&self.journal, file).unwrap();
-            // It is not about what the disk has.
+            // This test is not about the comparison with the disk.
             reread::closed(self.dir.path()).unwrap();
             match check_journals(self.dir.path(), unsynced_tail) {
                 Ok(()) => Some(count(&self.journal)),
@@ -339,7 +339,7 @@ mod tests {
         }
     }
 
-    /// Whole batches; there must be nothing behind them.
+    /// Counts the complete batches; nothing may follow them.
     fn count(journal: &Path) -> usize {
         let bytes = fs::read(journal).unwrap();
         let mut batches = Batches::new(bytes.as_slice());
@@ -371,7 +371,7 @@ mod tests {
                 }
                 match dir.check(&bytes, false) {
                     None => {}
-                    // A number may be another one, as long as the order is the same.
+                    // A sequence number may change, as long as the order stays the same.
                     Some(found) => assert!(
                         found == BATCHES && is_number,
                         "{found} after {at} ^ {change}"

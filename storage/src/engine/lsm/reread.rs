@@ -17,16 +17,16 @@ use super::repair::next_data;
 use crate::error::ADVICE;
 use crate::{Error, Result};
 
-/// In an engine's directory: when the machine was started on which it was opened, or [`CLOSED`].
+/// A file in an engine's directory. It holds the id of the boot in which the engine was opened, or [`CLOSED`].
 const MARK: &str = "opened";
 const CLOSED: &str = "closed";
-/// Another one for each start of the machine.
+/// Holds a new id for each boot of the machine.
 const BOOT_ID: &str = "/proc/sys/kernel/random/boot_id";
-/// Compared at once, and the unit of what is written again.
+/// The sizes of a chunk, which is compared at once, and of a block, which is the unit of rewriting.
 const PIECE_BYTES: usize = 1 << 20;
 const BLOCK_BYTES: usize = 4096;
 
-/// Makes sure that the disk has what the journals say. The caller keeps others away from them.
+/// Makes sure that the journals' cached contents are on disk. The caller keeps other processes away from them.
 pub(super) fn settle(dir: &Path, journals: &[PathBuf]) -> Result<()> {
     let boot = fs::read_to_string(BOOT_ID).unwrap_or_default();
     let mark = fs::read_to_string(dir.join(MARK)).unwrap_or_default();
@@ -43,7 +43,7 @@ pub(super) fn settle(dir: &Path, journals: &[PathBuf]) -> Result<()> {
     Ok(())
 }
 
-/// Everything that was written is on the disk, and nobody writes any more.
+/// Records a clean close. Call it when all writes are on disk and no more will follow.
 pub(super) fn closed(dir: &Path) -> io::Result<()> {
     fs::write(dir.join(MARK), CLOSED)
 }
@@ -62,7 +62,7 @@ fn refused(journal: &Path, error: &io::Error) -> Error {
 
 fn settle_journal(path: &Path) -> io::Result<()> {
     let file = OpenOptions::new().read(true).write(true).open(path)?;
-    // What a killed process has left to the system.
+    // Syncs the writes that a killed process left in the page cache.
     file.sync_data()?;
     let Some(disk) = open_past_memory(path)? else {
         return Ok(());
@@ -82,8 +82,8 @@ fn settle_journal(path: &Path) -> io::Result<()> {
     Ok(())
 }
 
-/// Writes the blocks once more in which the disk differs from the file; answers how many. What was written to a hole may be one on the disk
-/// yet: only where the file reads as zeros, holes are passed over.
+/// Rewrites the blocks in which the disk differs from the cached file, and returns their number. Data that was written into a hole may
+/// still be a hole on disk. So holes are skipped only where the cached file reads as zeros.
 fn write_again(file: &File, disk: &File) -> io::Result<usize> {
     let mut different = 0;
     let mut piece = Piece::new();
@@ -117,7 +117,7 @@ fn write_again(file: &File, disk: &File) -> io::Result<usize> {
     }
 }
 
-/// Memory as such reads want it: it begins at a multiple of the block size.
+/// A buffer for direct reads, which must begin at a multiple of the block size.
 struct Piece {
     bytes: Vec<u8>,
     start: usize,
@@ -130,7 +130,7 @@ impl Piece {
         Self { bytes, start }
     }
 
-    /// What the file has from `at` on: a piece, or all up to its end.
+    /// Reads one chunk from `at` on, or less at the file's end.
     fn read(&mut self, disk: &File, at: u64) -> io::Result<&[u8]> {
         let end = self.start + PIECE_BYTES;
         let piece = self.bytes.get_mut(self.start..end).unwrap_or_default();
@@ -141,7 +141,7 @@ impl Piece {
                 more => read += more,
             }
             if !read.is_multiple_of(BLOCK_BYTES) {
-                // The file's end: no such read could begin here.
+                // This is the file's end: a direct read cannot begin at an unaligned offset.
                 break;
             }
         }
@@ -170,7 +170,7 @@ fn open_past_memory(_path: &Path) -> io::Result<Option<File>> {
 mod tests {
     use super::*;
 
-    /// A file as everybody reads it, and as the disk has it: two files here.
+    /// Two files that stand for one: as read through the page cache, and as the disk has it.
     fn files(written: &[u8], on_disk: &[u8]) -> (tempfile::TempDir, File, File) {
         let dir = tempfile::tempdir().unwrap();
         let make = |name: &str, bytes: &[u8]| {

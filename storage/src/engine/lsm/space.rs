@@ -9,20 +9,20 @@ use crate::Result;
 use crate::engine::reserve::{Claim, Reserve};
 use crate::sum::Share;
 
-/// Free space is asked for again after so many bytes. Small against every sensible reserve.
+/// Free space is checked again after this many bytes. It is small compared with any sensible reserve.
 pub(super) const LOOK_BYTES: u64 = 1 << 20;
 
 /// An engine's part in the reserve of its data directory. Without one everything is written until the disk is full.
 #[derive(Clone, Default)]
 pub(super) struct Space {
     reserve: Option<Arc<Reserve>>,
-    /// Bytes of the log that may be written before asking again.
+    /// Bytes of the log that may be written before the next check.
     credit_bytes: Arc<AtomicU64>,
     memtables: Arc<Memtables>,
     wanted: Arc<Share>,
 }
 
-/// What fjall may flush at any moment, on a thread that a full disk would end.
+/// The bytes that fjall may flush at any moment. A full disk would end its thread.
 #[derive(Default)]
 struct Memtables {
     active_bytes: AtomicU64,
@@ -39,7 +39,7 @@ impl Space {
         }
     }
 
-    /// Keeps room for the memtables of `keyspace`, which others leave free. Called before they have grown much, and after a flush.
+    /// Makes other writers leave room to flush the memtables of `keyspace`. Called before they have grown much, and after a flush.
     pub(super) fn keep_for_flush(&self, keyspace: &Keyspace) {
         let Some(reserve) = &self.reserve else { return };
         let active = keyspace.tree.active_memtable().size();
@@ -53,12 +53,12 @@ impl Space {
         reserve.flushing(active + sealed.load(Ordering::Relaxed));
     }
 
-    /// Whether [`Self::for_log`] is about to ask: as often the memtables are looked at.
+    /// Whether [`Self::for_log`] is about to check the free space. The memtables are checked equally often.
     pub(super) fn is_to_ask(&self, bytes: u64) -> bool {
         bytes >= self.credit_bytes.load(Ordering::Relaxed)
     }
 
-    /// Room for a batch in the journal. [`crate::Error::Full`] when there is none, as below.
+    /// Claims room for a batch in the journal. Fails with [`crate::Error::Full`] without room, as do the claims below.
     pub(super) fn for_log(&self, bytes: u64) -> Result<()> {
         let credit = self.credit_bytes.load(Ordering::Relaxed);
         if bytes < credit {
@@ -71,7 +71,7 @@ impl Space {
         Ok(())
     }
 
-    /// Room for tables.
+    /// Claims room for tables.
     pub(super) fn claim(&self, claim: Claim, bytes: u64) -> Result<()> {
         match &self.reserve {
             Some(reserve) => reserve.claim(claim, bytes),
@@ -79,7 +79,7 @@ impl Space {
         }
     }
 
-    /// Room to flush so many bytes now; what was kept for that is used for it.
+    /// Claims room to flush `bytes` now, using the room that was kept for flushes.
     pub(super) fn for_flush(&self, bytes: u64) -> Result<()> {
         if let Some(reserve) = &self.reserve {
             reserve.flushing(0);
@@ -87,12 +87,12 @@ impl Space {
         self.claim(Claim::Checkpoint, bytes)
     }
 
-    /// See [`Reserve::want`].
+    /// Reports how much this engine has to compact. See [`Reserve::want`].
     pub(super) fn want(&self, bytes: u64) {
         self.wanted.set(bytes);
     }
 
-    /// See [`Reserve::would_miss`].
+    /// Whether a compaction that may write `bytes` should wait. See [`Reserve::would_miss`].
     pub(super) fn would_miss(&self, bytes: u64) -> bool {
         self.reserve
             .as_ref()

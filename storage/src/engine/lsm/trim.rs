@@ -1,4 +1,4 @@
-//! Deleting forgotten pairs while they are still in memory.
+//! Deletes forgotten pairs while they are still in memory.
 //!
 //! A log entry lives for seconds: it is written, applied, and then covered by a checkpoint. Flushing it to a table is wasted work, and
 //! competes for the disk with the log's fsync (8 to 10 ms of every 350 ms under SET -P 16). So whenever a range is forgotten, a separate
@@ -32,18 +32,18 @@ use crate::Result;
 /// Pairs deleted by one batch: the journal's lock is held for each and its fsync, and an acknowledgement may wait for it.
 const PAIRS_PER_BATCH: usize = 256;
 
-/// Where nothing is dead, because others still need the log, the memtable is flushed from this size on. Sooner, each small table would
-/// span all of the log that is kept, since the Raft state is in each of them too, and compactions would write all of it again and again.
+/// If others still need the whole log, the memtable is flushed from this size on. Earlier flushes would make small tables that each span
+/// the whole retained log, since each holds the Raft state too. Compactions would then rewrite that log repeatedly.
 const MUCH_ALIVE_BYTES: u64 = 64 << 20;
 
-/// After this it looks how far the flush is: a megabyte or two further.
+/// How often the thread checks the progress of a flush, which writes a megabyte or two in this time.
 const FLUSH_LOOK_INTERVAL: Duration = Duration::from_millis(5);
 
-/// How long a flush waits for the next log. An idle Region's log tells nothing.
+/// How long a flush waits for the next log. The log of an idle Region reports no range.
 const WAIT_FOR_LOG: Duration = Duration::from_millis(200);
-/// The same while most of the memtable is alive: the checkpoint of a busy Region may take much longer than the first one.
+/// The wait while most of the memtable is alive: the checkpoint of a busy Region may take much longer than the first one.
 const WAIT_FOR_BUSY_LOG: Duration = Duration::from_secs(5);
-/// It does not wait if at most this fraction of the memtable is alive.
+/// The flush does not wait if the live part is at most the memtable's size divided by this.
 const LITTLE_ALIVE_PARTS: u64 = 8;
 
 /// The pairs with `start <= key < end`, which were not forgotten before.
@@ -61,12 +61,12 @@ pub(super) struct Forgotten {
 struct Round {
     logs: BTreeSet<Vec<u8>>,
     has_deleted: bool,
-    /// Since the last one came.
+    /// The time since the last range arrived.
     waited: Duration,
 }
 
 impl Round {
-    /// Whether the logs that have not come yet are waited for no longer.
+    /// Whether the wait for the remaining logs is over.
     fn has_waited(&self, dead_bytes: u64, memtable_bytes: u64) -> bool {
         let wait = match dead_bytes < memtable_bytes / 2 {
             true => WAIT_FOR_BUSY_LOG,
@@ -83,7 +83,7 @@ pub(super) struct Trimmer {
 }
 
 impl Trimmer {
-    /// Starts it.
+    /// Starts the thread.
     pub(super) fn start(worker: Worker) -> Result<Self> {
         let (ranges, received) = channel();
         let thread = std::thread::Builder::new()
@@ -96,7 +96,7 @@ impl Trimmer {
         })
     }
 
-    /// Deletes what the engine has of a range, soon.
+    /// Asks the thread to delete the engine's pairs in a range.
     pub(super) fn trim(&self, range: Forgotten) {
         if let Some(ranges) = &self.ranges {
             // An error means that the thread has ended after a failed write, which the next write will meet too.
@@ -115,34 +115,33 @@ impl Drop for Trimmer {
     }
 }
 
-/// Lets go of the states before the newest, with memtables that were flushed and tables that were replaced; false if somebody
-/// still needs one. Snapshots that are opened from now on see the newest state or a later one, and reads without one always the
-/// newest.
+/// Releases all states but the newest, with their flushed memtables and replaced tables. Returns false if one is still needed. Snapshots
+/// that are opened from now on see the newest state or a later one. Reads without a snapshot always see the newest.
 pub(super) fn release_old_states(
     database: &Database,
     keyspace: &Keyspace,
     opening: &RwLock<()>,
 ) -> bool {
-    // Nobody is about to open one meanwhile.
+    // Keeps snapshots from being opened meanwhile.
     let _opening = opening.write();
     let snapshots = &database.supervisor.snapshot_tracker;
     if snapshots.open_snapshots() > 0 || keyspace.tree.sealed_memtable_count() > 0 {
         return false;
     }
     let mut states = keyspace.tree.get_version_history_lock();
-    // What could not be deleted is deleted with the next flush.
+    // Files that could not be deleted are deleted with the next flush.
     let _ = states.maintenance(keyspace.path(), snapshots.get());
     true
 }
 
-/// What the thread works on.
+/// The state of the trim thread.
 pub(super) struct Worker {
     pub(super) database: Database,
     pub(super) keyspace: Keyspace,
-    /// Held by whoever opens a snapshot of the database.
+    /// Held while a snapshot of the database is being opened.
     pub(super) opening: Arc<RwLock<()>>,
     pub(super) zeros: Option<Arc<Zeros>>,
-    /// Deletions are synced unless there is one: then writes are not synced either.
+    /// Present if writes are not synced. Deletions are then not synced either.
     pub(super) presync: Option<Presync>,
     pub(super) space: Space,
     pub(super) keeper: Arc<Keeper>,
@@ -151,7 +150,7 @@ pub(super) struct Worker {
 impl Worker {
     fn run(&self, ranges: &Receiver<Forgotten>) -> fjall::Result<()> {
         let (mut flushing, mut round) = (None::<Writeback>, Round::default());
-        // What the memtable holds for nothing.
+        // The bytes of deleted pairs that the memtable still holds.
         let mut dead_bytes = 0;
         loop {
             let interval = match flushing {
@@ -203,10 +202,10 @@ impl Worker {
         self.keyspace.tree.active_memtable().size()
     }
 
-    /// Answers the bytes of the deleted pairs.
+    /// Deletes the pairs in a range, and returns their size in bytes.
     fn delete(&self, start: &[u8], end: &[u8]) -> fjall::Result<u64> {
         let (keys, deleted_bytes) = self.keys(start, end)?;
-        // One that is not synced may be torn while the next is whole.
+        // An unsynced batch may be torn while the next one is complete.
         let mode = match self.presync {
             Some(_) => PersistMode::Buffer,
             None => PersistMode::SyncData,
@@ -229,7 +228,7 @@ impl Worker {
         if let Some(presync) = &self.presync
             && let Err(error) = presync.run()
         {
-            // The flush syncs it too, and meets the same error: the system tells it to each who has the file open.
+            // The flush syncs the journal too, and gets the same error: the system reports it to each open descriptor.
             tracing::error!("sync of the log failed: {error}");
         }
         let alive = self.memtable_bytes().saturating_sub(*dead_bytes);
@@ -240,13 +239,13 @@ impl Worker {
         }
         *dead_bytes = 0;
         self.keyspace.rotate_memtable()?;
-        // The log goes on meanwhile, and must not take what was claimed.
+        // The log goes on meanwhile, and must not take the claimed room.
         self.space.keep_for_flush(&self.keyspace);
         self.keeper.wake();
         Ok(())
     }
 
-    /// The keys, and how much their pairs take. The snapshot is gone when this returns: while it lives, a flush keeps what it can see.
+    /// The keys in a range, and the bytes of their pairs. Drops its snapshot first, because a flush keeps all that a snapshot sees.
     fn keys(&self, start: &[u8], end: &[u8]) -> fjall::Result<(Vec<UserKey>, u64)> {
         let snapshot = self.database.snapshot();
         let (mut keys, mut bytes) = (Vec::new(), 0);

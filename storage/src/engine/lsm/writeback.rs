@@ -1,15 +1,15 @@
-//! Tables go to the disk while they are written.
+//! Sends tables to the disk while they are being written.
 //!
 //! lsm-tree syncs a table when an ingestion, a flush or a compaction completes it. The whole table would go to disk then, and delay the
-//! log's sync, which every acknowledgement waits for. That sync takes 22 ms instead of 0.5 ms behind a 16 MB checkpoint. So this module asks
-//! the system to start writeback after every piece. This affects only speed: the final sync still happens.
+//! log's sync, which every acknowledgement waits for. That sync takes 22 ms instead of 0.5 ms behind a 16 MB checkpoint. So this module
+//! asks the system to start writeback after every chunk. This affects only speed: the final sync still happens.
 
 use std::collections::BTreeMap;
 use std::fs::File;
 use std::io;
 use std::path::{Path, PathBuf};
 
-/// The system is told after so many bytes of pairs: a few milliseconds' work of a disk.
+/// Writeback is started after this many bytes of pairs: a few milliseconds of work for a disk.
 const PIECE_BYTES: usize = 1 << 20;
 
 /// The tables of one ingestion, flush or compaction.
@@ -18,9 +18,9 @@ pub(super) struct Writeback {
     tables: PathBuf,
     /// Tables from this number on are new, and not known to be whole.
     first: u64,
-    /// How far the system was told to write each of them.
+    /// For each of these tables, the offset up to which writeback has been started.
     begun: BTreeMap<u64, u64>,
-    /// Bytes of pairs since it was told.
+    /// Bytes of pairs since writeback was last started.
     untold_bytes: usize,
 }
 
@@ -29,7 +29,7 @@ impl Writeback {
     pub(super) fn new(tables: PathBuf) -> Self {
         let first = match numbers(&tables) {
             Ok(numbers) => numbers.max().map_or(0, |last| last + 1),
-            // None is new then.
+            // No table counts as new then.
             Err(_) => u64::MAX,
         };
         Self {
@@ -40,7 +40,7 @@ impl Writeback {
         }
     }
 
-    /// So many bytes of pairs were written to the newest table.
+    /// Records that `bytes` of pairs were written to the newest table.
     pub(super) fn wrote(&mut self, bytes: usize) {
         self.untold_bytes += bytes;
         if self.untold_bytes >= PIECE_BYTES {
@@ -48,7 +48,7 @@ impl Writeback {
         }
     }
 
-    /// Tells the system of all that the tables have gained.
+    /// Starts writeback of all new bytes in the tables.
     pub(super) fn follow(&mut self) {
         self.untold_bytes = 0;
         if let Err(error) = self.begin() {
@@ -59,7 +59,7 @@ impl Writeback {
         }
     }
 
-    /// Of a table that another thread has just replaced nothing is left to be written.
+    /// Skips a table that another thread has just replaced: nothing of it is left to write.
     fn begin(&mut self) -> io::Result<()> {
         let new: Vec<u64> = numbers(&self.tables)?
             .filter(|number| *number >= self.first)
@@ -77,7 +77,7 @@ impl Writeback {
                 growing = Some(growing.map_or(number, |least: u64| least.min(number)));
             }
         }
-        // The table that is being written has grown since: those before are not looked at again, however many there will be.
+        // The table that is being written has grown. Earlier tables are not checked again, however many there are.
         if let Some(first) = growing {
             self.first = first;
             self.begun = self.begun.split_off(&first);
@@ -92,8 +92,8 @@ pub(super) fn numbers(tables: &Path) -> io::Result<impl Iterator<Item = u64> + u
     Ok(entries.filter_map(|entry| entry.file_name().to_str()?.parse().ok()))
 }
 
-/// Begins to write these bytes of the file to the disk, without waiting for it: that is what the system does when it is told that
-/// bytes in its memory that are not on the disk yet are not needed there.
+/// Starts writing these bytes of the file to the disk, without waiting. The system does that when it is advised that dirty pages are not
+/// needed in memory.
 #[cfg(target_os = "linux")]
 pub(crate) fn begin_writing(file: &File, start: u64, end: u64) -> io::Result<()> {
     let bytes = std::num::NonZeroU64::new(end - start);

@@ -1,4 +1,4 @@
-//! Writing zeros ahead of the journal's end, so that the fsync of a write has only that write to bring to the disk.
+//! Writes zeros ahead of the journal's end, so that the fsync of a write has only that write to bring to the disk.
 //!
 //! fjall creates a journal as a 64 MB hole. A write into a hole allocates blocks, so its `fdatasync` must also commit the file system's
 //! journal. That takes 300 to 420 µs for 4.8 KB, against 190 to 260 µs for blocks that were written before. So a separate thread fills the
@@ -32,17 +32,17 @@ use crate::Result;
 /// Zeros written at once: an fsync of the log that begins meanwhile waits for them too.
 const CHUNK_BYTES: usize = 128 << 10;
 
-/// Kept filled behind the journal's end: a tenth of a second of the fastest writing.
+/// The zeros kept ahead of the journal's end: a tenth of a second at the fastest write rate.
 const AHEAD_BYTES: i64 = 2 << 20;
 
-/// While writes are larger than this, no zeros are asked for: what they cost grows with the bytes, what they spare does not.
-/// 1,000,000 SETs at -P 16, about 60 KB at once, became no faster with them.
+/// No zeros are written while the usual write is larger than this: their cost grows with the bytes, but their benefit does not. 1,000,000
+/// SETs at -P 16, about 60 KB at once, became no faster with them.
 const SMALL_BYTES: i64 = 8 << 10;
 
-/// In the usual size of a write, the newest write counts for one part in so many.
+/// In the moving average of the write size, the newest write has a weight of 1 divided by this.
 const PART: i64 = 16;
 
-/// Once nothing is left to fill, how often it looks for the next journal. No write wakes it meanwhile.
+/// How often the thread checks for the next journal once nothing is left to fill. No write wakes it meanwhile.
 const LOOK_INTERVAL: Duration = Duration::from_millis(500);
 
 /// ext4 (and 2 and 3) and XFS, by the magic numbers of `statfs`.
@@ -61,7 +61,7 @@ struct Shared {
     journal: Mutex<()>,
     /// Zeros that the journal has not reached yet; an estimate, on which only speed depends.
     ahead_bytes: AtomicI64,
-    /// How large a write is of late; only speed depends on it.
+    /// The moving average of the write size; only speed depends on it.
     usual_bytes: AtomicI64,
     /// The journal has no hole left.
     is_full: AtomicBool,
@@ -90,7 +90,7 @@ impl Zeros {
         }))
     }
 
-    /// Hold this while writing about so many bytes into the journal.
+    /// Hold this while writing about `bytes` into the journal.
     pub(super) fn writing(&self, bytes: usize) -> MutexGuard<'_, ()> {
         let bytes = i64::try_from(bytes).unwrap_or(i64::MAX);
         let usual = self.shared.usual_bytes.load(Ordering::Relaxed);
@@ -102,7 +102,7 @@ impl Zeros {
             && before - bytes < AHEAD_BYTES
             && let Some(wake) = &self.wake
         {
-            // Full: it is about to look anyway. Closed: it has given up.
+            // If the channel is full, the thread is about to check anyway. If it is closed, the thread has given up.
             let _ = wake.try_send(());
         }
         self.shared.journal.lock()
@@ -122,7 +122,7 @@ impl Drop for Zeros {
 struct Filler {
     dir: PathBuf,
     shared: Arc<Shared>,
-    /// The newest journal when it looked last.
+    /// The newest journal at the last check.
     journal: Option<PathBuf>,
 }
 
@@ -153,7 +153,7 @@ impl Filler {
         }
     }
 
-    /// Fills until enough is filled; true when the journal has no hole left.
+    /// Fills until enough zeros are ahead. Returns true if the journal has no hole left.
     fn fill(&mut self) -> io::Result<bool> {
         let newest = newest_journal(&self.dir)?;
         if newest != self.journal {
@@ -174,7 +174,7 @@ impl Filler {
             if filled == 0 {
                 return Ok(true);
             }
-            // So that the next write's fsync has as little as possible of it left to do.
+            // Sync now, so that the next write's fsync has as few of these zeros as possible left to write.
             journal.sync_data()?;
             let filled = i64::try_from(filled).unwrap_or(i64::MAX);
             self.shared.ahead_bytes.fetch_add(filled, Ordering::Relaxed);
@@ -183,11 +183,11 @@ impl Filler {
     }
 }
 
-/// Writes zeros to where the first hole of `file` begins, `most` at most; how many. Nobody else may write meanwhile.
+/// Writes up to `most` zeros at the start of the first hole of `file`, and returns their number. No other thread may write meanwhile.
 fn fill_hole(file: &File, most: usize) -> io::Result<usize> {
     let end = file.metadata()?.len();
     if end == 0 {
-        // Just made, and not yet as long as it will be; or cut to nothing.
+        // The file was just created and is not yet extended, or it was truncated to nothing.
         return Ok(0);
     }
     let Some(start) = first_hole(file)? else {
