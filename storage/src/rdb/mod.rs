@@ -36,11 +36,11 @@ const CHECKSUM_BYTES: usize = 8;
 /// Why a payload is refused. The texts are Redis's replies.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum PayloadError {
-    /// The version is not read, the checksum does not match, or it is no payload at all.
+    /// The version is not supported, the checksum does not match, or the bytes are not a payload at all.
     VersionOrChecksum,
     /// Version and checksum are right, but the value does not decode.
     Format,
-    /// It holds something else than libraries of functions.
+    /// It holds something other than libraries of functions.
     NoFunction,
 }
 
@@ -61,7 +61,7 @@ pub fn dump(object: &Object<'_>) -> Vec<u8> {
     dump_as(Dialect::Redis, object)
 }
 
-/// The same for a given reader.
+/// The payload of DUMP in a given dialect.
 pub fn dump_as(dialect: Dialect, object: &Object<'_>) -> Vec<u8> {
     let mut out = Vec::new();
     let version = object.write_rdb(dialect, &mut out);
@@ -77,7 +77,7 @@ pub fn dump_string(value: &[u8]) -> Vec<u8> {
     out
 }
 
-/// The payload of a stream with the groups of `stream`, their consumers and what is pending, and without an entry ever added.
+/// The payload of a stream that never had an entry, with the groups, consumers and pending entries of `stream`.
 pub fn dump_stream_without_entries(stream: StreamRef<'_>) -> Vec<u8> {
     let mut out = Vec::new();
     stream::rdb::write_without_entries(&mut out, stream);
@@ -109,7 +109,7 @@ pub fn restore_functions(payload: &[u8], level: Level) -> Result<Vec<Vec<u8>>, P
     Ok(sources)
 }
 
-/// The checksum of everything before it.
+/// The checksum of a payload that consists of `bytes` so far.
 pub fn checksum(bytes: &[u8]) -> u64 {
     CRC64.checksum(bytes)
 }
@@ -120,10 +120,10 @@ fn finish(out: &mut Vec<u8>, version: u16) {
     out.extend_from_slice(&CRC64.checksum(out).to_le_bytes());
 }
 
-/// Of so many bytes of a payload, compressed ones stand for this many times as many at most.
+/// The greatest compression ratio: one byte of a payload decompresses to at most this many.
 pub const MOST_COMPRESSION: usize = 88;
 
-/// How long the longest string in a payload of RESTORE is, in bytes, if that is more than the payload.
+/// The length in bytes of the longest string in a payload of RESTORE, or the payload's own length if that is greater.
 pub fn longest_string(payload: &[u8]) -> usize {
     usize::try_from(file::longest_decompressed(payload))
         .unwrap_or(usize::MAX)
@@ -141,7 +141,7 @@ pub fn restore(payload: &[u8], level: Level) -> Result<Value, PayloadError> {
     let &kind = input.split_off_first().ok_or(PayloadError::Format)?;
     let value = match (version, kind) {
         (VALKEY_VERSION.., codec::VALKEY_HASH) => read_valkey_hash(&mut input).map(Value::Hash),
-        // Valkey gives the further numbers to other types than Redis does.
+        // Valkey and Redis use the higher numbers for different types.
         _ if version > VALKEY_VERSION && kind > codec::VALKEY_HASH => None,
         _ => Value::read(kind, input, level).filter(|value| !value.is_vacant()),
     };
@@ -164,12 +164,12 @@ fn is_known(version: u16, level: Level) -> bool {
     }
 }
 
-/// The version, and type and value, of a payload whose version is known and whose checksum matches.
+/// Returns the version and the typed value of a payload, if its version is known and its checksum matches.
 fn check(payload: &[u8], level: Level) -> Option<(u16, &[u8])> {
     let (value, footer) = payload.split_at_checked(payload.len().checked_sub(FOOTER_BYTES)?)?;
     let (version, checksum) = footer.split_first_chunk::<2>()?;
     let covered = payload.get(..payload.len() - CHECKSUM_BYTES)?;
-    // Redis 8 takes zeros for a payload that has no checksum.
+    // For Redis 8, a checksum of zeros means that the payload has no checksum.
     let has_none = level >= REDIS_8 && checksum == [0; CHECKSUM_BYTES];
     let matches = has_none || checksum == CRC64.checksum(covered).to_le_bytes();
     let version = u16::from_le_bytes(*version);
@@ -428,7 +428,7 @@ mod tests {
         }
     }
 
-    /// While a member runs that does not read them, all refuse them.
+    /// All members refuse them while one member cannot read them.
     #[test]
     fn newer_payloads_are_read_once_all_members_do() {
         let hash = b"\x16\x02\x01f\x01v\x40\x38\x70\x51\x78\x02\x00\x00\x01g\x01w\xff\xff\xff\xff\xff\xff\xff\xff";

@@ -34,7 +34,7 @@ pub enum Value {
 macro_rules! decoders {
     ($($name:ident = $code:literal, $word:literal, $type:ty, $ref:ty, $read:ident $(, $edit:ident)?;)*) => {
         impl Value {
-            /// Decodes a value of the RDB type `code`. It may be without elements: old versions of Redis have saved such.
+            /// Decodes a value of the RDB type `code`. It may be without elements: old versions of Redis saved empty collections.
             pub(super) fn read(code: u8, input: &[u8], level: Level) -> Option<Self> {
                 None$(.or_else(|| <$type>::read_rdb(code, &mut { input }, level).map(Self::$name)))*
             }
@@ -54,7 +54,7 @@ impl Value {
         }
     }
 
-    /// Sets `key` to this value, whatever it was. How it is represented follows from the limits in force.
+    /// Sets `key` to this value, replacing any old one. The limits in force decide the representation.
     pub fn store(&self, txn: &mut Txn<'_>, key: &[u8], expire_at_ms: Option<u64>) -> Result<()> {
         if let Self::String(value) = self {
             let expiry = expire_at_ms.map_or(Expiry::Clear, Expiry::AtMs);
@@ -76,7 +76,7 @@ impl Value {
                 }
             })?,
             Self::ZSet(members) => txn.edit_zset(key, |zset, edit| {
-                // As Redis, which converts nothing on the way: a flat one would lose the sign of a zero.
+                // Choose the encoding first, as Redis does: a flat sorted set on the way would lose the sign of a zero.
                 let longest = members.iter().map(|(member, _)| member.len()).max();
                 let is_long = longest > Some(edit.limits().zset_max_listpack_value);
                 zset.expect(if is_long { usize::MAX } else { members.len() }, edit);

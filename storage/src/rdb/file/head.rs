@@ -1,4 +1,4 @@
-//! What a file says of itself before its keys.
+//! The head of an RDB file: the metadata before its keys.
 
 use std::io::{BufReader, Read};
 
@@ -6,20 +6,20 @@ use super::source::Source;
 use super::{FileError, SaveFacts};
 use crate::proto::store::JsonModule;
 
-/// More than any server writes.
+/// The most metadata fields that are read. No server writes that many.
 const MAX_FACTS: usize = 64;
 
-/// All of a head lies within this.
+/// The most bytes that are read for a head.
 const MAX_BYTES: u64 = 64 << 10;
 
-/// Names the server that wrote a file: [`SaveFacts::writer`] in hexadecimal digits. Other servers pass it over.
+/// Names the server that wrote a file: [`SaveFacts::writer`] in hexadecimal digits. Other servers ignore it.
 pub(super) const WRITER: &[u8] = b"tinykv-writer";
 
 /// The first release of TinyKV did not name itself in its files, but no other server writes these RDB versions under this
 /// version of Redis: Redis 7.2 writes version 11.
 const UNNAMED: (&[&[u8; 9]], &[u8]) = (&[b"REDIS0010", b"REDIS0012"], b"7.2.4");
 
-/// The facts at the beginning of a file.
+/// The metadata at the beginning of a file.
 #[derive(Debug)]
 pub struct FileHead {
     /// The format's name and version.
@@ -42,7 +42,7 @@ impl FileHead {
         Ok(Self { start, facts })
     }
 
-    /// Whether the server that calls itself `writer` wrote it, or a release that did not name itself yet.
+    /// Whether the file was written by the server named `writer`, or by a release that did not name itself yet.
     pub fn is_written_by(&self, writer: u64) -> bool {
         match self.fact(WRITER) {
             Some(found) => found == name(writer).as_bytes(),
@@ -53,7 +53,7 @@ impl FileHead {
         }
     }
 
-    /// The module for JSON that comes with the server that wrote it.
+    /// The JSON module that ships with the server that wrote the file.
     pub fn json_module(&self) -> Option<JsonModule> {
         let mut facts = self.facts.iter().rev();
         facts.find_map(|(name, value)| JsonModule::of_file(name, value))
@@ -65,13 +65,13 @@ impl FileHead {
     }
 }
 
-/// How a writer is called in the file.
+/// A writer's name as it appears in the file.
 pub(super) fn name(writer: u64) -> String {
     format!("{writer:016x}")
 }
 
 impl SaveFacts {
-    /// Names and values, as they stand in the file.
+    /// Names and values, as they appear in the file.
     pub(super) fn entries(&self) -> [(&'static [u8], String); 6] {
         [
             (b"redis-ver", self.redis_version.clone()),

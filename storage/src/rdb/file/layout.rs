@@ -7,7 +7,7 @@ use super::source::Source;
 use crate::types::codec::{self, module, string};
 use crate::types::stream::rdb as stream;
 
-/// A hash with fields that expire as Valkey 9 writes it, under a number that Redis uses otherwise. No file has this one.
+/// An internal type for Valkey 9's hash with expiring fields, whose real number Redis uses for another type. It appears in no file.
 pub(super) const VALKEY_HASH: u8 = 200;
 
 /// Most values fit into this without growing.
@@ -16,7 +16,7 @@ const USUAL_BYTES: usize = 128;
 /// A slice ends with the element that takes it beyond this size.
 const SLICE_BYTES: usize = 128 << 10;
 
-/// What an element is made of.
+/// One part of an element.
 #[derive(Clone, Copy)]
 enum Part {
     Length,
@@ -25,12 +25,11 @@ enum Part {
     Double,
     /// Eight bytes.
     Time,
-    /// A score as text: a length of one byte, of which the three greatest stand for themselves.
+    /// A score as text: a length of one byte, whose three greatest values are special scores without text.
     ScoreText,
 }
 
-/// What a value is made of: the bytes before everything else, and the parts of each element after their number. A value without parts
-/// is one string.
+/// A value's layout: the size of its prefix, and the parts of each element after the element count. A value without parts is one string.
 fn layout(kind: u8) -> Option<(u64, Option<&'static [Part]>)> {
     Some(match kind {
         codec::STRING
@@ -59,7 +58,7 @@ pub(super) fn is_known(kind: u8) -> bool {
     stream::is_one(kind) || layout(kind).is_some()
 }
 
-/// What a type is called that cannot be read; none of one that nobody knows.
+/// A description of a known type that cannot be read. `None` for any other type.
 pub(super) fn unsupported(kind: u8) -> Option<&'static str> {
     match kind {
         6 => Some("a value of a module of Redis 4, whose end cannot be told"),
@@ -76,10 +75,10 @@ pub(super) struct Remainder {
     elements: u64,
 }
 
-/// A type and a value in RDB's encoding, and what is left of the collection if this is only a slice of it.
+/// A type and a value in RDB's encoding, and the rest of the collection if this is only a slice of it.
 pub(super) type Encoded = (Vec<u8>, Option<Remainder>);
 
-/// Reads a value of type `kind` as it stands, or the first slice of a large collection.
+/// Reads a value of type `kind` without decoding it, or the first slice of a large collection.
 pub(super) fn copy<R: BufRead>(kind: u8, source: &mut Source<R>) -> Result<Encoded, FileError> {
     let mut out = Vec::with_capacity(USUAL_BYTES);
     out.push(kind);
@@ -144,7 +143,7 @@ impl Part {
     }
 }
 
-/// Appends the items of a module's value as they stand, and their end.
+/// Appends the items of a module's value and their end tag, without decoding them.
 pub(super) fn copy_module_items<R: BufRead>(
     source: &mut Source<R>,
     out: &mut Vec<u8>,
@@ -153,7 +152,7 @@ pub(super) fn copy_module_items<R: BufRead>(
     Ok(())
 }
 
-/// The same for items that nobody wants: only one is in memory at a time.
+/// Skips the items of a module's value. Only one is in memory at a time.
 pub(super) fn skip_module_items<R: BufRead>(source: &mut Source<R>) -> Result<(), FileError> {
     let mut item = Vec::new();
     while copy_module_item(source, &mut item)? {
@@ -162,7 +161,7 @@ pub(super) fn skip_module_items<R: BufRead>(source: &mut Source<R>) -> Result<()
     Ok(())
 }
 
-/// False at the end of the items.
+/// Copies one item. Returns false at the end of the items.
 fn copy_module_item<R: BufRead>(
     source: &mut Source<R>,
     out: &mut Vec<u8>,
@@ -195,7 +194,7 @@ pub(super) fn skip_array<R: BufRead>(source: &mut Source<R>) -> Result<(), FileE
     Ok(())
 }
 
-/// See [`stream`].
+/// Copies a stream without decoding it. See [`stream`] for the layout.
 fn copy_stream<R: BufRead>(
     kind: u8,
     source: &mut Source<R>,

@@ -12,7 +12,7 @@
 //! | 245 | a library of functions, as a string |
 //! | 247 | what a module saved besides keys |
 //! | 248, 249 | seconds since the next key was used, as a length; how often it was, one byte |
-//! | 250 | a fact about the file: name and value, as strings |
+//! | 250 | metadata of the file: name and value, as strings |
 //! | 251 | keys of the database and those that expire, as lengths |
 //! | 252, 253 | when the next key expires: milliseconds, 8 bytes; seconds, 4 bytes; little endian |
 //! | 254 | the database of the keys that follow, as a length |
@@ -40,15 +40,15 @@ pub use reader::{FileKey, FilePart, FileReader};
 pub use save::{SaveFacts, Saved, save, save_all, save_as};
 pub use writer::FileWriter;
 
-/// The longest string that comes out of a value of a payload when it is decompressed, in bytes; 0 without compressed ones.
-/// Nothing is decompressed for it, and a value that does not decode is no longer than what was found.
+/// The decompressed length of the longest compressed string in a payload's value; 0 without compressed strings. Nothing is decompressed.
+/// For a damaged value, only the part before the damage counts.
 pub(super) fn longest_decompressed(value: &[u8]) -> u64 {
     size::walk(value).longest()
 }
 
 const MAGIC: &[u8; 5] = b"REDIS";
 
-/// What a file of Valkey 9 begins with, before three digits.
+/// The magic of a Valkey 9 file. Three digits follow.
 const VALKEY_MAGIC: &[u8; 6] = b"VALKEY";
 
 const KEY_METADATA: u8 = 243;
@@ -75,10 +75,10 @@ pub enum FileError {
     /// The file ends too early.
     #[error("the file ends within a value, at byte {at}")]
     Truncated {
-        /// Bytes that there are.
+        /// The file's length in bytes.
         at: u64,
     },
-    /// It holds what cannot be read.
+    /// The file holds data that cannot be decoded.
     #[error("{what}, at byte {at}")]
     Format {
         /// What is wrong.
@@ -86,12 +86,12 @@ pub enum FileError {
         /// Bytes read before it.
         at: u64,
     },
-    /// It is sound, but holds what this server has no place for.
+    /// The file is valid, but holds a value that this server does not support.
     #[error("key \"{}\" holds {what}", key.escape_ascii())]
     Unsupported {
         /// The key.
         key: Vec<u8>,
-        /// Its value.
+        /// A description of its value.
         what: &'static str,
     },
     /// The data set to be saved cannot be read.

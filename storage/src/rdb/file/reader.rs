@@ -12,10 +12,10 @@ use crate::types::codec::{self, VALKEY_VERSION, module, string};
 use crate::types::stream::rdb as stream;
 use crate::types::{Kind, ModuleType, read_valkey_hash};
 
-/// From this version on a checksum stands at the end.
+/// From this version on a checksum is at the end.
 const CHECKSUM_SINCE: u16 = 5;
 
-/// The version of Redis that is like Valkey's, but for hashes with fields that expire.
+/// The Redis version whose format equals Valkey's, except for hashes with expiring fields.
 const LIKE_VALKEY: u16 = 11;
 
 /// The type of the arrays of Redis 8.8.
@@ -24,34 +24,34 @@ const ARRAY: u8 = 28;
 /// The opcode with which Redis 8.10 lists the fields that hashes share.
 const HASH_TEMPLATE: u8 = 242;
 
-/// No encoding of a collection without elements is longer.
+/// The longest encoding of a collection without elements.
 const VACANT_MAX_BYTES: usize = 32;
 
-/// Commands belong to it, and without them what was written last is missing.
+/// The error for an append-only file. Without the commands that belong to it, the latest writes would be missing.
 const APPEND_ONLY: &str =
     "this is Redis's append-only file or the base of one, which must be imported by its own name";
 
-/// The way around a format that is too new.
+/// Advice for a format that is too new.
 const AS_COMMANDS: &str = "Have that server write commands instead (CONFIG SET aof-use-rdb-preamble no, then BGREWRITEAOF), and import \
                            its appendonlydir";
 
-/// What a key holds in a slot that was being moved to the server. The slot's owner has the current value.
+/// Describes a key in a slot that was being moved to the server. The slot's owner has the current value.
 const HALF_MOVED: &str = "a copy from an unfinished slot migration";
 
-/// What a file is made of.
+/// One item of a file.
 #[derive(Debug)]
 pub enum FilePart {
-    /// A fact about the file: name and value.
+    /// Metadata of the file: name and value.
     Aux(Vec<u8>, Vec<u8>),
-    /// How many keys follow, and how many of them expire. Advice.
+    /// How many keys follow, and how many of them expire. Only a hint.
     Sizes(u64, u64),
     /// A key.
     Key(FileKey),
     /// The source of a library of functions.
     Function(Vec<u8>),
-    /// Something that has no place here and was passed over; what it is.
+    /// A description of unsupported data that was skipped.
     Skipped(&'static str),
-    /// A key that has none: its name, and what it holds.
+    /// A key whose value is not supported: its name, and a description of the value.
     Unreadable(Vec<u8>, String),
 }
 
@@ -63,11 +63,11 @@ pub struct FileKey {
     pub db: u64,
     /// The key.
     pub key: Vec<u8>,
-    /// When it expires, in milliseconds of Unix time; none: never.
+    /// When it expires, in milliseconds of Unix time; `None`: never.
     pub expire_at_ms: Option<u64>,
-    /// Seconds since it was last used, if the file tells.
+    /// Seconds since it was last used, if the file has that.
     pub idle_seconds: Option<u64>,
-    /// How often it was used, as Redis's LFU counts, if the file tells.
+    /// How often it was used, as Redis's LFU counts, if the file has that.
     pub frequency: Option<u8>,
     /// No slice of this key came before.
     pub is_first: bool,
@@ -79,11 +79,11 @@ pub struct FileKey {
 }
 
 impl FileKey {
-    /// As it would stand in a file.
+    /// A key encoded as it would be in a file.
     pub fn of(db: u8, key: &[u8], object: &Object<'_>) -> Self {
         let mut encoded = Vec::new();
         let version = match object.string() {
-            // To compress it would take longer than all the rest.
+            // Compressing it would take longer than everything else.
             Some(value) => {
                 encoded.push(codec::STRING);
                 string::write_length(&mut encoded, value.len());
@@ -116,8 +116,8 @@ impl FileKey {
         }
     }
 
-    /// The value of a string, or of a hash whose fields do not expire; none of other keys, nor if the file tells how it was used. A
-    /// command can set all of it.
+    /// The value of a string, or of a hash whose fields do not expire: one command can set such a value. `None` for other keys, and if the
+    /// file has the key's idle time or frequency.
     pub fn plain_value(&self) -> Option<Value> {
         let (&kind, input) = self.encoded.split_first()?;
         if self.idle_seconds.is_some() || self.frequency.is_some() {
@@ -138,13 +138,13 @@ impl FileKey {
             && self.value().is_ok_and(|value| value.is_vacant())
     }
 
-    /// Whose value it is, if it is a module's.
+    /// The module type of the value, if it is a module's.
     pub fn module_type(&self) -> Option<ModuleType> {
         let (&kind, mut input) = self.encoded.split_first()?;
         module::Reader::begin(kind, &mut input, NEWEST).map(|reader| reader.module_type)
     }
 
-    /// Bytes of the value as it stands in the file.
+    /// Bytes of the value as it is encoded in the file.
     pub fn encoded_bytes(&self) -> usize {
         self.encoded.len()
     }
@@ -185,11 +185,11 @@ pub struct FileReader<R> {
     /// The key of which more slices follow.
     sliced: Option<(FileKey, layout::Remainder)>,
     next_key: KeyFacts,
-    /// By slot: whether it was being moved to the server. Empty if none was.
+    /// By slot: whether it was being moved to the server. Empty if no slot was.
     half_moved: Vec<bool>,
 }
 
-/// What was said of the next key.
+/// The metadata read so far for the next key.
 #[derive(Default)]
 struct KeyFacts {
     expire_at_ms: Option<u64>,
@@ -217,15 +217,15 @@ impl<R: BufRead> FileReader<R> {
         })
     }
 
-    /// Reads the beginning of what may be the base of an append-only file: whoever calls this reads the commands that belong to it, too. They may
-    /// follow in the same file, at [`Self::position`].
+    /// Reads the beginning of a file that may be the base of an append-only file. The caller must also read the commands that belong to it.
+    /// They may follow in the same file, at [`Self::position`].
     pub fn of_log(input: R) -> Result<Self, FileError> {
         let mut reader = Self::new(input)?;
         reader.takes_base = true;
         Ok(reader)
     }
 
-    /// Whether the file has told that it is the base of an append-only file.
+    /// Whether the file has declared that it is the base of an append-only file.
     pub fn is_base(&self) -> bool {
         self.is_base
     }
@@ -240,7 +240,7 @@ impl<R: BufRead> FileReader<R> {
         self.source.position()
     }
 
-    /// The next part; none at the end, when the checksum was right. After an error nothing that follows makes sense.
+    /// The next part. `None` at the end, if the checksum is right. After an error, the reader must not be used again.
     pub fn next_part(&mut self) -> Result<Option<FilePart>, FileError> {
         if let Some((key, remainder)) = self.sliced.take() {
             let slice = remainder.next_slice(&mut self.source)?;
@@ -316,7 +316,7 @@ impl<R: BufRead> FileReader<R> {
 
     fn fact(&mut self) -> Result<FilePart, FileError> {
         let (name, value) = (self.source.text()?, self.source.text()?);
-        // As Redis calls it from 7.0 on, and before.
+        // Redis's names from 7.0 on, and before 7.0.
         if matches!(name.as_slice(), b"aof-base" | b"aof-preamble") && value != b"0" {
             self.is_base = true;
             if !self.takes_base {
@@ -348,14 +348,14 @@ impl<R: BufRead> FileReader<R> {
     }
 
     fn knows(&self, kind: u8) -> bool {
-        // Valkey gives the numbers after that of its hash to other types than Redis does.
+        // Valkey and Redis use the numbers after that of Valkey's hash for different types.
         let is_of_valkey_only = self.version > VALKEY_VERSION && kind > codec::VALKEY_HASH;
         (layout::is_known(kind) || layout::unsupported(kind).is_some())
             && kind != layout::VALKEY_HASH
             && !is_of_valkey_only
     }
 
-    /// It cannot be skipped, because nothing tells where it ends.
+    /// The error for an unknown type. The value cannot be skipped, because its end is unknown.
     fn unknown(&self, kind: u8) -> FileError {
         let version = self.version;
         self.source.format(match kind {
@@ -457,7 +457,7 @@ impl<R: BufRead> FileReader<R> {
     }
 }
 
-/// What a value of this type is, if no type here takes it.
+/// Describes a module's value, if no TinyKV type can read it.
 fn foreign(module_type: ModuleType) -> Option<String> {
     let mut known = Kind::ALL.into_iter().flat_map(Kind::module_types);
     if known.clone().any(|known| *known == module_type) {

@@ -10,22 +10,22 @@ use crate::ids::{DB_COUNT, DbIndex};
 use crate::rdb::Dialect;
 use crate::skew::ClockSkew;
 
-/// What a file tells of the server that wrote it.
+/// Information about the server that writes a file, and options for saving.
 #[derive(Clone, Debug)]
 pub struct SaveFacts {
     /// The version of Redis that the server is compatible with.
     pub redis_version: String,
     /// Logical time in milliseconds of Unix time.
     pub now_ms: u64,
-    /// What has expired by this time is left out.
+    /// Keys that have expired by this time are left out.
     pub expiry_ms: u64,
-    /// Otherwise the file has only the functions.
+    /// If false, the file has only the functions.
     pub with_keys: bool,
-    /// Of `now_ms`: the file tells Unix time.
+    /// The clock skew at `now_ms`. The file holds Unix times.
     pub skew: ClockSkew,
     /// Memory in use.
     pub memory_bytes: u64,
-    /// By which the server knows its own files again: see [`FileHead::is_written_by`](super::FileHead::is_written_by).
+    /// Lets the server recognise its own files: see [`FileHead::is_written_by`](super::FileHead::is_written_by).
     pub writer: u64,
 }
 
@@ -47,8 +47,8 @@ pub fn save<W: Write + Seek>(
     save_as(Dialect::Redis, dataset, facts, out)
 }
 
-/// Writes all databases of `dataset`; one key with its value is in memory at a time, besides what the data set itself holds.
-/// The number of keys that the data set counts is compared with those found: a file that lacks any is an error.
+/// Writes all databases of `dataset`. Besides the data set's own memory, only one key with its value is in memory at a time. Fails if the
+/// number of keys found differs from the data set's count.
 pub fn save_as<W: Write + Seek>(
     dialect: Dialect,
     dataset: &Dataset,
@@ -58,7 +58,7 @@ pub fn save_as<W: Write + Seek>(
     save_all(dialect, &[dataset], facts, out)
 }
 
-/// The same for the Regions of a sharded cluster, as one file. The functions are those of the first.
+/// Writes the Regions of a sharded cluster as one file, like [`save_as`]. The functions are those of the first Region.
 pub fn save_all<W: Write + Seek>(
     dialect: Dialect,
     datasets: &[&Dataset],

@@ -1,4 +1,4 @@
-//! Tells how large the value of a payload is, before it is decoded.
+//! Measures how large the value of a payload is, before it is decoded.
 
 use super::source::Source;
 use super::{FUNCTION, layout};
@@ -6,10 +6,10 @@ use crate::types::Kind;
 use crate::types::codec::{self, string};
 use crate::types::listpack::ListpackRef;
 
-/// What a payload holds. Of a damaged one, what comes before the damage.
+/// The size of a payload's value. For a damaged payload, only the part before the damage counts.
 #[derive(Clone, Copy, Debug)]
 pub struct Size {
-    /// Of a list, set, sorted set or hash.
+    /// The type, if it is a list, set, sorted set or hash.
     pub kind: Option<Kind>,
     /// Its elements, members, scores, fields and values.
     pub strings: usize,
@@ -23,7 +23,7 @@ pub fn size(payload: &[u8], most_bytes: usize) -> Size {
     let counted = (bytes <= most_bytes).then(|| count(payload)).flatten();
     Size {
         kind: counted.map(|(kind, _)| kind),
-        // Each takes a byte at least, whatever a damaged number says.
+        // Each string takes at least a byte, whatever a damaged count says.
         strings: counted.map_or(0, |(_, strings)| strings.min(bytes)),
         bytes,
     }
@@ -79,7 +79,7 @@ fn count(mut input: &[u8]) -> Option<(Kind, usize)> {
     })
 }
 
-/// The elements of the next string. If it is no listpack, it is one element.
+/// The elements of the next string. If it is not a listpack, it is one element.
 fn in_listpack(input: &mut &[u8]) -> Option<usize> {
     let bytes = string::read(input)?;
     Some(ListpackRef::validate(&bytes).map_or(1, |it| it.len()))

@@ -1,4 +1,4 @@
-//! Bytes of a file, counted and summed up as they are read.
+//! Reads the bytes of a file, and counts and checksums them on the way.
 
 use std::io::{self, BufRead};
 
@@ -62,7 +62,7 @@ impl<R: BufRead> Source<R> {
         self.consume(len, |bytes| out.extend_from_slice(bytes))
     }
 
-    /// Gives the next `len` bytes to `take`, in pieces.
+    /// Gives the next `len` bytes to `take`, in chunks.
     #[inline]
     fn consume(&mut self, mut len: u64, mut take: impl FnMut(&[u8])) -> Result<(), FileError> {
         while len > 0 {
@@ -95,7 +95,7 @@ impl<R: BufRead> Source<R> {
         Ok(array)
     }
 
-    /// The next byte, if the file goes on. It counts as not read.
+    /// Takes the next byte, if the file goes on. It is added to neither the position nor the checksum.
     pub(super) fn first_of_more(&mut self) -> io::Result<Option<u8>> {
         let mut byte = [0];
         loop {
@@ -112,7 +112,7 @@ impl<R: BufRead> Source<R> {
         self.array().map(|[byte]| byte)
     }
 
-    /// Appends a length as it stands to `out`; answers what it says.
+    /// Appends an encoded length to `out`, and returns its value.
     pub(super) fn length(&mut self, out: &mut Vec<u8>) -> Result<u64, FileError> {
         let start = out.len();
         self.bytes(1, out)?;
@@ -127,12 +127,12 @@ impl<R: BufRead> Source<R> {
             .ok_or_else(|| self.format("a length was expected"))
     }
 
-    /// Appends `count` lengths as they stand to `out`.
+    /// Appends `count` encoded lengths to `out`.
     pub(super) fn lengths(&mut self, count: usize, out: &mut Vec<u8>) -> Result<(), FileError> {
         (0..count).try_for_each(|_| self.length(out).map(drop))
     }
 
-    /// A length that is wanted only as a number.
+    /// Reads a length, and returns only its value.
     pub(super) fn number(&mut self) -> Result<u64, FileError> {
         let mut scratch = std::mem::take(&mut self.scratch);
         scratch.clear();
@@ -141,7 +141,7 @@ impl<R: BufRead> Source<R> {
         number
     }
 
-    /// Appends a string as it stands to `out`: its length or special encoding, and its bytes.
+    /// Appends an encoded string to `out`: its length or special encoding, and its bytes.
     pub(super) fn string(&mut self, out: &mut Vec<u8>) -> Result<(), FileError> {
         let first = self.byte()?;
         out.push(first);
@@ -169,7 +169,7 @@ impl<R: BufRead> Source<R> {
         self.bytes(length as u64, out)
     }
 
-    /// A string that is wanted decoded.
+    /// Reads and decodes a string.
     pub(super) fn text(&mut self) -> Result<Vec<u8>, FileError> {
         let mut encoded = std::mem::take(&mut self.scratch);
         encoded.clear();

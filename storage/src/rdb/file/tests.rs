@@ -28,7 +28,7 @@ fn from_hex(digits: &str) -> Vec<u8> {
         .collect()
 }
 
-/// The keys of a file, and everything else that it tells.
+/// The keys of a file, and its other parts.
 fn read_all(file: &[u8]) -> Result<(Vec<FileKey>, Vec<FilePart>), FileError> {
     let mut reader = FileReader::new(file)?;
     let (mut keys, mut others) = (Vec::new(), Vec::new());
@@ -439,7 +439,7 @@ fn expiring_fields_make_a_newer_file() {
 }
 
 proptest! {
-    /// A file that was changed at several places, its checksum made right again, is read or refused, and nothing else.
+    /// A file that was changed at several places, its checksum made right again, is either read or refused.
     #[test]
     fn hostile_files_cost_nothing_but_an_error(changes in proptest::collection::vec((any::<prop::sample::Index>(), any::<u8>()), 1..6)) {
         let mut file = saved_by_redis();
@@ -457,7 +457,7 @@ proptest! {
     }
 }
 
-/// How far a stream reaches is known of all its types, whatever its nodes hold.
+/// The end of a stream is found for all its RDB types, whatever its nodes hold.
 #[test]
 fn the_extent_of_streams_is_known() {
     let (id, time) = ([7; 16], [9; 8]);

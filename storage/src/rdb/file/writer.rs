@@ -9,10 +9,10 @@ use crate::rdb::{CRC64, Dialect};
 use crate::skew::ClockSkew;
 use crate::types::codec::{COMMON, VALKEY_VERSION, string};
 
-/// Writes a file. The version that a reader must know is only known at the end, when the head is written anew.
+/// Writes a file. Its RDB version is known only at the end, so the head is rewritten then.
 pub struct FileWriter<W> {
     out: W,
-    /// The checksum of the bytes behind the head, and their number.
+    /// The checksum of the bytes after the head, and their number.
     body: (Digest<'static, u64, Table<16>>, u64),
     version: u16,
     buffer: Vec<u8>,
@@ -41,12 +41,12 @@ impl<W: Write + Seek> FileWriter<W> {
         })
     }
 
-    /// Keys tell when they expire in a time that is ahead of Unix time.
+    /// Sets the skew that converts the keys' expiry times to Unix time.
     pub fn set_skew(&mut self, skew: ClockSkew) {
         self.skew = skew;
     }
 
-    /// A fact about the file.
+    /// Writes a metadata field.
     pub fn aux(&mut self, name: &[u8], value: &[u8]) -> io::Result<()> {
         self.buffer.push(super::AUX);
         string::write(&mut self.buffer, name);
@@ -81,7 +81,7 @@ impl<W: Write + Seek> FileWriter<W> {
         let kind_at = self.buffer.len();
         let version = object.write_rdb(self.dialect, &mut self.buffer);
         self.version = self.version.max(version);
-        // The key stands between the type, which depends on the value, and the value.
+        // The key goes between the type, which depends on the value, and the value.
         let mut encoded_key = Vec::new();
         string::write(&mut encoded_key, key);
         let value = self.buffer.split_off(kind_at + 1);
@@ -90,7 +90,7 @@ impl<W: Write + Seek> FileWriter<W> {
         self.put_bytes(&value)
     }
 
-    /// Ends the file, and gives back what it was written to, flushed.
+    /// Ends the file, and returns the flushed output.
     pub fn finish(mut self) -> io::Result<W> {
         self.buffer.push(super::END);
         self.put()?;
