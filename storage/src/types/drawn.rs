@@ -12,7 +12,7 @@ const NUMBERS_AT_ONCE: usize = 2;
 /// Elements that a command draws at random.
 #[derive(Clone, Copy, Debug)]
 pub(crate) struct Draw {
-    /// The beginning of the sequence of numbers by which they are drawn.
+    /// The seed of the random numbers by which they are drawn.
     pub(crate) seed: u64,
     /// How many, and what becomes of them.
     pub(crate) drawn: Drawn,
@@ -23,11 +23,11 @@ pub(crate) struct Draw {
 /// How many elements a command draws, and what becomes of them.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Drawn {
-    /// So many, each of which is taken out before the next one is drawn.
+    /// This many elements, each of which is removed before the next one is drawn.
     Taken(usize),
-    /// So many, some perhaps several times. They stay.
+    /// This many elements, perhaps with repeats. They are not removed.
     Repeated(usize),
-    /// As many as it takes until so many are different. They stay.
+    /// Elements are drawn until this many are different. They are not removed.
     Different(usize),
 }
 
@@ -46,7 +46,7 @@ pub(crate) struct Numbers {
 }
 
 impl Numbers {
-    /// Those of a command.
+    /// The numbers for a command's draw.
     pub(crate) fn of(draw: Draw) -> Self {
         Self {
             seed: draw.seed,
@@ -62,8 +62,8 @@ impl Numbers {
         next
     }
 
-    /// What [`super::Large::missing_for`] answers when the last numbers have met `missing`, in a table of `len` elements, and so many are
-    /// still to be drawn: the hashes that these numbers point at, and as many of the next ones as it will take at least.
+    /// The result of [`super::Large::missing_for`] when the last numbers hit `missing`, in a table of `len` elements, with `to_draw` draws
+    /// left. It has the hashes that these numbers point at, and those of the next numbers that will certainly be needed.
     pub(crate) fn missing(
         mut self,
         missing: HashRange,
@@ -84,7 +84,7 @@ impl Numbers {
 }
 
 impl Draw {
-    /// What [`super::Large::missing_for`] answers of `len` elements that stay; `one` draws one by the numbers that it is given.
+    /// The result of [`super::Large::missing_for`] for `len` elements that are not removed. `one` draws one element with the given numbers.
     pub(crate) fn missing_of<'t>(
         self,
         len: usize,

@@ -17,25 +17,25 @@ pub struct Edit<'e> {
 
 /// Where the records of a large collection's elements go.
 pub(crate) trait Records {
-    /// The collection has no records yet, or none that count any more: a new incarnation begins.
+    /// The collection has no records yet, or only obsolete ones: a new incarnation begins.
     fn begin(&mut self);
     /// An element's record. Its engine key is the incarnation, `hash` (big endian), `rest`.
     fn put(&mut self, hash: u32, rest: &[u8], value: &[&[u8]]);
-    /// See [`Edit::warm`].
+    /// Prefetches records: see [`Edit::warm`].
     fn warm(&self, _hashes: &[u32]) {}
     /// As [`Self::put`], of bytes that are shared instead of copied: `rest` is empty.
     fn put_shared(&mut self, hash: u32, value: &Arc<Vec<u8>>);
     /// The element is gone.
     fn delete(&mut self, hash: u32, rest: &[u8]);
-    /// A member's record, which is its score; `old` is the one that it had. On disk it is found by its score, too.
+    /// A member's record, which is its score; `old` is its previous score. On disk the member is also indexed by score.
     fn put_score(&mut self, hash: u32, member: &[u8], score: f64, old: Option<f64>);
     /// The member, which had a score, is gone.
     fn delete_score(&mut self, hash: u32, member: &[u8], old: f64);
-    /// The element expires at a time: a record besides its own, in the order of times.
+    /// Records when the element expires, in an additional record that is ordered by time.
     fn put_expiry(&mut self, at_ms: u64, hash: u32, rest: &[u8]);
     /// The element does not expire at that time any more.
     fn delete_expiry(&mut self, at_ms: u64, hash: u32, rest: &[u8]);
-    /// The collection is flat again: no record counts any more.
+    /// The collection is flat again: all its records are obsolete.
     fn end(&mut self);
 }
 
@@ -56,7 +56,7 @@ impl<'e> Edit<'e> {
         }
     }
 
-    /// When flat becomes large.
+    /// The thresholds at which a flat collection becomes large.
     pub fn limits(&self) -> &'e Limits {
         self.limits
     }
@@ -72,7 +72,7 @@ impl<'e> Edit<'e> {
         self.now_ms
     }
 
-    /// See [`crate::dataset::Txn::expiry_ms`].
+    /// The time by which fields expire. See [`crate::dataset::Txn::expiry_ms`].
     pub fn expiry_ms(&self) -> u64 {
         self.expiry_ms
     }
@@ -86,25 +86,25 @@ impl<'e> Edit<'e> {
         self.changed
     }
 
-    /// The flat representation changed, or what [`super::Large::meta`] says.
+    /// Records that the flat representation or the result of [`super::Large::meta`] has changed.
     pub(crate) fn changed(&mut self) {
         self.changed = true;
     }
 
-    /// The collection becomes large; every element is to be [`Self::put`] next.
+    /// The collection becomes large; call [`Self::put`] for every element next.
     pub(crate) fn begin(&mut self) {
         self.changed = true;
         self.records.begin();
     }
 
-    /// The record of an element becomes `value`, its parts one behind the other.
+    /// The record of an element becomes `value`, its parts concatenated.
     #[inline]
     pub(crate) fn put(&mut self, hash: u32, rest: &[u8], value: &[&[u8]]) {
         self.changed = true;
         self.records.put(hash, rest, value);
     }
 
-    /// The record of an element becomes `value`, which is not changed any more while others hold it.
+    /// The record of an element becomes `value`, which must not change while others hold it.
     #[inline]
     pub(crate) fn put_shared(&mut self, hash: u32, value: &Arc<Vec<u8>>) {
         self.changed = true;
@@ -117,7 +117,7 @@ impl<'e> Edit<'e> {
         self.records.warm(hashes);
     }
 
-    /// The record of an element goes.
+    /// Deletes the record of an element.
     #[inline]
     pub(crate) fn delete(&mut self, hash: u32, rest: &[u8]) {
         self.changed = true;
@@ -131,14 +131,14 @@ impl<'e> Edit<'e> {
         self.records.put_score(hash, member, score, old);
     }
 
-    /// A member that had a score goes.
+    /// Deletes a member that had the score `old`.
     #[inline]
     pub(crate) fn delete_score(&mut self, hash: u32, member: &[u8], old: f64) {
         self.changed = true;
         self.records.delete_score(hash, member, old);
     }
 
-    /// The expiry of an element becomes another one, or none.
+    /// Changes or removes the expiry of an element.
     #[inline]
     pub(crate) fn expire(&mut self, hash: u32, rest: &[u8], old: Option<u64>, new: Option<u64>) {
         if old == new {
@@ -152,7 +152,7 @@ impl<'e> Edit<'e> {
         }
     }
 
-    /// The collection becomes flat: none of its records counts any more.
+    /// The collection becomes flat: all its records are obsolete.
     pub(crate) fn end(&mut self) {
         self.changed = true;
         self.records.end();
@@ -221,7 +221,7 @@ impl Recorder {
     }
 }
 
-/// A collection that was loaded once, and from then on takes in what changes.
+/// A collection that was loaded once, and from then on applies changed records.
 #[cfg(test)]
 pub(crate) struct Follower<L> {
     object: Option<L>,
@@ -237,7 +237,7 @@ impl<L: super::Large> Follower<L> {
         }
     }
 
-    /// Takes in what has changed since the last call, and some records that have not. It must then be what is loaded of all.
+    /// Applies the records that have changed since the last call, and some unchanged ones. The result must equal a full load.
     pub(crate) fn catch_up(&mut self, recorder: &Recorder, meta: &[u8]) -> &L {
         let loaded: L = recorder.load(meta).expect("sound");
         let before = std::mem::replace(&mut self.seen, recorder.records.clone());

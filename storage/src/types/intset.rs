@@ -9,7 +9,7 @@ const HEADER_BYTES: usize = 8;
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct IntsetRef<'a> {
     width: usize,
-    /// Behind the header.
+    /// The bytes after the header.
     body: &'a [u8],
 }
 
@@ -37,7 +37,7 @@ fn read(bytes: &[u8]) -> i64 {
 }
 
 impl<'a> IntsetRef<'a> {
-    /// An intset made here, or checked.
+    /// Wraps bytes that were made here, or validated.
     #[inline]
     pub fn new(bytes: &'a [u8]) -> Self {
         let width = bytes.first().map_or(2, |&width| usize::from(width)).max(2);
@@ -125,7 +125,7 @@ impl Default for Intset {
 }
 
 impl Intset {
-    /// Of bytes made here, or checked by [`IntsetRef::validate`].
+    /// Wraps bytes made here, or checked by [`IntsetRef::validate`].
     pub fn from_bytes(bytes: Vec<u8>) -> Self {
         Self { bytes }
     }
@@ -135,7 +135,7 @@ impl Intset {
         self.bytes
     }
 
-    /// To read it.
+    /// A view for reading.
     #[inline]
     pub fn as_ref(&self) -> IntsetRef<'_> {
         IntsetRef::new(&self.bytes)

@@ -6,7 +6,7 @@ use super::kind::parse_int;
 /// form only, so that items of it are equal when the bytes are.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Item<'a> {
-    /// Bytes that are not the canonical decimal form of a number of 64 bits, or that nobody looked at.
+    /// Bytes that are not the canonical decimal form of a number of 64 bits, or that were not checked for that.
     Bytes(&'a [u8]),
     /// A number.
     Int(i64),

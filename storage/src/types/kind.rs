@@ -50,7 +50,7 @@ macro_rules! kinds {
                 match self { $(Self::$name => <$type>::LAYOUT,)* }
             }
 
-            /// The types of Redis's and Valkey's modules whose values become this type. Empty if it is no module's.
+            /// The types of Redis's and Valkey's modules whose values become this type. Empty for a core Redis type.
             pub fn module_types(self) -> &'static [ModuleType] {
                 match self { $(Self::$name => <$type>::MODULE_TYPES,)* }
             }
@@ -71,15 +71,15 @@ impl Kind {
         Self::ALL.into_iter().find(|kind| kind.code() == code)
     }
 
-    /// True of a type that has no flat encoding. The first flat one has the code 0.
+    /// True for a type that has no flat encoding. The first flat one has the code 0.
     #[inline]
     pub(crate) fn is_always_large(self) -> bool {
         Encoding::from_code(self, 0).is_none()
     }
 }
 
-/// How a value is represented, as OBJECT ENCODING names it. It follows Redis's rules for which command gives which,
-/// and is persisted, so that replay, reload and replicas agree.
+/// How a value is represented, as OBJECT ENCODING names it. Commands choose it by Redis's rules. It is persisted, so that replay, reload
+/// and replicas agree.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Encoding {
     /// Any bytes; everything longer than 44, and what was edited in place. Also a flat JSON document or Bloom filter.
@@ -88,7 +88,7 @@ pub enum Encoding {
     Int,
     /// At most 44 bytes, never edited in place.
     Embstr,
-    /// Any bytes, so many that they are kept in pieces with records of their own. Redis knows no difference.
+    /// A string so long that it is kept in chunks with records of their own. Redis has no such encoding.
     Pieces,
     /// A flat collection.
     Listpack,
@@ -130,7 +130,7 @@ impl Encoding {
         }
     }
 
-    /// What SET and most commands store `value` as.
+    /// The encoding that SET and most commands give to `value`.
     #[inline]
     pub fn of(value: &[u8]) -> Self {
         if parse_int(value).is_some() {
@@ -140,7 +140,7 @@ impl Encoding {
         }
     }
 
-    /// What commands store `value` as that do not look for a number in it, such as INCRBYFLOAT.
+    /// The encoding of `value` for commands that do not check it for a number, such as INCRBYFLOAT.
     #[inline]
     pub fn of_text(value: &[u8]) -> Self {
         if value.len() <= EMBSTR_MAX_BYTES {
@@ -150,7 +150,7 @@ impl Encoding {
         }
     }
 
-    /// True of values in one buffer, false of structures with records of their own.
+    /// True for values in one buffer, false for structures with records of their own.
     #[inline]
     pub(crate) fn is_flat(self) -> bool {
         match self {
@@ -161,7 +161,7 @@ impl Encoding {
         }
     }
 
-    /// Two bits that tell it from the other encodings of its type.
+    /// Two bits that distinguish it from the other encodings of its type.
     #[inline]
     pub(crate) const fn code(self) -> u8 {
         match self {
@@ -195,8 +195,8 @@ impl Encoding {
     }
 }
 
-/// The number that `bytes` are the canonical decimal form of: no sign but `-`, no leading zero, no space. What Redis
-/// takes for an integer in a string value.
+/// The number that `bytes` are the canonical decimal form of: no sign but `-`, no leading zero, no space. Redis treats such a string value
+/// as an integer.
 #[inline]
 pub fn parse_int(bytes: &[u8]) -> Option<i64> {
     if bytes.len() > INT_MAX_BYTES {

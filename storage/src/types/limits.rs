@@ -1,4 +1,4 @@
-//! When a flat collection becomes large, when a script is ended, and when a command is refused.
+//! When a flat collection becomes large, when a script is stopped, and when a command is refused.
 
 use super::stream::Window;
 use crate::proto::command as pb;
@@ -35,11 +35,11 @@ pub struct Limits {
     pub script_max_work_ms: u64,
     /// `command-max-memory`, which Redis lacks. `usize::MAX`: no limit.
     pub command_max_bytes: usize,
-    /// The collections that one command may need as a whole: see [`Self::load_limit`]. `usize::MAX`: no limit.
+    /// The limit on the collections that one command must load whole: see [`Self::load_limit`]. `usize::MAX`: no limit.
     pub load_max_bytes: usize,
-    /// The same for streams. Consumer groups need all of theirs, so a refusal stops those who would shorten it.
+    /// The load limit for streams. Consumer groups need the whole stream, so a refusal also stops the commands that would shorten it.
     pub stream_load_max_bytes: usize,
-    /// Bytes of the longest string that is not in pieces. No directive: it follows from the [level](crate::level) in force.
+    /// Bytes of the longest string that is not in chunks. No directive: it follows from the [level](crate::level) in force.
     pub string_max_flat_bytes: usize,
     /// Whether entries of a stream that are delivered in one millisecond keep their order. It follows from the level too.
     pub stream_has_turns: bool,
@@ -50,7 +50,7 @@ pub struct Limits {
 }
 
 impl Default for Limits {
-    /// Those of Redis 7.2. They never change: an entry that names no limits has these.
+    /// The defaults of Redis 7.2. They never change: an entry that names no limits has these.
     fn default() -> Self {
         Self {
             hash_max_listpack_entries: 512,
@@ -78,7 +78,7 @@ impl Default for Limits {
 }
 
 impl Limits {
-    /// Those of the entry with this header.
+    /// The limits of the entry with this header.
     pub fn of(header: &pb::RequestHeader) -> Self {
         let mut limits: Self = header.limits.map(Into::into).unwrap_or_default();
         for (limit, told) in [

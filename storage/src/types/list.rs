@@ -14,7 +14,7 @@ use crate::level::Level;
 const PLAIN: usize = 1;
 const PACKED: usize = 2;
 
-/// Above this, a list whose directive bounds only the number of elements is large all the same, as in Redis.
+/// As in Redis, a list above this size is large even if its directive bounds only the number of elements.
 const SAFE_BYTES: usize = 8192;
 
 /// An end of a list.
@@ -55,7 +55,7 @@ struct Bounds {
     elements: usize,
 }
 
-/// A list from which elements were removed becomes flat when it has no more than one part in so many of what a flat list may hold.
+/// After removals, a list becomes flat once it is within the bounds of a flat list divided by this.
 const SHRUNK: usize = 2;
 
 impl Bounds {
@@ -87,7 +87,7 @@ impl Bounds {
 }
 
 impl List {
-    /// To read it.
+    /// A view for reading.
     #[inline]
     pub fn as_ref(&self) -> ListRef<'_> {
         match self {
@@ -96,8 +96,8 @@ impl List {
         }
     }
 
-    /// Says that elements of so many bytes are about to be added: a flat list that has no room for all becomes large first,
-    /// as Redis's does before a command adds its arguments.
+    /// Announces that `elements` of `bytes` in total are about to be added. A flat list without room for all becomes large first, as in
+    /// Redis before a command adds its arguments.
     pub fn expect(&mut self, elements: usize, bytes: usize, edit: &mut Edit<'_>) {
         if let Self::Listpack(listpack) = self {
             let bounds = Bounds::of(edit.limits());
@@ -124,7 +124,7 @@ impl List {
         }
     }
 
-    /// Takes the element at an end. After the last of a command, [`Self::shrink`] is to be called.
+    /// Takes the element at an end. Call [`Self::shrink`] after a command's last pop.
     pub fn pop(&mut self, end: End, edit: &mut Edit<'_>) -> Option<Vec<u8>> {
         let last = match end {
             End::Head => 0,
@@ -135,7 +135,7 @@ impl List {
         Some(element)
     }
 
-    /// Replaces the element at `index`. False if there is none.
+    /// Replaces the element at `index`. False if there is no such element.
     pub fn set(&mut self, index: usize, element: &[u8], edit: &mut Edit<'_>) -> bool {
         if index >= self.as_ref().len() {
             return false;
@@ -175,7 +175,7 @@ impl List {
         }
     }
 
-    /// Removes elements that are equal to `element`, at most `limit`, beginning at an end. Answers how many.
+    /// Removes elements that are equal to `element`, at most `limit`, beginning at an end. Returns how many.
     pub fn remove_equal(
         &mut self,
         element: &[u8],
@@ -195,17 +195,17 @@ impl List {
         }
     }
 
-    /// After elements were removed: becomes flat when half of what a flat list may hold would do, as in Redis.
+    /// Call it after removing elements. As in Redis, the list becomes flat if it fits into half of a flat list's bounds.
     pub fn shrink(&mut self, edit: &mut Edit<'_>) {
         self.flatten(SHRUNK, edit);
     }
 
-    /// After an element was replaced: becomes flat if it may be.
+    /// Call it after replacing an element. The list becomes flat if it fits.
     pub fn settle(&mut self, edit: &mut Edit<'_>) {
         self.flatten(1, edit);
     }
 
-    /// Whether a large list certainly stays large without so many elements at its ends, though only a part of it is known.
+    /// Whether a large list certainly stays large after losing `head` and `tail` elements at its ends, judged from a part of it.
     pub(crate) fn stays_large(part: &QuickList, head: usize, tail: usize, limits: &Limits) -> bool {
         let bounds = Bounds::of(limits).divided(SHRUNK);
         !bounds.allow(

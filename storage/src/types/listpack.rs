@@ -32,7 +32,7 @@ pub struct ListpackRef<'a> {
     bytes: &'a [u8],
 }
 
-/// One decoded entry and its size with everything.
+/// One decoded entry and its total size.
 struct Decoded<'a> {
     item: Item<'a>,
     size: usize,
@@ -78,7 +78,7 @@ fn decode(bytes: &[u8]) -> Option<Decoded<'_>> {
     })
 }
 
-/// How many bytes the length of an entry takes behind it. The limits are Redis's own.
+/// How many bytes the trailing length of an entry takes. The limits are Redis's own.
 #[inline]
 fn backlen_bytes(size: usize) -> usize {
     match size {
@@ -90,7 +90,7 @@ fn backlen_bytes(size: usize) -> usize {
     }
 }
 
-/// The size of an entry as it stands behind it, read backwards from the end of `bytes`; and how many bytes say it.
+/// Reads an entry's trailing length backwards from the end of `bytes`. Returns that length and the number of bytes that encode it.
 #[inline]
 fn read_backlen(bytes: &[u8]) -> Option<(usize, usize)> {
     let mut size = 0;
@@ -104,7 +104,7 @@ fn read_backlen(bytes: &[u8]) -> Option<(usize, usize)> {
 }
 
 impl<'a> ListpackRef<'a> {
-    /// A listpack made here, or checked.
+    /// Wraps bytes that were made here, or validated.
     pub fn new(bytes: &'a [u8]) -> Self {
         Self { bytes }
     }
@@ -203,7 +203,7 @@ impl<'a> ListpackRef<'a> {
         self.iter_at(nth).next()
     }
 
-    /// The byte offset of the first entry that is `element`, of those at multiples of `step` from the first on.
+    /// The byte offset of the first entry that equals `element`. Only entries at multiples of `step` are compared.
     #[inline]
     pub fn find(self, element: &[u8], step: usize) -> Option<usize> {
         let wanted = Item::of(element);
@@ -287,7 +287,7 @@ impl Listpack {
         Self::default()
     }
 
-    /// Of bytes made here, or checked by [`ListpackRef::validate`].
+    /// Wraps bytes made here, or checked by [`ListpackRef::validate`].
     pub fn from_bytes(bytes: Vec<u8>) -> Self {
         Self { bytes }
     }
@@ -297,7 +297,7 @@ impl Listpack {
         self.bytes
     }
 
-    /// To read it.
+    /// A view for reading.
     #[inline]
     pub fn as_ref(&self) -> ListpackRef<'_> {
         ListpackRef { bytes: &self.bytes }
@@ -336,20 +336,20 @@ impl Listpack {
         self.insert(HEADER_BYTES, element);
     }
 
-    /// Inserts an element before the entry at byte offset `at`; answers the offset behind it.
+    /// Inserts an element before the entry at byte offset `at`; returns the offset after the new entry.
     #[inline]
     pub fn insert(&mut self, at: usize, element: &[u8]) -> usize {
         self.insert_item(at, Item::of(element))
     }
 
-    /// [`Self::insert`] of an item that is not looked at for a number.
+    /// Like [`Self::insert`], for an item that is stored as given, without a check for a number.
     pub fn insert_item(&mut self, at: usize, item: Item<'_>) -> usize {
         let next = self.splice(at, 0, item);
         self.count(1);
         next
     }
 
-    /// Puts an element in place of the entry at byte offset `at`; answers the offset behind it.
+    /// Puts an element in place of the entry at byte offset `at`; returns the offset after it.
     #[inline]
     pub fn replace(&mut self, at: usize, element: &[u8]) -> usize {
         let old = self.size_at(at);
@@ -421,7 +421,7 @@ impl Listpack {
         if len != UNKNOWN_LEN {
             self.write_len(len.saturating_add_signed(change).min(UNKNOWN_LEN));
         } else if change < 0 {
-            // It may fit again.
+            // The count may fit in the header again.
             let len = self.as_ref().iter().count();
             self.write_len(len.min(UNKNOWN_LEN));
         }

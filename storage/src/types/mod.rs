@@ -12,15 +12,15 @@
 //! | `kind`, `item`, `limits`, `hasher` | the list of types, and encodings; an element; when flat becomes large; the keyed hash |
 //! | [`listpack`], `intset` | the flat representations |
 //! | [`table`] | entries by keyed hash, in order of hashes |
-//! | `edit` | what a change is told, and tells |
+//! | `edit` | the context of a change, which also collects its records |
 //! | `codec` | what the RDB encodings of all types share |
 //! | `room` | copies that take as much memory as the original |
-//! | `drawn` | what a command that draws elements at random looks at |
+//! | `drawn` | the data that a command reads to draw elements at random |
 //! | `ranked`, `score` | members by score and rank; scores as text |
 //! | `murmur` | Redis's hash for sketches |
 //! | `hash`, `set`, `list`, `zset`, [`stream`], [`json`], [`bloom`] | the types; each implements `Collection` |
 //! | `quicklist` | large lists |
-//! | `string` | strings, the large ones in pieces |
+//! | `string` | strings, the large ones in chunks |
 
 pub mod bloom;
 pub(crate) mod codec;
@@ -84,50 +84,50 @@ use crate::{Error, Result};
 /// Going through this many bytes is as much work as one small element.
 const BYTES_PER_WORK: usize = 512;
 
-/// The first elements of a collection, which tell how long its elements are.
+/// How many of a collection's first elements are sampled to estimate the length of its elements.
 const SAMPLED: usize = 16;
 
 /// A digest of DEBUG DIGEST-VALUE, as long as those of Redis.
 pub type ValueDigest = [u8; 20];
 
-/// Hashes several pieces. Where each of them ends makes a difference.
+/// Hashes several byte strings. Their boundaries affect the result.
 pub type DigestFn = fn(&[&[u8]]) -> ValueDigest;
 
 /// Engine keys (hash and rest) and values of a large collection's elements, in order.
 pub(crate) type Elements<'a> = dyn Iterator<Item = Result<(Bytes, Bytes)>> + 'a;
 
-/// What a part of a collection is told of the elements that it does not hold.
+/// Information about the elements that a part lacks. A part holds only the few elements of a cold collection that a command needs.
 #[derive(Default)]
 pub(crate) struct Missing {
-    /// The key of the first element behind them, where order counts.
+    /// The key of the first element after the missing ones, if the order matters.
     pub(crate) gap: Option<Bytes>,
     /// When they expire, if some do.
     pub(crate) expiries: Option<MissingExpiries>,
-    /// The scores of those that are not here, if there are any: of a sorted set.
+    /// For a sorted set: the scores of the missing members, if there are any.
     pub(crate) scores: Option<MissingScores>,
-    /// None of them has one of these hashes.
+    /// The ranges of hashes in which no element is missing.
     pub(crate) complete: Vec<HashRange>,
 }
 
-/// What a part of a sorted set is told of the members that it does not hold.
+/// Information about the members that a part of a sorted set lacks.
 #[derive(Clone, Copy, Debug, Default, PartialEq)]
 pub(crate) struct MissingScores {
     /// The first score among them.
     pub(crate) first: f64,
-    /// And the last.
+    /// The last score among them.
     pub(crate) last: f64,
-    /// So many of them stand before all members that the part holds,
+    /// How many of them rank before all members of the part.
     pub(crate) before: usize,
-    /// and so many between the first and the second one, where they are counted; all others behind.
+    /// How many rank between the part's first and second member, if that is counted. All others rank after the part's members.
     pub(crate) behind_first: usize,
 }
 
-/// When elements expire that a part does not hold, in milliseconds of Unix time.
+/// The expiry times of the elements that a part lacks, in milliseconds of Unix time.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) struct MissingExpiries {
-    /// The first of them.
+    /// The earliest expiry.
     pub(crate) first: u64,
-    /// And the last.
+    /// The latest expiry.
     pub(crate) last: u64,
     /// How many have expired at the time for which the part was made.
     pub(crate) over: usize,
@@ -151,45 +151,44 @@ pub(crate) trait Large: Sized {
         elements.max(self.memory_bytes() / len * elements / BYTES_PER_WORK)
     }
 
-    /// Writes what the key's own record holds: what cannot be seen from the elements one by one.
+    /// Writes the contents of the key's own record: the state that the individual elements do not show.
     fn meta(&self, out: &mut Vec<u8>);
 
     /// Builds it from its records.
     fn load(meta: &[u8], elements: &mut Elements<'_>) -> Result<Self>;
 
-    /// Builds a part of it from some of its records: it holds these elements and counts the others. None of a type that has no
-    /// parts.
+    /// Builds a part from some of the records: it holds these elements and counts the others. `None` if the type has no parts.
     fn load_part(
         meta: &[u8],
         elements: &mut Elements<'_>,
         missing: &Missing,
     ) -> Result<Option<Self>>;
 
-    /// Hashes of which a part has to hold all elements before it can be drawn from, and does not; there may be more when it has these.
-    /// None at all if it can be, or this is of a type of which nothing is drawn from parts.
+    /// The ranges of hashes that a part must still load before it can be drawn from. More may be needed once it has these. Empty if the
+    /// part is ready, or if the type never draws from parts.
     fn missing_for(&self, _draw: Draw) -> Vec<HashRange> {
         Vec::new()
     }
 
-    /// Takes in a change after the load: the record with this key (hash and rest) is now `record`. `None`: it is gone.
+    /// Applies a change after the load: the record with this key (hash and rest) is now `record`. `None`: it is gone.
     ///
-    /// Deletions come first, from the last key to the first. Records follow, from the first key to the last: a stream's groups stand
-    /// before what belongs to them. The result is what [`Self::load`] would make of all records.
+    /// Deletions come first, from the last key to the first. Records follow, from the first key to the last: a stream's groups come before
+    /// the records that belong to them. The result equals a [`Self::load`] of all records.
     fn set_record(&mut self, key: &[u8], record: Option<&[u8]>) -> Result<()>;
 
-    /// Takes in the key's own record, after all others. An error if they contradict each other.
+    /// Applies the key's own record, after all others. An error if they contradict each other.
     fn finish(&mut self, meta: &[u8]) -> Result<()>;
 
     /// Puts every element, after [`Edit::begin`].
     fn write_all(&self, edit: &mut Edit<'_>);
 
-    /// Puts what a change has left for later, because more changes of the same record may follow: of a list or stream, a node.
+    /// Puts the record that a change has deferred, because more changes of it may follow. For a list or stream, that is a node.
     fn write_unwritten(&mut self, _edit: &mut Edit<'_>) {}
 
     /// A hash of the content that does not depend on how it came to be.
     fn digest(&self) -> u64;
 
-    /// Asks for what a look for the element with this hash will read in a step. See [`table::Table::prefetch`].
+    /// Prefetches one step of the lookup of the element with this hash. See [`table::Table::prefetch`].
     fn prefetch(&self, _step: Step, _hash: u32) {}
 }
 
@@ -210,7 +209,7 @@ pub(crate) enum Layout {
 pub(crate) trait Collection: Default {
     /// What its records hold when it is large.
     const LAYOUT: Layout;
-    /// Of a type that is a module's in Redis: the ids of the RDB encodings that [`Self::read_rdb`] takes. See [`codec::module`].
+    /// For a type that is a module's in Redis: the ids of the RDB encodings that [`Self::read_rdb`] takes. See [`codec::module`].
     const MODULE_TYPES: &'static [ModuleType] = &[];
     /// Its structure when it is large.
     type Large: Large + 'static;
@@ -229,7 +228,7 @@ pub(crate) trait Collection: Default {
     fn flat_ref(encoding: Encoding, bytes: &[u8]) -> Self::Ref<'_>;
     /// To read the large structure.
     fn large_ref(large: &Self::Large) -> Self::Ref<'_>;
-    /// True when the key must go.
+    /// Whether the key must be deleted.
     fn is_vacant(&self) -> bool;
 
     /// The value as a reader sees it at a time, with its elements in an order. Most types depend on neither.
@@ -279,7 +278,7 @@ fn check_len(what: &'static str, meta: &[u8], len: usize) -> Result<()> {
     }
 }
 
-/// How many elements are not among the `here` that a part holds.
+/// The number of elements that a part lacks, when it holds `here` of them.
 fn count_absent(what: &'static str, meta: &[u8], here: usize) -> Result<usize> {
     let len = meta.first_chunk().map(|len| u64::from_le_bytes(*len));
     let absent = len.and_then(|len| usize::try_from(len).ok()?.checked_sub(here));

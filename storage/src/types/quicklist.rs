@@ -1,7 +1,7 @@
 //! Large lists: a deque of nodes, each a listpack of about a kilobyte, which is also a record on disk.
 //!
 //! Nodes have ascending ids, which give their order on disk. The first id is in the middle of the number range. New nodes at the ends get
-//! ids [`ID_STEP`] apart. When a node splits, its second half gets an id in the gap behind it. If no gap is left, the nearby nodes are
+//! ids [`ID_STEP`] apart. When a node splits, its second half gets an id in the gap after it. If no gap is left, the nearby nodes are
 //! renumbered.
 //!
 //! The list's own record holds the first and the last id. So commands can read, add and remove elements at the ends of a list that is only
@@ -26,9 +26,9 @@ const NODE_BYTES: usize = 1024;
 pub(crate) const JOINED_MAX_BYTES: usize = NODE_BYTES / 2;
 const FIRST_ID: u64 = 1 << 63;
 const ID_STEP: u64 = 1 << 24;
-/// New ids are at least so far apart.
+/// New ids are at least this far apart.
 const MIN_GAP: u64 = 1 << 8;
-/// Bytes of a listpack that are no entries.
+/// The bytes of a listpack besides its entries.
 const EMPTY_BYTES: usize = 7;
 /// Bytes of the shortest entry.
 pub(super) const MIN_ENTRY_BYTES: usize = 2;
@@ -37,7 +37,7 @@ pub(super) const MIN_ENTRY_BYTES: usize = 2;
 #[derive(Clone, Default)]
 pub struct QuickList {
     nodes: VecDeque<Node>,
-    /// The number of elements of each node: what [`Self::find`] walks over, many in a cache line.
+    /// The number of elements of each node. [`Self::find`] walks over these, many in a cache line.
     counts: VecDeque<u16>,
     len: usize,
     /// Allocated by the nodes' listpacks.
@@ -46,7 +46,7 @@ pub struct QuickList {
     entry_bytes: usize,
     /// The node that was changed last, whose record is still to be put: elements are often pushed one after the other.
     unwritten: Option<u64>,
-    /// What a part does not have.
+    /// The nodes that a part lacks.
     absent: Option<Absent>,
 }
 
@@ -54,14 +54,14 @@ pub struct QuickList {
 #[derive(Clone, Copy)]
 struct Absent {
     elements: usize,
-    /// The id of the first node behind them.
+    /// The id of the first node after them.
     before: u64,
     /// The id of the list's first node, if it is one of them, and of its last one.
     first: Option<u64>,
     last: Option<u64>,
 }
 
-/// What a list's own record tells of it.
+/// A list's length and end nodes, from its own record.
 pub(crate) struct ListEnds {
     /// Number of elements.
     pub(crate) len: usize,
@@ -71,7 +71,7 @@ pub(crate) struct ListEnds {
 }
 
 impl ListEnds {
-    /// None of a list that was written before records told it.
+    /// `None` for a list whose record was written before records held the ends.
     pub(crate) fn of(meta: &[u8]) -> Option<Self> {
         let ([len, first, last], []) = meta.as_chunks::<8>() else {
             return None;
@@ -134,10 +134,10 @@ fn id_of(key: &[u8]) -> Result<u64> {
         .ok_or_else(|| Error::corrupt("node of a list", format!("key {key:02x?}")))
 }
 
-/// Above so many nodes, room for more is made a quarter at a time, and what became empty is given back.
+/// Above this many nodes, the deques grow by a quarter at a time, and unused memory is given back.
 const MANY_NODES: usize = 1024;
 
-/// Makes room in a full deque: twice as much while it is short; of a long one half may stay empty otherwise, which is 3 % of a list.
+/// Makes room in a full deque. A short one doubles. A long one grows by a quarter, or its empty half would waste 3 % of a list.
 fn fit_for_one_more<T>(deque: &mut VecDeque<T>) {
     let len = deque.len();
     if len == deque.capacity() && len >= MANY_NODES {
@@ -153,14 +153,14 @@ fn fit_fewer<T>(deque: &mut VecDeque<T>) {
     }
 }
 
-/// Counts that are added up together when an element is looked for: enough to be added several at a time.
+/// How many counts are summed at once in the search for an element: enough for vector instructions.
 const ADDED_TOGETHER: usize = 64;
 
 fn sum(counts: &[u16]) -> usize {
     counts.iter().map(|&count| u32::from(count)).sum::<u32>() as usize
 }
 
-/// In which of these nodes the element at `index` is, and where; or what is left of the index behind them.
+/// The node that holds the element at `index`, and its position there. The error is the rest of the index after these nodes.
 fn find_forward(counts: &[u16], index: usize) -> std::result::Result<(usize, usize), usize> {
     let mut left = index;
     for (nth, chunk) in counts.chunks(ADDED_TOGETHER).enumerate() {
@@ -180,7 +180,7 @@ fn find_forward(counts: &[u16], index: usize) -> std::result::Result<(usize, usi
     Err(left)
 }
 
-/// The same of the element that is the `behind`-th from the end, the last being the first.
+/// Like [`find_forward`], for the `behind`-th element from the end; 1 is the last element.
 fn find_backward(counts: &[u16], behind: usize) -> std::result::Result<(usize, usize), usize> {
     let mut left = behind;
     let mut end = counts.len();
@@ -204,7 +204,7 @@ fn find_backward(counts: &[u16], behind: usize) -> std::result::Result<(usize, u
 }
 
 impl QuickList {
-    /// Of the elements of a flat list.
+    /// Builds a large list from the elements of a flat list.
     pub(super) fn of(flat: ListpackRef<'_>, edit: &mut Edit<'_>) -> Self {
         let mut list = Self::default();
         let mut buffer = itoa::Buffer::new();
@@ -231,12 +231,12 @@ impl QuickList {
         self.nodes.iter().map(|node| node.listpack.as_ref())
     }
 
-    /// Bytes that one listpack of all elements would take; of a part, at least.
+    /// Bytes that one listpack of all elements would take. For a part, a lower bound.
     pub(super) fn flat_bytes(&self) -> usize {
         self.entry_bytes + EMPTY_BYTES + self.absent() * MIN_ENTRY_BYTES
     }
 
-    /// The same without so many elements at the head and at the tail, at least: nodes from which some go are not counted.
+    /// A lower bound on [`Self::flat_bytes`] after removing `head` and `tail` elements. Nodes that lose any element are not counted.
     pub(super) fn flat_bytes_without(&self, head: usize, tail: usize) -> usize {
         fn touched<'n>(nodes: impl Iterator<Item = &'n Node>, mut elements: usize) -> usize {
             let nodes = nodes.take_while(|node| {
@@ -298,7 +298,7 @@ impl QuickList {
         }
     }
 
-    /// The node of the element at `index`, and its place in it. Behind the last: the number of nodes.
+    /// The node of the element at `index`, and its place in it. Past the last element: the number of nodes.
     fn find(&self, index: usize) -> (usize, usize) {
         if index >= self.len {
             return (self.nodes.len(), 0);
@@ -409,7 +409,7 @@ impl QuickList {
                 at += 1;
                 within = 0;
             }
-            // Between two nodes now: the one before, the one behind, or a new one.
+            // Between two nodes now: the one before, the one after, or a new one.
             if self
                 .nodes
                 .get(at - 1)
@@ -518,8 +518,8 @@ impl QuickList {
         }
     }
 
-    /// The node with this id. Those at the ends, or beside them, are nearly always meant; looking through a long list for them would wait
-    /// for memory a dozen times.
+    /// The node with this id. It is nearly always at an end or next to one, so those are checked first. A search through a long list would
+    /// cause a dozen cache misses.
     fn node(&self, id: u64) -> Option<&Node> {
         let ends = self.nodes.iter().rev().take(2);
         let mut ends = ends.chain(self.nodes.iter().take(2));
@@ -538,7 +538,7 @@ impl QuickList {
         }
     }
 
-    /// Adds a node before the one at `at`. Its record is to be written.
+    /// Adds a node before the one at `at`. The caller writes its record.
     fn add_node(&mut self, at: usize, listpack: Listpack, edit: &mut Edit<'_>) {
         let id = self.id_for(at, edit);
         self.account_for(id, at, listpack);
@@ -566,7 +566,7 @@ impl QuickList {
         }
     }
 
-    /// Moves the elements from `within` on into a new node behind.
+    /// Moves the elements from `within` on into a new node after this one.
     fn split(&mut self, at: usize, within: usize, edit: &mut Edit<'_>) {
         let Some(node) = self.nodes.get(at) else {
             return;
@@ -588,7 +588,7 @@ impl QuickList {
         }
     }
 
-    /// Joins the nodes before, at and behind a place, where two fit into one.
+    /// Joins the nodes before, at and after a position, where two fit into one.
     fn merge(&mut self, at: usize, edit: &mut Edit<'_>) {
         for left in [at, at.saturating_sub(1)] {
             let pair = self.nodes.get(left).zip(self.nodes.get(left + 1));
@@ -627,7 +627,7 @@ impl QuickList {
         }
     }
 
-    /// Makes a gap before the node at `at`: spreads the ids of the nodes around evenly, of as few as have enough room.
+    /// Makes a gap before the node at `at`. Spreads the ids of the surrounding nodes evenly, using as few nodes as give enough room.
     fn renumber(&mut self, at: usize, edit: &mut Edit<'_>) {
         self.write_unwritten(edit);
         let mut reach = 8;
@@ -659,7 +659,7 @@ impl QuickList {
         }
     }
 
-    /// Takes a node out, and keeps the accounts. Its record is the caller's business.
+    /// Removes a node and updates the counters. The caller handles its record.
     fn take_node(&mut self, at: usize) -> Option<Node> {
         let node = self.nodes.remove(at)?;
         self.counts.remove(at);
@@ -671,7 +671,7 @@ impl QuickList {
         Some(node)
     }
 
-    /// Takes in the records of nodes, in order.
+    /// Loads the records of nodes, in order.
     fn load_nodes(&mut self, elements: &mut Elements<'_>) -> Result<()> {
         for element in elements {
             let (key, bytes) = element?;
@@ -707,7 +707,7 @@ impl QuickList {
         }
     }
 
-    /// Panics unless accounts and order are right.
+    /// Panics unless counters and order are right.
     #[cfg(test)]
     pub(super) fn check(&self) {
         let sum = |f: fn(&Node) -> usize| self.nodes.iter().map(f).sum::<usize>();

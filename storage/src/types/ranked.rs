@@ -26,7 +26,7 @@ pub(super) struct Ranked {
 }
 
 impl Ranked {
-    /// True if it stands before `member` with `score`.
+    /// True if it sorts before `member` with `score`.
     #[inline]
     pub(super) fn is_before(&self, score: f64, member: &[u8]) -> bool {
         order(self.score, &self.member, score, member) == Ordering::Less
@@ -45,7 +45,7 @@ impl Keyed for Ranked {
     }
 }
 
-/// Which of two members stands first. The two zeros are equal.
+/// Compares two members by score, then by bytes. The two zeros are equal.
 #[inline]
 pub(super) fn order(score: f64, member: &[u8], other_score: f64, other: &[u8]) -> Ordering {
     match score.partial_cmp(&other_score) {
@@ -55,7 +55,7 @@ pub(super) fn order(score: f64, member: &[u8], other_score: f64, other: &[u8]) -
     }
 }
 
-/// See the module.
+/// A counted B+tree of members, ordered by score and then by bytes.
 #[derive(Clone, Default)]
 pub(super) struct Ranking {
     root: Node,
@@ -130,7 +130,7 @@ impl Ranking {
         Some(taken)
     }
 
-    /// How many entries satisfy `before`, which those do that stand first, and no other.
+    /// The length of the leading run of entries for which `before` is true. It must be false for all later entries.
     pub(super) fn count_while(&self, before: impl Fn(&Ranked) -> bool) -> usize {
         let (mut node, mut count) = (&self.root, 0);
         loop {
@@ -148,7 +148,7 @@ impl Ranking {
         }
     }
 
-    /// How many entries stand before this member.
+    /// How many entries sort before this member.
     pub(super) fn rank(&self, score: f64, member: &[u8]) -> usize {
         self.count_while(|entry| entry.is_before(score, member))
     }
@@ -190,9 +190,9 @@ impl Ranking {
 pub(super) struct Iter<'a> {
     ranking: &'a Ranking,
     ranks: Range<usize>,
-    /// What is left of the leaf where the first of the range is; empty: to be looked up.
+    /// The rest of the leaf at the front of the range; empty if it must be looked up.
     front: &'a [Ranked],
-    /// The same for the last.
+    /// The rest of the leaf at the back of the range, likewise.
     back: &'a [Ranked],
 }
 

@@ -37,7 +37,7 @@ fn text(score: f64) -> String {
     if score.is_infinite() {
         return (if score > 0.0 { "inf" } else { "-inf" }).to_owned();
     }
-    // Digits with an exponent, the shortest that tell the score from its neighbours.
+    // Digits with an exponent, the shortest that distinguish the score from its neighbours.
     let scientific = format!("{:e}", score.abs());
     let (mantissa, exponent) = scientific.split_once('e').unwrap_or((&scientific, "0"));
     let exponent: i32 = exponent.parse().unwrap_or(0);

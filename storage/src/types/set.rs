@@ -32,7 +32,7 @@ pub enum SetRef<'a> {
     Intset(IntsetRef<'a>),
     /// Few short members, in order of insertion.
     Listpack(ListpackRef<'a>),
-    /// Anything else, and the order in which it is gone through.
+    /// Anything else, and the order in which it is iterated.
     Table(&'a SetTable, Order),
 }
 
@@ -42,9 +42,9 @@ pub struct SetTable {
     members: Table<Member>,
     /// Allocated by the table and by each member.
     bytes: usize,
-    /// Members that are only on disk: of a part.
+    /// For a part: the number of members that are only on disk.
     absent: usize,
-    /// None of them has one of these hashes.
+    /// The ranges of hashes in which no member is absent.
     complete: Vec<HashRange>,
 }
 
@@ -70,7 +70,7 @@ impl Default for Set {
 }
 
 impl Set {
-    /// To read it.
+    /// A view for reading.
     #[inline]
     pub fn as_ref(&self) -> SetRef<'_> {
         match self {
@@ -80,8 +80,8 @@ impl Set {
         }
     }
 
-    /// Says that these members are about to be added: what they will not fit becomes large at once, as in Redis, even if some
-    /// of them are the same member.
+    /// Announces that these members are about to be added. As in Redis, the set becomes large at once if they would not fit a flat one,
+    /// even if some of them are the same member.
     pub fn expect(&mut self, members: &[&[u8]], edit: &mut Edit<'_>) {
         let limits = edit.limits();
         let (numbers, any) = (
@@ -167,7 +167,7 @@ impl Set {
         removed
     }
 
-    /// An intset becomes what can hold `member`, which is no number: flat if it may be.
+    /// Converts an intset so that it can hold `member`, which is not a number. The result is flat if it fits.
     fn widen(&mut self, member: &[u8], edit: &mut Edit<'_>) {
         let limits = edit.limits();
         let len = self.as_ref().len();
@@ -209,7 +209,7 @@ impl Set {
 }
 
 impl<'a> SetRef<'a> {
-    /// The same, whose members come in this order.
+    /// The set with its members iterated in this order.
     #[inline]
     pub fn in_order(self, order: Order) -> Self {
         match self {
@@ -233,13 +233,13 @@ impl<'a> SetRef<'a> {
         self.len() == 0
     }
 
-    /// True of few short members, which have an order.
+    /// Whether the set is flat: few short members, which have an order.
     #[inline]
     pub fn is_flat(self) -> bool {
         !matches!(self, Self::Table(..))
     }
 
-    /// True if `member` is one. `hash` is asked for its keyed hash only if that is needed.
+    /// Whether `member` is in the set. `hash` is called for its keyed hash only if that is needed.
     #[inline]
     pub fn contains(self, member: &[u8], hash: impl FnOnce(&[u8]) -> u32) -> bool {
         match self {
@@ -258,7 +258,7 @@ impl<'a> SetRef<'a> {
         })
     }
 
-    /// The `nth` member of a flat set; none of a large one, which has no order that lasts.
+    /// The `nth` member of a flat set; `None` for a large set, which has no stable order.
     pub fn nth_flat(self, nth: usize) -> Option<Item<'a>> {
         match self {
             Self::Intset(intset) => intset.get(nth).map(Item::Int),
@@ -283,8 +283,8 @@ impl<'a> SetRef<'a> {
         }
     }
 
-    /// The members that [`Self::random`] draws with the numbers from each of these seeds, if nothing changes in between, and their
-    /// hashes; looked for together. None of a flat set.
+    /// The members, with their hashes, that [`Self::random`] will draw from each of these seeds if nothing changes in between. They are
+    /// looked up together. Empty for a flat set.
     pub(crate) fn drawn_ahead(self, seeds: &[u64]) -> impl Iterator<Item = (u32, &'a [u8])> {
         let drawn = match self {
             Self::Intset(_) | Self::Listpack(_) => None,
@@ -297,8 +297,8 @@ impl<'a> SetRef<'a> {
         drawn.map(|(hash, member)| (hash, member.key()))
     }
 
-    /// Walks on from a cursor (0: from the start) over about `count` members; answers the next cursor, 0 at the end. A
-    /// flat set is given whole.
+    /// Continues a scan from a cursor (0: from the start) over about `count` members. Returns the next cursor, 0 at the end. A flat set is
+    /// returned whole.
     pub fn scan(self, cursor: u64, count: usize, cursors: Cursors) -> (u64, Vec<Item<'a>>) {
         match self {
             Self::Intset(_) | Self::Listpack(_) => (0, self.iter().collect()),
@@ -351,7 +351,7 @@ impl SetTable {
         Ok(table)
     }
 
-    /// A member drawn at random, and its hash; of a part, an error if it misses members that have to be looked at.
+    /// Draws a member at random, with its hash. On a part, it fails if the draw needs absent members.
     fn draw(&self, random: &mut dyn FnMut() -> u64) -> Result<Option<(u32, &Member)>, HashRange> {
         self.members.draw(self.absent, &self.complete, random)
     }
@@ -652,7 +652,7 @@ mod tests {
         });
     }
 
-    /// What SADD of so many members says before it adds them.
+    /// SADD announces its number of members before it adds them.
     #[test]
     fn what_is_expected_decides_as_in_redis() {
         let limits = Limits {

@@ -16,12 +16,12 @@ pub(crate) use self::draw::drawn_from;
 use super::room::clone_with_room;
 use crate::prefetch;
 
-/// What an entry of a table is found by.
+/// An entry of a table, which is found by its key.
 pub trait Keyed {
     /// The bytes whose hash is the entry's.
     fn key(&self) -> &[u8];
 
-    /// Asks for the memory that the entry owns, without looking into it.
+    /// Prefetches the memory that the entry owns, without reading it.
     fn prefetch(&self);
 }
 
@@ -34,22 +34,21 @@ pub enum Order {
     Common,
 }
 
-/// Where a scan goes on.
+/// How a scan chooses its next cursor.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Cursors {
     /// At the hash of the next entry: the same on all replicas.
     Common,
-    /// The same, except at the end of a segment: there, right behind the last entry. For scripts before
-    /// [`crate::level::COMMON_CURSORS`].
+    /// Like `Common`, but at a segment's end, right after the last entry. For scripts before [`crate::level::COMMON_CURSORS`].
     BySegment,
 }
 
-/// What a lookup reads one after the other. Of several keys each step can be waited for together.
+/// The memory reads of a lookup, in order. For several keys, each step can be prefetched together.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Step {
-    /// Where a table of several segments has them.
+    /// The directory of a table with several segments.
     Directory,
-    /// Which segment it is.
+    /// The directory's slot for the hash's prefix, which names the segment.
     Prefix,
     /// The segment itself.
     Segment,
@@ -57,31 +56,31 @@ pub enum Step {
     Hashes,
     /// The entry's place in the segment.
     Place,
-    /// What the entry owns.
+    /// The memory that the entry owns.
     Entry,
 }
 
 impl Step {
-    /// Up to the hashes: as far as is known without comparing any.
+    /// The steps up to the hashes, which need no comparison of hashes.
     pub const TO_HASHES: [Self; 4] = [Self::Directory, Self::Prefix, Self::Segment, Self::Hashes];
-    /// From there on.
+    /// The remaining steps.
     pub const TO_ENTRY: [Self; 2] = [Self::Place, Self::Entry];
 }
 
-/// A segment splits rather than grow beyond this. The hashes of so many are four cache lines.
+/// A segment splits rather than grow beyond this. That many hashes fill four cache lines.
 const SEGMENT_MAX_ENTRIES: usize = 64;
 /// The directory stops doubling here; segments grow instead. 2^24 segments hold billions of keys.
 const MAX_DEPTH: u32 = 24;
-/// A segment that is full grows by one part in so many.
+/// A full segment grows by its length divided by this.
 const GROWTH_PARTS: usize = 8;
-/// And by so many entries at least.
+/// The fewest entries by which a full segment grows.
 const GROWTH_MIN_ENTRIES: usize = 4;
-/// A segment gives memory back when it uses less than one in so many of its places.
+/// A segment gives memory back when it uses less than its capacity divided by this.
 const SHRINK_BELOW: usize = 4;
 /// Hashes compared at a time: a width that the compiler turns into vector instructions.
 const HASHES_AT_ONCE: usize = 16;
 
-/// See the module.
+/// A hash table of entries, which can be walked in order of their keyed hashes.
 #[derive(Clone)]
 pub enum Table<T> {
     /// The common case: few entries.
@@ -101,8 +100,8 @@ pub struct Directory<T> {
     unused: usize,
 }
 
-/// Entries in no order. The hash of an entry stands at its place in the other array: nearly always only the entry that is
-/// looked for is touched.
+/// Entries in no order. An entry's hash is at the same index in the other array, so a lookup nearly always touches only the entry that it
+/// wants.
 pub struct Segment<T> {
     hashes: Vec<u32>,
     entries: Vec<T>,
@@ -126,7 +125,7 @@ impl<T> Default for Segment<T> {
     }
 }
 
-/// A place in a segment, whose entry was not looked at yet.
+/// A place in a segment, whose entry has not been read yet.
 pub struct Probable<'a, T> {
     segment: &'a Segment<T>,
     place: usize,
@@ -139,7 +138,7 @@ impl<'a, T> Probable<'a, T> {
         self.segment.entries.get(self.place)
     }
 
-    /// Asks for where the entry is.
+    /// Prefetches the entry.
     #[inline]
     pub fn prefetch(&self) {
         if let Some(entry) = self.segment.entries.get(self.place) {
@@ -159,7 +158,7 @@ impl<T> Segment<T> {
         self.hashes.iter().copied().zip(&self.entries)
     }
 
-    /// The same in order of hashes, and of keys where these are equal.
+    /// All entries with their hashes, ordered by hash and then by key.
     fn sorted(&self) -> Vec<(u32, &T)>
     where
         T: Keyed,
@@ -209,7 +208,7 @@ impl<T> Segment<T> {
         }
     }
 
-    /// Adds an entry; answers by how much the bytes changed.
+    /// Adds an entry; returns the change in allocated bytes.
     #[inline]
     fn push(&mut self, hash: u32, entry: T) -> isize {
         let before = self.allocated_bytes();
@@ -230,7 +229,7 @@ impl<T> Segment<T> {
         )
     }
 
-    /// Takes out every entry that `goes`; answers by how much the bytes changed.
+    /// Takes out every entry for which `goes` is true; returns the change in allocated bytes.
     fn extract(
         &mut self,
         mut goes: impl FnMut(u32, &T) -> bool,
@@ -248,7 +247,7 @@ impl<T> Segment<T> {
         self.shrink()
     }
 
-    /// Gives memory back when most is unused; answers by how much the bytes changed.
+    /// Gives memory back when most is unused; returns the change in allocated bytes.
     fn shrink(&mut self) -> isize {
         if self.entries.len() * SHRINK_BELOW >= self.entries.capacity() {
             return 0;
@@ -345,7 +344,7 @@ impl<T> Table<T> {
         })
     }
 
-    /// Asks for what a lookup of this hash will read in a step, once the steps before have arrived.
+    /// Prefetches the memory that a lookup of this hash reads in `step`. The earlier steps should have arrived.
     #[inline]
     pub fn prefetch(&self, step: Step, hash: u32)
     where
@@ -378,7 +377,7 @@ impl<T> Table<T> {
         }
     }
 
-    /// The entries whose keys have this hash: one, as good as always.
+    /// The entries whose keys have this hash: almost always one.
     pub fn with_hash(&self, hash: u32) -> impl Iterator<Item = &T> {
         let (segment, mut from) = (self.segment(hash), 0);
         std::iter::from_fn(move || {
@@ -388,7 +387,7 @@ impl<T> Table<T> {
         })
     }
 
-    /// Adds an entry whose key is not there. Answers by how much the segments' bytes changed.
+    /// Adds an entry whose key is not there. Returns the change in the segments' bytes.
     #[inline]
     pub fn insert(&mut self, hash: u32, entry: T) -> isize {
         let mut change = 0;
@@ -424,7 +423,7 @@ impl<T> Table<T> {
         }
     }
 
-    /// Takes an entry out. Answers by how much the segments' bytes changed, too.
+    /// Takes an entry out. Also returns the change in the segments' bytes.
     pub fn remove(&mut self, hash: u32, key: &[u8]) -> Option<(T, isize)>
     where
         T: Keyed,
@@ -436,7 +435,7 @@ impl<T> Table<T> {
         Some((entry, change))
     }
 
-    /// Takes out every entry that `goes`, in no particular order. Answers by how much the segments' bytes changed.
+    /// Takes out every entry for which `goes` is true, in no particular order. Returns the change in the segments' bytes.
     pub fn extract(
         &mut self,
         mut goes: impl FnMut(u32, &T) -> bool,
@@ -478,7 +477,7 @@ impl<T> Table<T> {
         }
     }
 
-    /// The segments that hold the hashes from `hash` on: those of one lie below those of the next.
+    /// The segments that hold the hashes from `hash` on, in ascending order of hashes.
     pub fn segments_from(&self, hash: u32) -> impl Iterator<Item = &Segment<T>> {
         let (one, many) = match self {
             Self::One(segment) => (Some(segment), None),
@@ -487,8 +486,8 @@ impl<T> Table<T> {
         one.into_iter().chain(many.into_iter().flatten())
     }
 
-    /// The entries from hash `from` on in ascending order of hashes, those of one hash in order of their keys; all of a
-    /// hash, or none, and about `count`. Answers the hash to go on from, none at the end.
+    /// About `count` entries from hash `from` on, ordered by hash and then by key. Entries with the same hash are never split between
+    /// calls. Also returns the hash to continue from, or `None` at the end.
     pub fn scan(&self, from: u32, count: usize, cursors: Cursors) -> (Option<u32>, Vec<&T>)
     where
         T: Keyed,
@@ -533,7 +532,7 @@ impl<T> Table<T> {
 impl<T> Directory<T> {
     #[inline]
     fn prefix(hash: u32, depth: u32) -> usize {
-        // In 64 bits, because no bit at all may be asked for.
+        // In 64 bits, because `depth` may be 0.
         (u64::from(hash) >> (32 - depth)) as usize
     }
 
@@ -560,7 +559,7 @@ impl<T> Directory<T> {
         let mut at = Self::prefix(hash, self.depth);
         std::iter::from_fn(move || {
             let number = *self.by_prefix.get(at)?;
-            // The prefixes of one segment stand together.
+            // The prefixes of one segment are adjacent.
             at += self
                 .by_prefix
                 .get(at..)?
@@ -574,7 +573,7 @@ impl<T> Directory<T> {
     fn segments_between(&self, first: u32, last: u32) -> impl Iterator<Item = &Segment<T>> {
         let prefixes = Self::prefix(first, self.depth)..=Self::prefix(last, self.depth);
         let numbers = self.by_prefix.get(prefixes).unwrap_or_default();
-        // The prefixes of one segment stand together.
+        // The prefixes of one segment are adjacent.
         let mut before = None;
         let different = numbers
             .iter()
@@ -582,8 +581,8 @@ impl<T> Directory<T> {
         different.filter_map(|&number| self.segments.get(number as usize))
     }
 
-    /// Splits the segment of `hash` until it has room, unless all its entries have the same hash. Answers by how much the
-    /// segments' bytes changed.
+    /// Splits the segment of `hash` until it has room, unless all its entries have the same hash. Returns the change in the segments'
+    /// bytes.
     fn split(&mut self, hash: u32) -> isize {
         let mut change = 0;
         loop {
@@ -611,7 +610,7 @@ impl<T> Directory<T> {
     fn depth_of(&self, hash: u32) -> u32 {
         let at = Self::prefix(hash, self.depth);
         let number = self.by_prefix.get(at);
-        // A segment of depth d stands at all prefixes that agree in d bits.
+        // A segment of depth d is listed at all prefixes that agree in d bits.
         let narrower = (0..self.depth).take_while(|&bits| {
             let neighbour = at ^ (1 << bits);
             self.by_prefix.get(neighbour) == number

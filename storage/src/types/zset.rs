@@ -57,7 +57,7 @@ pub enum MemberBound<'a> {
     Included(&'a [u8]),
     /// Those on the range's side of this member.
     Excluded(&'a [u8]),
-    /// Behind all members.
+    /// After all members.
     Highest,
 }
 
@@ -68,7 +68,7 @@ impl Default for SortedSet {
 }
 
 impl SortedSet {
-    /// To read it.
+    /// A view for reading.
     #[inline]
     pub fn as_ref(&self) -> SortedSetRef<'_> {
         match self {
@@ -77,7 +77,7 @@ impl SortedSet {
         }
     }
 
-    /// Gives `member` the score that `decide` answers, which is told the score that it has; none: leaves it as it is.
+    /// Sets the score of `member` that `decide` returns for its current one; `None` keeps it.
     pub fn update(
         &mut self,
         member: &[u8],
@@ -115,14 +115,14 @@ impl SortedSet {
         self.update(member, edit, |_| Some(score))
     }
 
-    /// Says that so many members are about to be inserted.
+    /// Announces that this many members are about to be inserted.
     pub fn expect(&mut self, members: usize, edit: &mut Edit<'_>) {
         if members > edit.limits().zset_max_listpack_entries && matches!(self, Self::Listpack(_)) {
             self.enlarge(edit);
         }
     }
 
-    /// Removes a member. Answers the score that it had.
+    /// Removes a member. Returns the score that it had.
     pub fn remove(&mut self, member: &[u8], edit: &mut Edit<'_>) -> Option<f64> {
         match self {
             Self::Listpack(listpack) => {
@@ -136,7 +136,7 @@ impl SortedSet {
         }
     }
 
-    /// Removes the members of these ranks. Answers how many.
+    /// Removes the members of these ranks. Returns how many.
     pub fn remove_ranks(&mut self, ranks: Range<usize>, edit: &mut Edit<'_>) -> usize {
         let len = self.as_ref().len();
         let end = ranks.end.min(len);
@@ -187,7 +187,7 @@ fn score_at(listpack: ListpackRef<'_>, at: usize) -> Option<f64> {
     entries.next().map(score::of_item)
 }
 
-/// Puts a member that is not there where it belongs.
+/// Inserts a new member at its sorted position.
 fn insert_flat(listpack: &mut Listpack, member: &[u8], score: f64) {
     let mut entries = listpack.as_ref().iter();
     let mut buffer = itoa::Buffer::new();
@@ -220,13 +220,13 @@ impl<'a> SortedSetRef<'a> {
         self.len() == 0
     }
 
-    /// True of few short members.
+    /// Whether the sorted set is flat: few short members.
     #[inline]
     pub fn is_flat(self) -> bool {
         matches!(self, Self::Listpack(_))
     }
 
-    /// The score of `member`. `hash` is asked for the member's keyed hash only if that is needed.
+    /// The score of `member`. `hash` is called for the member's keyed hash only if that is needed.
     #[inline]
     pub fn score(self, member: &[u8], hash: impl FnOnce(&[u8]) -> u32) -> Option<f64> {
         match self {
@@ -235,7 +235,7 @@ impl<'a> SortedSetRef<'a> {
         }
     }
 
-    /// How many members stand before `member`, and its score. `hash` as in [`Self::score`].
+    /// How many members sort before `member`, and its score. `hash` as in [`Self::score`].
     pub fn rank(self, member: &[u8], hash: impl FnOnce(&[u8]) -> u32) -> Option<(usize, f64)> {
         match self {
             Self::Listpack(_) => {
@@ -282,7 +282,7 @@ impl<'a> SortedSetRef<'a> {
         start..end.max(start)
     }
 
-    /// How many members satisfy `before`, which those do that stand first, and no other.
+    /// The length of the leading run of members for which `before` is true. It must be false for all later members.
     fn count_while(self, before: impl Fn(f64, &[u8]) -> bool) -> usize {
         match self {
             Self::Listpack(_) => {
@@ -321,7 +321,7 @@ impl<'a> SortedSetRef<'a> {
         }
     }
 
-    /// The members at these ranks, which were asked for together. None of a flat set.
+    /// The members at these ranks, prefetched together. Empty for a flat sorted set.
     pub(crate) fn members_ahead(self, ranks: Range<usize>) -> impl Iterator<Item = &'a [u8]> {
         let entries = match self {
             Self::Listpack(_) => None,
@@ -347,8 +347,8 @@ impl<'a> SortedSetRef<'a> {
         }
     }
 
-    /// Walks on from a cursor (0: from the start) over about `count` members; answers the next cursor, 0 at the end. A flat
-    /// sorted set is given whole.
+    /// Continues a scan from a cursor (0: from the start) over about `count` members. Returns the next cursor, 0 at the end. A flat sorted
+    /// set is returned whole.
     pub fn scan(self, cursor: u64, count: usize, cursors: Cursors) -> (u64, Vec<(Item<'a>, f64)>) {
         match self {
             Self::Listpack(_) => (0, self.iter().collect()),
@@ -522,7 +522,7 @@ fn parse_score(text: &[u8]) -> Option<f64> {
     std::str::from_utf8(text).ok()?.parse().ok()
 }
 
-/// Members and scores that stand in turn.
+/// Parses alternating members and scores.
 fn with_scores(elements: Vec<Vec<u8>>) -> Option<Vec<(Vec<u8>, f64)>> {
     let pairs = codec::pairs(elements)?.into_iter();
     pairs

@@ -1,7 +1,7 @@
 //! Large filters. Their bitmaps are cut into blocks, each with a record under its number.
 //!
-//! An item's bits lie all over its sub-filter, so an item changes about as many blocks as it has hashes. That is why blocks are much smaller
-//! than the pieces of a string, and are copied into the write set. A block of zeros has no record.
+//! An item's bits lie all over its sub-filter, so an item changes about as many blocks as it has hashes. That is why blocks are much
+//! smaller than the chunks of a string, and are copied into the write set. A block of zeros has no record.
 
 use std::collections::BTreeMap;
 use std::ops::Range;
@@ -35,7 +35,7 @@ pub(crate) fn block_numbers(bytes: &Range<usize>) -> Range<usize> {
     }
 }
 
-/// The header in the own record of a large filter. It follows the number of blocks.
+/// The header in the key's own record, for a large filter. It follows the number of blocks.
 pub(crate) fn header_of_meta(meta: &[u8]) -> Result<Header<'_>> {
     let header = meta.get(size_of::<u64>()..).and_then(Header::parse);
     header.ok_or_else(|| Error::corrupt("Bloom filter", format!("{meta:02x?}")))
@@ -44,12 +44,12 @@ pub(crate) fn header_of_meta(meta: &[u8]) -> Result<Header<'_>> {
 /// The bitmaps of a large filter.
 #[derive(Clone)]
 pub(super) enum Blocks {
-    /// All of them. A page is allocated when it gets its first bit.
+    /// All blocks. A page is allocated when it gets its first bit.
     Whole {
         pages: Vec<Option<Box<Page>>>,
         allocated: usize,
     },
-    /// Those that one command needs. From the number `end` on there were no blocks when they were read.
+    /// Only the blocks that one command needs. When they were read, no blocks existed from the number `end` on.
     Part {
         known: BTreeMap<usize, Block>,
         end: usize,
@@ -115,7 +115,7 @@ impl Blocks {
         bytes
     }
 
-    /// Sets the bits of an item. Their blocks and records are far apart in memory, so all are asked for before the first is needed.
+    /// Sets the bits of an item. Their blocks and records are far apart in memory, so all are prefetched before the first is needed.
     #[inline]
     pub(super) fn set_all(&mut self, bits: impl Iterator<Item = Bit>, edit: &mut Edit<'_>) {
         let bits: SmallVec<[Bit; WARM_KEYS]> = bits.collect();
@@ -165,7 +165,7 @@ impl Blocks {
         }
     }
 
-    /// The blocks that have a record, with their numbers. A part is never asked.
+    /// The blocks that have a record, with their numbers. Never called on a part.
     fn with_bits(&self) -> impl DoubleEndedIterator<Item = (usize, &Block)> {
         let pages = match self {
             Self::Whole { pages, .. } => &pages[..],
@@ -224,7 +224,7 @@ impl Large for LargeBloom {
         Self::of_records(Blocks::EMPTY, meta, elements)
     }
 
-    /// `elements` has the needed blocks of zeros, too.
+    /// `elements` also includes the needed blocks that are all zeros.
     fn load_part(meta: &[u8], elements: &mut Elements<'_>, _: &Missing) -> Result<Option<Self>> {
         let part = Blocks::Part {
             known: BTreeMap::new(),

@@ -1,4 +1,4 @@
-//! All of a filter but its bits. It is kept as bytes and read in place, so a small filter needs no structure of its own.
+//! A filter's header: everything except its bits. It is kept as bytes and read in place, so a small filter needs no structure of its own.
 //!
 //! The bytes are those of Redis's first chunk of BF.SCANDUMP. Numbers are little endian.
 //!
@@ -27,7 +27,7 @@ const VALKEY_BYTES: usize = size_of::<f64>() + size_of::<Seed>();
 const SUB_FILTER_BYTES: usize = 53;
 const SUB_FILTER_ITEMS_AT: usize = 16;
 
-/// No error rate that a double can hold needs more bits for an item.
+/// No error rate that a double can hold needs more hashes than this.
 const MAX_HASHES: u32 = 1100;
 
 /// The two keys of Valkey's SipHash.
@@ -38,7 +38,7 @@ pub type Seed = [u8; 32];
 pub struct ValkeyOptions {
     /// The error rate of each sub-filter, as a part of the rate before it.
     pub tightening: f64,
-    /// Of the hash function.
+    /// The seed of the hash function.
     pub seed: Seed,
 }
 
@@ -49,17 +49,17 @@ pub struct SubFilter {
     pub bytes: u64,
     /// The bits that are used.
     pub bits: u64,
-    /// The items that it has got.
+    /// The number of items added to it.
     pub items: u64,
     /// The rate of false positives when it is full.
     pub error_rate: f64,
-    /// What that rate needs.
+    /// The bits per item that this rate needs.
     pub bits_per_item: f64,
-    /// The bits that an item sets.
+    /// The number of bits that an item sets.
     pub hashes: u32,
-    /// The items that make it full.
+    /// The number of items that make it full.
     pub capacity: u64,
-    /// Of a size that was rounded to a power of two, or 0.
+    /// The log2 of `bits` if the size was rounded to a power of two, otherwise 0.
     pub log2_bits: u8,
 }
 
@@ -147,7 +147,7 @@ pub(super) fn count_item(header: &mut [u8]) {
     }
 }
 
-/// See the module.
+/// A filter's header, read in place from its bytes.
 #[derive(Clone, Copy)]
 pub struct Header<'a>(pub(super) &'a [u8]);
 
@@ -173,12 +173,12 @@ impl<'a> Header<'a> {
         header.sub_filters_at() + header.sub_filter_count() * SUB_FILTER_BYTES
     }
 
-    /// As BF.LOADCHUNK takes it.
+    /// The header's bytes, as BF.LOADCHUNK takes them.
     pub fn as_bytes(self) -> &'a [u8] {
         self.0
     }
 
-    /// The items that have set a bit.
+    /// The number of items that have set a bit.
     pub fn items(self) -> u64 {
         u64::from_le_bytes(field(self.0, 0))
     }
@@ -205,7 +205,7 @@ impl<'a> Header<'a> {
         })
     }
 
-    /// At least 1.
+    /// The number of sub-filters, at least 1.
     #[inline]
     pub fn sub_filter_count(self) -> usize {
         u32::from_le_bytes(field(self.0, COUNT_AT)) as usize
@@ -216,7 +216,7 @@ impl<'a> Header<'a> {
         FIXED_BYTES + self.valkey().map_or(0, |_| VALKEY_BYTES)
     }
 
-    /// From the oldest to the newest. Their bitmaps follow each other in that order.
+    /// The sub-filters, from the oldest to the newest. Their bitmaps follow each other in that order.
     #[inline]
     pub fn sub_filters(self) -> impl DoubleEndedIterator<Item = SubFilter> + use<'a> {
         let all = self.0.get(self.sub_filters_at()..).unwrap_or_default();
@@ -235,7 +235,7 @@ impl<'a> Header<'a> {
         self.sub_filters().map(|it| it.bytes as usize).sum()
     }
 
-    /// The end of the bitmap that has the byte at `at`. `None` behind the last one.
+    /// The end of the bitmap that has the byte at `at`. `None` after the last one.
     pub fn end_of_bitmap_at(self, at: usize) -> Option<usize> {
         let mut ends = self.sub_filters().scan(0, |end, sub_filter| {
             *end += sub_filter.bytes as usize;

@@ -1,4 +1,4 @@
-//! Bloom filters that scale: a header, and the bitmaps of its sub-filters one behind the other.
+//! Bloom filters that scale: a header, and the bitmaps of its sub-filters one after the other.
 //!
 //! A small filter is flat: header and bitmaps in one buffer. A large one has its header in the key's own record, and its bitmaps in blocks.
 //! A filter cannot be converted to another hash function, so one that comes from Valkey keeps Valkey's.
@@ -64,7 +64,7 @@ pub struct WholeBloom {
 }
 
 impl WholeBloom {
-    /// See [`Header`].
+    /// The filter's header.
     pub fn header(&self) -> Header<'_> {
         Header(&self.header)
     }
@@ -90,7 +90,7 @@ impl Default for Bloom {
 }
 
 impl Bloom {
-    /// To read it.
+    /// A view for reading.
     #[inline]
     pub fn as_ref(&self) -> BloomRef<'_> {
         match self {
@@ -114,7 +114,7 @@ impl Bloom {
         *self = Self::Blocks(Box::new(LargeBloom { header, blocks }));
     }
 
-    /// Adds an item. False if the filter finds it already, and then nothing changes.
+    /// Adds an item. Returns false and changes nothing if the filter already finds it.
     #[inline]
     pub fn add(&mut self, item: &[u8], edit: &mut Edit<'_>) -> Result<bool, BloomError> {
         let filter = self.as_ref();
@@ -185,7 +185,7 @@ fn split_flat_mut(bytes: &mut [u8]) -> (&mut [u8], &mut [u8]) {
 /// A filter to read.
 #[derive(Clone, Copy)]
 pub struct BloomRef<'a> {
-    /// All but its bits.
+    /// Everything except the filter's bits.
     pub header: Header<'a>,
     bitmaps: Bitmaps<'a>,
 }
@@ -197,7 +197,7 @@ enum Bitmaps<'a> {
 }
 
 impl<'a> BloomRef<'a> {
-    /// True of every item that was added, and of a few others.
+    /// True for every item that was added, and for a few others.
     #[inline]
     pub fn contains(self, item: &[u8]) -> bool {
         let probes = self.header.probes(item);

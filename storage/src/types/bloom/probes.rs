@@ -7,7 +7,7 @@ use siphasher::sip::SipHasher13;
 use super::header::{Header, Seed, SubFilter};
 use crate::types::murmur64a;
 
-/// Of Redis's first hash, which is the seed of the second.
+/// The seed of Redis's first hash. That hash is the seed of the second.
 const REDIS_SEED: u64 = 0xc6a4_a793_5bd1_e995;
 
 /// The greatest prime of 64 bits.
@@ -79,7 +79,7 @@ impl Header<'_> {
         }
     }
 
-    /// Whether a sub-filter has all bits of an item. It asks for no byte that it can do without.
+    /// Whether a sub-filter has all bits of an item. It reads only the bytes that it needs.
     #[inline]
     pub(crate) fn finds(self, probes: Probes, mut byte_at: impl FnMut(usize) -> u8) -> bool {
         let mut start = self.bitmap_bytes();

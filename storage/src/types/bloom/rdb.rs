@@ -141,7 +141,7 @@ fn write_valkey(filter: BloomRef<'_>, valkey: ValkeyOptions, writer: &mut Writer
     writer.unsigned(header.expansion().unwrap_or(0).into());
     writer.double(header.sub_filters().next().unwrap_or_default().error_rate);
     writer.double(valkey.tightening);
-    // Valkey takes any seed that is called random.
+    // Valkey accepts any seed that is marked as random.
     writer.unsigned(1);
     for (nth, (sub_filter, bitmap)) in (1..).zip(filter.with_bitmaps()) {
         writer.unsigned(sub_filter.capacity);

@@ -1,7 +1,7 @@
 //! How large new sub-filters are.
 //!
-//! The formulas give the sizes of Redis and Valkey to the bit, or the same commands would give other false positives there. They use
-//! `libm`, whose results are the same on every machine.
+//! The formulas give exactly the sizes of Redis and Valkey, so the same commands give the same false positives. They use `libm`, whose
+//! results are the same on every machine.
 
 use std::f64::consts::LN_2;
 
@@ -19,12 +19,12 @@ const REDIS_MAX_ERROR_RATE: f64 = 0.25;
 /// The error rate of each sub-filter, as a part of the rate before it. So the rates add up to twice the first.
 pub const TIGHTENING: f64 = 0.5;
 
-/// What a new filter is asked to be.
+/// The parameters of a new filter.
 #[derive(Clone, Copy, Debug, PartialEq)]
 pub struct Plan {
-    /// Of false positives: above 0 and below 1.
+    /// The rate of false positives: above 0 and below 1.
     pub error_rate: f64,
-    /// Of the first sub-filter: at least 1.
+    /// The capacity of the first sub-filter: at least 1.
     pub capacity: u64,
     /// See [`Header::expansion`]. With 0 the filter does not scale.
     pub expansion: u32,
@@ -35,7 +35,7 @@ pub struct Plan {
 }
 
 impl Plan {
-    /// What BF.ADD makes.
+    /// The filter that BF.ADD creates.
     pub const DEFAULT: Self = Self {
         error_rate: 0.01,
         capacity: 100,
@@ -73,7 +73,7 @@ impl Header<'_> {
         self.grow_for(items, |_| {})
     }
 
-    /// Shows each sub-filter that this many new items would add.
+    /// Calls `show` for each sub-filter that `items` new items would add.
     #[inline]
     pub fn grow_for(self, items: u64, mut show: impl FnMut(SubFilter)) -> Result<(), BloomError> {
         let mut last = self.last();
@@ -91,7 +91,7 @@ impl Header<'_> {
         Ok(())
     }
 
-    /// The sub-filter behind `last`, with which there are `count` of them in `bytes`.
+    /// The sub-filter after `last`. The filter has `count` sub-filters of `bytes` in total so far.
     fn successor(
         self,
         last: SubFilter,
@@ -139,7 +139,7 @@ impl Header<'_> {
     }
 }
 
-/// What an error rate needs at the best number of hashes.
+/// The bits per item that an error rate needs, at the best number of hashes.
 pub(super) fn bits_per_item(error_rate: f64) -> f64 {
     -libm::log(error_rate) / REDIS_LN_2_SQUARED
 }

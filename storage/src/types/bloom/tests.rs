@@ -112,7 +112,7 @@ proptest! {
         prop_assert_eq!(decoded(&bytes, SAFEGUARDS), None);
     }
 
-    /// What is accepted in spite of the damage can be used.
+    /// A damaged filter that is still accepted can be used.
     #[test]
     fn damage_costs_nothing_but_a_refusal(
         plan in plan(),

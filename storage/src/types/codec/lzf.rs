@@ -1,8 +1,8 @@
 //! LZF, the compression of strings in RDB.
 //!
-//! The stream is a sequence of literal runs (a byte `length - 1` below 32, then up to 32 bytes) and references (`length - 2`
-//! in the three upper bits, or 7 there and the rest in a byte of its own; then `distance - 1` in 13 bits). Own code and
-//! not a crate's, because Redis gives up earlier than others on data that hardly compresses, and payloads are to be equal.
+//! The stream is a sequence of literal runs (a byte `length - 1` below 32, then up to 32 bytes) and references (`length - 2` in the three
+//! upper bits, or 7 there and the rest in a byte of its own; then `distance - 1` in 13 bits). No crate is used, because Redis gives up
+//! earlier than others on data that hardly compresses, and payloads must equal Redis's.
 
 use std::cell::RefCell;
 
@@ -13,14 +13,14 @@ const MAX_RUN: usize = 32;
 const MIN_MATCH: usize = 3;
 
 thread_local! {
-    /// Made once a thread: to fill a new one with zeros takes a hundred times as long as to compress a short string.
+    /// One per thread: zeroing a new table takes a hundred times as long as compressing a short string.
     static LAST_SEEN: RefCell<LastSeen> = RefCell::new(LastSeen::default());
 }
 
 /// Where three bytes with the same hash began the last time, by their [`slot`].
 #[derive(Default)]
 struct LastSeen {
-    /// Places, counted on from one string to the next. What is not beyond `start` is of an earlier one.
+    /// Positions, counted on from one string to the next. Positions up to `start` belong to an earlier string.
     places: Vec<u32>,
     start: u32,
     /// The place after the last one.
@@ -28,7 +28,7 @@ struct LastSeen {
 }
 
 impl LastSeen {
-    /// Begins with a string of this length; none if it is too long to be counted.
+    /// Begins a string of this length; `None` if it is too long to be counted.
     fn begin(&mut self, length: usize) -> Option<()> {
         let length = u32::try_from(length).ok()?;
         match self.end.checked_add(length) {
@@ -42,7 +42,7 @@ impl LastSeen {
         Some(())
     }
 
-    /// Notes a place; the earlier one, where 0 stands for none.
+    /// Records a position, and returns the earlier one for this slot (0 if there was no earlier one).
     fn replace(&mut self, slot: usize, at: usize) -> Option<usize> {
         let place = self.places.get_mut(slot)?;
         let earlier = std::mem::replace(place, self.start + at as u32);
@@ -50,8 +50,8 @@ impl LastSeen {
     }
 }
 
-/// Compresses `data` into at most about `limit` bytes; none if that does not work out. Finds the same matches as the
-/// reference implementation in its "very fast" setting: the last place where three bytes with the same hash began.
+/// Compresses `data` into at most about `limit` bytes; `None` if it does not fit. Finds the same matches as the reference implementation in
+/// its "very fast" setting: the last place where three bytes with the same hash began.
 pub(super) fn compress(data: &[u8], limit: usize) -> Option<Vec<u8>> {
     LAST_SEEN.with_borrow_mut(|last_seen| compress_with(last_seen, data, limit))
 }
@@ -83,7 +83,7 @@ fn compress_with(last_seen: &mut LastSeen, data: &[u8], limit: usize) -> Option<
     out.finish(data.get(at..)?)
 }
 
-/// The table's slot for the three bytes at `at`; none at the end.
+/// The table's slot for the three bytes at `at`; `None` at the end.
 fn slot(data: &[u8], at: usize) -> Option<usize> {
     let &[a, b, c] = data.get(at..)?.first_chunk()?;
     let bytes = u32::from_be_bytes([0, a, b, c]);
@@ -102,11 +102,11 @@ fn find_match(data: &[u8], earlier: usize, at: usize) -> Option<usize> {
     let equal = old
         .iter()
         .zip(new)
-        // No further: a long run would be compared to its end from each of its references.
+        // Stop here, or a long run would be compared to its end from each of its references.
         .take(MAX_MATCH)
         .take_while(|(old, new)| old == new)
         .count();
-    // The reference implementation stops short of the end, but for the first bytes, which it compares in one go.
+    // The reference implementation stops short of the end, except for the first bytes, which it compares in one go.
     let longest = (new.len() - 2).min(MAX_MATCH);
     let longest = longest.max(if longest > 16 { 19 } else { MIN_MATCH });
     (equal >= MIN_MATCH).then(|| equal.min(longest))
@@ -147,7 +147,7 @@ impl Output {
         }
     }
 
-    /// Writes the run's length, or takes its byte back when there is none.
+    /// Writes the run's length, or takes its byte back if the run is empty.
     fn end_run(&mut self) {
         let start = self.bytes.len() - self.run - 1;
         match self.bytes.get_mut(start) {
@@ -184,9 +184,9 @@ impl Output {
     }
 }
 
-/// Decompresses into exactly `length` bytes; none if the stream is damaged or gives another length.
+/// Decompresses into exactly `length` bytes; `None` if the stream is damaged or gives another length.
 pub(super) fn decompress(mut data: &[u8], length: usize) -> Option<Vec<u8>> {
-    // A reference of three bytes gives 264 at most: a greater length is a lie, and nothing is allocated for it.
+    // A reference of three bytes gives 264 at most: a greater length is invalid, and nothing is allocated for it.
     if length > data.len().saturating_mul(MAX_MATCH) {
         return None;
     }

@@ -1,4 +1,4 @@
-//! What the RDB encodings of all types share. A value is a type byte, then what that says.
+//! The parts that the RDB encodings of all types share. A value is a type byte, followed by data of that type.
 //!
 //! | type | value |
 //! |---|---|
@@ -12,10 +12,10 @@
 //! | 16, 17, 20 | listpacks of a hash, sorted set, set |
 //! | 15, 19, 21, 26, 27 | a stream: see `stream::rdb` |
 //! | 22 | of Valkey, a hash whose fields may expire: number of fields, then field, value, expiry (8 bytes; -1: none) |
-//! | 24 | a hash whose fields may expire: the earliest expiry, number of fields, then expiry (beyond the earliest, and 1; 0: none), field, value |
-//! | 25 | the same: the earliest expiry, a listpack of field, value, expiry (0: none) in turn |
+//! | 24 | a hash whose fields may expire: the earliest expiry, number of fields, then expiry (offset from the earliest, plus 1; 0: none), field, value |
+//! | 25 | a hash whose fields may expire: the earliest expiry, a listpack of field, value, expiry (0: none) in turn |
 //!
-//! Written are 0, 2, 4, 5, 7, 11, 16, 17, 18, 19, which every server from 7.0 on reads: a set that is a listpack here goes out member by
+//! TinyKV writes 0, 2, 4, 5, 7, 11, 16, 17, 18, 19, which every server from 7.0 on reads: a set that is a listpack here goes out member by
 //! member. A hash with fields that expire goes out as 24 or as 22, and a stream with newer state as 26 or 27: see [`Dialect`].
 
 mod lzf;
@@ -52,17 +52,17 @@ pub(crate) const VALKEY_HASH: u8 = 22;
 pub(crate) const HASH_METADATA: u8 = 24;
 pub(crate) const HASH_LISTPACK_EX: u8 = 25;
 
-/// So many elements are compared one by one.
+/// Up to this many elements are compared one by one.
 const FEW: usize = 16;
 
 /// The version that every server from 7.0 on reads.
 pub(crate) const COMMON: u16 = 10;
 /// The version of 7.4.
 const WITH_EXPIRING_FIELDS: u16 = 12;
-/// That of Valkey 9. Older ones write version 11.
+/// The version of Valkey 9. Older releases write version 11.
 pub(crate) const VALKEY_VERSION: u16 = 80;
 
-/// A field, its value, and when it expires in milliseconds of Unix time; none: never.
+/// A field, its value, and when it expires in milliseconds of Unix time; `None`: never.
 pub type ExpiringField = (Vec<u8>, Vec<u8>, Option<u64>);
 
 /// Whose format is written where Redis and Valkey differ. Neither reads the other's hashes with fields that expire. Valkey's streams
@@ -110,24 +110,24 @@ pub(super) fn are_different<'v>(elements: impl ExactSizeIterator<Item = &'v Vec<
     different.len() == count
 }
 
-/// A number of elements of so many strings each, and the strings.
+/// Reads an element count, and then `each` strings per element.
 pub(super) fn strings(input: &mut &[u8], each: usize) -> Option<Vec<Vec<u8>>> {
     let count = string::read_length(input)?.checked_mul(each)?;
-    // Each takes a byte at least: a number that the input cannot hold allocates nothing.
+    // Each string takes at least a byte, so a count that the input cannot hold allocates nothing.
     if count > input.len() {
         return None;
     }
     (0..count).map(|_| string::read(input)).collect()
 }
 
-/// The elements of a listpack that stands as one string.
+/// The elements of a listpack that is encoded as one string.
 pub(super) fn listpack(input: &mut &[u8]) -> Option<Vec<Vec<u8>>> {
     let bytes = string::read(input)?;
     let listpack = ListpackRef::validate(&bytes)?;
     Some(listpack.iter().map(Item::to_vec).collect())
 }
 
-/// Elements that stand in turn, two by two; none of an odd number.
+/// Groups consecutive elements into pairs; `None` if their number is odd.
 pub(super) fn pairs(elements: Vec<Vec<u8>>) -> Option<Vec<(Vec<u8>, Vec<u8>)>> {
     let mut elements = elements.into_iter();
     let mut pairs = Vec::with_capacity(elements.len() / 2);

@@ -58,15 +58,15 @@ impl fmt::Display for ModuleType {
     }
 }
 
-/// Takes the items of a value one by one. Each method answers `None` if the next item is of another kind, or damaged.
+/// Takes the items of a value one by one. Each method returns `None` if the next item is of another kind, or damaged.
 pub(crate) struct Reader<'i, 'b> {
-    /// Whose value it is.
+    /// The module type of the value.
     pub(crate) module_type: ModuleType,
     input: &'i mut &'b [u8],
 }
 
 impl<'i, 'b> Reader<'i, 'b> {
-    /// Begins a value of the RDB type `code`. `None` if it is no module's, or modules do not exist at `level`.
+    /// Begins a value of the RDB type `code`. `None` if it is not a module's value, or modules do not exist at `level`.
     pub(crate) fn begin(code: u8, input: &'i mut &'b [u8], level: Level) -> Option<Self> {
         if code != MODULE || level < level::MODULES {
             return None;

@@ -8,7 +8,7 @@ const END: u8 = 0xff;
 const WIDE: u8 = 0xfe;
 const ZIPLIST_HEADER_BYTES: usize = 10;
 
-/// The elements of a ziplist; none unless all of it is right.
+/// The elements of a ziplist; `None` if any of it is invalid.
 pub(crate) fn ziplist(bytes: &[u8]) -> Option<Vec<Vec<u8>>> {
     let size = u32::from_le_bytes(*bytes.first_chunk()?);
     if size as usize != bytes.len() {
@@ -53,7 +53,7 @@ fn ziplist_element(input: &mut &[u8]) -> Option<Vec<u8>> {
     Some(itoa::Buffer::new().format(number).as_bytes().to_vec())
 }
 
-/// The fields and values of a zipmap, in turn; none unless all of it is right.
+/// The fields and values of a zipmap, alternating; `None` if any of it is invalid.
 pub(crate) fn zipmap(bytes_of_map: &[u8]) -> Option<Vec<Vec<u8>>> {
     let mut input = bytes_of_map;
     input.split_off_first()?;

@@ -1,8 +1,7 @@
 //! Strings and lengths in RDB's encoding.
 //!
-//! The two upper bits of the first byte tell: `00` a length of 6 bits, `01` of 14, `10` of 32 (low bits 0) or 64 (low bits
-//! 1), big endian, before the bytes themselves; `11` no length but an integer of 8, 16 or 32 bits, little endian, or a
-//! compressed string.
+//! The two upper bits of the first byte give the form: `00` a length of 6 bits, `01` of 14, `10` of 32 (low bits 0) or 64 (low bits 1), big
+//! endian, before the bytes themselves; `11` no length but an integer of 8, 16 or 32 bits, little endian, or a compressed string.
 
 use super::lzf;
 use crate::types::parse_int;
@@ -70,7 +69,7 @@ pub(crate) fn write_length(out: &mut Vec<u8>, length: usize) {
     }
 }
 
-/// Takes a string off the front; none if it does not decode. Never allocates more than the input can stand for.
+/// Takes a string off the front; `None` if it does not decode. Never allocates more than the input can stand for.
 pub(crate) fn read(input: &mut &[u8]) -> Option<Vec<u8>> {
     let &first = input.first()?;
     let number = match first {
@@ -91,7 +90,7 @@ pub(crate) fn read(input: &mut &[u8]) -> Option<Vec<u8>> {
     Some(itoa::Buffer::new().format(number).as_bytes().to_vec())
 }
 
-/// How many bytes follow the first one of a length; none of what is no length.
+/// How many bytes follow the first one of a length; `None` if that byte does not begin a length.
 pub(crate) fn length_bytes(first: u8) -> Option<u64> {
     match first {
         0x00..0x40 => Some(0),
@@ -102,7 +101,7 @@ pub(crate) fn length_bytes(first: u8) -> Option<u64> {
     }
 }
 
-/// How many bytes follow the first one of a string that is a number; none of other strings.
+/// How many bytes follow the first one of a string that is a number; `None` for other strings.
 pub(crate) fn number_bytes(first: u8) -> Option<u64> {
     match first {
         INT_8 => Some(1),

@@ -8,7 +8,7 @@ use crate::types::listpack::{self, Listpack, ListpackRef};
 /// In place of the expiry of a field that never expires.
 const NEVER: i64 = 0;
 
-/// Entries of a field.
+/// The number of listpack entries per field.
 pub(super) const STEP: usize = 3;
 
 /// Fields with values and expiries, in their order.
@@ -24,13 +24,13 @@ impl<'a> Iterator for Triples<'a> {
     }
 }
 
-/// What an entry says of a field's expiry.
+/// Decodes a field's expiry entry.
 fn expiry(item: Item<'_>) -> Option<u64> {
     let at_ms = item.int().filter(|at_ms| *at_ms != NEVER)?;
     u64::try_from(at_ms).ok()
 }
 
-/// From field and value in turn.
+/// Converts alternating fields and values into triples.
 pub(super) fn from_pairs(pairs: ListpackRef<'_>) -> Listpack {
     let mut triples = Listpack::new();
     let mut buffer = itoa::Buffer::new();
@@ -84,7 +84,7 @@ pub(super) fn set(
     over
 }
 
-/// Adds a field where its expiry belongs, behind those with the same.
+/// Adds a field in expiry order, after the fields with the same expiry.
 fn insert(triples: &mut Listpack, field: &[u8], value: &[u8], expire_at_ms: Option<u64>) {
     let place = expire_at_ms.and_then(|expire_at_ms| {
         let mut walk = Triples(triples.as_ref().iter());
@@ -127,7 +127,7 @@ pub(super) fn count_over(triples: ListpackRef<'_>, now_ms: u64) -> usize {
         .count()
 }
 
-/// Removes up to `limit` fields that have expired at `now_ms`; answers how many.
+/// Removes up to `limit` fields that have expired at `now_ms`; returns how many.
 pub(super) fn remove_over(triples: &mut Listpack, now_ms: u64, limit: usize) -> usize {
     let count = count_over(triples.as_ref(), now_ms).min(limit);
     let first = triples.as_ref().iter().offset();

@@ -1,8 +1,8 @@
 //! Hashes: values by field.
 //!
-//! **Expiry of fields.** A field that has expired is invisible to every [`HashRef`] that was told the time ([`HashRef::at`]), and
-//! counts as not there for every change. It is removed by an entry: the data set finds hashes by [`HashRef::next_expiry_ms`],
-//! and calls [`Hash::remove_expired`].
+//! **Expiry of fields.** An expired field is invisible to every [`HashRef`] that was given the time ([`HashRef::at`]), and every change
+//! treats it as missing. A log entry removes it: the data set finds hashes by [`HashRef::next_expiry_ms`], and calls
+//! [`Hash::remove_expired`].
 
 mod flat;
 mod rdb;
@@ -23,7 +23,7 @@ use crate::level::Level;
 use flat::Triples;
 use table::Field;
 
-/// Fields drawn that turn out to have expired, before the first one that has not is taken instead.
+/// After this many random draws of expired fields, the first live field is taken instead.
 const EXPIRED_TRIES: usize = 100;
 
 /// A hash.
@@ -51,7 +51,7 @@ enum Source<'a> {
     Table(&'a HashTable),
 }
 
-/// A field is there in its last millisecond, as a key is.
+/// A field still exists in its last millisecond, as a key does.
 #[inline]
 fn is_over(expire_at_ms: Option<u64>, now_ms: u64) -> bool {
     expire_at_ms.is_some_and(|at_ms| now_ms > at_ms)
@@ -64,7 +64,7 @@ impl Default for Hash {
 }
 
 impl Hash {
-    /// To read it, whatever has expired.
+    /// A view for reading, including expired fields.
     #[inline]
     pub fn as_ref(&self) -> HashRef<'_> {
         let source = match self {
@@ -75,8 +75,8 @@ impl Hash {
         HashRef::of(source)
     }
 
-    /// Says that these fields are about to be set: what they will not fit becomes large at once, as in Redis, even if some of
-    /// them are the same field.
+    /// Announces that these fields are about to be set. As in Redis, the hash becomes large at once if they would not fit a flat one, even
+    /// if some of them are the same field.
     pub fn expect(&mut self, pairs: &[[&[u8]; 2]], edit: &mut Edit<'_>) {
         let limits = edit.limits();
         let longest = limits.hash_max_listpack_value;
@@ -92,7 +92,7 @@ impl Hash {
         self.put(field, value, false, edit)
     }
 
-    /// Sets the value of `field`, which expires when it did. True if the field is new.
+    /// Sets the value of `field`, and keeps its expiry. True if the field is new.
     pub fn set_keeping_expiry(&mut self, field: &[u8], value: &[u8], edit: &mut Edit<'_>) -> bool {
         self.put(field, value, true, edit)
     }
@@ -154,8 +154,8 @@ impl Hash {
         }
     }
 
-    /// Says that fields are about to be given an expiry: as in Redis, a flat hash is from then on one whose fields may expire,
-    /// whether one does or not.
+    /// Announces that fields are about to get an expiry. As in Redis, a flat hash then switches to the encoding with expiries, even if no
+    /// field gets one.
     pub fn expect_expiry(&mut self, edit: &mut Edit<'_>) {
         if let Self::Listpack(listpack) = self {
             *self = Self::ListpackEx(flat::from_pairs(listpack.as_ref()));
@@ -185,7 +185,7 @@ impl Hash {
         }
     }
 
-    /// Removes up to `limit` fields that have expired at the entry's time, the earliest first; answers how many.
+    /// Removes up to `limit` fields that have expired at the entry's time, the earliest first; returns how many.
     pub fn remove_expired(&mut self, limit: usize, edit: &mut Edit<'_>) -> usize {
         match self {
             Self::Listpack(_) => 0,
@@ -244,13 +244,13 @@ fn set_flat(listpack: &mut Listpack, field: &[u8], value: &[u8]) -> bool {
 }
 
 impl<'a> HashRef<'a> {
-    /// The same at a time: what expired before is not there.
+    /// The hash as of a time: fields that expired before it are hidden.
     #[inline]
     pub fn at(self, now_ms: u64) -> Self {
         Self { now_ms, ..self }
     }
 
-    /// The same, whose fields come in this order.
+    /// The hash with its fields iterated in this order.
     #[inline]
     pub fn in_order(self, order: Order) -> Self {
         Self { order, ..self }
@@ -282,13 +282,13 @@ impl<'a> HashRef<'a> {
         self.len() == 0
     }
 
-    /// True of few short fields, which have an order.
+    /// Whether the hash is flat: few short fields, which have an order.
     #[inline]
     pub fn is_flat(self) -> bool {
         !matches!(self.source, Source::Table(_))
     }
 
-    /// The bytes of a flat hash and what they are, with all that has expired; none of a large one.
+    /// The encoding and bytes of a flat hash, including expired fields; `None` for a large hash.
     pub fn flat(self) -> Option<(Encoding, ListpackRef<'a>)> {
         match self.source {
             Source::Listpack(listpack) => Some((Encoding::Listpack, listpack)),
@@ -297,7 +297,7 @@ impl<'a> HashRef<'a> {
         }
     }
 
-    /// The value of `field`. `hash` is asked for the field's keyed hash only if that is needed.
+    /// The value of `field`. `hash` is called for the field's keyed hash only if that is needed.
     #[inline]
     pub fn get(self, field: &[u8], hash: impl FnOnce(&[u8]) -> u32) -> Option<Item<'a>> {
         Some(self.get_expiring(field, hash)?.0)
@@ -356,7 +356,7 @@ impl<'a> HashRef<'a> {
                 Some((entries.next()?, entries.next()?))
             }
             Source::ListpackEx(listpack) => {
-                // What has expired comes first.
+                // Expired fields come first.
                 let over = flat::count_over(listpack, self.now_ms);
                 let nth = random().checked_rem(self.len() as u64)? as usize + over;
                 let (field, value, _) = Triples(listpack.iter_at(nth * flat::STEP)).next()?;
@@ -376,8 +376,8 @@ impl<'a> HashRef<'a> {
         }
     }
 
-    /// Walks on from a cursor (0: from the start) over about `count` fields; answers the next cursor, 0 at the end. A flat
-    /// hash is given whole.
+    /// Continues a scan from a cursor (0: from the start) over about `count` fields. Returns the next cursor, 0 at the end. A flat hash is
+    /// returned whole.
     pub fn scan(
         self,
         cursor: u64,
@@ -407,7 +407,7 @@ impl<'a> HashRef<'a> {
         }
     }
 
-    /// The latest expiry, if every field has one: the hash is not there any more from then on.
+    /// The latest expiry, if every field has one: the hash no longer exists after that time.
     pub fn last_expiry_ms(self) -> Option<u64> {
         match self.source {
             Source::Listpack(_) => None,

@@ -79,7 +79,7 @@ pub(crate) fn read_valkey_hash(input: &mut &[u8]) -> Option<Vec<ExpiringField>> 
     distinct(read).filter(|read| input.is_empty() && !read.is_empty())
 }
 
-/// Fields and values that stand in turn; none of them expires.
+/// Alternating fields and values, without expiries.
 fn lasting(elements: Vec<Vec<u8>>) -> Option<Vec<ExpiringField>> {
     let pairs = codec::pairs(elements)?.into_iter();
     Some(pairs.map(|(field, value)| (field, value, None)).collect())

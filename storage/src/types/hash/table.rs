@@ -23,22 +23,22 @@ pub struct HashTable {
     /// Allocated by the table and by each field.
     bytes: usize,
     expiries: Expiries,
-    /// Fields that are only on disk: of a part.
+    /// For a part: the number of fields that are only on disk.
     absent: usize,
-    /// And when they expire.
+    /// The expiries of the absent fields.
     absent_expiries: AbsentExpiries,
-    /// None of them has one of these hashes.
+    /// The ranges of hashes in which no field is absent.
     complete: Vec<HashRange>,
 }
 
-/// Fields of which only their times are known.
+/// Absent fields, of which only the expiry times are known.
 #[derive(Clone, Copy, Default)]
 struct AbsentExpiries {
     fields: usize,
     times: Option<MissingExpiries>,
 }
 
-/// When fields expire, earliest first, with their hashes. Several fields of one hash that expire at the same time are counted.
+/// When fields expire, earliest first, with their hashes. Fields with the same keyed hash and time share a counted entry.
 #[derive(Clone, Default)]
 struct Expiries {
     places: BTreeMap<(u64, u32), u32>,
@@ -70,7 +70,7 @@ impl Expiries {
     }
 }
 
-/// Twice the length of the field, and one if it expires, as varint; the expiry, if there is one; the field; the value.
+/// A varint (twice the field's length, plus one if it expires); the expiry, if there is one; the field; the value.
 #[derive(Clone)]
 pub(super) struct Field(Box<[u8]>);
 
@@ -94,7 +94,7 @@ impl Field {
         Self(bytes.into())
     }
 
-    /// The head, and what is behind it.
+    /// The head, and the bytes after it.
     #[inline]
     fn head(&self) -> (usize, &[u8]) {
         let (mut head, mut at) = (0usize, 0);
@@ -129,7 +129,7 @@ impl Field {
         self.0.get_mut(start..).unwrap_or_default()
     }
 
-    /// Gives the field another value and expiry, in place where they fit. Answers by how much its bytes changed.
+    /// Gives the field another value and expiry, in place where they fit. Returns the change in its size.
     fn replace(&mut self, field: &[u8], value: &[u8], expire_at_ms: Option<u64>) -> isize {
         let (_, old_value, old) = self.parts();
         if old_value.len() == value.len() && old == expire_at_ms {
@@ -158,7 +158,7 @@ impl Keyed for Field {
     }
 }
 
-/// What stands before the value in a field's record: whether it expires, and when.
+/// The bytes before the value in a field's record: whether it expires, and when.
 struct RecordHead([u8; 9], usize);
 
 impl RecordHead {
@@ -191,7 +191,7 @@ impl RecordHead {
     }
 }
 
-/// What stands in the record of a field that expires, with no value: enough to remove it.
+/// The record of a field that expires, without its value. That is enough to remove the field.
 pub(crate) fn record_without_value(expire_at_ms: u64) -> Bytes {
     Bytes::copy_from_slice(RecordHead::new(Some(expire_at_ms)).bytes())
 }
@@ -235,7 +235,7 @@ impl HashTable {
         edit.expire(hash, field, old, expire_at_ms);
     }
 
-    /// Sets a field in memory only; answers when it expired before.
+    /// Sets a field in memory only; returns its previous expiry.
     fn store(
         &mut self,
         hash: u32,
@@ -313,7 +313,7 @@ impl HashTable {
         Ok(table)
     }
 
-    /// A field drawn at random, one that has expired, too; of a part, an error if it misses fields that have to be looked at.
+    /// Draws a field at random, perhaps an expired one. On a part, it fails if the draw needs absent fields.
     pub(super) fn draw(
         &self,
         random: &mut dyn FnMut() -> u64,
@@ -322,7 +322,7 @@ impl HashTable {
         Ok(drawn.map(|(_, field)| field))
     }
 
-    /// Removes up to `limit` fields that have expired at the entry's time, the earliest first; answers how many.
+    /// Removes up to `limit` fields that have expired at the entry's time, the earliest first; returns how many.
     pub(super) fn remove_over(&mut self, limit: usize, edit: &mut Edit<'_>) -> usize {
         for removed in 0..limit {
             let Some(field) = self.first_over(edit.expiry_ms()) else {
@@ -355,7 +355,7 @@ impl HashTable {
             Some(at_ms) if is_over(Some(at_ms), now_ms) => {
                 let over = self.expiries.places.range(..(now_ms, 0));
                 let over: usize = over.map(|(_, count)| *count as usize).sum();
-                // A part is looked at only at the time for which it was made.
+                // A part is read only at the time for which it was made.
                 over + self.absent_expiries.times.map_or(0, |times| times.over)
             }
             _ => 0,
@@ -515,7 +515,7 @@ impl Large for HashTable {
     }
 }
 
-/// What the key's own record tells of fields that expire: see [`HashTable::meta`].
+/// The summary of expiring fields in the key's own record: see [`HashTable::meta`].
 struct ExpirySummary {
     fields: u64,
     expiring: u64,
@@ -536,12 +536,12 @@ fn numbers_of_meta(meta: &[u8]) -> Option<ExpirySummary> {
     })
 }
 
-/// The earliest and the latest expiry of fields, as the key's own record tells; none if none has one.
+/// The earliest and the latest expiry of fields, from the key's own record; `None` if no field expires.
 pub(crate) fn expiry_bounds_of_meta(meta: &[u8]) -> Option<(u64, u64)> {
     numbers_of_meta(meta).map(|told| (told.next, told.latest))
 }
 
-/// The earliest expiry of fields, and the latest one if all have one, as the key's own record tells.
+/// The earliest expiry of fields, and the latest one if all have one, from the key's own record.
 pub(crate) fn expiries_of_meta(meta: &[u8]) -> (Option<u64>, Option<u64>) {
     let Some(told) = numbers_of_meta(meta) else {
         return (None, None);

@@ -42,7 +42,7 @@ fn step() -> impl Strategy<Value = Step> {
     ]
 }
 
-/// What a step does to a plain map that holds only what has not expired.
+/// Applies a step to a plain map that holds only unexpired fields.
 fn model_step(model: &mut Model, field: &[u8], step: &Step, now_ms: u64) -> bool {
     match step {
         Step::Set(value) => model
@@ -78,7 +78,7 @@ fn model_step(model: &mut Model, field: &[u8], step: &Step, now_ms: u64) -> bool
 
 fn step_on(hash: &mut Hash, field: &[u8], step: &Step, edit: &mut Edit<'_>) -> bool {
     let now_ms = edit.now_ms();
-    // Only a field that is there is given an expiry: commands look first.
+    // Only a field that is there is given an expiry: commands check first.
     let there = hash
         .as_ref()
         .at(now_ms)

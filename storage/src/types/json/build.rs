@@ -9,16 +9,16 @@ use super::precision::Precision;
 use super::value::{Json, Number, Shape};
 use super::{MAX_BYTES, MAX_DEPTH};
 
-/// Why there is no value.
+/// Why a value could not be built.
 #[derive(Debug, thiserror::Error)]
 pub enum JsonError {
-    /// The text is no JSON, or has a number that is out of range. The message tells where.
+    /// The text is not JSON, or has a number that is out of range. The message says where.
     #[error("{0}")]
     Syntax(String),
-    /// See [`MAX_DEPTH`].
+    /// The value is nested deeper than [`MAX_DEPTH`].
     #[error("a JSON document may have at most {MAX_DEPTH} levels of arrays and objects")]
     TooDeep,
-    /// See [`MAX_BYTES`].
+    /// The value is larger than [`MAX_BYTES`].
     #[error("a JSON document may take at most {} MB", MAX_BYTES >> 20)]
     TooLarge,
     /// A number does not fit the precision that was asked for.
@@ -47,7 +47,7 @@ impl JsonValue {
         }
     }
 
-    /// To read it.
+    /// A view for reading.
     pub fn json(&self) -> Json<'_> {
         Json::flat(&self.packed)
     }
@@ -138,7 +138,7 @@ impl Builder {
     }
 }
 
-/// Of members with one name, the first keeps its place and gets the last value. `None` if all names differ.
+/// Removes duplicate names: the first member with a name keeps its place and gets the last value. `None` if all names differ.
 fn without_repeated_names(members: packed::Children<'_>, hashes: &mut Vec<u64>) -> Option<Vec<u8>> {
     hashes.clear();
     hashes.extend(members.clone().map(|(name, _)| xxh3_64(name)));

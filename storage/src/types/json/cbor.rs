@@ -1,4 +1,4 @@
-//! From CBOR to a value. Redis writes documents so from 8.8 on, with arrays of numbers as typed arrays (RFC 8746).
+//! Decodes CBOR. Redis writes documents in it from 8.8 on, with arrays of numbers as typed arrays (RFC 8746).
 
 use ciborium_ll::{Decoder, Header, simple};
 use half::{bf16, f16};

@@ -2,7 +2,7 @@
 //!
 //! A small document is flat: one `packed` buffer, kept with its key. A large one is cut into pages (`paged`), so a change costs the same in
 //! a document of any size. Readers see both as a [`Json`]. A change names its place by a *way*: the position of a child for each level,
-//! from the root on. Paths are the commands' business.
+//! from the root on. The commands resolve JSON paths into ways.
 //!
 //! | module | what it holds |
 //! |---|---|
@@ -46,7 +46,7 @@ pub const MAX_DEPTH: usize = 127;
 /// The most bytes of a document, packed. Commands refuse to go beyond it.
 pub const MAX_BYTES: usize = 256 << 20;
 
-/// For messages: what the text of a value has that [is altered](JsonValue::is_altered).
+/// For messages: describes why a value [is altered](JsonValue::is_altered).
 pub const ALTERED: &str = "a number with more digits than a float keeps";
 
 /// A larger array or object is kept in pages.
@@ -55,7 +55,7 @@ const FLAT_MAX_BYTES: usize = 4096;
 /// The bytes that count as one element, where the data set weighs values.
 const ELEMENT_BYTES: usize = 128;
 
-/// A document, to be changed. The callers keep [`MAX_DEPTH`] and [`MAX_BYTES`], and pass only values that are in no document.
+/// A document, to be changed. The callers enforce [`MAX_DEPTH`] and [`MAX_BYTES`], and pass only values that are in no document.
 pub enum Document {
     /// Packed. It is empty if there is no document.
     Flat(Vec<u8>),
@@ -124,7 +124,7 @@ impl Document {
         self.change(way, &Change::Splice(positions, &elements.concat()), edit);
     }
 
-    /// Adds a member behind the others, and returns its position. The object must lack the name.
+    /// Adds a member after the others, and returns its position. The object must lack the name.
     pub fn add_member(
         &mut self,
         way: &[u32],
@@ -144,7 +144,7 @@ impl Document {
         self.change(way, &Change::SwapRemove(nth), edit);
     }
 
-    /// Removes ranges of elements from an array, one after the other. No range may begin behind the start of an earlier one.
+    /// Removes ranges of elements from an array, one after the other. No range may begin after the start of an earlier one.
     pub fn remove_elements(&mut self, way: &[u32], ranges: &[Range<usize>], edit: &mut Edit<'_>) {
         if ranges.iter().any(|positions| !positions.is_empty()) {
             self.change(way, &Change::Remove(ranges), edit);
@@ -188,7 +188,7 @@ fn member(name: &[u8], value: Json<'_>) -> Vec<u8> {
 }
 
 impl Json<'_> {
-    /// Of a root: the bytes that count towards [`MAX_BYTES`]. O(1).
+    /// For a root: the bytes that count towards [`MAX_BYTES`]. O(1).
     pub fn document_bytes(self) -> usize {
         self.paged.map_or(self.packed.len(), |paged| paged.bytes)
     }

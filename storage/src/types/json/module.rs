@@ -1,4 +1,4 @@
-//! Tells which module for JSON another server has. The same command may mean another thing in each.
+//! Detects which JSON module another server has. The same command may behave differently in each.
 
 use crate::proto::store::JsonModule;
 
@@ -20,7 +20,7 @@ impl JsonModule {
         }
     }
 
-    /// From a line of INFO, behind `module:`. `None` for another module.
+    /// Parses a line of INFO, after `module:`. `None` for another module.
     pub fn of_info(line: &str) -> Option<Self> {
         let part = |name| line.split(',').find_map(|part| part.strip_prefix(name));
         match part("name=")? {
@@ -30,7 +30,7 @@ impl JsonModule {
         }
     }
 
-    /// The module that comes with the server that has written this fact into an RDB file. A later fact overrides an earlier one.
+    /// The module of the server that wrote this metadata field into an RDB file. A later field overrides an earlier one.
     pub fn of_file(name: &[u8], value: &[u8]) -> Option<Self> {
         let mut numbers = str::from_utf8(value)
             .ok()?

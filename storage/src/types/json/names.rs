@@ -1,6 +1,6 @@
 //! Finds the members of a document's large objects by name. The index has no records: a load makes it anew.
 //!
-//! It holds positions, because a member keeps its position when pages split. Only the last member ever moves, into the place of a removed one.
+//! It holds positions, because page splits do not change them. Only the last member ever moves, into the place of a removed one.
 
 use std::collections::BTreeMap;
 use std::collections::btree_map::Entry;
@@ -21,7 +21,7 @@ impl Names {
         self.0.len()
     }
 
-    /// Notes children of a branch, from the position `first` on. Elements of an array are passed over.
+    /// Indexes children of a branch, from the position `first` on. Elements of an array are skipped.
     pub(super) fn add(&mut self, branch: u64, first: usize, children: Children<'_>) {
         for key in keys(branch, first, children) {
             *self.0.entry(key).or_default() += 1;

@@ -10,7 +10,7 @@
 //! | 0x10 + n | an integer of n bytes |
 //! | 0x80 + n | a string of n bytes, none of which needs an escape in JSON text |
 //!
-//! Numbers are little endian. A value tells its size, so a search skips it without reading it.
+//! Numbers are little endian. A value encodes its size, so a search skips it without reading it.
 
 use std::ops::Range;
 
@@ -36,7 +36,7 @@ pub(super) const HEADER_BYTES: usize = 5;
 /// A link, packed.
 pub(super) type Link = [u8; 9];
 
-/// What has children.
+/// The kinds of value that have children.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) enum Container {
     Array,
@@ -131,7 +131,7 @@ pub(super) fn string(value: &[u8]) -> &[u8] {
     }
 }
 
-/// The same if it is known to need no escape.
+/// The content of a packed string, if it is known to need no escape.
 #[inline]
 pub(super) fn plain_string(value: &[u8]) -> Option<&[u8]> {
     match value {
@@ -148,7 +148,7 @@ pub(super) fn needs_escape(text: &[u8]) -> bool {
     text.iter().fold(false, |any, byte| any | is_special(*byte))
 }
 
-/// What a value is; `None` of a link.
+/// The shape of a value; `None` for a link.
 #[inline(always)]
 pub(super) fn shape(value: &[u8]) -> Option<Shape<'_>> {
     let (&tag, rest) = value.split_first()?;
@@ -229,16 +229,16 @@ pub(super) fn grow(buffer: &mut [u8], start: usize, bytes: isize) {
     }
 }
 
-/// What happens to a value. All bytes are packed.
+/// A change to a value. All bytes are packed.
 #[derive(Clone, Debug)]
 pub(super) enum Change<'a> {
     /// Another value takes its place.
     Replace(&'a [u8]),
     /// Other children take the place of those at these positions.
     Splice(Range<usize>, &'a [u8]),
-    /// The children at these positions go, one range after the other. The ranges descend.
+    /// The children at these positions are removed, one range after the other. The ranges descend.
     Remove(&'a [Range<usize>]),
-    /// The member at this position goes, and the last member takes its place.
+    /// The member at this position is removed, and the last member takes its place.
     SwapRemove(usize),
 }
 
@@ -269,7 +269,7 @@ impl Spot {
         Some(Self { span, around })
     }
 
-    /// Changes the value. `None` if the change is about children, and it can have none.
+    /// Changes the value. `None` if the change concerns children, and the value is not an array or object.
     pub(super) fn change(mut self, buffer: &mut Vec<u8>, change: &Change<'_>) -> Option<()> {
         match change {
             Change::Replace(value) => self.replace(buffer, self.span.clone(), value),

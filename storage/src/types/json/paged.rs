@@ -1,8 +1,8 @@
 //! A large document: a tree of *branches*, whose children lie in *pages*.
 //!
 //! An array or object of more than [`PAGE_MAX_BYTES`] is a branch: a list of pages. A page holds consecutive children,
-//! [packed](super::packed), and a link for each child that is a branch itself. Each page and each branch is one record. So a change
-//! writes one page, and the list of pages only if a page splits or goes.
+//! [packed](super::packed), and a link for each child that is a branch itself. Each page and each branch is one record. So a change writes
+//! one page, and the list of pages only if a page is split or removed.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::ops::Range;
@@ -22,16 +22,16 @@ pub struct Paged {
     pub(super) root: Link,
     pub(super) branches: BTreeMap<u64, Branch>,
     pub(super) pages: BTreeMap<u64, Vec<u8>>,
-    /// Pages and branches share their ids. None is used twice.
+    /// Pages and branches share their ids. No id is reused.
     pub(super) next_id: u64,
-    /// Of all pages.
+    /// The size of all pages.
     pub(super) bytes: usize,
     pub(super) names: Names,
     /// The ids whose records are yet to be written or deleted.
     pub(super) unwritten: BTreeSet<u64>,
     /// Ids from here on have never had a record.
     pub(super) first_new_id: u64,
-    /// Records were taken in, so the counts and names are to be made anew.
+    /// Records were applied, so the counts and names must be rebuilt.
     pub(super) is_stale: bool,
 }
 
@@ -39,7 +39,7 @@ pub struct Paged {
 #[derive(Clone, Debug)]
 pub(super) struct Branch {
     pub(super) container: Container,
-    /// None of them is empty.
+    /// The branch's pages, all non-empty.
     pub(super) pages: Vec<PageRef>,
 }
 
@@ -251,7 +251,7 @@ impl Paged {
         Some(())
     }
 
-    /// Removes those of the children that the page at `nth` has, and returns their number. `None` behind the last page.
+    /// Removes the given children that are in the page at `nth`, and returns their number. `None` after the last page.
     fn remove_from_page(&mut self, id: u64, nth: usize, children: Range<usize>) -> Option<usize> {
         let branch = self.branches.get_mut(&id)?;
         let (container, page) = (branch.container, branch.pages.get_mut(nth)?);

@@ -1,4 +1,4 @@
-//! From JSON text to a value. `serde_json` reads the text, so its errors are those that Redis gives.
+//! Parses JSON text into a value. `serde_json` reads the text, so its errors are those that Redis gives.
 
 use std::fmt;
 
@@ -18,7 +18,7 @@ impl JsonValue {
             refusal: None,
         };
         let mut input = serde_json::Deserializer::from_str(text);
-        // The builder has its own limit, and tells what it is.
+        // The builder has its own limit, and its error states that limit.
         input.disable_recursion_limit();
         match parser.deserialize(&mut input).and_then(|()| input.end()) {
             Ok(()) => Ok(parser.builder.finish()),

@@ -3,19 +3,19 @@
 use super::packed;
 use super::value::{Json, Number, Shape};
 
-/// White space. By default there is none.
+/// White space. The default is no white space.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub struct Style<'a> {
-    /// Stands before a child, once for each level.
+    /// Written before a child, once for each level.
     pub indent: &'a [u8],
     /// Ends a line.
     pub newline: &'a [u8],
-    /// Stands between a name and its value.
+    /// Written between a name and its value.
     pub space: &'a [u8],
 }
 
 impl Style<'_> {
-    /// About the white space in the text of a value that stands `depth` levels deep.
+    /// The approximate bytes of white space in the text of a value that is `depth` levels deep.
     pub fn bytes_in(self, value: Json<'_>, depth: usize) -> usize {
         if self == Self::default() {
             return 0;
@@ -49,7 +49,7 @@ pub fn text(value: Json<'_>) -> Vec<u8> {
 }
 
 impl<'a> Printer<'a> {
-    /// It stops soon after the text has more than `max_bytes`.
+    /// A printer that stops soon after the text exceeds `max_bytes`.
     pub fn new(style: Style<'a>, max_bytes: usize) -> Self {
         let has_space = style.indent.len() + style.newline.len() + style.space.len() > 0;
         Self {
@@ -170,7 +170,7 @@ impl<'a> Printer<'a> {
         self.depth += 1;
     }
 
-    /// Before each child.
+    /// Writes the separator before a child.
     #[inline]
     fn separate(&mut self, has_children: &mut bool) {
         if std::mem::replace(has_children, true) {

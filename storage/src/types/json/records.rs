@@ -45,7 +45,7 @@ fn numbers(bytes: &[u8]) -> impl Iterator<Item = u64> {
 }
 
 impl JsonValue {
-    /// About what it takes in a document, with the index and the lists of pages. Limits use this, so another figure needs a new level.
+    /// Its approximate memory in a document, with the index and the page lists. Limits use this figure, so a change needs a new level.
     pub fn memory_bytes(&self) -> usize {
         fn overhead(value: &[u8]) -> usize {
             let large = packed::children(value).filter(|_| value.len() > PAGE_MAX_BYTES);
@@ -83,7 +83,7 @@ impl Paged {
         true
     }
 
-    /// Makes what follows from the records: counts and names.
+    /// Rebuilds the counts and names from the records.
     fn count(&mut self) -> Result<()> {
         (self.names, self.bytes) = (Names::default(), 0);
         let (mut pages, mut links) = (0, 1);

@@ -100,7 +100,7 @@ fn change(
     let value = new.value();
     match model {
         Model::Array(all) if pick % 8 > 5 => {
-            // Ranges may overlap, and may end behind the array.
+            // Ranges may overlap, and may end past the array.
             let starts = (0..all.len()).rev().step_by(1 + pick / 8 % 5);
             let ranges: Vec<_> = starts.map(|at| at..at + (pick >> (at % 60)) % 4).collect();
             document.remove_elements(way, &ranges, edit);

@@ -87,7 +87,7 @@ impl<'a> Json<'a> {
         self.paged?.branch(id)
     }
 
-    /// What it is.
+    /// The value's shape: its type, and its content unless it has children.
     #[inline(always)]
     pub fn shape(self) -> Shape<'a> {
         packed::shape(self.packed).unwrap_or_else(|| match self.branch().map(|it| it.container) {
@@ -139,7 +139,7 @@ impl<'a> Json<'a> {
         }
     }
 
-    /// The same, from a position on.
+    /// Its children from a position on, with their names.
     #[inline]
     pub fn children_from(self, first: usize) -> Children<'a> {
         let (children, later_pages, skipped) = match (self.branch(), self.paged) {
@@ -223,7 +223,7 @@ impl PartialEq for Json<'_> {
     }
 }
 
-/// See [`Json::children`].
+/// An iterator over a value's children and their names. See [`Json::children`].
 #[derive(Clone)]
 pub struct Children<'a> {
     in_page: packed::Children<'a>,

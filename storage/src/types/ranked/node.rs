@@ -9,15 +9,15 @@ use crate::types::room::clone_with_room;
 const LEAF_MAX_ENTRIES: usize = if cfg!(test) { 8 } else { 128 };
 /// Children of an inner node at most.
 const MAX_CHILDREN: usize = if cfg!(test) { 5 } else { 64 };
-/// A node with less than one in so many of these is merged with a neighbour.
+/// A node with less than its maximum width divided by this is merged with a neighbour.
 const MERGE_BELOW: usize = 4;
-/// A leaf that is full grows by one part in so many,
+/// A full leaf grows by its length divided by this.
 const GROWTH_PARTS: usize = 8;
-/// and by so many entries at least.
+/// The fewest entries by which a full leaf grows.
 const GROWTH_MIN_ENTRIES: usize = 8;
-/// A leaf gives memory back when it uses less than one in so many of its places.
+/// A leaf gives memory back when it uses less than its capacity divided by this.
 const SHRINK_BELOW: usize = 2;
-/// Built at once, nodes are filled to so many parts of 8.
+/// How full a bulk build makes the nodes, in eighths.
 const BUILT_PARTS_OF_8: usize = 7;
 
 pub(super) enum Node {
@@ -44,8 +44,8 @@ impl Default for Node {
     }
 }
 
-/// Children with how many entries are below each. All entries of a child stand before the next child's bound, and none of the
-/// next child's does; the first bound means nothing.
+/// Children, with the number of entries below each. A child's entries sort before the next child's bound, and the next child's entries do
+/// not. The first bound is unused.
 #[derive(Default)]
 pub(super) struct Inner {
     pub(super) bounds: Vec<Ranked>,
@@ -53,7 +53,7 @@ pub(super) struct Inner {
     pub(super) children: Vec<Node>,
 }
 
-/// A node to stand at the right of another.
+/// A node to be inserted to the right of another.
 pub(super) struct Sibling {
     pub(super) bound: Ranked,
     pub(super) count: usize,
@@ -98,7 +98,7 @@ impl Node {
         }
     }
 
-    /// Adds an entry; what did not fit any more is the sibling.
+    /// Adds an entry. If the node splits, returns the new sibling.
     pub(super) fn insert(
         &mut self,
         entry: Ranked,
@@ -127,7 +127,7 @@ impl Node {
         taken
     }
 
-    /// Everything from `cut` on, which is neither the first nor beyond the last.
+    /// Splits off everything from `cut` on. `cut` is above 0 and below the node's width.
     fn split_off(&mut self, cut: usize) -> Option<Sibling> {
         match self {
             Self::Leaf(entries) => {
@@ -154,7 +154,7 @@ impl Node {
         }
     }
 
-    /// Puts all of the next node, of the same height, behind what this one has.
+    /// Appends the contents of the next node, which has the same height.
     fn append(&mut self, next: Sibling) {
         match (self, next.node) {
             (Self::Leaf(entries), Self::Leaf(mut more)) => {
@@ -174,8 +174,8 @@ impl Node {
     }
 }
 
-/// Adds an entry; answers where the leaf must be cut if it became too long. At an end of the tree, where more is likely to follow
-/// in the same direction, the long part stays whole.
+/// Adds an entry; returns where the leaf must be cut if it became too long. At an end of the tree, where more is likely to follow in the
+/// same direction, the long part stays whole.
 fn insert_into_leaf(entries: &mut Vec<Ranked>, entry: Ranked, ends: Ends) -> Option<usize> {
     let at = entries.partition_point(|other| other.is_before(entry.score, &entry.member));
     let len = entries.len();
@@ -251,7 +251,7 @@ impl Inner {
         at
     }
 
-    /// Adds an entry; answers where this node must be cut if it became too wide.
+    /// Adds an entry; returns where this node must be cut if it became too wide.
     pub(super) fn insert(&mut self, entry: Ranked, ends: Ends, bytes: &mut usize) -> Option<usize> {
         let at = self.child_of(entry.score, &entry.member);
         let ends = Ends {
@@ -285,7 +285,7 @@ impl Inner {
         Some(taken)
     }
 
-    /// Makes one child of the one at `at` and the next, or two of even width if one would be too wide.
+    /// Merges the child at `at` with the next one. If the result is too wide, splits it evenly.
     fn merge(&mut self, at: usize, bytes: &mut usize) {
         let Some(next) = self.remove_child(at + 1) else {
             return;
@@ -361,7 +361,7 @@ pub(super) fn build(entries: Vec<Ranked>, bytes: &mut usize) -> Node {
     level.pop().map_or_else(Node::default, |root| root.node)
 }
 
-/// `len` in as few parts as there must be of at most `max` each, none of which is more than 1 greater than another.
+/// Splits `len` into the fewest parts of at most `max` each. Their sizes differ by at most 1.
 fn even_sizes(len: usize, max: usize) -> impl Iterator<Item = usize> {
     let parts = len.div_ceil(max);
     (0..parts).map(move |part| (len + part) / parts)

@@ -5,7 +5,7 @@ use proptest::prelude::*;
 use super::*;
 
 impl Ranking {
-    /// Asserts all that is said about nodes.
+    /// Asserts all invariants of the nodes.
     fn check(&self) {
         let mut bytes = 0;
         let (count, _) = self.root.check(None, None, true, &mut bytes);

@@ -1,4 +1,4 @@
-//! A stream whose records change after it was loaded.
+//! Applies records that change after a stream was loaded.
 
 use std::collections::BTreeSet;
 
@@ -29,12 +29,12 @@ impl StreamLog {
         Some(())
     }
 
-    /// An entry was deleted alone, or its node was written without it since.
+    /// Applies a deletion record. `None` as the record means that the node has since been written without the entry.
     pub(super) fn set_deleted_record(&mut self, rest: &[u8], record: Option<&[u8]>) -> Option<()> {
         let id = StreamId::from_bytes(*rest.first_chunk()?);
         let (&first, node) = self.nodes.range(..=id).next_back()?;
         if record.is_some() {
-            // What is marked already was told before.
+            // An entry that is already marked was reported before.
             return match node.mark_of(id) {
                 Some(_) => self.load_record(&mut Numbers::new(), DELETED, rest, &[]),
                 None => Some(()),
@@ -102,7 +102,7 @@ impl StreamLog {
         }
     }
 
-    /// The name of the group with this number, also as loading wants it.
+    /// The name of the group with this number, also as the map that loading needs.
     fn group_numbered(&self, number: u64) -> Option<(Box<[u8]>, Numbers)> {
         let mut groups = self.groups.iter();
         let (name, _) = groups.find(|(_, group)| group.number == number)?;

@@ -10,13 +10,13 @@ use crate::types::edit::Edit;
 /// A group of consumers.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct Group {
-    /// Tells its records from other groups'.
+    /// Distinguishes its records from those of other groups.
     pub(super) number: u64,
     /// The last entry that was delivered.
     pub last_id: StreamId,
     /// How many entries were ever delivered, if that is known.
     pub entries_read: Option<u64>,
-    /// What was delivered and not acknowledged.
+    /// The entries that were delivered and not acknowledged.
     pub pending: BTreeMap<StreamId, Pending>,
     /// By name.
     pub consumers: BTreeMap<Arc<[u8]>, Consumer>,
@@ -40,7 +40,7 @@ impl Group {
         ids.filter_map(|&(.., id)| Some((id, self.pending.get(&id)?)))
     }
 
-    /// The same, as far as they were delivered `min_idle_ms` before `now_ms`, or earlier. Some may be deleted from the stream.
+    /// The pending entries, oldest first, that were delivered at least `min_idle_ms` before `now_ms`. Some may be deleted from the stream.
     pub fn idle(
         &self,
         min_idle_ms: u64,
@@ -79,7 +79,7 @@ impl Group {
         owner.filter(|_| !pending.is_released)
     }
 
-    /// The least turn that puts an entry behind all others of its age.
+    /// The least turn that puts an entry after all others of its age.
     pub(super) fn last_turn(&self, id: StreamId, pending: &Pending) -> u64 {
         let age = pending.age();
         let mut others = self.by_age.range(..=(age, u64::MAX, StreamId::MAX));
@@ -89,7 +89,7 @@ impl Group {
         }
     }
 
-    /// Sets a pending entry with its record, behind the others of its age. True if it is new.
+    /// Sets a pending entry with its record, after the others of its age. True if it is new.
     fn set(&mut self, id: StreamId, mut pending: Pending, edit: &mut Edit<'_>) -> bool {
         let before = self.remove(id);
         if edit.limits().stream_has_turns {
@@ -117,15 +117,15 @@ impl Group {
 /// An entry that was delivered and not acknowledged.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Pending {
-    /// To whom it was delivered last. Empty if it is released.
+    /// The consumer that got it last. Empty if it is released.
     pub consumer: Arc<[u8]>,
-    /// When, in milliseconds of Unix time. 0 if it is released.
+    /// When it was delivered, in milliseconds of Unix time. 0 if it is released.
     pub delivered_ms: u64,
-    /// How often.
+    /// How often it was delivered.
     pub count: u64,
     /// XNACK has taken it from its consumer.
     pub is_released: bool,
-    /// Orders the entries of one age where their ids do not. Mostly 0.
+    /// The entry's turn: it orders entries of the same age where their ids give the wrong order. Mostly 0.
     pub(super) turn: u64,
 }
 
@@ -164,9 +164,9 @@ impl Pending {
 pub struct Consumer {
     /// When it last asked, in milliseconds of Unix time.
     pub seen_ms: u64,
-    /// When it last got something; none: never.
+    /// When it last got something; `None`: never.
     pub active_ms: Option<u64>,
-    /// What was delivered to it and not acknowledged.
+    /// The entries that were delivered to it and not acknowledged.
     pub pending: BTreeSet<StreamId>,
 }
 
@@ -267,7 +267,7 @@ impl Stream {
         is_new
     }
 
-    /// Removes a consumer and what is pending of it; answers how many entries that were, none if there is no such consumer.
+    /// Removes a consumer and its pending entries. Returns their number, or `None` if there is no such consumer.
     pub fn delete_consumer(
         &mut self,
         name: &[u8],
@@ -284,7 +284,7 @@ impl Stream {
         Some(gone.pending.len())
     }
 
-    /// Notes that an entry was delivered to a consumer, who is in the group, whoever had it before.
+    /// Records that an entry was delivered to a consumer of the group, replacing any previous owner.
     pub fn set_pending(
         &mut self,
         name: &[u8],
@@ -304,7 +304,7 @@ impl Stream {
         self.0.bytes += usize::from(group.set(id, pending, edit)) * PENDING_BYTES;
     }
 
-    /// Makes an entry pending for no consumer, whoever had it before.
+    /// Makes an entry pending for no consumer, replacing any previous owner.
     pub fn release(&mut self, name: &[u8], id: StreamId, count: u64, edit: &mut Edit<'_>) {
         if let Some(group) = self.0.groups.get_mut(name) {
             let is_new = group.set(id, Pending::released(count), edit);

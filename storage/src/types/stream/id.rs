@@ -2,7 +2,7 @@
 
 use std::fmt;
 
-/// The id of an entry: milliseconds, and a number that tells apart what has the same.
+/// The id of an entry: milliseconds, and a sequence number within the millisecond.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, PartialOrd, Ord, Hash)]
 pub struct StreamId {
     /// Milliseconds of Unix time, unless the client chose otherwise.
@@ -20,7 +20,7 @@ impl StreamId {
         seq: u64::MAX,
     };
 
-    /// The id after this one; none after the last.
+    /// The id after this one; `None` after the last.
     pub fn next(self) -> Option<Self> {
         match self.seq.checked_add(1) {
             Some(seq) => Some(Self { seq, ..self }),
@@ -31,7 +31,7 @@ impl StreamId {
         }
     }
 
-    /// The id before this one; none before the first.
+    /// The id before this one; `None` before the first.
     pub fn previous(self) -> Option<Self> {
         match self.seq.checked_sub(1) {
             Some(seq) => Some(Self { seq, ..self }),
@@ -42,7 +42,7 @@ impl StreamId {
         }
     }
 
-    /// In order, as bytes.
+    /// Bytes that sort in the order of ids.
     pub(super) fn to_bytes(self) -> [u8; 16] {
         (u128::from(self.ms) << 64 | u128::from(self.seq)).to_be_bytes()
     }

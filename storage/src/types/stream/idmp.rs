@@ -3,8 +3,8 @@
 //! A producer names each message. The stream remembers the name and the entry's id until the id's time is [`Window::duration_s`] ago, and
 //! for at most [`Window::max_size`] messages of each producer.
 //!
-//! An expired message is invisible at once. Its records go later: each new message looks at [`SWEPT`] others in turn. So the expired ones
-//! cannot outgrow the rest, and no command has to read all of them.
+//! An expired message is invisible at once. Its records are deleted later: each new message checks [`SWEPT`] others in turn. So the expired
+//! ones cannot outgrow the rest, and no command has to read all of them.
 //!
 //! | record | key | value |
 //! |---|---|---|
@@ -22,7 +22,7 @@ use super::{Stream, StreamRef};
 use crate::types::Limits;
 use crate::types::edit::Edit;
 
-/// The messages that a new one checks for expiry.
+/// How many messages a new one checks for expiry.
 pub(crate) const SWEPT: usize = 4;
 
 /// Bytes that a producer or a message takes besides its name, in two trees.
@@ -36,7 +36,7 @@ pub(super) const HEAD_BYTES: usize = 57;
 pub struct Window {
     /// Seconds from the time in the entry's id.
     pub duration_s: u64,
-    /// Of each producer.
+    /// The most messages of each producer.
     pub max_size: u64,
 }
 
@@ -107,7 +107,7 @@ impl Head {
 /// The numbers of a message's producer and of the message. A producer's own place is 0 and its number.
 pub(crate) type Place = (u64, u64);
 
-/// The key of an index record, behind its kind.
+/// The key of an index record, after its kind.
 #[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord)]
 struct Name(Arc<[u8]>);
 
@@ -125,7 +125,7 @@ impl Name {
 struct Producer {
     name: Name,
     len: u64,
-    /// No message has a smaller number. The reader of a part begins here, and so passes over no deleted records.
+    /// No message has a smaller number. The reader of a part begins here, and so scans no deleted records.
     from: u64,
 }
 
@@ -135,7 +135,7 @@ struct Message {
     id: StreamId,
 }
 
-/// See the module. In a part it holds only the producers and messages that one command meets.
+/// The producers and messages that a stream remembers. In a part it holds only those that one command needs.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub(crate) struct Idmp {
     pub(super) head: Head,
@@ -143,7 +143,7 @@ pub(crate) struct Idmp {
     messages: BTreeMap<Place, Message>,
     numbers: BTreeMap<Name, u64>,
     pub(super) bytes: usize,
-    /// Of a decoded payload: it has told a window.
+    /// For a decoded payload: whether it included a window.
     pub(super) is_told: bool,
 }
 
@@ -183,7 +183,7 @@ impl Idmp {
 }
 
 impl Idmp {
-    /// Takes in a record of one of its kinds. `None` as the record: it is gone.
+    /// Applies a record of one of its kinds. `None` as the record: it is gone.
     pub(super) fn set_record(
         &mut self,
         kind: u32,
@@ -287,7 +287,7 @@ impl Idmp {
         id.ms.saturating_add(self.head.window.duration_s * 1000) <= now_ms
     }
 
-    /// Adds a message in memory only, behind the others of its producer. `None` if the producer has one of this name.
+    /// Adds a message in memory only, after the others of its producer. `None` if the producer has one of this name.
     pub(super) fn push(&mut self, producer: &[u8], name: &[u8], id: StreamId) -> Option<Place> {
         let number = self.number_of(0, producer).unwrap_or_else(|| {
             self.head.numbered += 1;
@@ -351,7 +351,7 @@ impl Idmp {
         Some(())
     }
 
-    /// A stream out of a payload keeps the window that was told, and otherwise takes that of the directives.
+    /// A stream from a payload keeps the payload's window, if there was one. Otherwise it takes the window of the directives.
     pub(super) fn settle_window(&mut self, limits: &Limits) {
         if !std::mem::take(&mut self.is_told) {
             self.head.window = limits.stream_idmp;
@@ -379,7 +379,7 @@ impl Stream {
     /// Remembers that a message has become the entry `id`, in place of an earlier message of that name.
     pub fn remember(&mut self, producer: &[u8], name: &[u8], id: StreamId, edit: &mut Edit<'_>) {
         let idmp = &mut self.0.idmp;
-        // First: a part holds the messages that follow the sweep's position now.
+        // Sweep first: a part holds the messages that follow the sweep's position now.
         idmp.sweep(edit);
         if let Some(place) = idmp.place_of(producer, name) {
             idmp.forget(place, edit);

@@ -8,7 +8,7 @@ use super::id::StreamId;
 use crate::level::{Level, REDIS_8};
 
 impl StreamRef<'_> {
-    /// True if an entry from `id` on may have been deleted by name: then counting does not tell how many follow.
+    /// True if an entry from `id` on may have been deleted by its id. Counting then cannot determine how many follow.
     fn has_gaps_after(self, id: StreamId, level: Level) -> bool {
         let deleted = self.max_deleted_id();
         !self.is_empty()
@@ -17,7 +17,7 @@ impl StreamRef<'_> {
             && (level >= REDIS_8 || self.first_id() <= deleted)
     }
 
-    /// How many entries were added up to `id`, if that can be told.
+    /// How many entries were added up to `id`, if that can be determined.
     pub(super) fn entries_up_to(self, id: StreamId, level: Level) -> Option<u64> {
         let (added, len) = (self.entries_added(), self.len() as u64);
         let (last, deleted) = (self.last_id(), self.max_deleted_id());
@@ -44,7 +44,7 @@ impl StreamRef<'_> {
         }
     }
 
-    /// The count of entries read of a group that goes on to the entries `ids`, which follow its last one.
+    /// A group's count of entries read after it also reads `ids`, which follow its last entry.
     pub fn entries_read_after(self, group: &Group, ids: &[StreamId], level: Level) -> Option<u64> {
         let (mut last, mut read) = (group.last_id, group.entries_read);
         let first = self.first_id();
@@ -62,7 +62,7 @@ impl StreamRef<'_> {
         read
     }
 
-    /// How many entries a group has not been given yet, if that can be told.
+    /// How many entries a group has not been given yet, if that can be determined.
     pub fn lag(self, group: &Group, level: Level) -> Option<u64> {
         if self.entries_added() == 0 {
             return Some(0);
@@ -75,7 +75,7 @@ impl StreamRef<'_> {
             Some(read) if !self.has_gaps_after(group.last_id, level) => Some(read),
             _ => self.entries_up_to(group.last_id, level),
         };
-        // A client may have told any number of entries read.
+        // A client may have set any number of entries read.
         Some(self.entries_added().wrapping_sub(read?))
     }
 }

@@ -14,16 +14,16 @@ use crate::types::kind::Encoding;
 use crate::types::{Elements, Large, Missing, digest, split_key};
 use crate::{Error, Result};
 
-/// The first four bytes of the keys of groups, consumers, pending entries, deleted entries; nodes' begin with a zero byte.
+/// The first four bytes of the keys of groups, consumers, pending entries, deleted entries; keys of nodes begin with a zero byte.
 pub(super) const GROUP: u32 = 1 << 24;
 pub(super) const CONSUMER: u32 = 2 << 24;
 pub(super) const PENDING: u32 = 3 << 24;
 pub(super) const DELETED: u32 = 4 << 24;
-/// The same of the records of [`idmp`].
+/// The key prefixes of the records of [`idmp`].
 pub(super) const PRODUCER: u32 = 5 << 24;
 pub(super) const MESSAGE: u32 = 6 << 24;
 pub(super) const INDEX: u32 = 7 << 24;
-/// The same of pending entries that are not [plain](Pending::is_plain). Their turn, and whether they are released, precede the rest.
+/// The key prefix of pending entries that are not [plain](Pending::is_plain). Their value begins with the turn and the released flag.
 pub(super) const PENDING_IN_TURN: u32 = 8 << 24;
 
 /// Bytes of an id.
@@ -62,7 +62,7 @@ pub(super) fn delete_group(name: &[u8], edit: &mut Edit<'_>) {
     edit.delete(GROUP, name);
 }
 
-/// What the keys of records of the group with this number go on with.
+/// The rest of a record's key within the group with this number.
 fn in_group(number: u64, rest: &[u8]) -> Vec<u8> {
     [&number.to_be_bytes()[..], rest].concat()
 }
@@ -124,7 +124,7 @@ fn read_pending(kind: u32, group: &Group, mut value: &[u8]) -> Option<Pending> {
     Some(Pending { turn, ..pending })
 }
 
-/// Notes that an entry is not there any more which the record of its node has.
+/// Records the deletion of an entry that its node's record still has.
 pub(super) fn put_deleted(id: StreamId, edit: &mut Edit<'_>) {
     edit.put(DELETED, &id.to_bytes(), &[]);
 }
@@ -141,7 +141,7 @@ pub(super) fn id(input: &mut &[u8]) -> Option<StreamId> {
     Some(StreamId::from_bytes(*input.split_off(..16)?.first_chunk()?))
 }
 
-/// What a stream's own record tells of its nodes.
+/// The summary of a stream's nodes in its own record.
 pub(crate) struct Shape {
     pub(crate) len: usize,
     pub(crate) last_id: StreamId,
@@ -193,12 +193,12 @@ impl Shape {
             .ok_or_else(|| Error::corrupt("node of a stream", format!("key {key:02x?}")))
     }
 
-    /// The last id in a node, of an entry that is there or not.
+    /// The last id in a node, whether that entry is deleted or not.
     pub(crate) fn last_in(first: StreamId, bytes: &[u8]) -> StreamId {
         Node::from_bytes(first, bytes.to_vec()).last()
     }
 
-    /// How many entries of a node with ids of a range there are at least: it may have deleted ones that it does not know of.
+    /// A lower bound on a node's live entries within a range of ids. The node's record may not show recent deletions.
     pub(crate) fn live_at_least(
         &self,
         first: StreamId,
@@ -228,7 +228,7 @@ fn known(number: u64) -> Option<u64> {
 }
 
 impl StreamLog {
-    /// A stream of these records, and the number of entries that its own record tells.
+    /// Builds a stream from these records. Also returns the number of entries that its own record states.
     fn gather(meta: &[u8], elements: &mut Elements<'_>) -> Result<(Self, usize)> {
         let corrupt = |what: &[u8]| Error::corrupt("stream", format!("{what:02x?}"));
         let (mut log, len, _) = Self::load_meta(meta).ok_or_else(|| corrupt(meta))?;
@@ -259,7 +259,7 @@ impl StreamLog {
         matches!(input.len(), 0 | ID_BYTES | END_NODES_BYTES).then_some((log, len, input))
     }
 
-    /// Takes in a record; those of nodes come before those of groups, these before consumers, pending entries and deleted ones.
+    /// Loads a record. Nodes must come first, then groups, and then consumers, pending entries and deleted entries.
     pub(super) fn load_record(
         &mut self,
         numbers: &mut Numbers,

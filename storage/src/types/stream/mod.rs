@@ -2,8 +2,8 @@
 //!
 //! Each node of entries, each group, each consumer and each pending entry has a record. The first four bytes of a record's key give its
 //! kind. For a node they are 0 and the start of its first id. For the other kinds the first byte is 1, 2 or 3. An individually deleted
-//! entry gets a record too (4). So its node need not be rewritten until many of the node's entries are deleted. The kinds 5 to 7 are those of
-//! `idmp`. A pending entry that is released, or has a turn, is of kind 8 instead of 3.
+//! entry gets a record too (4). So its node need not be rewritten until many of the node's entries are deleted. The kinds 5 to 7 are those
+//! of `idmp`. A pending entry that is released, or has a turn, is of kind 8 instead of 3.
 
 mod follow;
 mod group;
@@ -41,7 +41,7 @@ const PENDING_BYTES: usize = 190;
 /// Bytes that a consumer or a group takes besides its name.
 const NAMED_BYTES: usize = 160;
 
-/// A node is written again when more of its entries than these have been deleted since it was. Few in tests, so that it happens.
+/// A node is rewritten when more than this many of its entries have been deleted since its last write. Small in tests, so it happens.
 const DELETED_MAX: usize = if cfg!(test) { 2 } else { 16 };
 /// A smaller node is written again at once.
 const NODE_SMALL_BYTES: usize = if cfg!(test) { 32 } else { 512 };
@@ -78,7 +78,7 @@ pub struct StreamLog {
     absent: [Option<StreamId>; 2],
 }
 
-/// The id that XADD is asked for.
+/// The id that XADD requests.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum IdRequest {
     /// `*`: the present millisecond, or the next id.
@@ -92,14 +92,14 @@ pub enum IdRequest {
 /// What trimming keeps.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Keep {
-    /// So many entries, the last ones.
+    /// The last entries, up to this number.
     Last(usize),
     /// Entries from this id on.
     From(StreamId),
 }
 
 impl Keep {
-    /// Whether all entries of the first node go, of a stream with `len` entries.
+    /// Whether all entries of the first node are removed, in a stream with `len` entries.
     fn drops_node(self, len: usize, node: &Node) -> bool {
         match self {
             Self::Last(kept) => len - node.live() >= kept,
@@ -107,7 +107,7 @@ impl Keep {
         }
     }
 
-    /// Whether the entry `id` stays, of a stream with `len` entries.
+    /// Whether the entry `id` stays, in a stream with `len` entries.
     fn is_reached(self, len: usize, id: StreamId) -> bool {
         match self {
             Self::Last(kept) => len <= kept,
@@ -117,13 +117,13 @@ impl Keep {
 }
 
 impl Stream {
-    /// To read it.
+    /// A view for reading.
     #[inline]
     pub fn as_ref(&self) -> StreamRef<'_> {
         self.0.view()
     }
 
-    /// Adds an entry; answers its id. None if that would not be greater than the last one.
+    /// Adds an entry and returns its id. `None` if that id would not be greater than the last one.
     pub fn add(
         &mut self,
         request: IdRequest,
@@ -180,8 +180,8 @@ impl Stream {
         Some(id)
     }
 
-    /// Removes the oldest entries. With `whole_nodes`, only as long as whole nodes go, and at most `limit` entries (0: any
-    /// number), as Redis does it. Answers how many.
+    /// Removes the oldest entries, and returns their number. With `whole_nodes` it removes only whole nodes, and at most `limit` entries
+    /// (0: any number), as Redis does.
     pub fn trim(
         &mut self,
         keep: Keep,
@@ -247,7 +247,7 @@ impl Stream {
         true
     }
 
-    /// Sets the last id (XSETID), and what is given besides it.
+    /// Sets the last id (XSETID), and the other values that are given.
     pub fn set_id(
         &mut self,
         last_id: StreamId,
@@ -264,7 +264,7 @@ impl Stream {
 }
 
 impl StreamLog {
-    /// To read it.
+    /// A view for reading.
     pub fn view(&self) -> StreamRef<'_> {
         StreamRef(self, 0)
     }
@@ -298,7 +298,7 @@ impl StreamLog {
         self.forget_deleted(first, edit);
     }
 
-    /// Whether a node of which an entry is deleted is written again.
+    /// Whether deleting an entry of this node rewrites the node.
     fn is_to_be_written(&self, first: StreamId, node: &Node) -> bool {
         let deleted = self.deleted.get(&first).map_or(0, Vec::len);
         self.unwritten == Some(first)
@@ -322,14 +322,14 @@ impl StreamLog {
         self.bytes += DELETED_BYTES;
     }
 
-    /// All nodes are written, of a new incarnation.
+    /// Forgets all deletion records, because all nodes are being written under a new incarnation.
     fn forget_all_deleted(&mut self) {
         let deleted: usize = self.deleted.values().map(Vec::len).sum();
         self.bytes -= deleted * DELETED_BYTES;
         self.deleted.clear();
     }
 
-    /// The node was written, or is gone: what was deleted of it needs no records any more.
+    /// Removes a node's deletion records, because the node was rewritten or is gone.
     fn forget_deleted(&mut self, first: StreamId, edit: &mut Edit<'_>) {
         for id in self.deleted.remove(&first).unwrap_or_default() {
             self.bytes -= DELETED_BYTES;
@@ -371,7 +371,7 @@ impl<'a> StreamRef<'a> {
         self.0.last_id
     }
 
-    /// The greatest id that was deleted by name.
+    /// The greatest id that was deleted individually, not by trimming.
     pub fn max_deleted_id(self) -> StreamId {
         self.0.max_deleted_id
     }
@@ -387,13 +387,13 @@ impl<'a> StreamRef<'a> {
         first.map_or(StreamId::MIN, |entry| entry.id)
     }
 
-    /// The id of the last entry that is there; none without entries.
+    /// The id of the last entry that is there; `None` without entries.
     pub fn last_entry_id(self) -> Option<StreamId> {
         let mut entries = self.entries_back(StreamId::MIN..=StreamId::MAX);
         entries.next().map(|entry| entry.id)
     }
 
-    /// The last id in the last node, of an entry that is there or not.
+    /// The last id in the last node, whether that entry is deleted or not.
     pub fn last_stored_id(self) -> Option<StreamId> {
         self.0.nodes.values().next_back().map(Node::last)
     }
@@ -441,7 +441,7 @@ impl<'a> StreamRef<'a> {
         self.0.groups.get(name)
     }
 
-    /// All groups with their names, in order of these.
+    /// All groups with their names, ordered by name.
     pub fn groups(self) -> impl ExactSizeIterator<Item = (&'a [u8], &'a Group)> {
         self.0.groups.iter().map(|(name, group)| (&name[..], group))
     }
@@ -491,8 +491,8 @@ impl Collection for Stream {
         0
     }
 
-    /// Of the counters, the entries in their order, the groups, and the messages that it remembers. Consumers without an entry
-    /// are left out: whether Redis makes one depends on its version. So are times, which a payload does not hold exactly.
+    /// Covers the counters, the entries in their order, the groups, and the remembered messages. Consumers without an entry are left out:
+    /// whether Redis creates one depends on its version. So are times, which a payload does not hold exactly.
     fn value_digest(stream: StreamRef<'_>, hash: DigestFn) -> ValueDigest {
         let of_id = |id: StreamId| hash(&[&id.ms.to_le_bytes(), &id.seq.to_le_bytes()]);
         let (last, deleted) = (of_id(stream.last_id()), of_id(stream.max_deleted_id()));

@@ -13,7 +13,7 @@ use crate::types::listpack::{self, Listpack, ListpackRef};
 const DELETED: i64 = 1;
 const SAME_FIELDS: i64 = 2;
 
-/// Byte offsets of a listpack's first two elements, both single bytes at first.
+/// The byte offset of a listpack's first element, the count of live entries. It and the next count are single bytes at first.
 const LIVE_AT: usize = 6;
 
 /// Entries from `first` on.
@@ -23,7 +23,7 @@ pub(super) struct Node {
     listpack: Listpack,
 }
 
-/// What stands before the entries.
+/// The master entry, which comes before the entries.
 struct Master<'a> {
     live: usize,
     deleted: usize,
@@ -41,7 +41,7 @@ pub struct Entry<'a> {
     pub id: StreamId,
     /// Number of fields.
     pub len: usize,
-    /// Names that stand with the master; none: they stand with the values.
+    /// The master's field names. `None` if the entry has its own names among its values.
     names: Option<listpack::Iter<'a>>,
     values: listpack::Iter<'a>,
 }
@@ -60,7 +60,7 @@ impl<'a> Entry<'a> {
     }
 }
 
-/// Where an entry is that is to be deleted.
+/// The position of an entry that is to be deleted.
 #[derive(Clone, Copy)]
 pub(super) struct Mark {
     at: usize,
@@ -88,7 +88,7 @@ impl Node {
         Self { first, listpack }
     }
 
-    /// Of bytes that a node wrote.
+    /// Wraps bytes that a node wrote.
     pub(super) fn from_bytes(first: StreamId, bytes: Vec<u8>) -> Self {
         Self {
             first,
@@ -96,21 +96,21 @@ impl Node {
         }
     }
 
-    /// Of bytes from elsewhere; none if they are no node whose first id this may be.
+    /// Validates bytes from elsewhere. `None` unless they are a valid node for this first id.
     pub(super) fn checked(first: StreamId, bytes: Vec<u8>) -> Option<Self> {
         let (node, live, deleted) = Self::counted(first, bytes)?;
         let master = node.master()?;
         ((live, deleted) == (master.live, master.deleted)).then_some(node)
     }
 
-    /// The same, whatever it says of how many entries it has.
+    /// Like [`Self::checked`], but corrects the node's entry counts instead of checking them.
     pub(super) fn recounted(first: StreamId, bytes: Vec<u8>) -> Option<Self> {
         let (mut node, live, deleted) = Self::counted(first, bytes)?;
         node.set_counts(live, Some(deleted));
         Some(node)
     }
 
-    /// With how many entries it has, and how many deleted ones.
+    /// Validates the bytes. Returns the node, and its numbers of live and of deleted entries.
     fn counted(first: StreamId, bytes: Vec<u8>) -> Option<(Self, usize, usize)> {
         ListpackRef::validate(&bytes)?;
         let node = Self::from_bytes(first, bytes);
@@ -133,7 +133,7 @@ impl Node {
             } else {
                 deleted += 1;
             }
-            // What `placed` gives is there as a whole: its number of fields is no greater than the node.
+            // `placed` yields only complete entries, so the number of fields is bounded by the node's size.
             let mut rest = entry.values;
             for _ in 0..=(entry.len * (2 - usize::from(entry.names.is_some()))) {
                 rest.next();
@@ -177,12 +177,12 @@ impl Node {
         })
     }
 
-    /// Entries that are there.
+    /// The number of live entries.
     pub(super) fn live(&self) -> usize {
         self.master().map_or(0, |master| master.live)
     }
 
-    /// True if an entry of so many bytes should go into another node.
+    /// True if an entry of this size should go into another node.
     pub(super) fn is_full_for(&self, bytes: usize, max_bytes: usize, max_entries: usize) -> bool {
         let master = self.master();
         let entries = master.map_or(0, |master| master.live + master.deleted);
@@ -287,7 +287,7 @@ impl Node {
         })
     }
 
-    /// Marks entries as deleted that `goes`, until it says to stop (none). Answers how many.
+    /// Marks the entries as deleted for which `goes` returns true, until it returns `None`. Returns their number.
     pub(super) fn delete(&mut self, mut goes: impl FnMut(StreamId) -> Option<bool>) -> usize {
         let mut marks = Vec::new();
         for Placed { at, flags, entry } in self.placed() {
@@ -304,7 +304,7 @@ impl Node {
         marks.len()
     }
 
-    /// Marks entries as deleted, which are there.
+    /// Marks live entries as deleted.
     pub(super) fn delete_marked(&mut self, marks: &[Mark]) {
         let mut buffer = itoa::Buffer::new();
         for &Mark { at, flags } in marks {

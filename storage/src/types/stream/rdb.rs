@@ -10,8 +10,8 @@
 //! | of a group: released | from type 27 on: their number; each the id of a pending entry that XNACK took from its consumer |
 //! | producers | from type 26 on: two limits; their number; each a name and its messages (a name and an id each); two counters |
 //!
-//! Written is 19, which every server from 7.0 on reads; it does not tell when consumers were active, and readers take when
-//! they were seen, as Redis does. Only a stream that needs them is written as 26 or 27, and never for Valkey.
+//! TinyKV writes 19, which every server from 7.0 on reads. It lacks the time when consumers were active, so readers use the time when they
+//! were seen, as Redis does. Only a stream that needs 26 or 27 is written so, and never for Valkey.
 //!
 //! Where released entries have no place, they go to a consumer with an empty name, and producers are dropped. That is so in type 19, and
 //! for a payload that is read below [`REDIS_8`].
@@ -136,7 +136,7 @@ fn write_group(out: &mut Vec<u8>, group: &Group, kind: u8) {
         string::write(out, name);
         out.extend_from_slice(&consumer.seen_ms.to_le_bytes());
         if kind >= STREAM_3 {
-            // Beyond all times: never.
+            // A time beyond all valid times means never.
             let active_ms = consumer.active_ms.unwrap_or(u64::MAX);
             out.extend_from_slice(&active_ms.to_le_bytes());
         }
@@ -188,17 +188,17 @@ pub(crate) fn is_one(kind: u8) -> bool {
     matches!(kind, STREAM | STREAM_2 | STREAM_3 | STREAM_4 | STREAM_5)
 }
 
-/// Takes a value of type `kind` off the front; none if it does not decode, or contradicts itself.
+/// Takes a value of type `kind` off the front; `None` if it does not decode, or contradicts itself.
 pub(crate) fn read(kind: u8, input: &mut &[u8]) -> Option<StreamLog> {
     read_at(kind, input, NEWEST)
 }
 
-/// The same, as all members read it at a level.
+/// Like [`read`], as all members read it at a level.
 pub(super) fn read_at(kind: u8, input: &mut &[u8], level: Level) -> Option<StreamLog> {
     read_counted(kind, input, false, level)
 }
 
-/// The same, but its entries are counted anew: candidates of Redis 5.0 told wrong numbers.
+/// Like [`read`], but recounts the entries: release candidates of Redis 5.0 wrote wrong counts.
 pub(crate) fn read_counting(kind: u8, input: &mut &[u8]) -> Option<StreamLog> {
     read_counted(kind, input, true, NEWEST)
 }
@@ -221,7 +221,7 @@ fn read_counted(kind: u8, input: &mut &[u8], anew: bool, level: Level) -> Option
         max_deleted_id = read_id(input)?;
         entries_added = string::read_length(input)? as u64;
     }
-    // Beyond that, counting would end.
+    // A larger count could overflow.
     if entries_added > i64::MAX as u64 {
         return None;
     }
@@ -237,7 +237,7 @@ fn read_counted(kind: u8, input: &mut &[u8], anew: bool, level: Level) -> Option
     Some(log)
 }
 
-/// Without `idmp` they are passed over.
+/// Reads the producers into `idmp`. Without `idmp` they are skipped.
 fn read_producers(input: &mut &[u8], mut idmp: Option<&mut Idmp>) -> Option<()> {
     let number = |input: &mut &[u8]| string::read_length(input).map(|number| number as u64);
     let window = Window {
@@ -269,11 +269,11 @@ fn read_group(kind: u8, log: &StreamLog, input: &mut &[u8], level: Level) -> Opt
     let entries_read = if kind == STREAM {
         log.view().entries_up_to(last_id, level)
     } else {
-        // Others that are negative have been counted beyond the greatest number, as Redis does.
+        // Any other negative number is a count that has passed the greatest signed number, as in Redis.
         let told = string::read_length(input)?;
         Some(told as u64).filter(|_| told != UNKNOWN)
     };
-    // Delivered to nobody as yet.
+    // Deliveries that are not yet assigned to a consumer.
     let mut deliveries = BTreeMap::new();
     for _ in 0..string::read_length(input)? {
         let id = read_raw_id(input)?;
@@ -423,7 +423,7 @@ mod tests {
         assert_eq!(after.group(b"unknown").unwrap().entries_read, None);
     }
 
-    /// Writes and reads a stream. Answers the type, the version, and what was read.
+    /// Writes and reads a stream. Returns the type, the version, and what was read.
     fn passed_on(stream: &Stream, dialect: Dialect, level: Level) -> (u8, u16, StreamLog) {
         let mut out = Vec::new();
         let version = write(&mut out, stream.as_ref(), dialect);
@@ -469,7 +469,7 @@ mod tests {
         }
     }
 
-    /// One node as XADD s 1-1 f v leaves it, which says that it has so many entries.
+    /// One node as XADD s 1-1 f v leaves it, with `entries` as its entry count.
     fn one_node(entries: u8) -> Vec<u8> {
         let mut listpack = b"\0\0\0\0\x0a\0\x01\x01\0\x01\x01\x01\x81f\x02\0\x01".to_vec();
         listpack.extend_from_slice(b"\x02\x01\0\x01\0\x01\x81v\x02\x04\x01\xff");

@@ -222,7 +222,7 @@ fn contents(stream: StreamRef<'_>) -> BTreeMap<StreamId, Fields> {
     found.into_iter().collect()
 }
 
-/// `recorder`: if what changes left for later was put.
+/// `recorder` is given only if the deferred records have been put.
 fn check(stream: &Stream, model: &Model, recorder: Option<&Recorder>) {
     let view = stream.as_ref();
     assert_eq!(contents(view), model.entries);

@@ -12,7 +12,7 @@ pub enum References {
     Keep,
     /// DELREF: it is pending no more.
     Delete,
-    /// ACKED: it goes only if every group has read and acknowledged it.
+    /// ACKED: it is removed only if every group has read and acknowledged it.
     Acked,
 }
 
@@ -23,7 +23,7 @@ pub struct Trimmed {
     pub len: usize,
     /// The removed entries that were pending.
     pub were_pending: Vec<StreamId>,
-    /// The removed entries that stood behind one that stays.
+    /// The removed entries that came after one that stays.
     pub out_of_order: Vec<StreamId>,
 }
 

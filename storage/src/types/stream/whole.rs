@@ -19,8 +19,8 @@ impl<'a> StreamRef<'a> {
 }
 
 impl StreamLog {
-    /// Adds a node behind the others. None if the bytes are no node, or its ids are not greater than those before. Whether its counts are
-    /// right matters unless they are taken `anew`.
+    /// Adds a node after the others. `None` if the bytes are not a valid node, or its ids are not greater than the earlier ones. Its counts
+    /// must be right, unless they are counted `anew`.
     pub(crate) fn push_node(&mut self, first: StreamId, bytes: Vec<u8>, anew: bool) -> Option<()> {
         let before = self.nodes.last_key_value().map(|(_, node)| node.last());
         if before.is_some_and(|before| first <= before) {
@@ -37,7 +37,7 @@ impl StreamLog {
         Some(())
     }
 
-    /// Sets what is known besides the nodes, which are all there. None if the entries contradict it.
+    /// Sets the state besides the nodes, after all nodes are added. `None` if the entries contradict it.
     pub(crate) fn set_head(
         &mut self,
         len: usize,
@@ -54,7 +54,7 @@ impl StreamLog {
         Some(())
     }
 
-    /// Adds a group. None if there is one of this name.
+    /// Adds a group. `None` if there is one of this name.
     pub(crate) fn push_group(&mut self, name: &[u8], mut group: Group) -> Option<()> {
         if self.groups.contains_key(name) {
             return None;
@@ -71,7 +71,7 @@ impl StreamLog {
 }
 
 impl Stream {
-    /// Becomes a whole stream; it was new.
+    /// Fills a new stream with the contents of `log`.
     pub(crate) fn set_whole(&mut self, log: &StreamLog, edit: &mut Edit<'_>) {
         *self.0 = log.clone();
         self.0.forget_all_deleted();

@@ -1,4 +1,4 @@
-//! Strings: in one buffer, or in pieces if they are large.
+//! Strings: in one buffer, or in chunks if they are large.
 
 mod pieces;
 #[cfg(test)]
@@ -20,7 +20,7 @@ use crate::level::Level;
 pub enum StringValue {
     /// In one buffer.
     Flat(Vec<u8>),
-    /// Of more bytes than [`super::Limits::string_max_flat_bytes`].
+    /// Longer than [`super::Limits::string_max_flat_bytes`].
     Pieces(Box<Pieces>),
 }
 
@@ -40,7 +40,7 @@ impl Default for StringValue {
 }
 
 impl StringValue {
-    /// To read it.
+    /// A view for reading.
     #[inline]
     pub fn as_ref(&self) -> StringRef<'_> {
         match self {
@@ -49,7 +49,7 @@ impl StringValue {
         }
     }
 
-    /// Overwrites the bytes from `at` on. The string grows where it is too short; what is between its end and `at` is zeros.
+    /// Overwrites the bytes from `at` on. The string grows where it is too short; a gap before `at` is filled with zeros.
     #[inline]
     pub fn write(&mut self, at: usize, bytes: &[u8], edit: &mut Edit<'_>) {
         let end = at + bytes.len();
@@ -132,7 +132,7 @@ impl<'a> StringRef<'a> {
         self.len() == 0
     }
 
-    /// The byte at `at`; none beyond the end.
+    /// The byte at `at`; `None` beyond the end.
     #[inline]
     pub fn byte(self, at: usize) -> Option<u8> {
         match self {
@@ -141,7 +141,7 @@ impl<'a> StringRef<'a> {
         }
     }
 
-    /// The bytes of a range as far as they are there, copied only if they are in several pieces.
+    /// The bytes of a range as far as they are there, copied only if they are in several chunks.
     #[inline]
     pub fn range(self, range: Range<usize>) -> Cow<'a, [u8]> {
         match self {
@@ -166,7 +166,7 @@ impl<'a> StringRef<'a> {
         }
     }
 
-    /// All bytes, copied if they are in pieces.
+    /// All bytes, copied if they are in chunks.
     #[inline]
     pub fn bytes(self) -> Cow<'a, [u8]> {
         match self {
@@ -175,7 +175,7 @@ impl<'a> StringRef<'a> {
         }
     }
 
-    /// The bytes of a range as far as they are there, slice by slice, none of them empty.
+    /// The bytes of a range as far as they are there, as non-empty slices.
     pub fn slices(self, range: Range<usize>) -> impl Iterator<Item = &'a [u8]> {
         let range = range.start..range.end.min(self.len());
         let (flat, pieces) = match self {
@@ -201,7 +201,7 @@ impl Collection for StringValue {
         Self::Pieces(large)
     }
 
-    /// What was changed in place is no number any more, and not short.
+    /// A string that was changed in place is always raw: neither a number nor an embedded string.
     fn into_parts(self) -> Parts<Pieces> {
         match self {
             Self::Flat(bytes) => Parts::Flat(Encoding::Raw, bytes),

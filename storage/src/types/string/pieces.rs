@@ -1,10 +1,10 @@
-//! Large strings, in pieces that each have a record. A write pays only for the pieces that it changes.
+//! Large strings, in chunks that each have a record. A write pays only for the chunks that it changes.
 //!
-//! Missing bytes read as zeros: a piece may be absent or end early. So a write far beyond the end of a string needs no memory and no record
+//! Missing bytes read as zeros: a chunk may be absent or end early. So a write far beyond the end of a string needs no memory and no record
 //! for the gap.
 //!
-//! A piece may be shared with pending records and with copies of the string. A write copies a shared piece first. The record of the most
-//! recently changed piece is written when another piece changes, or by [`Large::write_unwritten`].
+//! A chunk may be shared with pending records and with copies of the string. A write copies a shared chunk first. The record of the most
+//! recently changed chunk is written when another chunk changes, or by [`Large::write_unwritten`].
 
 use std::ops::Range;
 use std::sync::Arc;
@@ -15,13 +15,13 @@ use crate::types::table::HashRange;
 use crate::types::{BYTES_PER_WORK, Elements, Large, Missing, digest, split_key};
 use crate::{Error, Result};
 
-/// Bytes of a piece. Few in tests, so that strings have several.
+/// Bytes of a chunk. Few in tests, so that strings have several.
 pub(crate) const PIECE_BYTES: usize = if cfg!(test) { 16 } else { 4096 };
 
-/// The data set weighs collections by their numbers of elements, of about so many bytes each.
+/// The data set weighs collections by their numbers of elements, of about this many bytes each.
 pub(super) const ELEMENT_BYTES: usize = 128;
 
-/// What a piece takes besides its bytes and its place: the counters and the header of what is shared.
+/// A chunk's overhead besides its bytes and its pointer: the `Arc`'s counters and the vector's header.
 const SHARED_BYTES: usize = 2 * size_of::<usize>() + size_of::<Vec<u8>>();
 
 static ZEROS: [u8; PIECE_BYTES] = [0; PIECE_BYTES];
@@ -32,17 +32,17 @@ type Piece = Arc<Vec<u8>>;
 #[derive(Clone, Default)]
 pub struct Pieces {
     len: usize,
-    /// By number; none: zeros. There may be fewer than the string has.
+    /// The chunks by number; `None` means zeros. There may be fewer than the string has.
     pieces: Vec<Option<Piece>>,
-    /// Allocated by the pieces.
+    /// Allocated by the chunks.
     bytes: usize,
-    /// The piece that was changed last, whose record is still to be put.
+    /// The chunk that was changed last, whose record is still to be put.
     unwritten: Option<usize>,
-    /// Of a part: the numbers of the pieces that it knows.
+    /// For a part: the numbers of the chunks that it has loaded.
     known: Option<Vec<HashRange>>,
 }
 
-/// The numbers of the pieces in which these bytes are.
+/// The numbers of the chunks in which these bytes are.
 pub(crate) fn numbers(bytes: &Range<usize>) -> Range<usize> {
     if bytes.is_empty() {
         return 0..0;
@@ -50,7 +50,7 @@ pub(crate) fn numbers(bytes: &Range<usize>) -> Range<usize> {
     bytes.start / PIECE_BYTES..bytes.end.div_ceil(PIECE_BYTES)
 }
 
-/// The length of a large string, as its own record tells.
+/// The length of a large string, from its own record.
 pub(crate) fn len_of_meta(meta: &[u8]) -> Result<usize> {
     let len = meta
         .get(size_of::<u64>()..)
@@ -59,27 +59,27 @@ pub(crate) fn len_of_meta(meta: &[u8]) -> Result<usize> {
     len.ok_or_else(|| Error::corrupt("large string", format!("{meta:02x?}")))
 }
 
-/// Memory for a piece of so many bytes, which may grow.
+/// The capacity for a chunk of this size, with room to grow.
 fn room_for(bytes: usize) -> usize {
     bytes.next_power_of_two().min(PIECE_BYTES)
 }
 
 impl Pieces {
-    /// Of bytes whose records are to be put, after [`Edit::begin`].
+    /// Builds a string from bytes, and puts its records. Call it after [`Edit::begin`].
     pub(super) fn of(bytes: &[u8], edit: &mut Edit<'_>) -> Self {
         let mut string = Self::default();
         string.write(0, bytes, edit);
         string
     }
 
-    /// Puts the records of `bytes`, which begin a piece at `at`, and keeps nothing.
+    /// Puts the records of `bytes`, which begin a chunk at `at`, and keeps nothing.
     pub(crate) fn put_records(at: usize, bytes: &[u8], edit: &mut Edit<'_>) {
         let mut string = Self::default();
         string.write(at, bytes, edit);
         string.write_unwritten(edit);
     }
 
-    /// What [`Large::meta`] says of a string of this length.
+    /// The result of [`Large::meta`] for a string of this length.
     pub(crate) fn meta_of_len(len: usize) -> Vec<u8> {
         let mut meta = Vec::new();
         Self {
@@ -109,14 +109,14 @@ impl Pieces {
             let here;
             (here, rest) = rest.split_at(rest.len().min(PIECE_BYTES - from));
             at += here.len();
-            // Zeros need no piece.
+            // Zeros need no chunk.
             if self.piece(number).is_some() || ZEROS.get(..here.len()) != Some(here) {
                 self.write_piece(number, from, here, edit);
             }
         }
     }
 
-    /// Adds zeros until the string has so many bytes.
+    /// Adds zeros until the string has `len` bytes.
     pub(super) fn grow(&mut self, len: usize, edit: &mut Edit<'_>) {
         if len > self.len {
             self.len = len;
@@ -160,7 +160,7 @@ impl Pieces {
         self.bytes = self.bytes + SHARED_BYTES + piece.capacity() - before;
     }
 
-    /// The bytes of a piece but for zeros at its end; none if it has no others. A part must know it.
+    /// The bytes of a chunk, perhaps without its trailing zeros; `None` if it is all zeros. A part must have loaded it.
     fn piece(&self, number: usize) -> Option<&Piece> {
         if let Some(known) = &self.known {
             let is_known =
@@ -186,7 +186,7 @@ impl Pieces {
         })
     }
 
-    /// Takes a piece's record in; none: it is gone.
+    /// Applies a chunk's record; `None` means that it is gone.
     fn take_in(&mut self, key: &[u8], record: Option<&[u8]>) -> Result<()> {
         let (number, rest) = split_key(key)?;
         let is_sound = rest.is_empty() && record.is_none_or(|bytes| bytes.len() <= PIECE_BYTES);
@@ -256,7 +256,7 @@ impl Large for Pieces {
         missing: &Missing,
     ) -> Result<Option<Self>> {
         let mut string = Self::load(meta, elements)?;
-        // Behind the end there is nothing to be known.
+        // Nothing after the end needs loading.
         let behind = HashRange {
             first: string.len.div_ceil(PIECE_BYTES) as u32,
             last: u32::MAX,
@@ -302,7 +302,7 @@ impl Large for Pieces {
         let pieces = (0u64..).zip(&self.pieces);
         let held = pieces.filter_map(|(number, piece)| Some((number, piece.as_deref()?)));
         let sum = held.fold(self.len as u64, |sum, (number, piece)| {
-            // Whether zeros have a piece does not show.
+            // The digest does not depend on whether zeros have a chunk.
             let end = piece.iter().rposition(|&byte| byte != 0);
             let bytes = end.and_then(|end| piece.get(..=end));
             let own = bytes.map(|bytes| digest(bytes).wrapping_mul(2 * number + 1));

@@ -103,7 +103,7 @@ proptest! {
                 }
             }
         }
-        // Nobody else's changes reach a copy.
+        // Changes of the original do not reach a copy.
         for (copy, model) in &copies {
             check(StringRef::Pieces(copy), model, start..start + len);
         }
@@ -172,7 +172,7 @@ fn zeros_take_no_memory() {
         panic!("it is long");
     };
     assert_eq!(pieces.len(), (500 << 20) + 1);
-    // A pointer for each piece.
+    // A pointer for each chunk.
     let most = 2 * (500 << 20) / PIECE_BYTES * size_of::<usize>() + 1000;
     assert!(pieces.memory_bytes() < most, "{}", pieces.memory_bytes());
 }

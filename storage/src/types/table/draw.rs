@@ -5,14 +5,14 @@ use smallvec::SmallVec;
 use super::{Cursors, Keyed, Segment, Step, Table};
 use crate::{prefetch, random};
 
-/// A window of the hash space from which a random entry is drawn holds so many entries on average, at most, and half as many at least.
+/// A random entry is drawn from a window of the hash space. On average a window holds between half this many entries and this many.
 const WINDOW_ENTRIES: u64 = 48;
-/// A window with more entries is drawn as if it had so many: of the fullest windows one in a hundred has, and a few more only.
+/// A fuller window is drawn as if it had this many entries. At the highest load, one window in a hundred is fuller, by a few entries.
 const WINDOW_MAX_ENTRIES: usize = 64;
-/// Pairs of windows tried before any is taken: more than a third of all windows are accepted.
+/// After this many pairs of windows, any window is accepted. Normally more than a third of all windows are.
 const WINDOW_TRIES: usize = 100;
 
-/// As many as are looked at together.
+/// The usual number of seeds that are drawn together.
 const USUAL_SEEDS: usize = 16;
 
 /// The hashes from a first to a last one.
@@ -53,7 +53,7 @@ fn windows(len: usize) -> u64 {
     }
 }
 
-/// The one of so many windows that a number draws.
+/// The window, out of `windows`, that a random number selects.
 fn window(drawn: u64, windows: u64) -> HashRange {
     let width = (1 << u32::BITS) >> windows.trailing_zeros();
     let first = ((drawn >> 32) & (windows - 1)) * width;
@@ -69,15 +69,15 @@ pub(crate) fn drawn_from(len: usize, drawn: u64) -> HashRange {
 }
 
 impl<T> Table<T> {
-    /// An entry drawn with equal chances from all; none of an empty table. The same numbers give the same entry on every
-    /// replica, however its table came to be.
+    /// An entry drawn with equal chances from all; `None` for an empty table. The same numbers give the same entry on every replica,
+    /// however its table came to be.
     ///
-    /// One of the windows that the hash space is cut into is drawn until one is accepted, with a chance in proportion to the
-    /// entries in it, then the one of them whose hash comes first in an order drawn at random. Each entry has the same chance but for
-    /// `WINDOW_MAX_ENTRIES`, and for the few that share their whole hash with another; and only few are looked at.
+    /// The hash space is cut into windows. Windows are drawn until one is accepted, with a chance proportional to its entries. The result
+    /// is the window's entry whose hash comes first in a random order. So only few entries are read. Each has the same chance, except for
+    /// the effect of `WINDOW_MAX_ENTRIES` and for the few entries that share their whole hash with another.
     ///
-    /// Of a part, a table that lacks `absent` entries, none of them with hashes that are `complete`: an error if others have to be looked
-    /// at. The entry comes with its hash.
+    /// A part lacks `absent` entries, all with hashes outside `complete`. The draw fails if it needs hashes outside `complete`. The entry
+    /// is returned with its hash.
     pub fn draw(
         &self,
         absent: usize,
@@ -115,7 +115,7 @@ impl<T> Table<T> {
                 }
             }
         }
-        // As good as impossible: every window drawn was empty.
+        // Almost impossible: every window drawn was empty.
         if !is_here(HashRange::ALL) {
             return Err(HashRange::ALL);
         }
@@ -128,8 +128,8 @@ impl<T> Table<T> {
         Ok(entries.find(|(_, entry)| found.is_some_and(|found| std::ptr::eq(*entry, found))))
     }
 
-    /// What [`Table::draw`] draws with the numbers from each of these seeds, if nothing changes in between. The waits for memory are
-    /// shared, those for what the entries own included.
+    /// The entries that [`Table::draw`] will draw from each of these seeds, if nothing changes in between. Their cache misses overlap,
+    /// including those for the memory that the entries own.
     pub fn draw_ahead(
         &self,
         absent: usize,
@@ -188,11 +188,11 @@ impl<T> Table<T> {
     }
 }
 
-/// Two odd factors, and what undoes a multiplication by them.
+/// Two odd factors, and their inverses.
 const FACTORS: [u32; 2] = [0x9e37_79b1, 0x85eb_ca6b];
 const INVERSES: [u32; 2] = [inverse(FACTORS[0]), inverse(FACTORS[1])];
 
-/// What `odd` multiplied by is 1, modulo 2^32, by Newton's iteration: each step doubles the bits that are right.
+/// The inverse of `odd` modulo 2^32, by Newton's iteration: each step doubles the bits that are right.
 const fn inverse(odd: u32) -> u32 {
     let (mut found, mut right_bits) = (odd, 3);
     while right_bits < u32::BITS {
@@ -202,7 +202,7 @@ const fn inverse(odd: u32) -> u32 {
     found
 }
 
-/// Another order of the numbers, as good as random.
+/// A permutation of the numbers that looks random.
 fn scrambled(number: u32) -> u32 {
     let mixed = number.wrapping_mul(FACTORS[0]);
     (mixed ^ (mixed >> 16)).wrapping_mul(FACTORS[1])

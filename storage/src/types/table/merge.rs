@@ -2,14 +2,14 @@
 
 use super::{Directory, SEGMENT_MAX_ENTRIES, Segment, Table};
 
-/// A segment with more entries does not look at its buddy.
+/// A segment with more entries does not try to merge with its buddy.
 const SPARSE_ENTRIES: usize = SEGMENT_MAX_ENTRIES / 4;
 
 /// The most entries of a merged segment. The room that is left keeps it from splitting again at once.
 const MERGED_MAX_ENTRIES: usize = SEGMENT_MAX_ENTRIES / 4 * 3;
 
 impl<T> Table<T> {
-    /// To be called after the removal of an entry with this hash. Answers by how much the segments' bytes changed.
+    /// Call it after removing an entry with this hash. Returns the change in the segments' bytes.
     #[inline]
     pub fn merge_around(&mut self, hash: u32) -> isize {
         let mut change = 0;
@@ -47,7 +47,7 @@ impl<T> Directory<T> {
         Some(change)
     }
 
-    /// Drops the unused segments, and the bits of the prefixes that tell nothing apart. It moves no entry.
+    /// Drops the unused segments, and the bits of the prefixes that distinguish nothing. It moves no entry.
     #[cold]
     fn shrink(&mut self) {
         while self.depth > 0 && self.by_prefix.as_chunks().0.iter().all(|[a, b]| a == b) {
@@ -68,7 +68,7 @@ impl<T> Directory<T> {
 }
 
 impl<T> Segment<T> {
-    /// Answers by how much the bytes of both changed.
+    /// Takes over the entries of `other`. Returns the change in the bytes of both.
     fn absorb(&mut self, mut other: Self) -> isize {
         let before = self.allocated_bytes() + other.allocated_bytes();
         self.hashes.reserve_exact(other.hashes.len());

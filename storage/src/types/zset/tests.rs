@@ -1,4 +1,4 @@
-//! Against a plain model, and against the bytes of Redis.
+//! Compares sorted sets with a plain model, and with the bytes of Redis.
 
 use std::collections::BTreeMap;
 

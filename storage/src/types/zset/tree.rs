@@ -20,26 +20,26 @@ pub struct ZSetTree {
     pub(super) ranking: Ranking,
     /// Allocated by the table and by members.
     bytes: usize,
-    /// Members that are only on disk: of a part.
+    /// For a part: the members that are only on disk.
     absent: Option<Box<Absent>>,
 }
 
 /// What a part knows of the members that it does not hold.
 #[derive(Clone)]
 struct Absent {
-    /// How many there are, more than none.
+    /// How many there are; at least 1.
     count: usize,
-    /// Their scores, and where they stand.
+    /// Their scores, and their ranks relative to the part.
     scores: MissingScores,
-    /// None of them has one of these hashes.
+    /// The ranges of hashes in which no member is absent.
     complete: Vec<HashRange>,
 }
 
-/// Counters that stand before the bytes of a shared member.
+/// The `Arc`'s counters before the bytes of a shared member.
 pub(super) const SHARED_BYTES: usize = 2 * size_of::<usize>();
 
 impl ZSetTree {
-    /// Of entries in order.
+    /// Builds the set from sorted entries.
     pub(super) fn from_sorted(entries: Vec<Ranked>, hash: impl Fn(&[u8]) -> u32) -> Self {
         let mut tree = Self::default();
         for entry in &entries {
@@ -116,7 +116,7 @@ impl ZSetTree {
         }
     }
 
-    /// Removes a member from the table only. Answers its score.
+    /// Removes a member from the table only. Returns its score.
     fn forget(&mut self, member: &[u8], edit: &mut Edit<'_>) -> Option<f64> {
         let hash = edit.hash(member);
         let score = self.drop_member(hash, member)?;
@@ -129,7 +129,7 @@ impl ZSetTree {
         Some(score)
     }
 
-    /// The same without its record.
+    /// Removes a member from the table, without deleting its record.
     fn drop_member(&mut self, hash: u32, member: &[u8]) -> Option<f64> {
         let (entry, change) = self.members.remove(hash, member)?;
         self.bytes -= member.len() + SHARED_BYTES;
@@ -137,19 +137,19 @@ impl ZSetTree {
         Some(entry.score)
     }
 
-    /// Members that only the disk has and that stand before those that are here.
+    /// The number of absent members that rank before all members of the part.
     fn absent_before(&self) -> usize {
         self.absent
             .as_ref()
             .map_or(0, |absent| absent.scores.before)
     }
 
-    /// How many members stand before `member`, which is here.
+    /// How many members sort before `member`, which is here.
     pub(super) fn rank(&self, score: f64, member: &[u8]) -> usize {
         self.absent_before() + self.ranking.rank(score, member)
     }
 
-    /// See [`super::SortedSetRef::count_while`]. Of a part, those that are not here satisfy `before` when all here do that stand behind them.
+    /// See [`super::SortedSetRef::count_while`]. In a part, an absent member satisfies `before` if the loaded members after it do.
     pub(super) fn count_while(&self, before: impl Fn(&Ranked) -> bool) -> usize {
         let here = self.ranking.count_while(before);
         match &self.absent {
@@ -159,15 +159,15 @@ impl ZSetTree {
         }
     }
 
-    /// The members of these ranks, which of a part are here.
+    /// The members of these ranks. A part must hold them.
     pub(super) fn range(&self, ranks: Range<usize>) -> ranked::Iter<'_> {
         let before = self.absent_before();
         self.ranking
             .range(ranks.start.saturating_sub(before)..ranks.end.saturating_sub(before))
     }
 
-    /// A member drawn at random; of a part, an error if it misses members that have to be looked at. In the common order the whole gives
-    /// the member that a part would.
+    /// Draws a member at random. On a part, it fails if the draw needs absent members. In the common order, the whole set gives the same
+    /// member as a part.
     pub(super) fn draw(
         &self,
         order: Order,
@@ -215,14 +215,14 @@ fn score_of(record: &[u8]) -> Result<f64> {
     score.ok_or_else(|| Error::corrupt("score", format!("{record:02x?}")))
 }
 
-/// The first and the last score, as a sorted set's own record tells.
+/// The first and the last score, from a sorted set's own record.
 pub(crate) fn score_bounds_of_meta(meta: &[u8]) -> Option<(f64, f64)> {
     let (first, rest) = meta.get(META_LEN_BYTES..)?.split_first_chunk()?;
     let last = rest.first_chunk()?;
     Some((f64::from_le_bytes(*first), f64::from_le_bytes(*last)))
 }
 
-/// What stands before the scores in a sorted set's own record.
+/// The size of the member count before the scores in a sorted set's own record.
 const META_LEN_BYTES: usize = size_of::<u64>();
 
 impl Large for ZSetTree {
