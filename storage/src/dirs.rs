@@ -5,18 +5,18 @@ use std::io;
 use std::os::unix::fs::{DirBuilderExt as _, PermissionsExt as _};
 use std::path::Path;
 
-/// Everything for the owner.
+/// All permissions for the owner.
 const OWNER: u32 = 0o700;
 const GROUP: u32 = 0o070;
 const OTHERS: u32 = 0o007;
 
-/// Makes a directory if it is not there, for its owner alone, and its name durable.
+/// Creates a directory for its owner alone, if it is missing, and makes its name durable.
 pub fn make(dir: &Path) -> io::Result<()> {
     make_with(dir, OWNER)
 }
 
-/// Makes a directory within one of this server's. Where that is open to a group and to nobody else, somebody wants the group to read
-/// it, for backups perhaps: the new one is as open.
+/// Creates a directory within one of this server's. If the parent is open to its group but not to others, the operator wants that group to
+/// read it, perhaps for backups. The new directory then gets the same group permissions.
 pub fn make_within(parent: &Path, name: &str) -> io::Result<()> {
     let of_parent = mode(parent)?;
     let group = if of_parent & OTHERS == 0 {
@@ -34,7 +34,7 @@ fn make_with(dir: &Path, mode: u32) -> io::Result<()> {
         }
         DirBuilder::new().recursive(true).mode(mode).create(dir)?;
     }
-    // Of `.` and the like the name stands elsewhere.
+    // For `.` and similar paths, only the canonical path shows the parent directory.
     match dir.canonicalize()?.parent() {
         Some(parent) => File::open(parent)?.sync_all(),
         None => Ok(()),
@@ -46,7 +46,7 @@ pub fn mode(path: &Path) -> io::Result<u32> {
     Ok(fs::metadata(path)?.permissions().mode() & 0o7777)
 }
 
-/// Takes a directory away from everybody but its owner, if others than its group can look into it. True if that was so.
+/// Restricts a directory to its owner, if users outside its group have access to it. Returns true in that case.
 pub fn close(dir: &Path) -> io::Result<bool> {
     let is_open = mode(dir)? & OTHERS != 0;
     if is_open {

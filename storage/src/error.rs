@@ -1,13 +1,13 @@
-//! What can go wrong below the commands. Never turned into a reply: an error of this kind stops the process, except
-//! [`Error::Full`], which makes the Store read-only until there is room.
+//! Errors of the layers below the commands. They never become a reply: each stops the process, except [`Error::Full`], which makes the node
+//! read-only until there is room.
 
 use std::io;
 
-/// What to do about files that cannot be trusted any more; the end of a message.
+/// Advice for the operator about files that cannot be trusted any more. It ends an error message.
 pub const ADVICE: &str = "a node of a cluster is replaced (RAFT.NODE REMOVE with its id on another node, then start it with an \
                           empty data directory and --join), a single node needs its backup";
 
-/// I/O failed, or what was read is not what was written.
+/// I/O failed, or stored data is damaged.
 #[derive(Debug, thiserror::Error)]
 pub enum Error {
     /// The operating system refused.
@@ -27,7 +27,7 @@ pub enum Error {
     /// The disk has no room left.
     #[error("no space left on the disk")]
     Full,
-    /// The directory belongs to another Store or cluster.
+    /// The directory belongs to another node or cluster.
     #[error("{0}")]
     Foreign(String),
     /// A newer TinyKV wrote this; this one does not know how to read it.

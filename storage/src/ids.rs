@@ -28,11 +28,11 @@ id!(
     RegionId, u64
 );
 id!(
-    /// A Peer: a Region's replica on a Store; the id that the `raft` crate knows. Never 0.
+    /// A Peer: a Region's replica on a node; the id that the `raft` crate knows. Never 0.
     PeerId, u64
 );
 id!(
-    /// A Store: one server process. Never 0.
+    /// A node: one server process. Never 0.
     StoreId, u64
 );
 id!(
@@ -58,11 +58,11 @@ pub const SLOT_COUNT: u16 = 16384;
 /// Number of logical databases.
 pub const DB_COUNT: u8 = 16;
 
-/// With the staging databases, which no client sees: see [`DbIndex::staging`].
+/// The number of databases including the staging ones, which no client sees: see [`DbIndex::staging`].
 pub const ALL_DB_COUNT: u8 = 2 * DB_COUNT;
 
 impl DbIndex {
-    /// Where the copy of a primary's database of this number grows until all of the copy is there.
+    /// The database that receives the copy of a primary's database with this number, until the copy is complete.
     pub fn staging(self) -> Self {
         Self(self.0 + DB_COUNT)
     }

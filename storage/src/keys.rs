@@ -9,7 +9,7 @@
 //! | `00 03` region:u64 `01` | RaftLocalState | raft | no |
 //! | `00 03` region:u64 `02` index:u64 | one log entry | raft | no |
 //! | `00 04` | FoundingState | raft | no |
-//! | `00 05` region:u64 | one byte: see [`crate::peer_storage::life`] | raft | no |
+//! | `00 05` region:u64 | life cycle stage and replica id: see [`crate::peer_storage::life`] | raft | no |
 //! | `01` slot:u16 db:u8 … | data records; the part after the slot belongs to [`crate::dataset`] | kv | yes |
 //!
 //! A Region's records are those of its slots plus its system records: two ranges, [`system_records`] and
@@ -19,7 +19,7 @@ use bytes::{BufMut, Bytes, BytesMut};
 
 use crate::ids::{LogIndex, RegionId};
 
-/// First byte of the records that belong to this Store or to a Region as a whole.
+/// First byte of the records that belong to this node or to a Region as a whole.
 pub const LOCAL: u8 = 0x00;
 /// First byte of data records.
 pub const DATA: u8 = 0x01;
@@ -51,7 +51,7 @@ pub fn founding_state() -> Bytes {
     Bytes::from_static(FOUNDING_STATE)
 }
 
-/// How far a Region besides the Root is in its life on this Store, in the raft engine.
+/// The life cycle record of a Region other than the Root on this node, in the raft engine.
 pub fn region_life(region: RegionId) -> Bytes {
     [&[LOCAL, LIFE][..], &region.get().to_be_bytes()]
         .concat()

@@ -1,27 +1,26 @@
-//! What the members of a cluster can execute: how new commands, records and replies come in while a cluster is upgraded node by
-//! node.
+//! Feature levels: how new commands, records and replies are introduced while a cluster is upgraded node by node.
 //!
-//! Every replica has to execute every entry alike, also while some run an older version. So a version that executes something new,
-//! or something otherwise, raises [`NEWEST`], and all that is new depends on the level that is in force. Members tell what they
-//! can execute in what they answer to heartbeats. When all can execute more than is in force, the leader proposes an entry that
-//! raises the level; from that entry on it is in force, on every replica at the same place of the log. It is kept with the applied
-//! index, travels with snapshots and never falls.
+//! Every replica must execute every entry alike, even while some run an older version. So a version that executes anything new or
+//! differently raises [`NEWEST`], and the new behaviour depends on the level in force. Members report their greatest level in heartbeat
+//! responses. When all support a greater level than the one in force, the leader proposes an entry that raises it. The new level is in
+//! force from that entry on, so at the same log index on every replica. It is stored with the applied index, travels with snapshots and
+//! never falls.
 //!
 //! | level | what it allows |
 //! |---|---|
-//! | 0 | what the first release executes, which knows of no levels |
+//! | 0 | what the first release executes, which has no levels |
 //! | 1 | PFDEBUG |
 //! | 2 | transactions, scripts and functions; commands that wait |
-//! | 3 | CLIENT TRACKING: entries tell whose reads they hold; PUBLISH in scripts; large strings in pieces; elements in the slot of a former key; newer payloads in RESTORE; users |
-//! | 4 | scripts and users know of SLOWLOG, LATENCY, HOTKEYS and their kin; XREAD `+` and HSCAN NOVALUES in scripts; `hll-sparse-max-bytes`; uploads; SORT of sets in scripts; SETBIT that changes nothing; REPLICAOF; no writes in a script after OBJECT IDLETIME and its kin |
-//! | 5 | entries go through large sets and hashes, and draw from sorted sets, alike on all replicas |
-//! | 6 | a request may tell when its deliveries of stream entries began |
-//! | 7 | blocked clients are served between the commands of a pipeline; an entry tells how much work its scripts may do, and commands count; the second edition of Lua, with the global `server`; a transaction names its killed scripts; BITCOUNT and BITPOS in scripts check the range of a missing key; transactions pin watched keys; CLIENT PAUSE; PUBLISH in transactions |
+//! | 3 | CLIENT TRACKING: entries name the client whose reads they hold; PUBLISH in scripts; large strings in chunks; elements in the slot of a former key; newer payloads in RESTORE; users |
+//! | 4 | scripts and users know of SLOWLOG, LATENCY, HOTKEYS and related commands; XREAD `+` and HSCAN NOVALUES in scripts; `hll-sparse-max-bytes`; uploads; SORT of sets in scripts; SETBIT that changes nothing; REPLICAOF; no writes in a script after OBJECT IDLETIME and similar commands |
+//! | 5 | entries iterate over large sets and hashes, and draw from sorted sets, alike on all replicas |
+//! | 6 | a request may state when its deliveries of stream entries began |
+//! | 7 | blocked clients are served between the commands of a pipeline; an entry states how much work its scripts may do, and commands count; the second edition of Lua, with the global `server`; a transaction names its killed scripts; BITCOUNT and BITPOS in scripts check the range of a missing key; transactions pin watched keys; CLIENT PAUSE; PUBLISH in transactions |
 //! | 8 | settings of the cluster; a failed write of a Redis primary stops its link; RAFT.SWITCH; safeguards in scripts and rules of users |
 //! | 9 | the commands, options and replies of Redis 8 and Valkey 9; JSON documents and Bloom filters |
 //! | 10 | HSCAN, SSCAN and ZSCAN give a script the same cursor on all replicas |
 //! | 11 | sharding |
-//! | 12 | Regions that only some Stores have |
+//! | 12 | Regions that only some nodes have |
 //! | 13 | REPLICAOF of a Redis Cluster; RAFT.RECOVER for one Region |
 //! | 14 | members of the Root that do not vote |
 //! | 15 | limits on the memory and work of one command; corrected JSON commands, and those of other primaries; rules of users that forbid unknown commands; payloads of future RDB versions; hosts for clients; shorter waits for frozen members |
@@ -32,13 +31,13 @@ use std::fmt;
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, PartialOrd, Ord)]
 pub struct Level(pub u32);
 
-/// The level of members that tell none.
+/// The level of members that report no level.
 pub const FIRST: Level = Level(0);
 
 /// The greatest level that this version executes.
 pub const NEWEST: Level = Level(15);
 
-/// From here on entries hold transactions, and checkpoints what decides them.
+/// From here on entries hold transactions, and checkpoints hold the state that decides them.
 pub const TRANSACTIONS: Level = Level(2);
 
 /// From here on entries run scripts, and checkpoints hold them.
@@ -47,7 +46,7 @@ pub const SCRIPTS: Level = Level(2);
 /// From here on entries hold commands that wait until they find something.
 pub const WAITS: Level = Level(2);
 
-/// From here on leaders keep [`crate::proto::command::Request::client`] in the log. It changes nothing of what is executed.
+/// From here on leaders keep [`crate::proto::command::Request::client`] in the log. Execution is not affected.
 pub const CLIENTS: Level = Level(3);
 
 /// From here on scripts may publish messages.
@@ -56,7 +55,7 @@ pub const PUBLISHING_SCRIPTS: Level = Level(3);
 /// From here on a large collection that is renamed leaves its elements in the slot of its former key.
 pub const ELEMENTS_IN_OTHER_SLOTS: Level = Level(3);
 
-/// From here on large strings are kept in pieces.
+/// From here on large strings are kept in chunks.
 pub const STRINGS_IN_PIECES: Level = Level(3);
 
 /// From here on RESTORE and FUNCTION RESTORE read payloads of RDB versions 13 and 14, and of Valkey 9.
@@ -77,7 +76,7 @@ pub const SPARSE_LIMIT: Level = Level(4);
 /// From here on a large string may enter the log in parts, and checkpoints hold unfinished ones.
 pub const UPLOADS: Level = Level(4);
 
-/// From here on SORT in a script orders a set even if it is told not to sort.
+/// From here on SORT in a script orders a set even if it is asked not to sort.
 pub const SORT_IN_SCRIPTS: Level = Level(4);
 
 /// From here on a SETBIT that changes no bit is no change for WATCH.
@@ -89,7 +88,7 @@ pub const REPLICATION: Level = Level(4);
 /// From here on a script may not write after it has read a figure that differs between replicas.
 pub const NO_LOCAL_FIGURES: Level = Level(4);
 
-/// From here on entries meet the elements of a large collection in an order that does not depend on how it came into memory.
+/// From here on entries visit the elements of a large collection in an order that does not depend on how it came into memory.
 pub const COMMON_ORDER: Level = Level(5);
 
 /// From here on requests may have [`crate::proto::command::Request::began_ms`].
@@ -98,11 +97,11 @@ pub const EARLY_DELIVERIES: Level = Level(6);
 /// From here on a transaction that recent changes cannot decide pins its watched keys, and checkpoints hold the pins.
 pub const PINS: Level = Level(7);
 
-/// From here on an entry tells how much work its scripts may do, and the work of their commands counts. Scripts run in the second
-/// edition of Lua, and transactions may have [`crate::proto::command::Transaction::killed`].
+/// From here on an entry states how much work its scripts may do, and the work of their commands counts. Scripts run in the second edition
+/// of Lua, and transactions may have [`crate::proto::command::Transaction::killed`].
 pub const SCRIPT_WORK: Level = Level(7);
 
-/// From here on the blocked clients behind a request are served between its commands.
+/// From here on the blocked clients that follow a request in an entry are served between its commands.
 pub const TAKES_BETWEEN_COMMANDS: Level = Level(7);
 
 /// From here on entries begin and end pauses, and checkpoints hold them.
@@ -135,13 +134,13 @@ pub const COMMON_CURSORS: Level = Level(10);
 /// From here on the slots may be spread over several Regions.
 pub const SHARDING: Level = Level(11);
 
-/// From here on a Region may have seats, so that only some Stores have it.
+/// From here on a Region may be placed, so that only some nodes have a replica of it.
 pub const PLACEMENT: Level = Level(12);
 
 /// From here on a sharded cluster may copy a Redis Cluster.
 pub const CLUSTER_COPIES: Level = Level(13);
 
-/// From here on a Region with seats may be replaced by an heir.
+/// From here on a placed Region may be replaced by a recovered Region.
 pub const HEIRS: Level = Level(13);
 
 /// From here on a voter of the Root may become an observer.
@@ -159,11 +158,11 @@ pub const UNKNOWN_DENIALS: Level = Level(15);
 /// From here on RESTORE and FUNCTION RESTORE read payloads of newer RDB versions, if their type is known.
 pub const FUTURE_PAYLOADS: Level = Level(15);
 
-/// From here on the address of a Store may have another host, and a host name, for clients.
+/// From here on the address of a node may have another host, and a host name, for clients.
 pub const ANNOUNCED_HOSTS: Level = Level(15);
 
-/// From here on no member trusts its users for more than half a second, and each notices a silence of a second on its links. So
-/// the others wait less for one that is frozen. It changes nothing of what is executed.
+/// From here on no member trusts its users for more than half a second, and each notices a silence of a second on its links. So the others
+/// wait less for one that is frozen. Execution is not affected.
 pub const SHORT_WAITS: Level = Level(15);
 
 impl fmt::Display for Level {

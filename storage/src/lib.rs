@@ -1,4 +1,4 @@
-//! Everything that a Store keeps, in memory and on disk.
+//! Everything that a node keeps, in memory and on disk.
 //!
 //! Deterministic and synchronous: outside the LSM engine, nothing reads a clock, draws a random number, spawns a thread or depends on the
 //! order of a randomly seeded table. The same log applied twice gives the same bytes.
@@ -11,14 +11,14 @@
 //! | [`keys`] | the layout of every key in the two engines |
 //! | [`level`] | what the members of a cluster can execute, while they are upgraded one by one |
 //! | [`peer_storage`] | the Raft log and state of one Peer: `append`, `save_ready_state`, compaction, invariants |
-//! | [`shard`] | which Region serves which slots, and the steps that change it |
+//! | [`shard`] | which Region serves which slots, and the shard commands that change it |
 //! | [`skew`] | the Region's time and Unix time |
 //! | [`dirs`], [`paced`] | directories whose names are durable, large files that reach the disk as they are written |
 //! | [`snapshot`] | a checkpoint of a Region as a stream of checksummed chunks, and its installation |
 //! | [`dataset`] | the Region's memory: databases, objects, expiry, the write set and its checkpoint |
 //! | `prefetch` | memory that will be read soon |
 //! | [`random`] | numbers that follow from a seed |
-//! | [`sum`] | bytes that the Regions of a Store take together |
+//! | [`sum`] | byte counts that are summed over the Regions of a node |
 //! | [`rdb`] | Redis's payload format of DUMP and RESTORE |
 //! | [`types`] | the data types behind keys, in memory: flat when small, structures of their own when large |
 #![deny(clippy::unwrap_used, clippy::expect_used, clippy::indexing_slicing)]

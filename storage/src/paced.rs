@@ -5,14 +5,14 @@ use std::io::{self, Seek, SeekFrom, Write};
 
 use crate::engine::lsm::writeback::begin_writing;
 
-/// What is written goes to the disk in pieces of this size, a few milliseconds' work of a disk. All at once at the end would keep
-/// it from everybody else for a second or more: from the log, too.
+/// Data goes to the disk in chunks of this size, a few milliseconds of work for a disk. Writing it all at the end would block the disk for
+/// a second or more, for the log too.
 const PIECE_BYTES: usize = 1 << 20;
 
-/// The writer waits for the disk after this many bytes. A wait after each piece would leave a third of the disk's speed.
+/// The writer waits for the disk after this many bytes. Waiting after each chunk would reach only a third of the disk's speed.
 const SYNC_BYTES: usize = 16 * PIECE_BYTES;
 
-/// A new file. Whoever has written all of it calls [`PacedFile::finish`].
+/// A new file. Call [`PacedFile::finish`] after the last write.
 pub struct PacedFile {
     file: File,
     unsynced_bytes: usize,
@@ -27,7 +27,7 @@ impl PacedFile {
         }
     }
 
-    /// Makes all of it durable; its name is not.
+    /// Makes the file's contents durable, but not its name.
     pub fn finish(self) -> io::Result<()> {
         self.file.sync_all()
     }

@@ -7,10 +7,10 @@
 /// Bytes that a processor's caches fetch at a time.
 const LINE_BYTES: usize = 64;
 
-/// So much of an object is asked for at most: what is longer is read in order, and processors see that by themselves.
+/// The most bytes of an object that are prefetched. A longer object is read in order, and processors detect that by themselves.
 const MOST_BYTES: usize = 4 * LINE_BYTES;
 
-/// Keys looked at together. More would push each other out of the first-level cache.
+/// The number of keys that are prefetched together. More would push each other out of the first-level cache.
 pub const WARM_KEYS: usize = 16;
 
 /// Asks for the bytes of an object.
@@ -21,7 +21,7 @@ pub(crate) fn object<T: ?Sized>(object: &T) {
     for offset in (0..bytes).step_by(LINE_BYTES) {
         line(start.wrapping_add(offset));
     }
-    // It begins anywhere in a line.
+    // The object may begin anywhere in a cache line, so its last byte may be in one more line.
     if bytes > 1 {
         line(start.wrapping_add(bytes - 1));
     }

@@ -5,11 +5,11 @@
 //! converted to the Region's time and back. The skew shrinks at a known rate, so its value at one moment is enough for both conversions. A
 //! key that is set to expire at a Unix time does expire then.
 
-/// While it is ahead, the Region's time is slower by one part in so many: what is to last an hour lasts four seconds longer.
+/// While it is ahead, the Region's time loses 1 ms in this many. So a timeout of an hour lasts four seconds longer.
 pub const SLOWER_BY: u64 = 1_000;
 
-/// Both times are whole milliseconds, and clocks are slewed. So what is told back may be off by this much, and what is as close to a
-/// whole second, as most clients give, is taken for it.
+/// Both times are whole milliseconds, and clocks are slewed. So a time that is converted back may be off by this much. A result this close
+/// to a whole second is rounded to it, because most clients give whole seconds.
 const INEXACT_MS: u64 = 20;
 
 /// By how much the Region's time is ahead of Unix time at one moment.
@@ -20,7 +20,7 @@ pub struct ClockSkew {
 }
 
 impl ClockSkew {
-    /// At `now_ms` of the Region's time.
+    /// The skew `ahead_ms` at the Region's time `now_ms`.
     pub fn new(now_ms: u64, ahead_ms: u64) -> Self {
         Self { now_ms, ahead_ms }
     }

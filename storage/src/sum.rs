@@ -1,4 +1,4 @@
-//! A number of bytes that several owners make up together, such as the Regions of a Store.
+//! A byte count that is summed over several owners, such as the Regions of a node.
 
 use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};
@@ -48,10 +48,10 @@ impl Default for Share {
 }
 
 impl Share {
-    /// Replaces its bytes. Answers what they were.
+    /// Sets the share's bytes, and returns the previous value.
     pub fn set(&self, bytes: u64) -> u64 {
         let before = self.bytes.swap(bytes, Ordering::Relaxed);
-        // In one step, or others would see the share twice for a moment.
+        // One atomic update, or other threads would see the share twice for a moment.
         self.sum
             .0
             .bytes
@@ -79,7 +79,7 @@ impl Share {
         limit / self.sum.shares()
     }
 
-    /// What this share may take if the sum is to stay within `limit`: all that the others leave, and an equal part at least.
+    /// The bytes that this share may take if the sum must stay within `limit`: all that the others leave, but at least an equal part.
     ///
     /// So whenever the sum exceeds the limit, a share exceeds its allowance, and it is one of the larger ones.
     pub fn allowance(&self, limit: u64) -> u64 {

@@ -2,16 +2,16 @@
 
 // Generated code is neither formatted nor documented here: the .proto files say what everything means.
 
-/// What describes backups.
+/// Messages that describe backups.
 #[rustfmt::skip]
 #[allow(missing_docs, unreachable_pub, clippy::all)]
 pub mod backup;
-/// What is proposed and answered.
+/// Raft proposals, their responses, and the messages between nodes.
 #[rustfmt::skip]
 #[allow(missing_docs, unreachable_pub, clippy::all)]
 pub mod command;
 pub mod convert;
-/// Load and health of a Store.
+/// Load and health of a node.
 #[rustfmt::skip]
 #[allow(missing_docs, unreachable_pub, clippy::all)]
 pub mod insight;
@@ -19,7 +19,7 @@ pub mod insight;
 #[rustfmt::skip]
 #[allow(missing_docs, unreachable_pub, clippy::all)]
 pub mod raft;
-/// Questions about a Region that has seats.
+/// Queries about a placed Region.
 #[rustfmt::skip]
 #[allow(missing_docs, unreachable_pub, clippy::all)]
 pub mod remote;
@@ -27,7 +27,7 @@ pub mod remote;
 #[rustfmt::skip]
 #[allow(missing_docs, unreachable_pub, clippy::all)]
 pub mod shard;
-/// What a Store keeps besides records.
+/// The state that a node keeps besides records.
 #[rustfmt::skip]
 #[allow(missing_docs, unreachable_pub, clippy::all)]
 pub mod store;
