@@ -5,7 +5,7 @@ use bytes::BytesMut;
 
 /// Appends a request with these arguments (the command's name first) to `out`.
 ///
-/// Written directly and not through `redis-protocol`'s encoder, which wants a tree of frames and can fail; property tests hold the two together.
+/// It avoids `redis-protocol`'s encoder, which needs a tree of frames and can fail. Property tests check that both agree.
 pub fn encode_command(args: &[impl AsRef<[u8]>], out: &mut BytesMut) {
     push_header(out, b'*', args.len());
     for arg in args {

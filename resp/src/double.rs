@@ -3,13 +3,13 @@
 /// Room for every text: 17 digits and up to 7 zeros or an exponent, a sign and a point, with some to spare.
 const CAPACITY: usize = 40;
 
-/// The greatest whole number that is written as an integer: far enough from the ends of `i64` for a cast to be exact. Redis draws the same line.
+/// The greatest whole number written as an integer, as in Redis. It is far enough from the ends of `i64` for an exact cast.
 const INTEGER_BOUND: f64 = (i64::MAX / 2) as f64;
 
 /// Formats doubles without allocating.
 ///
-/// Whole numbers have no fraction (`3`, not `3.0`), specials are `inf`, `-inf`, `nan` and `-0`, and everything else is the shortest text that
-/// reads back as the same double, in decimal notation where that is short and with an exponent (`1e+30`, `1.5e-9`) otherwise.
+/// Whole numbers have no fraction (`3`, not `3.0`). The special values are `inf`, `-inf`, `nan` and `-0`. Anything else is the shortest
+/// text that reads back as the same double: decimal if that is short, otherwise with an exponent (`1e+30`, `1.5e-9`).
 #[derive(Clone, Debug)]
 pub struct DoubleBuffer {
     bytes: [u8; CAPACITY],
@@ -142,8 +142,8 @@ fn shortest_digits(value: f64) -> ([u8; 24], usize, i32) {
 mod tests {
     use super::DoubleBuffer;
 
-    /// Texts worked out by hand from fpconv's rules: with `d` digits of which the last stands for 10^k and the first for 10^e, there is no exponent
-    /// if k is not negative and |e| < d + 7, or if k is negative and either k > -7 or |e| < 4.
+    /// Texts derived from fpconv's rules: with `d` digits of which the last stands for 10^k and the first for 10^e, there is no exponent if
+    /// k is not negative and |e| < d + 7, or if k is negative and either k > -7 or |e| < 4.
     #[test]
     fn texts_are_those_of_redis() {
         for (value, text) in [
@@ -162,7 +162,7 @@ mod tests {
             (9007199254740993.0, "9007199254740992"),
             (4611686018427387904.0, "4611686018427387904"),
             (5e18, "5e+18"),
-            // 2^63: sixteen digits tell it from its neighbours, the rest is zeros.
+            // 2^63: sixteen digits distinguish it from its neighbours, the rest is zeros.
             (9223372036854775808.0, "9223372036854776000"),
             (1e19, "1e+19"),
             (1.5e300, "1.5e+300"),

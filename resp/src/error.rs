@@ -1,4 +1,4 @@
-//! Why a connection cannot go on.
+//! Protocol errors, which end a connection.
 
 use std::fmt;
 

@@ -42,7 +42,7 @@ pub enum Frame {
     Map(Vec<(Frame, Frame)>),
     /// `~`
     Set(Vec<Frame>),
-    /// `>`: a message out of turn.
+    /// `>`: a message that is not a reply to a request.
     Push(Vec<Frame>),
     /// `|`: attributes, and the reply that they belong to.
     Attribute {
@@ -67,7 +67,7 @@ impl Frame {
         }
     }
 
-    /// As [`Frame::as_bytes`], where they are UTF-8.
+    /// Like [`Frame::as_bytes`], if the bytes are UTF-8.
     pub fn as_str(&self) -> Option<&str> {
         self.as_bytes()
             .and_then(|bytes| std::str::from_utf8(bytes).ok())
@@ -94,7 +94,7 @@ impl Frame {
         matches!(self, Frame::Error(_) | Frame::BulkError(_))
     }
 
-    /// Whether this says that there is no value.
+    /// Whether this is a null of either kind.
     pub fn is_null(&self) -> bool {
         matches!(self, Frame::Null | Frame::NullArray)
     }

@@ -8,7 +8,7 @@ pub(crate) fn split_plain(line: &[u8], base: usize, spans: &mut Spans) {
     let mut start = None;
     for (at, &byte) in line.iter().enumerate() {
         match start {
-            // Between arguments every kind of white space counts, within one only these end it: so Redis does it.
+            // As in Redis, any white space is skipped between arguments, but only these bytes end an argument.
             None if !is_space(byte) => start = Some(at),
             Some(from) if ends_argument(byte) => {
                 spans.push(Span {
@@ -56,7 +56,7 @@ pub(crate) fn split_quoted(
     }
 }
 
-/// Unescapes one argument into `scratch` and answers what follows it.
+/// Unescapes one argument into `scratch` and returns the rest of the line.
 fn take_argument<'a>(mut rest: &'a [u8], scratch: &mut Vec<u8>) -> Result<&'a [u8], Violation> {
     loop {
         match rest {

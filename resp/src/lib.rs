@@ -2,16 +2,16 @@
 //!
 //! # A request, from bytes to arguments
 //!
-//! The connection owns one growing read buffer, one [`RequestParser`] and one [`Request`]. [`RequestParser::parse`] is given
-//! the bytes that are not yet consumed and answers one of three things:
+//! The connection owns one growing read buffer, one [`RequestParser`] and one [`Request`]. [`RequestParser::parse`] is given the bytes that
+//! are not yet consumed and returns one of three things:
 //!
 //! - `Ok(Some(n))`: the first `n` bytes are one request. Its arguments are spans of the buffer, read with [`Request::arg`];
 //!   nothing is copied. The caller runs it, drops the `n` bytes and calls again: so pipelining works. A request may be empty
 //!   (`*0`, a negative count, an empty line); it has no reply and is skipped.
-//! - `Ok(None)`: more bytes are needed. The parser remembers where it stopped, so a large argument that arrives in thousands of
-//!   reads is looked at once. Until the next `Ok(Some(_))` the buffer may only grow at its end.
-//! - `Err(ProtocolError)`: what follows cannot be understood. The text is what Redis sends, the connection is to be closed
-//!   after it, and the parser must not be used again.
+//! - `Ok(None)`: more bytes are needed. The parser remembers where it stopped, so a large argument that arrives in thousands of reads is
+//!   scanned only once. Until the next `Ok(Some(_))` the buffer may only grow at its end.
+//! - `Err(ProtocolError)`: the bytes cannot be parsed. The text is the one that Redis sends. Send it and close the connection; the parser
+//!   must not be used again.
 //!
 //! [`Limits`] bounds the resources that a peer can use. An announced count or length reserves nothing. Memory use is a multiple of the
 //! bytes that really arrived, and [`Limits::query_buffer_limit`] bounds these bytes.

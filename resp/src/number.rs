@@ -33,7 +33,7 @@ pub(crate) fn parse_i64(text: &[u8]) -> Option<i64> {
 
 /// Reads the header that nearly every request consists of: one to eight digits, `\r`, and one more byte, all arrived.
 ///
-/// Answers the number and the bytes consumed; `None` means "look again the slow way", which also finds the errors.
+/// Returns the number and the bytes consumed. On `None` the caller must use the slow path, which also finds the errors.
 #[inline]
 pub(crate) fn parse_short_header(bytes: &[u8]) -> Option<(usize, usize)> {
     const DIGITS: usize = 8;

@@ -12,8 +12,8 @@ const UNAUTHENTICATED_MAX_BULK_LEN: usize = 16 * 1024;
 /// The longest header of an array or a bulk string, up to its `\r`: far beyond any number, as in Redis.
 const MAX_HEADER_LEN: usize = 64 * 1024;
 
-/// A [`Request`] gives memory back when it is cleared and more than this is held, so that one giant request
-/// does not weigh on an idle connection for ever. Below it nothing is allocated in steady state.
+/// A cleared [`Request`] frees buffers that are larger than this, so that an idle connection does not keep the memory of one giant request.
+/// Below it nothing is allocated in steady state.
 const KEPT_SPANS: usize = 4096;
 const KEPT_SCRATCH_BYTES: usize = 64 * 1024;
 
@@ -26,14 +26,14 @@ pub struct Limits {
     pub max_args: usize,
     /// The longest inline request, without its line end's `\n`.
     pub max_inline_len: usize,
-    /// The most bytes of one request (`client-query-buffer-limit`). Beyond: the connection is closed without a word.
+    /// The most bytes of one request (`client-query-buffer-limit`). Beyond: the connection is closed without a reply.
     pub query_buffer_limit: usize,
-    /// False while the connection still has to authenticate: then 10 arguments of 16 KB are the most.
+    /// False until the connection has authenticated. A request may then have at most 10 arguments of 16 KB each.
     pub authenticated: bool,
 }
 
 impl Default for Limits {
-    /// Redis's defaults. What bounds the number of arguments is the query buffer: nothing is reserved for those that were only announced.
+    /// Redis's defaults. The query buffer bounds the number of arguments, because nothing is reserved for those that were only announced.
     fn default() -> Self {
         Limits {
             max_bulk_len: 512 * 1024 * 1024,
@@ -55,17 +55,17 @@ pub(crate) struct Span {
     pub(crate) len: usize,
 }
 
-/// Those of most requests lie in the request itself, so a pipeline's requests are one piece of memory.
+/// The spans of a request. Most fit inline, so a pipeline's requests are one block of memory.
 pub(crate) type Spans = SmallVec<[Span; 4]>;
 
 /// The arguments of one request, the command's name first, as spans of the buffer they were parsed from.
 ///
-/// Reused from request to request. The accessors take the buffer, beginning at the same byte as when it was parsed; after the request's bytes
-/// have been dropped from it, the spans mean nothing.
+/// Reused from request to request. The accessors take the buffer, which must begin at the same byte as during parsing. The spans are
+/// invalid once the request's bytes are dropped from it.
 #[derive(Debug, Default)]
 pub struct Request {
     spans: Spans,
-    /// Unescaped arguments of an inline request with quotes: these do not stand in the read buffer as they are.
+    /// Unescaped arguments of an inline request with quotes: they differ from the bytes in the read buffer.
     scratch: Vec<u8>,
     in_scratch: bool,
 }
@@ -125,7 +125,7 @@ impl Request {
     }
 }
 
-/// What the bytes at [`RequestParser::at`] are.
+/// What the parser expects at [`RequestParser::at`].
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 enum Expect {
     /// The first byte of a request.
@@ -136,7 +136,7 @@ enum Expect {
     Bulk(usize),
 }
 
-/// Splits a stream of bytes into requests. Resumes where it stopped; no byte of a payload is ever looked at.
+/// Splits a stream of bytes into requests. Resumes where it stopped; it never reads the bytes of a payload.
 #[derive(Debug)]
 pub struct RequestParser {
     limits: Limits,
@@ -166,28 +166,28 @@ impl RequestParser {
         &self.limits
     }
 
-    /// The limits, to be changed at run time (configuration, authentication). They hold for what has not been parsed yet.
+    /// The limits, to be changed at run time (configuration, authentication). They apply to the bytes not yet parsed.
     pub fn limits_mut(&mut self) -> &mut Limits {
         &mut self.limits
     }
 
     /// Looks for one request at the start of `buf`.
     ///
-    /// `buf` begins at the first byte not yet consumed, and may only grow at its end between calls that answer `Ok(None)`; those calls must also
-    /// be given the same `request`, which holds what has been found so far.
+    /// `buf` begins at the first byte not yet consumed, and may only grow at its end between calls that return `Ok(None)`. Those calls must
+    /// also get the same `request`, which holds the arguments found so far.
     ///
     /// `Ok(Some(n))`: `request` is made of the first `n` bytes; it may be empty, then the caller skips it.
     ///
     /// # Errors
     ///
-    /// The bytes are no request or exceed a limit; the connection is to be closed and the parser not to be used again.
+    /// The bytes are not a valid request, or exceed a limit. Close the connection, and do not use the parser again.
     #[inline]
     pub fn parse(
         &mut self,
         buf: &[u8],
         request: &mut Request,
     ) -> Result<Option<usize>, ProtocolError> {
-        // Whatever stands beyond the limit is not looked at, so that the way the bytes are split changes nothing.
+        // Bytes beyond the limit are ignored, so that the result does not depend on how the bytes were split.
         let scope = buf.get(..self.limits.query_buffer_limit).unwrap_or(buf);
         match self.step(scope, request)? {
             Some(consumed) => {
@@ -201,9 +201,9 @@ impl RequestParser {
         }
     }
 
-    /// How many bytes must at least still arrive before the request can be complete, given that `buf_len` have.
+    /// The least number of further bytes that the request needs, when `buf_len` bytes have arrived.
     ///
-    /// At least 1. It is what a peer announced, up to [`Limits::max_bulk_len`]: a size for the next read, but never one to reserve at once.
+    /// At least 1. It is the peer's claim, up to [`Limits::max_bulk_len`]: use it to size the next read, but never reserve it at once.
     pub fn needed(&self, buf_len: usize) -> usize {
         // The least that an argument takes: "$0\r\n\r\n".
         const LEAST_ARG: usize = 6;
@@ -251,7 +251,7 @@ impl RequestParser {
                     len
                 }
             };
-            // The two bytes after the payload are not looked at: neither does Redis.
+            // As in Redis, the two bytes after the payload are not checked.
             let next = self.at.saturating_add(len).saturating_add(2);
             if buf.len() < next {
                 self.expect = Expect::Bulk(len);
@@ -268,7 +268,7 @@ impl RequestParser {
         Ok(Some(self.at))
     }
 
-    /// The number of arguments and the offset after the header; none or negative counts are 0.
+    /// The number of arguments and the offset after the header; a negative count becomes 0.
     #[inline]
     fn multibulk_header(&mut self, buf: &[u8]) -> Result<Option<(usize, usize)>, Violation> {
         let (count, after) = match buf.get(1..).and_then(parse_short_header) {
@@ -309,7 +309,7 @@ impl RequestParser {
                 };
                 let digits = match text {
                     [b'$', digits @ ..] => digits,
-                    // A line that is empty but for its end: the '\r' itself stands where '$' should.
+                    // The line is empty, so its '\r' is where the '$' should be.
                     other => {
                         return Err(Violation::ExpectedDollar(
                             other.first().copied().unwrap_or(b'\r'),
@@ -331,7 +331,7 @@ impl RequestParser {
         Ok(Some((len, after)))
     }
 
-    /// The line at `at` up to its `\r`, and the offset after the byte that follows that (which Redis does not look at either).
+    /// The line at `at` up to its `\r`, and the offset after the byte that follows that (which Redis does not check either).
     #[cold]
     fn header_line<'a>(
         &mut self,
@@ -374,9 +374,9 @@ impl RequestParser {
         Ok(Some(end + 1))
     }
 
-    /// The offset in `rest` (the buffer from `at` on) of the first `delimiter`. Each byte is looked at once, however often it is called.
+    /// The offset in `rest` (the buffer from `at` on) of the first `delimiter`. Each byte is scanned once, however often it is called.
     ///
-    /// Refuses a line by its length alone and not by how much of it has arrived, so that the way the bytes are split changes nothing.
+    /// Refuses a line by its length alone and not by how much of it has arrived, so splitting the bytes differently changes nothing.
     fn find_line_end(
         &mut self,
         rest: &[u8],

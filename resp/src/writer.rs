@@ -33,10 +33,10 @@ const HEADER_LEN: usize = 24;
 /// A reply that is longer than this will probably be much longer.
 const LONG_LEN: usize = 256 << 10;
 
-/// Then its buffer grows by so many times its length,
+/// The buffer of a long reply grows by this many times its length.
 const LONG_STRIDE: usize = 7;
 
-/// but by no more than this, which a system that promises no more memory than it has must have at hand.
+/// The most that a buffer grows at once. A system that does not overcommit memory must have this much available.
 const MOST_STRIDE_BYTES: usize = 128 << 20;
 
 impl<'a> Writer<'a> {
@@ -69,7 +69,7 @@ impl<'a> Writer<'a> {
         self.out.extend_from_slice(b"+OK\r\n");
     }
 
-    /// An error: its whole text, the code included (`ERR syntax error`). Line ends around it are cut, those within become spaces, as in Redis.
+    /// An error: its whole text, with the code (`ERR syntax error`). As in Redis, outer line ends are cut and inner ones become spaces.
     pub fn error(&mut self, text: &str) {
         self.error_bytes(text.as_bytes());
     }
@@ -109,7 +109,7 @@ impl<'a> Writer<'a> {
         self.out.put_slice(b"\r\n");
     }
 
-    /// A bulk string of `len` bytes, which are in several pieces.
+    /// A bulk string of `len` bytes, which are in several chunks.
     pub fn bulk_of<'p>(&mut self, len: usize, pieces: impl Iterator<Item = &'p [u8]>) {
         self.reserve(HEADER_LEN + len + 2);
         push_header(self.out, b'$', len);
@@ -119,7 +119,7 @@ impl<'a> Writer<'a> {
         self.out.put_slice(b"\r\n");
     }
 
-    /// Makes room for so many more bytes.
+    /// Makes room for `bytes` more.
     #[inline]
     fn reserve(&mut self, bytes: usize) {
         if self.out.capacity() - self.out.len() < bytes {
@@ -127,7 +127,7 @@ impl<'a> Writer<'a> {
         }
     }
 
-    /// A long reply grows in long strides: what is moved is in memory twice meanwhile, what is not used yet is not.
+    /// A long reply grows in large strides: a reallocation holds the data twice for a moment, while unused capacity takes no memory.
     #[cold]
     fn grow(&mut self, bytes: usize) {
         let stride = match self.out.len() {
@@ -166,7 +166,7 @@ impl<'a> Writer<'a> {
         push_header(self.out, b'*', len);
     }
 
-    /// A map of `pairs` pairs; key and value by turns follow, twice as many replies.
+    /// A map of `pairs` pairs. Keys and values follow alternately, so twice as many replies.
     pub fn map(&mut self, pairs: usize) {
         let (kind, len) = self.map_header(pairs);
         push_header(self.out, kind, len);
@@ -178,7 +178,7 @@ impl<'a> Writer<'a> {
         push_header(self.out, kind, len);
     }
 
-    /// A message out of turn (of a subscription, of invalidation) of `len` replies, which follow.
+    /// A push message (Pub/Sub or invalidation) of `len` replies, which follow.
     pub fn push(&mut self, len: usize) {
         let kind = self.lowered(b'>');
         push_header(self.out, kind, len);
@@ -186,7 +186,7 @@ impl<'a> Writer<'a> {
 
     /// Attributes of the reply that follows them: `pairs` pairs, as in a map.
     ///
-    /// Answers whether they were written. RESP2 has none: then nothing was, and the caller leaves the pairs out too.
+    /// Returns whether the header was written. RESP2 has no attributes: then nothing is written, and the caller omits the pairs too.
     #[must_use = "in RESP2 the pairs must not be written"]
     pub fn attribute(&mut self, pairs: usize) -> bool {
         if self.is_resp3() {
@@ -225,7 +225,7 @@ impl<'a> Writer<'a> {
         }
     }
 
-    /// Text to be shown to a person as it is. `format` is of three bytes (`txt`, `mkd`); it is cut or filled with spaces to that.
+    /// Text to be shown to a person as it is. `format` (`txt`, `mkd`) is cut or padded with spaces to three bytes.
     pub fn verbatim(&mut self, format: &str, text: &[u8]) {
         if !self.is_resp3() {
             return self.bulk(text);
@@ -298,7 +298,7 @@ impl<'a> Writer<'a> {
         if self.is_resp3() { kind } else { b'*' }
     }
 
-    /// A kind of one line whose text holds no line end.
+    /// Writes a single-line reply whose text holds no line end.
     fn scalar(&mut self, kind: u8, text: &[u8]) {
         self.out.reserve(text.len() + 3);
         self.out.put_u8(kind);
@@ -306,7 +306,7 @@ impl<'a> Writer<'a> {
         self.out.put_slice(b"\r\n");
     }
 
-    /// A kind of one line whose text may hold anything.
+    /// Writes a single-line reply. Line ends in its text become spaces.
     fn line(&mut self, kind: u8, text: &[u8]) {
         let start = self.out.len() + 1;
         self.scalar(kind, text);

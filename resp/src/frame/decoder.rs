@@ -1,4 +1,4 @@
-//! Bytes to [`Frame`]s, resuming where it stopped.
+//! Decodes bytes into [`Frame`]s, and resumes where it stopped.
 //!
 //! Scalars are decoded by `redis-protocol`, RESP3's decoder first and RESP2's for `$-1` and `*-1`. Aggregates are gathered here, on a stack
 //! of our own: `redis-protocol` would recurse as deep as the peer says, start again from the first byte whenever one is missing, forget the
@@ -17,16 +17,16 @@ const MAX_LINE_LEN: usize = 1024 * 1024;
 /// The longest bulk string: Redis's default of `proto-max-bulk-len`.
 const MAX_BULK_LEN: usize = 512 * 1024 * 1024;
 
-/// An announced number of elements reserves room for no more than this; what arrives makes the rest.
+/// The most elements that are reserved for an announced count. The vector grows as further elements arrive.
 const RESERVED_ITEMS: usize = 64;
 
-/// Bytes that are no reply. The link cannot go on.
+/// The bytes are not a valid reply. The link cannot go on.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 pub enum FrameError {
-    /// A byte that begins no kind known here. Streamed strings and aggregates (`$?`, `*?`), which Redis never sends, are refused as lengths.
+    /// An unknown type byte. Streamed strings and aggregates (`$?`, `*?`), which Redis never sends, are refused as lengths.
     #[error("unknown kind of reply: byte {0:#04x}")]
     UnknownKind(u8),
-    /// A length or a number of elements that is none.
+    /// An invalid length or number of elements.
     #[error("invalid length of a reply")]
     InvalidLength,
     /// A line or a string that is longer than any that Redis sends.
@@ -38,7 +38,7 @@ pub enum FrameError {
     /// A string without its line end, or an attribute without its reply.
     #[error("malformed reply")]
     Malformed,
-    /// What the decoder of scalars said.
+    /// An error from the decoder of scalars.
     #[error("malformed reply: {0}")]
     Scalar(String),
 }
@@ -61,18 +61,18 @@ enum Aggregate {
     Attribute,
 }
 
-/// Turns bytes into [`Frame`]s. Give it what arrives with [`FrameDecoder::push`], take frames until there is none.
+/// Turns bytes into [`Frame`]s. Pass arriving bytes to [`FrameDecoder::push`], then take frames until the result is `None`.
 #[derive(Debug, Default)]
 pub struct FrameDecoder {
     buf: BytesMut,
-    /// The first bytes of `buf` that are known to hold no line end.
+    /// How many bytes at the start of `buf` are known to hold no line end.
     scanned: usize,
     /// Where the whole scalar at the start of `buf` ends, once its header has been read.
     end: Option<usize>,
     open: Vec<Open>,
 }
 
-/// What stands at the start of the buffer.
+/// The item at the start of the buffer.
 enum Item {
     Scalar(Frame),
     Open(Aggregate, usize),
@@ -103,7 +103,7 @@ impl FrameDecoder {
     ///
     /// # Errors
     ///
-    /// The bytes are no reply; the decoder must not be used again.
+    /// The bytes are not a valid reply; the decoder must not be used again.
     pub fn next_frame(&mut self) -> Result<Option<Frame>, FrameError> {
         while let Some(item) = self.next_item()? {
             let mut frame = match item {
@@ -180,7 +180,7 @@ impl FrameDecoder {
         )))
     }
 
-    /// The offset of the first `\r\n`. Each byte is looked at once, however often this is called.
+    /// The offset of the first `\r\n`. Each byte is scanned once, however often this is called.
     fn find_line_end(&mut self) -> Result<Option<usize>, FrameError> {
         let unseen = self.buf.get(self.scanned..).unwrap_or_default();
         if let Some(offset) = unseen.windows(2).position(|pair| pair == b"\r\n") {
@@ -281,7 +281,7 @@ fn decode_scalar(bytes: &Bytes) -> Result<Frame, FrameError> {
     })
 }
 
-/// Verbatim text of any format: `redis-protocol` knows two of them, but a script may answer with any.
+/// Verbatim text of any format: `redis-protocol` knows two of them, but a script may reply with any.
 fn decode_verbatim(bytes: &Bytes) -> Result<Frame, FrameError> {
     let header_len = bytes
         .iter()
