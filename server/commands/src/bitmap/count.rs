@@ -1,4 +1,4 @@
-//! Looking through bits: BITCOUNT BITPOS.
+//! Counting and finding bits: BITCOUNT BITPOS.
 
 use std::ops::Range;
 
@@ -35,7 +35,7 @@ impl Span {
         in_bits: false,
     };
 
-    /// The bits that it means in a string of `len` bytes.
+    /// The bits that the range covers in a string of `len` bytes.
     fn of(&self, len: usize) -> Range<usize> {
         let bits_per_unit = if self.in_bits { 1 } else { 8 };
         let units = (len * 8 / bits_per_unit) as i64;
@@ -64,7 +64,7 @@ pub(super) fn bitcount(
     let is_newer = ctx.may_answer_as(REDIS_8);
     check_type_early(ctx, object.as_ref())?;
     if object.is_none() && !ctx.may_answer_as(CHECKED_BIT_RANGES) {
-        // Whatever the range says.
+        // The range does not matter then.
         out.integer(0);
         return Ok(());
     }
@@ -75,7 +75,7 @@ pub(super) fn bitcount(
         2 | 3 => (span.start, span.end) = (args.int()?, args.int()?),
         _ => return Err(CommandError::SYNTAX),
     }
-    // Of two negative ends Redis's BITCOUNT compares what is given; its BITPOS what they mean.
+    // With two negative ends, Redis's BITCOUNT compares them as given. Its BITPOS compares the positions that they stand for.
     let is_reversed = span.start < 0 && span.start > span.end;
     if is_newer || !is_reversed {
         span.in_bits = unit(args)?;
@@ -105,7 +105,7 @@ fn work(object: Option<&Object<'_>>, bits: &Range<usize>) -> u64 {
     object.map_or(0, |object| object.work(bits.len() / 8))
 }
 
-/// The ones of the whole bytes in which the range lies, without those beside the range.
+/// Counts the ones in the bytes that the range touches, minus the ones outside the range.
 fn count_ones(string: StringRef<'_>, bits: &Range<usize>) -> u64 {
     let bytes = bits.start / 8..bits.end.div_ceil(8);
     if bits.is_empty() {
@@ -147,7 +147,7 @@ pub(super) fn bitpos(
     };
     let object = ctx.view.lookup(key)?;
     check_type_early(ctx, object.as_ref())?;
-    // A missing key has nothing but zeros, whatever the range says.
+    // A missing key counts as all zeros, whatever the range.
     let of_missing = if wanted { -1 } else { 0 };
     if object.is_none() && !ctx.may_answer_as(CHECKED_BIT_RANGES) {
         out.integer(of_missing);
@@ -163,7 +163,7 @@ pub(super) fn bitpos(
     let end_given = !args.is_empty();
     if end_given {
         let end = args.bytes()?;
-        // Redis looks at the unit first.
+        // Redis checks the unit first.
         span.in_bits = unit(args)?;
         span.end = parse_i64(end).ok_or(CommandError::NOT_INTEGER)?;
     }

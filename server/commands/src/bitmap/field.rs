@@ -43,7 +43,7 @@ enum Action {
 }
 
 impl Step {
-    /// Bytes that the string must have for this to be written.
+    /// The string length that this subcommand needs for writing.
     fn needed(&self) -> usize {
         match self.action {
             Action::Get => 0,
@@ -58,7 +58,7 @@ impl Step {
         self.at / 8..(self.at + self.width.bits as usize).div_ceil(8)
     }
 
-    /// These bytes, also as one number, and how many bits of it are behind the field.
+    /// Returns the field's bytes as a range and as one number, and how many bits of that number follow the field.
     fn window(&self, string: StringRef<'_>) -> (Range<usize>, u128, usize) {
         let bytes = self.bytes();
         let byte = |at| u128::from(string.byte(at).unwrap_or(0));
@@ -86,7 +86,7 @@ impl Step {
         string.write(bytes.start, &window[first..], edit);
     }
 
-    /// Does it; the reply, nothing where an overflow made it fail.
+    /// Runs the subcommand and returns its reply. `None` if it failed with an overflow.
     fn run(&self, string: &mut StringValue, edit: &mut Edit<'_>) -> Option<i64> {
         let old = self.read(string.as_ref());
         match self.action {
@@ -109,7 +109,7 @@ fn parse(args: &mut Args<'_>, read_only: bool) -> CommandResult<Vec<Step>> {
     let mut steps = Vec::new();
     let mut overflow = Overflow::Wrap;
     while !args.is_empty() {
-        // A subcommand without enough behind it is a syntax error, whatever it is.
+        // A subcommand with too few arguments is a syntax error, whichever it is.
         if args.flag("GET") && args.remaining() >= 2 {
             let (width, at) = place(args)?;
             steps.push(Step {
@@ -140,7 +140,7 @@ fn parse(args: &mut Args<'_>, read_only: bool) -> CommandResult<Vec<Step>> {
     Ok(steps)
 }
 
-/// The bytes from the first field to the last one; none of wrong arguments, or no field.
+/// The bytes from the first field to the last one. `None` if the arguments are invalid or name no field.
 pub(super) fn span(args: &mut Args<'_>) -> Option<Range<usize>> {
     let steps = parse(args, false).ok()?;
     let spans = steps.iter().map(Step::bytes);
@@ -213,7 +213,7 @@ pub(super) fn bitfield(
     };
     let places = steps.iter().filter(|step| step.needed() > 0).count();
     reserve_edit(ctx, key, len, needed, places)?;
-    // As in Redis the string grows to where it would be written even if an overflow keeps that from happening.
+    // As in Redis, the string grows to hold the field even if an overflow prevents the write.
     let (replies, changed) = ctx.txn.edit_string(key, |string, edit| {
         let mut changed = string.as_ref().len() < needed;
         string.grow(needed, edit);

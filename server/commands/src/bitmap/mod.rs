@@ -23,7 +23,7 @@ use super::work::Work;
 
 const BITMAP: Group = Group::Bitmap;
 
-/// The family.
+/// The bitmap commands.
 pub static COMMANDS: &[DataCommand] = &[
     DataCommand::read(docs::GETBIT, 3, BITMAP, &[READ], single::getbit)
         .selecting(needs::bit)
@@ -66,7 +66,7 @@ fn bits<'o>(object: Option<&'o Object<'_>>) -> CommandResult<StringRef<'o>> {
     object.map_or(Ok(StringRef::Flat(b"")), string)
 }
 
-/// The position of a bit. With `bits`, it may be `#` and a number of fields of so many bits.
+/// Parses a bit offset. If `bits` is given, `#n` means `n` fields of that width.
 fn offset(arg: &[u8], bits: Option<u32>) -> CommandResult<usize> {
     let (digits, unit) = match (arg, bits) {
         ([b'#', digits @ ..], Some(bits)) => (digits, i64::from(bits)),

@@ -20,12 +20,12 @@ pub(super) fn bit<'a>(args: &[&'a [u8]], _: &Limits) -> Option<KeyNeeds<'a>> {
 
 /// BITFIELD, BITFIELD_RO: from the first to the last of the fields.
 pub(super) fn fields<'a>(args: &[&'a [u8]], _: &Limits) -> Option<KeyNeeds<'a>> {
-    // The key takes the place of a name.
+    // `Args` skips the key as if it were the command's name.
     let mut steps = Args::new(args.get(1..)?);
     at_key(args, |_| Some(bytes(field::span(&mut steps))))
 }
 
-/// None: the command is refused, or looks at no byte, whatever the string has.
+/// Selects a range of bytes. `None` means that the command is refused or reads no byte, whatever the string holds.
 fn bytes<'a>(range: Option<Range<usize>>) -> Selection<ElementNames<'a>> {
     range.map_or(Selection::Elements(SmallVec::new()), |range| {
         Selection::Range {

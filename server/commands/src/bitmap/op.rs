@@ -25,7 +25,7 @@ const NEWER_WORDS: &[&str] = &["DIFF", "DIFF1", "ANDOR", "ONE"];
 /// Combines two bytes.
 type Combine = fn(u8, u8) -> u8;
 
-/// What is done with the bits.
+/// The operation of BITOP.
 #[derive(Clone, Copy)]
 enum Operation {
     Not,
@@ -93,7 +93,7 @@ pub(super) fn bitop(
     Ok(())
 }
 
-/// Each source is filled up to the longest. The result is built aside, and then stored.
+/// Reserves the memory. Each source is padded to the longest. The result is built in a buffer, and then stored.
 fn reserve(ctx: &mut WriteContext<'_, '_>, keys: &[&[u8]]) -> CommandResult {
     let (view, mut longest) = (ctx.txn.view(), 0);
     for key in keys {
@@ -161,7 +161,7 @@ fn in_one(ctx: &mut WriteContext<'_, '_>, keys: &[&[u8]]) -> CommandResult<Vec<u
     Ok(once)
 }
 
-/// Combines the sources so far with another one. Where either ends, zeros follow.
+/// Combines `result` with another source. The shorter one is padded with zeros.
 fn add(result: &mut Vec<u8>, source: StringRef<'_>, combine: Combine) {
     result.resize(result.len().max(source.len()), 0);
     let (mut together, alone) = result.split_at_mut(source.len());

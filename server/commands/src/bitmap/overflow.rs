@@ -1,6 +1,6 @@
 //! Integers of any width up to 64 bits, and how they overflow.
 
-/// An integer of so many bits: signed up to 64, unsigned up to 63.
+/// An integer type: signed with up to 64 bits, or unsigned with up to 63.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) struct Width {
     pub(super) bits: u32,
@@ -37,7 +37,7 @@ impl Width {
         }
     }
 
-    /// The value that these bits, the lowest of `raw`, stand for.
+    /// The value of the lowest bits of `raw`, read as this type.
     pub(super) fn value(self, raw: u64) -> i64 {
         let shift = 64 - self.bits;
         if self.signed {
@@ -47,7 +47,7 @@ impl Width {
         }
     }
 
-    /// `value` as one of this width; nothing if it does not fit and must not be changed.
+    /// Fits `value` into this type. `None` if it overflows and the mode is FAIL.
     pub(super) fn fit(self, value: i128, overflow: Overflow) -> Option<i64> {
         let (least, most) = self.range();
         if (least..=most).contains(&value) {
@@ -60,8 +60,8 @@ impl Width {
         }
     }
 
-    /// An argument of SET: for an unsigned field a negative number counts as one too large, as in Redis; for a signed one
-    /// too, if it is so far below that Redis's difference of 64 bits from the greatest overflows.
+    /// Converts the argument of SET. As in Redis, a negative number counts as too large for an unsigned field. It also does for a signed
+    /// field, if subtracting it from the field's maximum overflows 64 bits.
     pub(super) fn argument(self, value: i64) -> i128 {
         if self.signed {
             let (_, most) = self.range();

@@ -48,7 +48,7 @@ pub(super) fn setbit(
         (bits.byte(at).unwrap_or(0), bits.len(), is_raw)
     };
     let old = byte & mask != 0;
-    // A bit that is there and right already is no change; but the string is one that was edited, as in Redis.
+    // A bit that already has this value is no change. But the string still counts as edited, as in Redis.
     let changes = old != on || len <= at;
     if !changes && !is_raw && ctx.txn.level() >= QUIET_SETBIT {
         ctx.txn.make_raw(key)?;
