@@ -131,8 +131,8 @@ fn add_all(
     Ok(())
 }
 
-/// Refuses all items if they may take the filter beyond the limits. Redis has no such limits, and a link to it would not notice an error
-/// among the replies for the items.
+/// Refuses all items if they may take the filter beyond the limits. Redis has no such limits, and a link to Redis would not notice an error
+/// among the replies for single items.
 fn check_limits(
     header: Header<'_>,
     items: &[&[u8]],

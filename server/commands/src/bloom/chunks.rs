@@ -21,12 +21,12 @@ const OF_HEADER: i64 = 1;
 
 const BAD_DATA: &str = "ERR received bad data";
 
-/// The position behind the chunk that has this iterator.
+/// The position after the chunk that has this iterator.
 fn end_of_chunk(iterator: i64) -> Option<usize> {
     usize::try_from(iterator.checked_sub(OF_HEADER)?).ok()
 }
 
-/// The bytes of the chunk behind the one that has this iterator, at most.
+/// The largest byte range of the chunk after the one that has this iterator.
 fn next_chunk(iterator: i64) -> Option<Range<usize>> {
     end_of_chunk(iterator).map(|start| start..start + CHUNK_BYTES)
 }

@@ -1,4 +1,4 @@
-//! What items cost a script ([`crate::cost`]), and the memory that they take ([`crate::budget`]). That depends on the numbers of sub-filters and hashes.
+//! The fuel ([`crate::cost`]) and memory ([`crate::budget`]) that items take. Both depend on the numbers of sub-filters and hashes.
 
 use storage::dataset::{KeyNeed, Object, Txn, View};
 use storage::types::bloom::Header;
@@ -7,15 +7,15 @@ use crate::budget::{self, Budget};
 use crate::cost::Cost;
 use crate::error::CommandResult;
 
-/// Making a filter, and the table of a large one's pages.
+/// The cost of creating a filter, including a large filter's page table.
 pub(super) const RESERVE: Cost = Cost::Fixed(500);
 
-/// Steps for a sub-filter that lacks the item, for a bit that is tested, and for a bit that is set with its record.
+/// Fuel for a sub-filter that lacks the item, for testing a bit, and for setting a bit with its record.
 const SUB_FILTER: u64 = 3;
 const TESTED: u64 = 1;
 const SET: u64 = 20;
 
-/// The sub-filters and hashes that count for a key that is no filter yet.
+/// The numbers of sub-filters and hashes assumed for a key that has no filter yet.
 const OF_NEW_FILTER: (u64, u64) = (1, 16);
 
 /// BF.EXISTS or BF.MEXISTS key item …
@@ -52,13 +52,13 @@ pub(super) fn most_bits(header: Header<'_>) -> usize {
     header.sub_filters().map(|it| it.hashes as usize).sum()
 }
 
-/// What adding items may take. The bits of an item lie all over the filter.
+/// The most memory and work that adding items may take. The bits of an item are scattered over the whole filter.
 pub(super) struct Adding {
     items: usize,
-    /// For one item.
+    /// The bits tested for one item.
     tested_bits: usize,
     set_bits: usize,
-    /// With the sub-filters that the items may add.
+    /// The size of the bitmaps, including sub-filters that the items may add.
     bitmap_bytes: usize,
 }
 

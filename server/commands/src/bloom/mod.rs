@@ -1,6 +1,6 @@
-//! Bloom filters, as Redis's module answers. Many of its errors have no code.
+//! Bloom filters, with the replies of Redis's module. Many of its errors have no code.
 //!
-//! Redis's module has no keyspace events, so the events have the names of Valkey's.
+//! Redis's module has no keyspace events, so the events have Valkey's names.
 
 mod add;
 mod chunks;
@@ -23,7 +23,7 @@ use super::traits::Time;
 
 const BLOOM: Group = Group::Bloom;
 
-/// The family.
+/// The Bloom filter commands.
 pub static COMMANDS: &[DataCommand] = &[
     DataCommand::write(docs::RESERVE, -4, BLOOM, &[INSERT], add::reserve)
         .effects(rules::same)
@@ -89,7 +89,7 @@ fn filter<'o>(object: Option<&'o Object<'_>>) -> CommandResult<Option<BloomRef<'
     filter.transpose()
 }
 
-/// The same where a missing key is refused too.
+/// Like [`filter`], but refuses a missing key too.
 fn existing<'o>(object: Option<&'o Object<'_>>) -> CommandResult<BloomRef<'o>> {
     filter(object)?.ok_or(CommandError::reply(NOT_FOUND))
 }

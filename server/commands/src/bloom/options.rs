@@ -9,7 +9,7 @@ use crate::error::{CommandError, CommandResult};
 use crate::needs::{KeyNeeds, at_key};
 use crate::number::{parse_f64, parse_i64};
 
-/// Redis's limits. A filter of Valkey's kind has none but its size.
+/// Redis's limits. A filter of Valkey's kind is limited only by its size.
 const MAX_CAPACITY: u64 = 1 << 30;
 const MAX_EXPANSION: u32 = 32768;
 
@@ -24,7 +24,7 @@ fn or_reply<T>(value: Option<T>, error: &'static str) -> CommandResult<T> {
     value.ok_or(CommandError::reply(error))
 }
 
-/// Takes what follows the key of BF.RESERVE. Redis passes over words that it does not know, and its replicas get them.
+/// Takes the arguments of BF.RESERVE after the key. Redis ignores unknown words, and passes them on to its replicas.
 pub(super) fn reserved(args: &mut Args<'_>) -> CommandResult<Plan> {
     let (error_rate, capacity, options) = (args.bytes()?, args.bytes()?, args.rest());
     if options.len() > MAX_RESERVE_OPTIONS {
@@ -60,9 +60,9 @@ pub(super) fn reserved(args: &mut Args<'_>) -> CommandResult<Plan> {
     Ok(plan)
 }
 
-/// What BF.INSERT or BF.MADD asks for.
+/// The parsed arguments of BF.INSERT or BF.MADD.
 pub(super) struct Insertion<'a> {
-    /// For a key that does not exist.
+    /// The filter to create if the key does not exist.
     pub(super) plan: Plan,
     pub(super) may_create: bool,
     /// A new filter must be able to take this many items.
@@ -83,9 +83,9 @@ impl<'a> Insertion<'a> {
         }
     }
 
-    /// Takes what follows the key of BF.INSERT.
+    /// Takes the arguments of BF.INSERT after the key.
     ///
-    /// SEED and TIGHTENING ask for a filter of Valkey's kind. A Valkey primary passes each new filter on with both, and maybe without items.
+    /// SEED and TIGHTENING ask for a filter of Valkey's kind. A Valkey primary propagates each new filter with both, maybe without items.
     pub(super) fn parse(args: &mut Args<'a>) -> CommandResult<Self> {
         let (mut insertion, mut has_items) = (Self::of_items(&[]), false);
         while !args.is_empty() && !has_items {
@@ -141,7 +141,7 @@ impl<'a> Insertion<'a> {
 fn valkey_options(plan: &mut Plan) -> &mut ValkeyOptions {
     plan.valkey.get_or_insert(ValkeyOptions {
         tightening: TIGHTENING,
-        // Its halves must differ, or both hashes of an item are equal and false positives are many.
+        // The seed's halves must differ. Otherwise both hashes of an item are equal, which causes many false positives.
         seed: std::array::from_fn(|at| at as u8),
     })
 }
@@ -160,7 +160,7 @@ fn rate(args: &mut Args<'_>) -> CommandResult<Option<f64>> {
     Ok(parse_f64(value(args)?).filter(is_rate))
 }
 
-/// The needs of BF.INSERT. Wrong options are refused whatever the filter has.
+/// The needs of BF.INSERT. Invalid options are refused whatever the filter holds.
 pub(super) fn inserted_items<'a>(args: &[&'a [u8]], _: &Limits) -> Option<KeyNeeds<'a>> {
     at_key(args, |rest| {
         let count = Insertion::parse(&mut Args::behind(args, 1)).map_or(0, |it| it.items.len());

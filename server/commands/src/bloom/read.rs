@@ -11,14 +11,14 @@ use crate::context::ReadContext;
 use crate::error::{CommandError, CommandResult};
 use crate::number::significant_text;
 
-/// What Redis adds to the size of the bitmaps, for the filter and for each sub-filter.
+/// The overhead that Redis adds to the size of the bitmaps, for the filter and for each sub-filter.
 const FILTER_BYTES: usize = 32;
 const SUB_FILTER_BYTES: usize = 64;
 
-/// Of a cold filter, the blocks for this many bits are in memory at a time.
+/// For a cold filter, the blocks of this many bits are in memory at a time.
 const BITS_AT_ONCE: usize = 16 << 10;
 
-/// Of an error rate in BF.DEBUG.
+/// The significant digits of an error rate in BF.DEBUG.
 const RATE_DIGITS: usize = 6;
 
 /// BF.EXISTS key item: as in Redis, a key of another type has no items.
