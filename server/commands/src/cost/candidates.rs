@@ -1,13 +1,13 @@
-//! Lets a search for places be counted on a sorted set that is only on disk.
+//! Counts the cost of a geo search on a cold sorted set.
 //!
-//! The part that the command reads holds only the places that it finds. Its cost is that of all places that it looks at, as in memory.
+//! The part that the command reads holds only the matches. But the cost must count all places that the search checks, as it does in memory.
 
 use std::any::Any;
 use std::sync::Arc;
 
 use storage::dataset::{KeyNeed, RankSelection, Search, Selection};
 
-/// Finds every member that another search looks at.
+/// A search that matches every member that the inner search checks.
 #[derive(Debug)]
 struct Candidates(Arc<dyn Search>);
 
@@ -26,7 +26,7 @@ impl Search for Candidates {
     }
 }
 
-/// The same need, with all that its search looks at.
+/// Widens `need` to all members that its search checks.
 pub(super) fn of(mut need: KeyNeed<'_>) -> KeyNeed<'_> {
     if let Selection::Ranks(RankSelection::Search(searched)) = &mut need.selection {
         searched.by = Arc::new(Candidates(Arc::clone(&searched.by)));

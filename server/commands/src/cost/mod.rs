@@ -1,18 +1,18 @@
-//! What a command costs the script that calls it, in Lua's steps. A step stands for 10 ns on a small server.
+//! The fuel that a command costs the Lua script that calls it. A unit of fuel stands for 10 ns on a small server.
 //!
-//! A script in an entry is ended when its steps are used up, so every replica must count the same. A cost follows only from the arguments
-//! and from what a client could find out about the data. It never depends on what is in memory, as [`super::work`] does. The figures are
-//! part of [`storage::level::SCRIPT_WORK`]: other figures need a new level.
+//! A script in an entry is stopped when its fuel is used up, so every replica must count the same. A cost depends only on the arguments and
+//! on facts about the data that a client could find out. Unlike [`super::work`], it never depends on which keys are in memory. The figures
+//! are part of [`storage::level::SCRIPT_WORK`]: changing one needs a new level.
 //!
 //! | part | who counts it |
 //! |---|---|
 //! | the call, and the bytes and elements of its reply | the crate `lua` |
 //! | the arguments | [`of_arguments`] |
 //! | the search through a flat collection | [`DataCommand::estimate`], for every command on a collection |
-//! | elements that are visited, and not answered | the same, by the row's [`Cost`] |
+//! | elements that are visited but not returned | [`DataCommand::estimate`], by the row's [`Cost`] |
 //! | a result that is stored | [`DataCommand::steps_taken`] |
 //!
-//! Removing elements costs nothing more: a script can only remove what was there, or what it has paid for.
+//! Removing elements costs nothing extra: a script can only remove elements that already existed, or that it has paid for.
 
 mod candidates;
 mod size;
@@ -33,64 +33,64 @@ pub(super) use visits::{
     key_scan, keys, lcs, linsert, lpos, lrem, xautoclaim, xpending,
 };
 
-/// Steps of a command with these arguments, the name first. An error reply means that the command fails, and costs nothing more.
+/// Returns the fuel for these arguments, the name first. An error reply means that the command fails, and costs nothing more.
 pub type CostFn = fn(&View<'_>, &[&[u8]]) -> CommandResult<u64>;
 
-/// What a command costs besides its arguments, its reply and what it stores.
+/// The cost of a command besides its arguments, its reply and the value that it stores.
 #[derive(Clone, Copy, Debug)]
 pub enum Cost {
-    /// These steps.
+    /// This much fuel.
     Fixed(u64),
-    /// These steps for each argument.
+    /// This much fuel for each argument.
     EachArgument(u64),
-    /// It combines sets or sorted sets, and goes through these sources.
+    /// It combines sets or sorted sets, and visits these sources.
     Combines(Work),
-    /// It searches for places, and looks at this many.
+    /// It is a geo search. The function counts the places that it checks.
     Places(CountFn),
-    /// It sorts this many elements.
+    /// It sorts. The function counts the elements.
     Sorts(CountFn),
     /// It may make a string much longer.
     Grows,
-    /// As the function says.
+    /// The function computes the cost.
     Of(CostFn),
 }
 
-/// Finding an entry in a node of a stream.
+/// Fuel for finding an entry in a node of a stream.
 pub(super) const STEPS_OF_SEARCH: u64 = 800;
 
-/// The same, as the cost of a command.
+/// The cost of a command that finds one stream entry.
 pub(super) const STREAM_SEARCH: Cost = Cost::Fixed(STEPS_OF_SEARCH);
 
-/// The same for each argument, most of which are ids.
+/// The cost of a command that finds a stream entry for each argument. Most of its arguments are ids.
 pub(super) const STREAM_SEARCHES: Cost = Cost::EachArgument(400);
 
-/// Going through the registers of a HyperLogLog for each key.
+/// Fuel for reading all registers of one HyperLogLog.
 pub(super) const STEPS_OF_REGISTERS: u64 = 6_000;
 
-/// The same, as the cost of a command.
+/// The cost of a command that reads the registers of each key.
 pub(super) const REGISTERS: Cost = Cost::EachArgument(STEPS_OF_REGISTERS);
 
-/// The same twice, to write them back.
+/// Twice that cost, for a command that also writes the registers back.
 pub(super) const MERGED_REGISTERS: Cost = Cost::EachArgument(12_000);
 
-/// Looking at a few windows of the keys.
+/// The cost of checking a few windows of the keyspace.
 pub(super) const RANDOM_KEY: Cost = Cost::Fixed(500);
 
-/// Going through what watches the keys of two databases.
+/// The cost of visiting the watchers of two databases' keys.
 pub(super) const SWAP: Cost = Cost::Fixed(1_000);
 
-/// Making the tables of a database anew.
+/// The cost of recreating the tables of a database.
 pub(super) const FLUSH: Cost = Cost::Fixed(100_000);
 
-/// Steps of an argument that is looked up, and of one that is written.
+/// Fuel for an argument that is looked up, and for one that is written.
 const ARGUMENT_READ: u64 = 10;
 const ARGUMENT_WRITTEN: u64 = 50;
 
-/// Bytes for one step: those that are hashed or compared, and those that are written, to the disk too.
+/// Bytes per unit of fuel: when hashed or compared, and when written, which includes the disk.
 const BYTES_READ: u64 = 128;
 const BYTES_WRITTEN: u64 = 16;
 
-/// The steps for the arguments of any command.
+/// The fuel for the arguments of any command.
 pub fn of_arguments(args: &[&[u8]], writes: bool) -> u64 {
     let (each, bytes_per_step) = match writes {
         true => (ARGUMENT_WRITTEN, BYTES_WRITTEN),
@@ -101,18 +101,18 @@ pub fn of_arguments(args: &[&[u8]], writes: bool) -> u64 {
         .sum()
 }
 
-/// What is known of a command's cost before it runs.
+/// The part of a command's cost that is known before it runs.
 #[derive(Clone, Copy, Debug, Default)]
 pub struct Estimate {
-    /// All but the steps for what it stores.
+    /// All fuel except that for the stored value.
     pub steps: u64,
-    /// Of the string that may grow.
+    /// The length of the string that may grow.
     string_bytes: u64,
 }
 
-/// What follows for arguments, the name first. The lookups are no uses of keys, and count as neither hits nor misses.
+/// The costs of a request. `args` begins with the name. The lookups count neither as accesses of keys nor as hits or misses.
 impl DataCommand {
-    /// Its cost on the data that it is about to meet.
+    /// Estimates the command's cost on the current data, before it runs.
     pub fn estimate(&self, mut view: View<'_>, args: &[&[u8]]) -> storage::Result<Estimate> {
         let mut estimate = Estimate {
             steps: of_arguments(args, self.spec.flags.has(Flags::WRITE)),
@@ -161,7 +161,7 @@ impl DataCommand {
         Ok(estimate)
     }
 
-    /// All its steps, now that it has given `reply`.
+    /// The command's total fuel, after it has returned `reply`.
     pub fn steps_taken(
         &self,
         estimate: Estimate,
@@ -194,7 +194,7 @@ impl DataCommand {
         }
     }
 
-    /// The position of the key at which it builds a whole value.
+    /// The position of the key at which the command stores a whole new value.
     fn stores_at(&self, args: &[&[u8]]) -> Option<usize> {
         let at = match (self.traits.payload, self.traits.work) {
             (Some(_), _) => self.sources(args).next(),

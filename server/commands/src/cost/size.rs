@@ -1,4 +1,4 @@
-//! How large a value is, in terms that are the same in memory and on disk, and what an element of each type costs.
+//! The size of a value, measured the same way in memory and on disk, and the cost of an element of each type.
 
 use storage::dataset::{Object, View};
 use storage::types::Kind;
@@ -11,7 +11,7 @@ pub(super) fn len_at(view: &View<'_>, key: &[u8]) -> storage::Result<u64> {
     Ok(view.head(key)?.as_ref().map_or(0, Object::element_count))
 }
 
-/// The length of the string at a key, rounded if it is in pieces; 0 if there is none.
+/// The length of the string at a key, rounded if it is stored in chunks; 0 if there is no string.
 pub(crate) fn string_bytes(view: &View<'_>, key: &[u8]) -> storage::Result<u64> {
     let string = view.head(key)?.filter(|it| it.kind() == Kind::String);
     Ok(string.map_or(0, |string| match string.large_len() {
@@ -20,7 +20,7 @@ pub(crate) fn string_bytes(view: &View<'_>, key: &[u8]) -> storage::Result<u64> 
     }))
 }
 
-/// The steps for storing one element, besides its bytes.
+/// The fuel for storing one element, besides its bytes.
 pub(super) fn steps_to_store(kind: Kind) -> u64 {
     match kind {
         Kind::String => 0,
@@ -31,24 +31,24 @@ pub(super) fn steps_to_store(kind: Kind) -> u64 {
     }
 }
 
-/// The steps for copying one element.
+/// The fuel for copying one element.
 pub(super) fn steps_to_copy(kind: Kind) -> u64 {
     match kind {
         // Its elements are stretches of bytes, which are copied as they are.
         Kind::String => 1,
-        // The same, but they are printed for DUMP.
+        // Its elements are stretches of bytes too, but DUMP prints them.
         Kind::Json => 60,
         Kind::List | Kind::Set | Kind::ZSet | Kind::Hash | Kind::Stream | Kind::Bloom => 40,
     }
 }
 
-/// The steps for finding an element at a key, if the collection there is flat and so has no index. Whether it is flat is replicated.
+/// The fuel for finding an element in a flat collection, which has no index. All replicas agree on whether a collection is flat.
 pub(super) fn flat_search(view: &View<'_>, key: &[u8]) -> storage::Result<u64> {
     let flat = view.head(key)?.filter(|it| it.large_len().is_none());
     Ok(flat.map_or(0, |flat| match flat.kind() {
         // Scores are parsed on the way.
         Kind::ZSet => 2 * flat.element_count(),
-        // Half of it is gone through, on average.
+        // On average, half of the elements are visited.
         Kind::Hash | Kind::Set => flat.element_count() / 2,
         // Most commands work at an end.
         Kind::List => flat.element_count() / 16,

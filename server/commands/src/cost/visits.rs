@@ -1,4 +1,4 @@
-//! The costs of commands that go through many elements. Where a command may stop early, most of these count the longest way.
+//! The costs of commands that visit many elements. If a command may stop early, most of these functions count the worst case.
 
 use storage::dataset::{Object, View};
 use storage::level::REDIS_8;
@@ -13,7 +13,7 @@ use crate::scan;
 use crate::string::has_digest;
 use crate::work::{CountFn, Work};
 
-// Steps for one element.
+// Fuel for one element.
 const SCANNED: u64 = 10;
 const DUMPED: u64 = 10;
 const SET_MEMBER: u64 = 15;
@@ -24,35 +24,35 @@ const KEY_LOOKED_UP: u64 = 35;
 const PLACE: u64 = 45;
 const PENDING_ENTRY_CLAIMED: u64 = 130;
 
-/// Steps for finding the cells around a shape.
+/// Fuel for finding the cells around a shape.
 const CELLS: u64 = 200;
 
-/// Cells of the table of LCS for one step, and the most cells that it fills.
+/// Cells of the LCS table per unit of fuel, and the most cells that LCS fills.
 const LCS_CELLS: u64 = 4;
 const MOST_LCS_CELLS: u64 = 128 << 20;
 
-/// Bytes of a source of BITOP for one step.
+/// Bytes of a BITOP source per unit of fuel.
 pub(crate) const BYTES_COMBINED: u64 = 16;
 
 /// A shorter list counts as searched to its end. In a longer one it pays to find out where the search stops.
 const SHORT_LIST: u64 = 256;
 
-/// Pending entries that XAUTOCLAIM looks at for each that it may claim, and the number that it may claim without COUNT.
+/// The pending entries that XAUTOCLAIM checks for each entry that it may claim, and its default COUNT.
 const LOOKS_PER_CLAIM: u64 = 10;
 const DEFAULT_CLAIMS: u64 = 100;
 
-/// The number behind the last `word` among options.
+/// The number after the last `word` among the options.
 fn option(options: &[&[u8]], word: &str) -> Option<i64> {
     let mut pairs = options.windows(2).rev();
     parse_i64(pairs.find(|pair| pair[0].eq_ignore_ascii_case(word.as_bytes()))?[1])
 }
 
-/// The steps for `count` elements of an object, or for all if it has fewer.
+/// The fuel for `count` elements of an object, or for all if it has fewer.
 fn elements(object: &Object<'_>, count: u64, each: u64, bytes_per_step: u64) -> u64 {
     object.element_count().min(count) * (each + object.element_bytes() / bytes_per_step)
 }
 
-/// A value that was just built.
+/// The fuel for storing the value that was just built at `key`.
 pub(super) fn storing(view: &View<'_>, key: &[u8]) -> storage::Result<u64> {
     Ok(view.peek(key)?.map_or(0, |object| {
         let each = steps_to_store(object.kind());
@@ -60,7 +60,7 @@ pub(super) fn storing(view: &View<'_>, key: &[u8]) -> storage::Result<u64> {
     }))
 }
 
-/// SINTER, ZUNIONSTORE and their kin.
+/// SINTER, ZUNIONSTORE and related commands.
 pub(super) fn combination<'k>(
     view: &View<'_>,
     work: Work,
@@ -85,7 +85,7 @@ pub(super) fn combination<'k>(
     })
 }
 
-/// GEOSEARCH and its kin. `args` stand behind the key.
+/// GEOSEARCH and related commands. `args` is positioned after the key.
 pub(super) fn places(
     view: &View<'_>,
     key: &[u8],
@@ -98,7 +98,7 @@ pub(super) fn places(
     }
 }
 
-/// SORT, which looks up this many keys for each element. `args` stand behind the key.
+/// SORT, which may look up keys for each element. `args` is positioned after the key.
 pub(super) fn sorting(
     view: &View<'_>,
     key: &[u8],
@@ -110,7 +110,7 @@ pub(super) fn sorting(
         return Ok(0);
     };
     let count = match object.kind() {
-        // A script gets a set sorted in any case.
+        // In a script, a set is always sorted.
         Kind::Set => u64::MAX,
         _ => count(view, &object, &mut args)? as u64,
     };
@@ -118,7 +118,7 @@ pub(super) fn sorting(
     Ok(elements(&object, count, each, BYTES_WRITTEN))
 }
 
-/// Compares up to `most` elements of a list with one, until it was found `times`. 0 times never stop the search.
+/// The fuel for searching up to `most` elements of a list, until `times` matches are found. With `times` 0, matches never stop it.
 fn list_search(
     view: &View<'_>,
     (key, wanted): (&[u8], &[u8]),
@@ -137,7 +137,7 @@ fn list_search(
             End::Tail => Box::new(list.iter_back_from(list.len() - 1)),
         };
         let mut found = (1..=compared).zip(items).filter(|it| it.1.is(wanted));
-        // It is gone through twice: here, and by the command.
+        // The list is searched twice: here, and by the command.
         compared = 2 * found.nth(times as usize - 1).map_or(compared, |it| it.0);
     }
     Ok(compared * (1 + wanted.len() as u64 / BYTES_READ))
@@ -221,7 +221,7 @@ pub(crate) fn lcs(view: &View<'_>, args: &[&[u8]]) -> CommandResult<u64> {
     Ok(cells.min(MOST_LCS_CELLS) / LCS_CELLS)
 }
 
-/// Goes through a range of a string: [start [end [BYTE | BIT]]]
+/// The fuel for reading a range of a string: [start [end [BYTE | BIT]]]
 fn bit_range(view: &View<'_>, key: &[u8], range: &[&[u8]]) -> CommandResult<u64> {
     let in_bits = range
         .get(2)
@@ -246,7 +246,7 @@ pub(crate) fn bitpos(view: &View<'_>, args: &[&[u8]]) -> CommandResult<u64> {
     bit_range(view, args[1], &args[3..])
 }
 
-/// BITOP operation destination key [key ...]: each source is filled up to the longest.
+/// BITOP operation destination key [key ...]: each source is padded to the longest.
 pub(crate) fn bitop(view: &View<'_>, args: &[&[u8]]) -> CommandResult<u64> {
     let mut longest = 0;
     for key in &args[3..] {
@@ -262,7 +262,7 @@ fn pending(view: &View<'_>, args: &[&[u8]]) -> storage::Result<u64> {
     Ok(group.map_or(0, |group| group.pending.len() as u64))
 }
 
-/// XPENDING key group [IDLE min-idle-time] …: entries that are not idle are passed over.
+/// XPENDING key group [IDLE min-idle-time] …: entries that are not idle are visited and skipped.
 pub(crate) fn xpending(view: &View<'_>, args: &[&[u8]]) -> CommandResult<u64> {
     match args.get(3) {
         Some(word) if word.eq_ignore_ascii_case(b"IDLE") => Ok(pending(view, args)?),
