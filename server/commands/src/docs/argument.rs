@@ -1,19 +1,19 @@
-//! The arguments of a command, as COMMAND DOCS tells them and redis-cli hints at them.
+//! The arguments of a command, as COMMAND DOCS reports them for the hints of redis-cli.
 
 /// An argument, or a group of them.
 #[derive(Clone, Copy, Debug)]
 pub struct Argument {
     /// Its name.
     pub name: &'static str,
-    /// What it is.
+    /// Its type.
     pub kind: ArgumentKind,
-    /// What redis-cli shows instead of the name.
+    /// The text that redis-cli shows instead of the name.
     pub shown_as: Option<&'static str>,
-    /// The word before it, or the word that it is.
+    /// The keyword before the argument, or the argument itself if it is a keyword.
     pub token: Option<&'static str>,
-    /// The version of Redis that had it first, if the command is older.
+    /// The Redis version that introduced it, if the command is older.
     pub since: Option<&'static str>,
-    /// Since when it should not be used any more.
+    /// The version that deprecated it.
     pub deprecated_since: Option<&'static str>,
     /// May be left out.
     pub optional: bool,
@@ -23,7 +23,7 @@ pub struct Argument {
     pub token_each: bool,
 }
 
-/// What an argument is.
+/// The type of an argument.
 #[derive(Clone, Copy, Debug)]
 pub enum ArgumentKind {
     /// Any bytes.
@@ -36,7 +36,7 @@ pub enum ArgumentKind {
     Key(usize),
     /// A glob pattern.
     Pattern,
-    /// What keys are made of, and the number of their key specification.
+    /// A pattern from which keys are built, and the number of their key specification.
     KeyPattern(usize),
     /// A Unix time.
     UnixTime,

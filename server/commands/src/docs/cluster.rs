@@ -1,4 +1,4 @@
-//! Redis Cluster's dialect.
+//! The commands of Redis Cluster.
 
 use storage::level::SHARDING;
 
@@ -143,7 +143,7 @@ pub(super) static DOCS: &[Doc] = &[
         .categories(&["@connection"]),
 ];
 
-/// What to do instead of a subcommand that changes a Redis Cluster. None of them exists. `container` is in lower case.
+/// Advice for a subcommand that changes a Redis Cluster, which TinyKV does not have. `container` is in lower case.
 pub fn instead_of(container: &str, subcommand: &[u8]) -> Option<&'static str> {
     if container != "cluster" {
         return None;

@@ -19,7 +19,7 @@ const fn filter(value: Argument, token: &'static str) -> Argument {
     value.after(token).optional()
 }
 
-/// Of CLIENT LIST and CLIENT KILL.
+/// The filters of CLIENT LIST and CLIENT KILL.
 const FILTERS: &[Argument] = &[
     filter(Argument::oneof("client-type", CLIENT_TYPES), "TYPE"),
     filter(Argument::integer("client-id"), "ID").multiple(),

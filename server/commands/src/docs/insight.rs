@@ -1,4 +1,4 @@
-//! What the server tells of itself.
+//! Commands that report on the server.
 
 use storage::level::{INSIGHT, REDIS_8};
 

@@ -29,21 +29,21 @@ pub use reply::{CATEGORIES, categories, write_docs, write_info};
 /// Documentation of a command.
 #[derive(Clone, Copy, Debug)]
 pub struct Doc {
-    /// As [`super::spec::Spec::name`].
+    /// The command's name, as in [`super::spec::Spec::name`].
     pub name: &'static str,
-    /// The version of Redis that had it first.
+    /// The Redis version that introduced it.
     pub since: &'static str,
     /// See [`level_of`]. A data command has its level in its row instead.
     level: Level,
     /// One sentence.
     pub summary: &'static str,
-    /// How its time grows.
+    /// Its time complexity.
     pub complexity: Option<&'static str>,
-    /// Since when it should not be used any more, and what to use instead.
+    /// The version that deprecated it, and its replacement.
     pub deprecated: Option<(&'static str, &'static str)>,
     /// True for commands that are not meant for applications.
     pub system: bool,
-    /// ACL categories that do not follow from its flags. `None`: that of its group.
+    /// ACL categories that do not follow from its flags. `None`: the category of its group.
     pub categories: Option<&'static [&'static str]>,
     /// Hints for clients and proxies.
     pub tips: &'static [&'static str],
@@ -137,8 +137,8 @@ pub fn of(name: &str) -> Option<&'static Doc> {
     })
 }
 
-/// The level from which all members know the command of this name; `None` if there is no such command. Scripts and the rules of users must
-/// not see a command earlier, or replicas would differ. A subcommand is never older than its container.
+/// The level from which all members know the command `name`; `None` if there is no such command. Scripts and ACL rules must not see a
+/// command earlier, or replicas would differ. A subcommand is never older than its container.
 pub fn level_of(name: &str) -> Option<Level> {
     let own = match data_commands().by_full_name(name) {
         Some(row) => row.spec.level,
@@ -204,7 +204,7 @@ mod tests {
         }
     }
 
-    /// The arguments allow the number that the arity asks for, and no fixed arity contradicts them.
+    /// The documented arguments allow the number that the arity requires, and agree with a fixed arity.
     #[test]
     fn arguments_agree_with_arity() {
         for row in documented().filter(|row| row.subcommands.is_empty()) {

@@ -4,7 +4,7 @@ use storage::level::{EXACT_LINK, REPLICATION, SHARDING};
 
 use super::{Argument, Doc};
 
-/// What is told comes as an array of lines.
+/// Asks for the reply as an array of lines.
 const TEXT: Argument = Argument::token("text", "TEXT").optional();
 
 /// In order of name.

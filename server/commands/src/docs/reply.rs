@@ -6,7 +6,7 @@ use super::{Argument, Doc, of};
 use crate::key_specs::{KeySpec, Place};
 use crate::spec::{Flags, Group, Spec};
 
-/// All ACL categories in the order in which Redis tells them.
+/// All ACL categories, in Redis's order.
 pub const CATEGORIES: [&str; 23] = [
     "@keyspace",
     "@read",
@@ -97,7 +97,7 @@ pub fn write_info(spec: &Spec, subcommands: &[&Spec], out: &mut Writer<'_>) {
         }
     }
     match subcommands.len() {
-        // Redis's own inconsistency, which RESP3 shows.
+        // Redis is inconsistent here, which is visible in RESP3.
         0 => out.set(0),
         count => out.array(count),
     }
@@ -222,14 +222,14 @@ pub fn write_docs(spec: &Spec, subcommands: &[&Spec], out: &mut Writer<'_>) {
     out.map_since(start, fields);
 }
 
-/// What comes before the group; answers how many fields.
+/// Writes the fields before the group, and returns their number.
 fn write_summary(doc: &Doc, out: &mut Writer<'_>) -> usize {
     write_text("summary", doc.summary, out);
     write_text("since", doc.since, out);
     2
 }
 
-/// What comes after the group; answers how many fields.
+/// Writes the fields after the group, and returns their number.
 fn write_details(doc: &Doc, out: &mut Writer<'_>) -> usize {
     let mut fields = 0;
     if let Some(complexity) = doc.complexity {

@@ -1,4 +1,4 @@
-//! The subcommands of SCRIPT and FUNCTION that are no data commands.
+//! The subcommands of SCRIPT and FUNCTION that are not data commands.
 
 use super::Doc;
 
