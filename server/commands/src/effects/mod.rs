@@ -1,7 +1,7 @@
-//! Writes, as a replica of Redis has to execute them.
+//! Translates writes into commands for Redis replicas.
 //!
-//! Members execute a command with the entry's time and seed. A replica of Redis has neither, runs no scripts for its primary, and lets no
-//! key expire. So it gets the *effects*: the command itself where that is enough, and otherwise commands that set the result (`rules`).
+//! Members execute a command with the entry's time and seed. A Redis replica has neither, runs no scripts for its primary, and expires no
+//! keys. So it gets the *effects*: the command itself if that is enough, and otherwise commands that set the result (`rules`).
 
 pub(crate) mod rules;
 
@@ -16,10 +16,10 @@ use super::spec::{DataCommand, Spec};
 /// The bytes of one entry's effects beyond which [`Effects::reserve`] fails.
 const MAX_RESERVED_BYTES: usize = 64 << 20;
 
-/// Adds the effects of a write. It may read what the write has read or written, and changes nothing.
+/// Adds the effects of a write. It may read the data that the write has read or written, and changes nothing.
 pub type Rule = fn(&Write<'_>, &mut Txn<'_>, &mut Effects) -> storage::Result<()>;
 
-/// The row of a write that still lacks its [`Rule`]. No table takes it: there is no default, so each new write needs a decision.
+/// The row of a write that still lacks its [`Rule`]. Tables do not accept it. There is no default, so each new write needs a decision.
 pub struct NeedsEffects(pub(crate) DataCommand);
 
 impl NeedsEffects {
@@ -34,11 +34,11 @@ impl NeedsEffects {
 #[derive(Default)]
 pub struct Effects {
     ended_steps: BytesMut,
-    /// Of the command, script or transaction at work.
+    /// The effects of the current command, script or transaction.
     step: BytesMut,
     step_commands: usize,
     selected: Option<DbIndex>,
-    /// See [`Self::reserve`].
+    /// Set once [`Self::reserve`] has failed.
     are_incomplete: bool,
 }
 
@@ -46,13 +46,13 @@ pub struct Effects {
 pub struct Write<'a> {
     /// Its row.
     pub spec: &'static Spec,
-    /// The name first.
+    /// The arguments, the name first.
     pub args: &'a [&'a [u8]],
-    /// As it was encoded.
+    /// The encoded reply.
     pub reply: &'a [u8],
     /// It has caused a keyspace event.
     pub has_event: bool,
-    /// Of the entry's time.
+    /// The clock skew of the entry's time.
     pub skew: ClockSkew,
 }
 
@@ -63,7 +63,7 @@ impl Write<'_> {
         decoder.next_frame().ok().flatten().unwrap_or(Frame::Null)
     }
 
-    /// A time of the Region as an argument in milliseconds of Unix time.
+    /// Converts a time of the Region to an argument in Unix milliseconds.
     pub(super) fn unix_ms(&self, at_ms: u64) -> Vec<u8> {
         self.skew.unix_ms(at_ms).max(1).to_string().into_bytes()
     }
@@ -72,7 +72,7 @@ impl Write<'_> {
 impl Effects {
     /// Adds a write that `txn` has just executed.
     pub fn add_write(&mut self, write: &Write<'_>, txn: &mut Txn<'_>) -> storage::Result<()> {
-        // It has met expired keys before it changed anything.
+        // The write removed expired keys before it changed anything.
         self.add_removals(txn);
         match write.spec.effects {
             Some(rule) => rule(write, txn, self),
@@ -80,7 +80,7 @@ impl Effects {
         }
     }
 
-    /// Adds what expiry and eviction have removed since the last call.
+    /// Adds the keys and fields that expiry and eviction have removed since the last call.
     pub fn add_removals(&mut self, txn: &mut Txn<'_>) {
         for Removal { db, key, fields } in txn.take_removals() {
             match fields {
@@ -92,7 +92,7 @@ impl Effects {
         }
     }
 
-    /// Ends what has to be atomic.
+    /// Ends an atomic unit: a command, script or transaction.
     pub fn end_step(&mut self) {
         let is_transaction = std::mem::take(&mut self.step_commands) > 1;
         if is_transaction {
@@ -112,7 +112,7 @@ impl Effects {
         !self.are_incomplete
     }
 
-    /// All of them; `None` if one has found no room.
+    /// Returns all effects. `None` if there was no room for one of them.
     pub fn finish(mut self) -> Option<Bytes> {
         self.end_step();
         (!self.are_incomplete).then(|| self.ended_steps.freeze())

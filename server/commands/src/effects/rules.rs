@@ -12,12 +12,12 @@ use storage::{Result, rdb};
 use super::{Effects, Write};
 use crate::number::parse_i64;
 
-/// A replica needs nothing of it.
+/// No effects.
 pub(crate) fn nothing(_: &Write<'_>, _: &mut Txn<'_>, _: &mut Effects) -> Result<()> {
     Ok(())
 }
 
-/// The command itself. Its result must not depend on time, chance or the order of elements.
+/// The command itself. Its result must not depend on time, randomness or the order of elements.
 pub(crate) fn same(write: &Write<'_>, txn: &mut Txn<'_>, effects: &mut Effects) -> Result<()> {
     effects.push(txn.db(), write.args);
     Ok(())
@@ -37,13 +37,13 @@ pub(crate) fn restored_functions(
     Ok(())
 }
 
-/// Sets the first key to the result. It suits a write that sets an expiry, whose sources may have expired, or whose sums and orders may
+/// Sets the first key to the result. For a write that sets an expiry, whose sources may have expired, or whose sums or element order may
 /// differ in Redis.
 pub(crate) fn first_key(write: &Write<'_>, txn: &mut Txn<'_>, effects: &mut Effects) -> Result<()> {
     nth_key(0, write, txn, effects)
 }
 
-/// As [`first_key`], if the command has a second key.
+/// Like [`first_key`], for the second key if the command has one.
 pub(crate) fn second_key(
     write: &Write<'_>,
     txn: &mut Txn<'_>,
@@ -52,7 +52,7 @@ pub(crate) fn second_key(
     nth_key(1, write, txn, effects)
 }
 
-/// As [`first_key`], for all its keys.
+/// Like [`first_key`], for all keys of the command.
 pub(crate) fn every_key(write: &Write<'_>, txn: &mut Txn<'_>, effects: &mut Effects) -> Result<()> {
     let mut positions = write.spec.keys.positions(write.args);
     positions.try_for_each(|position| whole_key(position, write, txn, effects))
@@ -63,7 +63,7 @@ fn nth_key(nth: usize, write: &Write<'_>, txn: &mut Txn<'_>, effects: &mut Effec
     position.map_or(Ok(()), |position| whole_key(position, write, txn, effects))
 }
 
-/// Sets the key at a position to what it is now.
+/// Sets the key at `position` to its current value.
 fn whole_key(
     position: usize,
     write: &Write<'_>,
@@ -108,7 +108,7 @@ fn whole_key(
     Ok(())
 }
 
-/// Sets a key to a hash with fields that expire, for which there is no common payload.
+/// Sets a key to a hash with expiring fields. Redis and Valkey have no common payload for such a hash.
 fn expiring_hash(
     (db, key): (DbIndex, &[u8]),
     hash: HashRef<'_>,
@@ -134,7 +134,7 @@ fn set_field(
     }
 }
 
-/// Sets the expiry of its key to what it is now.
+/// Sets the key's expiry to its current value.
 pub(crate) fn expiry(write: &Write<'_>, txn: &mut Txn<'_>, effects: &mut Effects) -> Result<()> {
     if write.has_event {
         let (db, key) = (txn.db(), write.args[1]);
@@ -147,12 +147,12 @@ pub(crate) fn expiry(write: &Write<'_>, txn: &mut Txn<'_>, effects: &mut Effects
     Ok(())
 }
 
-/// Sets the field behind the key to what it is now.
+/// Sets the field after the key to its current state.
 pub(crate) fn one_field(write: &Write<'_>, txn: &mut Txn<'_>, effects: &mut Effects) -> Result<()> {
     fields(write.args[2..3].iter().copied(), write, txn, effects)
 }
 
-/// Of `FIELDS count field...`, where each field takes `STEP` arguments.
+/// Sets the fields of `FIELDS count field...` to their current state. Each field takes `STEP` arguments.
 pub(crate) fn listed_fields<const STEP: usize>(
     write: &Write<'_>,
     txn: &mut Txn<'_>,
@@ -164,7 +164,7 @@ pub(crate) fn listed_fields<const STEP: usize>(
     fields(listed.step_by(STEP).take(count), write, txn, effects)
 }
 
-/// Sets fields of a hash to what they are now.
+/// Sets fields of a hash to their current state.
 fn fields<'a>(
     names: impl Iterator<Item = &'a [u8]>,
     write: &Write<'a>,
@@ -190,7 +190,7 @@ fn fields<'a>(
         let field = (name, &value.to_vec()[..], expire_at_ms);
         set_field((db, key), field, write, effects);
     }
-    // Last, or the hash could be empty in between and lose its own expiry.
+    // HDEL comes last. Otherwise the hash could be empty in between, and lose its own expiry.
     effects.push_elements(db, b"HDEL", key, gone.into_iter());
     Ok(())
 }
@@ -212,7 +212,7 @@ pub(crate) fn drawn_members(
     Ok(())
 }
 
-/// The same pop without waiting, and only of the key that the reply names.
+/// The non-blocking form of the pop, on only the key that the reply names.
 pub(crate) fn popped(write: &Write<'_>, txn: &mut Txn<'_>, effects: &mut Effects) -> Result<()> {
     let reply = write.decoded_reply();
     let Some(key) = reply.as_slice().and_then(|reply| reply.first()?.as_bytes()) else {
@@ -231,7 +231,7 @@ pub(crate) fn popped(write: &Write<'_>, txn: &mut Txn<'_>, effects: &mut Effects
     Ok(())
 }
 
-/// The same move without waiting.
+/// The non-blocking form of the move.
 pub(crate) fn moved(write: &Write<'_>, txn: &mut Txn<'_>, effects: &mut Effects) -> Result<()> {
     if let [_, args @ .., _timeout] = write.args {
         effects.push(txn.db(), &[&[without_waiting(write)], args].concat());
