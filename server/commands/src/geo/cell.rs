@@ -8,12 +8,12 @@ const LONGITUDES: Span = Span {
     min: -180.0,
     max: 180.0,
 };
-/// What Web Mercator maps to a square; there are no places nearer to the poles.
+/// The latitudes that Web Mercator maps to a square. No place can be nearer to the poles.
 const LATITUDES: Span = Span {
     min: -85.051_128_78,
     max: 85.051_128_78,
 };
-/// What geohashes in text are made of.
+/// The latitudes that textual geohashes use.
 const ALL_LATITUDES: Span = Span {
     min: -90.0,
     max: 90.0,
@@ -23,7 +23,7 @@ const ALPHABET: &[u8; 32] = b"0123456789bcdefghjkmnpqrstuvwxyz";
 /// Characters of a geohash in text; the last one is always 0, because there are only bits for ten.
 const TEXT_LEN: usize = 11;
 
-/// Bits of longitudes in a cell's; those of latitudes are the others.
+/// The longitude bits of a cell. The other bits hold the latitude.
 const LONGITUDE_BITS: u64 = 0xaaaa_aaaa_aaaa_aaaa;
 
 /// A range of coordinates in degrees.
@@ -95,7 +95,7 @@ impl Point {
         }
     }
 
-    /// The geohash as others write it.
+    /// The standard textual geohash.
     pub(super) fn text(self) -> [u8; TEXT_LEN] {
         let bits = Cell::in_spans(self, LONGITUDES, ALL_LATITUDES, MAX_STEP).bits;
         let mut text = [ALPHABET[0]; TEXT_LEN];
@@ -107,7 +107,7 @@ impl Point {
     }
 }
 
-/// A score as bits. Those that no place has are taken as Redis takes them on x86-64.
+/// Converts a score to bits. A score that is not a valid geohash is converted as Redis does on x86-64.
 fn to_bits(score: f64) -> u64 {
     const HALF: f64 = 9_223_372_036_854_775_808.0;
     if score < HALF {
@@ -125,7 +125,7 @@ pub(super) struct Cell {
     pub(super) step: u32,
 }
 
-/// What a cell covers.
+/// The coordinates that a cell covers.
 #[derive(Clone, Copy, Debug)]
 pub(super) struct Area {
     pub(super) longitudes: Span,
@@ -147,7 +147,7 @@ impl Cell {
         }
     }
 
-    /// What it covers.
+    /// The coordinates that the cell covers.
     pub(super) fn area(self) -> Area {
         Area {
             longitudes: LONGITUDES.of_part(gather(self.bits >> 1), self.step),
@@ -155,7 +155,7 @@ impl Cell {
         }
     }
 
-    /// The scores of its members: from the first, and below the second.
+    /// The range of its members' scores: the first included, the second excluded.
     pub(super) fn scores(self) -> (f64, f64) {
         let shift = 2 * (MAX_STEP - self.step);
         (
@@ -164,14 +164,14 @@ impl Cell {
         )
     }
 
-    /// The cell so many to the east and to the north of it, around the globe: -1, 0 or 1.
+    /// The neighbouring cell, wrapping around the globe. `east` and `north` are -1, 0 or 1.
     pub(super) fn neighbour(self, east: i64, north: i64) -> Self {
         let all = u64::MAX >> (64 - 2 * self.step);
         let moved = |lane: u64, by: i64| {
             let (lane, others) = (lane & all, !lane & all);
             let bits = self.bits & lane;
             match by {
-                // With ones between the bits of a lane, a carry runs through to the next bit of it.
+                // Ones fill the gaps between a coordinate's bits, so a carry reaches its next bit.
                 1 => (bits | others).wrapping_add(lane & lane.wrapping_neg()) & lane,
                 -1 => bits.wrapping_sub(lane & lane.wrapping_neg()) & lane,
                 _ => bits,

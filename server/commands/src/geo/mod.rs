@@ -1,4 +1,4 @@
-//! Places: sorted sets whose scores are geohashes of 52 bits. The table first; handlers by concern in the files below.
+//! Geo commands. Places are members of sorted sets whose scores are 52-bit geohashes. The table is here, the handlers in the modules below.
 //!
 //! | module | what it holds |
 //! |---|---|
@@ -7,8 +7,8 @@
 //! | `polygon` | the centre of a polygon, and what lies within it |
 //! | `place` | GEOADD GEOPOS GEODIST GEOHASH |
 //! | `options` | arguments of searches |
-//! | `search` | GEOSEARCH GEORADIUS and their kin |
-//! | `needs` | what searches look at, told from their arguments |
+//! | `search` | GEOSEARCH GEORADIUS and related commands |
+//! | `needs` | the members that a search needs, derived from its arguments |
 
 mod cell;
 mod docs;
@@ -36,13 +36,13 @@ use cell::Point;
 
 const GEO: Group = Group::Geo;
 
-/// Where GEORADIUS has the key that it stores its result at.
+/// Where GEORADIUS has its destination key.
 static BEHIND_CENTRE: Words = Words {
     from: 6,
     before_key: &["STORE", "STOREDIST"],
     before_others: &[],
 };
-/// The same of GEORADIUSBYMEMBER.
+/// Where GEORADIUSBYMEMBER has its destination key.
 static BEHIND_MEMBER: Words = Words {
     from: 5,
     ..BEHIND_CENTRE
@@ -50,7 +50,7 @@ static BEHIND_MEMBER: Words = Words {
 const AROUND_CENTRE: &[KeySpec] = &[READ, OVERWRITE.behind(&BEHIND_CENTRE)];
 const AROUND_MEMBER: &[KeySpec] = &[READ, OVERWRITE.behind(&BEHIND_MEMBER)];
 
-/// The family.
+/// The geo commands.
 pub static COMMANDS: &[DataCommand] = &[
     DataCommand::read(docs::GEOPOS, -2, GEO, &[READ], place::geopos).selecting(all_members),
     DataCommand::read(docs::GEODIST, -4, GEO, &[READ], place::geodist).selecting(two_members),
@@ -142,7 +142,7 @@ fn point(args: &mut Args<'_>) -> CommandResult<Point> {
     }
 }
 
-/// The metres of a unit.
+/// The length of a unit in metres.
 fn unit(text: &[u8]) -> CommandResult<f64> {
     let units = [("m", 1.0), ("km", 1000.0), ("ft", 0.3048), ("mi", 1609.34)];
     units
@@ -154,12 +154,12 @@ fn unit(text: &[u8]) -> CommandResult<f64> {
         })
 }
 
-/// Where a member is.
+/// The position of a member.
 fn place(set: SortedSetRef<'_>, member: &[u8], hash: impl FnOnce(&[u8]) -> u32) -> Option<Point> {
     set.score(member, hash).map(Point::of_score)
 }
 
-/// A distance as it is answered: with four decimals.
+/// Formats a distance for a reply, with four decimals.
 fn distance_text(distance: f64) -> String {
     let scaled = (distance * 10_000.0).round_ties_even() as i64;
     format!("{}.{:04}", scaled / 10_000, scaled % 10_000)

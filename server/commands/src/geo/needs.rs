@@ -66,7 +66,7 @@ pub(super) fn search<'a>(args: &[&'a [u8]], _: &Limits) -> Option<KeyNeeds<'a>> 
     })
 }
 
-/// GEOSEARCHSTORE: the source, which stands behind the destination.
+/// GEOSEARCHSTORE: the source, which follows the destination.
 pub(super) fn stored_search<'a>(args: &[&'a [u8]], _: &Limits) -> Option<KeyNeeds<'a>> {
     found(args, 2, |args, within| {
         let destination = args.all().get(1).copied();
@@ -102,7 +102,7 @@ pub(super) fn radius_by_member_read<'a>(args: &[&'a [u8]], _: &Limits) -> Option
     })
 }
 
-/// What a search looks at in the sorted set whose key is the argument `at`; `parse` reads the arguments behind it.
+/// The needs of a search in the sorted set whose key is at position `at`. `parse` reads the arguments after the key.
 fn found<'a>(
     args: &[&'a [u8]],
     at: usize,
@@ -113,7 +113,7 @@ fn found<'a>(
     for _ in 0..at {
         rest.bytes().ok()?;
     }
-    // Wherever they are, members are looked at one by one.
+    // Members that the arguments name are looked up one by one, wherever they lie.
     let members = RefCell::new(Vec::new());
     let within = Within {
         exists: true,
@@ -140,13 +140,13 @@ fn found<'a>(
             by: Arc::new(near),
             enough,
         })),
-        // What is wrong is answered when the members before it were looked at.
+        // An error is returned only after the members named before it were looked up.
         None => Selection::Elements(named_in(args, &members)),
     };
     Some(smallvec![KeyNeed { key, selection }])
 }
 
-/// These members, as they stand in the arguments.
+/// Returns the arguments that equal one of `members`.
 fn named_in<'a>(args: &[&'a [u8]], members: &[Box<[u8]>]) -> ElementNames<'a> {
     let is_named = |arg: &&&[u8]| members.iter().any(|member| **member == ***arg);
     args.iter().filter(is_named).copied().collect()

@@ -24,7 +24,7 @@ pub(super) const BY_POLYGON: NewerForm = NewerForm {
     },
 };
 
-/// Which command it is.
+/// The command whose arguments are parsed.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) enum Command {
     Search,
@@ -33,7 +33,7 @@ pub(super) enum Command {
     RadiusRead,
 }
 
-/// In which order places are answered.
+/// The order of places in the reply.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) enum Order {
     /// As they are found.
@@ -50,7 +50,7 @@ pub(super) struct Store<'a> {
     pub(super) distances: bool,
 }
 
-/// What a search asks for.
+/// The parsed options of a search.
 pub(super) struct Options<'a> {
     pub(super) with_distance: bool,
     pub(super) with_hash: bool,
@@ -58,7 +58,7 @@ pub(super) struct Options<'a> {
     pub(super) order: Order,
     /// 0: all.
     pub(super) count: usize,
-    /// The first that are found are enough.
+    /// ANY: the search stops after `count` matches.
     pub(super) any: bool,
     pub(super) store: Option<Store<'a>>,
     centre: Option<Centre>,
@@ -68,19 +68,19 @@ pub(super) struct Options<'a> {
 #[derive(Clone, Copy)]
 enum Centre {
     Place(Point),
-    /// A member of a key that is not there.
+    /// A member of a key that does not exist.
     Nowhere,
     Given(Point),
 }
 
-/// What is known of the sorted set that is searched.
+/// Facts about the searched sorted set, for the parser.
 #[derive(Clone, Copy)]
 pub(super) struct Within<'s> {
-    /// Whether it is there.
+    /// Whether the key exists.
     pub(super) exists: bool,
     /// Whether BYPOLYGON is an option.
     pub(super) knows_polygons: bool,
-    /// Where a member is, if it is in the set.
+    /// Returns the position of a member, if it is in the set.
     pub(super) place: &'s dyn Fn(&[u8]) -> Option<Point>,
 }
 
@@ -95,7 +95,7 @@ impl Within<'_> {
     }
 }
 
-/// Takes a number that is not negative; `what` names it in errors.
+/// Takes a number; `what` names it in errors. The caller checks its sign.
 fn size(args: &mut Args<'_>, what: &str) -> CommandResult<f64> {
     parse_f64(args.bytes()?).ok_or_else(|| CommandError::reply(format!("ERR need numeric {what}")))
 }
@@ -120,7 +120,7 @@ fn rectangle(args: &mut Args<'_>) -> CommandResult<(Form, f64)> {
     Ok((Form::Box(width, height), unit(args.bytes()?)?))
 }
 
-/// Takes the number of vertices, and them.
+/// Takes the number of vertices, and then the vertices.
 fn polygon(args: &mut Args<'_>) -> CommandResult<Polygon> {
     let count = parse_i64(args.bytes()?).and_then(|count| i32::try_from(count).ok());
     let count = count.ok_or_else(|| CommandError::reply("ERR invalid number of vertices"))?;
@@ -154,7 +154,7 @@ impl<'a> Options<'a> {
         }
     }
 
-    /// Of GEOSEARCH and, with a destination, of GEOSEARCHSTORE.
+    /// Parses GEOSEARCH or, with a destination, GEOSEARCHSTORE.
     pub(super) fn of_search(
         args: &mut Args<'a>,
         within: Within<'_>,
@@ -191,7 +191,7 @@ impl<'a> Options<'a> {
         Ok(options)
     }
 
-    /// Of GEORADIUS, which names its centre first.
+    /// Parses GEORADIUS, which names its centre first.
     pub(super) fn of_radius(
         args: &mut Args<'a>,
         within: Within<'_>,
@@ -204,7 +204,7 @@ impl<'a> Options<'a> {
         Ok(options)
     }
 
-    /// Of GEORADIUSBYMEMBER.
+    /// Parses GEORADIUSBYMEMBER.
     pub(super) fn of_radius_by_member(
         args: &mut Args<'a>,
         within: Within<'_>,
@@ -215,7 +215,7 @@ impl<'a> Options<'a> {
         if within.exists {
             options.form = Some(circle(args)?);
         } else {
-            // Nobody looks at radius and unit then.
+            // The radius and the unit are not checked then.
             args.several(2)?;
         }
         options.finish_radius(args, within, command)?;
@@ -287,7 +287,7 @@ impl<'a> Options<'a> {
             Some((Form::Polygon(_), _)) => (false, false, true),
             None => (false, false, false),
         };
-        // A polygon goes with no other centre or form.
+        // A polygon excludes any other centre or form.
         let is_open = by_polygon || (self.centre.is_none() && self.form.is_none());
         if args.remaining() > 2 && is_open && within.knows_polygons && args.flag("BYPOLYGON") {
             let polygon = polygon(args)?;
@@ -309,7 +309,7 @@ impl<'a> Options<'a> {
         Ok(true)
     }
 
-    /// Takes what tells where to store.
+    /// Takes an option that says where or how to store the result.
     fn take_store(&mut self, args: &mut Args<'a>, command: Command) -> CommandResult<bool> {
         let radius = command == Command::Radius && args.remaining() > 1;
         if radius && args.flag("STORE") {
@@ -357,12 +357,12 @@ impl<'a> Options<'a> {
         Ok(())
     }
 
-    /// As soon as so many places are found, it is enough; none: all are looked at.
+    /// The number of matches at which the search stops. `None`: it checks all candidates.
     pub(super) fn enough(&self) -> Option<usize> {
         self.any.then_some(self.count)
     }
 
-    /// Where to search. None if the key is not there.
+    /// The shape to search. `None` if the key does not exist.
     pub(super) fn shape(&self) -> Option<Shape> {
         let centre = match self.centre? {
             Centre::Place(point) | Centre::Given(point) => point,

@@ -80,7 +80,7 @@ fn for_each_place(
     Ok(())
 }
 
-/// Both coordinates: in the shortest text that reads back as the same number, or with all their decimals as before [`REDIS_8`].
+/// Writes both coordinates: as the shortest text that parses to the same number, or with all decimals as before [`REDIS_8`].
 pub(super) fn write_point(point: Point, is_short: bool, out: &mut Writer<'_>) {
     out.array(2);
     for coordinate in [point.longitude, point.latitude] {

@@ -6,7 +6,7 @@ use super::shape::{Bounds, degrees, radians};
 /// The most vertices; a polygon with more is refused. Each place within the bounds is tested against each edge.
 pub(super) const MAX_VERTICES: usize = 4096;
 
-/// Testing this many edges is the work of looking at one place.
+/// Testing this many edges is as much work as checking one place.
 const EDGES_PER_PLACE: usize = 256;
 
 /// At least three vertices. The last one is joined to the first.
@@ -56,7 +56,7 @@ impl Polygon {
         self.bounds.contains(point) && edges.filter(crosses).count() % 2 == 1
     }
 
-    /// The work of testing one place, in places of a circle.
+    /// The work of testing one place, relative to testing it against a circle.
     pub(super) fn weight(&self) -> usize {
         1 + self.vertices.len() / EDGES_PER_PLACE
     }

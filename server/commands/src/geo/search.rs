@@ -25,7 +25,7 @@ struct FoundMember {
     distance_m: f64,
 }
 
-/// How a command's arguments behind its key are read.
+/// Parses a command's arguments after its key.
 type Parse<'a, 'p> = dyn Fn(&mut Args<'a>, Within<'_>) -> CommandResult<Options<'a>> + 'p;
 
 /// GEOSEARCH key (FROMMEMBER member | FROMLONLAT longitude latitude) (BYRADIUS radius unit | BYBOX width height unit) |
@@ -149,7 +149,7 @@ fn answer_or_store<'a>(
     parse: &Parse<'a, '_>,
 ) -> CommandResult {
     let key = args.bytes()?;
-    // Removes what has expired, and brings the rest into memory, where the view finds it.
+    // Removes the key if it has expired, and otherwise loads it into memory for the view.
     ctx.txn.lookup(key)?;
     let (options, found) = {
         let view = ctx.txn.view();
@@ -174,7 +174,7 @@ fn answer_or_store<'a>(
     store(ctx, key, &members, event, out)
 }
 
-/// The members that GEOSEARCH looks at.
+/// Counts the members that GEOSEARCH checks.
 pub(super) fn count_answered(
     view: &View<'_>,
     object: &Object<'_>,
@@ -186,7 +186,7 @@ pub(super) fn count_answered(
     Ok(count_candidates(object, &options))
 }
 
-/// The members that GEOSEARCHSTORE looks at.
+/// Counts the members that GEOSEARCHSTORE checks.
 pub(super) fn count_searched(
     view: &View<'_>,
     object: &Object<'_>,
@@ -198,7 +198,7 @@ pub(super) fn count_searched(
     Ok(count_candidates(object, &options))
 }
 
-/// The members that GEORADIUS looks at.
+/// Counts the members that GEORADIUS checks.
 pub(super) fn count_around(
     view: &View<'_>,
     object: &Object<'_>,
@@ -210,7 +210,7 @@ pub(super) fn count_around(
     Ok(count_candidates(object, &options))
 }
 
-/// The members that GEORADIUSBYMEMBER looks at.
+/// Counts the members that GEORADIUSBYMEMBER checks.
 pub(super) fn count_around_member(
     view: &View<'_>,
     object: &Object<'_>,
@@ -222,7 +222,7 @@ pub(super) fn count_around_member(
     Ok(count_candidates(object, &options))
 }
 
-/// The members in the cells around the shape, or as many as are enough. For a polygon of many edges each counts several times.
+/// Counts the members in the cells around the shape, up to the limit of ANY. For a polygon of many edges, each counts several times.
 fn count_candidates(object: &Object<'_>, options: &Options<'_>) -> usize {
     let (Some(set), Some(shape)) = (object.zset(), options.shape()) else {
         return 0;
@@ -230,7 +230,7 @@ fn count_candidates(object: &Object<'_>, options: &Options<'_>) -> usize {
     let cells = shape.cells().into_iter();
     let members: usize = cells.map(|cell| ranks_in(set, cell).len()).sum();
     match shape.form {
-        // Any number of them may lie outside, whatever is enough.
+        // Any number of members may lie outside the polygon, so ANY sets no limit.
         Form::Polygon(polygon) => members * polygon.weight(),
         _ => members.min(options.enough().unwrap_or(usize::MAX)),
     }
@@ -241,7 +241,7 @@ fn ranks_in(set: SortedSetRef<'_>, cell: Cell) -> Range<usize> {
     set.ranks_by_score(Bound::Included(min), Bound::Excluded(max))
 }
 
-/// Reads the arguments behind the key.
+/// Parses the arguments after the key.
 fn options_of<'a>(
     view: &View<'_>,
     object: Option<&Object<'_>>,
@@ -275,7 +275,7 @@ fn find(set: SortedSetRef<'_>, shape: &Shape, options: &Options<'_>) -> Vec<Foun
         find_in_cell(set, cell, shape, enough, &mut found);
     }
     let order = match options.order {
-        // The nearest ones are asked for, then.
+        // COUNT without ANY asks for the nearest places.
         Order::Any if options.count > 0 && !options.any => Order::NearestFirst,
         order => order,
     };

@@ -1,5 +1,5 @@
-//! Circles, boxes and polygons on the globe: what is within, how far it is, and the cells that cover a shape. Sines are computed by the
-//! `libm` crate, so that replicas of any platform agree about which places a stored search finds.
+//! Circles, boxes and polygons on the globe: containment, distances, and the cells that cover a shape. The `libm` crate computes the sines,
+//! so that replicas on all platforms store the same search results.
 
 use std::sync::Arc;
 
@@ -36,7 +36,7 @@ fn latitude_distance_m(from: f64, to: f64) -> f64 {
     EARTH_RADIUS_M * (radians(to) - radians(from)).abs()
 }
 
-/// What a search looks into, around a centre.
+/// The area that a search covers, around a centre.
 #[derive(Clone, Debug, PartialEq)]
 pub(super) enum Form {
     /// Radius.
@@ -52,7 +52,7 @@ pub(super) enum Form {
 pub(super) struct Shape {
     pub(super) centre: Point,
     pub(super) form: Form,
-    /// Metres of the unit in which the form is given.
+    /// The length in metres of the form's unit.
     pub(super) unit_m: f64,
 }
 
@@ -116,9 +116,9 @@ impl Shape {
         }
     }
 
-    /// The cells that cover the shape, the centre's first, in the order in which Redis looks into them. Around the whole globe a cell
-    /// may be its own neighbour's neighbour: Redis compares each with the one before it only, and that not with the first, so some
-    /// of them may be the same.
+    /// The cells that cover the shape, in Redis's search order: the centre's cell first. Cells wrap around the globe, so a cell may be its
+    /// neighbour's neighbour. Redis compares each cell only with the previous one, and never with the first. So the result may have
+    /// duplicates.
     pub(super) fn cells(&self) -> Vec<Cell> {
         let bounds = self.bounds();
         let mut step = self.step();
@@ -138,7 +138,7 @@ impl Shape {
             step -= 1;
         }
         let cell = Cell::of(middle, step);
-        // Of the coarsest cells, neighbours are on both sides.
+        // The coarsest cells have the same neighbours on both sides.
         let all = step < 2;
         let area = cell.area();
         let south = all || area.latitudes.min >= bounds.south;
@@ -174,7 +174,7 @@ impl Shape {
             latitude,
         } = self.centre;
         let height = degrees(self.unit_m * half_height / EARTH_RADIUS_M);
-        // The nearer to a pole, the more degrees a metre is: the edge that is nearer counts.
+        // A metre spans more degrees near a pole, so use the edge nearer to the pole.
         let widest = if latitude < 0.0 {
             latitude - height
         } else {
@@ -189,7 +189,7 @@ impl Shape {
         }
     }
 
-    /// How fine cells may be for one and its neighbours to cover the shape, most of the time.
+    /// The finest precision at which a cell and its neighbours usually cover the shape.
     fn step(&self) -> u32 {
         let radius = match self.form {
             Form::Circle(radius) => radius,
@@ -214,7 +214,7 @@ impl Shape {
     }
 }
 
-/// Whether a cell and its neighbours cover the bounds, those beyond the edges of the map apart.
+/// Whether a cell and its neighbours cover the bounds. At an edge of the map, the neighbour wraps around to the other side.
 fn reaches(cell: Cell, bounds: &Bounds) -> bool {
     let north = cell.neighbour(0, 1).area().latitudes.max;
     let south = cell.neighbour(0, -1).area().latitudes.min;
@@ -223,7 +223,7 @@ fn reaches(cell: Cell, bounds: &Bounds) -> bool {
     !(north < bounds.north || south > bounds.south || east < bounds.east || west > bounds.west)
 }
 
-/// As [`reaches`], but a neighbour beyond an edge of the map does not count against it.
+/// Like [`reaches`], but a neighbour beyond an edge of the map does not wrap around.
 fn covers(cell: Cell, bounds: &Bounds) -> bool {
     let spans = |span: Span, min: f64, max: f64| {
         let size = span.max - span.min;
@@ -269,7 +269,7 @@ mod tests {
         assert_eq!(within(Form::Box(400.0, 200.0)), [false, true]);
     }
 
-    /// Whatever lies within a shape that does not reach over the edges of the map lies in one of its cells.
+    /// If a shape stays within the edges of the map, every point in it lies in one of its cells.
     #[test]
     fn cells_cover_the_shape() {
         let (mut found, mut state) = (0, 7_u64);
