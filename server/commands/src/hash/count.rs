@@ -61,7 +61,7 @@ pub(super) fn hincrbyfloat(
     Ok(())
 }
 
-/// The value of a field that is there at the entry's time.
+/// The value of a field, if it exists at the entry's time.
 fn value<'h>(hash: &'h Hash, field: &[u8], edit: &Edit<'_>) -> Option<Item<'h>> {
     let view = hash.as_ref().at(edit.expiry_ms());
     view.get(field, |field| edit.hash(field))

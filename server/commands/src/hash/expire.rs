@@ -17,9 +17,9 @@ use super::write::{Fields, check_type, notify_deleted};
 /// No expiry of a field may lie beyond this, in milliseconds of Unix time.
 const MAX_EXPIRY_MS: i64 = (1 << 46) - 1;
 
-/// What is answered for a field that is not there.
+/// The reply for a field that does not exist.
 const NO_FIELD: i64 = -2;
-/// What is answered for a field that does not expire.
+/// The reply for a field that does not expire.
 const NO_EXPIRY: i64 = -1;
 
 /// How a command counts time.
@@ -27,7 +27,7 @@ const NO_EXPIRY: i64 = -1;
 pub(super) struct Scale {
     /// Seconds, not milliseconds.
     pub(super) seconds: bool,
-    /// From now on, not since 1970.
+    /// Relative to now, not to 1970.
     pub(super) from_now: bool,
 }
 
@@ -45,7 +45,7 @@ impl Scale {
         Some(Self { seconds, from_now })
     }
 
-    /// The time that an argument of `command` means, in milliseconds of Unix time.
+    /// Converts an argument of `command` to Unix milliseconds.
     pub(super) fn expire_at_ms(self, arg: &[u8], now_ms: u64, command: &str) -> CommandResult<u64> {
         let value = parse_i64(arg).ok_or(CommandError::NOT_INTEGER)?;
         if value < 0 {
@@ -59,7 +59,7 @@ impl Scale {
         Ok((value * unit_ms + base_ms) as u64)
     }
 
-    /// What is answered for an expiry.
+    /// Converts an expiry to the number in the reply.
     fn tell(self, expire_at_ms: u64, ctx: &ReadContext<'_>) -> i64 {
         let left_ms = match self.from_now {
             true => expire_at_ms.saturating_sub(ctx.view.now_ms()),
@@ -74,7 +74,7 @@ impl Scale {
     }
 }
 
-/// Takes `FIELDS`, their number and them.
+/// Takes `FIELDS numfields field...`.
 pub(super) fn fields<'a>(
     args: &mut Args<'a>,
     wrong_number: CommandError,
@@ -91,13 +91,13 @@ pub(super) fn fields<'a>(
     Ok(fields)
 }
 
-/// What became of a field that was to be given an expiry.
+/// The outcome of setting a field's expiry.
 #[derive(Clone, Copy, PartialEq, Eq)]
 pub(super) enum Outcome {
     NoField,
     NotAllowed,
     Set,
-    /// The time has passed: the field went at once.
+    /// The time has passed, so the field was deleted at once.
     Deleted,
 }
 
@@ -253,7 +253,7 @@ pub(super) fn hpersist(
     Ok(())
 }
 
-/// Keeps a field from expiring; answers what HPERSIST answers for it.
+/// Removes a field's expiry. Returns HPERSIST's reply for the field.
 pub(super) fn persist_field(hash: &mut Hash, field: &[u8], edit: &mut Edit<'_>) -> i64 {
     let view = hash.as_ref().at(edit.expiry_ms());
     match view.get_expiring(field, |field| edit.hash(field)) {

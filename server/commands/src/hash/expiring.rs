@@ -13,7 +13,7 @@ use super::with_hash;
 use super::write::{Fields, check_type, notify_deleted};
 use crate::budget::{self, Budget};
 
-/// Writes the value of a field, null if it is not there. True if it is.
+/// Writes the value of a field, or null. Returns whether the field exists.
 fn write_value(
     hash: Option<HashRef<'_>>,
     field: &[u8],
@@ -78,7 +78,7 @@ pub(super) fn hgetex(
     Ok(())
 }
 
-/// Refuses to answer the same values too often.
+/// Refuses a command whose repeated fields would make the reply too large.
 fn check_repeated(ctx: &mut WriteContext<'_, '_>, key: &[u8], fields: &[&[u8]]) -> CommandResult {
     let (budget, repeated) = (Budget::of_txn(ctx.txn), budget::repeated(fields));
     if repeated.is_empty() || !budget.is_limited() {
@@ -90,7 +90,7 @@ fn check_repeated(ctx: &mut WriteContext<'_, '_>, key: &[u8], fields: &[&[u8]]) 
     })?)
 }
 
-/// Changes when a field that is there expires.
+/// Changes the expiry of an existing field.
 fn change_expiry(hash: &mut Hash, field: &[u8], expiry: Expiry, edit: &mut Edit<'_>) -> Outcome {
     match expiry {
         Expiry::AtMs(expire_at_ms) => expire_field(hash, field, expire_at_ms, edit),
@@ -159,7 +159,7 @@ pub(super) fn hsetex(
     Ok(())
 }
 
-/// Answers what became of the fields, if an expiry was asked for.
+/// Sets the fields. Returns their outcome, if an expiry was given.
 fn set_expiring(hash: &mut Hash, options: &SetOptions<'_>, edit: &mut Edit<'_>) -> Option<Outcome> {
     hash.expect(options.pairs, edit);
     let mut outcome = None;

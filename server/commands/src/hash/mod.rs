@@ -1,4 +1,4 @@
-//! Hashes: values by field. The table first; handlers by concern in the files below.
+//! Hashes: values by field. The table is here, the handlers in the modules below.
 
 mod count;
 mod docs;
@@ -24,7 +24,7 @@ use super::unchanged;
 
 const HASH: Group = Group::Hash;
 
-/// The family.
+/// The hash commands.
 pub static COMMANDS: &[DataCommand] = &[
     DataCommand::read(docs::HGET, 3, HASH, &[READ], read::hget)
         .selecting(needs::one_member)
@@ -141,7 +141,7 @@ pub static COMMANDS: &[DataCommand] = &[
         .unix_time(&options::TIME_OF_SET),
 ];
 
-/// The hash that an object is; another type is refused.
+/// Returns the object as a hash. Refuses another type.
 fn hash<'o>(object: &'o Object<'_>) -> CommandResult<HashRef<'o>> {
     object.hash().ok_or(CommandError::WRONG_TYPE)
 }
@@ -151,13 +151,13 @@ fn value<'o>(ctx: &ReadContext<'_>, hash: HashRef<'o>, field: &[u8]) -> Option<I
     hash.get(field, |field| ctx.view.element_hash(field))
 }
 
-/// Gives `read` the hash at `key`, if there is one; another type is refused.
+/// Calls `read` with the hash at `key`, if there is one. Refuses another type.
 fn with_hash<R>(
     ctx: &mut WriteContext<'_, '_>,
     key: &[u8],
     read: impl FnOnce(Option<HashRef<'_>>, &dyn Fn(&[u8]) -> u32) -> R,
 ) -> CommandResult<R> {
-    // Brings it into memory, where the view finds it.
+    // Loads the hash into memory for the view.
     if let Some(object) = ctx.txn.lookup(key)? {
         hash(&object)?;
     }

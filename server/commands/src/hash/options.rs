@@ -1,4 +1,4 @@
-//! The options of HEXPIRE and its kin, of HGETEX and of HSETEX. From [`REDIS_8`] on they may also follow the fields.
+//! The options of HEXPIRE and related commands, of HGETEX and of HSETEX. From [`REDIS_8`] on they may also follow the fields.
 
 use storage::level::{Level, REDIS_8};
 
@@ -13,21 +13,21 @@ const WORDS: &[&str] = &[
     "NX", "XX", "GT", "LT", "FNX", "FXX", "EX", "PX", "EXAT", "PXAT", "KEEPTTL", "PERSIST",
 ];
 
-/// HEXPIRE and its kin with two conditions, or with one behind the fields.
+/// HEXPIRE or a related command with two conditions, or with one after the fields.
 pub(super) const NEWER_EXPIRE: NewerForm = NewerForm {
     level: REDIS_8,
     least_args: 7,
     is_used: |args| is_one_of(args[4], WORDS) || has_option_behind::<1>(args),
 };
 
-/// HGETEX with an option behind the fields.
+/// HGETEX with an option after the fields.
 pub(super) const NEWER_GET: NewerForm = NewerForm {
     level: REDIS_8,
     least_args: 6,
     is_used: has_option_behind::<1>,
 };
 
-/// HSETEX with NX or XX, or with an option behind the fields.
+/// HSETEX with NX or XX, or with an option after the fields.
 pub(super) const NEWER_SET: NewerForm = NewerForm {
     level: REDIS_8,
     least_args: 7,
@@ -37,7 +37,7 @@ pub(super) const NEWER_SET: NewerForm = NewerForm {
     },
 };
 
-/// Of HGETEX and of HSETEX.
+/// Where HGETEX and HSETEX have a Unix time.
 pub(super) const TIME_OF_GET: UnixTime = UnixTime::Among(data_len::<1>);
 pub(super) const TIME_OF_SET: UnixTime = UnixTime::Among(data_len::<2>);
 
@@ -50,7 +50,7 @@ fn field_count(text: &[u8]) -> Option<usize> {
     Some(count as usize)
 }
 
-/// How many arguments from `at` on are no options: the key, or FIELDS and its list. Each field takes `STEP` arguments.
+/// Counts the arguments from `at` on that are not options: the key, or FIELDS and its list. Each field takes `STEP` arguments.
 fn data_len<const STEP: usize>(args: &[&[u8]], at: usize) -> usize {
     if at == 1 || !is_fields(args[at]) {
         return usize::from(at == 1);
@@ -65,7 +65,7 @@ fn has_option_behind<const STEP: usize>(args: &[&[u8]]) -> bool {
     behind.is_some_and(|arg| is_one_of(arg, WORDS))
 }
 
-/// Takes all arguments, and returns those of the fields. `list` takes what follows FIELDS, and `option` an option if it is next.
+/// Takes all arguments, and returns the fields' arguments. `list` takes those after FIELDS. `option` takes an option if one is next.
 fn take_all<'a>(
     args: &mut Args<'a>,
     list: impl Fn(&mut Args<'a>) -> CommandResult<&'a [&'a [u8]]>,
@@ -106,7 +106,7 @@ pub(super) struct Conditions {
 }
 
 impl Conditions {
-    /// Takes the arguments of HEXPIRE behind its time. Returns the fields too.
+    /// Takes the arguments of HEXPIRE after its time. Returns the fields too.
     pub(super) fn parse<'a>(
         args: &mut Args<'a>,
         level: Level,
@@ -149,7 +149,7 @@ impl Conditions {
     }
 }
 
-/// What HGETEX and HSETEX do with when a field expires.
+/// How HGETEX and HSETEX change a field's expiry.
 #[derive(Clone, Copy, Default, PartialEq, Eq)]
 pub(super) enum Expiry {
     /// HGETEX leaves it; HSETEX clears it.
@@ -160,12 +160,12 @@ pub(super) enum Expiry {
     AtMs(u64),
 }
 
-/// What HGETEX and HSETEX do not have in common.
+/// The differences between the syntax of HGETEX and HSETEX.
 struct Grammar {
     name: &'static str,
-    /// The option about expiry that has no time, and what it means.
+    /// The expiry option that takes no time, and its meaning.
     word: (&'static str, Expiry),
-    /// The arguments of one field.
+    /// The number of arguments for each field.
     step: usize,
 }
 
@@ -207,7 +207,7 @@ impl Grammar {
         Ok(true)
     }
 
-    /// Takes what follows FIELDS.
+    /// Takes the arguments after FIELDS.
     fn list<'a>(&self, args: &mut Args<'a>) -> CommandResult<&'a [&'a [u8]]> {
         if args.is_empty() {
             return Err(CommandError::arity(self.name));
@@ -216,7 +216,7 @@ impl Grammar {
     }
 }
 
-/// Takes the arguments of HGETEX behind its key: what becomes of the expiry, and the fields.
+/// Takes the arguments of HGETEX after its key. Returns the change of the expiry, and the fields.
 pub(super) fn of_get<'a>(
     args: &mut Args<'a>,
     now_ms: u64,
@@ -233,19 +233,19 @@ pub(super) fn of_get<'a>(
     Ok((expiry, fields))
 }
 
-/// What HSETEX was asked for.
+/// The parsed arguments of HSETEX.
 #[derive(Default)]
 pub(super) struct SetOptions<'a> {
     /// XX or NX: whether the key must exist, or must not.
     pub(super) key_exists: Option<bool>,
-    /// FXX or FNX: the same of each field.
+    /// FXX or FNX: whether each field must exist, or must not.
     pub(super) fields_exist: Option<bool>,
     pub(super) expiry: Expiry,
     pub(super) pairs: &'a [[&'a [u8]; 2]],
 }
 
 impl<'a> SetOptions<'a> {
-    /// Takes the arguments behind the key.
+    /// Takes the arguments after the key.
     pub(super) fn parse(args: &mut Args<'a>, now_ms: u64, level: Level) -> CommandResult<Self> {
         let mut options = Self::default();
         let is_newer = level >= REDIS_8;
@@ -283,7 +283,7 @@ fn take_either(
     }
 }
 
-/// What follows FIELDS in HSETEX before [`REDIS_8`]: nothing may follow the pairs.
+/// Takes HSETEX's arguments after FIELDS, as before [`REDIS_8`]: nothing may follow the pairs.
 fn last_pairs<'a>(args: &mut Args<'a>) -> CommandResult<&'a [&'a [u8]]> {
     if args.remaining() >= 3 {
         let count = field_count(args.bytes()?).ok_or(CommandError::INVALID_FIELD_COUNT)?;

@@ -160,7 +160,7 @@ pub(super) fn hscan(
     let object = ctx.view.lookup(key)?;
     out.array(2);
     let Some(object) = &object else {
-        // Redis does not look at the options then.
+        // Redis does not check the options then.
         out.bulk(b"0");
         out.array(0);
         return Ok(());

@@ -29,7 +29,7 @@ pub(super) fn hmset(
     Ok(())
 }
 
-/// Answers how many fields are new.
+/// Sets all fields, and returns how many are new.
 fn set_all(
     command: &str,
     ctx: &mut WriteContext<'_, '_>,
