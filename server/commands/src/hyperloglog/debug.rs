@@ -1,4 +1,4 @@
-//! PFDEBUG: how a HyperLogLog is kept.
+//! PFDEBUG: shows the encoding of a HyperLogLog.
 
 use resp::Writer;
 
@@ -10,7 +10,7 @@ use super::{
 };
 use crate::budget::Budget;
 
-/// PFDEBUG GETREG | DECODE | ENCODING | TODENSE key. The first and the last make a dense one of a sparse one.
+/// PFDEBUG GETREG | DECODE | ENCODING | TODENSE key. GETREG and TODENSE convert a sparse HyperLogLog to a dense one.
 pub(super) fn pfdebug(
     ctx: &mut WriteContext<'_, '_>,
     args: &mut Args<'_>,
@@ -61,7 +61,7 @@ pub(super) fn pfdebug(
     Ok(())
 }
 
-/// The runs of a sparse one: `z` and `Z` of zeros, in one byte and in two, `v` of a rank. Of a corrupt one, those that are there.
+/// Prints sparse runs: `z` and `Z` for zeros in one and two bytes, `v` for a rank. If they are corrupt, prints the readable ones.
 fn runs(registers: &[u8]) -> String {
     let words: Vec<String> = sparse::runs(registers)
         .map(|run| match (run.rank, run.bytes) {

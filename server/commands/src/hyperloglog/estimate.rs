@@ -5,7 +5,7 @@ use super::{MAX_RANK, REGISTERS, Ranks};
 /// 1 / (2 ln 2)
 const ALPHA: f64 = 0.721_347_520_444_481_7;
 
-/// How many different elements these ranks come from, approximately.
+/// Estimates the number of distinct elements from these ranks.
 pub(super) fn cardinality(ranks: &Ranks) -> u64 {
     // Ranks of a corrupt string may be higher than any hash gives.
     let mut counts = [0_u32; 64];

@@ -42,14 +42,14 @@ const DENSE: u8 = 0;
 const SPARSE: u8 = 1;
 /// Where the cached estimate lies.
 const CARD_AT: usize = 8;
-/// The highest bit of the estimate's last byte: out of date.
+/// The highest bit of the estimate's last byte marks it as stale.
 const STALE_AT: usize = 15;
 const STALE: u8 = 0x80;
 
 /// Registers, and the bits of a hash that choose one.
 const REGISTERS: usize = 1 << REGISTER_BITS;
 const REGISTER_BITS: u32 = 14;
-/// The greatest rank: the other bits of a hash, and one.
+/// The greatest rank: the number of remaining hash bits, plus one.
 const MAX_RANK: usize = 64 - REGISTER_BITS as usize + 1;
 
 /// PFCOUNT may store its estimate, but needs no permission to write.
@@ -57,7 +57,7 @@ const COUNTED: &[KeySpec] = &[KeySpec::new(&["RW", "access"]).from(1)];
 const MERGED: &[KeySpec] = &[KeySpec::new(&["RW", "access", "insert"]), READ.from(2)];
 const DEBUGGED: &[KeySpec] = &[KeySpec::new(&["RW", "access"]).at(2)];
 
-/// The family.
+/// The HyperLogLog commands.
 pub static COMMANDS: &[DataCommand] = &[
     DataCommand::read(docs::PFCOUNT, -2, HYPERLOGLOG, COUNTED, pfcount_union)
         .cost(cost::REGISTERS)
@@ -99,7 +99,7 @@ fn check(bytes: &[u8]) -> CommandResult {
     }
 }
 
-/// The bytes of an object, which must be a HyperLogLog. A large string that is none is not copied.
+/// The bytes of an object, which must be a HyperLogLog. A large string that is not one is refused without a copy.
 fn checked<'o>(object: &'o Object<'_>, budget: Budget) -> CommandResult<Cow<'o, [u8]>> {
     let string = string(object)?;
     if *string.range(0..MAGIC.len()) != *MAGIC {
@@ -111,7 +111,7 @@ fn checked<'o>(object: &'o Object<'_>, budget: Budget) -> CommandResult<Cow<'o, 
     Ok(bytes)
 }
 
-/// An empty one.
+/// An empty HyperLogLog.
 fn empty() -> Vec<u8> {
     let mut bytes = vec![0; HEADER_BYTES];
     bytes[..MAGIC.len()].copy_from_slice(MAGIC);
@@ -136,7 +136,7 @@ fn merge_into(ranks: &mut Ranks, bytes: &[u8]) -> CommandResult {
     })
 }
 
-/// Rewrites a sparse one as a dense one; the header stays.
+/// Converts a sparse HyperLogLog to the dense encoding. The header stays.
 fn make_dense(bytes: &mut Vec<u8>) -> CommandResult {
     if bytes[ENCODING_AT] == DENSE {
         return Ok(());
@@ -153,7 +153,7 @@ fn make_dense(bytes: &mut Vec<u8>) -> CommandResult {
     Ok(())
 }
 
-/// A sparse one that would grow beyond this becomes dense.
+/// A sparse HyperLogLog that would grow beyond this size becomes dense.
 fn sparse_max_bytes(ctx: &WriteContext<'_, '_>) -> usize {
     match ctx.txn.level() >= SPARSE_LIMIT {
         true => ctx.txn.limits().hll_sparse_max_bytes,
@@ -212,7 +212,7 @@ fn pfadd(
     Ok(())
 }
 
-/// The estimate in the header of a checked one, unless it is out of date.
+/// The estimate in the header of a checked HyperLogLog, unless it is stale.
 fn cached(bytes: &[u8]) -> Option<i64> {
     if bytes[STALE_AT] & STALE != 0 {
         return None;
@@ -221,7 +221,7 @@ fn cached(bytes: &[u8]) -> Option<i64> {
     Some(u64::from_le_bytes(card) as i64)
 }
 
-/// What PFCOUNT key answers without a change: there is no such key, or its estimate is up to date.
+/// The probe of `PFCOUNT key`. Replies if the key does not exist, or its estimate is up to date.
 fn cached_count(ctx: &ReadContext<'_>, args: &[&[u8]]) -> storage::Result<Option<Unchanged>> {
     let [_, key] = args else {
         return Ok(None);

@@ -1,4 +1,4 @@
-//! What PFSELFTEST checks: both encodings hold the right registers, and estimates are as good as promised.
+//! PFSELFTEST: checks that both encodings hold the right registers, and that estimates are as good as promised.
 
 use storage::types::Limits;
 

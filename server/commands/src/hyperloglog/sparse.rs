@@ -15,10 +15,10 @@ const MAX_SHORT_ZEROS: usize = 64;
 const MAX_RUN: usize = 4;
 /// Greatest rank that a run can have.
 const MAX_RANK: u8 = 32;
-/// Runs looked at for merging around one that has changed: more can't be affected.
+/// The number of runs around a changed one that are checked for merging. No others can be affected.
 const MERGE_WITHIN: usize = 5;
 
-/// A run as it is written.
+/// A decoded run.
 #[derive(Clone, Copy, PartialEq, Eq)]
 pub(super) struct Run {
     pub(super) rank: u8,
@@ -52,7 +52,7 @@ pub(super) fn runs(encoded: &[u8]) -> impl Iterator<Item = Run> {
     })
 }
 
-/// The encoding of registers at 0; none of none.
+/// Encodes a run of zeros. Empty for 0 registers.
 pub(super) fn zeros(registers: usize) -> Vec<u8> {
     match registers {
         0 => Vec::new(),
@@ -69,7 +69,7 @@ fn value(rank: u8, registers: usize) -> u8 {
     0x80 | (rank - 1) << 2 | (registers as u8 - 1)
 }
 
-/// The encoding of any run; none of none.
+/// Encodes any run. Empty for 0 registers.
 fn run(rank: u8, registers: usize) -> Vec<u8> {
     match (rank, registers) {
         (0, _) => zeros(registers),
@@ -78,7 +78,7 @@ fn run(rank: u8, registers: usize) -> Vec<u8> {
     }
 }
 
-/// Calls with the first register, the one behind the last, and the rank, of every run that is not of zeros.
+/// Calls `visit` for every non-zero run, with its first register, the register after its last, and its rank.
 pub(super) fn each_run(runs: &[u8], mut visit: impl FnMut(usize, usize, u8)) -> CommandResult {
     let (mut at, mut register) = (0, 0);
     while at < runs.len() {
@@ -99,12 +99,12 @@ pub(super) fn each_run(runs: &[u8], mut visit: impl FnMut(usize, usize, u8)) -> 
     }
 }
 
-/// What became of a wish to raise a register.
+/// The outcome of raising a register.
 pub(super) enum Raised {
-    /// It was as high already.
+    /// The register was already at least that high.
     Not,
     InPlace,
-    /// The encoding cannot hold it.
+    /// The sparse encoding cannot hold the result.
     NeedsDense,
 }
 
