@@ -58,7 +58,7 @@ pub(super) fn arrinsert(
     let each = EachMatch::parse(rules, "json.arrinsert", Changes::Arrays, args)?;
     let (index, values) = (integer(args.bytes()?)?, parse_values(args.rest(), rules)?);
     let results = each.run_on_arrays(ctx, |_, len| {
-        // Valkey takes any negative index for an empty array.
+        // Valkey accepts any negative index for an empty array.
         if index.unsigned_abs() > len as u64 && !(rules.is_valkey() && len == 0 && index < 0) {
             return Err(CommandError::reply("ERR index out of bounds"));
         }
@@ -89,7 +89,7 @@ pub(super) fn arrpop(
             popped.map(text),
         ))
     })?;
-    // The older form gets the last result, and Redis goes through the elements of an array backwards here.
+    // A legacy path returns the last result, and here Redis visits the elements of an array backwards.
     if !rules.is_exact && results.is_legacy && results.part_in_array {
         results.each.reverse();
     }

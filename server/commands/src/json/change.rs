@@ -1,4 +1,4 @@
-//! What the commands share that change each match by itself, and answer for each.
+//! Shared code of the commands that change each match separately, and reply with a result for each.
 
 use std::cmp::Reverse;
 use std::ops::Range;
@@ -16,20 +16,20 @@ use crate::args::Args;
 use crate::context::WriteContext;
 use crate::error::{CommandError, CommandResult};
 
-/// What happens to a value.
+/// A change of one value.
 pub(super) enum Change<'v> {
-    /// This one takes its place.
+    /// Replaces the value.
     Set(JsonValue),
-    /// A longer string takes its place, which has this suffix more.
+    /// Replaces a string by a longer one. Holds the new string and the appended suffix.
     Append(JsonValue, Json<'v>),
-    /// These elements go to this position.
+    /// Inserts these elements at this position.
     Insert(usize, &'v [JsonValue]),
-    /// The elements at these positions go, the later ones first.
+    /// Removes the elements at these positions, the later ones first.
     Remove([Range<usize>; 2]),
 }
 
 impl Change<'_> {
-    /// The levels that it has below the value, and the bytes that it adds at most.
+    /// Returns the depth of the change below the value, and the most bytes that it adds.
     fn size(&self, old: Json<'_>) -> (usize, usize) {
         match self {
             Self::Set(new) | Self::Append(new, _) => {
@@ -43,7 +43,7 @@ impl Change<'_> {
         }
     }
 
-    /// The memory that it adds.
+    /// The memory that the change adds.
     fn memory_bytes(&self, old: Json<'_>) -> usize {
         match self {
             Self::Insert(_, new) => new.iter().map(JsonValue::memory_bytes).sum(),
@@ -65,7 +65,7 @@ impl Change<'_> {
 #[derive(Clone, Copy)]
 pub(super) struct Match<'a> {
     pub(super) value: Json<'a>,
-    /// It is only checked now, so the result is dropped.
+    /// The match is only being checked, so the result is dropped.
     pub(super) is_trial: bool,
     root: Json<'a>,
     way: &'a [u32],
@@ -83,10 +83,10 @@ fn is_array(root: Json<'_>, way: &[u32]) -> bool {
     root.at(way).map(Json::shape) == Some(Shape::Array)
 }
 
-/// The change of a value, and its result for the reply. `None` of a value of the wrong type.
+/// The change of a value, and its result for the reply. `None` if the value has the wrong type.
 pub(super) type Plan<'v, R> = CommandResult<Option<(Change<'v>, R)>>;
 
-/// What a command changes, which decides the order of its matches.
+/// The kind of values that a command changes. It decides the order of the matches.
 #[derive(Clone, Copy, PartialEq, Eq)]
 pub(super) enum Changes {
     /// Numbers or booleans.
@@ -99,7 +99,7 @@ pub(super) enum Changes {
     Arrays,
 }
 
-/// A command that changes each match by itself.
+/// A command that changes each match separately.
 pub(super) struct EachMatch<'a> {
     pub(super) rules: &'a Rules,
     pub(super) event: &'static str,
@@ -112,7 +112,7 @@ pub(super) struct EachMatch<'a> {
 pub(super) struct Results<R> {
     pub(super) each: SmallVec<[Option<R>; 1]>,
     pub(super) is_legacy: bool,
-    /// The ways to the first and the last match part in an array.
+    /// The ways to the first and the last match diverge in an array.
     pub(super) part_in_array: bool,
 }
 
@@ -166,7 +166,7 @@ impl<'a> EachMatch<'a> {
         edit(ctx, self.key, self.event, |editor| {
             for nth in order {
                 let way = ways.get(nth as usize);
-                // A match may hold an earlier one, or be the same. So it is planned again.
+                // A match may contain an earlier match, or repeat it. So its change is planned again.
                 let again = || {
                     let root = editor.at(&[])?;
                     decide(Match {
@@ -210,7 +210,7 @@ impl<'a> EachMatch<'a> {
             let value = root.at(way).expect("the way leads to a match");
             if let (Changes::Strings, Shape::String(text)) = (self.changes, value.shape()) {
                 meter.rewrite(text.len().saturating_sub(PAGE_MAX_BYTES))?;
-                // It is copied twice on its way.
+                // The text is copied twice on its way.
                 meter.hold(2 * text.len())?;
                 meter.release(2 * text.len());
             }
@@ -268,7 +268,7 @@ impl<'a> EachMatch<'a> {
     }
 }
 
-/// The array that Redis changes last. At each level it takes names in their order, then numbers backwards, and then the parent.
+/// The array that Redis changes last. At each level Redis visits names in order, then indexes backwards, and then the parent.
 fn last_in_redis(root: Json<'_>, ways: &Ways) -> Option<usize> {
     #[derive(PartialEq, Eq, PartialOrd, Ord)]
     enum Turn<N> {
@@ -295,7 +295,7 @@ fn last_in_redis(root: Json<'_>, ways: &Ways) -> Option<usize> {
 }
 
 impl<R> Results<R> {
-    /// An array of all results, or for a path in the older form the last one. `lack` is the error if there is none.
+    /// Writes an array of all results, or only the last result for a legacy path. `lack` is the error if there is no result.
     pub(super) fn write(
         self,
         lack: CommandError,

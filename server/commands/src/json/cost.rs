@@ -1,4 +1,4 @@
-//! What JSON commands cost a script: the steps of their paths, and the work for each match. See [`crate::cost`].
+//! The fuel that JSON commands cost a script: for following their paths, and for each match. See [`crate::cost`].
 
 use resp::Protocol;
 use storage::dataset::View;
@@ -12,10 +12,10 @@ use crate::error::CommandResult;
 
 const STEPS_OF_CHANGE: u64 = meter::STEPS_OF_CHANGE as u64;
 const BYTES_COPIED: u64 = meter::BYTES_COPIED as u64;
-/// Bytes for one step: those that are parsed and stored, or compared value by value.
+/// Bytes per unit of fuel, when they are parsed and stored, or compared value by value.
 const BYTES_OF_VALUES: u64 = 2;
 
-/// The steps of paths on their keys. `each` gets the number of the path and a match, and answers the steps for it.
+/// The fuel for following paths in their keys. `each` gets the index of the path and a match, and returns the fuel for that match.
 fn of_paths<'a>(
     view: &View<'_>,
     paths: impl Iterator<Item = (&'a [u8], &'a [u8])>,
@@ -42,11 +42,11 @@ fn of_paths<'a>(
             break;
         }
     }
-    // The meter also knows what large patterns have taken.
+    // The meter has also counted the work of large patterns.
     Ok(steps.max(rules.meter.search_steps() as u64))
 }
 
-/// The steps of a path, and `each` for each match.
+/// The fuel for following a path, plus `each` for each match.
 fn of_path(
     view: &View<'_>,
     key: &[u8],
@@ -131,7 +131,7 @@ pub(super) fn strappend(view: &View<'_>, args: &[&[u8]]) -> CommandResult<u64> {
     })
 }
 
-/// The steps for going through a value and all below it.
+/// The fuel for visiting a value and all its descendants.
 fn of_values(value: Json<'_>) -> u64 {
     value.bytes() as u64 / BYTES_OF_VALUES
 }

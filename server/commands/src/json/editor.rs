@@ -1,8 +1,8 @@
-//! Changes a document, and notes the [effects](crate::effects) for replicas of Redis.
+//! Changes a document, and records the [effects](crate::effects) for Redis replicas.
 //!
-//! The modules of Redis and Valkey disagree on filters, negative indexes, arithmetic and more. So no replica gets the client's command.
-//! It gets one simple command for each change, whose path names one place. If there are too many, or a name has no common spelling, it
-//! gets the nearest value that holds all changes.
+//! The modules of Redis and Valkey disagree on filters, negative indexes, arithmetic and more. So a replica never gets the client's
+//! command. It gets one simple command for each change, whose path names one place. If there are too many changes, or the modules would
+//! read a name differently, the replica gets the smallest value that contains all changes.
 
 use std::ops::Range;
 
@@ -18,7 +18,7 @@ use crate::effects::Effects;
 const MIN_LOG_BYTES: usize = 4 << 10;
 const MAX_LOG_BYTES: usize = 8 << 20;
 
-/// What a command takes besides its key, its path and its arguments.
+/// The overhead of a command besides its key, its path and its arguments.
 const BYTES_OF_COMMAND: usize = 128;
 
 /// Valkey refuses a path of more than 128 KB, and a path has up to 127 names.
@@ -26,21 +26,21 @@ const MAX_NAME_BYTES: usize = 1000;
 
 const SET: &str = "JSON.SET";
 
-/// A document at work.
+/// A document that is being changed.
 pub(super) struct Editor<'e, 'a> {
     pub(super) document: &'e mut Document,
     pub(super) edit: &'e mut Edit<'a>,
-    /// Only while there are replicas.
+    /// Set only while there are Redis replicas.
     pub(super) log: Option<&'e mut Log>,
 }
 
 /// The changes of one document.
 pub(super) struct Log {
     key: Vec<u8>,
-    /// `None` if they do not tell all changes.
+    /// `None` if the commands would not cover all changes.
     commands: Option<Vec<Command>>,
     bytes: usize,
-    /// To the nearest value that holds all changes.
+    /// The way to the smallest value that contains all changes.
     common_way: Option<Way>,
 }
 
@@ -50,7 +50,7 @@ struct Command {
     args: Vec<Vec<u8>>,
 }
 
-/// Whether all modules read the name alike, in quotes.
+/// Whether all modules read the quoted name the same way.
 fn has_common_spelling(name: &[u8]) -> bool {
     name.len() <= MAX_NAME_BYTES
         && !name
@@ -62,7 +62,7 @@ fn quoted(name: &[u8]) -> Vec<u8> {
     [b"[\"", name, b"\"]"].concat()
 }
 
-/// The path of a way as far as its names have a common spelling, and its number of steps.
+/// Writes `way` as a path, up to the first name without a common spelling. Also returns the number of steps written.
 fn spell(root: Json<'_>, way: &[u32]) -> (Vec<u8>, usize) {
     let (mut text, mut steps) = (b"$".to_vec(), 0);
     for child in path::children_on(root, way) {
@@ -102,7 +102,7 @@ impl Editor<'_, '_> {
         self.document.at(way)
     }
 
-    /// Notes a change of the value at `way`, before it is made. `command` gets that value, and its path begins there.
+    /// Records a change of the value at `way`, before it is made. `command` gets that value, and its path is relative to it.
     fn note(&mut self, way: &[u32], command: impl FnOnce(Option<Json<'_>>) -> Option<Command>) {
         let Some(log) = &mut self.log else {
             return;
@@ -128,13 +128,13 @@ impl Editor<'_, '_> {
         }
     }
 
-    /// See [`Document::set`].
+    /// Sets the value at `way`: see [`Document::set`].
     pub(super) fn set(&mut self, way: &[u32], value: Json<'_>) {
         self.note(way, |_| Some(Command::new(SET, [json::text(value)])));
         self.document.set(way, value, self.edit);
     }
 
-    /// Replaces a string by a `longer` one, which has `suffix` more.
+    /// Replaces a string by `longer`, which is the string plus `suffix`.
     pub(super) fn append(&mut self, way: &[u32], longer: Json<'_>, suffix: Json<'_>) {
         self.note(way, |_| {
             Some(match longer.shape() {
@@ -158,7 +158,7 @@ impl Editor<'_, '_> {
         self.document.splice(way, at..at, elements, self.edit);
     }
 
-    /// See [`Document::remove_elements`].
+    /// Removes elements of an array: see [`Document::remove_elements`].
     pub(super) fn remove_elements(&mut self, way: &[u32], ranges: &[Range<usize>]) {
         if self.log.is_some() {
             let mut len = self.at(way).map_or(0, Json::len);
@@ -171,7 +171,7 @@ impl Editor<'_, '_> {
         self.document.remove_elements(way, ranges, self.edit);
     }
 
-    /// JSON.DEL would not do: some modules delete the key with the root's last child, and some miss elements of a slice.
+    /// Avoids JSON.DEL: some modules delete the key with the root's last child, and some miss elements of a slice.
     fn note_removal(&mut self, way: &[u32], range: Range<usize>, len: usize) {
         let keep = |kept: Range<usize>| {
             Command::new("JSON.ARRTRIM", [kept.start, kept.end - 1].map(number))
@@ -189,11 +189,11 @@ impl Editor<'_, '_> {
         }
     }
 
-    /// See [`Document::add_member`].
+    /// Adds a member to an object: see [`Document::add_member`].
     pub(super) fn add_member(&mut self, way: &[u32], name: &[u8], value: Json<'_>) -> usize {
         self.note(way, |_| {
             let command = Command::new(SET, [json::text(value)]).of_member(name);
-            // Valkey takes a slash in a new name for a further step.
+            // Valkey reads a slash in a new name as a further step of the path.
             command.filter(|_| !name.contains(&b'/'))
         });
         self.document.add_member(way, name, value, self.edit)

@@ -1,4 +1,4 @@
-//! The matches of a read. Few are kept; many are searched again, so they take no memory.
+//! The matches of a read. A few matches are kept in memory. If there are many, the path is followed again instead.
 
 use resp::Writer;
 use smallvec::SmallVec;
@@ -13,10 +13,10 @@ use crate::error::CommandResult;
 /// The most matches of a path that are kept.
 const MAX_KEPT: usize = 1 << 16;
 
-/// What a kept match takes.
+/// The memory of one kept match.
 pub(super) const BYTES_OF_MATCH: usize = 24;
 
-/// See the module's page.
+/// The matches of one path in one document.
 pub(super) struct Found<'d> {
     root: Json<'d>,
     path: &'d [u8],
@@ -56,7 +56,7 @@ impl<'d> Found<'d> {
         Ok((!is_deferred).then_some(found))
     }
 
-    /// The same for a command with one key and one path.
+    /// Like [`Self::of`], for a command with one key and one path.
     pub(super) fn of_only(
         ctx: &ReadContext<'_>,
         rules: &Rules,
@@ -83,7 +83,7 @@ impl<'d> Found<'d> {
         if self.count == self.kept.len() {
             return self.kept.iter().copied().try_for_each(visit);
         }
-        // The search is paid for.
+        // The search has already been counted.
         let rules = rules.unmetered();
         Path::parse(self.path, &rules)?
             .select(self.root, &rules, &mut |value, _| visit(value))
@@ -106,7 +106,7 @@ impl<'d> Found<'d> {
         })
     }
 
-    /// Counts the work of going through each match, and all below it.
+    /// Counts the work of visiting each match and all its descendants.
     pub(super) fn pay_for_contents(&self, rules: &Rules) -> CommandResult {
         match self.count {
             2.. if rules.meter.is_on => {

@@ -1,7 +1,7 @@
 //! Facts about values: JSON.TYPE JSON.STRLEN JSON.ARRLEN JSON.ARRINDEX JSON.OBJLEN JSON.OBJKEYS.
 //!
-//! A path with `$` gets an array with a fact for each match, or null where the type is wrong. A path in the older form gets the fact of its
-//! first match. Redis has its own reply in each command for a missing key, a missing value and a wrong type: see [`Lacks`].
+//! A path with `$` returns an array with a fact for each match, or null where the type is wrong. A legacy path returns the fact of its
+//! first match. In each command, Redis has its own replies for a missing key, a missing value and a wrong type: see [`Lacks`].
 
 use resp::{Protocol, Writer};
 use storage::types::json::{Json, JsonValue, Number, Shape};
@@ -18,11 +18,11 @@ const NOT_AN_OBJECT: CommandError =
 
 /// The errors of a command. `None` stands for the reply null.
 struct Lacks {
-    /// The key is missing: with a path with `$`, and with one in the older form.
+    /// The key is missing: for a path with `$`, and for a legacy path.
     key: [Option<CommandError>; 2],
-    /// A path in the older form matches nothing.
+    /// A legacy path matches nothing.
     value: Option<CommandError>,
-    /// Its match has a wrong type.
+    /// The match of a legacy path has the wrong type.
     right_type: CommandError,
 }
 
@@ -30,7 +30,7 @@ struct Lacks {
 struct Question<'a> {
     key: &'a [u8],
     path: &'a [u8],
-    /// It goes through all that a match holds.
+    /// The command reads the whole contents of each match.
     reads_contents: bool,
 }
 
@@ -46,7 +46,7 @@ impl<'a> Question<'a> {
     }
 }
 
-/// `write` writes the fact of a value, unless that has a wrong type.
+/// Writes the reply. `write` writes the fact of one value, unless the value has the wrong type.
 fn tell(
     ctx: &ReadContext<'_>,
     Question {
@@ -197,7 +197,7 @@ pub(super) fn arrindex(
     };
     tell(ctx, question, lacks, out, |array, out| {
         (array.shape() == Shape::Array).then(|| {
-            // A start behind the end stands for the last element. The stop is not searched, and 0 stands for the end.
+            // A start beyond the end means the last element. The stop is exclusive, and 0 means the end.
             let len = array.len();
             let first = clamp(start, len).min(len.saturating_sub(1));
             let end = if stop == 0 { len } else { clamp(stop, len) };

@@ -53,7 +53,7 @@ enum Places<'a> {
 impl Places<'_> {
     fn check(root: Json<'_>, ways: Ways, patch: Json<'_>, rules: &Rules) -> CommandResult<Self> {
         check_number_arrays(root, &ways.clone().outermost(), rules)?;
-        // What is there may stay.
+        // The old contents may stay, so they free no room.
         check_room(root, 0, ways.len() * patch.bytes(), || None)?;
         let ways = ways.distinct();
         for way in ways.iter() {
@@ -65,7 +65,7 @@ impl Places<'_> {
         }
     }
 
-    /// False if there is no place.
+    /// Applies the patch. Returns false if there is no place for it.
     fn merge(self, editor: &mut Editor<'_, '_>, patch: Json<'_>) -> bool {
         match self {
             Self::New(target) => return target.store(editor, patch),

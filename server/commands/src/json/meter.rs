@@ -1,6 +1,6 @@
 //! Counts the memory and the work of one JSON command against its [`Budget`], before the command changes anything.
 //!
-//! All replicas must refuse alike, so other figures need a new level.
+//! All replicas must refuse the same commands, so changing a figure needs a new level.
 
 use std::cell::{Cell, RefCell};
 use std::collections::BTreeSet;
@@ -13,22 +13,22 @@ use crate::budget::{self, Budget};
 use crate::error::{CommandError, CommandResult};
 use crate::sample::MAX_REPLY_BYTES;
 
-/// The steps that all searches of a command may take together: these, and more for each document and each of its bytes.
+/// The fuel for all searches of one command: this base, plus more for each document and each of its bytes.
 const FREE_SEARCH_STEPS: usize = 24 << 20;
 const SEARCH_STEPS_OF_DOCUMENT: usize = 4096;
 
-/// The steps for changing one value, besides its bytes; and those for each level of its way.
+/// The fuel for changing one value, besides its bytes; and the fuel for each level of its way.
 pub(super) const STEPS_OF_CHANGE: usize = 200;
 const STEPS_OF_LEVEL: usize = 200;
 
-/// Copying this many bytes is one step.
+/// Copying this many bytes costs one unit of fuel.
 pub(super) const BYTES_COPIED: usize = 16;
 
-/// What a write keeps for each match, its part of the reply included; and for each level of the way.
+/// The memory that a write keeps for each match, its part of the reply included; and for each level of the way.
 const BYTES_OF_MATCH: usize = 56;
 const BYTES_OF_LEVEL: usize = 8;
 
-/// See the module's page.
+/// The memory and the work that one JSON command has used so far.
 pub(super) struct Meter {
     budget: Budget,
     /// False below [`storage::level::BOUNDED_COMMANDS`].
@@ -64,14 +64,14 @@ impl Meter {
         }
     }
 
-    /// Allows for the size of a document, in searches and in the reply.
+    /// Raises the limits on searches and on the reply by the size of a document.
     pub(super) fn allow_for(&self, root: Json<'_>) {
         let (count, bytes) = self.documents.get();
         self.documents
             .set((count + 1, bytes + root.document_bytes()));
     }
 
-    /// The same for a command with several keys. A key counts once.
+    /// Like [`Self::allow_for`], for a command with several keys. Each key counts once.
     pub(super) fn allow_for_key(&self, key: &[u8], root: Json<'_>) {
         if self.keys.borrow_mut().insert(key.into()) {
             self.allow_for(root);
@@ -99,7 +99,7 @@ impl Meter {
         }
     }
 
-    /// What [`Self::search`] has counted.
+    /// The fuel that [`Self::search`] has counted.
     pub(super) fn search_steps(&self) -> usize {
         self.search_steps.get()
     }
@@ -109,7 +109,7 @@ impl Meter {
         self.budget.check(add(&self.held_bytes, bytes))
     }
 
-    /// Takes back a [`Self::hold`].
+    /// Undoes a [`Self::hold`].
     pub(super) fn release(&self, bytes: usize) {
         self.held_bytes.set(self.held_bytes.get() - bytes);
     }
@@ -131,7 +131,7 @@ impl Meter {
         self.hold(bytes)
     }
 
-    /// Reserves what was counted for the document at `key`. A script that rewrites it many times pays for it once.
+    /// Reserves the memory counted for the document at `key`. A script that rewrites the document many times pays for it once.
     pub(super) fn reserve(
         &self,
         txn: &mut Txn<'_>,

@@ -1,7 +1,7 @@
-//! JSON documents, as Redis's module for them answers. The table first; handlers by concern in the files below.
+//! JSON documents, with the replies of Redis's JSON module. The table is here, the handlers in the modules below.
 //!
-//! A write checks all its matches before it changes one, so an error leaves the document as it was. `meter` bounds what a command takes,
-//! `rules` knows the modules of other servers, and `editor` tells replicas what has changed.
+//! A write checks all its matches before it changes one, so an error leaves the document unchanged. `meter` limits a command's memory and
+//! work, `rules` knows the modules of other servers, and `editor` records the changes for Redis replicas.
 
 mod array;
 mod change;
@@ -37,7 +37,7 @@ use super::number::parse_i64;
 use super::spec::{DataCommand, Group, ReadFn, WriteFn};
 use super::traits::Time;
 
-/// The family.
+/// The JSON commands.
 pub static COMMANDS: &[DataCommand] = &[
     read(docs::GET, -2, &[READ], read::get, cost::get),
     read(
@@ -136,7 +136,7 @@ const fn write(
     cost: CostFn,
 ) -> DataCommand {
     DataCommand::write(doc, arity, Group::Json, keys, handler)
-        // The handler adds them: see `editor`.
+        // The handler adds the effects: see `editor`.
         .effects(effects::rules::nothing)
         .cost(Cost::Of(cost))
         .time(Time::LongIf(may_write_long))
@@ -151,7 +151,7 @@ fn may_write_long(args: &[&[u8]]) -> bool {
         || args.iter().any(|arg| arg.len() > QUICK_BYTES)
 }
 
-/// The path of a command that was given none.
+/// The default path.
 const ROOT: &[u8] = b".";
 
 const WRONG_TYPE: CommandError = CommandError::of_text("Existing key has wrong Redis type");
@@ -175,12 +175,12 @@ fn refusal(error: JsonError) -> CommandError {
     }
 }
 
-/// The root of the document that an object is; another type is refused.
+/// Returns the root of the object's document. Refuses another type.
 fn document<'o>(object: &'o Object<'_>) -> CommandResult<Json<'o>> {
     object.json().ok_or(WRONG_TYPE)
 }
 
-/// The first half of a write, which may refuse it: `check` gets the root of the document at `key`, if there is one.
+/// The first half of a write, which may still refuse it. Calls `check` with the root of the document at `key`, if there is one.
 fn plan<P>(
     ctx: &mut WriteContext<'_, '_>,
     rules: &Rules,
@@ -196,7 +196,7 @@ fn plan<P>(
     Ok(planned)
 }
 
-/// The second half: changes the document, which has no root if the key is missing. A change sends the event.
+/// The second half of a write: changes the document, which has no root if the key is missing. A change sends the keyspace event.
 fn edit<R>(
     ctx: &mut WriteContext<'_, '_>,
     key: &[u8],
@@ -224,7 +224,7 @@ fn edit<R>(
     Ok(result)
 }
 
-/// Refuses a write that reaches down to `depth` or adds `bytes`, if the document has no room for that once the `replaced` value is gone.
+/// Refuses a write if the document would become too deep (`depth`) or too large (`bytes` more, minus the `replaced` value).
 fn check_room<'d>(
     root: Json<'d>,
     depth: usize,
@@ -241,8 +241,8 @@ fn check_room<'d>(
     }
 }
 
-/// As Redis 8.8 does, refuses JSON.CLEAR and JSON.MERGE on an element of an array that has only integers, or only floats. What another
-/// server has executed is never refused.
+/// Refuses JSON.CLEAR and JSON.MERGE on an element of an array that has only integers, or only floats, as Redis 8.8 does. A command that
+/// another server has executed is never refused.
 fn check_number_arrays(root: Json<'_>, ways: &Ways, rules: &Rules) -> CommandResult {
     let is_float = |value: Json<'_>| match value.shape() {
         Shape::Number(number) => Some(matches!(number, Number::Float(_))),

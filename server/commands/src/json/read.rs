@@ -14,7 +14,7 @@ use crate::context::ReadContext;
 use crate::error::{CommandError, CommandResult};
 use crate::sample::MAX_REPLY_BYTES;
 
-/// How JSON.GET answers.
+/// The reply format of JSON.GET.
 #[derive(Clone, Copy, PartialEq, Eq)]
 enum Format {
     /// One text.
@@ -25,7 +25,7 @@ enum Format {
     Expanded,
 }
 
-/// The arguments of JSON.GET behind the key.
+/// The arguments of JSON.GET after the key.
 pub(super) struct Options<'a> {
     style: Style<'a>,
     format: Format,
@@ -103,7 +103,7 @@ pub(super) fn get(
     if options.format != Format::Text {
         return write_expanded(&matches, options.format, rules, out);
     }
-    // One path in the newer form makes all answer in that form.
+    // If one path is not a legacy path, all paths get the reply form of `$`.
     let is_legacy = options.paths.iter().all(|text| path::is_legacy(text));
     if is_legacy && matches.iter().any(|(_, found)| found.count == 0) {
         return Err(NO_PATH);
@@ -122,7 +122,7 @@ pub(super) fn get(
 /// The text of a path, and its matches.
 type OfPath<'d> = (&'d [u8], Found<'d>);
 
-/// How matches become a text.
+/// Formats matches as text.
 struct Text<'a> {
     rules: &'a Rules,
     style: Style<'a>,
@@ -276,7 +276,7 @@ pub(super) fn mget(
     Ok(())
 }
 
-/// Takes `key [path]`, and answers for each match, or for the first one of a path in the older form. `write_missing` gets the path.
+/// Takes `key [path]`, and replies for each match, or for the first match of a legacy path. `write_missing` gets the path.
 fn write_each(
     ctx: &ReadContext<'_>,
     args: &mut Args<'_>,
@@ -334,7 +334,7 @@ fn write_resp(value: Json<'_>, out: &mut Writer<'_>) {
     }
 }
 
-/// A number as one of the protocol's.
+/// Writes a JSON number as a RESP number.
 pub(super) fn write_number(number: Number, out: &mut Writer<'_>) {
     match number {
         Number::Integer(number) => out.integer(number),

@@ -119,7 +119,7 @@ pub(super) fn clear(
     Ok(())
 }
 
-/// What JSON.CLEAR makes of a value; `None` if it stays.
+/// The value after JSON.CLEAR. `None` if it does not change.
 fn cleared(value: Json<'_>, rules: &Rules) -> Option<Shape<'static>> {
     Some(match value.shape() {
         Shape::Number(number) if number.to_float() == 0.0 => return None,

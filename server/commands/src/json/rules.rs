@@ -1,8 +1,8 @@
-//! The rules by which one JSON command runs: those of the level, and those of the server that has executed it first.
+//! The rules by which one JSON command runs. They depend on the level, and on the server that executed the command first.
 //!
-//! A primary passes its JSON writes on as they came, and its module may read them otherwise than Redis 8.8. Where that is the module's
-//! rule, the handlers follow it. Where it is a fault, or depends on more than the version, the write is [`uncertain`]: it fails before it
-//! changes anything, and that stops the link.
+//! A primary passes its JSON writes on unchanged, and its module may interpret them differently from Redis 8.8. If the difference is that
+//! module's rule, the handlers follow it. If it is a bug, or depends on more than the version, the write is [`uncertain`]. Such a write
+//! fails before it changes anything, which stops the link.
 
 use storage::dataset::View;
 use storage::level::{BOUNDED_COMMANDS, EXACT_JSON};
@@ -22,16 +22,16 @@ pub(super) const V8_4: u32 = 80_400;
 pub(super) const V8_6: u32 = 80_600;
 pub(super) const V8_8: u32 = JsonModule::REDIS_8_8.version;
 
-/// Of each series before 8.4, the first release without the [faults in paths](Rules::has_path_faults).
+/// For each series before 8.4, the first release without the [bugs in paths](Rules::has_path_faults).
 const WITHOUT_PATH_FAULTS: [u32; 5] = [20_417, 20_621, 20_814, 80_002, 80_201];
 
 /// A new value is in memory as it was parsed, in its pages, and in their records.
 const COPIES_OF_VALUE: usize = 3;
 
-/// FPHA makes a float of each number, and holds it twice meanwhile.
+/// FPHA converts each number to a float, and holds it twice meanwhile.
 const BYTES_OF_ROUNDED: usize = 18;
 
-/// See the module's page.
+/// The rules and the meter of one JSON command.
 pub struct Rules {
     /// False below [`EXACT_JSON`].
     pub(super) is_exact: bool,
@@ -42,7 +42,7 @@ pub struct Rules {
     pub(super) meter: Meter,
 }
 
-/// Those of a client at the newest level, with no limit on memory.
+/// The rules for a client at the newest level, with no limit on memory.
 impl Default for Rules {
     fn default() -> Self {
         Self::of_client(true, Meter::new(Budget::new(usize::MAX), true))
@@ -64,7 +64,7 @@ impl Rules {
         Self::of_client(ctx.may_answer_as(EXACT_JSON), meter)
     }
 
-    /// For what a command costs a script.
+    /// The rules for estimating a command's cost in a script.
     pub(super) fn of_estimate(view: &View<'_>) -> Self {
         let level = view.dataset().level();
         Self::of_client(
@@ -83,7 +83,7 @@ impl Rules {
         }
     }
 
-    /// The same rules, for work that is counted already.
+    /// A copy of the rules without limits, for work that is already counted.
     pub(super) fn unmetered(&self) -> Self {
         Self {
             meter: Meter::new(Budget::new(usize::MAX), false),
@@ -105,7 +105,7 @@ impl Rules {
         self.is_redis() && self.module.is_some_and(|module| module.version < version)
     }
 
-    /// Whether the module misses the members that a filter selects, and takes `$[10]` for a part of `$[1]`.
+    /// Whether the module misses the members that a filter selects, and mistakes `$[10]` for a part of `$[1]`.
     pub(super) fn has_path_faults(&self) -> bool {
         let is_mended = |module: JsonModule| {
             let mut firsts = WITHOUT_PATH_FAULTS.into_iter();
@@ -133,7 +133,7 @@ impl Rules {
         self.finish(args).map(|()| taken)
     }
 
-    /// Parses a value that is to be stored, and counts what it takes beyond its text.
+    /// Parses a value to store, and counts the memory that it needs beyond its text.
     pub(super) fn parse_value(
         &self,
         text: &[u8],
@@ -155,7 +155,7 @@ impl Rules {
     }
 }
 
-/// Refuses a write of another server, if `cause` may have given it another result there.
+/// Refuses another server's write if `is_so`: `cause` may have given it a different result there.
 #[inline]
 pub(super) fn uncertain(is_so: bool, cause: &str) -> CommandResult {
     match is_so {

@@ -16,7 +16,7 @@ struct Operation {
     event: &'static str,
     on_integers: fn(i128, i128) -> Option<i128>,
     on_floats: fn(f64, f64) -> f64,
-    /// Valkey computes it with floats, and makes an integer of a whole result.
+    /// Valkey computes it with floats, and converts a whole result to an integer.
     is_rounded_in_valkey: bool,
 }
 
@@ -55,7 +55,7 @@ impl Operation {
                 Some(result) if are_signed => return Ok(result),
                 _ if rules.is_valkey() => {}
                 _ if rules.is_exact && !rules.is_redis_before(V8_4) && found.is_element() => {
-                    // There it depends on what else the array has held.
+                    // In Redis, the result depends on the other values that the array has held.
                     uncertain(rules.is_redis(), "arithmetic on an integer of 2^63 or more")?;
                     let unsigned = result
                         .and_then(|it| it.try_into().ok())
@@ -121,7 +121,7 @@ impl Operation {
     }
 }
 
-/// A parsed argument. As in Redis, a wrong one is an error only when a value needs it.
+/// A parsed argument. As in Redis, an invalid argument is an error only when a match needs it.
 struct Operand(Result<JsonValue, String>);
 
 impl Operand {

@@ -22,12 +22,12 @@ pub(super) enum Condition {
     IfPresent,
 }
 
-/// Where a value goes. There may be no place.
+/// The places where a value is stored. There may be none.
 #[derive(Default)]
 pub(super) struct Target<'a, W = Ways> {
-    /// The values that it replaces.
+    /// The existing values that are replaced.
     pub(super) values: W,
-    /// The objects that get it as a new member.
+    /// The objects that get the value as a new member.
     objects: W,
     name: Cow<'a, [u8]>,
 }
@@ -89,7 +89,7 @@ impl<'a> Target<'a> {
             });
         }
         match path.last_name() {
-            // Redis spells it so.
+            // This is Redis's spelling.
             _ if !path.is_static() => Err(CommandError::reply("Err wrong static path")),
             _ if !values.is_empty() => Ok(Self::default()),
             None => Err(CommandError::reply("ERR array index out of range")),
@@ -125,7 +125,7 @@ impl<'a> Target<'a> {
                 name.iter().any(|byte| b"/~".contains(byte)),
                 "a new name with / or ~",
             )?;
-            // The new members get the replaced value there.
+            // In Valkey, the new members get the old, replaced value.
             let replaces_one = values.len() == 1
                 && root
                     .at(values.get(0))
@@ -161,7 +161,7 @@ impl<'a> Target<'a> {
             .chain(self.objects.iter().map(|way| way.len() + 1));
         let depth = depths.max().map_or(0, |depth| depth + value.depth());
         let bytes = places * value.json().bytes() + self.objects.len() * path_bytes;
-        // Several matches may overlap, so only a single one counts as room.
+        // Several matches may overlap, so a replaced value frees room only if it is the only match.
         check_room(root, depth, bytes, || {
             root.at(self.values.iter().next().filter(|_| places == 1)?)
         })?;
@@ -174,7 +174,7 @@ impl<'a> Target<'a> {
         self.values.len() + self.objects.len()
     }
 
-    /// Stores the value. False if there is no place for it.
+    /// Stores the value. Returns false if there is no place for it.
     pub(super) fn store(self, editor: &mut Editor<'_, '_>, value: Json<'_>) -> bool {
         let has_place = self.places() > 0;
         for way in self.values.outermost().iter() {
@@ -195,11 +195,11 @@ impl<'a> Target<'a> {
     }
 }
 
-/// A target that outlasts other changes of its document.
+/// A target that stays valid across other changes of its document.
 type NamedTarget<'a> = Target<'a, Vec<NamedWay>>;
 
 impl NamedTarget<'_> {
-    /// Stores the value in those places that are still there.
+    /// Stores the value in the places that still exist.
     fn store_by_names(self, editor: &mut Editor<'_, '_>, value: Json<'_>) {
         let find = |editor: &Editor<'_, '_>, named: &NamedWay| named.find(editor.at(&[])?);
         for named in &self.values {
@@ -216,7 +216,7 @@ impl NamedTarget<'_> {
     }
 }
 
-/// Sets a value, and tells whether there was a place for it.
+/// Sets a value, and returns whether there was a place for it.
 fn set_value(
     ctx: &mut WriteContext<'_, '_>,
     (event, rules): (&'static str, &Rules),
@@ -314,7 +314,7 @@ pub(super) fn mset(
             })?;
             continue;
         }
-        // As in Redis, a path without a place is passed over. So is one whose place an earlier value has taken away.
+        // As in Redis, a path without a place is skipped. So is a path whose place an earlier value has removed.
         match set_value(
             ctx,
             ("json.mset", rules),
@@ -331,13 +331,13 @@ pub(super) fn mset(
     Ok(())
 }
 
-/// A value of JSON.MSET, with its target if that is not to be searched again.
+/// A value of JSON.MSET, with its target unless the path must be followed again.
 type Checked<'a> = (JsonValue, Option<Box<NamedTarget<'a>>>);
 
 /// Checks all values against the documents as they are now, so an error changes nothing.
 ///
-/// Redis finds all places before its first change. So does a path here that searches a document again: the earlier values could give it
-/// any number of matches. A client's path that names one place also sees those values.
+/// Redis finds all places before its first change. So does this function for a searching path on a repeated key, because earlier values
+/// could give it any number of matches. A client's path that names one place is followed later, and sees the earlier values.
 fn check_all<'a>(
     ctx: &mut WriteContext<'_, '_>,
     triples: &[[&'a [u8]; 3]],

@@ -1,5 +1,5 @@
-//! Tells whether a value passes a filter. A comparison holds if it holds for any pair of the values that its two terms have.
-//! `!=` holds if no pair is equal.
+//! Checks whether a value passes a filter. A comparison holds if it holds for any pair of the values of its two terms. `!=` holds if no
+//! pair is equal.
 
 use std::cmp::Ordering;
 
@@ -11,9 +11,9 @@ use super::{Filter, Operator, Term};
 use crate::error::CommandResult;
 use crate::json::rules::{V8_8, uncertain};
 
-/// What a value of a term takes, in a list that grows by doubling.
+/// The memory of one value of a term, in a list that grows by doubling.
 const BYTES_OF_VALUE: usize = 48;
-/// Comparing this many bytes is one step.
+/// Comparing this many bytes costs one unit of fuel.
 const BYTES_PER_STEP: usize = 32;
 
 impl<'d> Walk<'d, '_> {
@@ -76,7 +76,7 @@ impl<'d> Walk<'d, '_> {
         Ok(false)
     }
 
-    /// The caller releases their memory.
+    /// Returns the values of a term. The caller releases their memory.
     fn values<'t>(
         &mut self,
         current: Json<'d>,
@@ -139,7 +139,7 @@ impl<'d> Walk<'d, '_> {
         })
     }
 
-    /// `None` of values of different types, and of arrays or objects that differ.
+    /// `None` for values of different types, and for arrays or objects that differ.
     fn order(&mut self, left: Json<'_>, right: Json<'_>) -> CommandResult<Option<Ordering>> {
         Ok(match (left.shape(), right.shape()) {
             (Shape::Null, Shape::Null) => Some(Ordering::Equal),

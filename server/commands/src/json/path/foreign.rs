@@ -6,11 +6,11 @@ use super::{Child, Filter, Operator, Path, Step, Term, Ways, children_on};
 use crate::error::CommandResult;
 use crate::json::rules::{Rules, V2_4, V8_6, uncertain};
 
-/// What the text of a way takes besides its bytes.
+/// The memory overhead of the text of a way.
 const BYTES_OF_TEXT: usize = 48;
 
 impl Path<'_> {
-    /// Checks what does not depend on the document.
+    /// Makes the checks that do not depend on the document.
     pub(super) fn check_foreign(&self, text: &[u8], rules: &Rules) -> CommandResult {
         let has_other_escapes = rules.is_valkey() || rules.is_redis_before(V8_6);
         uncertain(
@@ -66,7 +66,7 @@ impl Filter<'_> {
 }
 
 impl Ways {
-    /// RedisJSON drops the matches within other matches by comparing their paths as texts, and may drop too many. Takes outermost ways.
+    /// RedisJSON drops nested matches by comparing their paths as texts, and may drop too many. `self` must hold outermost ways.
     pub(in crate::json) fn check_prefixes(&self, root: Json<'_>, rules: &Rules) -> CommandResult {
         if !rules.has_path_faults() || self.len() < 2 {
             return Ok(());

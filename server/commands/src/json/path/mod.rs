@@ -1,4 +1,4 @@
-//! Paths into documents, in Redis's dialect of JSONPath and in the older form without `$`.
+//! Paths into documents, in Redis's dialect of JSONPath and in the legacy form without `$`.
 //!
 //! | step | selects |
 //! |---|---|
@@ -32,7 +32,7 @@ pub(super) use self::ways::{Child, NamedWay, Way, Ways, children_on, common_len}
 #[derive(Debug, PartialEq)]
 pub struct Path<'a> {
     steps: Steps<'a>,
-    /// It is in the older form, whose replies tell of one value.
+    /// It is a legacy path, whose reply describes one value.
     pub(super) is_legacy: bool,
 }
 
@@ -82,7 +82,7 @@ enum Operator {
     Matches,
 }
 
-/// Whether a path is in the older form. `$name` is: it names the member `$name`.
+/// Whether a path is a legacy path. `$name` is one: it names the member `$name`.
 pub(super) fn is_legacy(text: &[u8]) -> bool {
     !matches!(text, [b'$'] | [b'$', b'.' | b'[', ..])
 }
@@ -92,19 +92,19 @@ pub(super) fn is_root(text: &[u8]) -> bool {
     matches!(text, b"$" | b".")
 }
 
-/// False only of texts that name one place at most, if they are paths. It does not parse them.
+/// Whether a path may name several places. A quick test without parsing, which errs towards true.
 pub(super) fn may_search(text: &[u8]) -> bool {
     text.iter().any(|byte| b"*?:,".contains(byte)) || text.windows(2).any(|pair| pair == b"..")
 }
 
 impl<'a> Path<'a> {
-    /// Whether it names one place, whatever the document is.
+    /// Whether the path names one place in any document.
     pub(super) fn is_static(&self) -> bool {
         let names_one = |step: &Step<'_>| matches!(step, Step::Name(_) | Step::Index(_));
         self.steps.iter().all(names_one)
     }
 
-    /// The name of the member that JSON.SET may add. There is none behind `..`.
+    /// The name of the member that JSON.SET may add. `None` after `..`.
     pub(super) fn last_name(&self) -> Option<Cow<'a, [u8]>> {
         match self.steps.last()? {
             Step::Name(name) if !self.steps.contains(&Step::Descendants) => Some(name.clone()),

@@ -1,4 +1,4 @@
-//! From the text of a path to its steps. Spaces may stand between any two tokens.
+//! Parses the text of a path into steps. Spaces are allowed between any two tokens.
 
 use std::borrow::Cow;
 
@@ -11,13 +11,13 @@ use crate::json::rules::Rules;
 /// A longer path is refused.
 const MAX_PATH_BYTES: usize = 1 << 20;
 
-/// The most filters and brackets within each other. It bounds the parser's recursion.
+/// The deepest nesting of filters and brackets. It bounds the parser's recursion.
 const MAX_NESTING: usize = 32;
 
-/// The most conditions and brackets in all filters. Each takes a hundred times its text.
+/// The most conditions and brackets in all filters. Each takes a hundred times the memory of its text.
 const MAX_CONDITIONS: usize = 1 << 16;
 
-/// Those of two characters come first.
+/// Operators of two characters come first.
 const OPERATORS: [(&str, Operator); 7] = [
     ("==", Operator::Equal),
     ("!=", Operator::NotEqual),
@@ -29,7 +29,7 @@ const OPERATORS: [(&str, Operator); 7] = [
 ];
 
 impl<'a> Path<'a> {
-    /// Parses a path. The error tells the position and what was expected there.
+    /// Parses a path. The error gives the position and the expected token.
     pub fn parse(text: &'a [u8], rules: &Rules) -> CommandResult<Self> {
         let path = Self::read(
             text,
@@ -74,7 +74,7 @@ impl<'a> Path<'a> {
     }
 }
 
-/// Whether a byte may be part of a name without quotes. Beyond ASCII only Valkey allows that.
+/// Whether a byte may be part of an unquoted name. Only Valkey allows bytes beyond ASCII.
 fn is_in_name(byte: u8) -> bool {
     matches!(byte, b'a'..=b'z' | b'A'..=b'Z' | b'0'..=b'9' | 0x80..)
         || b"_-$:/#%^+~`".contains(&byte)
@@ -100,7 +100,7 @@ fn unescaped(text: &[u8]) -> Cow<'_, [u8]> {
 
 struct Parser<'a> {
     rest: &'a [u8],
-    /// Of the whole text.
+    /// The length of the whole text.
     len: usize,
     nesting: usize,
     conditions_left: usize,
@@ -205,7 +205,7 @@ impl<'a> Parser<'a> {
         }
     }
 
-    /// The first item, and each that follows a separator.
+    /// Parses items with a separator between them.
     fn list<T>(
         &mut self,
         first: T,
@@ -219,7 +219,7 @@ impl<'a> Parser<'a> {
         Ok(items)
     }
 
-    /// Behind the first colon.
+    /// Parses the rest of a slice, after the first colon.
     fn slice(&mut self, start: i64) -> CommandResult<Step<'a>> {
         let end = self.integer()?.unwrap_or(i64::MAX);
         let stride = match self.takes(":") {
@@ -232,7 +232,7 @@ impl<'a> Parser<'a> {
         }
     }
 
-    /// The length of the integer that comes next; 0 if none does. It has no leading zero.
+    /// The length of the next integer; 0 if there is none. An integer has no leading zero.
     fn integer_len(&mut self) -> usize {
         let sign = usize::from(self.peek() == Some(b'-'));
         match self.rest[sign..] {
@@ -250,7 +250,7 @@ impl<'a> Parser<'a> {
         }
     }
 
-    /// What stands between quotes, with its backslashes. They may precede only the quote and a backslash, except in a pattern.
+    /// Takes the text between quotes, with its backslashes. Outside a pattern, a backslash may escape only the quote or a backslash.
     fn quoted(&mut self, is_pattern: bool) -> CommandResult<&'a [u8]> {
         let Some(quote @ (b'"' | b'\'')) = self.peek() else {
             return Err(self.expected("a string in quotes"));

@@ -8,24 +8,24 @@ use crate::json::rules::uncertain;
 
 /// The most bytes of a pattern, as text and compiled.
 const MAX_BYTES: usize = 32 << 10;
-/// Up to this compiled size, the text of a pattern tells its states well enough.
+/// Up to this compiled size, the number of states is estimated from the pattern's text.
 const SMALL_BYTES: usize = 4 << 10;
-/// Of a compiled pattern.
+/// The size of one state of a compiled pattern.
 const BYTES_OF_STATE: usize = 32;
-/// The steps for compiling a pattern, for each of its states.
+/// The fuel for compiling one state of a pattern.
 const STEPS_TO_COMPILE: usize = 16;
-/// The states that a small pattern is taken to have, if it has counted repetitions.
+/// The number of states assumed for a small pattern with counted repetitions.
 const STATES_WITH_COUNTS: usize = 64;
 
 /// A compiled pattern.
 pub(super) struct Pattern {
     regex: Regex,
-    /// An upper bound of its states; 0 if it is small. `{0,300}` is unrolled into hundreds.
+    /// An upper bound on its states; 0 if the pattern is small. `{0,300}` is unrolled into hundreds.
     large_states: usize,
 }
 
 impl Pattern {
-    /// The library does not tell a pattern's size, so this tries growing limits.
+    /// The library does not report a pattern's size, so this tries growing limits.
     fn compile(text: &[u8]) -> CommandResult<Self> {
         let (mut builder, mut limit) = (
             RegexBuilder::new(&String::from_utf8_lossy(text)),
@@ -65,7 +65,7 @@ impl Walk<'_, '_> {
             return Err(invalid("it is longer than 32 KB"));
         }
         if rules.is_redis() {
-            // Redis knows the classes and cases of Unicode.
+            // Redis supports Unicode classes and cases.
             let has = |part: &[u8]| pattern.windows(2).any(|pair| pair == part);
             let is_ascii = text.is_ascii() && pattern.is_ascii();
             uncertain(
@@ -86,7 +86,7 @@ impl Walk<'_, '_> {
             }
         };
         rules.meter.search(positions * compiled.large_states)?;
-        // The path's budget assumes that a quarter of the states are alive. All may be.
+        // The path's budget assumes that a quarter of the states are active, but all may be.
         rules.meter.work(positions * states)?;
         Ok(self
             .pattern

@@ -10,12 +10,12 @@ use super::{Filter, Path, Step, Ways};
 use crate::error::{CommandError, CommandResult};
 use crate::json::rules::{Rules, uncertain};
 
-/// The budget of a path, in steps of about 10 ns: these, and more for each byte of the document. So a path may go through a document of
+/// The fuel of a path, in units of about 10 ns: this base, plus more for each byte of the document. So a path may traverse a document of
 /// any size several times, but `$..*..*..*` ends soon.
 const FREE_STEPS: usize = 1 << 20;
 pub(in crate::json) const STEPS_PER_BYTE: usize = 16;
 
-/// The steps for a match, besides one for each level of its way.
+/// The fuel for a match, plus one unit for each level of its way.
 const STEPS_OF_MATCH: usize = 8;
 
 /// The deepest recursion. Only paths within filters can reach it.
@@ -32,13 +32,13 @@ pub(in crate::json) fn clamp(index: i64, len: usize) -> usize {
     }
 }
 
-/// The steps that a path may take on a document.
+/// The fuel that a path may use on a document.
 pub(in crate::json) fn budget(root: Json<'_>) -> usize {
     FREE_STEPS + STEPS_PER_BYTE * root.document_bytes()
 }
 
 impl Path<'_> {
-    /// Gives each match to `visit`, and returns the steps that this took.
+    /// Calls `visit` for each match, and returns the fuel used.
     pub fn select<'d>(
         &self,
         root: Json<'d>,
@@ -48,15 +48,15 @@ impl Path<'_> {
         self.run(root, &self.steps, rules, visit)
     }
 
-    /// The ways to the matches of a write. Valkey changes each once.
+    /// The ways to the matches of a write. Valkey changes each match only once.
     pub(in crate::json) fn ways(&self, root: Json<'_>, rules: &Rules) -> CommandResult<Ways> {
         let ways = self.ways_if(root, &self.steps, rules, |_| true)?;
-        // Only a filter of Valkey can do that.
+        // Only a filter in Valkey can match the root.
         let has_root = !self.steps.is_empty() && ways.iter().next() == Some(&[]);
         uncertain(has_root, "a filter that matches the root").map(|()| ways)
     }
 
-    /// The ways to the objects that lack `name`, which is its last step.
+    /// The ways to the objects that lack `name`, which is the path's last step.
     pub(in crate::json) fn lacking(
         &self,
         root: Json<'_>,
@@ -78,7 +78,7 @@ impl Path<'_> {
         let mut ways = Ways::default();
         self.run(root, steps, rules, &mut |value, way| {
             if is_wanted(value) {
-                // The arguments pay for the first one.
+                // The arguments pay for the first match.
                 if !ways.is_empty() {
                     rules.meter.note_match(way.len())?;
                 }
@@ -122,7 +122,7 @@ impl Path<'_> {
     }
 }
 
-/// A path at work.
+/// The state of following one path.
 pub(super) struct Walk<'d, 'r> {
     pub(super) root: Json<'d>,
     pub(super) rules: &'r Rules,
@@ -143,7 +143,7 @@ impl<'d> Walk<'d, '_> {
         Ok(())
     }
 
-    /// Visits what `steps` select, from `value` on.
+    /// Visits the values that `steps` select, starting at `value`.
     pub(super) fn follow(
         &mut self,
         value: Json<'d>,
@@ -187,7 +187,7 @@ impl<'d> Walk<'d, '_> {
         visit: &mut Visit<'_, 'd>,
     ) -> CommandResult {
         let is_array = value.shape() == Shape::Array;
-        // Valkey tests the children only of an array, and any other value itself.
+        // Valkey tests the elements of an array, but any other value itself.
         if self.rules.is_valkey() && !is_array {
             uncertain(
                 value.member(b"").is_some(),
@@ -226,7 +226,7 @@ impl<'d> Walk<'d, '_> {
         Ok(())
     }
 
-    /// As in Redis, an index before the first element stands for that one. In Valkey it matches nothing.
+    /// As in Redis, an index before the first element means the first element. In Valkey it matches nothing.
     fn elements(
         &mut self,
         array: Json<'d>,

@@ -1,4 +1,4 @@
-//! The places of a write's matches: by positions, or by names where positions may change.
+//! The places of a write's matches. A *way* leads from the root to a value: by positions, or by names if positions may change.
 
 use std::borrow::Cow;
 
@@ -8,7 +8,7 @@ use storage::types::json::{Json, Shape};
 use crate::error::CommandResult;
 use crate::json::meter::Meter;
 
-/// What a step of a [`NamedWay`] takes besides its name.
+/// The memory of a step of a [`NamedWay`], besides its name.
 const BYTES_OF_CHILD: usize = 64;
 
 /// The position of a child for each level, from the root on.
@@ -17,7 +17,7 @@ pub(in crate::json) type Way = SmallVec<[u32; 6]>;
 /// A list of ways in one buffer, because there may be millions.
 #[derive(Clone, Default)]
 pub(in crate::json) struct Ways {
-    /// Each way behind its length.
+    /// Each way, preceded by its length.
     buffer: SmallVec<[u32; 8]>,
     starts: SmallVec<[u32; 2]>,
 }
@@ -66,14 +66,14 @@ impl Ways {
             .retain(|start| stays(way_at(&self.buffer, *start)));
     }
 
-    /// In the order of the document: a value comes before those within it.
+    /// Sorts the ways in document order: a value comes before its descendants.
     pub(in crate::json) fn sorted(mut self) -> Self {
         self.starts
             .sort_unstable_by_key(|start| way_at(&self.buffer, *start));
         self
     }
 
-    /// Sorted, and each once.
+    /// Sorts the ways, and removes duplicates.
     pub(in crate::json) fn distinct(self) -> Self {
         let mut ways = self.sorted();
         ways.starts
@@ -81,7 +81,7 @@ impl Ways {
         ways
     }
 
-    /// Sorted, without those that lead through the end of another one.
+    /// Sorts the ways, and drops each way that leads into the value of another.
     pub(in crate::json) fn outermost(self) -> Self {
         let mut ways = self.sorted();
         let at = |start| way_at(&ways.buffer, start);
@@ -90,12 +90,12 @@ impl Ways {
         ways
     }
 
-    /// Whether one leads through the end of another one.
+    /// Whether one way leads into the value of another.
     pub(in crate::json) fn are_nested(&self) -> bool {
         self.len() > 1 && self.clone().outermost().len() < self.len()
     }
 
-    /// How many are the same as an earlier one.
+    /// The number of ways that repeat an earlier way.
     pub(in crate::json) fn repeats(&self) -> usize {
         match self.iter().is_sorted_by(|one, next| one < next) {
             true => 0,
@@ -103,7 +103,7 @@ impl Ways {
         }
     }
 
-    /// Sorted ways by their parents, the deepest first: the way to each parent, and the positions in it.
+    /// Groups sorted ways by parent, the deepest first. Yields the way to each parent, and the positions in it.
     pub(in crate::json) fn families(&mut self) -> impl Iterator<Item = (&[u32], Vec<usize>)> {
         let buffer = &self.buffer;
         self.starts
@@ -122,7 +122,7 @@ impl Ways {
         })
     }
 
-    /// The same places by names.
+    /// Converts the ways to [`NamedWay`]s.
     pub(in crate::json) fn named(
         &self,
         root: Json<'_>,
