@@ -1,4 +1,4 @@
-//! The subcommands of DEBUG that look at data. DEBUG itself belongs to administration, which calls these.
+//! The subcommands of DEBUG that read data. DEBUG itself is an admin command, which calls them.
 
 use std::fmt::Write as _;
 
@@ -24,10 +24,10 @@ pub static DEBUG: &[DataCommand] = &[
     ),
 ];
 
-/// Type, version and checksum, which a payload has around the value.
+/// The bytes of type, version and checksum around the value in a payload.
 const PAYLOAD_FRAME_LEN: usize = 11;
 
-/// DEBUG OBJECT key: in Redis's form, but without an address, which is nobody's business.
+/// DEBUG OBJECT key: in Redis's form, but without revealing a memory address.
 fn object(ctx: &ReadContext<'_>, args: &mut Args<'_>, out: &mut Writer<'_>) -> CommandResult {
     let object = ctx
         .view
@@ -45,8 +45,8 @@ fn object(ctx: &ReadContext<'_>, args: &mut Args<'_>, out: &mut Writer<'_>) -> C
     Ok(())
 }
 
-/// DEBUG DIGEST-VALUE key [key ...]: equal for equal values with or without an expiry, whatever the representation; zero
-/// without the key.
+/// DEBUG DIGEST-VALUE key [key ...]: the digest depends on the value and on whether the key has an expiry, but not on the encoding. The
+/// digest of a missing key is zero.
 fn digest_value(ctx: &ReadContext<'_>, args: &mut Args<'_>, out: &mut Writer<'_>) -> CommandResult {
     let keys = args.rest();
     out.array(keys.len());
@@ -70,7 +70,7 @@ fn digest(object: &Object<'_>) -> ValueDigest {
     digest_of(&[&[object.kind() as u8, expires], &content])
 }
 
-/// Of several pieces, of which it counts where one ends.
+/// The digest of several byte strings. It also depends on where each of them ends.
 fn digest_of(pieces: &[&[u8]]) -> ValueDigest {
     let mut hash = Sha256::new();
     for piece in pieces {

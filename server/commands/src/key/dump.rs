@@ -1,4 +1,4 @@
-//! Values that travel: DUMP RESTORE.
+//! Serialized values: DUMP RESTORE.
 
 use resp::Writer;
 use storage::dataset::{Outcome, Txn};
@@ -101,7 +101,7 @@ fn decode(txn: &mut Txn<'_>, payload: &[u8]) -> CommandResult<rdb::Value> {
     };
     budget::reserve(txn, budget::to_build(group, size.strings, size.bytes))?;
     let value = restore(txn.level())?;
-    // A document can take many times its text.
+    // A document can take many times the memory of its text.
     if let rdb::Value::Json(root) = &value {
         let more = root.memory_bytes().saturating_sub(size.bytes);
         budget::reserve(txn, budget::to_build(Group::Json, 0, more))?;
@@ -133,7 +133,7 @@ pub(super) fn restore(
     let expire_at_ms = match ttl_ms {
         0 => None,
         at_ms if options.absolute => Some(at_ms as u64),
-        // What overflows is past, as in Redis.
+        // A time that overflows counts as past, as in Redis.
         ttl_ms => Some(u64::try_from(ttl_ms.wrapping_add(now_ms as i64)).unwrap_or(0)),
     };
     if expire_at_ms.is_some_and(|at_ms| at_ms <= ctx.txn.expiry_ms()) {
@@ -143,7 +143,7 @@ pub(super) fn restore(
     } else {
         match value {
             Restored::Rehearsed(outcome) => {
-                // This repeats the event of the rehearsal.
+                // This repeats the keyspace event of the speculative execution.
                 outcome.install(ctx.txn)?;
                 if expire_at_ms.is_some() {
                     ctx.txn.set_expiry(key, expire_at_ms)?;

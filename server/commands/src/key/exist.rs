@@ -1,4 +1,4 @@
-//! Whether keys exist, and making them not: DEL UNLINK EXISTS TYPE TOUCH.
+//! Checking and deleting keys: DEL UNLINK EXISTS TYPE TOUCH.
 
 use resp::Writer;
 

@@ -8,7 +8,7 @@ use crate::context::{ReadContext, WriteContext};
 use crate::error::{CommandError, CommandResult};
 use crate::number::parse_i64;
 
-/// How EXPIRE and its like read their number.
+/// How EXPIRE and related commands interpret their number.
 #[derive(Clone, Copy)]
 struct Scale {
     command: &'static str,
@@ -108,7 +108,7 @@ fn expire_by(
             ctx.txn.set_expiry(key, Some(at))?;
             ctx.txn.notify("expire", key);
         }
-        // The time has passed: the key goes at once.
+        // The time has passed, so the key is deleted at once.
         _ => {
             ctx.txn.remove(key)?;
             ctx.txn.notify("del", key);
@@ -210,12 +210,12 @@ pub(super) fn persist(
     Ok(())
 }
 
-/// Milliseconds as the seconds that TTL and EXPIRETIME tell: rounded to the nearest.
+/// Rounds milliseconds to the nearest second, for TTL and EXPIRETIME.
 fn rounded_seconds(ms: u64) -> i64 {
     (ms.saturating_add(500) / 1000) as i64
 }
 
-/// -2 without the key, -1 without an expiry, else what `tell` makes of the expiry.
+/// Replies -2 for a missing key, -1 for a key without an expiry, and otherwise `tell` of the expiry.
 fn tell_expiry(
     ctx: &ReadContext<'_>,
     args: &mut Args<'_>,

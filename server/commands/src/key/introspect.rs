@@ -9,7 +9,7 @@ use crate::args::Args;
 use crate::context::ReadContext;
 use crate::error::{CommandError, CommandResult};
 
-/// Redis 7 keeps one object for each integer below this, and tells that its references are too many to count.
+/// Redis 7 shares one object for each of these integers, and reports that its references are too many to count.
 const SHARED_INTEGERS: std::ops::Range<i64> = 0..10_000;
 
 const NO_FREQUENCY: CommandError = CommandError::Reply(std::borrow::Cow::Borrowed(
@@ -21,7 +21,7 @@ const NO_IDLE_TIME: CommandError = CommandError::Reply(std::borrow::Cow::Borrowe
 runtime LRU and LFU data will take some time to adjust.",
 ));
 
-/// Answers what `tell` finds out, or null without the key. No use of it.
+/// Replies with the result of `tell`, or null for a missing key. Does not count as an access of the key.
 fn about(
     ctx: &ReadContext<'_>,
     args: &mut Args<'_>,
@@ -35,7 +35,7 @@ fn about(
     Ok(())
 }
 
-/// Answers how a value is used: how often, or when it was last. Redis knows only one of both at a time.
+/// Replies with a value's access frequency or idle time. Redis tracks only one of the two at a time.
 fn about_use(
     ctx: &ReadContext<'_>,
     args: &mut Args<'_>,
@@ -48,7 +48,7 @@ fn about_use(
         return Ok(());
     };
     match (how_often, ctx.view.eviction_policy().is_lfu()) {
-        // Replicas count differently, and a script could write what it reads.
+        // Replicas count accesses differently, and a script could store the count.
         (true, false) if ctx.in_script => Err(NO_FREQUENCY),
         (false, true) => Err(NO_IDLE_TIME),
         _ => {
@@ -78,7 +78,7 @@ pub(super) fn freq(
     about_use(ctx, args, out, true, |object| object.freq().into())
 }
 
-/// OBJECT IDLETIME key: not of an LFU policy.
+/// OBJECT IDLETIME key: refused under an LFU policy.
 pub(super) fn idletime(
     ctx: &ReadContext<'_>,
     args: &mut Args<'_>,

@@ -1,4 +1,4 @@
-//! Keys of any type, and whole databases. The table first; handlers by concern in the files below.
+//! Keys of any type, and whole databases. The table is here, the handlers in the modules below.
 
 mod database;
 mod debug;
@@ -31,10 +31,10 @@ use super::unchanged;
 
 const KEY: Group = Group::Generic;
 const SERVER: Group = Group::Server;
-/// The key behind a subcommand.
+/// The key after a subcommand.
 const SECOND: &[KeySpec] = &[INSPECT.at(2)];
 
-/// The family.
+/// The commands on keys and databases.
 pub static COMMANDS: &[DataCommand] = &[
     DataCommand::write(docs::DEL, -2, KEY, &[REMOVE.from(1)], exist::del)
         .effects(rules::same)

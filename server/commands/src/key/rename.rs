@@ -1,4 +1,4 @@
-//! Other places for a value: RENAME RENAMENX COPY MOVE.
+//! Moving and copying values: RENAME RENAMENX COPY MOVE.
 
 use resp::Writer;
 use storage::dataset::Txn;
@@ -39,7 +39,7 @@ pub(super) fn renamenx(
     if !ctx.txn.exists(from)? {
         return Err(CommandError::NO_SUCH_KEY);
     }
-    // The same name counts as taken.
+    // A key's own name counts as taken.
     let renamed = !ctx.txn.exists(to)?;
     if renamed {
         give(ctx, from, to)?;
@@ -80,9 +80,9 @@ pub(super) fn copy(
 
 /// Reserves the memory for a copy of `key`.
 fn reserve_copy(txn: &mut Txn<'_>, key: &[u8]) -> CommandResult {
-    /// The checkpoint writes the copy of a collection that would take more.
+    /// A larger copy of a collection is left to the checkpoint.
     const MOST_BYTES: usize = 4 << 20;
-    /// The record of a collection does not tell how long its elements are.
+    /// An assumed size: the record of a collection does not hold the lengths of its elements.
     const ELEMENT_BYTES: usize = 256;
     let view = txn.view();
     let size = view
@@ -93,7 +93,7 @@ fn reserve_copy(txn: &mut Txn<'_>, key: &[u8]) -> CommandResult {
     let bytes = match size {
         None => 0,
         Some((_, None, flat_bytes)) => flat_bytes,
-        // The pieces are shared, but each gets a record.
+        // The chunks are shared, but each gets a record.
         Some((Kind::String, Some(len), _)) => len * 8,
         Some((_, Some(len), _)) => {
             txn.count_for_entry(MOST_BYTES);
@@ -103,7 +103,7 @@ fn reserve_copy(txn: &mut Txn<'_>, key: &[u8]) -> CommandResult {
     budget::reserve(txn, bytes)
 }
 
-/// The database of the destination, and whether it may be replaced.
+/// Returns the destination's database, and whether the destination may be replaced.
 fn copy_options(args: &mut Args<'_>, mut to_db: DbIndex) -> CommandResult<(DbIndex, bool)> {
     let mut replace = false;
     while !args.is_empty() {

@@ -1,4 +1,4 @@
-//! Which keys there are: KEYS SCAN RANDOMKEY DBSIZE.
+//! Listing and counting keys: KEYS SCAN RANDOMKEY DBSIZE.
 
 use resp::Writer;
 
