@@ -13,10 +13,10 @@ use super::super::waiting::{self, Blocking, PutBackFn, Ready, Want};
 use super::ends::take_of_first;
 use super::{end, length, moves, notify_removal, popped};
 
-/// For the first element of any of the keys before the time-out.
+/// Waits for the first element of any of the keys before the timeout argument.
 pub(super) const FOR_HEAD: Blocking = for_keys(|_, reply| put_back(End::Head, reply));
 
-/// For the last element.
+/// Waits for the last element.
 pub(super) const FOR_TAIL: Blocking = for_keys(|_, reply| put_back(End::Tail, reply));
 
 const fn for_keys(put_back: PutBackFn) -> Blocking {
@@ -29,7 +29,7 @@ const fn for_keys(put_back: PutBackFn) -> Blocking {
     }
 }
 
-/// For any of the keys that are counted behind the time-out.
+/// Waits for any of the keys of `timeout numkeys key...`.
 pub(super) const FOR_COUNTED: Blocking = Blocking {
     keys: Keys::of(waiting::BEHIND_TIMEOUT),
     timeout_ms: |args| {
@@ -44,11 +44,11 @@ pub(super) const FOR_COUNTED: Blocking = Blocking {
     }),
 };
 
-/// For the source.
+/// Waits for the source list.
 pub(super) const FOR_SOURCE: Blocking = Blocking {
     keys: Keys::of(&[TAKE]),
     timeout_ms: |args| {
-        // BLMOVE has them behind the destination.
+        // BLMOVE names the ends after the destination.
         let mut ends = Args::new(args.get(2..args.len() - 1)?);
         while !ends.is_empty() {
             end(&mut ends).ok()?;

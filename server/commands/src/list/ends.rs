@@ -131,7 +131,7 @@ fn pop(
     Ok(())
 }
 
-/// Takes `count` of the `len` elements from an end, and answers them as an array.
+/// Pops `count` of the `len` elements from an end, and writes them as an array.
 fn take(
     ctx: &mut WriteContext<'_, '_>,
     key: &[u8],
@@ -194,7 +194,7 @@ pub(super) fn lmpop(
     take_of_first(ctx, &Wanted::parse(args, end)?, out)
 }
 
-/// Takes elements from the first of the lists that is there.
+/// Pops elements from the first list that exists.
 pub(super) fn take_of_first(
     ctx: &mut WriteContext<'_, '_>,
     wanted: &Wanted<'_, End>,

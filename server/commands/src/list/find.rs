@@ -9,11 +9,11 @@ use super::super::error::{CommandError, CommandResult};
 use super::super::number::parse_i64;
 use super::{length, list, notify_removal};
 
-/// What LPOS looks for.
+/// The options of LPOS.
 struct Search {
     /// Counted from the first match, or backwards from the last; not 0.
     rank: i64,
-    /// How many matches; none: one, answered alone. 0: all.
+    /// The number of matches to return; 0 for all. `None`: one match, not wrapped in an array.
     count: Option<usize>,
     /// How many elements are compared; 0: all.
     max_len: usize,
@@ -77,7 +77,7 @@ fn not_negative(args: &mut Args<'_>, refusal: &'static str) -> CommandResult<usi
         .ok_or(CommandError::reply(refusal))
 }
 
-/// An integer whose opposite is one, too.
+/// Parses an integer that can be negated without overflow.
 fn magnitude_in_range(arg: &[u8]) -> CommandResult<i64> {
     match parse_i64(arg) {
         Some(i64::MIN) => {
@@ -91,7 +91,7 @@ fn magnitude_in_range(arg: &[u8]) -> CommandResult<i64> {
     }
 }
 
-/// The positions of the elements that are searched, in the order of the search.
+/// The positions of the matching elements, in the order of the search.
 fn matches(list: ListRef<'_>, element: &[u8], search: &Search) -> Vec<usize> {
     let or_all = |number: usize| if number == 0 { usize::MAX } else { number };
     let compared = or_all(search.max_len);

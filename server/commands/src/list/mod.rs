@@ -1,4 +1,4 @@
-//! Lists: elements by position. The table first; handlers by concern in the files below.
+//! Lists: elements by position. The table is here, the handlers in the modules below.
 
 mod blocking;
 mod docs;
@@ -30,7 +30,7 @@ const LIST: Group = Group::List;
 /// Source, destination.
 const MOVED: &[KeySpec] = &[TAKE, INSERT.at(2)];
 
-/// The family.
+/// The list commands.
 pub static COMMANDS: &[DataCommand] = &[
     DataCommand::read(docs::LLEN, 2, LIST, &[INSPECT], position::llen)
         .selecting(key_itself)
@@ -141,12 +141,12 @@ pub static COMMANDS: &[DataCommand] = &[
         .since(WAITS),
 ];
 
-/// The list that an object is; another type is refused.
+/// Returns the object as a list. Refuses another type.
 fn list<'o>(object: &'o Object<'_>) -> CommandResult<ListRef<'o>> {
     object.list().ok_or(CommandError::WRONG_TYPE)
 }
 
-/// The length of the list at `key`; none if there is none.
+/// The length of the list at `key`. `None` if the key does not exist.
 fn length(ctx: &mut WriteContext<'_, '_>, key: &[u8]) -> CommandResult<Option<usize>> {
     match ctx.txn.lookup(key)? {
         Some(object) => Ok(Some(list(&object)?.len())),
@@ -178,7 +178,7 @@ fn pushed(end: End) -> &'static str {
     }
 }
 
-/// The name of the event after elements were taken.
+/// The name of the event after elements were popped.
 fn popped(end: End) -> &'static str {
     match end {
         End::Head => "lpop",
@@ -186,7 +186,7 @@ fn popped(end: End) -> &'static str {
     }
 }
 
-/// Notes that elements were removed, and that the key is gone if it is.
+/// Sends the event for removed elements, and the event for a deleted key if no element is left.
 fn notify_removal(ctx: &mut WriteContext<'_, '_>, event: &'static str, key: &[u8], left: usize) {
     ctx.txn.notify(event, key);
     if left == 0 {
@@ -194,7 +194,7 @@ fn notify_removal(ctx: &mut WriteContext<'_, '_>, event: &'static str, key: &[u8
     }
 }
 
-/// The place that an index means, negative ones counted from the end; none outside.
+/// The position for an index; a negative index counts from the end. `None` if it is out of range.
 fn place(index: i64, len: usize) -> Option<usize> {
     let at = if index < 0 {
         index.checked_add(i64::try_from(len).ok()?)?

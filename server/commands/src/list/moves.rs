@@ -41,7 +41,7 @@ pub(super) fn move_element(
     };
     length(ctx, destination)?;
     let element = if source == destination {
-        // In one go: the list may have no other element, and must not be deleted in between.
+        // One edit does both: the list may have no other element, and must not be deleted in between.
         ctx.txn.edit_list(source, |list, edit| {
             let element = list.pop(from, edit).unwrap_or_default();
             list.expect(1, element.len(), edit);

@@ -64,7 +64,7 @@ pub(super) fn last<'a>(args: &[&'a [u8]], _: &Limits) -> Option<KeyNeeds<'a>> {
     at_key(args, |rest| Some(taken(asked(rest), false)))
 }
 
-/// A wrong number is refused whatever the list has.
+/// An invalid count is refused whatever the list holds.
 fn asked(rest: &[&[u8]]) -> usize {
     rest.first().map_or(Some(1), |arg| count(arg)).unwrap_or(0)
 }
