@@ -1,4 +1,4 @@
-//! Scripts as Lua has compiled them, and the Lua states that run them.
+//! Compiled scripts, and the Lua states that run them.
 
 use std::cell::RefCell;
 use std::sync::atomic::{AtomicUsize, Ordering};
@@ -12,9 +12,9 @@ use crate::error::{CommandError, CommandResult};
 
 /// A compiled script.
 pub struct Compiled {
-    /// For any state.
+    /// The code, which any Lua state can run.
     pub script: Script,
-    /// What its first line declares; none without such a line.
+    /// The flags in its shebang line. `None` if it has no such line.
     pub declared: Option<Flags>,
 }
 
@@ -51,7 +51,7 @@ pub fn lua_bytes() -> u64 {
     LUA_BYTES.load(Ordering::Relaxed) as u64
 }
 
-/// Lends this thread's state. A script calls no other one.
+/// Calls `work` with this thread's Lua state. Calls never nest, because a script cannot call a script.
 pub fn with_lua<R>(edition: Edition, work: impl FnOnce(&mut Lua) -> R) -> R {
     LUA.with_borrow_mut(|states| {
         let own = states[edition as usize].get_or_insert_with(|| Counted {
@@ -82,13 +82,13 @@ impl Compiled {
         Ok(Self { script, declared })
     }
 
-    /// Leaves it with the program of its source.
+    /// Caches the compiled script in `program`.
     pub fn keep_in(self, program: &Program) {
         editions::keep(program, self.script.edition(), self);
     }
 }
 
-/// A script that the Region keeps, while this edition is in force.
+/// The compiled form of a script that the Region keeps, for the edition in force.
 pub fn of_program(program: &Program, edition: Edition) -> &Compiled {
     editions::compiled(program, edition, Compiled::new)
 }

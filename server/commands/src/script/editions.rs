@@ -1,6 +1,6 @@
-//! Which edition of Lua runs a script, and what is compiled for it.
+//! Chooses the edition of Lua that runs a script, and caches the compiled code for each edition.
 //!
-//! The edition follows from the level in force, so all replicas change over at the same entry.
+//! The edition follows from the level in force, so all replicas switch at the same entry.
 
 use std::sync::OnceLock;
 
@@ -21,7 +21,7 @@ pub const fn edition(level: Level) -> Edition {
     }
 }
 
-/// What was made of a source, by the edition in force.
+/// The compiled form of a source, for each edition.
 struct ByEdition<T>([OnceLock<T>; Edition::ALL.len()]);
 
 fn slot<T: Send + Sync + 'static>(program: &Program, edition: Edition) -> &OnceLock<T> {
@@ -29,7 +29,7 @@ fn slot<T: Send + Sync + 'static>(program: &Program, edition: Edition) -> &OnceL
     &made.0[edition as usize]
 }
 
-/// Keeps what was just compiled of a program's source.
+/// Caches the freshly compiled form of a program's source.
 pub(super) fn keep<T: Send + Sync + 'static>(program: &Program, edition: Edition, compiled: T) {
     slot(program, edition).get_or_init(|| compiled);
 }
@@ -40,7 +40,7 @@ pub(super) fn keep<T: Send + Sync + 'static>(program: &Program, edition: Edition
 /// newest edition in which it loads, on every replica.
 ///
 /// # Panics
-/// When it compiles in none: it was compiled before it was kept.
+/// If it compiles in no edition. That is a bug: it was compiled before it was kept.
 pub(super) fn compiled<T: Send + Sync + 'static>(
     program: &Program,
     edition: Edition,

@@ -44,7 +44,7 @@ pub(super) static FUNCTION: &[DataCommand] = &[
         .deny_oom(),
 ];
 
-/// What a library logs while it is loaded is of no interest: all replicas load it, and again after a start.
+/// A host that discards a loading library's log lines: every replica loads the library, and again after each start.
 struct Mute {
     max_bytes: usize,
 }
@@ -68,14 +68,14 @@ fn compile(source: &[u8], edition: Edition, max_bytes: usize) -> CommandResult<L
     .map_err(|error| CommandError::Reply(error.as_bytes().to_vec().into()))
 }
 
-/// A library that the Region keeps, while this edition is in force.
+/// The compiled form of a library that the Region keeps, for the edition in force.
 pub fn library(program: &Program, edition: Edition) -> &Library {
     editions::compiled(program, edition, |source, edition| {
         compile(source, edition, usize::MAX)
     })
 }
 
-/// A library that is to be kept.
+/// A loaded library that the Region does not keep yet.
 struct Loaded<'a> {
     name: &'a [u8],
     source: &'a [u8],
@@ -91,7 +91,7 @@ impl<'a> Loaded<'a> {
         is_taken: impl Fn(&str) -> bool,
     ) -> CommandResult<Self> {
         let name = name(source)?;
-        // What it has built is copied out of the Lua state.
+        // The compiled library is copied out of the Lua state, so it is in memory twice.
         let library = compile(source, edition, budget.bytes() / 2)?;
         if let Some(taken) = library.functions().iter().find(|it| is_taken(&it.name)) {
             let text = format!("ERR Function {} already exists", taken.name);
@@ -359,7 +359,7 @@ fn restore(
     Ok(())
 }
 
-/// The reply of success, if LOAD, DELETE or RESTORE has got this encoded `reply` only because its change is made already.
+/// Returns the success reply if LOAD, DELETE or RESTORE failed with the encoded `reply` only because its change was already made.
 pub fn reply_if_done(dataset: &Dataset, args: &[&[u8]], reply: &[u8]) -> Option<Bytes> {
     let complaint = reply.strip_prefix(b"-ERR Library ")?.trim_ascii_end();
     let is_kept = |source: &[u8]| {

@@ -35,7 +35,7 @@ pub(super) static SCRIPT: &[DataCommand] = &[
         .since(REDIS_8),
 ];
 
-/// A command that changes what the Region keeps, but no key.
+/// A command that changes the Region's scripts or libraries, but no key.
 pub(super) const fn unkeyed(doc: &'static Doc, arity: i32, handler: WriteFn) -> NeedsEffects {
     let row = DataCommand::documented(doc, arity, Group::Scripting, DataHandler::Write(handler));
     NeedsEffects(row.since(SCRIPTS).spread(Spread::Catalog))
@@ -86,7 +86,7 @@ fn show(ctx: &ReadContext<'_>, args: &mut Args<'_>, out: &mut Writer<'_>) -> Com
     Ok(())
 }
 
-/// SCRIPT FLUSH [ASYNC | SYNC]: there is nothing that takes long.
+/// SCRIPT FLUSH [ASYNC | SYNC]: always quick, so the mode makes no difference.
 fn flush(
     ctx: &mut WriteContext<'_, '_>,
     args: &mut Args<'_>,
@@ -145,7 +145,7 @@ fn help(_: &ReadContext<'_>, _: &mut Args<'_>, out: &mut Writer<'_>) -> CommandR
     Ok(())
 }
 
-/// The reply of HELP: the usage of `container`, then one line for each subcommand and one for what it does.
+/// Writes the reply of HELP: the usage of `container`, then two lines for each subcommand: its syntax and its description.
 pub fn help_lines(container: &str, lines: &[(&str, &str)], out: &mut Writer<'_>) {
     out.array(1 + 2 * lines.len() + 2);
     out.simple(&format!(

@@ -1,7 +1,7 @@
 //! EVAL EVALSHA EVAL_RO EVALSHA_RO FCALL FCALL_RO SCRIPT FUNCTION.
 //!
-//! A module of the machine runs the scripts, because a script runs commands. This module has the rows, the arguments, and the scripts that
-//! the Region keeps.
+//! The crate `machine` runs the scripts, because a script runs commands. This module has the rows, the arguments, and the scripts that the
+//! Region keeps.
 
 mod compiled;
 mod docs;
@@ -25,23 +25,23 @@ pub use function::{library, reply_if_done};
 pub use keep::help_lines;
 pub use wait::{parse_wait, parse_wait_aof};
 
-/// What runs commands of its own.
+/// The handler of a command that runs a script or function.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Program {
-    /// How it is named.
+    /// How the command names the script or function.
     pub named_by: NamedBy,
     /// It may not write.
     pub read_only: bool,
 }
 
-/// How a command names what it runs.
+/// How a command names its script or function.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum NamedBy {
     /// By its source.
     Source,
     /// By the SHA-1 of its source.
     Digest,
-    /// It is a function of a library.
+    /// By the name of a library's function.
     Function,
 }
 
@@ -72,7 +72,7 @@ const fn runs(doc: &'static Doc, named_by: NamedBy, read_only: bool) -> DataComm
         .since(SCRIPTS)
 }
 
-/// The family.
+/// The scripting commands.
 pub static COMMANDS: &[DataCommand] = &[
     runs(docs::EVAL, NamedBy::Source, false).keys(&[USED.notes(ANY_USE)]),
     runs(docs::EVALSHA, NamedBy::Digest, false).keys(&[USED]),
@@ -84,7 +84,7 @@ pub static COMMANDS: &[DataCommand] = &[
     DataCommand::container(docs::SCRIPT, Group::Scripting, keep::SCRIPT),
 ];
 
-/// What the Region keeps, in numbers.
+/// Statistics of the scripts and libraries that the Region keeps.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub struct Kept {
     /// Scripts.
@@ -93,12 +93,12 @@ pub struct Kept {
     pub libraries: u64,
     /// Their functions.
     pub functions: u64,
-    /// Of all sources.
+    /// The total size of all sources.
     pub bytes: u64,
 }
 
 impl Kept {
-    /// Counts them.
+    /// Counts the scripts and libraries of `dataset`.
     pub fn of(dataset: &Dataset) -> Self {
         let (programs, edition) = (dataset.programs(), edition(dataset.level()));
         let (scripts, bytes) = programs.scripts();
@@ -116,7 +116,7 @@ impl Kept {
     }
 }
 
-/// What a script is given: `KEYS` and `ARGV`.
+/// The input of a script: `KEYS` and `ARGV`.
 pub struct Given<'a> {
     /// `KEYS`.
     pub keys: &'a [&'a [u8]],
@@ -125,7 +125,7 @@ pub struct Given<'a> {
 }
 
 impl<'a> Given<'a> {
-    /// The same for a function.
+    /// Like [`Self::of`], with FCALL's error for an invalid number of keys.
     pub fn of_function(args: &'a [&'a [u8]]) -> CommandResult<Self> {
         match args.get(2).and_then(|count| parse_i64(count)) {
             Some(_) => Self::of(args),
@@ -133,7 +133,7 @@ impl<'a> Given<'a> {
         }
     }
 
-    /// From the arguments of a command, the name first: what runs, the number of keys, the keys, and others.
+    /// Parses a command's arguments: its name, the script or function, the number of keys, the keys, and the other arguments.
     pub fn of(args: &'a [&'a [u8]]) -> CommandResult<Self> {
         let [_, _, count, rest @ ..] = args else {
             return Err(CommandError::SYNTAX);
@@ -148,7 +148,7 @@ impl<'a> Given<'a> {
     }
 }
 
-/// The digest that a client names, in hexadecimal digits of any case.
+/// Parses a hexadecimal digest, ignoring case.
 pub fn parse_digest(text: &[u8]) -> Option<Digest> {
     let digits: [u8; 40] = text.try_into().ok()?;
     if !digits.iter().all(u8::is_ascii_hexdigit) {

@@ -6,14 +6,14 @@ use crate::args::Args;
 use crate::error::{CommandError, CommandResult};
 use crate::number::parse_i64;
 
-/// The number of replicas and how long to wait for them; no time means for ever.
+/// Parses WAIT: the number of replicas, and the timeout. `None` means no timeout.
 pub fn parse_wait(args: &[&[u8]]) -> CommandResult<(i64, Option<Duration>)> {
     let mut args = Args::new(args);
     let wanted = args.int()?;
     Ok((wanted, parse_timeout(&mut args)?))
 }
 
-/// Whether the leader's disk is asked for, 1 or 0, the number of replicas, and how long to wait.
+/// Parses WAITAOF: `numlocal` (1 to wait for the leader's disk, else 0), the number of replicas, and the timeout.
 pub fn parse_wait_aof(args: &[&[u8]]) -> CommandResult<(u64, i64, Option<Duration>)> {
     let mut args = Args::new(args);
     let local = match args.int()? {
