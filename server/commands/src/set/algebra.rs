@@ -18,10 +18,10 @@ use super::{set, write_item};
 use crate::budget::{self, Budget};
 use crate::spec::Group;
 
-/// With more sets than this, what was found or is to be left out is remembered, instead of asking each set for it.
+/// With more sets than this, found or excluded members are remembered, instead of being looked up in each set.
 const ASKED_SETS: usize = 3;
 
-/// What is done with several sets.
+/// An operation on several sets.
 #[derive(Clone, Copy)]
 enum Operation {
     Intersect,
@@ -158,7 +158,7 @@ fn store(
     let mut members = ResultMembers::default();
     let flat_entries = ctx.txn.limits().set_max_listpack_entries;
     for key in keys {
-        // Removes what has expired, and brings the others into memory, where the view finds them.
+        // Removes expired keys, and loads the others into memory for the view.
         ctx.txn.lookup(key)?;
     }
     {
@@ -174,7 +174,7 @@ fn store(
         })?;
         let is_large = |object: &Object<'_>| object.set().is_some_and(|set| !set.is_flat());
         if members.spans.len() <= flat_entries && objects.iter().flatten().any(is_large) {
-            // The order of a large set's members is each replica's own; that of a flat one's is not.
+            // The order of a large set's members differs between replicas. That of a flat set does not.
             members.sort();
         }
     }
@@ -195,7 +195,7 @@ fn store(
     Ok(())
 }
 
-/// Members of a result, one behind the other.
+/// The members of a result, in one buffer.
 #[derive(Default)]
 struct ResultMembers {
     bytes: Vec<u8>,
@@ -225,7 +225,7 @@ impl ResultMembers {
     }
 }
 
-/// The objects of keys, all of them sets or not there.
+/// Looks up the keys. Each must be a set or missing.
 fn look_up<'v>(
     keys: &[&[u8]],
     look_up: impl Fn(&[u8]) -> CommandResult<Option<Object<'v>>>,
@@ -238,7 +238,7 @@ fn look_up<'v>(
     keys.iter().map(look_up).collect()
 }
 
-/// What is done with each member of a result; it may end the search.
+/// Receives each member of a result. It may end the search.
 type Emit<'e> = dyn FnMut(Item<'_>) -> ControlFlow<()> + 'e;
 
 impl Operation {
@@ -269,11 +269,11 @@ impl Operation {
     }
 }
 
-/// A member to ask sets for.
+/// A member to look up in sets.
 struct Candidate<'m, 'v> {
     member: Item<'m>,
     number: Option<i64>,
-    /// Its keyed hash, once it was needed.
+    /// Its keyed hash, computed on first use.
     hash: Option<u32>,
     view: &'m View<'v>,
 }
@@ -317,7 +317,7 @@ fn intersect(view: &View<'_>, sets: &[Option<SetRef<'_>>], emit: &mut Emit<'_>) 
     ControlFlow::Continue(())
 }
 
-/// What a member is remembered by: its number, if it is one, or its bytes.
+/// The key under which a member is remembered: its number if it is an integer, otherwise its bytes.
 fn identity(member: Item<'_>) -> (Option<i64>, &[u8]) {
     match (member.int(), member) {
         (Some(number), _) => (Some(number), &[]),

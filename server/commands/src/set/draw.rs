@@ -136,7 +136,7 @@ pub(super) fn spop(
     Ok(())
 }
 
-/// This many are never drawn from a part, so all replicas see the same members. The first ones stand for those that are drawn.
+/// Checks the reply's size, estimated from the first members. Such a large pop never runs on a part, so all replicas see the same ones.
 fn check_many(ctx: &mut WriteContext<'_, '_>, key: &[u8], popped: usize) -> CommandResult {
     let budget = Budget::of_txn(ctx.txn);
     match ctx.txn.peek(key)? {
@@ -155,7 +155,7 @@ fn write_all(ctx: &mut WriteContext<'_, '_>, key: &[u8], out: &mut Writer<'_>) -
     Ok(())
 }
 
-/// Takes one member out. Which one, the numbers decide alone: all replicas take the same.
+/// Pops one member. Only the random numbers choose it, so all replicas pop the same member.
 fn pop(set: &mut Set, random: &mut dyn FnMut() -> u64, edit: &mut Edit<'_>, out: &mut Writer<'_>) {
     let member = set.as_ref().random(random).map(|member| member.to_vec());
     if let Some(member) = member {

@@ -83,7 +83,7 @@ pub(super) fn sscan(
     let object = ctx.view.lookup(key)?;
     out.array(2);
     let Some(object) = &object else {
-        // Redis does not look at the options then.
+        // Redis does not check the options then.
         out.bulk(b"0");
         out.array(0);
         return Ok(());
@@ -142,7 +142,7 @@ pub(super) fn srem(
     Ok(())
 }
 
-/// Removes members of the set at `key`, which is there; answers how many there were. The set goes with the last one.
+/// Removes members from the existing set at `key`, and returns how many were removed. An empty set is deleted.
 fn remove_all(
     ctx: &mut WriteContext<'_, '_>,
     key: &[u8],

@@ -1,4 +1,4 @@
-//! Sets: members, each once. The table first; handlers by concern in the files below.
+//! Sets of distinct members. The table is here, the handlers in the modules below.
 
 mod algebra;
 mod docs;
@@ -24,7 +24,7 @@ const SET: Group = Group::Set;
 /// Destination, sources.
 const STORED: &[KeySpec] = &[OVERWRITE, READ.from(2)];
 
-/// The family.
+/// The set commands.
 pub static COMMANDS: &[DataCommand] = &[
     DataCommand::read(docs::SCARD, 2, SET, &[INSPECT], member::scard)
         .selecting(needs::key_itself)
@@ -104,7 +104,7 @@ pub static COMMANDS: &[DataCommand] = &[
         .deny_oom(),
 ];
 
-/// The set that an object is; another type is refused.
+/// Returns the object as a set. Refuses another type.
 fn set<'o>(object: &'o Object<'_>) -> CommandResult<SetRef<'o>> {
     object.set().ok_or(CommandError::WRONG_TYPE)
 }
