@@ -30,7 +30,7 @@ use source::Source;
 
 const KEY: Group = Group::Generic;
 
-/// What sorting takes for an element, besides its bytes. A list may hold it in two.
+/// The memory that sorting takes for an element, besides its bytes. A list may hold the element in two bytes.
 const SORTED_BYTES: usize = 56;
 
 /// Where the destination is.
@@ -46,7 +46,7 @@ const LOOKUPS: KeySpec = READ
     .placed(Place::Lookups)
     .notes("BY and GET look keys up whose names come from the elements");
 
-/// The option of a request that looks up keys which the elements name: `BY` or `GET`.
+/// Returns `BY` or `GET` if that option of the request looks up keys that the elements name.
 pub fn option_with_lookups(args: &[&[u8]]) -> Option<&'static str> {
     let options = Options::parse(&mut Args::new(args.get(1..)?), true).ok()?;
     if options.by.iter().any(Pattern::names_keys) {
@@ -55,7 +55,7 @@ pub fn option_with_lookups(args: &[&[u8]]) -> Option<&'static str> {
     options.get.iter().any(Pattern::names_keys).then_some("GET")
 }
 
-/// Whether BY and GET name only keys of `slot`, whatever the elements are: a hash tag stands before each star.
+/// Whether BY and GET name only keys of `slot`, for any elements. That needs a hash tag before each star.
 pub fn looks_only_into(args: &[&[u8]], slot: Slot) -> bool {
     let Ok(options) = Options::parse(&mut Args::new(&args[1..]), true) else {
         return true;
@@ -83,7 +83,7 @@ pub(super) fn key_lookups(args: &[&[u8]]) -> usize {
         .map_or(0, |it| it.key_lookups())
 }
 
-/// The family.
+/// SORT and SORT_RO.
 pub static COMMANDS: &[DataCommand] = &[
     DataCommand::write(docs::SORT, -2, KEY, &[READ, LOOKUPS, STORED], sort)
         .effects(rules::second_key)
@@ -143,7 +143,7 @@ fn sort(
         ctx.txn.edit_list(destination, |list, edit| {
             for result in results.iter() {
                 list.push(End::Tail, result, edit);
-                // As Redis asks after the last one: does it have to be large?
+                // Converts the list to the large form if necessary, as Redis does after the last element.
                 list.expect(0, 0, edit);
             }
         })?;
@@ -187,7 +187,7 @@ fn answer(
     }
     let options = &options;
     let work = object.as_ref().map_or(0, |it| it.work(count(options)));
-    // An excerpt lacks the keys that patterns name.
+    // A read snapshot lacks the keys that patterns name.
     if options.key_lookups() == 0 && ctx.defers(work) {
         return Ok(());
     }
@@ -212,7 +212,7 @@ fn answer(
     })
 }
 
-/// How many elements it goes through at most.
+/// The most elements that the command visits.
 fn count(options: &Options<'_>) -> usize {
     match options.sorts {
         true => usize::MAX,
@@ -220,12 +220,12 @@ fn count(options: &Options<'_>) -> usize {
     }
 }
 
-/// The elements that SORT with STORE goes through.
+/// Counts the elements that SORT with STORE visits.
 fn count_stored(_: &View<'_>, _: &Object<'_>, args: &mut Args<'_>) -> CommandResult<usize> {
     Ok(count(&Options::parse(args, true)?))
 }
 
-/// What STORE stores: what is not there is an empty element.
+/// The elements that STORE stores. A missing value becomes an empty element.
 fn results(
     elements: Elements,
     options: &Options<'_>,
@@ -242,8 +242,7 @@ fn results(
     Ok(results)
 }
 
-/// The elements of what is to be sorted; if it is not to be sorted at all, only those that LIMIT asks for, in the order that the
-/// type gives them, or in the opposite one.
+/// Collects the elements to sort. If no sorting is asked for, collects only those within LIMIT, in the type's own order or its reverse.
 fn collect(
     object: Option<&Object<'_>>,
     options: &Options<'_>,
@@ -276,7 +275,7 @@ fn collect(
         let window = window(set.len());
         elements.extend(set.iter().skip(window.start).take(window.len()));
         if options.store.is_some() {
-            // The order of a large set's members is each replica's own: it must not be what tells equal weights apart.
+            // The order of a large set's members differs between replicas, so it must not break ties between equal weights.
             elements.sort();
         }
     } else if let Some(zset) = object.zset() {

@@ -7,26 +7,26 @@ use super::super::error::{CommandError, CommandResult};
 
 /// The options of SORT and SORT_RO.
 pub(super) struct Options<'a> {
-    /// What the elements are compared by; none: by themselves.
+    /// The pattern for the elements' weights. `None`: the elements themselves are compared.
     pub(super) by: Option<Pattern<'a>>,
-    /// False: they stay in the order that they have (BY a pattern without a star).
+    /// False if the elements keep their order (BY with a pattern without a star).
     pub(super) sorts: bool,
     pub(super) descending: bool,
     /// Compared as texts, not as numbers.
     pub(super) alpha: bool,
     start: i64,
     count: i64,
-    /// What is answered of each element; empty: the element.
+    /// The patterns to return for each element. Empty: the element itself.
     pub(super) get: Vec<Pattern<'a>>,
     /// Where the result is to be stored.
     pub(super) store: Option<&'a [u8]>,
 }
 
-/// What an element stands for.
+/// A BY or GET pattern, which maps an element to a value.
 pub(super) enum Pattern<'a> {
-    /// `#`: itself.
+    /// `#`: the element itself.
     Element,
-    /// Without a star: nothing.
+    /// A pattern without a star: no value.
     Nothing,
     /// The string at a key, or a field of the hash at a key.
     Key {
@@ -34,7 +34,7 @@ pub(super) enum Pattern<'a> {
         before: &'a [u8],
         /// The end of the key.
         after: &'a [u8],
-        /// The field behind `->`. `None` names a string.
+        /// The field after `->`. `None` names a string.
         field: Option<&'a [u8]>,
     },
 }
@@ -69,7 +69,7 @@ impl<'a> Pattern<'a> {
 }
 
 impl<'a> Options<'a> {
-    /// Takes all arguments behind the key.
+    /// Takes all arguments after the key.
     pub(super) fn parse(args: &mut Args<'a>, may_store: bool) -> CommandResult<Self> {
         let mut options = Self {
             by: None,
@@ -105,7 +105,7 @@ impl<'a> Options<'a> {
         Ok(options)
     }
 
-    /// What has no order of its own must be stored in one: that of its elements as texts.
+    /// Switches to sorting the elements as texts. A set has no order of its own, but its stored result needs one.
     pub(super) fn sort_texts(&mut self) {
         (self.sorts, self.alpha, self.by) = (true, true, None);
     }
@@ -116,7 +116,7 @@ impl<'a> Options<'a> {
         patterns.filter(|pattern| pattern.names_keys()).count()
     }
 
-    /// Which of `len` elements in order are asked for.
+    /// The range that LIMIT selects from `len` sorted elements.
     pub(super) fn window(&self, len: usize) -> Range<usize> {
         let within = |number: i64| usize::try_from(number.max(0)).map_or(len, |n| n.min(len));
         let start = within(self.start);

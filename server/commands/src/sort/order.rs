@@ -16,7 +16,7 @@ use super::source::Source;
 /// Where an element lies in [`Elements::bytes`].
 type Span = Range<usize>;
 
-/// Elements, one behind the other.
+/// Elements in one buffer.
 #[derive(Default)]
 pub(super) struct Elements {
     bytes: Vec<u8>,
@@ -29,7 +29,7 @@ impl Elements {
         self.spans.push(span);
     }
 
-    /// Adds bytes that are no element yet.
+    /// Appends bytes without making them an element yet.
     fn store(&mut self, bytes: &[u8]) -> Span {
         let start = self.bytes.len();
         self.bytes.extend_from_slice(bytes);
@@ -55,7 +55,7 @@ impl Elements {
         &self.bytes[span.clone()]
     }
 
-    /// Puts the elements into the order of their bytes.
+    /// Sorts the elements by their bytes.
     pub(super) fn sort(&mut self) {
         let mut sorted = Self::default();
         let mut all: Vec<&[u8]> = self.iter().collect();
@@ -66,7 +66,7 @@ impl Elements {
         *self = sorted;
     }
 
-    /// Puts the elements into the order that is asked for, and keeps only those that are asked for.
+    /// Sorts the elements as the options say, and keeps only those within LIMIT.
     pub(super) fn order(
         &mut self,
         options: &Options<'_>,
@@ -94,7 +94,7 @@ impl Elements {
         } else if let Some(by) = &options.by {
             let mut texts = Self::default();
             let weighed = self.weigh(by, source, |value| Ok(value.map(|it| texts.store(it))))?;
-            // What has no weight comes first.
+            // Elements without a weight come first.
             let text = |span: &Option<Span>| {
                 span.as_ref()
                     .map(|span| c_text(texts.at(span), ends_at_zero))
@@ -140,7 +140,7 @@ impl Elements {
     }
 }
 
-/// The part of a text that counts: what is not stored Redis compares as strings of C, which end at a zero byte.
+/// The part of a text that is compared. Without STORE, Redis compares C strings, which end at a zero byte.
 fn c_text(text: &[u8], ends_at_zero: bool) -> &[u8] {
     match text.iter().position(|&byte| byte == 0) {
         Some(end) if ends_at_zero => &text[..end],
@@ -148,7 +148,7 @@ fn c_text(text: &[u8], ends_at_zero: bool) -> &[u8] {
     }
 }
 
-/// Those of `window` when all are in order. Only they are put in order: the others are only told apart from them.
+/// Returns the elements in `window` of the sorted order. Only they are sorted; the others are just partitioned off.
 fn select<W>(
     mut weighed: Vec<(W, Span)>,
     window: Range<usize>,

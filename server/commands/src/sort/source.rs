@@ -6,19 +6,19 @@ use super::super::error::CommandResult;
 use super::options::Pattern;
 use crate::budget::Budget;
 
-/// What the place of a value takes, in a reply or among results.
+/// The overhead of one value, in a reply or among results.
 const PLACE_BYTES: usize = 16;
 
 /// Where keys are looked up.
 pub(super) enum Source<'s, 'a> {
-    /// By a read.
+    /// In a read.
     View(&'s View<'a>),
     /// Within an entry.
     Txn(&'s mut Txn<'a>),
 }
 
 impl Source<'_, '_> {
-    /// Gives `visit` what each element stands for by each pattern; `None` if there is no such thing.
+    /// Calls `visit` with the value of each pattern for each element, or with `None` if the value is missing.
     pub(super) fn for_each_value<'e>(
         &mut self,
         elements: impl Iterator<Item = &'e [u8]>,
@@ -59,7 +59,7 @@ impl Source<'_, '_> {
         Ok(())
     }
 
-    /// Appends the string at `key`, or a field of the hash there. False if there is no such thing.
+    /// Appends the string at `key`, or a field of the hash there. Returns false if it is missing.
     fn append(
         &mut self,
         key: &[u8],
@@ -96,7 +96,7 @@ impl Source<'_, '_> {
         Ok(true)
     }
 
-    /// Gives `read` the value at a key. Of a large collection on disk, only the part that `need` names is read.
+    /// Calls `read` with the value at a key. For a large cold collection, only the part that `need` names is read.
     fn read_part<R>(
         &mut self,
         need: KeyNeed<'_>,
@@ -110,7 +110,7 @@ impl Source<'_, '_> {
         if !txn.is_complete() {
             txn.focus([need]);
         }
-        // Removes it if it has expired.
+        // Removes the key if it has expired.
         txn.lookup(key)?;
         let found = {
             let view = txn.view();
