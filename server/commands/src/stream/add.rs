@@ -23,14 +23,14 @@ pub(super) static NEWER_ADD: NewerForm = NewerForm {
     },
 };
 
-/// The same of XTRIM.
+/// XTRIM with one of the options of Redis 8.
 pub(super) static NEWER_TRIM: NewerForm = NewerForm {
     level: REDIS_8,
     least_args: 5,
     is_used: |args| options_of(args, false).is_some_and(|it| it.references.is_some()),
 };
 
-/// The options of XADD or XTRIM, the name first. Their limit may not be the one in force.
+/// Parses the options of XADD or XTRIM, the name first. Uses default limits, so `limit` may differ from the one in force.
 fn options_of<'a>(args: &'a [&'a [u8]], is_add: bool) -> Option<AddOptions<'a>> {
     parse::options(
         &mut Args::behind(args, 1),
@@ -73,7 +73,7 @@ pub(super) fn xadd(
     let (last, known) = (found.map(|it| it.0), found.and_then(|it| it.1));
     let is_duplicate = match options.id {
         _ if !syntax.is_replayed || message.is_none() => known.is_some(),
-        // The primary has decided, by its own clock. It passes a new message on with its new id.
+        // The primary has decided by its own clock. It propagates a new message with its new id.
         IdRequest::Exact(id) => Some(id) <= last,
         _ => true,
     };
@@ -166,7 +166,7 @@ fn nothing_to_trim(ctx: &ReadContext<'_>, args: &[&[u8]]) -> storage::Result<Opt
         return Ok(None);
     };
     let syntax = Syntax::at(ctx.view.dataset().level(), false);
-    // The limits say only how many entries an approximate one looks at.
+    // The limits affect only how many entries an approximate trim checks.
     let Ok(options) = parse::options(&mut args, syntax, &Limits::default()) else {
         return Ok(None);
     };

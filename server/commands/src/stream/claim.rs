@@ -18,7 +18,7 @@ use super::{
 };
 use crate::budget::Budget;
 
-/// Entries that XAUTOCLAIM looks at for each that it may claim.
+/// The entries that XAUTOCLAIM checks for each entry that it may claim.
 const LOOKS_PER_CLAIM: usize = 10;
 
 /// XACK key group id [id ...]
@@ -137,7 +137,7 @@ impl<'a> Filter<'a> {
         Box::new(own.filter_map(|&id| Some((id, group.pending.get(&id)?))))
     }
 
-    /// See [`ReadContext::defers`].
+    /// Whether the listing should run again without the lock: see [`ReadContext::defers`].
     fn defers(&self, ctx: &ReadContext<'_>, object: &Object<'_>, group: &Group) -> bool {
         self.start <= self.end
             && ctx.defers_counting(object, self.count, || self.of_consumer(group))
@@ -180,7 +180,7 @@ fn min_idle_ms(arg: &[u8], command: &str) -> CommandResult<u64> {
     Ok(u64::try_from(number).unwrap_or(0))
 }
 
-/// What XCLAIM and XAUTOCLAIM do with entries.
+/// The settings with which XCLAIM and XAUTOCLAIM claim entries.
 struct Claim<'a> {
     group: &'a [u8],
     consumer: &'a [u8],
@@ -195,7 +195,7 @@ struct Claim<'a> {
 }
 
 impl Claim<'_> {
-    /// Gives an entry to the consumer, and writes it. True if it was written.
+    /// Assigns an entry to the consumer, and writes it. Returns whether it was written.
     fn take(
         &self,
         id: StreamId,
@@ -209,7 +209,7 @@ impl Claim<'_> {
         let count = match &pending {
             Some(pending) if !is_idle(pending, self.min_idle_ms, now_ms) => return false,
             Some(pending) => pending.count,
-            // As Redis makes an entry that nobody had.
+            // As in Redis, FORCE creates a pending entry with a count of 1.
             None if self.force => 1,
             None => return false,
         };
@@ -295,7 +295,7 @@ pub(super) fn xclaim(
     Ok(())
 }
 
-/// Takes the options of XCLAIM; answers LASTID, too.
+/// Takes the options of XCLAIM. Returns LASTID too.
 fn claim_options<'a>(
     args: &mut Args<'_>,
     now_ms: u64,
@@ -330,13 +330,13 @@ fn claim_options<'a>(
             ]));
         }
     }
-    // A time that makes no sense is now, as in Redis.
+    // An invalid time means now, as in Redis.
     let told = delivered_ms.and_then(|at_ms| u64::try_from(at_ms).ok());
     claim.delivered_ms = told.filter(|&at_ms| at_ms <= now_ms).unwrap_or(now_ms);
     Ok((claim, last_id))
 }
 
-/// Whether an XAUTOCLAIM tells how many pending entries it goes through.
+/// Whether an XAUTOCLAIM has options, which may set how many pending entries it visits.
 pub(super) fn has_count(args: &[&[u8]]) -> bool {
     args.len() > 6
 }
@@ -355,7 +355,7 @@ pub(super) fn xautoclaim(
         return Err(no_group(key, group));
     }
     limits::check_name(ctx, &[key], consumer, count)?;
-    // The reply tells where to go on.
+    // The reply has the cursor from which the client continues.
     let count = count.min(Budget::of_txn(ctx.txn).bytes() / limits::DELIVERY_BYTES);
     let now_ms = ctx.txn.delivery_ms();
     let claim = Claim {
@@ -398,7 +398,7 @@ fn autoclaim_options(args: &mut Args<'_>) -> CommandResult<(usize, bool)> {
     Ok((count, just_id))
 }
 
-/// The entries that XAUTOCLAIM claims, at most.
+/// The most entries that XAUTOCLAIM claims.
 pub(super) fn count_claimed(
     _: &View<'_>,
     object: &Object<'_>,
@@ -410,7 +410,7 @@ pub(super) fn count_claimed(
     Ok(group.map_or(0, |group| count.min(group.pending.len())))
 }
 
-/// Claims up to `count` entries from `start` on. Answers where to go on, the entries, and those that are no longer there.
+/// Claims up to `count` entries from `start` on. Replies with the next cursor, the claimed entries, and the ids of deleted entries.
 fn claim_idle(
     claim: &Claim<'_>,
     start: StreamId,

@@ -1,4 +1,4 @@
-//! What the commands cost a script that may pass over many entries without answering them. See [`crate::cost`].
+//! The cost in a script of stream commands that may visit many entries without returning them. See [`crate::cost`].
 
 use storage::dataset::{Object, View};
 use storage::types::Limits;
@@ -10,10 +10,10 @@ use crate::args::Args;
 use crate::cost::STEPS_OF_SEARCH;
 use crate::error::CommandResult;
 
-/// Steps of looking at one entry or message.
+/// Fuel for visiting one entry or message.
 const PASSED: u64 = 30;
 
-/// XADD and XTRIM: ACKED passes over the pending entries.
+/// XADD and XTRIM: ACKED visits and skips the pending entries.
 pub(super) fn trim<const IS_ADD: bool>(view: &View<'_>, args: &[&[u8]]) -> CommandResult<u64> {
     let fixed = if IS_ADD { 0 } else { STEPS_OF_SEARCH };
     let syntax = Syntax::at(view.dataset().level(), IS_ADD);
@@ -54,7 +54,7 @@ pub(super) fn xreadgroup(view: &View<'_>, args: &[&[u8]]) -> CommandResult<u64> 
     Ok(searches * STEPS_OF_SEARCH)
 }
 
-/// XINFO STREAM counts the messages that are not forgotten.
+/// XINFO STREAM counts the messages that the stream still remembers.
 pub(super) fn xinfo_stream(view: &View<'_>, args: &[&[u8]]) -> CommandResult<u64> {
     let object = view.peek(args[2])?;
     let stream = object.as_ref().and_then(Object::stream);

@@ -62,7 +62,7 @@ impl<'a> Deletion<'a> {
         })
     }
 
-    /// Runs `each` on the ids, and answers what it returns. Without the stream or the group, no id is found.
+    /// Runs `each` on the ids, and replies with its results. If the stream or the group is missing, no id is found.
     fn run(
         &self,
         ctx: &mut WriteContext<'_, '_>,

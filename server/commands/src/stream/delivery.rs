@@ -1,4 +1,4 @@
-//! What XREADGROUP gives a consumer of one stream.
+//! Delivers the entries of one stream to a consumer, for XREADGROUP.
 
 use resp::{Mark, Writer};
 use storage::level::{Level, REDIS_8};
@@ -10,12 +10,12 @@ use super::limits::DELIVERY_BYTES;
 use super::read::write_key;
 use super::{elapsed_ms, one_more, parse, write_entry, write_id, write_id_and_fields};
 
-/// What XREADGROUP wants of a stream.
+/// The entries that XREADGROUP asks for.
 #[derive(Clone, Copy)]
 pub(super) enum GroupRead {
-    /// What no consumer of the group has got.
+    /// Entries that no consumer of the group has received.
     New,
-    /// What this consumer has got after an id, and not acknowledged.
+    /// This consumer's pending entries after an id.
     Pending(StreamId),
 }
 
@@ -32,7 +32,7 @@ impl GroupRead {
         Ok(match id {
             b">" => Self::New,
             id => match parse::id(id, 0)? {
-                // Nothing can be pending behind it: to Redis it is the same as `>`.
+                // Nothing can be pending after this id, and Redis treats it as `>`.
                 StreamId::MAX => Self::New,
                 after => Self::Pending(after),
             },
@@ -40,7 +40,7 @@ impl GroupRead {
     }
 }
 
-/// Entries on their way to a consumer.
+/// One delivery of entries to a consumer.
 pub(super) struct Delivery<'a> {
     pub(super) key: &'a [u8],
     pub(super) group: &'a [u8],
@@ -48,14 +48,14 @@ pub(super) struct Delivery<'a> {
     pub(super) noack: bool,
     pub(super) claim_ms: Option<u64>,
     pub(super) count: usize,
-    /// It delivers no further entry when it has taken this much memory.
+    /// The delivery stops once it has used this much memory.
     pub(super) room_bytes: usize,
     pub(super) now_ms: u64,
     pub(super) level: Level,
 }
 
 impl Delivery<'_> {
-    /// Answers the memory that it has taken if there was anything to answer, and whether the consumer is new.
+    /// Returns the memory used (`None` if there was nothing to reply), and whether the consumer is new.
     pub(super) fn run(
         &self,
         wanted: GroupRead,
@@ -85,7 +85,7 @@ impl Delivery<'_> {
         count > 0 && Self::bytes_of(count, start, out) >= self.room_bytes
     }
 
-    /// Delivers the entries that it may claim, and then those that follow the group's last one.
+    /// Delivers the claimable entries, and then the entries after the group's last delivered one.
     fn new_entries(
         &self,
         stream: &mut Stream,
@@ -143,7 +143,7 @@ impl Delivery<'_> {
         Some(bytes)
     }
 
-    /// An entry. With CLAIM also how long it was idle, and how often it was delivered before.
+    /// Writes an entry. With CLAIM, also writes its idle time and its earlier delivery count.
     fn write(&self, entry: Entry<'_>, idle_ms: u64, count: u64, out: &mut Writer<'_>) {
         if self.claim_ms.is_none() {
             return write_entry(entry, out);
@@ -154,7 +154,7 @@ impl Delivery<'_> {
         out.integer(count as i64);
     }
 
-    /// Delivers again what is pending of the consumer.
+    /// Delivers the consumer's pending entries again.
     fn pending_entries(
         &self,
         after: StreamId,

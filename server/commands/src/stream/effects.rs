@@ -1,6 +1,6 @@
-//! The [effects](crate::effects) of commands whose ids, idle times or trimming would differ in a replica of Redis.
+//! The [effects](crate::effects) of commands whose ids, idle times or trimming would differ in a Redis replica.
 //!
-//! They are commands of Redis 7.0 wherever these can set the result. A newer command stands [`alone`].
+//! The effects are commands of Redis 7.0 wherever these can set the result. A newer command is sent [`alone`].
 
 use resp::Frame;
 use storage::Result;
@@ -13,7 +13,7 @@ use super::read::Request;
 use crate::args::Args;
 use crate::effects::{Effects, Write};
 
-/// Adds a command that older replicas lack. It stands outside of any transaction, or they would refuse the other writes with it.
+/// Adds a command that older replicas lack. It goes outside any transaction, or they would refuse the other writes with it.
 fn alone(args: &[&[u8]], txn: &Txn<'_>, effects: &mut Effects) {
     effects.end_step();
     effects.push(txn.db(), args);
@@ -30,7 +30,7 @@ pub(super) fn same_alone(
     Ok(())
 }
 
-/// XADD with the id that the entry got, then what the stream remembers of it, then the trim.
+/// XADD with the id that the entry got, then its IDMP record, then the trim.
 pub(super) fn added(write: &Write<'_>, txn: &mut Txn<'_>, effects: &mut Effects) -> Result<()> {
     let (db, key, reply) = (txn.db(), write.args[1], write.decoded_reply());
     let mut args = Args::behind(write.args, 1);
@@ -41,7 +41,7 @@ pub(super) fn added(write: &Write<'_>, txn: &mut Txn<'_>, effects: &mut Effects)
     let fields = args.rest();
     let message = options.message.map(|it| (it.producer, it.name(fields)));
     if let Some((producer, name)) = message.as_ref().filter(|_| !write.has_event) {
-        // A duplicate is only counted. With its old id it can add nothing, whatever the replica remembers.
+        // A duplicate is only counted. With its old id it cannot add an entry, whatever the replica remembers.
         effects.push(
             db,
             &[
@@ -70,7 +70,7 @@ pub(super) fn added(write: &Write<'_>, txn: &mut Txn<'_>, effects: &mut Effects)
     if let Some((producer, name)) = &message {
         let (added, window) = tell(txn, key, |it| (it.messages_added(), it.window()))?;
         if added == 1 {
-            // The replica's stream has the window of its own directives so far.
+            // Until now, the replica's stream has had the window from the replica's own directives.
             let [duration, size] = [window.duration_s, window.max_size].map(|it| it.to_string());
             let [duration, size] = [duration.as_bytes(), size.as_bytes()];
             alone(
@@ -94,7 +94,7 @@ pub(super) fn added(write: &Write<'_>, txn: &mut Txn<'_>, effects: &mut Effects)
     }
 }
 
-/// XTRIM to the length that is left, and what DELREF and ACKED have done besides.
+/// XTRIM to the remaining length, plus the further changes that DELREF and ACKED have made.
 pub(super) fn trimmed(write: &Write<'_>, txn: &mut Txn<'_>, effects: &mut Effects) -> Result<()> {
     let (db, key, trimmed) = (txn.db(), write.args[1], std::mem::take(txn.trimmed()));
     if trimmed.len == 0 {
@@ -104,7 +104,7 @@ pub(super) fn trimmed(write: &Write<'_>, txn: &mut Txn<'_>, effects: &mut Effect
     let in_order = (len + trimmed.out_of_order.len()).to_string();
     effects.push(db, &[b"XTRIM", key, b"MAXLEN", in_order.as_bytes()]);
     if let Some(&last) = trimmed.out_of_order.last() {
-        // XDEL moves `max-deleted-entry-id`. So it is left only what a replica without ACKED has not trimmed.
+        // XDEL moves `max-deleted-entry-id`. So XTRIM goes first, and XDEL deletes only on a replica that lacks ACKED.
         let kept = last.next().unwrap_or(last).to_string();
         effects.push(db, &[b"XTRIM", key, b"MINID", kept.as_bytes(), b"ACKED"]);
         with_ids(&[b"XDEL", key], &trimmed.out_of_order, txn, effects);
@@ -112,7 +112,7 @@ pub(super) fn trimmed(write: &Write<'_>, txn: &mut Txn<'_>, effects: &mut Effect
     unreferenced(key, &trimmed.were_pending, txn, effects)
 }
 
-/// What `of` finds in the stream that a command has just changed.
+/// Calls `of` with the stream that a command has just changed.
 fn tell<R: Default>(txn: &Txn<'_>, key: &[u8], of: impl FnOnce(StreamRef<'_>) -> R) -> Result<R> {
     let object = txn.view().peek(key)?;
     Ok(object
@@ -173,7 +173,7 @@ fn deletion(
     };
     let found = ids_with(|reply| reply != NOT_FOUND);
     match (references, group) {
-        // It drops the references to entries that were deleted before, too.
+        // DELREF also drops the references to entries that were deleted earlier.
         (References::Delete, None) => unreferenced(key, &ids_with(|_| true), txn, effects)?,
         (References::Delete, Some(_)) => unreferenced(key, &found, txn, effects)?,
         (_, Some(group)) => with_ids(&[b"XACK", key, group], &found, txn, effects),
@@ -188,7 +188,7 @@ fn deletion(
     Ok(())
 }
 
-/// XREADGROUP without BLOCK. The replica notes its own time of delivery.
+/// XREADGROUP without BLOCK. The replica records its own delivery time.
 pub(super) fn delivered(write: &Write<'_>, txn: &mut Txn<'_>, effects: &mut Effects) -> Result<()> {
     if let Ok(request) = Request::parse(&mut Args::new(write.args), true)
         && request.claim_ms.is_some()
@@ -214,7 +214,7 @@ pub(super) fn delivered(write: &Write<'_>, txn: &mut Txn<'_>, effects: &mut Effe
     Ok(())
 }
 
-/// XREADGROUP with CLAIM: the entries that it has answered, and the group's place.
+/// XREADGROUP with CLAIM: sets the returned entries, and the group's position.
 fn delivered_with_claims(
     request: &Request<'_>,
     write: &Write<'_>,
@@ -282,7 +282,7 @@ pub(super) fn claimed_idle(
     pending(ids, write, txn, effects)
 }
 
-/// Sets the pending entries of the leading ids in `words`, and the group's place, to what they are now.
+/// Sets the group's position, and the pending entries for the leading ids in `words`, to their current state.
 fn pending<'a>(
     words: impl Iterator<Item = &'a [u8]>,
     write: &Write<'_>,
@@ -308,7 +308,7 @@ fn pending<'a>(
     Ok(())
 }
 
-/// A group, whose state a replica is to take over.
+/// A group whose state is copied to a replica.
 struct GroupEffects<'a> {
     key: &'a [u8],
     name: &'a [u8],
@@ -321,7 +321,7 @@ impl<'a> GroupEffects<'a> {
         Some(Self { key, name, group })
     }
 
-    /// Of the leading ids in `words`.
+    /// Sets the pending entries for the leading ids in `words`.
     fn set_pending<'w>(
         &self,
         words: impl Iterator<Item = &'w [u8]>,

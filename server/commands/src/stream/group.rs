@@ -15,7 +15,7 @@ use super::{look, no_group_of_key, parse, stream};
 const NO_KEY: &str = "ERR The XGROUP subcommand requires the key to exist. Note that for CREATE you may want to use the MKSTREAM \
                       option to create an empty stream automatically.";
 
-/// Words of the longest XGROUP CREATE and XGROUP SETID that Redis accepts. It counts them only after it has looked at the key.
+/// The most arguments that Redis accepts for XGROUP CREATE and XGROUP SETID. It counts them only after it has checked the key.
 const MAX_CREATE_WORDS: usize = 8;
 const MAX_SET_ID_WORDS: usize = 7;
 

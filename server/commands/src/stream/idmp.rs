@@ -1,4 +1,4 @@
-//! Messages that are added once, however often they come: IDMP and IDMPAUTO of XADD, XCFGSET, XIDMPRECORD.
+//! Idempotent messages, which are added only once however often they are sent: IDMP and IDMPAUTO of XADD, XCFGSET, XIDMPRECORD.
 
 use std::borrow::Cow;
 use std::ops::RangeInclusive;
@@ -20,7 +20,7 @@ pub(super) struct Message<'a> {
 }
 
 impl<'a> Message<'a> {
-    /// Takes the option into `message`, if it is next. True if it was.
+    /// Takes the option into `message`, if it is next. Returns whether it was.
     pub(super) fn parse(args: &mut Args<'a>, message: &mut Option<Self>) -> CommandResult<bool> {
         let is_named = args.remaining() > 2 && args.flag("IDMP");
         if !(is_named || args.remaining() > 1 && args.flag("IDMPAUTO")) {
@@ -38,14 +38,14 @@ impl<'a> Message<'a> {
         Err(CommandError::reply(format!("ERR syntax error, {refusal}")))
     }
 
-    /// The name that was given, or else one made of the entry's names and values.
+    /// The given name, or else a hash of the entry's fields and values.
     pub(super) fn name(&self, fields: &[&[u8]]) -> Cow<'a, [u8]> {
         let of_content = || content_hash(fields.as_chunks().0).to_vec().into();
         self.name.map_or_else(of_content, Cow::Borrowed)
     }
 }
 
-/// The hash that Redis takes, so that a retry is recognised after a move. The order of the fields makes no difference.
+/// The hash that Redis uses, so that a retry is recognised after a migration. The order of the fields makes no difference.
 fn content_hash(fields: &[[&[u8]; 2]]) -> [u8; 16] {
     let (mut sums, mut parities) = ([0_u64; 2], [0_u64; 2]);
     for &[name, value] in fields {
@@ -100,7 +100,7 @@ pub(super) fn xcfgset(
     Ok(())
 }
 
-/// Takes the option `word` into `value`, if it is next. True if it was.
+/// Takes the option `word` into `value`, if it is next. Returns whether it was.
 fn setting(
     args: &mut Args<'_>,
     word: &str,

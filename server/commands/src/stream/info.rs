@@ -1,6 +1,6 @@
-//! What a stream is made of: XINFO.
+//! Information about a stream: XINFO.
 //!
-//! The fields that Redis 8 has added come last, unlike in Redis. So the others stay where programs find them by position.
+//! The fields that Redis 8 has added come last, unlike in Redis. So programs that read the other fields by position still find them.
 
 use resp::Writer;
 use storage::level::{Level, REDIS_8};
@@ -13,7 +13,7 @@ use super::super::key::help as write_help;
 use super::{elapsed_ms, no_group_of_key, stream as of_type, write_entries, write_entry, write_id};
 use crate::budget::Budget;
 
-/// Entries and pending entries that XINFO STREAM FULL shows unless it is told how many.
+/// The entries and pending entries that XINFO STREAM FULL shows without COUNT.
 const DEFAULT_COUNT: usize = 10;
 
 /// XINFO STREAM key [FULL [COUNT count]]
@@ -81,7 +81,7 @@ fn idmp_fields(stream: StreamRef<'_>) -> [(&'static str, u64); 6] {
     ]
 }
 
-/// Takes `[FULL [COUNT count]]`; a count of 0 is any number.
+/// Takes `[FULL [COUNT count]]`. A count of 0 means no limit.
 fn full(args: &mut Args<'_>) -> CommandResult<Option<usize>> {
     let given = args.all().get(1).copied().unwrap_or_default();
     let refusal = || CommandError::wrong_subcommand("XINFO", given);

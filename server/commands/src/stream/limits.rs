@@ -1,4 +1,4 @@
-//! Where commands of consumer groups can take many times the size of their stream: see [`crate::budget`].
+//! Limits for consumer group commands that can take many times the memory of their stream: see [`crate::budget`].
 
 use storage::types::stream::StreamId;
 
@@ -7,16 +7,16 @@ use crate::budget::{self, Budget};
 use crate::context::WriteContext;
 use crate::error::{CommandError, CommandResult};
 
-/// What the delivery of an entry takes besides its reply: the pending entry, and its record.
+/// The memory for delivering an entry, besides its reply: the pending entry, and its record.
 pub(super) const DELIVERY_BYTES: usize = 448;
 
 /// A name up to this length takes about as much as the rest of a pending entry.
 const SHORT_NAME_BYTES: usize = 256;
 
-/// How often XREADGROUP may name one stream. Twice is of use: for its history, and for its news.
+/// How often XREADGROUP may name one stream. Twice is useful: for the history, and for new entries.
 const MAX_REPEATS: usize = 4;
 
-/// The record of each pending entry holds the name of its consumer. Refuses `count` entries of each stream for a very long name.
+/// Refuses `count` entries per stream if the consumer's name is very long: the record of each pending entry holds that name.
 pub(super) fn check_name(
     ctx: &mut WriteContext<'_, '_>,
     keys: &[&[u8]],
@@ -33,7 +33,7 @@ pub(super) fn check_name(
     Budget::of_txn(ctx.txn).check(entries.saturating_mul(consumer.len()))
 }
 
-/// XREADGROUP changes a stream while it answers, so it cannot stop when its reply has become too long.
+/// XREADGROUP changes a stream while it writes the reply, so it cannot stop when the reply has become too long.
 pub(super) fn check_repeated_keys(budget: Budget, keys: &[&[u8]]) -> CommandResult {
     let is_repeated = || {
         budget::repeated(keys)
@@ -48,13 +48,13 @@ pub(super) fn check_repeated_keys(budget: Budget, keys: &[&[u8]]) -> CommandResu
     }
 }
 
-/// Refuses to answer the same entries too often.
+/// Refuses a command whose repeated ids would make the reply too large.
 pub(super) fn check_repeated_ids(
     ctx: &mut WriteContext<'_, '_>,
     key: &[u8],
     ids: &[StreamId],
 ) -> CommandResult {
-    /// Around a field and its value in a reply.
+    /// The protocol's overhead for a field and its value in a reply.
     const FRAME_BYTES: usize = 12;
     let repeated = budget::repeated(ids);
     if repeated.is_empty() {

@@ -1,4 +1,4 @@
-//! Streams: entries by ascending id, and groups of consumers. The table first; handlers by concern in the files below.
+//! Streams: entries by ascending id, and consumer groups. The table is here, the handlers in the modules below.
 
 mod add;
 mod claim;
@@ -36,10 +36,10 @@ const STREAM: Group = Group::Stream;
 const HELP: Flags = Flags::LOADING.with(Flags::STALE);
 const UPDATE_AND_DELETE: KeySpec = KeySpec::new(&["RW", "update", "delete"]);
 
-/// The count of deliveries that XNACK FATAL sets. It grows no further.
+/// The delivery count that XNACK FATAL sets. It grows no further.
 const MOST_DELIVERIES: u64 = i64::MAX as u64;
 
-/// The family.
+/// The stream commands.
 pub static COMMANDS: &[DataCommand] = &[
     DataCommand::read(docs::XLEN, 2, STREAM, &[INSPECT], range::xlen)
         .selecting(key_itself)
@@ -215,12 +215,12 @@ static XGROUP: &[DataCommand] = &[
     DataCommand::free(docs::XGROUP_HELP, 2, STREAM, group::help).flags(HELP),
 ];
 
-/// The stream that an object is; another type is refused.
+/// Returns the object as a stream. Refuses another type.
 fn stream<'o>(object: &'o Object<'_>) -> CommandResult<StreamRef<'o>> {
     object.stream().ok_or(CommandError::WRONG_TYPE)
 }
 
-/// Answers what `tell` finds in the stream at `key`; none without one.
+/// Calls `tell` with the stream at `key`, and returns its result. `None` if the key does not exist.
 fn look<R>(
     ctx: &mut WriteContext<'_, '_>,
     key: &[u8],
@@ -232,12 +232,12 @@ fn look<R>(
     }
 }
 
-/// Whether the command comes from a primary or an append-only file. Only these run while nothing expires.
+/// Whether the command comes from a primary or an append-only file. Only such commands run while expiry is suspended.
 fn is_replayed(ctx: &WriteContext<'_, '_>) -> bool {
     ctx.txn.holds_expiry()
 }
 
-/// The count of deliveries after one more.
+/// The delivery count after one more delivery.
 fn one_more(count: u64, level: Level) -> u64 {
     count.wrapping_add(u64::from(count != MOST_DELIVERIES || level < REDIS_8))
 }
@@ -247,7 +247,7 @@ fn write_id(id: StreamId, out: &mut Writer<'_>) {
     out.bulk(id.to_string().as_bytes());
 }
 
-/// An entry: its id, and names and values in turn.
+/// Writes an entry: its id, then alternating field names and values.
 fn write_entry(entry: Entry<'_>, out: &mut Writer<'_>) {
     out.array(2);
     write_id_and_fields(entry, out);
@@ -273,7 +273,7 @@ fn write_entries<'s>(entries: impl Iterator<Item = Entry<'s>>, out: &mut Writer<
     out.array_since(start, count);
 }
 
-/// The refusal of a key or group that is not there.
+/// The error for a missing key or group.
 fn no_group(key: &[u8], group: &[u8]) -> CommandError {
     CommandError::quoting([
         b"NOGROUP No such key '",
@@ -284,7 +284,7 @@ fn no_group(key: &[u8], group: &[u8]) -> CommandError {
     ])
 }
 
-/// The refusal of a group that is not there, of a key that is.
+/// The error for a missing group of an existing key.
 fn no_group_of_key(key: &[u8], group: &[u8]) -> CommandError {
     CommandError::quoting([
         b"NOGROUP No such consumer group '",
@@ -295,12 +295,12 @@ fn no_group_of_key(key: &[u8], group: &[u8]) -> CommandError {
     ])
 }
 
-/// How many milliseconds ago a time was; 0 if it is still to come.
+/// The milliseconds since `at_ms`; 0 if that is in the future.
 fn elapsed_ms(now_ms: u64, at_ms: u64) -> u64 {
     now_ms.saturating_sub(at_ms)
 }
 
-/// The consumers of a group that something is pending of.
+/// The consumers of a group that have pending entries.
 fn busy_consumers(group: &ConsumerGroup) -> impl Iterator<Item = (&[u8], usize)> {
     let consumers = group.consumers.iter();
     consumers
@@ -308,7 +308,7 @@ fn busy_consumers(group: &ConsumerGroup) -> impl Iterator<Item = (&[u8], usize)>
         .map(|(name, consumer)| (&name[..], consumer.pending.len()))
 }
 
-/// Makes an XADD or XTRIM that Redis has propagated one that clients may send. Redis turns `~` into `=`, and leaves LIMIT standing.
+/// Makes an XADD or XTRIM that Redis has propagated valid for clients. Redis turns `~` into `=`, but keeps LIMIT.
 pub fn drop_propagated_limit(args: &mut resp::Arguments<'_>) {
     let is = |at: usize, word: &str| {
         args.get(at)

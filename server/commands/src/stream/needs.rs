@@ -11,7 +11,7 @@ use super::delete::Deletion;
 use super::parse::{self, AddOptions, Syntax};
 use super::read;
 
-/// What is parsed from the arguments behind the key. Wrong ones are refused before the stream is looked at.
+/// Derives the need from the arguments after the key. Invalid arguments are refused before the stream is read.
 fn parsed<'a>(
     args: &[&'a [u8]],
     parse: impl FnOnce(&mut Args<'_>) -> CommandResult<Selection<ElementNames<'a>>>,
@@ -38,7 +38,7 @@ pub(super) fn deleted<'a>(args: &[&'a [u8]], _: &Limits) -> Option<KeyNeeds<'a>>
     parsed(args, |args| parse::ids(args.rest()).map(Selection::Delete))
 }
 
-/// XDELEX, unless it looks at the groups: no part has them.
+/// XDELEX, unless it needs the groups, which a part never has.
 pub(super) fn deleted_alone<'a>(args: &[&'a [u8]], _: &Limits) -> Option<KeyNeeds<'a>> {
     match Deletion::parse(&mut Args::behind(args, 1)) {
         Ok(deletion) if deletion.references != References::Keep => None,
@@ -93,7 +93,7 @@ fn range<'a>(args: &mut Args<'_>, backwards: bool) -> CommandResult<Selection<El
     })
 }
 
-/// `None` if the trim looks at the groups.
+/// `None` if the trim needs the groups.
 fn kept<'a>(args: &[&'a [u8]], is_add: bool, limits: &Limits) -> Option<KeyNeeds<'a>> {
     let mut behind_key = Args::behind(args, 1);
     let options = parse::options(&mut behind_key, Syntax::widest(is_add), limits);
@@ -126,7 +126,7 @@ pub(super) fn last_entry<'a>(args: &[&'a [u8]], _: &Limits) -> Option<KeyNeeds<'
     at_key(args, |_| Some(Selection::Add(End::Tail)))
 }
 
-/// XREAD; none if its arguments are wrong.
+/// XREAD. `None` if its arguments are invalid.
 pub(super) fn read_after<'a>(args: &[&'a [u8]], _: &Limits) -> Option<KeyNeeds<'a>> {
     let request = read::Request::parse(&mut Args::new(args), false).ok()?;
     // Keys, and then as many ids, are the last arguments.

@@ -13,21 +13,21 @@ const INVALID_ID: CommandError = CommandError::Reply(std::borrow::Cow::Borrowed(
     b"ERR Invalid stream ID specified as stream command argument",
 ));
 
-/// Bytes of the longest id, whatever it holds.
+/// The longest argument that is accepted as an id.
 const MAX_ID_LEN: usize = 127;
 
-/// Nodes that an approximate trim looks at unless it is told how many entries.
+/// The nodes that an approximate trim checks without LIMIT.
 const NODES_PER_TRIM: usize = 100;
 const ENTRIES_PER_TRIM: usize = 10_000;
 const MAX_ENTRIES_PER_TRIM: usize = 1_000_000;
 
-/// A number as leniently as Redis reads it, with C's `strtoull`: white space and a sign may stand before it.
+/// Parses a number as leniently as Redis's `strtoull`: white space and a sign may precede it.
 fn number(text: &[u8]) -> Option<u64> {
     let blank = |byte: &u8| !matches!(byte, b' ' | b'\t'..=b'\r');
     let from = text.iter().position(blank)?;
     let (signed, digits) = match &text[from..] {
         [b'+', digits @ ..] => (false, digits),
-        // Reached behind white space only: elsewhere a sign separates the parts of an id.
+        // Reached only after white space: elsewhere a minus separates the parts of an id.
         [b'-', digits @ ..] => (true, digits),
         digits => (false, digits),
     };
@@ -49,7 +49,7 @@ fn parts(arg: &[u8]) -> (&[u8], Option<&[u8]>) {
     }
 }
 
-/// An id, `ms` or `ms-seq`; `seq` is what stands for a missing number.
+/// Parses an id, `ms` or `ms-seq`. `seq` is the default sequence number.
 pub(super) fn id(arg: &[u8], seq: u64) -> CommandResult<StreamId> {
     if arg.len() > MAX_ID_LEN {
         return Err(INVALID_ID);
@@ -74,7 +74,7 @@ pub(super) fn id_or_end(arg: &[u8], seq: u64) -> CommandResult<StreamId> {
     }
 }
 
-/// The start of an interval: included, or behind `(` not.
+/// The start of an interval: inclusive, or exclusive after `(`.
 pub(super) fn start(arg: &[u8]) -> CommandResult<StreamId> {
     match arg {
         [b'(', rest @ ..] if !rest.is_empty() => id(rest, 0)?
@@ -84,7 +84,7 @@ pub(super) fn start(arg: &[u8]) -> CommandResult<StreamId> {
     }
 }
 
-/// The end of an interval: included, or behind `(` not.
+/// The end of an interval: inclusive, or exclusive after `(`.
 pub(super) fn end(arg: &[u8]) -> CommandResult<StreamId> {
     match arg {
         [b'(', rest @ ..] if !rest.is_empty() => id(rest, u64::MAX)?
@@ -99,7 +99,7 @@ pub(super) fn ids(args: &[&[u8]]) -> CommandResult<Vec<StreamId>> {
     args.iter().map(|arg| id(arg, 0)).collect()
 }
 
-/// Takes a number up to `most`, and that many arguments. The refusals are for a wrong number, and for too few arguments.
+/// Takes a count up to `most`, and that many arguments. The two errors are for an invalid count, and for too few arguments.
 pub(super) fn counted<'a>(
     args: &mut Args<'a>,
     most: i64,
@@ -112,7 +112,7 @@ pub(super) fn counted<'a>(
         .map_err(|_| CommandError::reply(too_few))
 }
 
-/// Takes KEEPREF, DELREF or ACKED into `chosen`, unless that has one already. True if it took one.
+/// Takes KEEPREF, DELREF or ACKED into `chosen`, unless that is already set. Returns whether it took one.
 pub(super) fn references(args: &mut Args<'_>, chosen: &mut Option<References>) -> bool {
     if chosen.is_some() {
         return false;
@@ -132,12 +132,12 @@ pub(super) fn references(args: &mut Args<'_>, chosen: &mut Option<References>) -
 pub(super) struct Syntax {
     pub(super) is_add: bool,
     pub(super) level: Level,
-    /// IDMP may have the id that the entry got at a primary.
+    /// IDMP may come with the id that the entry got at a primary.
     pub(super) is_replayed: bool,
 }
 
 impl Syntax {
-    /// Of a client's command.
+    /// The syntax of a client's command.
     pub(super) fn at(level: Level, is_add: bool) -> Self {
         Self {
             is_add,
@@ -146,7 +146,7 @@ impl Syntax {
         }
     }
 
-    /// All that a handler may accept.
+    /// The widest syntax that a handler may accept.
     pub(super) fn widest(is_add: bool) -> Self {
         Self {
             is_replayed: true,
@@ -158,14 +158,14 @@ impl Syntax {
 /// The options of XADD and XTRIM before the id.
 pub(super) struct AddOptions<'a> {
     pub(super) keep: Option<Keep>,
-    /// Only whole nodes go.
+    /// Only whole nodes are removed.
     pub(super) approximate: bool,
-    /// Entries that go at most; 0: any number.
+    /// The most entries to remove; 0 for no limit.
     pub(super) limit: usize,
     pub(super) references: Option<References>,
     pub(super) message: Option<Message<'a>>,
     pub(super) must_exist: bool,
-    /// Of XADD.
+    /// Only for XADD.
     pub(super) id: IdRequest,
 }
 
@@ -277,7 +277,7 @@ impl AddOptions<'_> {
     }
 }
 
-/// The id of XADD: complete, or with `*` for the number.
+/// The id of XADD: complete, or with `*` for the sequence number.
 fn request(arg: &[u8]) -> CommandResult<IdRequest> {
     match parts(arg) {
         (ms, Some(b"*")) => number(ms).map(IdRequest::AutoSeq).ok_or(INVALID_ID),

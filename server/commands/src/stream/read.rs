@@ -20,14 +20,14 @@ use crate::budget::Budget;
 
 /// The arguments of XREAD and XREADGROUP.
 pub(super) struct Request<'a> {
-    /// Group and consumer, of XREADGROUP.
+    /// The group and the consumer of XREADGROUP.
     pub(super) group: Option<(&'a [u8], &'a [u8])>,
     pub(super) noack: bool,
-    /// It first takes the pending entries that have been idle for this many milliseconds.
+    /// CLAIM: first claims the pending entries that have been idle for this many milliseconds.
     pub(super) claim_ms: Option<u64>,
-    /// For how many milliseconds at most it waits for something new, 0 for ever.
+    /// BLOCK: the timeout in milliseconds, 0 for none.
     block_ms: Option<u64>,
-    /// Of each stream.
+    /// The most entries from each stream.
     pub(super) count: usize,
     pub(super) keys: &'a [&'a [u8]],
     pub(super) ids: &'a [&'a [u8]],
@@ -38,7 +38,7 @@ impl<'a> Request<'a> {
         Self::parse_at(args, in_group, NEWEST)
     }
 
-    /// With the options and refusals of a level.
+    /// Parses with the options and errors of `level`.
     pub(super) fn parse_at(
         args: &mut Args<'a>,
         in_group: bool,
@@ -133,7 +133,7 @@ fn only_of_group(option: &str, in_group: bool) -> CommandResult {
     )))
 }
 
-/// Begins the answer of one stream.
+/// Begins the reply for one stream.
 pub(super) fn write_key(key: &[u8], out: &mut Writer<'_>) {
     if out.protocol() == resp::Protocol::Resp2 {
         out.array(2);
@@ -141,7 +141,7 @@ pub(super) fn write_key(key: &[u8], out: &mut Writer<'_>) {
     out.bulk(key);
 }
 
-/// Ends the answer of all streams.
+/// Ends the reply for all streams.
 fn finish(start: resp::Mark, streams: usize, out: &mut Writer<'_>) {
     if streams == 0 {
         out.null_array();
@@ -152,10 +152,10 @@ fn finish(start: resp::Mark, streams: usize, out: &mut Writer<'_>) {
     }
 }
 
-/// Of XREAD.
+/// The keys of XREAD.
 pub(super) const KEYS: &[KeySpec] = &[READ.placed(Place::Streams(1))];
 
-/// Of XREADGROUP.
+/// The keys of XREADGROUP.
 pub(super) const KEYS_OF_GROUP: &[KeySpec] = &[READ.placed(Place::Streams(4))];
 
 /// How XREAD waits.
@@ -198,7 +198,7 @@ fn has_entries(ctx: &ReadContext<'_>, _: Keys, args: &[&[u8]]) -> storage::Resul
     Ok(Ready::Nothing)
 }
 
-/// A consumer that is not there is made at once, and a group that is gone is an error at any time.
+/// A missing consumer counts as ready, so that it is created at once. So does a missing group, which is an error at any time.
 fn has_news(ctx: &ReadContext<'_>, _: Keys, args: &[&[u8]]) -> storage::Result<Ready> {
     let request = Request::parse(&mut Args::new(args), true);
     let Ok(Request {
@@ -340,7 +340,7 @@ pub(super) fn xreadgroup(
             ctx.txn.notify("xgroup-createconsumer", key);
         }
         streams += usize::from(answered.is_some());
-        // A refusal would leave a consumer stuck behind its backlog, so the delivery has stopped in time.
+        // A refusal would leave a consumer stuck behind its backlog. So the delivery stopped at the limit instead.
         ctx.txn
             .reserve(answered.unwrap_or(0).min(delivery.room_bytes));
     }
@@ -360,7 +360,7 @@ pub(super) fn each_stream<'a>(args: &[&'a [u8]]) -> Vec<Vec<&'a [u8]>> {
     keys.iter().zip(ids).map(step).collect()
 }
 
-/// Adds what the reply of a step has of its stream. False if it has nothing.
+/// Appends the stream's part of a step's reply. Returns false if that reply has no stream.
 fn write_only_stream(reply: &[u8], out: &mut Writer<'_>) -> bool {
     let stream = reply
         .strip_prefix(b"*1\r\n")
@@ -368,12 +368,12 @@ fn write_only_stream(reply: &[u8], out: &mut Writer<'_>) -> bool {
     stream.inspect(|stream| out.raw(stream)).is_some()
 }
 
-/// Whether an XREADGROUP has no small COUNT.
+/// Whether an XREADGROUP has a large COUNT, or none.
 pub(super) fn may_deliver_many(args: &[&[u8]]) -> bool {
     Request::parse(&mut Args::new(args), true).is_ok_and(|request| request.count > QUICK_COUNT)
 }
 
-/// The entries that XREADGROUP delivers, as far as it matters for a rehearsal. 0 with several streams: see [`each_stream`].
+/// Counts the entries that XREADGROUP delivers, as far as speculative execution needs. 0 with several streams: see [`each_stream`].
 pub(super) fn count_delivered(
     view: &View<'_>,
     object: &Object<'_>,
@@ -387,7 +387,7 @@ pub(super) fn count_delivered(
     let Some(group) = stream.group(name) else {
         return Ok(0);
     };
-    // They are counted one by one, so no further than is needed.
+    // Entries are counted one by one, so stop as soon as there are enough.
     let enough = (object.all_work() / EDITED_FROM_ONE_IN).max(view.dataset().longest_work());
     let most = request.count.min((enough as usize).saturating_add(1));
     let after = match id {

@@ -9,7 +9,7 @@ use super::{MOST_DELIVERIES, look, no_group, parse};
 
 /// The options of XNACK.
 struct Release<'a> {
-    /// Tells the count of deliveries from the one before.
+    /// Computes the new delivery count from the old one.
     recount: fn(u64) -> u64,
     retry_count: Option<u64>,
     force: bool,
