@@ -78,7 +78,7 @@ impl<'a> Options<'a> {
         })
     }
 
-    /// What becomes of the expiry, unless ENX keeps it.
+    /// The change of the expiry, unless ENX keeps the old one.
     fn expiry(&self, now_ms: u64) -> CommandResult<Expiry> {
         match self.expire {
             Some((time, unit)) => {
@@ -120,8 +120,8 @@ struct Bounds<N> {
 }
 
 impl<N: PartialOrd> Bounds<N> {
-    /// The new value for a sum; `None` if the key stays as it is. A sum that has overflowed lies beyond any bound: the error tells
-    /// whether it lies above.
+    /// The new value for a sum; `None` if the key stays as it is. An `Err` is a sum that overflowed, and so lies beyond any bound. It holds
+    /// true if the sum lies above.
     fn admit(self, sum: Result<N, bool>) -> Option<N> {
         let is_above = match sum {
             Ok(sum) if self.lower <= sum && sum <= self.upper => return Some(sum),
@@ -160,7 +160,7 @@ impl Step {
         Ok(Self::Integer(by, bounds))
     }
 
-    /// Answers the new value and the applied increment. Returns the new value; `None` if the key stays as it is.
+    /// Replies with the new value and the applied increment. Returns the new value; `None` if the key stays as it is.
     fn answer(self, old: &[u8], out: &mut Writer<'_>) -> CommandResult<Option<Sum>> {
         match self {
             Self::Integer(by, bounds) => {

@@ -17,7 +17,7 @@ pub(super) const WORDS: [&str; 4] = ["IFEQ", "IFNE", "IFDEQ", "IFDNE"];
 /// The digits of a digest.
 const DIGEST_LEN: usize = 16;
 
-/// DELEX looks at its key only with a condition.
+/// DELEX reads its key only if it has a condition.
 pub(super) const DELETED: KeySpec = DELETE.depending(key_flags);
 
 fn key_flags(args: &[&[u8]]) -> KeyFlags {
@@ -32,7 +32,7 @@ pub(crate) fn has_digest(options: &[&[u8]]) -> bool {
     options.iter().any(|word| is_one_of(word, &WORDS[2..]))
 }
 
-/// What a condition asks of a string.
+/// The comparison that a condition makes.
 #[derive(Clone, Copy, PartialEq, Eq)]
 pub(super) enum Test {
     Equal,

@@ -1,4 +1,4 @@
-//! EX, PX, EXAT, PXAT and their like.
+//! The expiry options EX, PX, EXAT and PXAT.
 
 use super::super::args::Args;
 use super::super::error::{CommandError, CommandResult};
@@ -31,7 +31,7 @@ impl Unit {
             .map(|(_, unit)| unit)
     }
 
-    /// Takes the value after the word. The same unit may be told again, and the last one counts; another may not.
+    /// Takes the option's value. The same option may be repeated, and the last value counts. A different one is refused.
     pub(crate) fn value<'a>(
         self,
         args: &mut Args<'a>,
@@ -44,7 +44,7 @@ impl Unit {
     }
 }
 
-/// The time in milliseconds of Unix time. Not positive, or too far away to be told: refused in the name of `command`.
+/// Converts the value to Unix milliseconds. Refuses a value that is not positive or overflows, with `command` in the error.
 pub(crate) fn absolute_ms(
     value: i64,
     unit: Unit,

@@ -12,7 +12,7 @@ use super::super::number::parse_i64;
 use super::{Unit, absolute_ms, answer, delete, string};
 use crate::budget::{self, Budget};
 
-/// Of GETEX.
+/// The key of GETEX.
 pub(super) const EXPIRING: &[KeySpec] =
     &[MODIFY.notes("RW and update because the expiry may change")];
 
@@ -48,7 +48,7 @@ pub(super) fn strlen(
     Ok(())
 }
 
-/// MGET key [key ...]: what is not a string counts as absent.
+/// MGET key [key ...]: a key of another type counts as missing.
 pub(super) fn mget(
     ctx: &ReadContext<'_>,
     args: &mut Args<'_>,
@@ -58,7 +58,7 @@ pub(super) fn mget(
     out.array(keys.len());
     let (start, mut work) = (out.mark(), 0);
     for keys in keys.chunks(WARM_KEYS) {
-        // Where they lie is fetched from memory together.
+        // Prefetches the keys' entries together.
         ctx.view.warm(keys.iter().copied());
         for key in keys {
             let object = ctx.view.lookup(key)?;
@@ -82,7 +82,7 @@ pub(super) fn mget(
     Ok(())
 }
 
-/// Answers the string at `key`, or null; false for null.
+/// Replies with the string at `key`, or null. Returns false for null.
 fn answer_key(
     ctx: &mut WriteContext<'_, '_>,
     key: &[u8],
@@ -110,7 +110,7 @@ pub(super) fn getdel(
     Ok(())
 }
 
-/// What GETEX does to the expiry.
+/// How GETEX changes the expiry.
 #[derive(Clone, Copy)]
 enum Change<'a> {
     None,
@@ -147,7 +147,7 @@ pub(super) fn getex(
 ) -> CommandResult {
     let key = args.bytes()?;
     let change = Change::parse(args)?;
-    // Without the key, or with another type, the time is not even looked at.
+    // For a missing key or another type, the time is not even checked.
     if !answer_key(ctx, key, out)? {
         return Ok(());
     }

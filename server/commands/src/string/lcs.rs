@@ -18,7 +18,7 @@ const MAX_CELLS: u64 = 128 << 20;
 /// Cells of the table that take as long as one small element of a collection.
 const CELLS_PER_WORK: u64 = 64;
 
-/// A common run: where it is in either string.
+/// A common substring, with its range in each string.
 struct Run {
     left: Range<usize>,
     right: Range<usize>,
@@ -128,12 +128,12 @@ fn write_runs<'r>(
     out.integer(longest.into());
 }
 
-/// The way back through all pairs of prefixes, in one bit for each.
+/// The table for backtracking, with one bit for each pair of prefixes.
 struct Table {
-    /// Set where the last bytes differ, and more is in common without the left one than without the right one.
+    /// Set where the last bytes differ, and dropping the left one leaves a longer subsequence than dropping the right one.
     drops_left: Vec<u64>,
     width: usize,
-    /// It is at most the square root of [`MAX_CELLS`].
+    /// The length of the result. It is at most the square root of [`MAX_CELLS`].
     longest: u16,
 }
 
@@ -141,7 +141,7 @@ impl Table {
     fn fill(left: &[u8], right: &[u8]) -> Self {
         let width = right.len();
         let mut drops_left = vec![0; (left.len() * width).div_ceil(64)];
-        // Of the longest common subsequence with each prefix of `right`.
+        // The length of the longest common subsequence with each prefix of `right`.
         let mut lengths = vec![0_u16; width];
         for (i, a) in left.iter().enumerate() {
             let (mut without_both, mut without_right) = (0, 0);

@@ -1,4 +1,4 @@
-//! Strings. The table first; handlers by concern in the files below.
+//! Strings. The table is here, the handlers in the modules below.
 
 mod bounded;
 mod compare;
@@ -33,7 +33,7 @@ use super::spread::{Join, Spread};
 use super::traits::{Time, UnixTime};
 use super::unchanged;
 
-/// Longest string, as `proto-max-bulk-len` is by default: every replica must agree, so it is not configurable here.
+/// The longest string: the default of `proto-max-bulk-len`. Every replica must agree, so it is not configurable here.
 pub(super) const MAX_STRING_BYTES: usize = 512 << 20;
 
 const STRING: Group = Group::String;
@@ -41,7 +41,7 @@ const REPLACED_PAIRS: &[KeySpec] = &[OVERWRITE.range(1, -1, 2)];
 const NEW_PAIRS: &[KeySpec] = &[CREATE.range(1, -1, 2)];
 const COUNTED_PAIRS: &[KeySpec] = &[OVERWRITE.placed(Place::Counted { at: 1, step: 2 })];
 
-/// The family.
+/// The string commands.
 pub static COMMANDS: &[DataCommand] = &[
     DataCommand::read(docs::GET, 2, STRING, &[READ], get::get).fast(),
     DataCommand::read(docs::STRLEN, 2, STRING, &[INSPECT], get::strlen)
@@ -169,9 +169,9 @@ pub(super) fn reserve_edit(
     end: usize,
     places: usize,
 ) -> CommandResult {
-    /// A piece of a large string with its record.
+    /// The memory of one chunk of a large string, with its record.
     const PIECE_BYTES: usize = 4352;
-    /// The table of pieces takes one byte for this many.
+    /// The table of chunks takes one byte for this many bytes of the string.
     const TABLE_PARTS: usize = 512;
     let (longest, growth) = (len.max(end), end.saturating_sub(len));
     if longest <= ctx.txn.limits().string_max_flat_bytes {
@@ -186,7 +186,7 @@ pub(super) fn reserve_edit(
     )
 }
 
-/// Removes a key, and notes what happened. False if it was not there.
+/// Removes a key, and sends the keyspace event. Returns false if the key did not exist.
 fn delete(ctx: &mut WriteContext<'_, '_>, key: &[u8]) -> CommandResult<bool> {
     let was_there = ctx.txn.remove(key)?;
     if was_there {
@@ -195,13 +195,13 @@ fn delete(ctx: &mut WriteContext<'_, '_>, key: &[u8]) -> CommandResult<bool> {
     Ok(was_there)
 }
 
-/// A string object, to be read where a command looks; another type is refused.
+/// Returns the object as a string, without copying it. Refuses another type.
 #[inline]
 pub(super) fn string<'o>(object: &'o Object<'_>) -> CommandResult<StringRef<'o>> {
     object.string_ref().ok_or(CommandError::WRONG_TYPE)
 }
 
-/// The text of a string object that should be a number; nothing of one that is too long for that.
+/// The text of a string that should be a number. Empty if the string is too long to be one.
 fn number_text<'o>(object: &'o Object<'_>) -> CommandResult<&'o [u8]> {
     match string(object)? {
         StringRef::Flat(text) => Ok(text),
@@ -209,7 +209,7 @@ fn number_text<'o>(object: &'o Object<'_>) -> CommandResult<&'o [u8]> {
     }
 }
 
-/// Answers a string object; another type is refused. `check` may refuse the length of a large one.
+/// Writes a string object as the reply. Refuses another type. `check` may refuse the length of a large string.
 #[inline]
 fn answer(
     object: &Object<'_>,

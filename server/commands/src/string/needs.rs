@@ -28,13 +28,13 @@ pub(super) fn overwritten<'a>(args: &[&'a [u8]], _: &Limits) -> Option<KeyNeeds<
                 start,
                 stop: behind - 1,
             },
-            // Refused, or nothing is written: whatever the string has.
+            // The command is refused or writes nothing, whatever the string holds.
             _ => Selection::Elements(SmallVec::new()),
         })
     })
 }
 
-/// SET. Without options it does not look at the old value at all; only GET and comparisons need its bytes.
+/// SET. Without options it ignores the old value. Only GET and comparisons need its bytes.
 pub(super) fn replaced<'a>(args: &[&'a [u8]], limits: &Limits) -> Option<KeyNeeds<'a>> {
     if args.len() <= 3 || set::gets(args) || set::compares(args) {
         return None;

@@ -9,7 +9,7 @@ use super::super::error::{CommandError, CommandResult};
 use super::{MAX_STRING_BYTES, reserve_edit, string};
 use crate::budget;
 
-/// The bytes from `start` to `end`, both included, negative ones counted from the end, as a half-open range of `len`.
+/// Converts the inclusive `start` and `end` to a half-open range within `len`. Negative positions count from the end.
 fn resolve(start: i64, end: i64, len: usize) -> Option<(usize, usize)> {
     if start < 0 && end < 0 && start > end {
         return None;
@@ -67,7 +67,7 @@ pub(super) fn append(
 ) -> CommandResult {
     let (key, value) = (args.bytes()?, args.bytes()?);
     let Some(len) = length(ctx, key)? else {
-        // What is new is stored as SET does: a number becomes one.
+        // A new key is stored as by SET, so a number is encoded as an integer.
         ctx.txn.set_string(key, value, Expiry::Clear)?;
         ctx.txn.notify("append", key);
         out.integer(value.len() as i64);

@@ -14,38 +14,38 @@ use super::compare::{self, Test};
 use super::{Unit, absolute_ms, answer, delete};
 use crate::budget::Budget;
 
-/// SET tells the old value only with GET.
+/// SET returns the old value only with GET.
 pub(super) const KEY: KeySpec = MODIFY
     .depending(key_flags)
     .notes("RW and access because of GET");
 
-/// SET with IFEQ and its kin.
+/// SET with IFEQ, IFNE, IFDEQ or IFDNE.
 pub(super) const COMPARING: NewerForm = NewerForm {
     level: REDIS_8,
     least_args: 5,
     is_used: compares,
 };
 
-/// Of SET: the key, the value and the value of a condition are no options.
+/// Where SET has a Unix time. The key, the value and the value of a condition are not options.
 pub(super) const TIME: UnixTime = UnixTime::Among(|args, at| match at {
     1 => 2,
     _ if is_one_of(args[at], &compare::WORDS) => 2,
     _ => 0,
 });
 
-/// Of MSETEX: the options follow the pairs.
+/// Where MSETEX has a Unix time. Its options follow the pairs.
 pub(super) const TIME_BEHIND_PAIRS: UnixTime = UnixTime::Among(|args, at| match at {
     1 => pair_count(args[1]).map_or(args.len(), |count| 1 + 2 * count),
     _ => 0,
 });
 
-/// Whether SET looks at the bytes of the old value, though it may not tell them.
+/// Whether SET compares the old value, and so reads it even if it does not return it.
 pub(super) fn compares(args: &[&[u8]]) -> bool {
     let mut options = args.iter().skip(3);
     options.any(|arg| is_one_of(arg, &compare::WORDS))
 }
 
-/// Whether SET tells the old value.
+/// Whether SET returns the old value.
 pub(super) fn gets(args: &[&[u8]]) -> bool {
     let mut options = args.iter().skip(3);
     options.any(|arg| arg.eq_ignore_ascii_case(b"GET"))
@@ -71,16 +71,16 @@ enum Condition {
 /// The options of SET and MSETEX.
 struct Options<'a> {
     condition: Condition,
-    /// The value or digest behind IFEQ and its kin.
+    /// The value or digest after IFEQ, IFNE, IFDEQ or IFDNE.
     compared: &'a [u8],
     get: bool,
     keep_ttl: bool,
-    /// Looked at only after all options: a syntax error among them comes first.
+    /// Checked only after all options, so that a syntax error among them is reported first.
     expire: Option<(&'a [u8], Unit)>,
 }
 
 impl<'a> Options<'a> {
-    /// IFEQ and its kin are options only if `may_compare`.
+    /// IFEQ and the other comparisons are options only if `may_compare`.
     fn parse(args: &mut Args<'a>, may_compare: bool) -> CommandResult<Self> {
         let mut options = Self {
             condition: Condition::Always,
@@ -113,7 +113,7 @@ impl<'a> Options<'a> {
         Ok(options)
     }
 
-    /// A condition may be told twice, but not beside another.
+    /// A condition may be repeated, but not combined with a different one.
     fn only(&mut self, condition: Condition) -> CommandResult {
         if self.condition != Condition::Always && self.condition != condition {
             return Err(CommandError::SYNTAX);
@@ -134,7 +134,7 @@ impl<'a> Options<'a> {
     }
 }
 
-/// Stores a string, and notes what happened.
+/// Stores a string, and sends the keyspace events.
 fn put(ctx: &mut WriteContext<'_, '_>, key: &[u8], value: &[u8], expiry: Expiry) -> CommandResult {
     ctx.txn.set_string(key, value, expiry)?;
     ctx.txn.notify("set", key);
@@ -307,7 +307,7 @@ pub(super) fn msetex(
     }
     for [key, value] in pairs {
         ctx.txn.set_string(key, value, expiry)?;
-        // Redis tells these in another order than for SET.
+        // Redis sends these events in a different order than for SET.
         if matches!(expiry, Expiry::AtMs(_)) {
             ctx.txn.notify("expire", key);
         }
@@ -317,7 +317,7 @@ pub(super) fn msetex(
     Ok(())
 }
 
-/// Sets keys to values, a few at a time: where they lie is fetched from memory together.
+/// Sets keys to values, a few at a time, so that their entries are prefetched together.
 fn put_all(ctx: &mut WriteContext<'_, '_>, pairs: &[&[u8]]) -> CommandResult {
     for pairs in pairs.chunks(2 * WARM_KEYS) {
         ctx.txn.warm(pairs.iter().step_by(2).copied());
