@@ -9,24 +9,24 @@ use super::super::error::{CommandError, CommandResult};
 use super::super::number::parse_f64;
 use super::zset;
 
-/// Which scores are set, and what is answered.
+/// The flags of ZADD: which scores are set, and what the reply is.
 #[derive(Clone, Copy, Default)]
 pub(crate) struct Rules {
-    /// Only of new members.
+    /// Only adds new members.
     nx: bool,
-    /// Only of members that are there.
+    /// Only updates existing members.
     xx: bool,
-    /// Of members that are there, only to greater ones.
+    /// Updates an existing member only to a greater score.
     gt: bool,
-    /// Of members that are there, only to lesser ones.
+    /// Updates an existing member only to a lower score.
     lt: bool,
-    /// Changed scores count, too.
+    /// The reply also counts changed scores.
     ch: bool,
-    /// The score is added to what is there, and the sum answered.
+    /// Adds the score to the current one, and replies with the sum.
     incr: bool,
 }
 
-/// What becomes of one member.
+/// The outcome for one member.
 enum Decision {
     Leave,
     Set(f64),
@@ -34,7 +34,7 @@ enum Decision {
 }
 
 impl Rules {
-    /// Takes NX, XX and CH: what GEOADD has.
+    /// Takes NX, XX and CH, the flags that GEOADD has too.
     pub(crate) fn take_basic(&mut self, args: &mut Args<'_>) -> bool {
         let flags = [
             ("NX", &mut self.nx),
@@ -65,7 +65,7 @@ impl Rules {
         self.take_basic(args)
     }
 
-    /// Refuses what excludes each other, with so many members to come.
+    /// Refuses flags that exclude each other, or that do not allow this number of members.
     pub(crate) fn check(&self, members: usize) -> CommandResult {
         let text = if self.nx && self.xx {
             "ERR XX and NX options at the same time are not compatible"
@@ -157,7 +157,7 @@ fn parse(
     )
 }
 
-/// Adds members to the sorted set at `key`, and answers what [`Rules`] ask for.
+/// Adds members to the sorted set at `key`, and replies as the [`Rules`] say.
 pub(crate) fn add(
     ctx: &mut WriteContext<'_, '_>,
     key: &[u8],

@@ -23,7 +23,7 @@ pub(super) const COUNTING: NewerForm = NewerForm {
     least_args: 5,
     is_used: |args| {
         let is = |arg: &[u8], word: &[u8]| arg.eq_ignore_ascii_case(word);
-        // Keys may have these names too. In the longer names of the stores, a destination precedes their number.
+        // Keys may have these names too, so skip them. In the longer STORE commands, a destination precedes `numkeys`.
         let at = 1 + usize::from(args[0].len() > "zunion".len());
         let keys = parse_i64(args[at]).and_then(|keys| usize::try_from(keys).ok());
         let options = keys.and_then(|keys| args[at + 1..].get(keys..));
@@ -32,10 +32,10 @@ pub(super) const COUNTING: NewerForm = NewerForm {
     },
 };
 
-/// Looking for a member in a small set: see [`crate::cost`].
+/// The fuel for looking up a member in a small set: see [`crate::cost`].
 const LOOKUP_STEPS: usize = 4;
 
-/// What is done with several sorted sets.
+/// An operation on several sorted sets.
 #[derive(Clone, Copy, PartialEq, Eq)]
 enum Operation {
     Unite,
@@ -53,7 +53,7 @@ enum Aggregate {
     Count,
 }
 
-/// What is answered.
+/// The kind of reply.
 #[derive(Clone, Copy, PartialEq, Eq)]
 enum Reply {
     Members,
@@ -179,7 +179,7 @@ fn store_result(
     let destination = args.bytes()?;
     let keys = keys(args, name)?;
     for key in keys {
-        // Removes what has expired, and brings the others into memory, where the view finds them.
+        // Removes expired keys, and loads the others into memory for the view.
         ctx.txn.lookup(key)?;
     }
     let may_count = ctx.txn.level() >= REDIS_8;
@@ -190,7 +190,7 @@ fn store_result(
         let options = Options::parse(args, operation, Reply::Stored, keys.len(), may_count)?;
         operation.run(&view, &objects, &options)?
     };
-    // A long member makes the set large before the others come: a flat one would forget the sign of a zero.
+    // A long member makes the set large before the others are added, because a flat set would lose the sign of a zero.
     if let Some((longest, _)) = (0..)
         .zip(&members)
         .max_by_key(|(_, (_, member))| member.len())
@@ -212,7 +212,7 @@ fn keys<'a>(args: &mut Args<'a>, name: &str) -> CommandResult<&'a [&'a [u8]]> {
     args.several(count)
 }
 
-/// The objects of keys, all of them sorted sets or sets or not there.
+/// Looks up the keys. Each must be a sorted set, a set, or missing.
 fn look_up<'v>(
     keys: &[&[u8]],
     look_up: impl Fn(&[u8]) -> CommandResult<Option<Object<'v>>>,
@@ -230,7 +230,7 @@ struct Options {
     weights: Vec<f64>,
     aggregate: Aggregate,
     with_scores: bool,
-    /// 0: none.
+    /// 0 for no limit.
     limit: usize,
 }
 
@@ -286,7 +286,7 @@ impl Aggregate {
         }
     }
 
-    /// What a set contributes for a member with this score.
+    /// The contribution of a set for a member with this score.
     fn weighted(self, score: f64, weight: f64) -> f64 {
         match self {
             Self::Count => weight,
@@ -294,7 +294,7 @@ impl Aggregate {
         }
     }
 
-    /// What `score` becomes with `other`. Infinities of both signs make 0.
+    /// Aggregates two scores. The sum of opposite infinities is 0.
     fn combine(self, score: f64, other: f64) -> f64 {
         match self {
             Self::Sum | Self::Count => or_zero(score + other),
@@ -346,7 +346,7 @@ impl<'o> Source<'o> {
     }
 }
 
-/// A set and its weight; nothing for a key that is not there.
+/// A set and its weight. `source` is `None` for a missing key.
 #[derive(Clone, Copy)]
 struct Input<'o> {
     source: Option<Source<'o>>,
@@ -442,7 +442,7 @@ fn unite(inputs: &[Input<'_>], aggregate: Aggregate) -> Scored {
         .collect()
 }
 
-/// Gives every member of all sets and its score to `emit`, until that says false.
+/// Calls `emit` with each member that all sets have, and its score, until `emit` returns false.
 fn intersect(
     view: &View<'_>,
     mut inputs: Vec<Input<'_>>,

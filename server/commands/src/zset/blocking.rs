@@ -11,7 +11,7 @@ use super::super::take::Wanted;
 use super::super::waiting::{self, Blocking, Ready, Want};
 use super::pop::{End, end, len, pop, take_of_first};
 
-/// For any of the keys before the time-out.
+/// Waits for any of the keys before the timeout argument.
 pub(super) const FOR_KEYS: Blocking = Blocking {
     keys: Keys::of(waiting::BEFORE_TIMEOUT),
     timeout_ms: waiting::last,
@@ -20,7 +20,7 @@ pub(super) const FOR_KEYS: Blocking = Blocking {
     put_back: Some(put_back),
 };
 
-/// For any of the keys that are counted behind the time-out.
+/// Waits for any of the keys of `timeout numkeys key...`.
 pub(super) const FOR_COUNTED: Blocking = Blocking {
     keys: Keys::of(waiting::BEHIND_TIMEOUT),
     timeout_ms: |args| {

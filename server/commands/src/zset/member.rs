@@ -159,7 +159,7 @@ pub(super) fn zscan(
     let (key, cursor) = (args.bytes()?, cursor(args.bytes()?)?);
     let object = ctx.view.lookup(key)?;
     let Some(object) = &object else {
-        // Redis does not look at the options then.
+        // Redis does not check the options then.
         out.array(2);
         out.bulk(b"0");
         out.array(0);
@@ -183,7 +183,7 @@ pub(super) fn zscan(
         if set.is_flat() {
             out.bulk(DoubleBuffer::new().format(score).as_bytes());
         } else {
-            // As Redis: in the text of a long double.
+            // As in Redis, the score is formatted as a long double.
             out.bulk(long_text(score).as_bytes());
         }
     }

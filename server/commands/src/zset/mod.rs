@@ -1,5 +1,4 @@
-//! Sorted sets: members with scores, in order of scores and then of their bytes. The table first; handlers by concern in the
-//! files below.
+//! Sorted sets: members with scores, ordered by score and then by their bytes. The table is here, the handlers in the modules below.
 
 pub(super) mod add;
 mod algebra;
@@ -40,7 +39,7 @@ const ZSET: Group = Group::SortedSet;
 const STORED: &[KeySpec] = &[OVERWRITE, READ.counted(2)];
 const COUNTED: &[KeySpec] = &[READ.counted(1)];
 
-/// The family.
+/// The sorted set commands.
 pub static COMMANDS: &[DataCommand] = &[
     DataCommand::read(docs::ZCARD, 2, ZSET, &[INSPECT], member::zcard)
         .selecting(key_itself)
@@ -224,7 +223,7 @@ pub static COMMANDS: &[DataCommand] = &[
         .deny_oom(),
 ];
 
-/// The sorted set that an object is; another type is refused.
+/// Returns the object as a sorted set. Refuses another type.
 pub(super) fn zset<'o>(object: &'o Object<'_>) -> CommandResult<SortedSetRef<'o>> {
     object.zset().ok_or(CommandError::WRONG_TYPE)
 }
@@ -251,8 +250,8 @@ fn write_pair((member, score): (Item<'_>, f64), with_scores: bool, out: &mut Wri
     }
 }
 
-/// Puts a sorted set in place of whatever is at `key`, its members in this order, notes it as `event`, and answers the number of members. Without members
-/// the key goes.
+/// Replaces the value at `key` by a sorted set of these members, added in this order. Sends `event`, and replies with the number of
+/// members. Without members, the key is deleted.
 pub(super) fn store(
     ctx: &mut WriteContext<'_, '_>,
     key: &[u8],

@@ -126,19 +126,19 @@ pub(super) fn by_member_backwards<'a>(args: &[&'a [u8]], _: &Limits) -> Option<K
     at_key(args, |rest| queried(rest, range::MEMBERS_BACKWARDS))
 }
 
-/// ZRANGESTORE: the source, which stands behind the destination.
+/// ZRANGESTORE: the source, which follows the destination.
 pub(super) fn stored_range<'a>(args: &[&'a [u8]], _: &Limits) -> Option<KeyNeeds<'a>> {
     at_key(args.get(1..)?, |rest| queried(rest, range::STORED))
 }
 
 fn queried(rest: &[&[u8]], form: Form) -> Option<RankSelection> {
-    // Options behind a name.
+    // `Args` skips a name, so add an empty one.
     let mut all = vec![&b""[..]];
     all.extend_from_slice(rest);
     Query::parse(&mut Args::new(&all), form).ok()?.selection()
 }
 
-/// Nothing is looked at where the arguments are wrong, or ask for nothing.
+/// No member is needed if the arguments are invalid, or select nothing.
 fn need(key: &[u8], selection: Option<RankSelection>) -> KeyNeed<'_> {
     let nothing = || Selection::Elements(ElementNames::new());
     KeyNeed {
@@ -159,7 +159,7 @@ fn members(ends: &[&[u8]]) -> Option<RankSpan> {
     span_of_members(min, max)
 }
 
-/// None if no member is between the ends.
+/// `None` if no member can lie between the bounds.
 pub(super) fn span_of_members(min: MemberBound<'_>, max: MemberBound<'_>) -> Option<RankSpan> {
     let min = match min {
         MemberBound::Lowest => Bound::Unbounded,
@@ -192,7 +192,7 @@ fn ranks(ends: &[&[u8]]) -> Option<RankSelection> {
     })
 }
 
-/// So many members from the first or the last on.
+/// Selects `count` members from the start or from the end.
 fn taken(count: Option<i64>, from_first: bool) -> Option<RankSelection> {
     let count = count.filter(|&count| count > 0)?;
     let (start, stop) = if from_first {

@@ -1,4 +1,4 @@
-//! Taking members from an end: ZPOPMIN ZPOPMAX ZMPOP.
+//! Popping members from an end: ZPOPMIN ZPOPMAX ZMPOP.
 
 use resp::{Protocol, Writer};
 
@@ -10,7 +10,7 @@ use super::super::take::Wanted;
 use super::{write_item, zset};
 use crate::budget::{self, Budget};
 
-/// Which members are taken.
+/// The end to pop from.
 #[derive(Clone, Copy, PartialEq, Eq)]
 pub(super) enum End {
     Min,
@@ -83,7 +83,7 @@ pub(super) fn end(args: &mut Args<'_>) -> CommandResult<End> {
     }
 }
 
-/// Takes members from the first of the sorted sets that is there.
+/// Pops members from the first sorted set that exists.
 pub(super) fn take_of_first(
     ctx: &mut WriteContext<'_, '_>,
     wanted: &Wanted<'_, End>,
@@ -102,13 +102,13 @@ pub(super) fn take_of_first(
     Ok(())
 }
 
-/// The number of members at `key`; none if there is nothing.
+/// The number of members at `key`. `None` if the key does not exist.
 pub(super) fn len(ctx: &mut WriteContext<'_, '_>, key: &[u8]) -> CommandResult<Option<usize>> {
     let object = ctx.txn.lookup(key)?;
     Ok(object.as_ref().map(zset).transpose()?.map(|set| set.len()))
 }
 
-/// Takes and writes `count` of the `len` members, from one end on.
+/// Pops `count` of the `len` members from one end, and writes them.
 pub(super) fn pop(
     ctx: &mut WriteContext<'_, '_>,
     key: &[u8],

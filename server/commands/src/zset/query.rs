@@ -1,4 +1,4 @@
-//! What a ZRANGE of any kind asks for.
+//! The parsed arguments of ZRANGE and its variants.
 
 use std::ops::{Bound, Range};
 
@@ -10,7 +10,7 @@ use super::super::error::{CommandError, CommandResult};
 use super::bounds;
 use super::needs::span_of_members;
 
-/// What the ends of a range are.
+/// The kind of a range's bounds.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) enum By {
     Rank,
@@ -18,12 +18,12 @@ pub(super) enum By {
     Member,
 }
 
-/// What a command leaves open, for options to tell.
+/// The parts of a query that a command fixes. Options decide the others.
 #[derive(Clone, Copy)]
 pub(super) struct Form {
-    /// None: BYSCORE, BYLEX or neither.
+    /// `None`: BYSCORE or BYLEX may choose.
     pub(super) by: Option<By>,
-    /// None: REV or not.
+    /// `None`: REV may choose.
     pub(super) reverse: Option<bool>,
     /// WITHSCORES is an option.
     pub(super) scores: bool,
@@ -43,7 +43,7 @@ pub(super) struct Query<'a> {
     pub(super) with_scores: bool,
     /// Members to skip; below 0: all.
     offset: i64,
-    /// Members to give after those; below 0: all.
+    /// Members to return after the skipped ones; below 0: all.
     limit: i64,
 }
 
@@ -92,10 +92,10 @@ impl<'a> Query<'a> {
         })
     }
 
-    /// What is looked at to answer it; none: nothing.
+    /// The members that the query needs. `None` if it needs no member.
     pub(super) fn selection(&self) -> Option<RankSelection> {
         let span = match self.ends {
-            // Ranks from the last member on are those from the first on, counted from the other end.
+            // Reverse ranks are forward ranks, mirrored.
             Ends::Ranks(first, last) if self.reverse => {
                 let mirrored = |rank: i64| (-1_i64).saturating_sub(rank);
                 let (start, stop) = (mirrored(last), mirrored(first));
@@ -114,7 +114,7 @@ impl<'a> Query<'a> {
         })
     }
 
-    /// The ranks of the members that are asked for.
+    /// The ranks of the selected members.
     pub(super) fn ranks(&self, set: SortedSetRef<'_>) -> Range<usize> {
         let ranks = match self.ends {
             Ends::Ranks(first, last) => return rank_range(first, last, set.len(), self.reverse),
@@ -135,8 +135,7 @@ impl<'a> Query<'a> {
     }
 }
 
-/// The ranks from `first` to `last`, both included; negative ones count from the end, and all of them from the last member
-/// if `reverse`.
+/// The ranks from `first` to `last`, both included. Negative ranks count from the end. With `reverse`, rank 0 is the last member.
 pub(super) fn rank_range(first: i64, last: i64, len: usize, reverse: bool) -> Range<usize> {
     let len = len as i64;
     let from_end = |rank: i64| {

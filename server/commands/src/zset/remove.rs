@@ -105,7 +105,7 @@ fn remove_range(
     if let Some(set) = set.filter(|set| set.len() > budget::FEW_MEMBERS) {
         let (count, len) = (ranks(set).len(), set.len());
         if count == len {
-            // That leaves no record for each member.
+            // Removing the whole key avoids a record for each member.
             ctx.txn.remove(key)?;
             ctx.txn.notify(event, key);
             ctx.txn.notify("del", key);
@@ -120,7 +120,7 @@ fn remove_range(
     })
 }
 
-/// Removes members of the sorted set at `key`, if there is one, and answers how many. The key goes with the last one.
+/// Removes members of the sorted set at `key`, if it exists, and replies with their number. An empty set is deleted.
 fn remove(
     ctx: &mut WriteContext<'_, '_>,
     key: &[u8],
