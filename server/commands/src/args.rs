@@ -20,7 +20,7 @@ impl<'a> Args<'a> {
         Self { all, next: 2 }
     }
 
-    /// A cursor behind the argument at this position.
+    /// A cursor after the argument at position `at`.
     pub fn behind(all: &'a [&'a [u8]], at: usize) -> Self {
         Self { all, next: at + 1 }
     }
@@ -30,12 +30,12 @@ impl<'a> Args<'a> {
         self.all
     }
 
-    /// How many are left.
+    /// The number of arguments left.
     pub fn remaining(&self) -> usize {
         self.all.len().saturating_sub(self.next)
     }
 
-    /// True when none is left.
+    /// True if no argument is left.
     pub fn is_empty(&self) -> bool {
         self.remaining() == 0
     }
@@ -52,7 +52,7 @@ impl<'a> Args<'a> {
         Ok(taken)
     }
 
-    /// Takes the next `count` arguments; a syntax error if there are not so many.
+    /// Takes the next `count` arguments; a syntax error if fewer are left.
     pub fn several(&mut self, count: usize) -> CommandResult<&'a [&'a [u8]]> {
         let rest = self.all.get(self.next..).unwrap_or(&[]);
         let taken = rest.get(..count).ok_or(CommandError::SYNTAX)?;
@@ -60,7 +60,7 @@ impl<'a> Args<'a> {
         Ok(taken)
     }
 
-    /// Takes all that are left.
+    /// Takes all remaining arguments.
     pub fn rest(&mut self) -> &'a [&'a [u8]] {
         let rest = self.all.get(self.next..).unwrap_or(&[]);
         self.next = self.all.len();
@@ -72,7 +72,7 @@ impl<'a> Args<'a> {
         number::parse_i64(self.bytes()?).ok_or(CommandError::NOT_INTEGER)
     }
 
-    /// Takes the next argument if it is `word`, whatever its case.
+    /// Takes the next argument if it is `word`, ignoring case.
     pub fn flag(&mut self, word: &str) -> bool {
         let found = self
             .peek()
@@ -81,7 +81,7 @@ impl<'a> Args<'a> {
         found
     }
 
-    /// A syntax error unless everything was taken.
+    /// Returns a syntax error if arguments are left.
     pub fn finish(&self) -> CommandResult {
         if self.is_empty() {
             Ok(())
@@ -91,7 +91,7 @@ impl<'a> Args<'a> {
     }
 }
 
-/// Whether an argument is one of these words, whatever its case.
+/// Whether an argument is one of these words, ignoring case.
 pub fn is_one_of(arg: &[u8], words: &[&str]) -> bool {
     let is = |word: &&str| arg.eq_ignore_ascii_case(word.as_bytes());
     words.iter().any(is)
@@ -100,7 +100,7 @@ pub fn is_one_of(arg: &[u8], words: &[&str]) -> bool {
 /// A command that takes this many elements is still quick.
 pub(super) const QUICK_COUNT: usize = 100;
 
-/// Whether LPOP or its like takes many elements. Their number is the last argument, if one follows the key.
+/// Whether LPOP or a similar command pops many elements. The count is the last argument, if one follows the key.
 pub(super) fn has_large_count(args: &[&[u8]]) -> bool {
     matches!(args, [_, _, .., count] if number::parse_i64(count).is_some_and(|count| count > QUICK_COUNT as i64))
 }

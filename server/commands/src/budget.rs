@@ -1,6 +1,6 @@
-//! What one command may take: `command-max-memory`, and a fixed amount of work.
+//! The limits of one command: `command-max-memory`, and a fixed amount of work.
 //!
-//! A handler asks here wherever its memory or work can be many times its arguments, and before it changes anything.
+//! A handler checks the budget if its memory or work can be many times the size of its arguments. It does so before any change.
 //!
 //! | it needs | it calls |
 //! |---|---|
@@ -8,8 +8,8 @@
 //! | memory for what it writes | [`reserve`], which adds up over a script or transaction |
 //! | work that is a product of sizes | [`Budget::check_work`] |
 //!
-//! An entry carries its leader's limit, and has none below [`storage::level::BOUNDED_COMMANDS`]. All replicas must refuse alike. So a
-//! figure follows only from the arguments and the data, never from what is in memory. Other figures need a new level.
+//! An entry carries its leader's limit; below [`storage::level::BOUNDED_COMMANDS`] it has no limit. All replicas must refuse the same
+//! commands. So estimates depend only on the arguments and the data, never on which keys are in memory. Changing one needs a new level.
 
 use resp::{Mark, Writer};
 use storage::dataset::{Object, Txn, View};
@@ -18,19 +18,19 @@ use storage::types::Item;
 use super::error::{CommandError, CommandResult};
 use super::spec::{DataCommand, Flags, Group};
 
-/// The most work of one command, in the steps of [`crate::cost`]: about half a minute.
+/// The most work of one command, in the fuel of [`crate::cost`]: about half a minute.
 const MAX_STEPS: usize = 3_000_000_000;
 
-/// Up to this many keys, it does not matter which of them are the same.
+/// A command with at most this many keys is not checked for repeated keys.
 const FEW_KEYS: usize = 4;
 
-/// A set or sorted set of up to this many members is one record, as a rule.
+/// A set or sorted set of up to this many members is usually one record.
 pub(crate) const FEW_MEMBERS: usize = 128;
 
-/// Counting the change of a smaller value would take about as much memory.
+/// Changes of a smaller value are not counted: counting would take about as much memory as the value.
 const UNCOUNTED_BYTES: usize = 256;
 
-/// Why a command is refused whose collections do not fit into memory.
+/// The error text for a command whose collections do not fit into memory.
 pub const TOO_LARGE_TO_LOAD: &str = "the command needs all of a collection that is larger than maxmemory and twice command-max-memory. \
     Work on fewer elements at a time, or raise one of the limits";
 
@@ -44,13 +44,13 @@ impl Budget {
         Self(bytes)
     }
 
-    /// Of a read.
+    /// The budget of a read.
     #[inline]
     pub fn of(view: &View<'_>) -> Self {
         Self(view.command_max_bytes())
     }
 
-    /// Of a write.
+    /// The budget of a write.
     #[inline]
     pub fn of_txn(txn: &Txn<'_>) -> Self {
         Self(txn.limits().command_max_bytes)
@@ -75,7 +75,7 @@ impl Budget {
         }
     }
 
-    /// Refuses to go on with the reply that began at `start`.
+    /// Refuses the command if the reply that began at `start` exceeds the limit.
     #[inline]
     pub fn check_reply(self, out: &Writer<'_>, start: Mark) -> CommandResult {
         self.check(out.since(start).len())
@@ -87,12 +87,12 @@ impl Budget {
         self.check(bytes.saturating_mul(2))
     }
 
-    /// Refuses to compile a script. Each function of a few bytes becomes hundreds, and is then copied out of the Lua state.
+    /// Refuses a script too large to compile. A function of a few bytes compiles to hundreds, which are copied out of the Lua state.
     pub fn check_script(self, source: &[u8]) -> CommandResult {
         self.check(source.len().saturating_mul(48))
     }
 
-    /// Refuses a command that takes `steps` for each of `count` things.
+    /// Refuses a command if `count` times `steps` exceeds the limit on work.
     pub fn check_work(self, count: usize, steps: usize) -> CommandResult {
         match count.saturating_mul(steps) > MAX_STEPS && self.is_limited() {
             true => Err(CommandError::of_text(
@@ -102,7 +102,7 @@ impl Budget {
         }
     }
 
-    /// The refusal.
+    /// The error for a command that exceeds its memory limit.
     #[cold]
     pub fn exceeded(self) -> CommandError {
         CommandError::reply(format!(
@@ -122,7 +122,7 @@ pub fn reserve(txn: &mut Txn<'_>, bytes: usize) -> CommandResult {
     }
 }
 
-/// The same for scattered changes of one value: see [`Txn::reserve_in`].
+/// Like [`reserve`], for scattered changes of one value: see [`Txn::reserve_in`].
 pub fn reserve_in(txn: &mut Txn<'_>, key: &[u8], bytes: usize, most_bytes: usize) -> CommandResult {
     match txn.reserve_in(key, bytes, most_bytes) {
         true => Ok(()),
@@ -133,7 +133,7 @@ pub fn reserve_in(txn: &mut Txn<'_>, key: &[u8], bytes: usize, most_bytes: usize
 /// Reserves the memory for removing `count` of the `len` members of a set or sorted set. Each leaves a record until the next checkpoint.
 #[inline]
 pub(crate) fn reserve_removal(txn: &mut Txn<'_>, count: usize, len: usize) -> CommandResult {
-    /// The record, and its share of the copy that a rehearsal makes.
+    /// The record, and its share of the copy that a speculative execution makes.
     const BYTES_OF_MEMBER: usize = 192;
     match len > FEW_MEMBERS {
         true => reserve(txn, count.saturating_mul(BYTES_OF_MEMBER)),
@@ -141,12 +141,12 @@ pub(crate) fn reserve_removal(txn: &mut Txn<'_>, count: usize, len: usize) -> Co
     }
 }
 
-/// Refuses to take elements whose reply would be too long: they would be gone when that shows.
+/// Refuses a pop whose reply would be too long. Checking the reply itself is too late: the elements would be gone.
 pub(crate) fn check_taken<'a>(
     budget: Budget,
     elements: impl Iterator<Item = Item<'a>>,
 ) -> CommandResult {
-    /// Around an element in a reply.
+    /// The protocol's overhead for one element of a reply.
     const FRAME_BYTES: usize = 16;
     match budget.is_limited() {
         true => budget.check(elements.map(|it| FRAME_BYTES + it.len()).sum()),
@@ -160,7 +160,7 @@ pub fn too_large_to_load() -> CommandError {
     CommandError::reply(format!("ERR {TOO_LARGE_TO_LOAD}"))
 }
 
-/// Refuses a command whose collections do not fit into memory. For commands that no leader has seen before their entry.
+/// Refuses a command whose collections do not fit into memory. For commands that the leader could not check before proposing them.
 pub fn check_load(txn: &mut Txn<'_>, command: &DataCommand, args: &[&[u8]]) -> CommandResult {
     let most_bytes = command.load_max_bytes(txn.limits());
     if most_bytes == usize::MAX {
@@ -191,7 +191,7 @@ pub(crate) fn reserve_rewrite(txn: &mut Txn<'_>, key: &[u8], bytes: usize) -> Co
     reserve_in(txn, key, counted, counted)
 }
 
-/// The same for the value at `key`, if it is flat.
+/// Calls [`reserve_rewrite`] for the value at `key`, if it is flat.
 pub(crate) fn reserve_rewrite_of(txn: &mut Txn<'_>, key: &[u8]) -> CommandResult {
     let bytes = flat_bytes_at(txn, key)?;
     reserve_rewrite(txn, key, bytes)
@@ -204,8 +204,8 @@ fn flat_bytes_at(txn: &Txn<'_>, key: &[u8]) -> storage::Result<usize> {
     Ok(bytes)
 }
 
-/// The same for the small collections and HyperLogLogs that a write may change. One command changes few of them, so only scripts,
-/// transactions and a primary's steps ask.
+/// Reserves the memory for rewriting the small collections and HyperLogLogs that a write may change. One command changes few of them, so
+/// only scripts, transactions and replication entries call this.
 pub fn reserve_small_collections(
     txn: &mut Txn<'_>,
     command: &DataCommand,
@@ -228,8 +228,8 @@ pub fn reserve_small_collections(
     })
 }
 
-/// Refuses a read that copies `bytes` of a string or filter. Gaps take no memory until they are copied. Outside the log only they count, so
-/// a client can read whatever it has stored.
+/// Refuses a read that would copy too many `bytes` of a string or filter. Gaps in the value take no memory until they are copied. Outside a
+/// log entry only the gaps count, so a client can read everything that it has stored.
 pub(crate) fn check_copy(view: &View<'_>, object: &Object<'_>, bytes: usize) -> CommandResult {
     let stored = if view.is_in_entry() {
         0
@@ -239,7 +239,7 @@ pub(crate) fn check_copy(view: &View<'_>, object: &Object<'_>, bytes: usize) -> 
     Budget::of(view).check(bytes.saturating_sub(stored))
 }
 
-/// Each word that occurs more than once, and how often.
+/// Returns each word that occurs more than once, with its count.
 pub(crate) fn repeated<T: Copy + Ord>(words: &[T]) -> Vec<(T, usize)> {
     let mut words = words.to_vec();
     words.sort_unstable();
@@ -247,7 +247,7 @@ pub(crate) fn repeated<T: Copy + Ord>(words: &[T]) -> Vec<(T, usize)> {
     runs.map(|run| (run[0], run.len())).collect()
 }
 
-/// Refuses to combine collections that are named too often. Each repetition counts as a copy, which it is if the key is cold.
+/// Refuses a command that names the same collections too often. Each repetition counts as a copy, because a cold key is copied each time.
 pub(crate) fn check_repeated_keys(view: &View<'_>, keys: &[&[u8]]) -> CommandResult {
     let budget = Budget::of(view);
     if keys.len() <= FEW_KEYS || !budget.is_limited() {
@@ -264,7 +264,7 @@ pub(crate) fn check_repeated_keys(view: &View<'_>, keys: &[&[u8]]) -> CommandRes
     budget.check(bytes)
 }
 
-/// The memory for `count` strings of `bytes` in all, which a command of this group stores: in the value, and in its changed records.
+/// The memory that a command of `group` needs to store `count` strings of `bytes` in total: in the value, and in its changed records.
 pub fn to_store(group: Group, count: usize, bytes: usize) -> usize {
     let each = match group {
         Group::Set => 160,
@@ -278,14 +278,14 @@ pub fn to_store(group: Group, count: usize, bytes: usize) -> usize {
         .saturating_add(bytes.saturating_mul(2))
 }
 
-/// The same for a new collection, whose elements are gathered first.
+/// Like [`to_store`], for a new collection, whose elements are gathered first.
 pub(crate) fn to_build(group: Group, count: usize, bytes: usize) -> usize {
     let gathered = count.saturating_mul(16).saturating_add(bytes);
     let records = if count > FEW_MEMBERS { count } else { 0 };
     gathered.saturating_add(to_store(group, records, bytes))
 }
 
-/// [`to_store`] of all arguments behind the name.
+/// [`to_store`] of all arguments after the name.
 pub fn of_arguments(group: Group, args: &[&[u8]]) -> usize {
     to_store(
         group,

@@ -14,9 +14,9 @@ use crate::effects::Effects;
 pub struct ReadContext<'a> {
     /// The database.
     pub view: View<'a>,
-    /// Of the view's time.
+    /// The clock skew of the view's time.
     pub skew: ClockSkew,
-    /// A script has called the command, and may write what it answers.
+    /// A script has called the command, and may store its reply.
     pub in_script: bool,
     /// The caller can run the command again without the lock: see [`Self::defers`].
     pub may_defer: bool,
@@ -25,7 +25,7 @@ pub struct ReadContext<'a> {
 }
 
 impl<'a> ReadContext<'a> {
-    /// A read of `view`, whose time is so far ahead of Unix time, and whose randomness comes from `seed`.
+    /// A read of `view`. `seed` seeds its random numbers, and `skew` is how far its time is ahead of Unix time.
     pub fn new(view: View<'a>, seed: u64, skew: ClockSkew) -> Self {
         Self {
             view,
@@ -37,7 +37,7 @@ impl<'a> ReadContext<'a> {
         }
     }
 
-    /// Whether a reply may be as it is from `level` on. Only a script needs the same reply from all versions.
+    /// Whether the reply may have the form that `level` introduced. Only a script needs the same reply from all versions.
     pub fn may_answer_as(&self, level: Level) -> bool {
         !self.in_script || self.view.dataset().level() >= level
     }
@@ -50,8 +50,8 @@ impl<'a> ReadContext<'a> {
         }
     }
 
-    /// A handler asks this before it goes through many elements, with their [work](Object::work). If true, it returns at once: its reply
-    /// is dropped, and it runs again on an excerpt, without the lock.
+    /// A handler calls this with the [work](Object::work) of the elements that it is about to visit. If the result is true, the handler
+    /// returns at once. Its reply is dropped, and it runs again on a read snapshot, without the lock.
     #[inline]
     pub fn defers(&self, work: u64) -> bool {
         let defers = self.is_too_long(work);
@@ -61,7 +61,7 @@ impl<'a> ReadContext<'a> {
         defers
     }
 
-    /// The same where the number of elements is not known. `elements` is counted only if `most` of them would take long.
+    /// Like [`Self::defers`], for an unknown number of elements. Counts `elements` only if `most` of them would take long.
     pub fn defers_counting<I: Iterator>(
         &self,
         object: &Object<'_>,
@@ -74,13 +74,13 @@ impl<'a> ReadContext<'a> {
             && self.defers(object.work(elements().take(counted).count()))
     }
 
-    /// Whether [`Self::defers`] would be true.
+    /// Whether [`Self::defers`] would return true.
     #[inline]
     pub fn is_too_long(&self, work: u64) -> bool {
         self.may_defer && self.view.dataset().is_long(work)
     }
 
-    /// Whether [`Self::defers`] has been true.
+    /// Whether [`Self::defers`] has returned true.
     #[inline]
     pub fn is_deferred(&self) -> bool {
         self.is_deferred.get()
@@ -99,6 +99,6 @@ impl<'a> ReadContext<'a> {
 pub struct WriteContext<'t, 'a> {
     /// The entry's transaction, at the command's database.
     pub txn: &'t mut Txn<'a>,
-    /// While replicas of Redis follow this Store: the entry's effects, and the skew of its time. No result may depend on them.
+    /// Set while Redis replicas follow this node: the entry's effects, and its clock skew. No result may depend on them.
     pub effects: Option<(&'t RefCell<Effects>, ClockSkew)>,
 }

@@ -1,4 +1,4 @@
-//! The databases that a command names and works on. The directive `databases`, the rules of users and cluster mode limit them.
+//! The databases that a command names and works on. The directive `databases`, ACL rules and cluster mode limit them.
 
 use smallvec::SmallVec;
 
@@ -7,17 +7,17 @@ use crate::number::parse_i64;
 /// Databases among the arguments: the position and the number of each.
 pub type Named = SmallVec<[(usize, i32); 2]>;
 
-/// Tells the error reply for these arguments, the name first, if there is one.
+/// Returns the error reply for these arguments (the name first), if they are refused.
 pub type RefusalFn = fn(&[&[u8]]) -> Option<&'static str>;
 
-/// A column of a row.
+/// How a command uses databases. A column of the command table.
 #[derive(Clone, Copy, Debug)]
 pub struct DbUse {
     /// The databases that these arguments name. The list ends where the command would refuse an argument.
     pub named: fn(&[&[u8]]) -> Named,
-    /// The databases that it works on besides.
+    /// The databases that the command works on without naming them.
     pub scope: Scope,
-    /// Refuses what needs a second database. Redis Cluster has only one.
+    /// Refuses uses that need a second database. Redis Cluster has only one.
     pub in_cluster: Option<RefusalFn>,
 }
 
@@ -26,25 +26,25 @@ pub struct DbUse {
 pub enum Scope {
     /// No database.
     None,
-    /// That of its connection, if it works on data at all.
+    /// The connection's database, if the command works on data at all.
     Selected,
     /// All databases.
     All,
 }
 
 impl DbUse {
-    /// Of most commands.
+    /// The default, for most commands.
     pub const PLAIN: Self = Self {
         named: |_| Named::new(),
         scope: Scope::Selected,
         in_cluster: None,
     };
-    /// Of a command that works on all databases.
+    /// For a command that works on all databases.
     pub const ALL: Self = Self {
         scope: Scope::All,
         ..Self::PLAIN
     };
-    /// Of SELECT.
+    /// For SELECT.
     pub const SELECT: Self = Self {
         named: |args| at(args, 1).into_iter().collect(),
         ..Self::PLAIN
@@ -55,7 +55,7 @@ impl DbUse {
         in_cluster: Some(|_| Some("ERR MOVE is not allowed in cluster mode")),
     };
     pub(crate) const SWAP: Self = Self {
-        // It reads both numbers before it looks at either.
+        // SWAPDB parses both numbers before it checks either.
         named: |args| {
             let both = at(args, 1).zip(at(args, 2));
             both.map_or_else(Named::new, |both| Named::from_buf(both.into()))

@@ -1,19 +1,19 @@
-//! What a command answers when it refuses: Redis's exact texts, each in one place.
+//! The error replies of commands: Redis's exact texts, each in one place.
 
 use std::borrow::Cow;
 
-/// Why a command did not do what was asked.
+/// Why a command failed.
 #[derive(Debug, thiserror::Error)]
 pub enum CommandError {
-    /// A deterministic error reply: the whole text with its code. Bytes, because it may repeat what a client sent.
+    /// A deterministic error reply: the whole text with its code. It is bytes, because it may quote a client's arguments.
     #[error("{}", String::from_utf8_lossy(.0))]
     Reply(Cow<'static, [u8]>),
-    /// The engine failed: never a reply, the process stops.
+    /// The storage engine failed. This is never a reply: the process stops.
     #[error(transparent)]
     Storage(#[from] storage::Error),
 }
 
-/// What every handler answers; the reply itself is in the writer.
+/// The result of a handler. The reply itself is in the writer.
 pub type CommandResult<T = ()> = Result<T, CommandError>;
 
 impl CommandError {
@@ -22,7 +22,7 @@ impl CommandError {
         Self::Reply(Cow::Borrowed(text.as_bytes()))
     }
 
-    /// An error reply with a text made for the occasion.
+    /// An error reply with a text built at run time.
     pub fn reply(text: impl Into<Cow<'static, str>>) -> Self {
         Self::Reply(match text.into() {
             Cow::Borrowed(text) => Cow::Borrowed(text.as_bytes()),
@@ -30,21 +30,20 @@ impl CommandError {
         })
     }
 
-    /// An error reply that repeats a client's own words, which may be any bytes, as far as Redis shows them: to the first
-    /// zero byte.
+    /// An error reply that quotes a client's arguments, which may hold any bytes. As in Redis, each part ends at its first zero byte.
     pub fn quoting<const N: usize>(parts: [&[u8]; N]) -> Self {
         let shown = parts.map(|part| part.split(|byte| *byte == 0).next().unwrap_or_default());
         Self::Reply(Cow::Owned(shown.concat()))
     }
 
-    /// The arity of `name` (lower case, `container|subcommand` for subcommands) was violated.
+    /// A wrong number of arguments for `name` (lower case, `container|subcommand` for subcommands).
     pub fn arity(name: &str) -> Self {
         Self::reply(format!(
             "ERR wrong number of arguments for '{name}' command"
         ))
     }
 
-    /// `container` (upper case) has no subcommand `name` with so many arguments.
+    /// `container` (upper case) has no subcommand `name` with this number of arguments.
     pub fn wrong_subcommand(container: &str, name: &[u8]) -> Self {
         Self::quoting([
             b"ERR unknown subcommand or wrong number of arguments for '",
@@ -72,13 +71,13 @@ macro_rules! texts {
 texts! {
     /// A password must be given first.
     NO_AUTH = "NOAUTH Authentication required.";
-    /// A write while the cluster copies a Redis server.
+    /// A write while the cluster replicates from a Redis server.
     READ_ONLY = "READONLY You can't write against a read only replica.";
     /// A write while `min-replicas-to-write` is not met.
     NO_REPLICAS = "NOREPLICAS Not enough good replicas to write.";
     /// The key holds another type.
     WRONG_TYPE = "WRONGTYPE Operation against a key holding the wrong kind of value";
-    /// Keys or shard channels of several slots, as Redis Cluster refuses them.
+    /// Keys or shard channels in several slots, which Redis Cluster refuses.
     CROSS_SLOT = "CROSSSLOT Keys in request don't hash to the same slot";
     /// An option that does not exist, or options that exclude each other.
     SYNTAX = "ERR syntax error";
@@ -88,57 +87,57 @@ texts! {
     NOT_FLOAT = "ERR value is not a valid float";
     /// A sum that does not fit 64 bits.
     OVERFLOW = "ERR increment or decrement would overflow";
-    /// A sum that is no longer a number.
+    /// A sum that is NaN or infinite.
     NAN_OR_INFINITY = "ERR increment would produce NaN or Infinity";
-    /// The key does not exist where it must.
+    /// A required key does not exist.
     NO_SUCH_KEY = "ERR no such key";
-    /// A string would grow beyond what a bulk string may be.
+    /// A string would exceed the maximum size of a bulk string.
     STRING_TOO_LONG = "ERR string exceeds maximum allowed size (proto-max-bulk-len)";
     /// A negative offset where none is allowed.
     OFFSET_OUT_OF_RANGE = "ERR offset is out of range";
-    /// The position of a bit that is not one, or lies beyond the longest string.
+    /// A bit offset that is invalid, or lies beyond the longest string.
     BIT_OFFSET = "ERR bit offset is not an integer or out of range";
     /// A string that is not a HyperLogLog.
     NOT_HYPERLOGLOG = "WRONGTYPE Key is not a valid HyperLogLog string value.";
-    /// A HyperLogLog whose registers make no sense.
+    /// A HyperLogLog with corrupt registers.
     CORRUPT_HYPERLOGLOG = "INVALIDOBJ Corrupted HLL object detected";
-    /// HINCRBY of a field that is no integer.
+    /// HINCRBY on a field that is not an integer.
     HASH_NOT_INTEGER = "ERR hash value is not an integer";
-    /// HINCRBYFLOAT of a field that is no number.
+    /// HINCRBYFLOAT on a field that is not a number.
     HASH_NOT_FLOAT = "ERR hash value is not a float";
-    /// IFDEQ or IFDNE with a digest of another length.
+    /// IFDEQ or IFDNE with a digest of the wrong length.
     NOT_DIGEST = "ERR must be exactly 16 hexadecimal characters";
-    /// DELEX with a condition, of another type.
+    /// DELEX with a condition, on a key that is not a string.
     CONDITION_NEEDS_STRING = "ERR Key should be of string type if conditions are specified";
     /// DELEX with an unknown condition.
     INVALID_CONDITION = "ERR Invalid condition. Use IFEQ, IFNE, IFDEQ, or IFDNE";
     /// A command on fields without `FIELDS` in its place.
     FIELDS_MISSING = "ERR Mandatory argument FIELDS is missing or not at the right position";
-    /// Another number of fields than was announced.
+    /// The number of fields differs from `numfields`.
     FIELDS_MISMATCH = "ERR The `numfields` parameter must match the number of arguments";
-    /// HEXPIRE and its like with a number of fields that is not positive.
+    /// HEXPIRE or a related command with a `numfields` that is not positive.
     NUMFIELDS = "ERR Parameter `numFields` should be greater than 0";
-    /// Other commands on fields with such a number.
+    /// Other commands on fields with a `numfields` that is not positive.
     NUMBER_OF_FIELDS = "ERR Number of fields must be a positive integer";
-    /// HGETEX or HSETEX with such a number.
+    /// HGETEX or HSETEX with a `numfields` that is not positive.
     INVALID_FIELD_COUNT = "ERR invalid number of fields";
     /// Options, and no `FIELDS` among them.
     NO_FIELDS = "ERR missing FIELDS argument";
     /// A second `FIELDS` among options.
     FIELDS_TWICE = "ERR FIELDS keyword specified multiple times";
-    /// HEXPIRE and its like with no field behind `FIELDS`.
+    /// HEXPIRE or a related command with no field after `FIELDS`.
     EMPTY_FIELDS = "ERR FIELDS requires at least numfields and one field argument";
     /// Fewer fields than were announced, where options may follow.
     TOO_FEW_FIELDS = "ERR wrong number of arguments";
-    /// HEXPIRE and its like with conditions that exclude each other.
+    /// HEXPIRE or a related command with conditions that exclude each other.
     MULTIPLE_CONDITIONS = "ERR Multiple condition flags specified";
-    /// HGETEX or HSETEX that ends with EX or its like.
+    /// HGETEX or HSETEX that ends with EX or a similar option, without a time.
     NO_EXPIRE_TIME = "ERR missing expire time";
     /// A count that is negative, or not an integer.
     NOT_POSITIVE = "ERR value is out of range, must be positive";
     /// A number of keys that is not positive.
     NUMKEYS = "ERR numkeys should be greater than 0";
-    /// The same of MSETEX.
+    /// MSETEX with a number of keys that is not positive.
     INVALID_NUMKEYS = "ERR invalid numkeys value";
     /// MSETEX with fewer pairs than it has announced.
     PAIRS_MISMATCH = "ERR wrong number of key-value pairs";
@@ -150,23 +149,23 @@ texts! {
     NEGATIVE_LIMIT = "ERR LIMIT can't be negative";
     /// An integer that is not a cursor.
     INVALID_CURSOR = "ERR invalid cursor";
-    /// NOVALUES in another walk.
+    /// NOVALUES in a scan other than HSCAN.
     NOVALUES_OUTSIDE_HSCAN = "ERR NOVALUES option can only be used in HSCAN";
     /// SELECT, MOVE, COPY or SWAPDB beyond the last database.
     DB_OUT_OF_RANGE = "ERR DB index is out of range";
-    /// Memory is full and nothing may be deleted.
+    /// Memory is full and nothing may be evicted.
     OUT_OF_MEMORY = "OOM command not allowed when used memory > 'maxmemory'.";
     /// The disk is nearly full. MISCONF is what Redis says when it cannot persist.
     DISK_FULL = "MISCONF The disk is nearly full: writes are refused until there is room. Make some, or delete keys; reads go on";
     /// RESTORE over a key without REPLACE.
     BUSY_KEY = "BUSYKEY Target key name already exists.";
-    /// SORT of what is no number.
+    /// SORT of an element that is not a number.
     NOT_SORTABLE = "ERR One or more scores can't be converted into double";
-    /// EVALSHA of a script that nobody has run or loaded, or too long ago.
+    /// EVALSHA of a script that was never run or loaded, or has been evicted.
     NO_SCRIPT = "NOSCRIPT No matching script. Please use EVAL.";
-    /// A command behind a MULTI that was refused.
+    /// A command after a MULTI that was refused.
     MULTI_REFUSED = "ERR MULTI was refused: nothing is executed until EXEC, DISCARD or RESET";
-    /// EXEC of commands of which one was refused.
+    /// EXEC after a queued command was refused.
     EXEC_ABORTED = "EXECABORT Transaction discarded because of previous errors.";
     /// Source and destination are the same.
     SAME_OBJECT = "ERR source and destination objects are the same";

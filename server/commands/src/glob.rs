@@ -6,8 +6,8 @@ use super::error::{CommandError, CommandResult};
 /// The most bytes between a star and the next. They may be compared at every position of a text.
 const MAX_RUN_BYTES: usize = 4096;
 
-/// Stars that may be open at once. Redis gives up at a depth of 1000 of its recursion; going back to the last star only
-/// (the earlier ones never need to move) makes the time at most quadratic, and no memory is used.
+/// Where matching resumes after a mismatch: at the last star. Earlier stars never need to move, so the time is at most quadratic and no
+/// memory is used. Redis recurses instead, and gives up at a depth of 1000.
 struct Resume {
     pattern: usize,
     text: usize,
@@ -35,7 +35,7 @@ pub fn check(pattern: &[u8], budget: Budget) -> CommandResult {
     Ok(())
 }
 
-/// As [`matches()`], whatever the case of both.
+/// Like [`matches()`], but ignores case.
 pub fn matches_in_any_case(pattern: &[u8], text: &[u8]) -> bool {
     matches(&pattern.to_ascii_lowercase(), &text.to_ascii_lowercase())
 }
@@ -43,7 +43,7 @@ pub fn matches_in_any_case(pattern: &[u8], text: &[u8]) -> bool {
 /// True if the whole `text` matches `pattern`.
 pub fn matches(pattern: &[u8], text: &[u8]) -> bool {
     if text.is_empty() {
-        // As in Redis, whose KEYS and SCAN take `*` alone for everything: no other pattern matches the empty text.
+        // As in Redis's KEYS and SCAN: a lone `*` matches everything, and no other non-empty pattern matches the empty text.
         return pattern.is_empty() || pattern == b"*";
     }
     let (mut p, mut t) = (0, 0);
@@ -51,7 +51,7 @@ pub fn matches(pattern: &[u8], text: &[u8]) -> bool {
     loop {
         if let Some(b'*') = pattern.get(p) {
             p += 1;
-            // `prefix:*` is the usual rule of a user, and is tried on every key.
+            // Fast path: `prefix:*` is the usual ACL rule, and is tried on every key.
             if p == pattern.len() {
                 return true;
             }
@@ -82,7 +82,7 @@ pub fn matches(pattern: &[u8], text: &[u8]) -> bool {
     }
 }
 
-/// If the item of `pattern` at `at` matches `byte`: where the next item begins.
+/// Returns where the next item of `pattern` begins, if the item at `at` matches `byte`.
 fn one(pattern: &[u8], at: usize, byte: u8) -> Option<usize> {
     match *pattern.get(at)? {
         b'?' => Some(at + 1),

@@ -1,48 +1,48 @@
 //! Key specs: where a command's keys are, and what it does with them.
 //!
-//! A row lists them once. The positions of keys ([`crate::positions`]), the permissions that a user needs, and what COMMAND tells all
+//! A command's row lists them once. Key positions ([`crate::positions`]), the permissions that a user needs, and the reply of COMMAND all
 //! follow from that list. Each constant describes the first argument, unless a method moves it: `&[OVERWRITE, READ.from(2)]`.
 
 use crate::positions::Words;
 use crate::spec::Spec;
 
-/// `RO`, `RW`, `OW` or `RM`; then `access` if the user must be allowed to read, and `update`, `insert` or `delete` if to write.
+/// `RO`, `RW`, `OW` or `RM`; then `access` if the user needs read permission, and `update`, `insert` or `delete` for write permission.
 pub type KeyFlags = &'static [&'static str];
 
-/// Tells the flags of a key for these arguments, the name first.
+/// Returns the flags of a key for these arguments, the name first.
 pub type FlagsFn = fn(&[&[u8]]) -> KeyFlags;
 
-/// Tells only facts about the value, such as its length.
+/// Returns only facts about the value, such as its length.
 pub const INSPECT: KeySpec = KeySpec::new(&["RO"]);
-/// Tells the value, or copies it.
+/// Returns the value, or copies it.
 pub const READ: KeySpec = KeySpec::new(&["RO", "access"]);
 /// Adds to the value.
 pub const INSERT: KeySpec = KeySpec::new(&["RW", "insert"]);
 /// Changes the value.
 pub const UPDATE: KeySpec = KeySpec::new(&["RW", "update"]);
-/// Changes the value, and tells of it.
+/// Changes the value, and returns data from it.
 pub const MODIFY: KeySpec = KeySpec::new(&["RW", "access", "update"]);
 /// Deletes from the value.
 pub const DELETE: KeySpec = KeySpec::new(&["RW", "delete"]);
-/// Deletes from the value, and tells or moves what it has deleted.
+/// Deletes from the value, and returns or moves the deleted data.
 pub const TAKE: KeySpec = KeySpec::new(&["RW", "access", "delete"]);
-/// Replaces the value without looking at it.
+/// Replaces the value without reading it.
 pub const OVERWRITE: KeySpec = KeySpec::new(&["OW", "update"]);
-/// Stores a value only if there is none.
+/// Stores a value only if the key does not exist.
 pub const CREATE: KeySpec = KeySpec::new(&["OW", "insert"]);
 /// Removes the key.
 pub const REMOVE: KeySpec = KeySpec::new(&["RM", "delete"]);
-/// No key, but a shard channel, which has a slot too.
+/// Not a key but a shard channel, which has a slot too.
 pub const CHANNEL: KeySpec = KeySpec::new(&["not_key"]);
 
 /// Some of a command's keys.
 #[derive(Clone, Copy, Debug)]
 pub struct KeySpec {
-    /// Where they are.
+    /// Where the keys are.
     pub place: Place,
-    /// What it does with them, at most.
+    /// All that the command may do with the keys.
     pub flags: KeyFlags,
-    /// What it does with them, where the arguments decide that.
+    /// Computes the flags, if they depend on the arguments.
     pub variable: Option<FlagsFn>,
     /// An explanation, for COMMAND INFO.
     pub notes: Option<&'static str>,
@@ -60,18 +60,18 @@ pub enum Place {
         /// Distance between keys.
         step: i32,
     },
-    /// Behind the argument that tells their number.
+    /// After the argument that gives their number.
     Counted {
         /// Position of that argument.
         at: i32,
         /// Distance between keys.
         step: i32,
     },
-    /// Behind one of these words.
+    /// After one of these words.
     Behind(&'static Words),
-    /// The first half of what follows the word STREAMS. In a valid request the word stands at this position or later.
+    /// The first half of the arguments after the word STREAMS. In a valid request the word is at this position or later.
     Streams(i32),
-    /// All that follows the word KEYS, instead of the range: MIGRATE.
+    /// All arguments after the word KEYS, instead of the range: MIGRATE.
     Listed,
     /// Not among the arguments: elements name them, as in SORT.
     Lookups,
@@ -82,7 +82,7 @@ impl Place {
         Self::Range { first, last, step }
     }
 
-    /// Whether the key at `position` belongs here, if it belongs to no earlier key spec.
+    /// Whether this place covers the key at `position`, given that no earlier key spec does.
     fn covers(self, position: i32, argc: i32) -> bool {
         match self {
             Self::Range { first, last, step } => {
@@ -113,7 +113,7 @@ impl KeySpec {
         self
     }
 
-    /// See [`Place::Range`].
+    /// The keys at fixed positions: [`Place::Range`].
     pub const fn range(self, first: i32, last: i32, step: i32) -> Self {
         self.placed(Place::range(first, last, step))
     }
@@ -128,17 +128,17 @@ impl KeySpec {
         self.range(first, -1, 1)
     }
 
-    /// See [`Place::Counted`].
+    /// The keys after their count, which is at position `at`: [`Place::Counted`].
     pub const fn counted(self, at: i32) -> Self {
         self.placed(Place::Counted { at, step: 1 })
     }
 
-    /// See [`Place::Behind`].
+    /// The key after one of `words`: [`Place::Behind`].
     pub const fn behind(self, words: &'static Words) -> Self {
         self.placed(Place::Behind(words))
     }
 
-    /// See [`Self::variable`].
+    /// Makes the flags depend on the arguments: [`Self::variable`].
     pub const fn depending(mut self, flags: FlagsFn) -> Self {
         self.variable = Some(flags);
         self
@@ -152,7 +152,7 @@ impl KeySpec {
 }
 
 impl Spec {
-    /// What a request does with its key at `position`. Empty if no key spec covers it.
+    /// The flags of the request's key at `position`. Empty if no key spec covers it.
     pub fn key_flags(&self, args: &[&[u8]], position: usize) -> KeyFlags {
         let covers = |spec: &&KeySpec| spec.place.covers(position as i32, args.len() as i32);
         let spec = self.key_specs.iter().find(covers);

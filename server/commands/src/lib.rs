@@ -1,8 +1,8 @@
 //! Data commands: one file or folder per family, each starting with its table. [`context`] defines what a handler may touch, [`error`] its
 //! error replies, and [`spec`] its metadata.
 //!
-//! A handler parses all its arguments, makes one call into the types, and writes the reply, in this order: an error must
-//! not leave a change behind.
+//! A handler parses all its arguments, makes one call into the data types, and then writes the reply. This order ensures that a command
+//! that fails has changed nothing.
 
 pub mod args;
 pub mod budget;

@@ -12,13 +12,13 @@ const MANTISSA_BITS: u64 = 64;
 /// Greatest exponent of a finite value: below 2^16384.
 const MAX_EXPONENT: i64 = 16384;
 
-/// Values below 2 to this power vanish.
+/// Values below 2 to this power underflow.
 const MIN_EXPONENT: i64 = -16446;
 
-/// Powers of two in a text beyond this overflow or vanish, however many digits stand before them.
+/// A binary exponent beyond this overflows or underflows, however many digits precede it.
 const MAX_POWER_OF_TWO: i64 = 50_000;
 
-/// Longer texts are not read; Redis's buffer is as long.
+/// Longer texts are refused. Redis's buffer has this size.
 const MAX_TEXT_LEN: usize = 5 * 1024;
 
 /// Decimals that are printed.
@@ -44,7 +44,7 @@ impl PartialOrd for LongDouble {
     }
 }
 
-/// What a text stands for, in ascending order.
+/// A parsed number. The variants are in ascending order.
 #[derive(Clone, Debug, PartialEq, PartialOrd)]
 pub enum Parsed {
     /// `-inf` and the like.
@@ -56,8 +56,8 @@ pub enum Parsed {
 }
 
 impl LongDouble {
-    /// Reads a decimal or hexadecimal number, as `strtold` does, with nothing before or after it. `None` for everything
-    /// else, NaN and what is out of range included.
+    /// Parses a decimal or hexadecimal number as `strtold` does, with nothing before or after it. Returns `None` for any other text, for
+    /// NaN, and for a number out of range.
     pub fn parse(text: &[u8]) -> Option<Parsed> {
         if text.is_empty() || text.len() >= MAX_TEXT_LEN {
             return None;
@@ -89,7 +89,7 @@ impl LongDouble {
         if number == BigUint::ZERO {
             return Some(Self::zero());
         }
-        // Beyond these the value overflows or vanishes.
+        // Outside this range the value overflows or underflows.
         if !(-5_000 - MAX_TEXT_LEN as i64..=5_000).contains(&power) {
             return None;
         }
@@ -123,7 +123,7 @@ impl LongDouble {
         }
     }
 
-    /// `None` if the value is nearer to zero than to the least that can be told.
+    /// Returns `None` if the value underflows: it is nearer to zero than to the smallest representable value.
     fn not_vanished(self) -> Option<Self> {
         (self.mantissa.bits() as i64 + self.exponent > MIN_EXPONENT).then_some(self)
     }
@@ -205,7 +205,7 @@ impl LongDouble {
     }
 }
 
-/// The digits, and the power after one of the letters.
+/// Splits `text` at one of `letters` into the digits and the exponent.
 fn split_power(text: &str, letters: [char; 2]) -> Option<(&str, i64)> {
     match text.split_once(letters) {
         Some((digits, power)) => {
@@ -216,7 +216,7 @@ fn split_power(text: &str, letters: [char; 2]) -> Option<(&str, i64)> {
     }
 }
 
-/// The number that digits and perhaps a point make without the point, and how many digits are behind it.
+/// Returns the digits as an integer, ignoring the point, and the number of digits after the point.
 fn digits_to_number(text: &str, radix: u32) -> Option<(BigUint, i64)> {
     let (whole, fraction) = text.split_once('.').unwrap_or((text, ""));
     let digits = [whole, fraction].concat();

@@ -14,13 +14,13 @@ use super::error::CommandResult;
 use super::number::parse_i64;
 use super::scan;
 
-/// What a command looks at, key by key.
+/// The parts of collections that a command needs, key by key.
 pub type KeyNeeds<'a> = SmallVec<[KeyNeed<'a>; 1]>;
 
-/// Tells what a command looks at; none: all that is at its keys.
+/// Returns the parts that a command needs. `None`: the whole values at its keys.
 pub type PointsFn = for<'a> fn(&[&'a [u8]], &Limits) -> Option<KeyNeeds<'a>>;
 
-/// The first key, and something of it that the arguments behind it tell.
+/// A need for the first key. The arguments after the key decide which part.
 pub(super) fn at_key<'a>(
     args: &[&'a [u8]],
     selection: impl FnOnce(&[&'a [u8]]) -> Option<Selection<ElementNames<'a>>>,
@@ -39,18 +39,18 @@ fn members<'a>(
     at_key(args, |rest| Some(Selection::Elements(choose(rest))))
 }
 
-/// What a collection is, or how large, and nothing of what is in it.
+/// Only the type or size of the collection at the first key, and no elements.
 pub(super) fn key_itself<'a>(args: &[&'a [u8]], _: &Limits) -> Option<KeyNeeds<'a>> {
     members(args, |_| ElementNames::new())
 }
 
-/// The same of every argument.
+/// Like [`key_itself`], for every argument.
 pub(super) fn keys_themselves<'a>(args: &[&'a [u8]], _: &Limits) -> Option<KeyNeeds<'a>> {
     let keys = args.iter().skip(1);
     Some(keys.map(|key| KeyNeed::new(key, [])).collect())
 }
 
-/// The same of the key behind the name of a subcommand.
+/// Like [`key_itself`], for the key after a subcommand's name.
 pub(super) fn key_of_subcommand<'a>(args: &[&'a [u8]], _: &Limits) -> Option<KeyNeeds<'a>> {
     Some(smallvec![KeyNeed::new(args.get(2)?, [])])
 }
@@ -87,7 +87,7 @@ pub(super) fn members_behind_flags<'a>(
     before: usize,
 ) -> Option<KeyNeeds<'a>> {
     members(args, |rest| {
-        // The key takes the place of a name.
+        // `Args` skips the key as if it were the command's name.
         let mut flags = Args::new(&args[1..]);
         while take_flag(&mut flags) {}
         let behind = rest.len() - flags.remaining();
@@ -121,7 +121,7 @@ pub(super) fn fields_with_values<'a>(args: &[&'a [u8]], _: &Limits) -> Option<Ke
     })
 }
 
-/// What stands behind the word FIELDS and their number.
+/// The arguments after `FIELDS numfields`.
 fn behind_fields<'a>(rest: &[&'a [u8]]) -> Option<impl Iterator<Item = &'a [u8]>> {
     let at = rest
         .iter()
@@ -129,7 +129,7 @@ fn behind_fields<'a>(rest: &[&'a [u8]]) -> Option<impl Iterator<Item = &'a [u8]>
     Some(rest.get(at + 2..)?.iter().copied())
 }
 
-/// key [count], drawn at random and taken. A wrong count is refused whatever the set has.
+/// key [count]: pops random elements. An invalid count is refused whatever the set holds.
 pub(super) fn taken_at_random<'a>(args: &[&'a [u8]], _: &Limits) -> Option<KeyNeeds<'a>> {
     at_key(args, |rest| {
         let count = match rest.first() {
@@ -141,7 +141,7 @@ pub(super) fn taken_at_random<'a>(args: &[&'a [u8]], _: &Limits) -> Option<KeyNe
     })
 }
 
-/// key [count …], drawn at random and shown: elements with repetition if their number is negative.
+/// key [count …]: reads random elements, with repetition if the count is negative.
 pub(super) fn shown_at_random<'a>(args: &[&'a [u8]], _: &Limits) -> Option<KeyNeeds<'a>> {
     let magnitude = |count: i64| usize::try_from(count.unsigned_abs()).unwrap_or(usize::MAX);
     at_key(args, |rest| {
@@ -154,20 +154,20 @@ pub(super) fn shown_at_random<'a>(args: &[&'a [u8]], _: &Limits) -> Option<KeyNe
     })
 }
 
-/// A walk over elements: key cursor [option ...]
+/// A scan over elements: key cursor [option ...]
 pub(super) fn walked<'a>(args: &[&'a [u8]], _: &Limits) -> Option<KeyNeeds<'a>> {
     let &key = args.get(1)?;
     let mut rest = Args::new(args);
     rest.bytes().ok()?;
     let selection = match walk(&mut rest) {
         Ok((cursor, count)) => Selection::Walk { cursor, count },
-        // Wrong arguments are refused whatever the collection has.
+        // Invalid arguments are refused whatever the collection holds.
         Err(_) => Selection::Elements(ElementNames::new()),
     };
     Some(smallvec![KeyNeed { key, selection }])
 }
 
-/// The cursor, and the number of elements that are asked for.
+/// Parses the cursor and the COUNT of a scan.
 fn walk(args: &mut Args<'_>) -> CommandResult<(u64, usize)> {
     let cursor = scan::cursor(args.bytes()?)?;
     Ok((cursor, scan::element_count(args, level::NEWEST)?))
@@ -223,7 +223,7 @@ mod tests {
         assert_eq!(needs(&[b"get"]), None);
     }
 
-    /// The only need of a command looks at this.
+    /// Asserts that `command` has one need, which selects `wanted`.
     fn is(command: &'static str, wanted: Option<Selection<ElementNames<'static>>>) {
         let args = split(command);
         let selection = needs(&args).map(|needs| needs[0].selection.clone());

@@ -29,8 +29,8 @@ pub fn parse_i64(text: &[u8]) -> Option<i64> {
     }
 }
 
-/// A floating-point number, decimal or hexadecimal, as `strtod` reads it, with nothing before or after it. None of NaN and of
-/// what is out of range.
+/// Parses a decimal or hexadecimal float as `strtod` does, with nothing before or after it. Returns `None` for NaN and for a number out of
+/// range.
 pub fn parse_f64(text: &[u8]) -> Option<f64> {
     match parse_strtod(text)? {
         (value, true) => Some(value),
@@ -38,13 +38,13 @@ pub fn parse_f64(text: &[u8]) -> Option<f64> {
     }
 }
 
-/// The same as ends of ranges are read: white space may stand before it, a zero byte ends it, nothing at all is 0, and what is
-/// out of range is infinite or 0.
+/// Parses a float as Redis parses the bounds of a range. Leading white space is allowed, a zero byte ends the text, and an empty text is 0.
+/// A number out of range becomes infinite or 0.
 pub fn parse_f64_leniently(text: &[u8]) -> Option<f64> {
     parse_lenient_strtod(text).map(|(value, _)| value)
 }
 
-/// The same as SORT reads what it compares: as leniently, but None of what is out of range or so small that digits are lost.
+/// Parses a float as SORT does: like [`parse_f64_leniently`], but `None` if it is out of range or so small that digits are lost.
 pub fn parse_f64_in_range(text: &[u8]) -> Option<f64> {
     if let Some(integer) = parse_i64(text) {
         return Some(integer as f64);
@@ -96,7 +96,7 @@ fn parse_hexadecimal(text: &str) -> Option<(f64, bool)> {
     if whole.len() + fraction.len() == 0 || !whole.chars().chain(fraction.chars()).all(is_digit) {
         return None;
     }
-    // Digits beyond those that fit only tell whether anything is behind the last bit.
+    // Digits that do not fit only record whether any bit after the last one is set.
     let (mut mantissa, mut exponent) = (0u64, power.ok()?.clamp(-100_000, 100_000));
     for digit in whole.chars().chain(fraction.chars()) {
         let digit = u64::from(digit.to_digit(16)?);
@@ -120,7 +120,7 @@ pub fn long_text(value: f64) -> String {
     significant_text(value, 17)
 }
 
-/// As C's `%g`: this many digits and no zeros behind the last, with an exponent where that is below -4 or the digits do not reach the point.
+/// Formats like C's `%g`: `digits` significant digits, no trailing zeros. Uses an exponent if that is below -4, or at least `digits`.
 pub fn significant_text(value: f64, digits: usize) -> String {
     if value.is_infinite() {
         return (if value > 0.0 { "inf" } else { "-inf" }).to_owned();

@@ -1,4 +1,4 @@
-//! Finds the keys among a request's arguments. The compiler derives a row's [`Keys`] from its key specs, so no request walks through them.
+//! Finds the keys among a request's arguments. A row's [`Keys`] are derived from its key specs at compile time, so no request scans those.
 
 use crate::key_specs::{KeySpec, Place};
 use crate::number::parse_i64;
@@ -12,27 +12,27 @@ pub struct Keys {
     pub last: i32,
     /// Distance between keys.
     pub step: i32,
-    /// Position of an argument that tells how many keys follow it, besides those of the range; 0: none. COMMAND INFO does
-    /// not show it: such a command is `movablekeys`.
+    /// Position of a `numkeys` argument, whose keys come in addition to the range; 0 if there is none. COMMAND INFO does not show it: such
+    /// a command is `movablekeys`.
     pub counted: i32,
     /// Distance between the counted keys.
     pub counted_step: i32,
-    /// Words that another key may follow, besides; COMMAND INFO does not show them either.
+    /// Options that are followed by a further key. COMMAND INFO does not show them either.
     pub words: Option<&'static Words>,
-    /// Position from which on the word STREAMS is looked for; the first half of what follows it are keys. 0: none.
+    /// Position where the search for the word STREAMS begins; 0 for no search. The first half of the arguments after the word are keys.
     pub streams: usize,
-    /// The arguments behind the word KEYS take the place of the range, as in MIGRATE.
+    /// The arguments after the word KEYS replace the range, as in MIGRATE.
     pub or_listed: bool,
 }
 
-/// Words among a command's options that a key follows. If there are several, the last one counts.
+/// Options that are followed by a key. If a request has several, the last one counts.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Words {
     /// Position of the first option.
     pub from: usize,
     /// The words before a key.
     pub before_key: &'static [&'static str],
-    /// Other words, and how many arguments, which mean nothing here, follow them.
+    /// Other options, each with the number of its arguments, which are skipped.
     pub before_others: &'static [(&'static str, usize)],
 }
 
@@ -91,12 +91,12 @@ impl Keys {
         keys
     }
 
-    /// True without any keys.
+    /// True if the command has no keys.
     pub const fn is_none(self) -> bool {
         self.first == 0 && self.counted == 0 && self.streams == 0
     }
 
-    /// The positions of the keys among `args`, the name first. None at all when the argument that counts them is wrong.
+    /// The positions of the keys among `args`, the name first. Empty if the `numkeys` argument is invalid.
     pub fn positions(self, args: &[&[u8]]) -> impl Iterator<Item = usize> {
         let argc = args.len() as i64;
         let counted = match usize::try_from(self.counted) {
@@ -125,7 +125,7 @@ impl Keys {
             .chain(self.streams_range(args))
     }
 
-    /// See [`Self::streams`]. A word before STREAMS may take arguments that are none of its own.
+    /// The positions of the keys after STREAMS. Skips the arguments of earlier options, because they may be the word STREAMS too.
     fn streams_range(self, args: &[&[u8]]) -> std::ops::Range<usize> {
         let mut at = self.streams;
         while at > 0
@@ -149,7 +149,7 @@ impl Keys {
     }
 }
 
-/// The position behind the option KEYS of MIGRATE.
+/// The position after the option KEYS of MIGRATE.
 fn first_listed(args: &[&[u8]]) -> Option<usize> {
     let mut at = 6;
     loop {

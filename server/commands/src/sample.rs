@@ -6,26 +6,26 @@ use storage::dataset::Object;
 use super::budget::Budget;
 use super::error::{CommandError, CommandResult};
 
-/// Drawing at least one in so many of a large collection's elements, it is quicker to go through all of them than to draw
-/// until enough are different.
+/// To draw more than one in this many elements of a large collection, iterating over all of them is quicker than drawing until enough are
+/// distinct.
 const WALK_FROM_ONE_IN: usize = 3;
 
 /// The longest reply that repeats data: drawn elements, or the matches of JSON paths. Redis goes on until its memory is used up
 /// or its client is disconnected.
 pub(crate) const MAX_REPLY_BYTES: usize = 512 << 20;
 
-/// What an empty element takes in a reply.
+/// The size of an empty element in a reply.
 const LEAST_ELEMENT_BYTES: usize = b"$0\r\n\r\n".len();
 
-/// Elements that are at least as many bytes as that.
+/// More elements than this exceed [`MAX_REPLY_BYTES`], even if all are empty.
 const MAX_REPEATED: usize = MAX_REPLY_BYTES / LEAST_ELEMENT_BYTES;
 
-/// What a count argument of such a command asks for.
+/// The meaning of the `count` argument.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Draw {
-    /// So many different elements, or all.
+    /// This many distinct elements, or all if there are fewer.
     Different(usize),
-    /// So many elements, some perhaps several times.
+    /// This many elements, with repetition.
     Repeated(usize),
 }
 
@@ -45,7 +45,7 @@ impl Draw {
         Ok(Self::Repeated(magnitude))
     }
 
-    /// See [`Object::work`].
+    /// The work of drawing from `object`: see [`Object::work`].
     pub fn work(self, object: &Object<'_>) -> u64 {
         match self {
             Self::Different(count) => object.work(count),
@@ -53,7 +53,7 @@ impl Draw {
         }
     }
 
-    /// [`Self::Repeated`] more often than one command may be answered is refused.
+    /// Refuses a [`Self::Repeated`] whose reply would exceed the budget.
     pub fn check(self, budget: Budget) -> CommandResult {
         match self {
             Self::Repeated(count) if count > MAX_REPEATED => Err(CommandError::REPLY_TOO_LONG),
@@ -63,7 +63,7 @@ impl Draw {
     }
 }
 
-/// Refuses to go on with a reply of elements drawn with repetition that is already too long.
+/// Refuses the command if its reply of repeated elements is already too long.
 pub fn check_reply(budget: Budget, out: &Writer<'_>, start: Mark) -> CommandResult {
     if out.since(start).len() > MAX_REPLY_BYTES {
         return Err(CommandError::REPLY_TOO_LONG);
@@ -71,17 +71,17 @@ pub fn check_reply(budget: Budget, out: &Writer<'_>, start: Mark) -> CommandResu
     budget.check_reply(out, start)
 }
 
-/// True if `count` different ones of `len` elements are to be found by [`pick`] rather than drawn one by one.
+/// True if `count` distinct elements out of `len` should be found by [`pick`] rather than drawn one by one.
 pub fn is_walk(count: usize, len: usize) -> bool {
     count.saturating_mul(WALK_FROM_ONE_IN) > len
 }
 
-/// A number below `end`, each with equal chances.
+/// A uniformly distributed number below `end`.
 pub fn below(random: u64, end: u64) -> u64 {
     ((u128::from(random) * u128::from(end)) >> 64) as u64
 }
 
-/// Gives `take` `count` of the `len` items, all choices having equal chances, in the items' order.
+/// Calls `take` with `count` of the `len` items, in the items' order. Every choice is equally likely.
 pub fn pick<T>(
     items: impl Iterator<Item = T>,
     len: usize,

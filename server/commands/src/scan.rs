@@ -1,4 +1,4 @@
-//! What SCAN, HSCAN, SSCAN and ZSCAN have in common: their cursor and their options.
+//! The cursor and the options that SCAN, HSCAN, SSCAN and ZSCAN share.
 
 use storage::level::{Level, READS_OF_7_4, REDIS_8};
 
@@ -9,11 +9,11 @@ use super::error::{CommandError, CommandResult};
 use super::glob;
 use super::traits::NewerForm;
 
-/// Elements that a step visits without COUNT.
+/// The number of elements that one call visits without COUNT.
 const DEFAULT_COUNT: i64 = 10;
 
-/// The cursor, read as leniently as Redis does: a sign is let through, nothing at all is 0. A number that no step gave ends
-/// the walk.
+/// Parses the cursor as leniently as Redis does: a sign is allowed, and an empty text is 0. A cursor that no call has returned ends the
+/// scan.
 pub fn cursor(text: &[u8]) -> CommandResult<u64> {
     // Redis's string ends at a zero byte.
     let text = text.split(|byte| *byte == 0).next().unwrap_or_default();
@@ -36,12 +36,12 @@ pub fn cursor(text: &[u8]) -> CommandResult<u64> {
     })
 }
 
-/// The COUNT among all arguments of SCAN; 1 if they are wrong.
+/// The COUNT in all arguments of SCAN; 1 if they are invalid.
 pub fn count_of_keys(args: &[&[u8]]) -> usize {
     key_count(&mut Args::new(&args[1..])).unwrap_or(1)
 }
 
-/// What a walk visits.
+/// The kind of elements that a scan visits.
 #[derive(Clone, Copy, PartialEq, Eq)]
 pub enum Over {
     /// The keys of a database.
@@ -82,16 +82,16 @@ pub(super) fn element_count(args: &mut Args<'_>, level: Level) -> CommandResult<
 pub struct Options<'a> {
     /// Elements to visit, at least 1.
     pub count: usize,
-    /// The glob pattern that elements are to match.
+    /// The glob pattern that elements must match.
     pub pattern: Option<&'a [u8]>,
-    /// The type that keys are to be of.
+    /// The type that keys must have.
     pub kind: Option<&'a [u8]>,
-    /// Fields are answered without their values, and members without their scores.
+    /// The reply has fields without their values, and members without their scores.
     pub names_only: bool,
 }
 
 impl<'a> Options<'a> {
-    /// Takes all arguments behind the cursor.
+    /// Takes all arguments after the cursor.
     pub fn of(over: Over, ctx: &ReadContext<'_>, args: &mut Args<'a>) -> CommandResult<Self> {
         let is_newer = ctx.may_answer_as(REDIS_8);
         let words: &[&str] = match over {
@@ -141,7 +141,7 @@ impl<'a> Options<'a> {
         })
     }
 
-    /// True if an element matches the pattern, or there is none.
+    /// True if the element matches the pattern, or there is no pattern.
     pub fn admit(&self, element: &[u8]) -> bool {
         self.pattern
             .is_none_or(|pattern| glob::matches(pattern, element))

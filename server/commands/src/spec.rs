@@ -25,7 +25,7 @@ macro_rules! flags {
         impl Flags {
             $($(#[$doc])* pub const $name: Self = Self { bits: 1 << $bit };)*
 
-            /// The names of those that are set, in Redis's order.
+            /// The names of the flags that are set, in Redis's order.
             pub fn names(self) -> impl Iterator<Item = &'static str> {
                 let all: &'static [(Flags, &'static str)] = &[$((Self::$name, $text)),*];
                 all.iter().filter(move |(flag, _)| self.has(*flag)).map(|(_, name)| *name)
@@ -39,7 +39,7 @@ flags! {
     WRITE = 0, "write";
     /// Changes nothing.
     READONLY = 1, "readonly";
-    /// May need more memory: refused when there is none.
+    /// May need more memory, so it is refused when memory is full.
     DENYOOM = 2, "denyoom";
     /// In Redis it belongs to a module.
     MODULE = 19, "module";
@@ -67,21 +67,21 @@ flags! {
     NO_AUTH = 12, "no_auth";
     /// Not allowed in MULTI.
     NO_MULTI = 13, "no_multi";
-    /// Its keys may be none.
+    /// May be called without keys.
     NO_MANDATORY_KEYS = 17, "no_mandatory_keys";
-    /// Its keys are found by looking at its arguments.
+    /// The positions of its keys depend on its arguments.
     MOVABLEKEYS = 14, "movablekeys";
     /// Allowed while a script has been running for too long.
     ALLOW_BUSY = 15, "allow_busy";
-    /// Not while the data set is loading, even where others are served meanwhile.
+    /// Not allowed while the data set is loading, even if other commands are served meanwhile.
     NO_ASYNC_LOADING = 16, "no_async_loading";
 }
 
 impl Flags {
-    /// None.
+    /// No flags.
     pub const NONE: Self = Self { bits: 0 };
 
-    /// Both.
+    /// The union of both sets of flags.
     pub const fn with(self, other: Self) -> Self {
         Self {
             bits: self.bits | other.bits,
@@ -113,7 +113,7 @@ pub enum Group {
     Geo,
     /// Strings, bit by bit.
     Bitmap,
-    /// Estimates of how many different elements were seen.
+    /// Estimates of the number of distinct elements.
     HyperLogLog,
     /// JSON documents.
     Json,
@@ -131,7 +131,7 @@ pub enum Group {
     Transactions,
     /// Scripts.
     Scripting,
-    /// Messages and who receives them.
+    /// Pub/Sub.
     PubSub,
 }
 
@@ -174,7 +174,7 @@ impl Group {
 pub struct Spec {
     /// Lower case; for a subcommand `container|subcommand`.
     pub name: &'static str,
-    /// Number of arguments with the name; negative: at least so many.
+    /// Number of arguments, the name included. A negative arity is a minimum.
     pub arity: i32,
     /// Properties.
     pub flags: Flags,
@@ -186,16 +186,16 @@ pub struct Spec {
     pub databases: &'static DbUse,
     /// Group in the documentation.
     pub group: Group,
-    /// That must be in force before it may enter the log.
+    /// The level that must be in force before the command may enter the log.
     pub level: Level,
-    /// Of a data command. [`crate::docs::of`] finds that of any command.
+    /// Set only for a data command. [`crate::docs::of`] finds the documentation of any command.
     pub doc: Option<&'static Doc>,
-    /// Of a data command that may write: what a replica of Redis gets of it.
+    /// For a data command that may write: the rule that makes its effects for Redis replicas.
     pub effects: Option<Rule>,
 }
 
 impl Spec {
-    /// True if a request of `argc` arguments, the name included, has a right number.
+    /// True if the arity allows `argc` arguments, the name included.
     pub fn accepts(&self, argc: usize) -> bool {
         let arity = self.arity.unsigned_abs() as usize;
         if self.arity >= 0 {
@@ -205,27 +205,27 @@ impl Spec {
         }
     }
 
-    /// The part of the name after `|`, or the whole.
+    /// The part of the name after `|`, or the whole name.
     pub fn last_name(&self) -> &'static str {
         self.name.rsplit('|').next().unwrap_or(self.name)
     }
 }
 
-/// A row of a family's table: a command and what runs it. `H` is the kind of handler, which says what it may touch.
+/// A row of a family's table: a command and its handler. `H` is the kind of handler, which decides what the command may touch.
 #[derive(Clone, Copy, Debug)]
 pub struct Command<H: 'static> {
-    /// What is known of it.
+    /// The command's metadata.
     pub spec: Spec,
-    /// What runs it.
+    /// Runs the command.
     pub handler: H,
     /// For a container such as OBJECT: its subcommands; the handler is not called.
     pub subcommands: &'static [Command<H>],
-    /// What is special about how it runs.
+    /// Special rules for running the command.
     pub traits: Traits,
 }
 
 impl<H: Copy> Command<H> {
-    /// A row. That of a module's command has its flag and its level.
+    /// A new row. A module's command gets the module's flag and level.
     pub const fn new(name: &'static str, arity: i32, group: Group, handler: H) -> Self {
         let (flags, level) = match group.module() {
             Some(_) => (Flags::MODULE, level::MODULES),
@@ -269,7 +269,7 @@ impl<H: Copy> Command<H> {
         self
     }
 
-    /// See [`Spec::databases`].
+    /// Sets how the command uses databases: [`Spec::databases`].
     pub const fn databases(mut self, databases: &'static DbUse) -> Self {
         self.spec.databases = databases;
         self
@@ -285,7 +285,7 @@ impl<H: Copy> Command<H> {
         self.flags(Flags::DENYOOM)
     }
 
-    /// Names the level that brought it: see [`storage::level`].
+    /// Sets the level that introduced the command: see [`storage::level`].
     pub const fn since(mut self, level: Level) -> Self {
         self.spec.level = level;
         self
@@ -297,7 +297,7 @@ impl<H: Copy> Command<H> {
         self
     }
 
-    /// The subcommand of this name, whatever its case.
+    /// The subcommand of this name, ignoring case.
     pub fn subcommand(&self, name: &[u8]) -> Option<&'static Command<H>> {
         self.subcommands
             .iter()
@@ -311,7 +311,7 @@ pub type ReadFn = fn(&ReadContext<'_>, &mut Args<'_>, &mut Writer<'_>) -> Comman
 /// A handler that may change keys.
 pub type WriteFn = fn(&mut WriteContext<'_, '_>, &mut Args<'_>, &mut Writer<'_>) -> CommandResult;
 
-/// Handlers of data commands: what may run inside an entry.
+/// The handler of a data command. Only these handlers may run inside an entry.
 #[derive(Clone, Copy, Debug)]
 pub enum DataHandler {
     /// Runs under the shared lock.
@@ -322,9 +322,9 @@ pub enum DataHandler {
     Either {
         /// Whether these arguments, the name first, may ask for a change.
         writes: fn(&[&[u8]]) -> bool,
-        /// Runs what changes nothing.
+        /// Runs the requests that change nothing.
         read: ReadFn,
-        /// Runs the rest.
+        /// Runs all other requests.
         write: WriteFn,
     },
     /// Runs a script, whose commands run in its place.
@@ -334,7 +334,7 @@ pub enum DataHandler {
 }
 
 impl DataHandler {
-    /// What runs a request of these arguments, the name first: never [`Self::Either`].
+    /// The handler for a request with these arguments, the name first. Never [`Self::Either`].
     #[inline]
     pub fn of(self, args: &[&[u8]]) -> Self {
         match self {
@@ -397,7 +397,7 @@ impl DataCommand {
         NeedsEffects(row.flags(Flags::WRITE).keys(keys))
     }
 
-    /// For a command that writes: what runs it where `writes` finds nothing among its arguments that asks for a change.
+    /// Gives a write command a `read` handler, which runs when `writes` returns false for the arguments.
     pub const fn or_read(mut self, writes: fn(&[&[u8]]) -> bool, read: ReadFn) -> Self {
         if let DataHandler::Write(write) = self.handler {
             self.handler = DataHandler::Either {
@@ -409,7 +409,7 @@ impl DataCommand {
         self
     }
 
-    /// For a command that reads: what runs it where `writes` finds that its arguments may ask for a change.
+    /// Gives a read command a `write` handler, which runs when `writes` returns true for the arguments.
     pub const fn or_write(mut self, writes: fn(&[&[u8]]) -> bool, write: WriteFn) -> NeedsEffects {
         if let DataHandler::Read(read) = self.handler {
             self.handler = DataHandler::Either {

@@ -1,6 +1,6 @@
-//! What a command needs when the slots are spread over several Regions.
+//! How a command runs when the slots are spread over several Regions.
 
-/// A column of the table of commands.
+/// The slots that a command needs. A column of the command table.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Spread {
     /// All its keys in one slot, if it has any.
@@ -11,23 +11,23 @@ pub enum Spread {
     Everywhere(Cover),
     /// It changes scripts or functions, which every Region has.
     Catalog,
-    /// All slots as one step.
+    /// All slots atomically, which a sharded cluster cannot provide.
     Impossible,
 }
 
-/// How the replies to the parts of a command become one.
+/// How the replies to the parts of a command are merged.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Join {
     /// An array with an element for each key.
     Values,
     /// Their sum.
     Sum,
-    /// OK. Each key has a value behind it.
+    /// OK. In the request, a value follows each key.
     Pairs,
 }
 
 impl Join {
-    /// The arguments that belong to one key, with the key itself.
+    /// The number of arguments for each key, the key included.
     pub fn args_per_key(self) -> usize {
         match self {
             Self::Values | Self::Sum => 1,

@@ -31,7 +31,7 @@ pub enum Lookup<H: 'static> {
 }
 
 impl<H: Copy> Table<H> {
-    /// A table of these rows. Two of one name are a mistake of the programmer, and panic.
+    /// A table of these rows. Panics if two rows have the same name.
     pub fn new(rows: impl Iterator<Item = &'static Command<H>>) -> Self {
         let rows: Vec<_> = rows.collect();
         let mut table = Self {
@@ -57,7 +57,7 @@ impl<H: Copy> Table<H> {
         self.slots.len() - 1
     }
 
-    /// The command of this name, whatever its case. Containers are found too.
+    /// The command of this name, ignoring case. Containers are found too.
     pub fn by_name(&self, name: &[u8]) -> Option<&'static Command<H>> {
         if name.len() > MAX_NAME_LEN {
             return None;
@@ -79,7 +79,7 @@ impl<H: Copy> Table<H> {
         rows.find(|row| row.spec.name == name)
     }
 
-    /// What these arguments ask for.
+    /// Finds the command or subcommand that these arguments name.
     pub fn find(&self, args: &[&[u8]]) -> Lookup<H> {
         let Some(command) = args.first().and_then(|name| self.by_name(name)) else {
             return Lookup::Unknown;

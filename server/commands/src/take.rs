@@ -4,13 +4,13 @@ use super::args::Args;
 use super::error::{CommandError, CommandResult};
 use super::number::parse_i64;
 
-/// What such a command takes.
+/// The parsed arguments.
 pub(super) struct Wanted<'a, End> {
-    /// From the first of these that is there.
+    /// Pops from the first of these keys that exists.
     pub(super) keys: &'a [&'a [u8]],
-    /// From this end.
+    /// The end to pop from.
     pub(super) end: End,
-    /// So many at most.
+    /// The most elements to pop.
     pub(super) count: usize,
 }
 

@@ -13,111 +13,111 @@ use super::unchanged::Probe;
 use super::waiting::{Blocking, CountFn};
 use super::work::{StepsFn, Work};
 
-/// Whether a command may take much longer than its arguments are long: seconds, on large collections. Such a one runs where it keeps
-/// only those waiting who need the data. A thread that also answers heartbeats must not execute it, or its Store would lose
-/// its leadership over it.
+/// Whether a command may take much longer than the size of its arguments suggests: seconds, on large collections. Such a command runs where
+/// it delays only clients that need the data. A thread that also answers heartbeats must not execute it, or the node would lose its
+/// leadership.
 #[derive(Clone, Copy, Debug)]
 pub enum Time {
-    /// Not if it is [`Flags::FAST`].
+    /// It may take long unless it is [`Flags::FAST`].
     AsFlagged,
-    /// Never.
+    /// It never takes long.
     Quick,
-    /// It may.
+    /// It may take long.
     Long,
-    /// It may with such arguments, the name first.
+    /// It may take long if the function returns true for its arguments, the name first.
     LongIf(fn(&[&[u8]]) -> bool),
 }
 
-/// Where a command's arguments tell a Unix time. The leader translates it to the Region's time ([`storage::skew`]).
+/// Where a command's arguments hold a Unix time. The leader translates it to the Region's time ([`storage::skew`]).
 #[derive(Clone, Copy, Debug)]
 pub enum UnixTime {
-    /// The second argument behind the name: its unit in milliseconds, and the command that takes the same in milliseconds.
+    /// The second argument after the name. Holds its unit in milliseconds, and the equivalent command that takes milliseconds.
     Second(i64, &'static str),
-    /// Behind a word, from this argument on: the word, the unit, and the word for milliseconds.
+    /// After an option, searched from this position on. Each tuple has the option, its unit, and the equivalent option for milliseconds.
     Option(usize, &'static [(&'static str, i64, &'static str)]),
-    /// Behind EXAT or PXAT. The function tells how many arguments, from a position on, are keys, values or fields, whatever they look like.
+    /// After EXAT or PXAT. The function returns how many arguments from a position on are keys, values or fields, and so never options.
     Among(fn(&[&[u8]], usize) -> usize),
-    /// As RESTORE does, if ABSTTL is there.
+    /// As in RESTORE, if ABSTTL is given.
     Restore,
 }
 
 impl UnixTime {
-    /// The words of SET and its kin.
+    /// The options of SET and related commands.
     pub const AT: &[(&str, i64, &str)] = &[("EXAT", 1_000, "PXAT"), ("PXAT", 1, "PXAT")];
 }
 
 /// Forms of a command that are newer than the command, such as SET with IFEQ.
 ///
-/// A client's request in such a form waits for the level, as a new command does. A script is not asked beforehand, so the handler must
-/// also check the level, and below it answer as it always has.
+/// A client's request in such a form waits for the level, as a new command does. Scripts are not checked beforehand. So the handler must
+/// also check the level, and keep its old behaviour below it.
 #[derive(Clone, Copy, Debug)]
 pub struct NewerForm {
-    /// The level that brought them.
+    /// The level that introduced the forms.
     pub level: Level,
-    /// The arguments of the shortest one, the name included. Shorter requests cost no call.
+    /// The number of arguments of the shortest form, the name included. Shorter requests skip `is_used`.
     pub least_args: usize,
-    /// Whether these arguments, the name first, may be such a form. It must be true for all that the level makes valid.
+    /// Whether these arguments, the name first, may be such a form. It must return true for every request that the level makes valid.
     pub is_used: fn(&[&[u8]]) -> bool,
 }
 
-/// See the module.
+/// The special rules for running one command. "It" in the fields is the command.
 #[derive(Clone, Copy, Debug)]
 pub struct Traits {
-    /// Of a write: tells whether it would change anything.
+    /// For a write: checks whether it would change anything.
     pub probe: Option<Probe>,
-    /// Tells which part of the collections at its keys it looks at; none: all.
+    /// Returns the parts of collections that it needs. `None`: the whole values at its keys.
     pub selection: Option<PointsFn>,
-    /// It never looks into what is at its keys.
+    /// It never reads the contents of the values at its keys.
     pub asks_for_keys: bool,
-    /// Which of its keys it overwrites, whatever is there; the first is 0.
+    /// The index (from 0) among its keys of the key that it overwrites, whatever that holds.
     pub overwrites: Option<usize>,
-    /// Which element it takes when no argument follows the key.
+    /// The element that it pops when no argument follows the key.
     pub takes: Option<Taken>,
-    /// It looks at keys, too, that elements name.
+    /// It also reads keys that elements name.
     pub follows_elements: bool,
-    /// It counts keys: those that have expired must be gone before.
+    /// It counts keys, so expired keys must be removed first.
     pub counts_keys: bool,
-    /// The arguments behind its subcommand are digests of scripts that it looks for.
+    /// The arguments after its subcommand are digests of scripts that it looks up.
     pub finds_scripts: bool,
-    /// What it needs in a sharded cluster.
+    /// The slots that it needs in a sharded cluster.
     pub spread: Spread,
     /// It selects a database.
     pub selects: bool,
-    /// It runs at once where others wait for EXEC.
+    /// It runs at once inside MULTI, instead of being queued.
     pub never_waits: bool,
     /// Subscribers may send it, even with RESP2.
     pub while_subscribed: bool,
-    /// It answers in the form of messages, which CLIENT REPLY does not hold back.
+    /// It replies with push messages, which CLIENT REPLY does not suppress.
     pub answers_with_pushes: bool,
     /// It subscribes to messages.
     pub subscribes: bool,
     /// It may begin to track the keys that its client reads.
     pub tracks: bool,
-    /// It publishes a message: to a shard channel, if that stands where a key would.
+    /// It publishes a message. The channel is a shard channel if it is in a key's position.
     pub publishes: bool,
     /// Whether it may take long.
     pub time: Time,
-    /// Of a write: what it goes through, if it can be rehearsed.
+    /// For a write that can be executed speculatively: the elements that it visits.
     pub work: Option<Work>,
-    /// What it costs a script, beyond the usual.
+    /// Its extra cost in a script.
     pub cost: Cost,
-    /// Of a write that may change several keys: its steps, which are rehearsed one by one. The handler takes their results.
+    /// For a write that may change several keys: splits it into steps, each executed speculatively. The handler takes their results.
     pub steps: Option<StepsFn>,
-    /// It notes when it delivers entries of a stream, so its rehearsal needs a time.
+    /// It records the delivery time of stream entries, so its speculative execution needs a time.
     pub delivers: bool,
-    /// The position of an argument that is a payload of DUMP.
+    /// The position of an argument that is a DUMP payload.
     pub payload: Option<usize>,
-    /// The position of an argument that becomes the string at its only key, and that it does not look at.
+    /// The position of an argument that it stores, unread, as the string at its only key.
     pub whole_value: Option<usize>,
-    /// Where its arguments tell a Unix time.
+    /// Where its arguments hold a Unix time.
     pub unix_time: Option<&'static UnixTime>,
-    /// How it waits when it finds nothing.
+    /// How it blocks when it finds nothing.
     pub waits: Option<Blocking>,
-    /// How many elements it adds to its last key, by its arguments: it serves that many blocked clients.
+    /// Counts, from its arguments, the elements that it adds to its last key. It can serve that many blocked clients.
     pub brings: Option<CountFn>,
-    /// It changes a group of a stream so that blocked consumers may get an answer.
+    /// It changes a consumer group in a way that may unblock consumers.
     pub ends_waits: bool,
-    /// The client asks it to wait, so its time is no latency.
+    /// The client asks it to wait, so its duration does not count as latency.
     pub waits_on_purpose: bool,
     /// Its reply differs between replicas.
     pub is_local: bool,
@@ -126,7 +126,7 @@ pub struct Traits {
 }
 
 impl Traits {
-    /// Of most commands.
+    /// The default, for most commands.
     pub const PLAIN: Self = Self {
         probe: None,
         selection: None,
@@ -161,7 +161,7 @@ impl Traits {
     };
 }
 
-/// Columns of rows.
+/// Setters for the columns of a row.
 impl<H: Copy> Command<H> {
     /// See [`Traits::probe`].
     pub const fn probe(mut self, probe: Probe) -> Self {
@@ -338,22 +338,22 @@ impl<H: Copy> Command<H> {
     }
 }
 
-/// What follows for arguments, the name first.
+/// Properties of a request. `args` begins with the command's name.
 impl DataCommand {
-    /// The part of collections that it looks at, key by key; none: all at its keys.
+    /// The parts of collections that it needs, key by key. `None`: the whole values at its keys.
     pub fn needs<'a>(&self, args: &[&'a [u8]], limits: &Limits) -> Option<KeyNeeds<'a>> {
         self.traits
             .selection
             .and_then(|selection| selection(args, limits))
     }
 
-    /// Whether a collection at one of its keys is only a wrong type for it.
+    /// Whether it works only on strings, so that any collection at its keys is a wrong type.
     #[inline]
     pub fn is_for_strings(&self) -> bool {
         matches!(self.spec.group, Group::String | Group::HyperLogLog)
     }
 
-    /// The most memory that the collections may take which it needs all of.
+    /// The memory limit for the collections that it must load whole.
     pub fn load_max_bytes(&self, limits: &Limits) -> usize {
         match self.spec.group {
             Group::Stream => limits.stream_load_max_bytes,
@@ -361,8 +361,8 @@ impl DataCommand {
         }
     }
 
-    /// Whether it may need all of a collection: its family works on collections, or on keys of any type;
-    /// or it combines bitmaps.
+    /// Whether it may need a whole collection. That holds if its family works on collections or on keys of any type, or if it combines
+    /// bitmaps.
     pub fn may_need_all(&self) -> bool {
         // No wildcard: a new group needs a decision, or its large values would load under the lock.
         let by_group = match self.spec.group {
@@ -377,27 +377,27 @@ impl DataCommand {
         by_group && !self.traits.asks_for_keys
     }
 
-    /// Whether a need is never too much to be read from the disk under the lock. Of a hash it may be: when many of its fields have
-    /// expired, it takes all of it.
+    /// Whether `need` is always small enough to read from disk under the lock. A need on a hash is not: if many fields have expired, the
+    /// whole hash is read.
     pub fn is_small(&self, need: &KeyNeed<'_>) -> bool {
         let may_be_hash = matches!(self.spec.group, Group::Hash | Group::Generic);
         need.selection.is_small() && !may_be_hash
     }
 
-    /// The place among the arguments of a key that it overwrites, whatever is there.
+    /// The position among the arguments of the key that it overwrites, whatever that holds.
     pub fn overwritten(&self, args: &[&[u8]]) -> Option<usize> {
         let nth = self.traits.overwrites?;
         self.spec.keys.positions(args).nth(nth)
     }
 
-    /// Whether it looks at one key only.
+    /// Whether it uses only one key.
     pub fn has_one_key(&self, args: &[&[u8]]) -> bool {
         let mut keys = self.spec.keys.positions(args);
         let is_one = keys.next().is_some() && keys.next().is_none();
         is_one && !self.traits.follows_elements
     }
 
-    /// Whether a write may give an answer to clients that are blocked on its keys. One that only takes elements does not.
+    /// Whether a write may unblock clients that are blocked on its keys. A write that only pops elements does not.
     pub fn may_end_waits(&self) -> bool {
         self.traits.ends_waits
             || self.spec.flags.has(Flags::DENYOOM)
@@ -419,7 +419,7 @@ impl DataCommand {
         self.spec.level
     }
 
-    /// See [`Time`].
+    /// Whether this request may take long: see [`Time`].
     pub fn takes_long(&self, args: &[&[u8]]) -> bool {
         match self.traits.time {
             Time::AsFlagged => !self.spec.flags.has(Flags::FAST),

@@ -11,7 +11,7 @@ use storage::types::{Item, Kind};
 use super::context::ReadContext;
 use super::number::parse_f64;
 
-/// The answer of a write that changes nothing.
+/// The reply of a write that changes nothing.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Unchanged {
     /// A number, nearly always 0.
@@ -36,51 +36,51 @@ impl Unchanged {
     }
 }
 
-/// Tells whether a write would change anything.
+/// Checks whether a write would change anything.
 #[derive(Clone, Copy, Debug)]
 pub struct Probe {
-    /// With fewer arguments, the name included, it would.
+    /// A request with fewer arguments, the name included, is not probed.
     pub least_args: usize,
-    /// To be asked otherwise.
+    /// The check, for all other requests.
     pub ask: ProbeFn,
 }
 
 impl Probe {
-    /// Asked with so many arguments or more, the name included.
+    /// A probe for requests with at least `least_args` arguments, the name included.
     pub const fn new(least_args: usize, ask: ProbeFn) -> Self {
         Self { least_args, ask }
     }
 }
 
-/// LPOP key, RPOP key, SPOP key, GETDEL key: nothing to take.
+/// LPOP key, RPOP key, SPOP key, GETDEL key: the key does not exist.
 pub const NOTHING_TO_TAKE: Probe = Probe::new(2, nothing_to_take);
-/// ZPOPMIN key, ZPOPMAX key: nothing to take.
+/// ZPOPMIN key, ZPOPMAX key: the key does not exist.
 pub const NOTHING_TO_TAKE_OF_MANY: Probe = Probe::new(2, nothing_to_take_of_many);
-/// LPUSHX, RPUSHX key element: nothing to add to.
+/// LPUSHX, RPUSHX key element: the key does not exist.
 pub const NOTHING_TO_ADD_TO: Probe = Probe::new(3, nothing_to_add_to);
-/// DEL, UNLINK: no key is there.
+/// DEL, UNLINK: none of the keys exists.
 pub const NO_KEYS: Probe = Probe::new(2, no_keys);
-/// SETNX key value: the key is there.
+/// SETNX key value: the key exists.
 pub const KEY_IS_THERE: Probe = Probe::new(3, key_is_there);
-/// SET key value NX, alone or with EX or PX and a positive number: the key is there.
+/// SET key value NX, alone or with EX or PX and a positive number: the key exists.
 pub const LOCK_IS_HELD: Probe = Probe::new(4, lock_is_held);
-/// SADD key member [member ...]: all are there.
+/// SADD key member [member ...]: all members exist.
 pub const ALL_MEMBERS: Probe = Probe::new(3, all_members);
-/// SREM key member [member ...]: none is there.
+/// SREM key member [member ...]: none of the members exists.
 pub const NO_MEMBERS: Probe = Probe::new(3, no_members);
-/// ZADD key score member [score member ...]: all are there with these scores.
+/// ZADD key score member [score member ...]: all members exist with these scores.
 pub const ALL_SCORES: Probe = Probe::new(4, all_scores);
-/// ZREM key member [member ...]: none is there.
+/// ZREM key member [member ...]: none of the members exists.
 pub const NO_RANKED: Probe = Probe::new(3, no_ranked);
-/// HDEL key field [field ...]: none is there.
+/// HDEL key field [field ...]: none of the fields exists.
 pub const NO_FIELDS: Probe = Probe::new(3, no_fields);
-/// HSETNX key field value: the field is there.
+/// HSETNX key field value: the field exists.
 pub const FIELD_IS_THERE: Probe = Probe::new(4, field_is_there);
 
-/// Asks what a command of these arguments, the name first, would change; `None`: something, or it is not certain.
+/// Returns the reply if a command with these arguments, the name first, certainly changes nothing. Otherwise returns `None`.
 pub type ProbeFn = fn(&ReadContext<'_>, &[&[u8]]) -> storage::Result<Option<Unchanged>>;
 
-/// The answer if a command of exactly so many arguments is given a key that is not there.
+/// Returns the reply if the command has exactly `ARGC` arguments and its key does not exist.
 fn if_missing<const ARGC: usize>(
     ctx: &ReadContext<'_>,
     args: &[&[u8]],
@@ -126,7 +126,7 @@ fn key_is_there(ctx: &ReadContext<'_>, args: &[&[u8]]) -> storage::Result<Option
 fn lock_is_held(ctx: &ReadContext<'_>, args: &[&[u8]]) -> storage::Result<Option<Unchanged>> {
     let is = |arg: &[u8], word: &str| arg.eq_ignore_ascii_case(word.as_bytes());
     let time = |unit: &[u8], number: &[u8]| {
-        // So few digits are a time that no clock makes overflow.
+        // A time with at most 12 digits cannot overflow, whatever the clock says.
         let digits = number.len() <= 12 && number.iter().all(u8::is_ascii_digit);
         (is(unit, "EX") || is(unit, "PX")) && digits && matches!(number, [b'1'..=b'9', ..])
     };
@@ -181,7 +181,7 @@ fn all_scores(ctx: &ReadContext<'_>, args: &[&[u8]]) -> storage::Result<Option<U
     let Some(set) = object.as_ref().and_then(Object::zset) else {
         return Ok(None);
     };
-    // So many that some are there twice make a flat sorted set large.
+    // More pairs than members means repeats. That many pairs may still convert a flat sorted set to the large form.
     if !rest.is_empty() || pairs.len() > set.len() {
         return Ok(None);
     }
@@ -232,7 +232,7 @@ fn field_is_there(ctx: &ReadContext<'_>, args: &[&[u8]]) -> storage::Result<Opti
     }
 }
 
-/// Whether a hash has a field; none of another type.
+/// Whether a hash has a field. `None` if the key holds another type.
 fn field_exists(ctx: &ReadContext<'_>, key: &[u8], field: &[u8]) -> storage::Result<Option<bool>> {
     let object = ctx.view.lookup(key)?;
     let Some(object) = &object else {

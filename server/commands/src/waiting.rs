@@ -17,7 +17,7 @@ use super::number::parse_f64;
 use super::positions::Keys;
 use super::spec::{Command, Flags};
 
-/// The keys of BLPOP and its kin.
+/// The keys of BLPOP and related commands.
 pub(super) const BEFORE_TIMEOUT: &[KeySpec] = &[TAKE.range(1, -2, 1)];
 
 /// The keys of BLMPOP and BZMPOP.
@@ -26,31 +26,31 @@ pub(super) const BEHIND_TIMEOUT: &[KeySpec] = &[TAKE.counted(2)];
 /// What a command finds at the keys that it waits for.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Ready {
-    /// Nothing: it waits.
+    /// Nothing: the command blocks.
     Nothing,
-    /// An answer.
+    /// Data for a reply.
     Something,
-    /// What it refuses when it is sent. Whoever waits already goes on waiting.
+    /// An error for a new command. Clients that are already blocked stay blocked.
     Wrong,
 }
 
-/// How a command waits.
+/// How a command blocks.
 #[derive(Clone, Copy, Debug)]
 pub struct Blocking {
     /// The keys that it waits for.
     pub keys: Keys,
-    /// For how many milliseconds at most, 0 for ever. `None` if these arguments, the name first, do not make it wait, or are wrong.
+    /// Returns the timeout in milliseconds, 0 for none. `None` if these arguments, the name first, are invalid or do not block.
     pub timeout_ms: fn(&[&[u8]]) -> Option<u64>,
-    /// What it waits for at each of its keys.
+    /// Returns the wait condition for each of its keys.
     pub wants: fn(&[&[u8]]) -> Want,
-    /// Whether it would find something.
+    /// Checks whether the command would find data.
     pub ready: ReadyFn,
-    /// For a command whose reply holds the only copy of what it took.
+    /// Undoes the pop. Set for a command whose reply holds the only copy of the popped elements.
     pub put_back: Option<PutBackFn>,
 }
 
 impl Blocking {
-    /// The keys by which an entry of the log serves it early. All members must find the same.
+    /// The keys through which a log entry serves the blocked client early. All members must find the same keys.
     pub fn keys_at(&self, level: Level, want: &Want) -> Keys {
         match want {
             // Older members look for STREAMS as if GROUP came first.
@@ -63,33 +63,32 @@ impl Blocking {
     }
 }
 
-/// Looks for arguments, the name first, at their keys.
+/// Checks the keys of a request for data. The arguments begin with the name.
 pub type ReadyFn = fn(&ReadContext<'_>, Keys, &[&[u8]]) -> storage::Result<Ready>;
 
-/// Makes the command that undoes a take, of the take's arguments and its reply. `None` if the reply holds no element.
+/// Builds the command that undoes a pop, from the pop's arguments and reply. `None` if the reply holds no element.
 pub type PutBackFn = fn(&[&[u8]], &Frame) -> Option<Vec<Vec<u8>>>;
 
 /// Counts the elements that a command adds, by its arguments.
 pub type CountFn = fn(&[&[u8]]) -> usize;
 
-/// What a client waits for at a key.
+/// The wait condition of a blocked client at a key.
 #[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub enum Want {
     /// An element of a list.
     List,
     /// A member of a sorted set.
     SortedSet,
-    /// An entry of a stream that this group has not delivered. With a number, also a pending one that has been idle for that many
-    /// milliseconds.
+    /// A stream entry that this group has not delivered. With a number, also a pending entry that has been idle for that many milliseconds.
     News(Box<[u8]>, Option<u64>),
     /// An entry of a stream, only to read it.
     Entries,
 }
 
-/// What a key has for the clients that wait for it with one [`Want`].
+/// The data that a key has for the blocked clients with one [`Want`].
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Supply {
-    /// An answer for this many of them, if each takes one element.
+    /// Enough for this many clients, if each pops one element.
     For(usize),
     /// Nothing until this time in milliseconds, unless the key changes.
     From(u64),
@@ -98,12 +97,12 @@ pub enum Supply {
 }
 
 impl Want {
-    /// Whether a key may come to have it without a change.
+    /// Whether time alone can satisfy the condition, without a write.
     pub fn comes_with_time(&self) -> bool {
         matches!(self, Self::News(_, Some(_)))
     }
 
-    /// What `key` has for `clients` that want this.
+    /// The data that `key` has for `clients` blocked clients with this condition.
     pub fn supply(&self, view: &View<'_>, key: &[u8], clients: usize) -> storage::Result<Supply> {
         let elements = |kind| {
             let size = view.size(key)?.filter(|(found, _)| *found == kind);
@@ -121,7 +120,7 @@ impl Want {
             return Ok(Supply::UpTo(stream.and_then(|it| it.last_entry_id())));
         };
         let Some((stream, group)) = stream.and_then(|it| Some((it, it.group(group)?))) else {
-            // All are told that the group is gone.
+            // All clients get the error that the group is gone.
             return Ok(Supply::For(clients));
         };
         let first = group.last_id.next();
@@ -146,19 +145,19 @@ pub(super) fn one(_: &[&[u8]]) -> usize {
     1
 }
 
-/// For `brings`: each argument behind the key.
+/// For `brings`: each argument after the key.
 pub(super) fn each_argument(args: &[&[u8]]) -> usize {
     args.len().saturating_sub(2)
 }
 
 impl<H: Copy> Command<H> {
-    /// Makes it one that waits.
+    /// Makes it a blocking command.
     pub const fn waits(mut self, waits: Blocking) -> Self {
         self.traits.waits = Some(waits);
         self.flags(Flags::BLOCKING)
     }
 
-    /// For how many milliseconds a command of these arguments waits at most, 0 for ever; `None` if it does not.
+    /// The timeout of a request in milliseconds, 0 for none. `None` if the request does not block.
     #[inline]
     pub fn timeout_ms(&self, args: &[&[u8]]) -> Option<u64> {
         let waits = self.traits.waits.as_ref()?;
@@ -177,18 +176,18 @@ pub(super) fn seconds(args: &mut Args<'_>) -> CommandResult<u64> {
     whole(ms as i64)
 }
 
-/// The same of a time that is known in milliseconds.
+/// Checks a timeout that is already in milliseconds.
 pub(super) fn whole(ms: i64) -> CommandResult<u64> {
     u64::try_from(ms).map_err(|_| CommandError::reply("ERR timeout is negative"))
 }
 
-/// The time-out of a command whose last argument it is.
+/// The timeout of a command that has it as its last argument.
 pub(super) fn last(args: &[&[u8]]) -> Option<u64> {
     let name_and_last = [args.first()?, *args.last()?];
     seconds(&mut Args::new(&name_and_last)).ok()
 }
 
-/// The time-out of a command whose first argument it is.
+/// The timeout of a command that has it as its first argument.
 pub(super) fn first(args: &[&[u8]]) -> Option<u64> {
     seconds(&mut Args::new(args)).ok()
 }

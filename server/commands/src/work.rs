@@ -1,7 +1,7 @@
-//! How much of its sources a write goes through. A long one is rehearsed without the lock: see [`storage::dataset::Rehearsal`].
+//! How many source elements a write visits. A long write is executed speculatively, without the lock: see [`storage::dataset::Rehearsal`].
 //!
-//! A row names its [`Work`] only if the command changes one key, or has steps that do, and does not depend on the entry's time. Reads tell
-//! their work themselves ([`super::context::ReadContext::defers`]).
+//! A row names its [`Work`] only if the command does not depend on the entry's time, and changes one key or splits into steps that do.
+//! Reads report their work themselves ([`super::context::ReadContext::defers`]).
 
 use bytes::Bytes;
 use resp::Protocol;
@@ -19,16 +19,16 @@ use super::spec::DataCommand;
 /// Storing an element, with its record, is this many times the work of reading it.
 const STORING: u64 = 4;
 
-/// The rehearsal of an edit copies the whole collection, in memory and on disk. That pays from one changed element in this many.
+/// A speculative edit copies the whole collection, in memory and on disk. That pays if at least one element in this many changes.
 pub(super) const EDITED_FROM_ONE_IN: u64 = 32;
 
-/// Counts the elements that a command needs of the value at its first source. The cursor stands behind that key.
+/// Counts the elements that a command needs of the value at its first source. The cursor is after that key.
 pub type CountFn = fn(&View<'_>, &Object<'_>, &mut Args<'_>) -> CommandResult<usize>;
 
 /// Splits a command into commands of the same name that change one key each. Empty if it changes only one.
 pub type StepsFn = for<'a> fn(&[&'a [u8]]) -> Vec<Vec<&'a [u8]>>;
 
-/// Which elements a command goes through.
+/// The elements that a command visits.
 #[derive(Clone, Copy, Debug)]
 pub enum Work {
     /// All of each source.
@@ -54,15 +54,15 @@ impl Work {
     }
 }
 
-/// The first word of a rehearsed command; its arguments follow. It holds all else that the reply depends on besides the data. Only a
-/// command that delivers entries of a stream has a time.
+/// The first word of a speculatively executed command; its arguments follow. The word holds everything besides the data that the reply
+/// depends on. Only a command that delivers stream entries has a time.
 pub fn preamble(protocol: Protocol, delivery_ms: Option<u64>) -> [u8; 9] {
     let mut preamble = [u8::from(protocol == Protocol::Resp3); 9];
     preamble[1..].copy_from_slice(&delivery_ms.unwrap_or(0).to_be_bytes());
     preamble
 }
 
-/// Takes the result of a write's rehearsal. `None` if there is none.
+/// Takes the speculative result of a write, if there is one.
 pub(super) fn take_offer(
     txn: &mut Txn<'_>,
     args: &[&[u8]],
@@ -75,7 +75,7 @@ pub(super) fn take_offer(
     )
 }
 
-/// Installs that result, and returns its reply.
+/// Installs the speculative result of a write, and returns its reply.
 pub fn replay(
     txn: &mut Txn<'_>,
     args: &[&[u8]],
@@ -86,7 +86,7 @@ pub fn replay(
     outcome.map(|outcome| outcome.install(txn)).transpose()
 }
 
-/// The step of RESTORE that is rehearsed: it stores the value, whatever the time is and whatever is at the key.
+/// The step of RESTORE that is executed speculatively. It stores the value, regardless of the time and of the key's old value.
 pub fn restore_step<'a>(key: &'a [u8], payload: &'a [u8]) -> [&'a [u8]; 5] {
     [b"RESTORE", key, b"0", payload, b"REPLACE"]
 }
@@ -109,9 +109,9 @@ pub(super) fn last_count(
     Ok(count.and_then(|it| usize::try_from(it).ok()).unwrap_or(0))
 }
 
-/// What follows for arguments, the name first.
+/// Properties of a request. `args` begins with the command's name.
 impl DataCommand {
-    /// Whether it names keys and looks at no others, so that it can run on an excerpt. A command without keys looks at the whole database.
+    /// Whether it reads only the keys that it names, so it can run on a read snapshot. A command without keys reads the whole database.
     pub fn stays_within_keys(&self, args: &[&[u8]]) -> bool {
         self.spec.keys.positions(args).next().is_some()
             && !(self.traits.follows_elements && sort::key_lookups(args) > 0)
@@ -149,7 +149,7 @@ impl DataCommand {
         }
     }
 
-    /// Whether it is a write that takes long on what is in memory, and can be rehearsed.
+    /// Whether it is a write that takes long on the data in memory, and can be executed speculatively.
     pub fn is_long_write(&self, view: &View<'_>, args: &[&[u8]]) -> bool {
         let work = self.traits.work.map(|work| self.work_on(work, view, args));
         work.is_some_and(|work| view.dataset().is_long(work))
@@ -158,7 +158,7 @@ impl DataCommand {
             && self.stays_within_keys(args)
     }
 
-    /// 0 where a rehearsal would not pay.
+    /// The work of a request. 0 if speculative execution would not pay.
     fn work_on(&self, work: Work, view: &View<'_>, args: &[&[u8]]) -> u64 {
         let dataset = view.dataset();
         let stores = self.traits.overwrites.is_some();
