@@ -1,4 +1,4 @@
-//! Writes what a redis-server replies to the scripts of a file, which it flushes before each of them:
+//! Records a redis-server's replies to the scripts of a file. It flushes the server before each script:
 //! `cargo run -p tinykv-lua --example ask_redis -- 127.0.0.1:6379 server/lua/tests/scripts/strings.txt`
 
 #[path = "../tests/cases.rs"]

@@ -1,4 +1,4 @@
-//! What a call costs, and how fast Lua runs with its steps counted: `cargo run -p tinykv-lua --release --example speed`
+//! Measures the cost of a call, and Lua's speed with fuel counting: `cargo run -p tinykv-lua --release --example speed`
 
 use bytes::BytesMut;
 use lua::{Host, LogLevel, Lua, Run, Script, Stop};

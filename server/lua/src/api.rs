@@ -1,8 +1,8 @@
-//! Lua's C interface, as functions written in Rust see it.
+//! Lua's C API, for functions written in Rust.
 //!
 //! # Errors jump
 //!
-//! Most methods of [`Stack`] can raise a Lua error, because memory or steps may run out. An error jumps to the enclosing protected call. It
+//! Most methods of [`Stack`] can raise a Lua error, because memory or fuel may run out. An error jumps to the enclosing protected call. It
 //! skips all frames in between and drops nothing in them. So a function that Lua calls must not own a value with a destructor while it uses
 //! its [`Stack`]: no `Vec`, no `String`. [`Buffer`](crate::buffer::Buffer) grows in Lua's own memory. Values that Rust must own belong to
 //! the [`Call`], which lives outside the protected call.
@@ -17,10 +17,10 @@ use crate::call::Call;
 use crate::ffi::{self, State};
 use std::ffi::{CStr, c_char, c_int, c_long, c_void};
 
-/// A function for Lua: finds its arguments on the stack, and answers how many results it left there.
+/// A function that Lua can call. It finds its arguments on the stack, and returns how many results it left there.
 pub(crate) type Function = extern "C-unwind" fn(Stack) -> c_int;
 
-/// Lua's state, from the inside of a function that Lua called.
+/// Lua's state, as seen from inside a function that Lua called.
 #[repr(transparent)]
 #[derive(Clone, Copy)]
 pub(crate) struct Stack(*mut State);
@@ -28,7 +28,7 @@ pub(crate) struct Stack(*mut State);
 /// The type of a value.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum Kind {
-    /// No value: an index behind the last argument.
+    /// No value: an index after the last argument.
     None,
     Nil,
     Boolean,
@@ -42,7 +42,7 @@ pub(crate) enum Kind {
 }
 
 impl Kind {
-    /// What Lua calls it.
+    /// Lua's name for the type.
     pub(crate) fn name(self) -> &'static str {
         match self {
             Kind::None => "no value",
@@ -65,12 +65,12 @@ pub(crate) const GLOBALS: c_int = -10002;
 /// As many results as there are.
 pub(crate) const ALL_RESULTS: c_int = -1;
 
-/// The index of a closure's own value.
+/// The index of a closure's upvalue.
 pub(crate) const fn upvalue(number: c_int) -> c_int {
     GLOBALS - number
 }
 
-/// What [`Stack::collect`] does; the numbers are Lua's.
+/// The operations of [`Stack::collect`]. The numbers are Lua's.
 #[derive(Clone, Copy)]
 pub(crate) enum Collect {
     Stop = 0,
@@ -85,15 +85,15 @@ pub(crate) enum Collect {
 
 /// A line of a script that is being executed.
 pub(crate) struct Place {
-    /// The source begins with `@`, as Lua wants names of files.
+    /// The name of the source. It begins with `@`, Lua's mark for a file name.
     pub(crate) source: &'static CStr,
     pub(crate) line: c_int,
     /// Whether it is a function written in Rust, which has no line.
     pub(crate) is_native: bool,
 }
 
-// SAFETY, for all blocks below: the module's page says why the state is valid and used by one thread. Lua checks sizes and indexes where
-// a script could be wrong; the others are constants of this crate.
+// SAFETY, for all blocks below: the module's comment says why the state is valid and used by one thread. Lua checks the sizes and indexes
+// that come from a script. All others are constants of this crate.
 impl Stack {
     /// The running call.
     ///
@@ -107,7 +107,7 @@ impl Stack {
         }
     }
 
-    /// Takes steps for work that Lua doesn't see, and ends the script when none are left.
+    /// Uses fuel for work that Lua doesn't see, and ends the script when none is left.
     #[inline]
     pub(crate) fn take_steps(self, steps: usize) {
         unsafe {
@@ -119,7 +119,7 @@ impl Stack {
         }
     }
 
-    /// As [`Stack::take_steps`], for work that grows with bytes as fast as copying them.
+    /// Like [`Stack::take_steps`], for work that takes about as long as copying `bytes`.
     #[inline]
     pub(crate) fn take_steps_for_bytes(self, bytes: usize) {
         self.take_steps(bytes >> 6);
@@ -137,7 +137,7 @@ impl Stack {
         self.set_top(-values - 1);
     }
 
-    /// Makes room for so many more values. Lua itself guarantees 20.
+    /// Makes room for `more` values. Lua itself guarantees 20.
     #[must_use]
     pub(crate) fn has_room(self, more: c_int) -> bool {
         unsafe { ffi::lua_checkstack(self.0, more) != 0 }
@@ -168,17 +168,17 @@ impl Stack {
         unsafe { ffi::lua_toboolean(self.0, index) != 0 }
     }
 
-    /// The number, also of a string that reads as one; else 0.
+    /// The value as a number. A numeric string is converted; anything else is 0.
     pub(crate) fn number(self, index: c_int) -> f64 {
         unsafe { ffi::lua_tonumber(self.0, index) }
     }
 
-    /// As [`Stack::number`], without its fraction.
+    /// Like [`Stack::number`], without the fraction.
     pub(crate) fn integer(self, index: c_int) -> i64 {
         unsafe { ffi::lua_tointeger(self.0, index) as i64 }
     }
 
-    /// The bytes of a string, or of a number, which becomes a string where it is. They stay valid while that value is on the stack.
+    /// The bytes of a string. A number is converted to a string in place. The bytes stay valid while the value is on the stack.
     pub(crate) fn text<'a>(self, index: c_int) -> Option<&'a [u8]> {
         unsafe {
             let mut length = 0;
@@ -187,7 +187,7 @@ impl Stack {
         }
     }
 
-    /// As [`Stack::text`], but only of strings.
+    /// Like [`Stack::text`], but only for strings.
     pub(crate) fn string<'a>(self, index: c_int) -> Option<&'a [u8]> {
         match self.kind(index) {
             Kind::String => self.text(index),
@@ -229,12 +229,12 @@ impl Stack {
         self.push_closure(function, 0);
     }
 
-    /// Pushes a function that has the uppermost values as its own.
+    /// Pushes a closure whose upvalues are the top values of the stack.
     pub(crate) fn push_closure(self, function: Function, upvalues: c_int) {
         unsafe { ffi::lua_pushcclosure(self.0, function, upvalues) }
     }
 
-    /// A value that is like no other.
+    /// Pushes a light userdata, which equals no value of another type.
     pub(crate) fn push_light_userdata(self, value: usize) {
         unsafe { ffi::lua_pushlightuserdata(self.0, std::ptr::without_provenance_mut(value)) }
     }
@@ -254,17 +254,17 @@ impl Stack {
         }
     }
 
-    /// Pushes that many bytes that Lua frees when nothing refers to them.
+    /// Pushes a userdata of `size` bytes, which Lua frees when nothing refers to it.
     pub(crate) fn push_bytes(self, size: usize) -> *mut u8 {
         unsafe { ffi::lua_newuserdata(self.0, size).cast() }
     }
 
-    /// Moves the uppermost value to `index`.
+    /// Moves the top value to `index`.
     pub(crate) fn insert(self, index: c_int) {
         unsafe { ffi::lua_insert(self.0, index) }
     }
 
-    /// Moves the uppermost value over the one at `index`.
+    /// Pops the top value, and stores it at `index`.
     pub(crate) fn replace(self, index: c_int) {
         unsafe { ffi::lua_replace(self.0, index) }
     }
@@ -282,7 +282,7 @@ impl Stack {
         unsafe { ffi::lua_getfield(self.0, table, name.as_ptr()) }
     }
 
-    /// As [`Stack::get`], without metamethods.
+    /// Like [`Stack::get`], without metamethods.
     pub(crate) fn raw_get(self, table: c_int) {
         unsafe { ffi::lua_rawget(self.0, table) }
     }
@@ -291,7 +291,7 @@ impl Stack {
         unsafe { ffi::lua_rawgeti(self.0, table, index) }
     }
 
-    /// Pushes a field without metamethods. `table` is no index from the top.
+    /// Pushes a field without metamethods. `table` must not be relative to the top.
     pub(crate) fn raw_get_field(self, table: c_int, name: &[u8]) {
         self.push(name);
         self.raw_get(table);
@@ -309,7 +309,7 @@ impl Stack {
         unsafe { ffi::lua_rawseti(self.0, table, index) }
     }
 
-    /// Replaces the key on the stack by the next one and its value, or takes it when there is none.
+    /// Replaces the key on the stack by the next key and its value. At the end, pops the key and returns false.
     pub(crate) fn next(self, table: c_int) -> bool {
         unsafe { ffi::lua_next(self.0, table) != 0 }
     }
@@ -324,7 +324,7 @@ impl Stack {
         unsafe { ffi::luaL_getmetafield(self.0, index, event.as_ptr()) != 0 }
     }
 
-    /// Pushes what the metamethod answers, if there is one.
+    /// Calls the metamethod and pushes its result, if there is such a metamethod.
     pub(crate) fn call_metamethod(self, index: c_int, event: &CStr) -> bool {
         unsafe { ffi::luaL_callmeta(self.0, index, event.as_ptr()) != 0 }
     }
@@ -337,12 +337,12 @@ impl Stack {
         unsafe { ffi::lua_lessthan(self.0, left, right) != 0 }
     }
 
-    /// Whether the table can only have elements from 1 on, so that no field need be looked up. It may be false for some that have none.
+    /// True only if the table has nothing but elements from 1 on, so no field needs a lookup. It may be false even for such a table.
     pub(crate) fn is_plain_array(self, table: c_int) -> bool {
         unsafe { ffi::script_is_plain_array(ffi::lua_topointer(self.0, table)) != 0 }
     }
 
-    /// Whether scripts can't change the table.
+    /// Whether the table is read-only for scripts.
     pub(crate) fn is_read_only(self, table: c_int) -> bool {
         unsafe { ffi::script_is_read_only(ffi::lua_topointer(self.0, table)) != 0 }
     }
@@ -361,14 +361,14 @@ impl Stack {
         unsafe { ffi::lua_call(self.0, arguments, results) }
     }
 
-    /// As [`Stack::run`]. Answers false when there was an error, which is then on the stack; `handler` is the index of a function that
-    /// may change it, or 0.
+    /// Like [`Stack::run`], but returns false on an error, which is then on the stack. `handler` is the index of a function that may change
+    /// the error, or 0.
     #[must_use]
     pub(crate) fn run_protected(self, arguments: c_int, results: c_int, handler: c_int) -> bool {
         unsafe { ffi::lua_pcall(self.0, arguments, results, handler) == 0 }
     }
 
-    /// Compiles `source` and pushes the function. Answers false when there was an error, which is then on the stack.
+    /// Compiles `source` and pushes the function. Returns false on an error, which is then on the stack.
     ///
     /// The name stays on the stack meanwhile: Lua's parser holds no reference to it, and would use it after it was collected.
     #[must_use]
@@ -388,11 +388,11 @@ impl Stack {
         unsafe { self.load(whole, (&raw mut source).cast(), name) }
     }
 
-    /// As [`Stack::compile`], for a source in pieces.
+    /// Like [`Stack::compile`], for a source that `reader` supplies in chunks.
     ///
     /// # Safety
     ///
-    /// `reader` and `data` fit each other.
+    /// `data` must be the pointer that `reader` expects.
     #[must_use]
     pub(crate) unsafe fn load(
         self,
@@ -413,7 +413,7 @@ impl Stack {
         }
     }
 
-    /// Where the function `level` levels above the running one is.
+    /// The source position of the function `level` calls above the running one.
     pub(crate) fn place(self, level: c_int) -> Option<Place> {
         unsafe {
             let mut info = std::mem::zeroed::<ffi::Debug>();
@@ -479,7 +479,7 @@ impl Stack {
         unsafe { ffi::luaL_checkinteger(self.0, argument) as i64 }
     }
 
-    /// As [`Stack::check_integer`]; what is left out is `default`.
+    /// Like [`Stack::check_integer`], but returns `default` for an omitted argument.
     pub(crate) fn optional_integer(self, argument: c_int, default: i64) -> i64 {
         match self.kind(argument) {
             Kind::None | Kind::Nil => default,
@@ -503,12 +503,12 @@ impl Stack {
         })
     }
 
-    /// As [`Stack::check_integer`], for what Lua itself keeps in 32 bits.
+    /// Like [`Stack::check_integer`], for values that Lua itself keeps in 32 bits.
     pub(crate) fn check_int(self, argument: c_int) -> c_int {
         self.check_integer(argument) as c_int
     }
 
-    /// As [`Stack::optional_integer`], in 32 bits.
+    /// Like [`Stack::optional_integer`], in 32 bits.
     pub(crate) fn optional_int(self, argument: c_int, default: c_int) -> c_int {
         self.optional_integer(argument, default.into()) as c_int
     }

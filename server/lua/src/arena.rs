@@ -1,24 +1,24 @@
-//! Memory for one Lua state, at an address whose lower half is 0.
+//! Memory for one Lua state, at an address whose lower 32 bits are 0.
 //!
-//! Lua orders tables and functions by the lower half of their addresses, so `pairs` has the same order in every process. An [`Image`] is a
-//! saved copy of the arena's contents, and is restored before each run. So a script sees nothing that an earlier script left, and there is
-//! nothing to free.
+//! Lua orders tables and functions by the lower 32 bits of their addresses, so `pairs` has the same order in every process. An [`Image`] is
+//! a saved copy of the arena's contents, and is restored before each run. So a script sees nothing that an earlier script left, and there
+//! is nothing to free.
 
 use crate::ffi;
 use std::ffi::c_void;
 use std::ops::Range;
 use std::ptr::{NonNull, null_mut};
 
-/// What a script may use, unless its host allows less. A script that needs more gets Lua's error `not enough memory`, on every replica alike.
+/// The most memory for a script, unless its host allows less. Beyond it, every replica raises Lua's error `not enough memory`.
 const LIMIT: usize = 256 << 20;
 
 /// A run that used more than this gives the rest back to the system.
 const KEPT: usize = 4 << 20;
 
-/// The lower half of an address is its offset in the arena.
+/// With this alignment, the lower 32 bits of an address are its offset in the arena.
 const ALIGNMENT: usize = 4 << 30;
 
-/// Changes are kept in lines of this size.
+/// Images record changes in lines of this size.
 const LINE: usize = 64;
 
 /// The memory itself. It begins with a [`Header`].
@@ -27,24 +27,24 @@ pub(crate) struct Arena(NonNull<u8>);
 // SAFETY: the memory belongs to this value alone, and to no thread.
 unsafe impl Send for Arena {}
 
-/// Pieces of an arena's content.
+/// Saved chunks of an arena's content.
 pub(crate) struct Image {
-    /// With their offsets.
+    /// The chunks, with their offsets.
     pieces: Vec<(usize, Vec<u8>)>,
-    /// Whether it changes more of an empty state than every script does.
+    /// Whether the image changes parts of an empty state beyond those that every script changes.
     pub(crate) is_spread: bool,
 }
 
-/// The arena's own records lie in it, so that they are put back with the rest.
+/// The allocator's own state. It lies in the arena, so that it is restored with the rest.
 #[repr(C)]
 struct Header {
-    /// What the functions that Lua calls need to know about the run.
+    /// The context of the run, for the functions that Lua calls.
     context: *mut c_void,
     /// The host allows this many bytes less than [`LIMIT`].
     withheld: usize,
-    /// What lies behind was never handed out.
+    /// The end of the memory that has ever been allocated.
     end: usize,
-    /// For each class of sizes the offset of the first free block, or 0. Each free block begins with the offset of the next.
+    /// For each size class, the offset of the first free block, or 0. Each free block begins with the offset of the next.
     free: [usize; 64],
 }
 
@@ -59,10 +59,10 @@ pub(crate) const HEADER: Range<usize> = 0..HEADER_SIZE;
 impl Arena {
     /// # Panics
     ///
-    /// There are no addresses left.
+    /// If the address space is exhausted.
     pub(crate) fn new() -> Self {
         let reserved = 2 * ALIGNMENT;
-        // SAFETY: reserves addresses only, gives back those that are not needed, and opens the others.
+        // SAFETY: only reserves addresses, unmaps the unneeded ones, and makes the others accessible.
         unsafe {
             let flags = libc::MAP_PRIVATE | libc::MAP_ANONYMOUS | libc::MAP_NORESERVE;
             let space = libc::mmap(null_mut(), reserved, libc::PROT_NONE, flags, -1, 0);
@@ -89,7 +89,7 @@ impl Arena {
         self.0.as_ptr().cast()
     }
 
-    /// Equal for two arenas only if images of one fit the other.
+    /// The arena's address. An image fits only an arena at the same address.
     pub(crate) fn address(&self) -> usize {
         self.0.addr().get()
     }
@@ -105,7 +105,7 @@ impl Arena {
     }
 
     pub(crate) fn content(&self) -> &[u8] {
-        // SAFETY: what lies before `end` was handed out.
+        // SAFETY: all memory before `end` has been allocated.
         unsafe { std::slice::from_raw_parts(self.0.as_ptr(), (*self.header()).end) }
     }
 
@@ -114,7 +114,7 @@ impl Arena {
         self.content() == image.pieces[0].1
     }
 
-    /// Forgets free blocks: they begin with the place of the next one, which a script would overwrite.
+    /// Forgets the free blocks. Each begins with the offset of the next one, which a script would overwrite.
     pub(crate) fn forget_free_blocks(&mut self) {
         // SAFETY: the header is always there.
         unsafe { (*self.header()).free = [0; 64] }
@@ -124,7 +124,7 @@ impl Arena {
         Image::new(vec![(0, self.content().to_vec())])
     }
 
-    /// The parts of `image`, which holds all that the arena was, that lie in one of `places`.
+    /// Returns the parts of `image` that lie in one of `places`. `image` must cover the whole arena.
     pub(crate) fn parts(&self, image: &Image, places: &[Range<usize>]) -> Image {
         let whole = &image.pieces[0].1;
         let mut lines: Vec<bool> = vec![false; whole.len().div_ceil(LINE)];
@@ -135,7 +135,7 @@ impl Arena {
         Image::of_lines(whole, |line, _| lines[line])
     }
 
-    /// What differs from `image`, which holds all that the arena was.
+    /// Returns the lines of the arena that differ from `image`, which must cover the whole arena.
     pub(crate) fn changes(&self, image: &Image) -> Image {
         let old = &image.pieces[0].1;
         Image::of_lines(self.content(), |line, content| {
@@ -143,7 +143,7 @@ impl Arena {
         })
     }
 
-    /// Writes what `image` holds over what is there.
+    /// Copies `image` into the arena.
     pub(crate) fn restore(&mut self, image: &Image) {
         for (at, piece) in &image.pieces {
             // SAFETY: images are made from arenas of this size.
@@ -157,7 +157,7 @@ impl Arena {
         }
     }
 
-    /// Gives memory back to the system after a run that used much. What was there is not needed any more.
+    /// Gives memory back to the system after a large run. Its contents are not needed any more.
     pub(crate) fn trim(&mut self) {
         let end = self.content().len();
         if end > KEPT {
@@ -203,7 +203,7 @@ impl Image {
         Image::new(pieces)
     }
 
-    /// Where the pieces are that begin before `end`.
+    /// The ranges of the chunks that begin before `end`.
     pub(crate) fn places_before(&self, end: usize) -> impl Iterator<Item = Range<usize>> {
         let places = self.pieces.iter().map(|(at, piece)| *at..at + piece.len());
         places
@@ -211,7 +211,7 @@ impl Image {
             .map(move |place| place.start..place.end.min(end))
     }
 
-    /// Whether `parts` has all that this image has of the first `end` bytes.
+    /// Whether `parts` covers everything that this image has in the first `end` bytes.
     pub(crate) fn is_within(&self, parts: &Image, end: usize) -> bool {
         self.places_before(end).all(|place| {
             let holds = |(start, part): &(usize, Vec<u8>)| {
@@ -231,7 +231,7 @@ impl Image {
 ///
 /// # Safety
 ///
-/// `arena` is what [`Arena::as_ptr`] gave.
+/// `arena` must come from [`Arena::as_ptr`].
 pub(crate) unsafe fn context(arena: *mut c_void) -> *mut c_void {
     // SAFETY: as promised by the caller.
     unsafe { (*arena.cast::<Header>()).context }
@@ -247,16 +247,16 @@ fn class(size: usize) -> (usize, usize) {
     }
 }
 
-/// The size of the block for so many bytes.
+/// The size of the block for an allocation of `size` bytes.
 pub(crate) fn block_size(size: usize) -> usize {
     class(size).1
 }
 
-/// Lua's allocator. Large blocks cost steps, as clearing and copying them takes time.
+/// Lua's allocator. Large blocks cost fuel, because clearing and copying them takes time.
 ///
 /// # Safety
 ///
-/// Only Lua calls it, with what [`Arena::as_ptr`] gave, and with blocks and sizes that it got here.
+/// Only Lua may call it: with the pointer from [`Arena::as_ptr`], and with blocks and sizes from this allocator.
 pub(crate) unsafe extern "C-unwind" fn allocate(
     arena: *mut c_void,
     block: *mut c_void,

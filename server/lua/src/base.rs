@@ -1,4 +1,4 @@
-//! Lua's basic functions, where the originals are wrong, too powerful or machine-dependent.
+//! Replacements for Lua's basic functions, where the originals are wrong, too powerful or machine-dependent.
 
 use crate::api::{ALL_RESULTS, Collect, GLOBALS, Kind, Stack};
 use crate::buffer::Buffer;
@@ -6,7 +6,7 @@ use crate::errors;
 use std::ffi::{CStr, c_char, c_int, c_void};
 use std::io::Write;
 
-/// Functions of Lua's library that Redis doesn't give to scripts. `newproxy` is one that it does: finalizers can crash Lua.
+/// Functions that scripts don't get. Redis removes them too, except `newproxy`, whose finalizers can crash Lua.
 const REMOVED: [&CStr; 4] = [c"dofile", c"loadfile", c"newproxy", c"print"];
 
 const REPLACED: [(&CStr, crate::api::Function); 8] = [
@@ -67,7 +67,7 @@ extern "C-unwind" fn collect_garbage(lua: Stack) -> c_int {
     1
 }
 
-/// Answers what was compiled, or `nil` and the error.
+/// Returns the compiled function to Lua, or `nil` and the error.
 fn compiled(lua: Stack, is_compiled: bool) -> c_int {
     if is_compiled {
         return 1;
@@ -77,13 +77,13 @@ fn compiled(lua: Stack, is_compiled: bool) -> c_int {
     2
 }
 
-/// The name of a chunk, which ends at its first zero. The string itself is pushed.
+/// Pushes the name of a chunk, and returns it up to its first zero byte.
 fn push_chunk_name<'a>(lua: Stack, name: &[u8]) -> &'a CStr {
     let mut text = Buffer::new(lua);
     text.add(errors::until_zero(name));
     text.push();
     let name = lua.text(-1).unwrap_or_default();
-    // SAFETY: Lua puts a zero behind each string, which stays on the stack.
+    // SAFETY: Lua ends each string with a zero, and this string stays on the stack.
     unsafe { CStr::from_ptr(name.as_ptr().cast()) }
 }
 
@@ -98,7 +98,7 @@ extern "C-unwind" fn load_string(lua: Stack) -> c_int {
 }
 
 extern "C-unwind" fn load(lua: Stack) -> c_int {
-    /// Where the piece that is being compiled stays on the stack.
+    /// The stack slot that holds the part of the source being compiled.
     const PIECE: c_int = 3;
     unsafe extern "C-unwind" fn next_piece(
         lua: Stack,
@@ -118,7 +118,7 @@ extern "C-unwind" fn load(lua: Stack) -> c_int {
             }
             _ => lua.fail(&[b"reader function must return a string"]),
         };
-        // SAFETY: Lua's parser gave the place.
+        // SAFETY: the pointer comes from Lua's parser.
         unsafe { *length = piece.map_or(0, <[u8]>::len) };
         piece.map_or(std::ptr::null(), |piece| piece.as_ptr().cast())
     }
@@ -137,7 +137,7 @@ extern "C-unwind" fn load(lua: Stack) -> c_int {
 /// A protected call takes longer than others, above all when there is an error.
 const STEPS_FOR_PROTECTION: usize = 16;
 
-/// Redis's `pcall`: of an error that is a table with a text, scripts get the text.
+/// Redis's `pcall`: if the error is a table with a text, the script gets the text.
 extern "C-unwind" fn pcall(lua: Stack) -> c_int {
     lua.check_any(1);
     lua.take_steps(STEPS_FOR_PROTECTION);
@@ -189,7 +189,7 @@ extern "C-unwind" fn to_string(lua: Stack) -> c_int {
     1
 }
 
-/// Pushes what `tostring` answers. What has no value of its own shows its place in the arena, which is the same on every machine.
+/// Pushes the result of `tostring`. A table, function or thread shows its offset in the arena, which is the same on every machine.
 pub(crate) fn push_description(lua: Stack, index: c_int) {
     if lua.call_metamethod(index, c"__tostring") {
         return;

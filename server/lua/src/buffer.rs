@@ -4,12 +4,12 @@ use crate::api::Stack;
 use std::ffi::c_int;
 use std::mem::MaybeUninit;
 
-/// Short strings never leave the Rust stack. 200 functions may be within each other, so this is small.
+/// Strings up to this size stay on the Rust stack. It is small because 200 calls may be nested.
 const SHORT: usize = 256;
 
-/// Bytes that become a string of Lua.
+/// Bytes that become a Lua string.
 ///
-/// It occupies the slot of the stack that was the next free one when it was made, and the string appears there.
+/// The buffer occupies the next free stack slot when it is created. The finished string appears in that slot.
 pub(crate) struct Buffer {
     lua: Stack,
     slot: c_int,
@@ -45,7 +45,7 @@ impl Buffer {
         }
     }
 
-    /// Makes room for so many more bytes. Copying them costs steps.
+    /// Makes room for `more` bytes. Copying the contents costs fuel.
     #[cold]
     fn grow(&mut self, more: usize) {
         self.lua.take_steps_for_bytes(self.len);
@@ -63,21 +63,21 @@ impl Buffer {
         if self.capacity - self.len < bytes.len() {
             self.grow(bytes.len());
         }
-        // SAFETY: there is room, and `bytes` is not of this buffer, which nobody else sees.
+        // SAFETY: there is room, and `bytes` cannot point into this buffer, which is never shared.
         unsafe {
             std::ptr::copy_nonoverlapping(bytes.as_ptr(), self.start().add(self.len), bytes.len())
         };
         self.len += bytes.len();
     }
 
-    /// Makes room, so that many more bytes are not copied again and again.
+    /// Reserves room for `more` bytes, to avoid repeated copying.
     pub(crate) fn reserve(&mut self, more: usize) {
         if self.capacity - self.len < more {
             self.grow(more);
         }
     }
 
-    /// Repeats what is there until it has `len` bytes.
+    /// Repeats the contents until the buffer has `len` bytes.
     pub(crate) fn repeat(&mut self, len: usize) {
         self.lua.take_steps_for_bytes(len);
         self.reserve(len - self.len);

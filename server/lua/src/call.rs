@@ -9,14 +9,14 @@ use bytes::BytesMut;
 use resp::Protocol;
 use std::ffi::{c_int, c_long};
 
-/// After so many steps the host is asked whether the script may go on.
+/// Each time this much fuel is used, the host is asked whether the script may go on.
 const STEPS_BETWEEN_PAUSES: u64 = 1 << 20;
 
-/// One run of a script. It lives outside the protected call, so it may own what Lua's errors would leak.
+/// One run of a script. It lives outside the protected call, so it can own values that a Lua error would leak.
 pub(crate) struct Call<'a> {
     pub(crate) host: &'a mut dyn Host,
     pub(crate) edition: Edition,
-    /// What `redis.call` answers in.
+    /// The protocol of the replies to `redis.call`.
     pub(crate) protocol: Protocol,
     pub(crate) random: Random,
     pub(crate) buffers: &'a mut Buffers,
@@ -24,25 +24,25 @@ pub(crate) struct Call<'a> {
     pub(crate) registered: Option<Vec<crate::library::Function>>,
     pub(crate) ended: Option<Ended>,
     limit: u64,
-    /// Steps beyond those that C counts down.
+    /// The fuel left besides the counter in C.
     reserve: u64,
 }
 
-/// Memory that one run leaves to the next.
+/// Buffers that are reused from one run to the next.
 #[derive(Default)]
 pub(crate) struct Buffers {
     /// The reply to the command that a script called.
     pub(crate) reply: BytesMut,
     /// The command's arguments: strings on Lua's stack.
     pub(crate) arguments: Vec<&'static [u8]>,
-    /// Tables of the script's reply of which some elements are written.
+    /// The partly written tables of the script's reply.
     pub(crate) open: Vec<Open>,
 }
 
 /// A larger buffer is not kept.
 const MAX_KEPT: usize = 1 << 20;
 
-/// Why a script can't go on. No `pcall` catches this: each further step raises the error again.
+/// Why a script can't go on. `pcall` cannot catch this: each further use of fuel raises the error again.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum Ended {
     Stopped,
@@ -62,7 +62,7 @@ impl<'a> Call<'a> {
         }
         let limit = steps.min(i64::MAX as u64);
         let first = limit.min(STEPS_BETWEEN_PAUSES);
-        // SAFETY: sets a number of this thread.
+        // SAFETY: sets a thread-local number.
         unsafe { script_set_steps(first as c_long) };
         Call {
             host,
@@ -77,27 +77,27 @@ impl<'a> Call<'a> {
         }
     }
 
-    /// Steps that are left; negative when too many were taken at once.
+    /// The fuel left. Negative if too much was used at once.
     fn steps_left(&self) -> i64 {
-        // SAFETY: reads a number of this thread.
+        // SAFETY: reads a thread-local number.
         self.reserve as i64 + unsafe { script_get_steps() } as i64
     }
 
-    /// Steps taken since the start.
+    /// The fuel used since the start.
     pub(crate) fn steps(&self) -> u64 {
         (self.limit as i64 - self.steps_left()).clamp(0, self.limit as i64) as u64
     }
 
-    /// Ends the script: every further step is an error.
+    /// Ends the script: every further use of fuel is an error.
     pub(crate) fn end(&mut self, why: Ended) {
         self.ended.get_or_insert(why);
         self.limit = self.steps();
         self.reserve = 0;
-        // SAFETY: sets a number of this thread.
+        // SAFETY: sets a thread-local number.
         unsafe { script_set_steps(-1) };
     }
 
-    /// Lets C count further, if there are steps left and the host agrees.
+    /// Refills the counter in C, if fuel is left and the host agrees.
     fn go_on(&mut self) {
         let left = self.steps_left();
         if left < 0 {
@@ -108,7 +108,7 @@ impl<'a> Call<'a> {
         }
         let next = (left as u64).min(STEPS_BETWEEN_PAUSES);
         self.reserve = left as u64 - next;
-        // SAFETY: sets a number of this thread.
+        // SAFETY: sets a thread-local number.
         unsafe { script_set_steps(next as c_long) };
     }
 }
@@ -125,10 +125,10 @@ pub(crate) extern "C-unwind" fn script_used_up(lua: Stack) {
     }
 }
 
-/// Raises the error that ends a script. No handler is called: that would be a step.
+/// Raises the error that ends a script. No handler is called, because it would need fuel.
 pub(crate) fn end_script(lua: Stack) -> ! {
     const ERROR_IN_SCRIPT: c_int = 2;
     lua.push_nil();
-    // SAFETY: as for every error, see the page of `api`.
+    // SAFETY: as for every Lua error: see the module `api`.
     unsafe { ffi::luaD_throw(lua, ERROR_IN_SCRIPT) }
 }

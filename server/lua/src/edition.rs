@@ -1,18 +1,18 @@
-//! Editions: all that a script could notice of a new version of this crate.
+//! Editions: versions of all the behaviour of this crate that a script could notice.
 
 use crate::api::Stack;
 use std::ffi::c_void;
 
-/// How scripts run. Within an edition the globals, the order of `pairs` and the count of steps never change, so that an old log is
-/// executed as it was.
+/// A version of how scripts run. Within an edition the globals, the order of `pairs` and the fuel costs never change, so an old log always
+/// has the same result.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub enum Edition {
-    /// Tells the version 7.2.4, and hashes 32 bytes of a string at most.
+    /// Reports version 7.2.4, and hashes at most 32 bytes of a string.
     First,
-    /// Tells the version 7.4.0, has Valkey's global `server`, and hashes all of a string. Instructions, allocations, formats and the
-    /// values of replies take steps too.
+    /// Reports version 7.4.0, has Valkey's global `server`, and hashes whole strings. Instructions, allocations, formats and the values of
+    /// replies use fuel too.
     Second,
-    /// Tells the version 8.8.0. Has `cjson.decode_array_with_array_mt`, and encodes a table with that metatable as an array.
+    /// Reports version 8.8.0. Has `cjson.decode_array_with_array_mt`, and encodes a table with that metatable as an array.
     Third,
 }
 
@@ -29,7 +29,7 @@ impl Edition {
         }
     }
 
-    /// The steps that count as one second. From the second edition on they take from a fifth of a second to three, on a small server.
+    /// The fuel that counts as one second. From the second edition on, using it takes 0.2 to 3 seconds on a small server.
     pub const fn steps_per_second(self) -> u64 {
         match self {
             Self::First => 200_000_000,
@@ -38,10 +38,10 @@ impl Edition {
     }
 }
 
-/// Lua calls [`count_instructions`] after this many instructions. Otherwise the long body of a loop would be one step.
+/// Lua calls [`count_instructions`] after this many instructions. Otherwise a long loop body would cost only one unit of fuel.
 pub(crate) const COUNTED_INSTRUCTIONS: i32 = 256;
 
-/// Instructions of one step.
+/// Instructions per unit of fuel.
 const INSTRUCTIONS_PER_STEP: usize = 4;
 
 /// Lua's hook.
@@ -55,7 +55,7 @@ impl Stack {
         self.call().edition
     }
 
-    /// Takes steps for work that the first edition does not count.
+    /// Uses fuel for work that the first edition does not count.
     #[inline]
     pub(crate) fn take_steps_since_second(self, steps: usize) {
         if self.edition() != Edition::First {

@@ -4,10 +4,10 @@ use crate::api::{Kind, Stack};
 use crate::buffer::Buffer;
 use std::ffi::c_int;
 
-/// Of an error that the server has already counted.
+/// The field that marks an error which the server has already counted.
 const COUNTED: &std::ffi::CStr = c"ignore_error_stats_update";
 
-/// What Redis cuts from both ends of a text.
+/// Trims line ends from both ends of a text, as Redis does.
 fn trimmed(text: &[u8]) -> &[u8] {
     let is_text = |byte: &u8| !matches!(byte, b'\r' | b'\n');
     let start = text.iter().position(is_text).unwrap_or(text.len());
@@ -23,7 +23,7 @@ pub(crate) fn push_error(lua: Stack, text: &[u8]) {
     push_error_with_code(lua, b"ERR", text);
 }
 
-/// Pushes the table for a text that begins with its code. What has one word only gets the code `ERR`.
+/// Pushes the table for a text that begins with its code. A text of only one word gets the code `ERR`.
 pub(crate) fn push_coded_error(lua: Stack, text: &[u8]) {
     match text.iter().position(|byte| *byte == b' ') {
         Some(end) => push_error_with_code(lua, &text[..end], &text[end + 1..]),
@@ -53,10 +53,10 @@ pub(crate) fn fail(lua: Stack, text: &[u8]) -> ! {
     lua.raise()
 }
 
-/// Lua calls this with each error that ends a script: makes it a table, and adds where it was raised.
+/// Lua calls this with each error that ends a script. It converts the error to a table, and adds where it was raised.
 pub(crate) extern "C-unwind" fn handler(lua: Stack) -> c_int {
     lua.set_top(1);
-    // Where a function of ours raised the error, the one that called it is meant.
+    // If a Rust function raised the error, report the position of its caller.
     let place = match lua.place(1) {
         Some(place) if place.is_native => lua.place(2),
         place => place,
@@ -75,7 +75,7 @@ pub(crate) extern "C-unwind" fn handler(lua: Stack) -> c_int {
     1
 }
 
-/// Pushes the table for an error that is no table.
+/// Pushes the table for an error that is not a table.
 fn push_described(lua: Stack) {
     lua.set_top(1);
     crate::base::push_description(lua, 1);
@@ -100,7 +100,7 @@ pub(crate) fn read<'a>(lua: Stack, table: c_int) -> (Option<&'a [u8]>, bool) {
     (text, is_counted)
 }
 
-/// Whether the value on the top of the stack stands for an error, and if so, whether the server has counted it.
+/// `None` unless the top value is an error table. Otherwise, whether the server has counted the error.
 pub(crate) fn is_returned(lua: Stack) -> Option<bool> {
     let value = lua.top();
     if lua.kind(value) != Kind::Table || lua.is_plain_array(value) {
@@ -112,12 +112,12 @@ pub(crate) fn is_returned(lua: Stack) -> Option<bool> {
     is_error.then(|| read(lua, value).1)
 }
 
-/// Redis handles these texts as C does.
+/// Redis treats these texts as C strings.
 pub(crate) fn until_zero(text: &[u8]) -> &[u8] {
     text.split(|byte| *byte == 0).next().unwrap_or_default()
 }
 
-/// Writes the reply of a script that failed; its error is on the top of the stack. Answers whether the server has counted it.
+/// Writes the reply of a failed script, whose error is on the top of the stack. Returns whether the server has counted the error.
 pub(crate) fn write(lua: Stack, name: &[u8], reply: &mut resp::Writer<'_>) -> bool {
     let mut whole = Buffer::new(lua);
     let error = lua.top() - 1;

@@ -1,17 +1,17 @@
-//! Lua's functions as C has them. [`Stack`] is the way to use them from a function that Lua called.
+//! Lua's C functions. A function that Lua called uses them through [`Stack`].
 
 use crate::api::{Function, Stack};
 use std::ffi::{c_char, c_int, c_long, c_void};
 use std::marker::PhantomData;
 
-/// A state, of which only C knows what it holds.
+/// An opaque Lua state.
 #[repr(C)]
 pub(crate) struct State {
     _private: [u8; 0],
     _not_shared: PhantomData<*mut u8>,
 }
 
-/// Where a function is called; the fields are Lua's.
+/// Lua's `lua_Debug`: information about a running function.
 #[repr(C)]
 pub(crate) struct Debug {
     pub(crate) event: c_int,
@@ -43,9 +43,9 @@ unsafe extern "C-unwind" {
     pub(crate) fn lua_cpcall(lua: *mut State, function: Function, data: *mut c_void) -> c_int;
     pub(crate) fn script_set_steps(steps: c_long);
     pub(crate) fn script_get_steps() -> c_long;
-    /// Takes steps for bytes that are written.
+    /// Uses fuel for bytes that are written.
     pub(crate) fn script_charge(bytes: usize);
-    /// Takes steps for a block that is allocated.
+    /// Uses fuel for a block that is allocated.
     pub(crate) fn script_charge_block(bytes: usize);
     pub(crate) fn script_set_first_edition(is_first: c_int);
     pub(crate) fn lua_sethook(
@@ -54,9 +54,9 @@ unsafe extern "C-unwind" {
         mask: c_int,
         count: c_int,
     ) -> c_int;
-    /// Whether the collector ran since the last time.
+    /// Whether the collector has run since the last call.
     pub(crate) fn script_take_collects() -> c_int;
-    /// Notes what every script changes, see `c/inside.h`.
+    /// Reports the memory that every script changes: see `c/inside.h`.
     pub(crate) fn script_changing(
         lua: *mut State,
         note: unsafe extern "C" fn(*mut c_void, *const c_void, usize, c_int),

@@ -1,4 +1,4 @@
-//! A command's reply becomes a value of Lua.
+//! Converts a command's reply to a Lua value.
 //!
 //! | reply | Lua |
 //! |---|---|
@@ -18,12 +18,12 @@ use resp::Protocol;
 /// No command's reply is nested deeper. It bounds the recursion here.
 const MAX_DEPTH: usize = 100;
 
-/// Steps of an element of a reply: the host has found and written it, and Lua makes a value of it.
+/// Fuel for an element of a reply: the host has found and written it, and Lua converts it to a value.
 const STEPS_PER_ELEMENT: usize = 20;
 
 /// The bytes of a reply that are not yet read.
 ///
-/// The host wrote them, so a reply that is none is the server's fault: it ends the script with an error, and nothing worse.
+/// The host wrote them, so a malformed reply is the server's fault. It only ends the script with an error.
 struct Reader<'a> {
     lua: Stack,
     rest: &'a [u8],
@@ -82,7 +82,7 @@ impl<'a> Reader<'a> {
         Some(bytes)
     }
 
-    /// Pushes one value, except for null of RESP3, which is `nil` and pushed too.
+    /// Pushes one value. RESP3's null is pushed as `nil`.
     fn value(&mut self, depth: usize) {
         let lua = self.lua;
         if depth > MAX_DEPTH || !lua.has_room(8) {
@@ -153,8 +153,8 @@ impl<'a> Reader<'a> {
         self.lua.set_field(-2, name);
     }
 
-    // The size of a new table decides about the order of `pairs` and, where there are gaps, the length. So tables grow as in Redis; an
-    // array of RESP2 has no gaps.
+    // The size of a new table decides the order of `pairs` and, if there are gaps, the length. So tables grow as in Redis. A RESP2 array
+    // has no gaps.
 
     fn array(&mut self, len: usize, depth: usize) {
         let is_without_gaps = self.lua.call().protocol == Protocol::Resp2;

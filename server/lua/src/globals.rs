@@ -1,4 +1,4 @@
-//! What a new state holds: the globals, none of which a script can change.
+//! The globals of a new state. Scripts cannot change them.
 
 use crate::api::{Collect, Function, GLOBALS, Kind, REGISTRY, Stack};
 use crate::{base, errors, libraries, redis};
@@ -11,10 +11,10 @@ pub(crate) const ERROR_HANDLER: c_int = 2;
 const STRICT: c_int = 3;
 /// An empty table.
 const EMPTY: c_int = 4;
-/// The first of two names.
+/// The first of two slots, for the strings `KEYS` and `ARGV`.
 const NAMES: c_int = 5;
 
-/// Lua calls this once for each state. Its argument is a place for the address of the settings that scripts can change.
+/// Lua calls this once for each state. Its argument points to a variable, which gets the address of the settings that scripts can change.
 pub(crate) extern "C-unwind" fn open(lua: Stack) -> c_int {
     let settings = lua.userdata(1).cast::<*const c_void>();
     lua.push_function(errors::handler);
@@ -27,12 +27,12 @@ pub(crate) extern "C-unwind" fn open(lua: Stack) -> c_int {
 
     base::open(lua);
     redis::open(lua);
-    // SAFETY: as said above.
+    // SAFETY: the argument points to such a variable.
     unsafe { *settings = libraries::open(lua) };
     lua.push_function(errors::handler);
     lua.set_field(GLOBALS, c"__redis__err__handler");
-    // There is room for the names, so that a run doesn't grow the table. They stay when a library removes them, since an image is small
-    // if nothing is freed that every state has.
+    // Make room for these globals now, so that a run doesn't grow the table. The registry keeps their names alive when a library removes
+    // them, because an image stays small if nothing of the empty state is freed.
     lua.push_table(0, 0);
     for (slot, name) in (NAMES..).zip([c"KEYS", c"ARGV"]) {
         lua.push_copy(-1);
@@ -45,7 +45,7 @@ pub(crate) extern "C-unwind" fn open(lua: Stack) -> c_int {
     make_strict(lua);
     protect(lua);
     lua.set_top(0);
-    // Strings share a metatable, which is no value of any table.
+    // Strings share a metatable, which no table refers to.
     lua.push(b"");
     if lua.get_metatable(-1) {
         protect(lua);
@@ -53,10 +53,10 @@ pub(crate) extern "C-unwind" fn open(lua: Stack) -> c_int {
     0
 }
 
-/// Frees what is not used. Each collection changes the mark of every object, so that a second one changes it back, and what was made since
-/// is all that an image has to keep.
+/// Collects garbage twice. Each collection flips the mark of every object, and the second one flips it back. So an image has to keep only
+/// the objects that were created since.
 pub(crate) extern "C-unwind" fn settle(lua: Stack) -> c_int {
-    /// The next collection begins when the memory has grown to so many times its size, in percent. Few scripts use as much.
+    /// The next collection begins when the memory has grown to this percentage of its size. Few scripts use that much.
     const FIRST_PAUSE: c_int = 1000;
     let pause = lua.collect(Collect::SetPause, FIRST_PAUSE);
     lua.collect(Collect::All, 0);
@@ -84,7 +84,7 @@ extern "C-unwind" fn unknown_global(lua: Stack) -> c_int {
     }
 }
 
-/// Makes the table on the top of the stack read-only, and all that it leads to.
+/// Makes the table on the top of the stack read-only, and every table reachable from it.
 pub(crate) fn protect(lua: Stack) {
     let table = lua.top();
     if lua.is_read_only(table) {

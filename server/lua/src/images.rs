@@ -3,10 +3,10 @@
 use crate::arena::{Arena, Image};
 use std::sync::{Arc, Mutex, PoisonError};
 
-/// So many are kept; beyond that all are made again when they are needed.
+/// The most images kept for other arenas. Beyond that all of them are dropped, and made again when needed.
 const MAX_OTHERS: usize = 64;
 
-/// The same code in the arenas of several states. It holds addresses, so each arena needs its own image.
+/// One piece of code, compiled for several arenas. The code holds addresses, so each arena needs its own image.
 pub(crate) struct Images {
     /// The address of the arena where it was compiled first, and its image.
     first: (usize, Image),
@@ -49,7 +49,7 @@ impl Images {
     }
 }
 
-/// An image that stays while it is used.
+/// An image that is kept alive while it is used.
 pub(crate) enum Held<'a> {
     First(&'a Image),
     Other(Arc<Image>),

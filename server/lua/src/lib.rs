@@ -1,4 +1,4 @@
-//! Lua 5.1 as the scripts of Redis 8.8 see it. Every script ends, and runs alike on every machine.
+//! Lua 5.1 as the scripts of Redis 8.8 see it. Every script ends, and runs the same way on every machine.
 //!
 //! ```
 //! use lua::{Ending, Host, LogLevel, Lua, Run, Stop};
@@ -30,19 +30,19 @@
 //!
 //! # What a replicated server may rely on
 //!
-//! The same script with the same [`Run`] and the same answers of the [`Host`] gives the same reply, the same commands and the same number
-//! of steps: in every process, on every machine, whatever ran before. So:
+//! The same script with the same [`Run`] and the same replies from the [`Host`] gives the same reply, calls the same commands and uses the
+//! same fuel. That holds in every process, on every machine, whatever ran before. So:
 //!
 //! - Each run starts from the state right after compilation. A script's changes are discarded afterwards, including settings of `cjson` and
 //!   local variables of a library.
-//! - A step limit ends a script, never a clock. [`Host::pause`] may also end it, but only before its first write.
+//! - A fuel limit ends a script, never a clock. [`Host::pause`] may also end it, but only before its first write.
 //! - All of this holds within an [`Edition`], whatever the version of this crate. Members execute an entry in the same edition.
 //!
 //! # How it works
 //!
-//! Lua 5.1.5 is built from the package `lua-src`, with options that count its steps (`c/limits.h`). It lives in its own arena (`arena`),
+//! Lua 5.1.5 is built from the package `lua-src`, with options that count its fuel (`c/limits.h`). It lives in its own arena (`arena`),
 //! which is reset to an image before each run. That is cheaper than garbage collection. A compiled [`Script`] is just the changes that the
-//! compiler made to the arena. Lua's libraries are reimplemented in Rust, because the loops of the originals count no steps.
+//! compiler made to the arena. Lua's libraries are reimplemented in Rust, because the loops of the originals use no fuel.
 #![allow(unsafe_code)]
 
 mod api;
@@ -72,7 +72,7 @@ pub use library::{Flags, Function, Library};
 pub use script::Script;
 pub use state::Lua;
 
-/// What a script is given.
+/// The input of a script.
 #[derive(Clone, Copy, Debug)]
 pub struct Run<'a> {
     /// `KEYS`.
@@ -81,7 +81,7 @@ pub struct Run<'a> {
     pub args: &'a [&'a [u8]],
     /// The seed of `math.random`.
     pub seed: u64,
-    /// The script ends when it has taken this many steps: see [`Edition::steps_per_second`].
+    /// The script ends when it has used this much fuel: see [`Edition::steps_per_second`].
     pub steps: u64,
 }
 
@@ -91,7 +91,7 @@ pub trait Host {
     ///
     /// # Errors
     ///
-    /// [`Stop`] ends the script at once; it can't catch that.
+    /// [`Stop`] ends the script at once. The script can't catch it.
     fn call(
         &mut self,
         args: &[&[u8]],
@@ -99,17 +99,17 @@ pub trait Host {
         reply: &mut BytesMut,
     ) -> Result<(), Stop>;
 
-    /// The steps that the last command took, besides those for its reply. It is asked once after each [`Host::call`].
+    /// The fuel that the last command used, besides that for its reply. Called once after each [`Host::call`].
     fn steps_of_command(&mut self) -> u64 {
         0
     }
 
-    /// The most bytes for the script's values, and for its reply. They never get more than 256 MB and 512 MB.
+    /// The memory limit for the script's values, and for its reply. The values never get more than 256 MB, and the reply 512 MB.
     fn max_bytes(&self) -> usize {
         usize::MAX
     }
 
-    /// Called about every million steps.
+    /// Called about once per million units of fuel.
     ///
     /// # Errors
     ///
@@ -128,7 +128,7 @@ pub trait Host {
     }
 }
 
-/// The script shall end.
+/// The host's request to end the script.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Stop;
 
@@ -145,12 +145,12 @@ pub enum LogLevel {
     Warning,
 }
 
-/// How a run went.
+/// The outcome of a run.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Outcome {
     /// How it ended.
     pub ending: Ending,
-    /// Steps that the script took.
+    /// The fuel that the script used.
     pub steps: u64,
 }
 
@@ -161,12 +161,12 @@ pub enum Ending {
     Replied,
     /// The reply is an error: the script failed, or returned one.
     Failed {
-        /// It is the error of a command, which the host has seen before.
+        /// The error comes from a command, so the host has already seen it.
         is_of_command: bool,
     },
     /// The [`Host`] ended it. Nothing is written.
     Stopped,
-    /// All steps were taken. Nothing is written.
+    /// The fuel ran out. Nothing is written.
     UsedUp,
 }
 

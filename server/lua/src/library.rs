@@ -1,7 +1,7 @@
 //! Libraries: what FUNCTION LOAD loads and FCALL runs.
 //!
-//! While a library is loading, it sees only the global `redis`, also named `server`, with `register_function` and logging. Its functions see all globals except
-//! `KEYS` and `ARGV`, which they get as arguments.
+//! While a library is loading, it sees only the global `redis`, also named `server`, with `register_function` and logging. Its functions
+//! see all globals except `KEYS` and `ARGV`, which they get as arguments.
 
 use crate::api::{GLOBALS, Kind, REGISTRY, Stack};
 use crate::arena::Image;
@@ -17,7 +17,7 @@ use std::ffi::c_int;
 /// The slot of the registry that has the first function; the others follow.
 const FIRST_SLOT: c_int = 16;
 
-/// A loaded library, for any [`Lua`] of its edition. Its first call in a state that never had it loads it again.
+/// A loaded library, for any [`Lua`] of its edition. It is loaded again on its first call in each further state.
 pub struct Library {
     edition: Edition,
     images: Images,
@@ -30,13 +30,13 @@ pub struct Library {
 pub struct Function {
     /// Letters, digits and underscores.
     pub name: String,
-    /// What the library says of it.
+    /// The description that the library gave it.
     pub description: Option<Vec<u8>>,
-    /// What it declares to do.
+    /// The flags that it declares.
     pub flags: Flags,
 }
 
-/// What a function, or a script in its first line, declares to do.
+/// The flags that a function declares, or a script in its shebang line.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub struct Flags {
     /// `no-writes`
@@ -71,7 +71,7 @@ impl Flags {
         ]
     }
 
-    /// Sets a flag by its name, in any case. Answers false when there is none of that name.
+    /// Sets a flag by its name, ignoring case. Returns false if there is no such flag.
     #[must_use]
     pub fn set(&mut self, name: &[u8]) -> bool {
         let mut named = Self::NAMES.into_iter().zip(self.fields());
@@ -84,7 +84,7 @@ impl Flags {
         }
     }
 
-    /// The names of those that are set.
+    /// The names of the flags that are set.
     pub fn names(mut self) -> Vec<&'static str> {
         let named = Self::NAMES.into_iter().zip(self.fields());
         named
@@ -100,7 +100,7 @@ impl Library {
         self.edition
     }
 
-    /// In the order in which they were registered.
+    /// Its functions, in the order in which they were registered.
     pub fn functions(&self) -> &[Function] {
         &self.functions
     }
@@ -117,13 +117,13 @@ impl Library {
 }
 
 impl Lua {
-    /// Runs the body of a library, which registers its functions. `host` gets what it logs.
+    /// Runs the body of a library, which registers its functions. `host` gets its log lines.
     ///
     /// The source may begin with its shebang (`#!lua name=…`), which is for the server.
     ///
     /// # Errors
     ///
-    /// It is no Lua, fails, or registers nothing.
+    /// The source is not valid Lua, fails, or registers no function.
     pub fn load_library(
         &mut self,
         source: &[u8],
@@ -173,7 +173,7 @@ impl Lua {
     ///
     /// # Panics
     ///
-    /// The library is of another edition.
+    /// If the library belongs to another edition.
     pub fn call(
         &mut self,
         library: &Library,
@@ -205,13 +205,13 @@ impl Lua {
     }
 }
 
-/// What is said of errors in the body.
+/// The prefix of errors in the library's body.
 const REGISTERING: &str = "ERR Error registering functions: ";
 
-/// What [`load`] is given.
+/// The task of [`load`].
 struct Load<'a> {
     source: &'a [u8],
-    /// What failed, and why.
+    /// The prefix and the text of the error, if loading failed.
     error: Option<(&'static str, Vec<u8>)>,
 }
 
@@ -224,7 +224,7 @@ extern "C-unwind" fn load(lua: Stack) -> c_int {
         lua.set_field(GLOBALS, name);
     }
     lua.set_read_only(GLOBALS, true);
-    // The library gets a table of globals of its own, which is empty: its metatable leads to the ones that it may see now.
+    // The library gets its own, empty table of globals. Its metatable leads to the globals that the library may see now.
     lua.push_copy(GLOBALS);
     let all = lua.top();
     lua.push_table(0, 0);
@@ -255,7 +255,7 @@ extern "C-unwind" fn load(lua: Stack) -> c_int {
     lua.push_copy(all);
     lua.set_field(metatable, c"__index");
     lua.set_read_only(metatable, true);
-    // The collector goes through all objects in the usual order, and so leaves them as they are in an image.
+    // With the usual globals, the collector visits all objects in the usual order, and so leaves them as they are in an image.
     let own = metatable - 1;
     lua.push_copy(all);
     lua.replace(GLOBALS);
@@ -324,7 +324,7 @@ fn register_positional(lua: Stack) {
     register(lua, name, None, Flags::default());
 }
 
-/// Registers what a table of named arguments describes.
+/// Registers the function that a table of named arguments describes.
 fn register_named(lua: Stack) {
     if lua.kind(1) != Kind::Table {
         errors::fail(
@@ -381,7 +381,7 @@ fn register_named(lua: Stack) {
     register(lua, name, lua.text(DESCRIPTION), flags);
 }
 
-/// Reads the flags in the table on the top of the stack. `None`: one is unknown.
+/// Reads the flags in the table on the top of the stack. `None` if a flag is unknown.
 fn read_flags(lua: Stack) -> Option<Flags> {
     let mut flags = Flags::default();
     for index in 1.. {
@@ -399,7 +399,7 @@ fn read_flags(lua: Stack) -> Option<Flags> {
     Some(flags)
 }
 
-/// Registers the callback. The texts are of strings on the stack.
+/// Registers the callback. `name` and `description` point into strings on the stack.
 fn register(lua: Stack, name: &[u8], description: Option<&[u8]>, flags: Flags) {
     let is_letter = |byte: &u8| byte.is_ascii_alphanumeric() || *byte == b'_';
     let name = match std::str::from_utf8(name) {

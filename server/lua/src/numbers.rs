@@ -9,7 +9,7 @@ extern "C" fn script_power(base: f64, exponent: f64) -> f64 {
     libm::pow(base, exponent)
 }
 
-/// The number itself, but always the same `nan`: processors differ in its sign, which is written.
+/// Returns the number, with every `nan` replaced by one fixed `nan`. Processors differ in its sign, which shows when it is printed.
 pub(crate) fn with_one_nan(number: f64) -> f64 {
     if number.is_nan() {
         f64::NAN.copysign(-1.0)
@@ -18,7 +18,7 @@ pub(crate) fn with_one_nan(number: f64) -> f64 {
     }
 }
 
-/// A number without its fraction. Where it is out of range, this is what most processors answer.
+/// Truncates a number. Out of range, the result is that of most processors.
 pub(crate) fn whole(number: f64) -> i64 {
     const RANGE: f64 = (1u64 << 63) as f64;
     if (-RANGE..RANGE).contains(&number) {
@@ -28,7 +28,7 @@ pub(crate) fn whole(number: f64) -> i64 {
     }
 }
 
-/// As [`whole`], for numbers from 0 to 2^64; negative ones count from there.
+/// Like [`whole`], for numbers from 0 to 2^64. Negative numbers wrap around.
 pub(crate) fn whole_unsigned(number: f64) -> u64 {
     const HALF: u64 = 1 << 63;
     if number >= HALF as f64 {
@@ -38,8 +38,8 @@ pub(crate) fn whole_unsigned(number: f64) -> u64 {
     }
 }
 
-/// Reads the number at the start of `text` as C does: `inf`, `nan` and hexadecimal ones, too. Answers it with its length, which is 0 if
-/// there is none.
+/// Parses the number at the start of `text` as C does, including `inf`, `nan` and hexadecimal. Returns the number and its length, which is
+/// 0 if there is no number.
 ///
 /// # Safety
 ///
@@ -52,7 +52,7 @@ pub(crate) unsafe fn parse(text: &[u8]) -> (f64, usize) {
     (number, end.addr() - start.addr())
 }
 
-/// A number becomes a text in the time that so many bytes are copied. C's function, for those that are not whole, takes longer.
+/// Formatting a whole number takes as long as copying this many bytes. Other numbers need C's function, which takes longer.
 const BYTES_FOR_WHOLE: usize = 512;
 const BYTES_FOR_FRACTION: usize = 2048;
 
@@ -76,7 +76,7 @@ impl Text {
             && number.abs() < 10f64.powi(digits)
             && number.to_bits() != (-0.0f64).to_bits()
         {
-            // SAFETY: lowers a number of this thread.
+            // SAFETY: decreases a thread-local number.
             unsafe { script_charge(BYTES_FOR_WHOLE) };
             let mut buffer = itoa::Buffer::new();
             let whole = buffer.format(number as i64);
@@ -99,7 +99,7 @@ impl Text {
     }
 }
 
-/// Writes a number as Lua's `tostring` does, and answers the length.
+/// Writes a number as Lua's `tostring` does, and returns the length.
 ///
 /// # Safety
 ///

@@ -15,7 +15,7 @@ impl Random {
     pub(crate) fn next(&mut self) -> f64 {
         self.0 = self.0.wrapping_mul(0x5_DEEC_E66D).wrapping_add(0xB) & ((1 << 48) - 1);
         let number = (self.0 >> 17) as i64;
-        // Redis takes the rest of a division by the greatest number, not by the range.
+        // Redis takes the remainder modulo the greatest number, not modulo the range.
         (number % (RANGE - 1)) as f64 / (RANGE - 1) as f64
     }
 }

@@ -63,7 +63,7 @@ fn add_numbers(lua: Stack, numbers: &[(&CStr, i32)]) {
     }
 }
 
-/// Adds what libraries may use while they are loaded, too.
+/// Adds the fields that a library may also use while it is loading.
 pub(crate) fn add_log_and_version(lua: Stack) {
     add_functions(lua, &[(c"log", log)]);
     add_numbers(lua, &LOG_LEVELS);
@@ -81,12 +81,12 @@ extern "C-unwind" fn call(lua: Stack) -> c_int {
 }
 
 extern "C-unwind" fn pcall(lua: Stack) -> c_int {
-    // An error is a value like others.
+    // An error is returned like any other value.
     let _ = execute(lua);
     1
 }
 
-/// An error table is on the top of the stack.
+/// A failure that has left an error table on the top of the stack.
 struct Failed;
 
 /// Gathers the arguments of a command: strings that stay on the stack.
@@ -119,10 +119,10 @@ fn gather_arguments(lua: Stack) -> Result<(), Failed> {
     Ok(())
 }
 
-/// The least steps of a command: what a short one takes of the server's time.
+/// The least fuel for a command: the server's time for a short one.
 const STEPS_PER_COMMAND: usize = 100;
 
-/// Steps of a line for the log.
+/// Fuel for a log line.
 const STEPS_PER_LOG_LINE: usize = 500;
 
 /// Executes the command on the stack, and pushes its reply.
@@ -218,7 +218,7 @@ extern "C-unwind" fn sha1_hex(lua: Stack) -> c_int {
     1
 }
 
-/// Whether there is one argument, a string; else an error table is pushed.
+/// Whether the only argument is a string. If not, pushes an error table.
 fn is_one_string(lua: Stack) -> bool {
     let is_one = lua.top() == 1 && lua.kind(1) == Kind::String;
     if !is_one {

@@ -11,7 +11,7 @@ use crate::{Edition, Ending, Host, LoadError, Outcome, Run, errors};
 use resp::Writer;
 use std::ffi::{CStr, c_int};
 
-/// A compiled script, for any [`Lua`] of its edition. Its first run in a state that never had it compiles it again.
+/// A compiled script, for any [`Lua`] of its edition. It is compiled again on its first run in each further state.
 pub struct Script {
     edition: Edition,
     images: Images,
@@ -32,13 +32,13 @@ impl Script {
 }
 
 impl Lua {
-    /// Compiles a script. A shebang (`#!lua flags=…`) is for the server, and an empty line here.
+    /// Compiles a script. A shebang (`#!lua flags=…`) is for the server, and counts as an empty line here.
     ///
     /// `sha` is the name that errors show.
     ///
     /// # Errors
     ///
-    /// It is no Lua.
+    /// The source is not valid Lua.
     pub fn compile(&mut self, source: &[u8], sha: &str) -> Result<Script, LoadError> {
         let image = self.compile_image(source)?;
         Ok(Script {
@@ -78,7 +78,7 @@ impl Lua {
     ///
     /// # Panics
     ///
-    /// The script is of another edition.
+    /// If the script belongs to another edition.
     pub fn run(
         &mut self,
         script: &Script,
@@ -145,7 +145,7 @@ pub(crate) fn without_shebang(source: &[u8]) -> &[u8] {
     }
 }
 
-/// What [`compile`] is given.
+/// The task of [`compile`].
 struct Compilation<'a> {
     source: &'a [u8],
     name: &'a CStr,
@@ -165,7 +165,7 @@ extern "C-unwind" fn compile(lua: Stack) -> c_int {
     0
 }
 
-/// What [`execute`] is given.
+/// The task of [`execute`].
 struct Execution<'a, 'b> {
     slot: Option<c_int>,
     name: &'a [u8],

@@ -10,20 +10,20 @@ use bytes::BytesMut;
 use std::ffi::{c_int, c_void};
 use std::ops::Range;
 
-/// Steps for compiling a script or loading a library: more than any needs that people write.
+/// The fuel for compiling a script or loading a library. No hand-written one needs as much.
 pub(crate) const STEPS_TO_LOAD: u64 = 1 << 26;
 
-/// A Lua state. One thread uses it at a time, and a [`Host`] uses no other one while it is called.
+/// A Lua state. One thread uses it at a time. A [`Host`] must not use another state while it is being called.
 ///
 /// It takes about 100 KB, and up to 256 MB while a script needs that.
 //
-// Before each run the arena is put back to `empty`. Most scripts are so small that nothing is collected; then `changing` is enough, which is
-// a quarter of it.
+// Before each run the arena is restored to `empty`. Most scripts are too small to cause a collection. Then it is enough to restore
+// `changing`, which is a quarter of the size.
 pub struct Lua {
     state: *mut State,
     pub(crate) edition: Edition,
     pub(crate) arena: Arena,
-    /// What the arena holds before anything is compiled.
+    /// The arena's contents before anything is compiled.
     empty: Image,
     /// The parts of `empty` that every script changes.
     changing: Image,
@@ -54,11 +54,11 @@ impl Lua {
         Self::of(Edition::Third)
     }
 
-    /// A new state. It runs only what a state of the same edition has compiled.
+    /// A new state. It runs only code that a state of the same edition has compiled.
     ///
     /// # Panics
     ///
-    /// The system has no addresses for it.
+    /// If the address space is exhausted.
     pub fn of(edition: Edition) -> Self {
         let arena = Arena::new();
         // SAFETY: the arena lives as long as the state.
@@ -83,7 +83,7 @@ impl Lua {
         let mut host = Mute;
         let mut call = Call::new(edition, &mut host, &mut buffers, STEPS_TO_LOAD, 0);
         let mut settings: *const c_void = std::ptr::null();
-        // What the first call leaves is garbage only when it is over.
+        // The first call's leftovers become garbage only when it returns.
         let is_open = lua.protected(&mut call, globals::open, &mut settings)
             && lua.protected(&mut call, globals::settle, &mut ());
         assert!(is_open, "a new arena has room for the globals");
@@ -94,14 +94,14 @@ impl Lua {
         lua.strings = unsafe { ffi::script_strings(state) };
         let mut places = lua.changing_places(settings);
         lua.changing = lua.arena.parts(&lua.empty, &places);
-        // The first collection frees the last thing that was made here.
+        // The first collection frees the last object that was created here.
         let compiled = lua.compile_image(b"").expect("an empty script is one");
         places.extend(compiled.places_before(lua.empty.size()));
         lua.changing = lua.arena.parts(&lua.empty, &places);
         lua
     }
 
-    /// Where the state has what every script changes. `settings` are those of `cjson`.
+    /// The ranges of the arena that every script changes. `settings` are those of `cjson`.
     fn changing_places(&self, settings: *const c_void) -> Vec<Range<usize>> {
         struct Places {
             arena: usize,
@@ -113,9 +113,9 @@ impl Lua {
             size: usize,
             can_grow: c_int,
         ) {
-            // SAFETY: `to` is what is given below.
+            // SAFETY: `to` is the pointer that is passed below.
             let places = unsafe { &mut *to.cast::<Places>() };
-            // What is empty may lie elsewhere.
+            // An empty range may lie outside the arena.
             if size > 0 {
                 let start = start.addr() - places.arena;
                 let size = if can_grow == 0 {
@@ -139,7 +139,7 @@ impl Lua {
         places.places
     }
 
-    /// Makes everything unseen that ran or was compiled before.
+    /// Erases everything that ran or was compiled before.
     pub(crate) fn clear(&mut self) {
         self.arena.trim();
         // SAFETY: the state is valid.
@@ -156,7 +156,7 @@ impl Lua {
         );
     }
 
-    /// Puts compiled code into the state; `make` does that when the state never had it.
+    /// Restores compiled code into the state. If this state has no image of it yet, `make` creates one.
     #[inline]
     pub(crate) fn restore(&mut self, images: &Images, make: impl FnOnce(&mut Lua) -> Image) {
         self.clear();
@@ -174,14 +174,14 @@ impl Lua {
         self.is_all_changed |= image.is_spread;
     }
 
-    /// What the state has more than an empty one.
+    /// The differences between this state and an empty one.
     pub(crate) fn changes(&self) -> Image {
         let mut image = self.arena.changes(&self.empty);
         image.is_spread = !image.is_within(&self.changing, self.empty.size());
         image
     }
 
-    /// Has Lua call `function`, which finds `task` as its argument. Answers false when there was an error.
+    /// Makes Lua call `function`, with `task` as its argument. Returns false on an error.
     pub(crate) fn protected<T>(
         &mut self,
         call: &mut Call<'_>,
@@ -190,21 +190,21 @@ impl Lua {
     ) -> bool {
         self.arena
             .set_context((&raw mut *call).cast(), call.host.max_bytes());
-        // SAFETY: sets a number of this thread.
+        // SAFETY: sets a thread-local number.
         unsafe { ffi::script_set_first_edition((self.edition == Edition::First).into()) };
-        // A host that panics leaves the state in the middle of something.
+        // A host that panics leaves the state half changed.
         let was_all_changed = std::mem::replace(&mut self.is_all_changed, true);
         // SAFETY: the state is valid, and the pointers are used only during the call.
         let status = unsafe { ffi::lua_cpcall(self.state, function, (&raw mut *task).cast()) };
         self.arena.set_context(std::ptr::null_mut(), usize::MAX);
-        // SAFETY: reads what this thread has noted.
+        // SAFETY: reads a thread-local flag.
         let has_collected = unsafe { ffi::script_take_collects() } != 0;
         self.is_all_changed = was_all_changed || has_collected;
         status == 0
     }
 }
 
-/// No server: for code that is compiled without being run.
+/// A host without a server, for code that is compiled but not run.
 pub(crate) struct Mute;
 
 impl Host for Mute {
@@ -219,7 +219,7 @@ impl Host for Mute {
 mod tests {
     use super::{Lua, Mute};
 
-    /// Else each run puts back all that a state has, which takes as long as the rest of a small script.
+    /// Otherwise each run restores the whole state, which takes as long as the rest of a small script.
     #[test]
     fn scripts_and_libraries_change_little() {
         let mut lua = Lua::new();

@@ -1,4 +1,4 @@
-//! The value that a script returns becomes its reply.
+//! Converts the value that a script returns to its reply.
 //!
 //! | Lua | reply |
 //! |---|---|
@@ -17,19 +17,19 @@ use crate::errors;
 use resp::{Mark, Protocol, Writer};
 use std::ffi::c_int;
 
-/// A reply that is longer is an error: a few tables that refer to each other often could fill the memory.
+/// A longer reply is an error. Otherwise a few tables with many references to each other could fill the memory.
 const MAX_BYTES: usize = 512 << 20;
 
-/// A table of which some elements are written. It is on the stack, and above it, if it is no array, the last key.
+/// A partly written table. It is on the stack. Unless it is an array, its last key lies above it.
 #[derive(Clone, Copy)]
 pub(crate) enum Open {
     Array {
         next: c_int,
         len: c_int,
     },
-    /// A key is due.
+    /// A key comes next.
     Map,
-    /// The value of the last key is due, and above it.
+    /// The value of the last key comes next. It lies above the key.
     MapValue,
     Set,
 }
@@ -43,15 +43,15 @@ pub(crate) struct Answer<'a, 'b> {
     pub(crate) reply: &'a mut Writer<'b>,
     /// Where the reply begins.
     pub(crate) start: Mark,
-    /// See [`crate::Host::max_bytes`].
+    /// The limit from [`crate::Host::max_bytes`].
     pub(crate) max_bytes: usize,
-    /// What `redis.setresp` chose.
+    /// The protocol that `redis.setresp` chose.
     pub(crate) protocol: Protocol,
     pub(crate) open: &'a mut Vec<Open>,
 }
 
 impl Answer<'_, '_> {
-    /// Writes the value on the top of the stack, and takes it.
+    /// Writes the value on the top of the stack, and pops it.
     pub(crate) fn write(&mut self) -> Result<(), TooLong> {
         let lua = self.lua;
         self.open.clear();
@@ -92,7 +92,7 @@ impl Answer<'_, '_> {
         Ok(())
     }
 
-    /// Writes the value on the top of the stack and takes it. A table with elements stays, and is the innermost open one.
+    /// Writes the value on the top of the stack, and pops it. A table with elements stays, and becomes the innermost open table.
     fn value(&mut self) {
         let lua = self.lua;
         if !lua.has_room(5) {
@@ -156,7 +156,7 @@ impl Answer<'_, '_> {
         is_there
     }
 
-    /// Writes a kind of one line; line ends within become spaces.
+    /// Writes a one-line reply of type `kind`. Line ends in the text become spaces.
     fn line(&mut self, kind: &[u8], text: &[u8]) {
         self.reply.raw(kind);
         for (index, piece) in text.split(is_line_end).enumerate() {
@@ -168,7 +168,7 @@ impl Answer<'_, '_> {
         self.reply.raw(b"\r\n");
     }
 
-    /// Answers false when this is no verbatim string.
+    /// Returns false if the table is not a verbatim string.
     fn verbatim(&mut self, table: c_int) -> bool {
         let lua = self.lua;
         if !self.push_field(table, b"verbatim_string", Kind::Table) {
@@ -186,7 +186,7 @@ impl Answer<'_, '_> {
         false
     }
 
-    /// Writes how many elements there are, and leaves them to [`Answer::write`].
+    /// Writes the number of elements, and leaves the elements to [`Answer::write`].
     fn elements(&mut self, table: c_int) {
         let lua = self.lua;
         for (name, open) in [(b"map", Open::Map), (b"set", Open::Set)] {

@@ -37,7 +37,7 @@ fn run(lua: &mut Lua, source: &str, steps: u64) -> Option<Seen> {
     })
 }
 
-/// What depends on addresses, the processor or C's library elsewhere.
+/// A script whose results depend on addresses, the processor or the C library in ordinary Lua.
 const SENSITIVE: &str = "
     local t, order = {}, {}
     for i = 1, 40 do t[i % 2 == 0 and {} or function() return i end] = i end
@@ -103,7 +103,7 @@ fn a_script_of_one_state_runs_in_others() {
     let reply = run(&mut first);
     assert_eq!(run(&mut Lua::new()), reply);
     drop(first);
-    // These probably get the addresses of the ones before.
+    // These states probably reuse the addresses of the earlier ones.
     for _ in 0..3 {
         assert_eq!(run(&mut Lua::new()), reply);
     }
@@ -114,7 +114,7 @@ fn a_script_of_one_state_runs_in_others() {
     });
 }
 
-/// Expressions, from small ones to those made of them.
+/// Random expressions, simple and nested.
 fn expression() -> impl Strategy<Value = String> {
     let leaf = prop_oneof![
         any::<i16>().prop_map(|number| format!("({number})")),

@@ -1,14 +1,14 @@
 //! Files of scripts and their replies.
 //!
-//! Lines that begin with `> ` are a script; the lines behind it, up to the next one or an empty line, are its reply. All scripts are given
-//! `k1 k2` as keys and `a1 a2` as arguments. A line that begins with `#` is a comment.
+//! Lines that begin with `> ` are a script. The lines after it, up to the next script or an empty line, are its reply. All scripts get `k1
+//! k2` as keys and `a1 a2` as arguments. A line that begins with `#` is a comment.
 
 use resp::Frame;
 
 pub(crate) const KEYS: [&[u8]; 2] = [b"k1", b"k2"];
 pub(crate) const ARGS: [&[u8]; 2] = [b"a1", b"a2"];
 
-/// A script, and what is known of its reply.
+/// A script, and its recorded reply.
 pub(crate) struct Case {
     pub(crate) script: String,
     pub(crate) reply: String,

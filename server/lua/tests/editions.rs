@@ -3,7 +3,7 @@
 use crate::replies::reply_to;
 use lua::{Edition, Lua};
 
-/// The order of long keys, steps, memory, the globals and addresses, as the first release has them.
+/// Pins the order of long keys, fuel, memory, the globals and addresses to those of the first release.
 #[test]
 fn the_first_edition_stays_as_it_is() {
     let mut lua = Lua::of(Edition::First);
@@ -29,7 +29,7 @@ fn the_first_edition_stays_as_it_is() {
     }
 }
 
-/// The same as the release 0.4.0 has them.
+/// Pins the second edition's behaviour to that of release 0.4.0.
 #[test]
 fn the_second_edition_stays_as_it_is() {
     let mut lua = Lua::of(Edition::Second);

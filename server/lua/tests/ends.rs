@@ -1,4 +1,4 @@
-//! Scripts that try to go on for ever, to fill the memory or to end the process: each of them ends, soon and alone.
+//! Scripts that try to run for ever, to fill the memory or to end the process. Each of them ends soon, and harms nothing else.
 
 use crate::host::Server;
 use bytes::BytesMut;
@@ -33,7 +33,7 @@ fn run(lua: &mut Lua, source: &str, server: &mut Server) -> (Outcome, BytesMut) 
     (outcome, reply)
 }
 
-/// These run until their steps are used up, and then leave no reply.
+/// These run until their fuel is used up, and then leave no reply.
 const ENDLESS: &[&str] = &[
     "while true do end",
     "while true do pcall(function() while true do end end) end",

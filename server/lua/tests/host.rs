@@ -1,4 +1,4 @@
-//! A server for scripts: it knows a few commands, and notes what it is asked.
+//! A server for scripts. It knows a few commands, and records the calls.
 
 use bytes::BytesMut;
 use lua::{Host, LogLevel, Stop};
@@ -11,7 +11,7 @@ pub(crate) struct Server {
     pub(crate) keys: BTreeMap<Vec<u8>, Vec<u8>>,
     /// Every command that was called, and every line that was logged.
     pub(crate) seen: Vec<String>,
-    /// Calls and pauses until it stops the script; `None` is never.
+    /// The number of calls and pauses before it stops the script. `None`: it never does.
     pub(crate) patience: Option<u32>,
 }
 

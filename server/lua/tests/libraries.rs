@@ -18,7 +18,7 @@ fn call(library: &Library, function: &str) -> String {
         steps: 1 << 20,
     };
     let mut reply = BytesMut::new();
-    // Another state than the one that loaded it.
+    // Uses a different state from the one that loaded the library.
     let outcome = Lua::new().call(
         library,
         function,
@@ -78,7 +78,7 @@ fn functions_see_globals_but_neither_keys_nor_registration() {
     }
 }
 
-/// What a library does, and the error that it gets after `ERR Error registering functions: ERR `.
+/// The body of a library, and its error after `ERR Error registering functions: ERR `.
 const REFUSED: &[(&str, &str)] = &[
     (
         "redis.call('ping')",

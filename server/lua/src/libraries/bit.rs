@@ -1,4 +1,4 @@
-//! `bit`: whole numbers of 32 bits.
+//! `bit`: operations on 32-bit integers.
 
 use crate::api::{Function, Kind, Stack};
 use std::ffi::{CStr, c_int};
@@ -20,7 +20,7 @@ pub(super) const FUNCTIONS: [(&CStr, Function); 12] = [
 
 /// The lowest 32 bits of an argument, which is rounded to a whole number.
 fn bits(lua: Stack, argument: c_int) -> u32 {
-    /// Added to a double, it moves the lowest 32 bits of the number to those of the double.
+    /// Adding this to a double moves the integer's lowest 32 bits into the lowest 32 bits of the double.
     const SHIFT: f64 = 6755399441055744.0;
     let bits = (lua.number(argument) + SHIFT).to_bits() as u32;
     if bits == 0 {

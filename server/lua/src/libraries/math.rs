@@ -114,7 +114,7 @@ extern "C-unwind" fn min(lua: Stack) -> c_int {
     choose(lua, |number, chosen| number < chosen)
 }
 
-/// Answers the first argument, or a later one that is better than all before it.
+/// Returns the best argument according to `is_better`. Among equals, the first wins.
 fn choose(lua: Stack, is_better: fn(f64, f64) -> bool) -> c_int {
     let mut chosen = lua.check_number(1);
     for argument in 2..=lua.top() {

@@ -1,7 +1,7 @@
 //! Libraries that scripts find as globals.
 //!
-//! They are reimplemented, because the loops of the originals count no steps, and some originals can end the process. Results and errors
-//! match the originals in Redis 7.4.
+//! They are reimplemented, because the loops of the originals use no fuel, and some originals can end the process. Results and errors match
+//! the originals in Redis 7.4.
 
 mod bit;
 mod json;
@@ -15,10 +15,10 @@ mod table;
 use crate::api::{Function, GLOBALS, Stack};
 use std::ffi::{CStr, c_void};
 
-/// The size of what [`open`] answers.
+/// The size of the settings whose address [`open`] returns.
 pub(crate) const SETTINGS_SIZE: usize = size_of::<json::Settings>();
 
-/// Answers where the settings of `cjson` are, which scripts can change.
+/// Opens the libraries. Returns the address of the settings of `cjson`, which scripts can change.
 pub(crate) fn open(lua: Stack) -> *const c_void {
     push_module(lua, c"table", &table::FUNCTIONS);
     push_module(lua, c"bit", &bit::FUNCTIONS);

@@ -12,10 +12,10 @@ const FUNCTIONS: [(&CStr, Function); 4] = [
     (c"unpack_one", unpack_one),
 ];
 
-/// Tables deeper than this are packed as `nil`, so that one that holds itself has an end.
+/// Tables deeper than this are packed as `nil`, so that packing a table that contains itself ends.
 const MAX_PACKED_DEPTH: u32 = 16;
 
-/// What is deeper can't be unpacked: each table takes a part of Rust's stack.
+/// Deeper values can't be unpacked: each level uses Rust's stack.
 const MAX_UNPACKED_DEPTH: u32 = 1000;
 
 pub(super) fn open(lua: Stack) {
@@ -42,13 +42,13 @@ extern "C-unwind" fn pack(lua: Stack) -> c_int {
     1
 }
 
-/// Adds a value's kind and its `len` last bytes of `value`.
+/// Adds a type byte, and the lowest `len` bytes of `value`.
 fn add(packed: &mut Buffer, kind: u8, value: u64, len: usize) {
     packed.add(&[kind]);
     packed.add(&value.to_be_bytes()[8 - len..]);
 }
 
-/// Adds the value on the top of the stack, and takes it.
+/// Packs the value on the top of the stack, and pops it.
 fn pack_value(lua: Stack, packed: &mut Buffer, depth: u32) {
     lua.take_steps(1);
     match lua.kind(-1) {
@@ -71,7 +71,7 @@ fn pack_string(packed: &mut Buffer, text: &[u8]) {
     packed.add(text);
 }
 
-/// Whole numbers have the shortest form; others are single floats where that loses nothing.
+/// Whole numbers get their shortest form. Other numbers become 32-bit floats if that loses nothing.
 fn pack_number(packed: &mut Buffer, number: f64) {
     let whole = numbers::whole(number);
     if !number.is_finite() || whole as f64 != number {
@@ -157,7 +157,7 @@ extern "C-unwind" fn unpack_limit(lua: Stack) -> c_int {
     unpack_some(lua, limit, offset)
 }
 
-/// Unpacks up to `limit` values from `offset` on, and answers the next offset before them, or -1 at the end. Without both it unpacks all.
+/// Unpacks up to `limit` values from `offset`. Returns the next offset (-1 at the end), then the values. If both are 0, unpacks all.
 fn unpack_some(lua: Stack, limit: i64, offset: i64) -> c_int {
     let is_all = limit == 0 && offset == 0;
     let packed = lua.check_text(1);
@@ -248,7 +248,7 @@ impl<'a> Unpacker<'a> {
             0xCA => lua.push_number(f32::from_bits(self.unsigned(4)? as u32).into()),
             0xCB => lua.push_number(f64::from_bits(self.unsigned(8)?)),
             kind @ 0xCC..=0xCF => {
-                // The original, too, takes the greatest ones for negative.
+                // Like the original, reads the largest values as negative.
                 lua.push_number(self.unsigned(1 << (kind - 0xCC))? as i64 as f64);
             }
             kind @ 0xD0..=0xD3 => {

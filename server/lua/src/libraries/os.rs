@@ -5,7 +5,7 @@ use std::ffi::{CStr, c_int};
 
 pub(super) const FUNCTIONS: [(&CStr, Function); 1] = [(c"clock", clock)];
 
-/// The time since the script began, from its steps: so it is the same on every replica.
+/// The time since the script began. It is computed from the fuel used, so it is the same on every replica.
 extern "C-unwind" fn clock(lua: Stack) -> c_int {
     lua.push_number(lua.call().steps() as f64 / lua.edition().steps_per_second() as f64);
     1

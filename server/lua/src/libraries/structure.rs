@@ -7,7 +7,7 @@
 //! | `x` | a byte that is not used |
 //! | `b` `h` `i` `l`, `B` `H` `I` `L` `T` | signed and unsigned numbers of 1, 2, 4 and 8 bytes; `i` and `I` may be followed by another size |
 //! | `f` `d` | floats of 4 and 8 bytes |
-//! | `cn` | `n` bytes; 0 are the whole string, or as many as the number before says |
+//! | `cn` | `n` bytes; `c0` is the whole string, or as many bytes as the previous number says |
 //! | `s` | a string up to its zero |
 
 use crate::api::{Function, Stack};
@@ -35,7 +35,7 @@ struct Format<'a> {
 struct Item {
     option: u8,
     size: usize,
-    /// Bytes that are left out before it.
+    /// The bytes of padding before it.
     padding: usize,
 }
 
@@ -49,7 +49,7 @@ impl<'a> Format<'a> {
         }
     }
 
-    /// The next option; `at` is the place in the structure.
+    /// The next option; `at` is the offset in the structure.
     fn next(&mut self, at: usize) -> Option<Item> {
         let (option, rest) = self.rest.split_first()?;
         self.lua.take_steps(1);
@@ -137,7 +137,7 @@ impl<'a> Format<'a> {
         }
     }
 
-    /// Adds bytes that are given in the order of little endian.
+    /// Adds bytes that are given in little-endian order.
     fn add(&self, packed: &mut Buffer, bytes: &mut [u8]) {
         if self.is_big_endian {
             bytes.reverse();

@@ -1,4 +1,4 @@
-//! `table`: Lua's own functions, which count steps for the elements that they move.
+//! `table`: Lua's own functions, which here use fuel for the elements that they move.
 
 use crate::api::{Function, Kind, Stack};
 use crate::buffer::Buffer;
@@ -170,7 +170,7 @@ extern "C-unwind" fn sort(lua: Stack) -> c_int {
 
 const CONTRADICTORY: &[u8] = b"invalid order function for sorting";
 
-/// Lua's quicksort. Elements that are equal must come in the order that Lua leaves them in, so it compares and swaps the same ones.
+/// Lua's quicksort. It compares and swaps the same elements as the original, so that equal elements end up in the same order.
 struct Sort {
     lua: Stack,
 }
@@ -196,7 +196,7 @@ impl Sort {
         is_before
     }
 
-    /// Takes two values from the stack: the upper one goes to `upper`, the lower one to `lower`.
+    /// Pops two values into the table: the upper one at index `upper`, the lower one at `lower`.
     fn store(&self, upper: c_int, lower: c_int) {
         self.lua.raw_set_index(1, upper);
         self.lua.raw_set_index(1, lower);
@@ -233,7 +233,7 @@ impl Sort {
                 return;
             }
             let pivot = self.partition(low, middle, high);
-            // The smaller part first, so that there are never many within each other.
+            // Recurse into the smaller part, so that the recursion stays shallow.
             if pivot - low < high - pivot {
                 self.range(low, pivot - 1);
                 low = pivot + 1;
@@ -244,7 +244,7 @@ impl Sort {
         }
     }
 
-    /// Brings what comes before the element at `middle` before it, and the others behind; answers where it is then.
+    /// Partitions the range around the element at `middle`, and returns that element's new index.
     fn partition(&self, low: c_int, middle: c_int, high: c_int) -> c_int {
         let lua = self.lua;
         self.push(middle);

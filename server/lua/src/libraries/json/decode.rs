@@ -21,17 +21,17 @@ enum Token {
     Colon,
     Comma,
     End,
-    /// Why this is no token.
+    /// An invalid token, with the reason.
     Error(&'static str),
 }
 
 struct Decoder<'a> {
     lua: Stack,
     settings: &'a Settings,
-    /// A string of Lua, behind which there is a zero.
+    /// A Lua string, so a zero byte follows it.
     json: &'a [u8],
     at: usize,
-    /// Where the last token begins, or its fault is.
+    /// The position of the last token, or of its error.
     token_at: usize,
     depth: c_int,
 }
@@ -141,7 +141,7 @@ impl Decoder<'_> {
     }
 
     fn number(&mut self) -> Token {
-        // SAFETY: this is the end of a string of Lua.
+        // SAFETY: the slice ends where a Lua string ends.
         match unsafe { numbers::parse(&self.json[self.at..]) } {
             (_, 0) => Token::Error("invalid number"),
             (number, len) => {
@@ -198,7 +198,7 @@ impl Decoder<'_> {
         Token::Error(what)
     }
 
-    /// Reads `\u1234`, or two of them that are a pair.
+    /// Reads `\u1234`, or a surrogate pair of two such escapes.
     fn unicode(&mut self) -> Option<char> {
         let unit = |at: usize| {
             let digits = self.json.get(at..at + 6)?.strip_prefix(b"\\u")?;
@@ -308,7 +308,7 @@ impl Decoder<'_> {
 }
 
 impl Token {
-    /// As errors show it.
+    /// The token's name in error messages.
     fn name(self) -> &'static str {
         match self {
             Token::ObjectBegin => "T_OBJ_BEGIN",

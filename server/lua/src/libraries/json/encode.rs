@@ -41,7 +41,7 @@ impl Encoder<'_> {
         ])
     }
 
-    /// Adds the value on the top of the stack, and takes it.
+    /// Encodes the value on the top of the stack, and pops it.
     fn value(&mut self) {
         let lua = self.lua;
         lua.take_steps(1);
@@ -114,8 +114,8 @@ impl Encoder<'_> {
         self.depth -= 1;
     }
 
-    /// Whether the metatable of the table on the top of the stack says so. The field is read raw: a metamethod could encode again, and
-    /// so nest deeper than [`MAX_DEPTH`].
+    /// Whether the metatable of the table on the top of the stack marks it as an array. The field is read raw: a metamethod could encode
+    /// again, and so nest deeper than [`MAX_DEPTH`].
     fn is_marked_as_array(&self) -> bool {
         let lua = self.lua;
         if lua.edition() < Edition::Third || !lua.get_metafield(-1, IS_ARRAY) {
@@ -191,7 +191,7 @@ impl Encoder<'_> {
     }
 }
 
-/// What stands behind the backslash for a byte that is not written as it is.
+/// The character after the backslash, if `byte` must be escaped.
 fn escape(byte: u8) -> Option<u8> {
     match byte {
         b'"' | b'\\' | b'/' => Some(byte),

@@ -1,4 +1,4 @@
-//! `cjson`: values of Lua as JSON and back.
+//! `cjson`: converts Lua values to JSON and back.
 
 mod decode;
 mod encode;
@@ -33,17 +33,17 @@ const FUNCTIONS: [(&CStr, Function); 11] = [
 /// The field of a metatable that marks its table as an array, even an empty one.
 const IS_ARRAY: &CStr = c"__is_cjson_array";
 
-/// Tables within each other, whatever the settings allow: each takes a part of Rust's stack.
+/// The deepest nesting of tables, whatever the settings allow. Each level uses Rust's stack.
 const MAX_DEPTH: c_int = 1000;
 
-/// Answers where the settings are.
+/// Opens the library, and returns the address of its settings.
 pub(super) fn open(lua: Stack) -> *const c_void {
     let settings = push_module(lua);
     lua.set_field(GLOBALS, c"cjson");
     settings
 }
 
-/// `cjson.new`: the same functions with settings of their own.
+/// `cjson.new`: a copy of the library with its own settings.
 extern "C-unwind" fn new(lua: Stack) -> c_int {
     push_module(lua);
     1
@@ -69,7 +69,7 @@ fn push_module(lua: Stack) -> *const c_void {
     settings
 }
 
-/// Pushes `cjson.null`, which a table can hold, other than `nil`.
+/// Pushes `cjson.null`. Unlike `nil`, it can be stored in a table.
 fn push_null(lua: Stack) {
     lua.push_light_userdata(0);
 }

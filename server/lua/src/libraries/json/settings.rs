@@ -3,11 +3,11 @@
 use crate::api::{Kind, Stack, upvalue};
 use std::ffi::{CStr, c_int};
 
-/// They lie in memory of Lua, where the functions of one `cjson` share them.
+/// The settings lie in Lua's memory, where the functions of one `cjson` share them.
 pub(in crate::libraries) struct Settings {
-    /// Arrays with large gaps become objects, where they are an error otherwise.
+    /// Arrays with large gaps become objects instead of errors.
     pub(super) sparse_convert: bool,
-    /// A gap is large if the highest index is more than so many times the number of elements; 0 allows all.
+    /// A gap is large if the highest index is more than this many times the number of elements; 0 allows any gap.
     pub(super) sparse_ratio: c_int,
     /// Up to this index no gap is large.
     pub(super) sparse_safe: c_int,
@@ -26,7 +26,7 @@ pub(in crate::libraries) struct Settings {
 // Another size would move the addresses and the count of memory that scripts of older editions see.
 const _: () = assert!(size_of::<Settings>() == 24);
 
-/// What becomes of infinite numbers and `nan`.
+/// How infinite numbers and `nan` are handled.
 #[derive(Clone, Copy, PartialEq, Eq)]
 pub(super) enum InvalidNumbers {
     Refused,
@@ -55,12 +55,12 @@ impl Settings {
 
     /// The settings of the running function.
     pub(super) fn of<'a>(lua: Stack) -> &'a mut Settings {
-        // SAFETY: every function of this library has them as its value, and no scripts reach it.
+        // SAFETY: every function of this library has the settings as its upvalue, which scripts cannot reach.
         unsafe { &mut *lua.userdata(upvalue(1)).cast() }
     }
 }
 
-/// Makes sure that there are no more arguments than that, and that missing ones are `nil`.
+/// Refuses more than `most` arguments, and sets missing ones to `nil`.
 fn take_arguments(lua: Stack, most: c_int) {
     if lua.top() > most {
         lua.fail_argument(most + 1, c"found too many arguments");
@@ -89,7 +89,7 @@ fn fail_range(lua: Stack, min: c_int, max: c_int) -> ! {
     lua.fail_argument(1, text)
 }
 
-/// Reads `true`, `false`, or one of `names`; answers its index.
+/// Reads `true`, `false`, or one of `names`, and returns its index.
 fn choice(lua: Stack, argument: c_int, names: &[&str], current: usize) -> usize {
     match lua.kind(argument) {
         Kind::Nil => current,

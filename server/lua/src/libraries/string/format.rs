@@ -8,7 +8,7 @@ use std::ffi::{CStr, c_char, c_int};
 /// The longest item: 99 places after the point of the greatest number, and some to spare.
 const MAX_ITEM: usize = 512;
 
-/// Steps of an item, which C's library formats.
+/// Fuel for an item that the C library formats.
 const STEPS_PER_ITEM: usize = 12;
 
 /// A specification such as `%-5.2f`, for C.
@@ -90,7 +90,7 @@ impl Specification {
     }
 }
 
-/// Adds the argument as the specification wants it.
+/// Adds the argument, formatted by the specification.
 fn add_item(
     lua: Stack,
     whole: &mut Buffer,
@@ -129,7 +129,7 @@ fn add_item(
                 return whole.add(text);
             }
             specification.add(b"s");
-            // Lua puts a zero behind each string.
+            // Lua ends each string with a zero.
             unsafe {
                 libc::snprintf(
                     to,
@@ -149,7 +149,7 @@ fn add_item(
     );
 }
 
-/// Adds text so that Lua reads it again.
+/// Adds the text as a quoted Lua literal.
 fn add_quoted(whole: &mut Buffer, text: &[u8]) {
     whole.add(b"\"");
     for byte in text {

@@ -26,7 +26,7 @@ pub(super) const FUNCTIONS: [(&CStr, Function); 14] = [
     (c"upper", upper),
 ];
 
-/// Adds an old name to the table on the top of the stack, and makes the table what methods of strings are looked up in.
+/// Adds an old name of `gmatch` to the table on the top of the stack, and makes that table the methods of strings.
 pub(super) fn finish(lua: Stack) {
     lua.get_field(-1, c"gmatch");
     lua.set_field(-2, c"gfind");
@@ -38,7 +38,7 @@ pub(super) fn finish(lua: Stack) {
     lua.pop(1);
 }
 
-/// A place in a string, of which a negative one counts from the end.
+/// A position in a string. A negative one counts from the end.
 fn place(argument: i64, len: usize) -> i64 {
     if argument < 0 {
         (argument + len as i64 + 1).max(0)
@@ -131,7 +131,7 @@ extern "C-unwind" fn char(lua: Stack) -> c_int {
     1
 }
 
-/// Binary chunks are not loaded, so there is nothing in one but its beginning.
+/// Binary chunks are never loaded, so the result holds only the start of one.
 extern "C-unwind" fn dump(lua: Stack) -> c_int {
     lua.check_function(1);
     lua.push(b"\x1bLua");
@@ -146,7 +146,7 @@ extern "C-unwind" fn match_(lua: Stack) -> c_int {
     search(lua, false)
 }
 
-/// `find` answers where the first match is, and its captures; `match` the captures alone.
+/// `find` returns the position of the first match and its captures. `match` returns only the captures.
 fn search(lua: Stack, is_find: bool) -> c_int {
     let subject = lua.check_text(1);
     let pattern = lua.check_text(2);
@@ -213,14 +213,14 @@ extern "C-unwind" fn gmatch(lua: Stack) -> c_int {
     1
 }
 
-/// What `gmatch` answers: a function with subject, pattern and the next place.
+/// The iterator that `gmatch` returns. Its upvalues are the subject, the pattern and the next position.
 extern "C-unwind" fn next_match(lua: Stack) -> c_int {
     let subject = lua.text(upvalue(1)).unwrap_or_default();
     let pattern = lua.text(upvalue(2)).unwrap_or_default();
     let mut matcher = Matcher::new(lua, subject, pattern);
     for start in lua.integer(upvalue(3)) as usize..=subject.len() {
         if let Some(end) = matcher.match_at(start) {
-            // Behind an empty match the next one is at least a byte later.
+            // After an empty match, the next one starts at least a byte later.
             lua.push_number((end + usize::from(end == start)) as f64);
             lua.replace(upvalue(3));
             return matcher.push_captures(start, end, true);
@@ -267,7 +267,7 @@ extern "C-unwind" fn gsub(lua: Stack) -> c_int {
     2
 }
 
-/// Adds what the third argument of `gsub` makes of a match.
+/// Adds the replacement for a match, as the third argument of `gsub` defines it.
 fn add_replacement(
     lua: Stack,
     matcher: &Matcher<'_>,

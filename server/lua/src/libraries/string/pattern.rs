@@ -6,10 +6,10 @@ use std::ffi::c_int;
 /// As many as Lua allows.
 const MAX_CAPTURES: usize = 32;
 
-/// Optional items, repetitions and captures within each other: each takes a part of Rust's stack.
+/// The deepest nesting of optional items, repetitions and captures. Each level uses Rust's stack.
 const MAX_DEPTH: u32 = 200;
 
-/// So many steps are taken at once.
+/// Fuel is charged in batches of this size.
 const STRIDE: u32 = 64;
 
 const ESCAPE: u8 = b'%';
@@ -25,7 +25,7 @@ struct Capture {
 enum Extent {
     /// The closing parenthesis was not yet reached.
     Open,
-    /// `()`, which stands for its place.
+    /// `()`, which captures its position.
     Position,
     Len(usize),
 }
@@ -84,7 +84,7 @@ impl<'a> Matcher<'a> {
         }
     }
 
-    /// A byte of the pattern; behind its end there is a zero.
+    /// A byte of the pattern; 0 after its end.
     #[inline]
     fn item(&self, at: usize) -> u8 {
         self.pattern.get(at).copied().unwrap_or(0)
@@ -95,7 +95,7 @@ impl<'a> Matcher<'a> {
         self.subject.get(at).copied().unwrap_or(0)
     }
 
-    /// Matches the pattern from `item` on. Answers where the match ends.
+    /// Matches the pattern from `item` on. Returns where the match ends.
     fn nested(&mut self, at: usize, item: usize) -> Option<usize> {
         if self.depth == MAX_DEPTH {
             self.fail("pattern too complex");
@@ -213,7 +213,7 @@ impl<'a> Matcher<'a> {
                 start,
                 extent: Extent::Len(len),
             }) => &self.subject[*start..start + len],
-            // A position is as long as no string can be.
+            // A position capture never matches as text.
             Some(Capture {
                 extent: Extent::Position,
                 ..
@@ -251,7 +251,7 @@ impl<'a> Matcher<'a> {
         None
     }
 
-    /// `%f[set]`: a place before which no byte of the set is, and behind which one is. Answers the item behind the set.
+    /// `%f[set]`: matches where the previous byte is not in the set and the next one is. Returns the item after the set.
     fn frontier(&mut self, at: usize, item: usize) -> Option<usize> {
         if self.item(item) != b'[' {
             self.fail("missing '[' after '%f' in pattern");
@@ -263,7 +263,7 @@ impl<'a> Matcher<'a> {
         is_frontier.then_some(end)
     }
 
-    /// Where the item behind the single byte or class at `item` begins.
+    /// The position of the item after the single byte or class at `item`.
     fn end_of_class(&mut self, item: usize) -> usize {
         match self.item(item) {
             ESCAPE if self.item(item + 1) == 0 => self.fail("malformed pattern (ends with '%')"),
@@ -325,7 +325,7 @@ impl<'a> Matcher<'a> {
         is_complement
     }
 
-    /// Pushes a capture; without any in the pattern the first is the whole match.
+    /// Pushes a capture. If the pattern has none, the first capture is the whole match.
     pub(super) fn push_capture(&self, index: usize, start: usize, end: usize) {
         match self.captures[..self.captured].get(index) {
             None if index == 0 => self.lua.push(&self.subject[start..end]),
@@ -340,7 +340,7 @@ impl<'a> Matcher<'a> {
         }
     }
 
-    /// Pushes all captures, and answers how many they are. Without any, the whole match is one if `or_whole`.
+    /// Pushes all captures, and returns their number. If there are none and `or_whole` is set, pushes the whole match.
     pub(super) fn push_captures(&self, start: usize, end: usize, or_whole: bool) -> c_int {
         let count = match self.captured {
             0 => usize::from(or_whole),
@@ -356,7 +356,7 @@ impl<'a> Matcher<'a> {
     }
 }
 
-/// `%a` and its like; a capital letter stands for all other bytes.
+/// Tests a class such as `%a`. A capital letter negates the class.
 fn is_of_class(byte: u8, class: u8) -> bool {
     let is_in = match class.to_ascii_lowercase() {
         b'a' => byte.is_ascii_alphabetic(),
