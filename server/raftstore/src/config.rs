@@ -13,13 +13,13 @@ use crate::election::priority::SharedPriority;
 use crate::peer::lease::LEASE_MARGIN_PERCENT;
 use crate::peer::mix;
 
-/// Bytes of one coalesced entry: what waits beyond it goes into the next. Keeps an apply under the exclusive lock short.
+/// The size limit of a coalesced entry. Further requests go into the next entry. This keeps the exclusive lock short during apply.
 pub(crate) const MAX_ENTRY_BYTES: usize = 256 << 10;
 
 /// Bytes of entries in one append message.
 const MAX_APPEND_BYTES: u64 = 1 << 20;
 
-/// Append messages to one follower that may be unanswered.
+/// The most unanswered append messages to one follower.
 pub(crate) const MAX_INFLIGHT_APPENDS: usize = 256;
 
 /// Bytes of entries that a leader appends before a quorum has them; beyond it proposals are dropped and held.
@@ -28,53 +28,53 @@ const MAX_UNCOMMITTED_BYTES: u64 = 256 << 20;
 /// Bytes of committed entries that one Ready hands to the apply worker.
 const MAX_COMMITTED_BYTES: u64 = 4 << 20;
 
-/// A leader at rest sends one heartbeat in this many, at least.
+/// An idle leader sends a heartbeat at least once in this many heartbeat intervals.
 const REST_BEATS: usize = 3;
 
-/// What a Peer is told when it is made.
+/// The configuration with which a Peer is created.
 #[derive(Clone, Debug)]
 pub struct PeerConfig {
-    /// This Peer's seat; 0 in a Region without seats. See [`storage::shard`].
+    /// This Peer's replica id; 0 unless the Region is placed. See [`storage::shard`].
     pub seat: u64,
     /// The Region.
     pub region: RegionId,
     /// This Peer.
     pub peer: PeerId,
-    /// The Store that it lives on.
+    /// The node that it lives on.
     pub store: StoreId,
-    /// Length of one tick; `tick` is called at most once for each such time.
+    /// The length of one tick. `tick` is called at most once per tick.
     pub tick_ms: u64,
-    /// Ticks between the heartbeats of a leader that has work, at most.
+    /// The most ticks between the heartbeats of a leader that has work.
     pub heartbeat_ticks: usize,
-    /// Ticks between heartbeats where the round trip is long, at least.
+    /// The fewest ticks between heartbeats. It matters when the round trip is long.
     pub heartbeat_min_ticks: usize,
     /// Ticks for which a voter that has heard from a leader neither campaigns nor votes for another. See the module `election`.
     pub loyalty_ticks: usize,
-    /// Ticks for which a leader may be silent before others act, at least; each Peer draws from its patience up to twice that.
+    /// The shortest election timeout, in ticks. Each Peer draws a value between its current timeout and twice that.
     pub election_ticks: usize,
-    /// Seed of the election time-outs.
+    /// Seed of the election timeouts.
     pub seed: u64,
     /// Bytes of log kept behind the checkpoint for followers that are behind.
     pub log_retention_bytes: u64,
-    /// See [`SharedPriority`].
+    /// This node's priority as a leader.
     pub priority: SharedPriority,
     /// Stamped into entries while this Peer leads.
     pub limits: SharedLimits,
-    /// What it executes: the newest level of its version.
+    /// The newest level that this version can execute.
     pub executes: Level,
 }
 
-/// When flat collections become large, as the operator set it last. Clones share it.
+/// The size limits, such as when flat collections become large, as the operator last set them. Clones share the value.
 #[derive(Clone, Debug, Default)]
 pub struct SharedLimits(Arc<RwLock<Limits>>);
 
 impl SharedLimits {
-    /// At first.
+    /// Creates the shared value.
     pub fn new(limits: Limits) -> Self {
         Self(Arc::new(RwLock::new(limits)))
     }
 
-    /// From the next entry on.
+    /// Sets the limits. They apply from the next entry on.
     pub fn set(&self, limits: Limits) {
         *self.0.write() = limits;
     }
@@ -82,7 +82,7 @@ impl SharedLimits {
     /// A header with nothing but these limits: see [`Limits::of`].
     pub(crate) fn header(&self) -> pb::RequestHeader {
         let mut limits = bounded(*self.0.read());
-        // These are set as a rule, so they have their own fields. The others are left out while they have their defaults.
+        // These three are usually set, so they have their own fields. The others are left out while they have their defaults.
         let [command_max_bytes, load_max_bytes, stream_load_max_bytes] = [
             &mut limits.command_max_bytes,
             &mut limits.load_max_bytes,
@@ -102,15 +102,15 @@ impl SharedLimits {
     }
 }
 
-/// What a flat collection, or a stream's node, may take at most, in bytes, whatever the operator allows: it is one record, and
-/// the lengths in it have 32 bits.
+/// The most bytes of a flat collection or a stream node, whatever the configuration says. Each is one record, whose length fields have 32
+/// bits.
 const MAX_FLAT_BYTES: usize = 1 << 30;
 
-/// More than a flat collection needs for an element besides its bytes.
+/// An upper bound on the overhead per element in a flat collection.
 const ELEMENT_BYTES: usize = 16;
 
-/// The limits, and fewer elements where these could become longer than a record may be. Entries carry them, so that all
-/// replicas agree, those of older versions too.
+/// Lowers the limits so that no flat collection can outgrow a record. Entries carry the result, so that all replicas agree, even if they
+/// run older versions.
 fn bounded(mut limits: Limits) -> Limits {
     let elements = |longest: &mut usize, most: &mut usize, parts: usize| {
         *longest = (*longest).min(MAX_FLAT_BYTES / 4);
@@ -142,13 +142,13 @@ fn bounded(mut limits: Limits) -> Limits {
 }
 
 impl PeerConfig {
-    /// The shortest time for which a voter that heard from the leader stays loyal, in nanoseconds. The first tick may
-    /// follow at once, so one tick of the time-out does not count.
+    /// The shortest time for which a voter refuses other candidates after it has heard from the leader, in nanoseconds. The first tick may
+    /// follow at once, so one tick of the timeout does not count.
     pub fn loyalty_ns(&self) -> u64 {
         (self.loyalty_ticks as u64 - 1) * self.tick_ms * 1_000_000
     }
 
-    /// How long a leader may be silent at least, in nanoseconds.
+    /// The shortest election timeout, in nanoseconds.
     pub(crate) fn patience_ns(&self) -> u64 {
         self.election_ticks as u64 * self.tick_ms * 1_000_000
     }
@@ -158,25 +158,25 @@ impl PeerConfig {
         self.loyalty_ns() / 100 * LEASE_MARGIN_PERCENT
     }
 
-    /// The same in whole ticks.
+    /// The length of a lease in whole ticks.
     pub(crate) fn lease_ticks(&self) -> usize {
         (self.lease_ns() / (self.tick_ms * 1_000_000)) as usize
     }
 
-    /// Ticks between the heartbeats of a leader at rest. Each leaves one ordinary interval before the lease would end.
+    /// Ticks between the heartbeats of an idle leader. Each heartbeat is sent one ordinary interval before the lease would end.
     pub(crate) fn rest_ticks(&self) -> usize {
         let beats = (self.lease_ticks() / self.heartbeat_ticks).saturating_sub(1);
         beats.clamp(1, REST_BEATS) * self.heartbeat_ticks
     }
 
-    /// A number drawn from the seed rather than from the thread's randomness, so that a simulation repeats; another one in every
-    /// term and attempt.
+    /// A pseudo-random number that differs for every term and attempt. It comes from the seed, not from the thread's randomness, so that a
+    /// simulation is repeatable.
     pub(crate) fn draw(&self, term: u64, elections: u64) -> u64 {
         let own = self.seed ^ self.peer.get().rotate_left(32);
         mix(mix(own ^ term) ^ elections)
     }
 
-    /// So many microseconds in ticks, rounded up.
+    /// Converts microseconds to ticks, rounded up.
     pub(crate) fn ticks_of_us(&self, us: u64) -> usize {
         us.div_ceil(self.tick_ms * 1_000) as usize
     }
@@ -186,7 +186,7 @@ impl PeerConfig {
         raft::Config {
             id: self.peer.get(),
             election_tick: self.loyalty_ticks,
-            // What is drawn replaces what Raft draws.
+            // The timeout that the Peer draws replaces the one that Raft draws.
             max_election_tick: 2 * MAX_GROWTH * self.election_ticks,
             heartbeat_tick: self.rest_ticks(),
             applied: applied.get(),
@@ -197,8 +197,8 @@ impl PeerConfig {
             read_only_option: raft::ReadOnlyOption::Safe,
             max_uncommitted_size: MAX_UNCOMMITTED_BYTES,
             max_committed_size_per_ready: MAX_COMMITTED_BYTES,
-            // A follower hears of a commit with the next append or heartbeat: a message of its own, and the answer to it,
-            // for each group commit would be half of all messages.
+            // A follower learns of a commit from the next append or heartbeat. A separate message and response for each group commit would
+            // be half of all messages.
             skip_bcast_commit: true,
             ..raft::Config::default()
         }

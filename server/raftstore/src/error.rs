@@ -2,14 +2,14 @@
 
 use storage::ids::StoreId;
 
-/// Refusals of the Raft core. All but [`Error::StaleCommand`] promise that the request is in no log, or in one whose tail has
-/// lost its place to committed entries: it never will be executed, and may be sent again.
+/// Errors of the Raft core. All but [`Error::StaleCommand`] promise that the request will never be executed, so it may be sent again.
+/// Either it is in no log, or committed entries have taken its place.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 pub enum Error {
     /// This Peer does not lead; `leader` does, if known.
     #[error("this node does not lead")]
     NotLeader {
-        /// The Store of the leader that this Peer knows.
+        /// The node of the leader that this Peer knows.
         leader: Option<StoreId>,
     },
     /// The request was made for another membership or another range of the Region.
@@ -21,7 +21,7 @@ pub enum Error {
     /// The Region does not serve all slots of the request now.
     #[error("a slot has moved, or is moving")]
     Elsewhere,
-    /// The entry was appended, and then this Peer stopped leading and has not seen since what is committed in its place.
+    /// The entry was appended, but this Peer then stopped leading. It has not learned which entry was committed at that index.
     #[error("the outcome is unknown: leadership was lost after the entry was appended")]
     StaleCommand,
     /// Raft dropped the proposal before appending it.
@@ -33,10 +33,10 @@ pub enum Error {
     /// The disk is nearly full: writes are refused until there is room.
     #[error("no space left on the disk")]
     Full,
-    /// This many bytes fit no entry of the log.
+    /// The request has this many bytes, which is too large for a log entry.
     #[error("the request is too long: {0} bytes")]
     TooLong(usize),
-    /// What was asked for must not be done now: a change of members, or a command that not all of them execute.
+    /// The request is not allowed now: a membership change, or a command that some members cannot execute.
     #[error("{reason}")]
     Refused {
         /// Why, and what to do.

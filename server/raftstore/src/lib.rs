@@ -1,59 +1,58 @@
-//! The Raft core: a Peer for each Region that this Store has, and TiKV's `raft` crate for the protocol itself. A Store has every Region,
+//! The Raft core: a Peer for each Region that this node has, and TiKV's `raft` crate for the protocol itself. A node has every Region,
 //! unless `shard-replicas` is set.
 //!
 //! | folder | what it holds |
 //! |---|---|
 //! | `peer` | the Peer: proposals, reads, the lease, Ready, heartbeats, the compaction of its log |
-//! | `election` | who leads: time-outs, priorities, the health of disks, voters that may have lost their log's tail |
-//! | `membership` | who takes part: the first members, and later changes |
-//! | `catch_up` | members that lag: snapshots, and slowing writers for them |
+//! | `election` | who leads: timeouts, priorities, the health of disks, voters that may have lost their log's tail |
+//! | `membership` | who takes part: the bootstrap, and later membership changes |
+//! | `catch_up` | members that lag: snapshots, and throttling writers for them |
 //! | `time` | the clocks, the Region's time, and the search for expired keys |
 //! | `apply` | the apply worker: executes entries, makes checkpoints, keeps memory within its limit |
 //! | `store` | the store thread: its inbox and timers, and the driver of each Peer |
 //!
 //! # The life of a write
 //!
-//! 1. The Region hands a connection's pipelined batch to the [`RaftRouter`]; the batch waits in the store thread's inbox.
-//! 2. The store thread drains the inbox. `Peer::propose_raft_command` checks that this Peer leads, that the epoch and the
-//!    term are right and that the disk has room, stamps time and seed, and *proposes* everything that waits as one entry.
-//! 3. `Peer::handle_raft_ready`: the leader's append messages leave; then `PeerStorage::save_ready_state` *appends* the
-//!    entry and *persists* it: one batch, one fsync, whatever the number of clients. Several Regions share them too
-//!    ([`handle_raft_readies`]).
-//! 4. When a quorum has persisted it the entry is *committed*. It goes to the apply worker together with the callbacks
-//!    that its (term, index) was proposed with.
-//! 5. The apply worker executes its commands on the Region's memory under the exclusive lock (*apply*), and answers; or, if that is
-//!    over in a moment, whoever drives the Peer (`executor`).
-//! 6. The records that changed gather in the write set; a checkpoint ingests them into the kv engine in the background,
-//!    with the applied index that they lead to; then the log is compacted up to there.
+//! 1. The Region hands a connection's pipelined batch to the [`RaftRouter`]. The batch waits in the store thread's inbox.
+//! 2. The store thread drains the inbox. `Peer::propose_raft_command` checks leadership, epoch, term and disk space. It adds the time and a
+//!    seed, and *proposes* all waiting batches as one entry.
+//! 3. `Peer::handle_raft_ready` sends the leader's append messages. Then `PeerStorage::save_ready_state` *appends* the entry and *persists*
+//!    it with one write and one fsync, for any number of clients. Several Regions share that fsync too ([`handle_raft_readies`]).
+//! 4. The entry is *committed* when a quorum has persisted it. It goes to the apply worker, together with the callbacks that were
+//!    registered for its term and index.
+//! 5. The apply worker executes its commands on the Region's memory under the exclusive lock (*apply*), and replies. The thread that drives
+//!    the Peer executes quick entries itself (`executor`).
+//! 6. Changed records gather in the write set. A background checkpoint ingests them into the kv engine, together with their applied index.
+//!    Then the log is compacted up to that index.
 //!
-//! A proposal that is refused at step 2 was certainly not appended. After that the outcome is unknown until an entry at its
-//! index is applied: its own, or that of another leader in its place. When neither comes in time, or a snapshot stands
-//! there, the callback gets [`Error::StaleCommand`].
+//! A proposal that is refused at step 2 was certainly not appended. After step 2, the outcome is unknown until an entry at the proposal's
+//! index is applied: its own, or another leader's. If that does not happen in time, or a snapshot covers the index, the callback gets
+//! [`Error::StaleCommand`].
 //!
 //! # The life of a read
 //!
-//! A connection runs it under the shared lock and then asks [`Lease::is_valid`]. Without a lease it waits for
-//! [`RaftRouter::read_index`]: the leader's commit index, confirmed by a round of heartbeats, applied here. While the lease
-//! holds, no follower has executed more than its leader (`commit_notices`).
+//! A connection runs the read under the shared lock, and then checks [`Lease::is_valid`]. Without a lease it waits for
+//! [`RaftRouter::read_index`]: a round of heartbeats confirms the leader's commit index, and this node applies the log up to it. While the
+//! lease holds, no follower has executed more than its leader (`commit_notices`).
 //!
 //! # The life of a Peer
 //!
-//! `Peer::new` over an opened `PeerStorage`; `tick`, `step`, `propose_raft_command`, `read_index`, `on_applied` and then
-//! `handle_raft_ready`, in any order, from one thread at a time. It touches no socket, no clock and no thread: time comes in as
-//! [`clock::Now`], messages and apply tasks leave through [`Outbox`], the disk is behind `storage::engine::Engine`. The
-//! store thread and the simulated world are two drivers of the same code. On a single node an I/O thread that has gathered
-//! little drives it too, while no other thread does (`drivers::DriverLock`).
+//! `Peer::new` takes an opened `PeerStorage`. A driver calls `tick`, `step`, `propose_raft_command`, `read_index` and `on_applied` in any
+//! order, and then `handle_raft_ready`, from one thread at a time. A Peer uses no socket, clock or thread. Time comes in as [`clock::Now`],
+//! messages and apply tasks leave through [`Outbox`], and the disk is behind `storage::engine::Engine`. So the store thread and the
+//! simulation drive the same code. On a single node, an I/O thread with few writes also drives the Peer, if no other thread is doing so
+//! (`drivers::DriverLock`).
 //!
-//! A founder of a cluster takes part only when enough others know it ([`Peer::is_admitted`]): one that has lost its disk never does. A Peer whose log may lack its end, after a power cut with
-//! `appendfsync everysec`, votes when it has that again (`forgetful`).
+//! An initial member takes part only when enough others know it ([`Peer::is_admitted`]), and never after it has lost its disk. After a
+//! power cut with `appendfsync everysec`, a Peer may have lost its log's tail. It votes only when it has the tail again (`forgetful`).
 //!
 //! # The life of a snapshot
 //!
-//! Raft asks for one when a follower needs entries that are compacted. It is read from a view of the kv engine at its
-//! last checkpoint, streamed in chunks outside the message path, written to a file, and only then is the `MsgSnapshot`
-//! stepped. On the Ready that carries it the apply worker drains, `save_ready_state` installs the file under the
-//! `Applying` mark, and the Region's memory opens again from the kv engine. Until the follower has caught up, all Stores keep
-//! the log for it (`catch_up`), and the leader may slow writers (`brake`). A snapshot outlasts an election (`transfer`).
+//! Raft asks for a snapshot when a follower needs compacted entries. The leader reads it from a view of the kv engine at the last
+//! checkpoint, and streams it in chunks, apart from Raft's messages. The follower writes it to a file, and only then steps the
+//! `MsgSnapshot`. At the Ready that carries the snapshot, the apply worker drains, `save_ready_state` installs the file under the
+//! `Applying` mark, and the Region's memory is reopened from the kv engine. Until the follower has caught up, all nodes keep the log for it
+//! (`catch_up`), and the leader may throttle writers (`brake`). A transfer survives an election (`transfer`).
 
 mod apply;
 mod catch_up;

@@ -41,7 +41,7 @@ impl Drain for TracingDrain {
         match record.level() {
             slog::Level::Critical | slog::Level::Error => tracing::error!(target: "raft", "{line}"),
             slog::Level::Warning => tracing::warn!(target: "raft", "{line}"),
-            // What raft calls information is one line per vote and per append conflict.
+            // At its info level, raft logs one line per vote and per append conflict.
             slog::Level::Info => tracing::debug!(target: "raft", "{line}"),
             slog::Level::Debug | slog::Level::Trace => tracing::trace!(target: "raft", "{line}"),
         }
@@ -49,7 +49,7 @@ impl Drain for TracingDrain {
     }
 }
 
-/// Names a Region in all log lines that are written within. The Root's lines name none.
+/// A span that adds the Region's id to all log lines within it. The Root's lines get no id.
 pub fn region_span(region: RegionId) -> Span {
     match region {
         FIRST_REGION => Span::none(),

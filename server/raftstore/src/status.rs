@@ -13,10 +13,10 @@ use crate::membership::Members;
 use crate::peer::{Peer, store_of};
 use crate::time::clocks::ClockApart;
 
-/// Election time-outs without an answer after which a Peer is called lost.
+/// Election timeouts without an answer after which a Peer is called lost.
 const LOST_AFTER_ELECTIONS: u64 = 2;
 
-/// The role of this Store's Peer.
+/// The role of this node's Peer.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub enum Role {
     /// Follows a leader, or waits for one.
@@ -47,13 +47,13 @@ impl Role {
 pub struct PeerProgress {
     /// The Peer.
     pub peer: PeerId,
-    /// Its Store.
+    /// Its node.
     pub store: StoreId,
     /// The last index that it has in its log; durably with `appendfsync always`.
     pub matched: LogIndex,
-    /// Up to where it has told that its log is on its disk.
+    /// The last index that it has reported as synced to disk.
     pub synced: LogIndex,
-    /// It answers, and does not stop.
+    /// It responds, and is not shutting down.
     pub active: bool,
     /// It may vote.
     pub voter: bool,
@@ -67,7 +67,7 @@ pub struct PeerProgress {
     pub may_lead: bool,
 }
 
-/// The state of the Region's Peer on this Store.
+/// The state of the Region's Peer on this node.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct Status {
     /// The Region.
@@ -76,7 +76,7 @@ pub struct Status {
     pub role: Role,
     /// Current term.
     pub term: Term,
-    /// The Store of the leader, if one is known.
+    /// The node of the leader, if one is known.
     pub leader: Option<StoreId>,
     /// First index of the log that is still there.
     pub first_index: LogIndex,
@@ -88,11 +88,11 @@ pub struct Status {
     pub applied_index: LogIndex,
     /// The applied index that the kv engine holds durably.
     pub checkpoint_index: LogIndex,
-    /// Up to where this Store's log is on its disk.
+    /// The last index that this node has synced to disk.
     pub synced_index: LogIndex,
-    /// Up to where the logs of the leader and of so many others that they are a majority are on disks.
+    /// The last index that a majority, including the leader, has synced to disk.
     pub majority_synced_index: LogIndex,
-    /// Where this replica was last compared with the others; 0: not yet.
+    /// The index of this replica's last consistency check; 0 before the first.
     pub checked_index: LogIndex,
     /// Bytes of the log.
     pub log_bytes: u64,
@@ -100,30 +100,30 @@ pub struct Status {
     pub peers: Vec<PeerProgress>,
     /// The members that catch up; only the leader knows them.
     pub catching_up: Vec<CatchingUp>,
-    /// The bytes per second to which writers are slowed for them.
+    /// The bytes per second to which writers are throttled for those members.
     pub slowed_to: Option<u64>,
-    /// For how long this Store's proposals have waited for their commit so far. Time in which several waited counts once.
+    /// For how long this node's proposals have waited for their commit so far. Time in which several waited counts once.
     pub writing_ns: u64,
-    /// The members to which clients may be sent, as the leader has told last. Empty while none has told.
+    /// The live members, to which clients may be sent, as last reported by a leader. Empty until then.
     pub roster: BTreeSet<StoreId>,
-    /// The Region's epoch; 0 on a Store that does not know the Region yet.
+    /// The Region's epoch; 0 on a node that does not know the Region yet.
     pub epoch: RegionEpoch,
     /// Number of voters of the Region.
     pub voters: usize,
     /// Number of its voters and observers.
     pub nodes: usize,
-    /// Everybody who belongs to the Region; made anew only when they change.
+    /// The members of the Region. The list is rebuilt only when they change.
     pub members: Arc<Members>,
-    /// How far the others' wall clocks are from the own one.
+    /// The offsets of the other nodes' wall clocks from this node's.
     pub clocks: Vec<ClockApart>,
-    /// By how much the Region's time is ahead of what the wall clocks show.
+    /// How far the Region's time is ahead of the wall clocks.
     pub time_skew_ms: u64,
 }
 
-/// Who leads a Region, as a Store knows.
+/// A node's view of who leads a Region.
 #[derive(Clone, Copy, Debug)]
 pub struct Leadership {
-    /// The leader's Store.
+    /// The leader's node.
     pub leader: Option<StoreId>,
     /// The present term.
     pub term: Term,
@@ -134,8 +134,8 @@ pub struct Leadership {
 }
 
 impl Leadership {
-    /// What a request is made for that is forwarded now. The leader refuses it, before it appends anything, when that has changed. Data may
-    /// be changed whoever the members are.
+    /// The header for a request that is forwarded now. If the term or epoch has changed, the leader refuses the request before appending
+    /// it. `conf_ver` is checked only if the request `changes_members`: writes of data are valid with any members.
     pub fn made_for(self, changes_members: bool) -> RequestHeader {
         let conf_ver = if changes_members {
             self.epoch.conf_ver
@@ -155,7 +155,7 @@ impl Leadership {
 }
 
 impl Status {
-    /// The part that tells who leads.
+    /// The fields that say who leads.
     pub fn leadership(&self) -> Leadership {
         Leadership {
             leader: self.leader,
@@ -165,7 +165,7 @@ impl Status {
         }
     }
 
-    /// The request that changes one member. It counts only for these members and this term.
+    /// Builds the request that changes one member. It is valid only for the current members and term.
     pub fn change_request(&self, action: MemberAction, store: StoreId, seat: u64) -> Request {
         let step = MemberStep {
             action: action.into(),
@@ -187,7 +187,7 @@ impl Status {
         self.last_index.get().saturating_sub(peer.matched.get())
     }
 
-    /// The voter that would best take over from this leader: of those that answer the one whose log is longest.
+    /// The best voter to take over from this leader: the active one with the longest log.
     pub fn successor(&self) -> Option<StoreId> {
         let others = self.peers.iter().filter(|peer| {
             peer.voter && peer.active && !peer.snapshot && Some(peer.store) != self.leader
@@ -199,7 +199,7 @@ impl Status {
 }
 
 impl Peer {
-    /// A copy of what operators ask for.
+    /// A copy of this Peer's state, for operators.
     pub fn status(&self) -> Status {
         let raft = &self.raw.raft;
         let storage = self.raw.store();
@@ -237,8 +237,8 @@ impl Peer {
         }
     }
 
-    /// Whether a Peer has answered lately, as its leader knows. Raft's own `recent_active` does not tell: it is cleared at every
-    /// election time-out, and everybody would seem to be lost for a moment.
+    /// Whether a Peer has responded to this leader lately. Raft's own `recent_active` is not usable: it is cleared at every election
+    /// timeout, so every member would seem lost for a moment.
     pub(crate) fn answers(&self, id: u64) -> bool {
         let heard_ns = self.echoes.newest_ns(PeerId(id)).unwrap_or(0);
         let limit_ns = LOST_AFTER_ELECTIONS * self.config.patience_ns();

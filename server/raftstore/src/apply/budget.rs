@@ -1,7 +1,7 @@
-//! What the apply workers of a Store share, so that its limits do not multiply with its Regions.
+//! Limits that all apply workers of a node share, so that they do not multiply with the number of Regions.
 //!
-//! `maxmemory` and `checkpoint-size` limit sums. The Regions checkpoint in *rounds*: when one begins a checkpoint, all do. Their logs share
-//! a memtable, which is flushed behind a checkpoint, and entries that are still needed then would be written to tables.
+//! `maxmemory` and `checkpoint-size` limit sums over all Regions. When one Region begins a checkpoint, all do: this is a *round*. The
+//! reason: their logs share a memtable, which is flushed after a checkpoint. Entries still needed then would be written to tables.
 
 use std::sync::atomic::{AtomicU64, Ordering};
 use std::sync::{Arc, Weak};
@@ -16,7 +16,7 @@ use crate::apply::ApplyMessage;
 use crate::apply::memory_budget::MemoryBudget;
 use crate::store::queue::Queue;
 
-/// Of a Store.
+/// The state that a node's apply workers share.
 #[derive(Default)]
 pub(crate) struct Budget {
     memory: StoreMemory,
@@ -27,27 +27,27 @@ pub(crate) struct Budget {
     /// How many rounds have begun.
     rounds: AtomicU64,
     workers: Mutex<Vec<Weak<Queue<ApplyMessage>>>>,
-    /// See [`storage::peer_storage::PeerStorage::share_limits`].
+    /// The size of all Regions' logs: [`storage::peer_storage::PeerStorage::share_limits`].
     pub(crate) logs: Sum,
 }
 
-/// One Region's part of it.
+/// One Region's share of the node's budget.
 pub(crate) struct RegionBudget {
     store: Arc<Budget>,
-    /// Its memory, by its own count.
+    /// The Region's memory, by its own count.
     counted: Share,
-    /// Its write set.
+    /// The size of its write set.
     pub(crate) changed: Share,
-    /// Its entries since the last checkpoint began.
+    /// The bytes of entries that it has applied since the last checkpoint began.
     pub(crate) applied: Share,
-    /// See [`Reserve::owe`].
+    /// The disk space that its next checkpoints need: [`Reserve::owe`].
     pub(crate) debt: Share,
     /// The last round in which it has taken part.
     round: u64,
 }
 
 impl Budget {
-    /// For the Region whose worker has this inbox.
+    /// Registers the Region whose worker has this inbox, and returns its share.
     pub(crate) fn join(
         self: &Arc<Self>,
         machine: &Machine,
@@ -81,7 +81,7 @@ impl Budget {
 }
 
 impl RegionBudget {
-    /// What the data of all Regions may take. This one takes `counted_bytes`.
+    /// Returns the memory that the data of all Regions may take. `counted_bytes` is this Region's current use.
     pub(crate) fn data_bytes(&self, maxmemory_bytes: u64, counted_bytes: u64) -> u64 {
         self.counted.set(counted_bytes);
         self.store
@@ -90,7 +90,7 @@ impl RegionBudget {
             .look(maxmemory_bytes, self.store.counted.bytes())
     }
 
-    /// Tells the others how much this Region takes, and wakes them if it is their turn to drop objects.
+    /// Reports this Region's memory use to the other Regions, and wakes them if it is their turn to drop objects.
     pub(crate) fn report(&self, dataset: &Dataset) {
         dataset.report_memory();
         if dataset.is_crowded() {
@@ -103,7 +103,7 @@ impl RegionBudget {
         self.round != self.store.rounds.load(Ordering::Acquire)
     }
 
-    /// This Region has frozen its write set. If it `has_news`, that begins a round, unless it follows a call.
+    /// Notes that this Region has frozen its write set. If `has_news`, a new round begins, unless another Region has just begun one.
     pub(crate) fn note_freeze(&mut self, has_news: bool) {
         self.changed.set(0);
         self.applied.set(0);

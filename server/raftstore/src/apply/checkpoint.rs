@@ -16,21 +16,21 @@ use crate::store::queue::Queue;
 
 /// A job of the checkpoint thread.
 pub(crate) enum CheckpointJob {
-    /// A frozen write set to be made durable by one sorted ingestion into the kv engine.
+    /// Makes a frozen write set durable, by one sorted ingestion into the kv engine.
     Checkpoint(Checkpoint),
-    /// What a flush left behind, to be freed.
+    /// Frees the objects that a flush left behind.
     Garbage(Vec<Garbage>),
-    /// Records that nobody can see any more, to be deleted.
+    /// Deletes records that are no longer visible.
     Cleanup(Cleanup),
-    /// Much of what is on the disk may be dead: its space is to be given back.
+    /// Reclaims disk space, if enough of the records on disk are dead.
     Reclaim(DeadPart),
 }
 
-/// How often a job that the disk has no room for is tried again.
+/// The interval between retries of a job while the disk is full.
 const ROOM_INTERVAL: Duration = Duration::from_secs(1);
 
-/// Runs until the apply worker, which sends the jobs, is gone. `stopping` is closed before that, so that a job which waits for
-/// room on the disk is given up.
+/// Runs jobs until their sender, the apply worker, is gone. `stopping` is closed earlier, so that a job that waits for disk space is
+/// abandoned.
 pub(crate) fn run(
     jobs: Receiver<CheckpointJob>,
     engines: Engines,
@@ -71,7 +71,7 @@ pub(crate) fn run(
                 tracing::debug!(index = %checkpoint.index(), elapsed = ?started.elapsed(), "checkpoint");
                 metrics::histogram!("tinykv_checkpoint_seconds").record(started.elapsed());
                 insight.events.record(Event::Checkpoint, started.elapsed());
-                // The log gives up what is behind the checkpoint, and syncs itself before, on a thread that others wait for.
+                // Compacting the log begins with an fsync, on a thread that others wait for. Syncing here keeps that one short.
                 if let Err(error) = engines.raft.sync_ahead() {
                     fatal("fsync of the Raft log failed", &error);
                 }
@@ -82,8 +82,8 @@ pub(crate) fn run(
     }
 }
 
-/// Runs a job, again and again until the disk has room for it; `None` when the Store stops before. Meanwhile nothing is lost: the
-/// log has everything, and is kept.
+/// Retries a job until the disk has room for it. Returns `None` if the node stops first. Nothing is lost meanwhile: the log has every
+/// change, and is kept.
 fn with_room<T>(
     stopping: &Receiver<()>,
     job: impl Fn() -> storage::Result<T>,

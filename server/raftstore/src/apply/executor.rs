@@ -2,7 +2,7 @@
 //! entries itself. This saves two thread switches, and clients get their replies just as early.
 //!
 //! A leader's driver must send heartbeats, and a follower's driver must receive them. So the driver executes nothing that may be slow, and
-//! waits only briefly for readers. If there are other Stores, it does not read from disk either: even a quick command may have to load
+//! waits only briefly for readers. If there are other nodes, it does not read from disk either: even a quick command may have to load
 //! a large collection.
 
 use std::sync::Arc;
@@ -15,21 +15,21 @@ use crate::apply::{Applied, ApplyMessage, ApplyTask, CommittedEntry};
 use crate::store::fatal;
 use crate::store::queue::Queue;
 
-/// What else the thread that drives the Peer has to do.
+/// The kind of thread that drives the Peer, by the other work that it has.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum Drives {
     /// The store thread, or an I/O thread that would otherwise wait for the network.
     FreeThread,
     /// An I/O thread that has more requests to parse.
     BusyThread,
-    /// Either, for several Regions. Their workers execute side by side, which the one driver cannot.
+    /// Either thread, driving several Regions. Their workers can execute in parallel, but a single driver cannot.
     Several,
 }
 
 impl Drives {
-    /// Bytes of a task that the driver executes itself. For a free thread some hundred small commands: with 16 KB, INCR at -P 16 was
-    /// a sixth slower. With several Regions, about what it costs to wake a worker and to hear from it: with 1 KB, SETs at -P 1 took a
-    /// fifth more CPU time.
+    /// The largest task that the driver executes itself. For a free thread, that is a few hundred small commands: with 16 KB, INCR at -P 16
+    /// was a sixth slower. With several Regions, it is about as much work as waking a worker and getting its report: with 1 KB, SETs at -P
+    /// 1 took a fifth more CPU time.
     fn own_max_bytes(self) -> usize {
         match self {
             Self::FreeThread => 64 << 10,
@@ -39,38 +39,38 @@ impl Drives {
     }
 }
 
-/// The same for a task with keys on disk: a few commands. The driver reads the disk under the exclusive lock, and the worker before it.
+/// The largest task with cold keys that the driver executes. It reads the disk under the exclusive lock; the worker reads before locking.
 const OWN_MAX_COLD_BYTES: usize = 1 << 10;
 
-/// How long it waits for readers to let go of the Region's memory before it leaves the task to the worker.
+/// How long the driver waits for readers to release the Region's lock. Then it leaves the task to the worker.
 const OWN_PATIENCE: Duration = Duration::from_millis(2);
 
-/// The worker, which decides on checkpoints and drops what does not fit the memory, looks again when so many bytes of
-/// entries were executed without it.
+/// The driver wakes the worker each time it has executed this many bytes of entries itself. The worker then checks whether a checkpoint is
+/// due, or objects must be dropped from memory.
 const WORKER_LOOKS_EVERY_BYTES: usize = 256 << 10;
 
-/// What the driver and the apply worker know of each other.
+/// The state that the driver and the apply worker share.
 #[derive(Clone, Default)]
 pub(crate) struct Progress {
-    /// Bytes of entries executed since the last checkpoint began, by either.
+    /// Bytes of entries that either of them has executed since the last checkpoint began.
     pub(crate) bytes: Arc<AtomicUsize>,
     /// The worker holds entries back until a checkpoint is durable.
     pub(crate) holds_back: Arc<AtomicBool>,
 }
 
-/// The driver's side.
+/// Executes tasks on the driver's thread, or hands them to the worker.
 pub(crate) struct Executor {
     machine: Machine,
     worker: Arc<Queue<ApplyMessage>>,
     progress: Progress,
     drives: Drives,
-    /// Other Stores count on hearing from the driver.
+    /// Other nodes expect timely messages from the driver.
     has_others: bool,
-    /// Tasks that the worker has and did not report yet.
+    /// Tasks that were handed to the worker and are not reported yet.
     in_flight: usize,
-    /// How far this side has executed since [`Executor::take_applied`].
+    /// How far the driver has executed since [`Executor::take_applied`].
     applied: Option<Applied>,
-    /// Bytes that it has executed since the worker was told to look.
+    /// Bytes that the driver has executed since it last woke the worker.
     unseen_bytes: usize,
 }
 
@@ -92,7 +92,7 @@ impl Executor {
         }
     }
 
-    /// Who calls from now on, and whether other Stores count on hearing from it.
+    /// Sets the kind of the calling thread, and whether other nodes expect timely messages from it.
     pub(crate) fn driven_by(&mut self, drives: Drives, has_others: bool) {
         self.drives = drives;
         self.has_others = has_others;
@@ -147,7 +147,7 @@ impl Executor {
         self.in_flight -= 1;
     }
 
-    /// How far this side has executed, once.
+    /// Returns how far the driver has executed, if it has executed anything since the last call.
     pub(crate) fn take_applied(&mut self) -> Option<Applied> {
         self.applied.take()
     }
@@ -210,7 +210,7 @@ mod tests {
 
     const MAX_BYTES: usize = 64 << 10;
 
-    /// How far it has executed by itself, and what the worker was given.
+    /// Returns the index that the executor has applied itself, and the messages that it gave to the worker.
     fn outcome(executor: &mut Executor) -> (Option<LogIndex>, Vec<ApplyMessage>) {
         let mut given = Vec::new();
         executor.worker.take(&mut given, Duration::ZERO);

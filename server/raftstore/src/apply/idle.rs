@@ -1,24 +1,24 @@
 //! Work for pauses in writing: an early checkpoint, and giving freed memory back to the system.
 //!
-//! Both cost less in a pause than under load. Without them an idle Store holds its last writes three times: in the write set, in the log's
-//! memtable and in the log's tail. A restart also has less to replay. Both wait until enough bytes were written, so that an occasional write
-//! triggers neither. A process that is busy with reads or upkeep is not idle: a checkpoint would slow the readers down.
+//! Both cost less in a pause than under load. Without them an idle node holds its last writes three times: in the write set, in the log's
+//! memtable and in the log's tail. A restart also has less to replay. Both wait until enough bytes were written, so that an occasional
+//! write triggers neither. A process that is busy with reads or upkeep is not idle: a checkpoint would slow the readers down.
 
 use std::time::{Duration, Instant};
 
-/// Writes have paused when there was none for so long.
+/// This much time without a write counts as a pause.
 const PAUSE: Duration = Duration::from_secs(1);
 
-/// So many bytes of entries do not end a pause. An idle cluster logs some: its checks, and the cuts of its backups.
+/// Up to this many bytes of entries do not end a pause. Even an idle cluster logs consistency checks and the cuts of its backups.
 const TRICKLE_BYTES: usize = 4 << 10;
 
-/// One part in so many of what a checkpoint waits for under load is enough.
+/// In a pause, the size that triggers a checkpoint is divided by this number.
 const CHECKPOINT_PARTS: usize = 16;
 
-/// A process that takes more than one part in so many of a core is busy.
+/// The process is busy if it uses more than `1 / BUSY_PARTS` of a core.
 const BUSY_PARTS: u32 = 4;
 
-/// Bytes of entries from which on it is worth looking for memory that others have freed.
+/// After this many bytes of entries, it is worth asking all threads to give freed memory back.
 const TIDY_BYTES: usize = 1 << 20;
 
 /// The CPU time that all threads of this process have taken.
@@ -27,7 +27,7 @@ pub(crate) fn process_cpu() -> Duration {
     Duration::new(time.tv_sec as u64, time.tv_nsec as u32)
 }
 
-/// Tells whether the process has been busy between two looks.
+/// Detects whether the process was busy between two checks.
 pub(crate) struct BusyWatch {
     looked: Instant,
     cpu: Duration,
@@ -54,7 +54,7 @@ fn is_busy(cpu: Duration, within: Duration) -> bool {
     cpu * BUSY_PARTS > within
 }
 
-/// What is to be done now.
+/// The idle work that is due now.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum IdleWork {
     /// Nothing.
@@ -65,15 +65,15 @@ pub(crate) enum IdleWork {
     Tidy,
 }
 
-/// Follows how many bytes of entries are executed.
+/// Detects pauses, by watching the bytes of executed entries.
 pub(crate) struct IdleWatch {
-    /// When the last bytes were seen, or work was named.
+    /// When the pause began: at the last write, or at the last idle work.
     since: Instant,
-    /// The CPU time of the process when it was looked for the first time since then.
+    /// The CPU time of the process at the first check in this pause.
     cpu: Option<Duration>,
-    /// Executed since the last freeze, as it was seen last.
+    /// Bytes executed since the last freeze, as of the last write that was noticed.
     seen_bytes: usize,
-    /// Executed since memory was given back.
+    /// Bytes executed since memory was last given back.
     untidy_bytes: usize,
 }
 
@@ -87,14 +87,14 @@ impl IdleWatch {
         }
     }
 
-    /// The pause begins now: what was under way has left memory to be given back.
+    /// Restarts the pause. The work that has just ended may have left memory to give back.
     pub(crate) fn go_on(&mut self, now: Instant) {
         self.since = now;
         self.cpu = None;
     }
 
-    /// Looks, when a checkpoint could start. `applied_bytes` of entries were executed since the last freeze, and what they
-    /// changed takes `changed_bytes`; under load a checkpoint would start at `limit_bytes`. `cpu` tells the CPU time of the process.
+    /// Returns the work that is due. Call it when a checkpoint could start. Since the last freeze, `applied_bytes` of entries have changed
+    /// `changed_bytes` of records. Under load, a checkpoint starts at `limit_bytes`. `cpu` returns the CPU time of the process.
     pub(crate) fn look(
         &mut self,
         now: Instant,
@@ -104,7 +104,7 @@ impl IdleWatch {
         limit_bytes: usize,
     ) -> IdleWork {
         if !(self.seen_bytes..=self.seen_bytes + TRICKLE_BYTES).contains(&applied_bytes) {
-            // Fewer: there was a freeze.
+            // A smaller count means that there was a freeze.
             let more = applied_bytes.checked_sub(self.seen_bytes);
             self.untidy_bytes += more.unwrap_or(applied_bytes);
             self.seen_bytes = applied_bytes;
@@ -230,7 +230,7 @@ mod tests {
                 IdleWork::None
             );
         }
-        // Large entries that leave little: they are what a restart replays.
+        // Large entries that change little count too, because a restart replays them.
         assert_eq!(idle_watch.look(now, idle, MB, 1, LIMIT), IdleWork::None);
         now += PAUSE;
         assert_eq!(

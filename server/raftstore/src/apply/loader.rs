@@ -7,19 +7,19 @@ use storage::dataset::Load;
 
 use crate::store::spawn;
 
-/// One at a time.
+/// Runs one background load at a time.
 #[derive(Default)]
 pub(crate) struct Loader {
     thread: Option<JoinHandle<()>>,
 }
 
 impl Loader {
-    /// Whether none is under way.
+    /// Whether the loader is free for a new load.
     pub(crate) fn is_idle(&self) -> bool {
         self.thread.as_ref().is_none_or(JoinHandle::is_finished)
     }
 
-    /// Begins with one.
+    /// Starts the thread with `load`.
     pub(crate) fn begin(&mut self, machine: &Machine, load: Load) {
         let (own, id) = (machine.clone(), load.id());
         match spawn("loader", move || run(&own, load)) {
@@ -32,12 +32,12 @@ impl Loader {
     }
 }
 
-/// Loads one after the other, until none is to come.
+/// Loads collections one after the other, until no more are waiting.
 fn run(machine: &Machine, first: Load) {
     let mut next = Some(first);
     while let Some(load) = next {
         if let Err(error) = machine.load(load) {
-            // Commands find what they need there. If the disk is at fault, one of them will find out.
+            // Commands can still read it from disk. If the disk is faulty, one of them will report that.
             tracing::debug!("a large collection stays on disk: {error}");
         }
         let mut dataset = machine.change();

@@ -1,23 +1,22 @@
 //! How much of `maxmemory` the data may take, so that the process as a whole stays within its bound.
 //!
-//! What the data set counts is not all that is resident: there are the log's tail in memory, blocks and filters of the engines'
-//! tables, buffers of connections, and pages that the allocator cannot give back because something in them lives. None of it
-//! can be counted well, but the system says what is resident. So the data's budget shrinks while the process is above its
-//! target, and grows slowly while it is below.
+//! The process has more resident memory than the data set counts: the log's tail, blocks and filters of the engines' tables, connection
+//! buffers, and partly used pages that the allocator cannot return. These are hard to count, but the system reports the resident size. So
+//! the data's budget shrinks while the process is above its target, and grows slowly while it is below.
 
 use std::time::{Duration, Instant};
 
 use base::os::allocator;
 use base::os::allocator::resident;
 
-/// How often resident memory is looked at. Longer than the allocator keeps free pages, or the budget would shrink for what is free.
+/// How often resident memory is checked. Longer than the allocator keeps free pages, or those pages would shrink the budget.
 const INTERVAL: Duration = Duration::from_millis(40);
-/// The budget is never less than one part in so many of `maxmemory`.
+/// The budget is at least `maxmemory / LEAST_PARTS`.
 const LEAST_PARTS: u64 = 4;
-/// It grows by one part in so many at a time.
+/// The budget grows by at most `maxmemory / GROWTH_PARTS` per check.
 const GROWTH_PARTS: u64 = 256;
 
-/// Follows what is resident.
+/// The data's budget, which adapts to the resident size of the process.
 pub(crate) struct MemoryBudget {
     looked: Instant,
     maxmemory_bytes: u64,
@@ -35,7 +34,7 @@ impl Default for MemoryBudget {
 }
 
 impl MemoryBudget {
-    /// The budget for data. `counted_bytes` is what the data takes by its own count.
+    /// Updates and returns the budget. `counted_bytes` is the size of the data by its own count.
     pub(crate) fn look(&mut self, maxmemory_bytes: u64, counted_bytes: u64) -> u64 {
         if self.looked.elapsed() < INTERVAL && maxmemory_bytes == self.maxmemory_bytes {
             return self.bytes;
@@ -60,7 +59,7 @@ impl MemoryBudget {
 fn next(budget: u64, maxmemory: u64, counted: u64, resident: u64, target: u64) -> u64 {
     let budget = budget.min(maxmemory);
     let moved = if resident > target {
-        // What is dropped leaves holes, so that less comes back than is counted; but the next look sees what came back.
+        // Dropped objects leave holes, so less memory is returned than counted. The next check sees the real effect.
         budget.min(counted).saturating_sub((resident - target) / 2)
     } else {
         budget + (maxmemory / GROWTH_PARTS).min((target - resident) / 4)

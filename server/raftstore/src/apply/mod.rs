@@ -1,4 +1,4 @@
-//! The apply worker: executes committed entries on the Region's memory, answers, and keeps the memory in shape.
+//! The apply worker: executes committed entries on the Region's memory, and replies. It also loads and drops keys, and starts checkpoints.
 
 pub(crate) mod budget;
 pub(crate) mod checkpoint;
@@ -37,62 +37,62 @@ use crate::store::queue::Queue;
 use crate::store::{StoreOptions, fatal};
 use crate::time::clock::monotonic_ns;
 
-/// Told the outcome of a proposal, exactly once, on the store thread or the thread that executes the entry: it must not block.
+/// Receives the outcome of a proposal, exactly once. It must not block: it runs on the store thread or the thread that applies the entry.
 pub type Callback = Box<dyn FnOnce(Result<RaftCmdResponse>) + Send>;
 
-/// Told that a read may run, exactly once, on the store thread: it must not block.
+/// Called exactly once, when a read may run or has failed. It runs on the store thread, so it must not block.
 pub type ReadCallback = Box<dyn FnOnce(Result<()>) + Send>;
 
-/// Records that are loaded or promoted between two looks at the inbox.
+/// The most records that are loaded or promoted between two checks of the inbox.
 const UPKEEP_BUDGET: usize = 256;
 
-/// Objects that are dropped at once.
+/// The most objects that are dropped at once.
 const DROP_BUDGET: usize = 1024;
 
-/// How often an idle worker looks at the age of the write set, and for keys that reads have loaded.
+/// How often an idle worker checks the age of the write set, and polls for keys that reads have loaded.
 const IDLE: Duration = Duration::from_millis(100);
 
-/// After this long without work, it looks only at each [`beat::SLOW`], unless keys are only on disk.
+/// After this long without work, the worker polls only at each [`beat::SLOW`], unless there may be cold keys.
 const DOZE_AFTER: Duration = Duration::from_secs(2);
 
 /// How often a worker that is never idle does a slice of upkeep.
 const UPKEEP_INTERVAL: Duration = Duration::from_millis(5);
 
-/// How often it is looked whether much of what is on the disk is dead, which flushes and the deletion of large collections
-/// make known at once.
+/// How often the worker checks whether many records on disk are dead. A flush or the deletion of a large collection triggers the check at
+/// once.
 const RECLAIM_INTERVAL: Duration = Duration::from_secs(60);
 
-/// A flush or a pending copy waits no longer than this after the last checkpoint: both hold disk space until they are durable. New users
-/// wait no longer either, so that a start finds them before it replays the log.
+/// After the last checkpoint, a flush or a pending copy waits at most this long for the next one: both hold disk space until they are
+/// durable. New users get the same limit, so that a starting node finds them before it replays the log.
 const URGENT_INTERVAL: Duration = Duration::from_secs(1);
 
-/// A cache that lacks keys after all were looked at, because some had changed just then, looks again after so long.
+/// A cache may lack keys after a full load, because they were changing just then. It scans for them again after this time.
 const RELOAD_INTERVAL: Duration = Duration::from_secs(1);
 
-/// While a checkpoint is under way, entries are executed until so many times the size of the next one has changed.
+/// During a checkpoint, entries are executed until the new write set reaches this multiple of the checkpoint size.
 const BEHIND_CHECKPOINTS: usize = 1;
 
-/// A committed entry and who waits for it on this Store.
+/// A committed entry, with the callbacks that wait for it on this node.
 pub struct CommittedEntry {
     /// The entry.
     pub entry: Entry,
-    /// One per request of the entry, if this Store proposed it; empty elsewhere.
+    /// One per request of the entry, if this node proposed it; empty elsewhere.
     pub callbacks: Vec<Callback>,
-    /// Its way so far, if this Store proposed it.
+    /// When it passed each stage so far, if this node proposed it.
     pub timeline: Timeline,
-    /// What it makes of the configuration, if it changes that.
+    /// The new configuration, if the entry is a membership change.
     pub configuration: Option<Configuration>,
 }
 
 impl CommittedEntry {
-    /// Whether executing it may take long enough for a leader that executes nothing else to be missed: its proposer has said so in
-    /// its context. A change of members has one too.
+    /// Whether executing it may take so long that the driver would miss heartbeats. The proposer marks such an entry with a non-empty
+    /// context. A membership change has a context too.
     pub fn takes_long(&self) -> bool {
         !self.entry.context.is_empty()
     }
 
-    /// Executes it, and answers its requests while others are executed. An error is fatal: a replica that cannot apply must not
-    /// skip.
+    /// Executes the entry. Each request is answered at once, before the later ones are executed. An error is fatal: a replica must not skip
+    /// an entry.
     fn execute(self, dataset: &mut Dataset, machine: &Machine) -> storage::Result<Applied> {
         let takes_long = self.takes_long();
         let Self {
@@ -153,7 +153,7 @@ pub struct ApplyTask {
     pub entries: Vec<CommittedEntry>,
 }
 
-/// How far a task led.
+/// The Region's state after a task.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Applied {
     /// The last index executed.
@@ -162,7 +162,7 @@ pub struct Applied {
     pub now_ms: u64,
     /// The newest check of this replica.
     pub checked: Option<Checked>,
-    /// What entries may ask for from there on.
+    /// The level that is in force from that index on.
     pub level: Level,
     /// Whether the Region serves any slot there.
     pub has_slots: bool,
@@ -177,7 +177,7 @@ impl ApplyTask {
             .sum()
     }
 
-    /// Whether one of the entries may: see [`CommittedEntry::takes_long`].
+    /// Whether [`CommittedEntry::takes_long`] holds for any of the entries.
     pub fn takes_long(&self) -> bool {
         self.entries.iter().any(CommittedEntry::takes_long)
     }
@@ -187,7 +187,7 @@ impl ApplyTask {
         self.execute_while(machine, || true)
     }
 
-    /// The same while `goes_on` is true. The other entries stay in the task.
+    /// Executes entries in order while `goes_on` returns true. The other entries stay in the task.
     fn execute_while(
         &mut self,
         machine: &Machine,
@@ -202,7 +202,7 @@ impl ApplyTask {
                 true => Some(machine.prepare_entry(&entry.entry.data)?),
                 false => None,
             };
-            // Readers may come in between.
+            // The lock is released after each entry, so that readers can run.
             let data = entry.entry.data.clone();
             let execute = |dataset: &mut Dataset| entry.execute(dataset, machine);
             applied = Some(machine.change_for_entry(&data, execute)?);
@@ -211,7 +211,7 @@ impl ApplyTask {
         Ok(applied)
     }
 
-    /// The same for a thread that must not wait long for readers; the task itself if they do not let go within `patience`.
+    /// Executes the entries if the lock becomes free within `patience`. Otherwise returns the task. For threads that must not wait long.
     pub fn try_execute(
         self,
         machine: &Machine,
@@ -228,7 +228,7 @@ impl ApplyTask {
     }
 }
 
-/// Notes in a response the term that it was executed in, so that whoever passes it on can tell a deposed leader's answer.
+/// Adds the term of execution to a response, so that a node that relays it can recognise a deposed leader's response.
 pub(crate) fn bind_resp_term(response: &mut RaftCmdResponse, term: Term) {
     response
         .header
@@ -236,10 +236,10 @@ pub(crate) fn bind_resp_term(response: &mut RaftCmdResponse, term: Term) {
         .term = term.get();
 }
 
-/// What the apply worker is told.
+/// A message to the apply worker.
 pub(crate) enum ApplyMessage {
     Task(ApplyTask),
-    /// Entries were executed elsewhere, or in another Region: a checkpoint may be due, or too much be in memory.
+    /// The driver or another Region has executed entries: check whether a checkpoint is due, or memory is over its limit.
     Look,
     /// The checkpoint thread has finished.
     CheckpointDone(CheckpointDone),
@@ -247,7 +247,7 @@ pub(crate) enum ApplyMessage {
     CleanupDone(CleanupDone),
     /// Start a checkpoint now; answer with the index that is durable then.
     Checkpoint(Box<dyn FnOnce(LogIndex) + Send>),
-    /// Answer when everything before is executed and no checkpoint is under way.
+    /// Answer when all earlier tasks are executed and no checkpoint is under way.
     Quiesce(Sender<()>),
     /// Open the memory again from the kv engine, then answer.
     Reopen(Sender<storage::Result<()>>),
@@ -265,34 +265,34 @@ pub(crate) struct ApplyWorker {
     pub(crate) store: Arc<Inbox>,
     pub(crate) checkpoints: Sender<CheckpointJob>,
     pub(crate) options: StoreOptions,
-    /// Since when a checkpoint is under way.
+    /// Whether a checkpoint is under way.
     pub(crate) checkpointing: bool,
     /// Whether obsolete records are being deleted.
     pub(crate) cleaning: bool,
-    /// Whether a snapshot is replacing the kv engine's records. Whatever is written there from this memory meanwhile is older, and
-    /// would win.
+    /// Whether a snapshot is replacing the kv engine's records. Nothing may be written there meanwhile: the older records from this memory
+    /// would override the snapshot's.
     pub(crate) replacing: bool,
     pub(crate) last_checkpoint: Instant,
     pub(crate) last_upkeep: Instant,
-    /// A checkpoint has ended since then: all that it wrote may be dropped.
+    /// A checkpoint has ended since the last upkeep, so the objects that it saved may be dropped.
     pub(crate) has_clean: bool,
-    /// When dead records were looked for; never before the first time, for what the last process has left.
+    /// The last check for dead records. `None` at first, so that the leftovers of the previous process are checked at once.
     pub(crate) last_reclaim: Option<Instant>,
     pub(crate) purges: Purges,
     pub(crate) progress: Progress,
     pub(crate) waiting: CheckpointWaiters,
     /// False when the memory holds every record of the kv engine.
     pub(crate) loading: bool,
-    /// When a cache began to look for keys that it lacks.
+    /// When a cache last began to scan for keys that it lacks.
     pub(crate) last_load: Instant,
     pub(crate) budget: RegionBudget,
     pub(crate) loader: Loader,
     pub(crate) idle_watch: IdleWatch,
-    /// What waits until the checkpoint under way is durable, because too much would wait for the next one.
+    /// Messages that wait until the current checkpoint is durable, because the next write set is already too large.
     pub(crate) held: VecDeque<ApplyMessage>,
 }
 
-/// Notices when moves have ended: no key has been purged between two looks for dead records.
+/// Detects that moves have ended: no key was purged between two checks for dead records.
 #[derive(Default)]
 pub(crate) struct Purges {
     seen: LogIndex,
@@ -309,12 +309,12 @@ impl Purges {
     }
 }
 
-/// Who waits for the checkpoint under way, or for a next one.
+/// The callers that wait for the current checkpoint, or for the next one.
 #[derive(Default)]
 pub(crate) struct CheckpointWaiters {
     quiesce: Vec<Sender<()>>,
     checkpoint: Vec<Box<dyn FnOnce(LogIndex) + Send>>,
-    /// Those who asked while one was under way: they wait for a newer one.
+    /// Callers that asked during a checkpoint. They wait for a newer one.
     next_checkpoint: Vec<Box<dyn FnOnce(LogIndex) + Send>>,
 }
 
@@ -330,7 +330,7 @@ impl ApplyWorker {
                     return;
                 }
                 self.receive(message);
-                // A Store that has much to catch up with must load what it works on.
+                // A node with a long backlog must still load the keys that it works on.
                 if self.upkeep_is_due() {
                     self.upkeep();
                 }
@@ -340,9 +340,9 @@ impl ApplyWorker {
             self.maybe_checkpoint();
             self.tell_whether_behind();
             self.reclaim_now_and_then();
-            // Upkeep goes on while nothing else is to be done, a slice at a time, and otherwise gets one now and then.
+            // An idle worker does upkeep continuously, a slice at a time. A busy worker does a slice at intervals.
             let busy = (waited || self.upkeep_is_due()) && self.upkeep();
-            // The driver executes small entries without a word.
+            // The driver executes small entries without notifying the worker.
             let bytes = self.progress.bytes.load(Ordering::Relaxed);
             if std::mem::replace(&mut seen_bytes, bytes) != bytes || busy || !waited {
                 worked_at = Instant::now();
@@ -358,7 +358,7 @@ impl ApplyWorker {
         }
     }
 
-    /// True every [`UPKEEP_INTERVAL`]: a loaded Store must load and drop objects too.
+    /// True once every [`UPKEEP_INTERVAL`]: a busy node must load and drop objects too.
     fn upkeep_is_due(&mut self) -> bool {
         let due = self.last_upkeep.elapsed() >= UPKEEP_INTERVAL;
         if due {
@@ -371,7 +371,7 @@ impl ApplyWorker {
         self.machine.dataset()
     }
 
-    /// Handles a message, or holds it back behind those that are.
+    /// Handles a message, or holds it back if the worker is behind or already holds others.
     fn receive(&mut self, message: ApplyMessage) {
         let frees = matches!(
             message,
@@ -384,7 +384,7 @@ impl ApplyWorker {
         }
     }
 
-    /// Handles what was held back, as far as there is room again.
+    /// Handles held messages until the worker is behind again.
     fn release(&mut self) {
         while !self.held.is_empty() && !self.is_behind() {
             if let Some(message) = self.held.pop_front() {
@@ -393,10 +393,10 @@ impl ApplyWorker {
         }
     }
 
-    /// True when a checkpoint is under way and what changed since takes more than the next one should: what is not on disk
-    /// cannot be dropped from memory. Those who wait for their writes then wait for the disk.
+    /// True when a checkpoint is under way and the new write set already exceeds its limit. Unsaved records cannot be dropped from memory,
+    /// so writers must then wait for the disk.
     fn is_behind(&self) -> bool {
-        // On a nearly full disk a checkpoint may wait for the deletions that would be held back. There is little else then.
+        // On a nearly full disk, the checkpoint may be waiting for the deletions that would be held back. Other writes are rare then.
         if !self.checkpointing || self.options.reserve.headroom_bytes() == 0 {
             return false;
         }
@@ -409,7 +409,7 @@ impl ApplyWorker {
                 .allowance(limit.saturating_mul(BEHIND_CHECKPOINTS) as u64)
     }
 
-    /// Tells how much the next checkpoints will write: ordinary writes leave them room on the disk.
+    /// Reports how much the next checkpoints will write, so that ordinary writes leave that much disk space free.
     fn owe(&self) {
         let dataset = self.dataset().read();
         self.budget.changed.set(dataset.write_set_bytes() as u64);
@@ -418,7 +418,7 @@ impl ApplyWorker {
             .owe(&self.budget.debt, dataset.unsaved_bytes() as u64);
     }
 
-    /// For who executes entries without this worker.
+    /// Publishes whether entries are held back, so that the driver does not execute any itself.
     fn tell_whether_behind(&self) {
         let holds_back = !self.held.is_empty() || self.is_behind();
         self.progress
@@ -426,7 +426,7 @@ impl ApplyWorker {
             .store(holds_back, Ordering::Relaxed);
     }
 
-    /// Small entries may change much data, and a Store that catches up gets many at once. So a task pauses for checkpoints.
+    /// Small entries may change much data, and a node that catches up gets many at once. So a task pauses for checkpoints.
     fn execute(&mut self, mut task: ApplyTask) {
         let (machine, bytes) = (&self.machine, task.size_bytes());
         let before = machine.reserved_bytes();
@@ -485,7 +485,7 @@ impl ApplyWorker {
                 allocator::ask_all();
                 self.loading = true;
                 self.replacing = false;
-                // The store thread waits for this answer; if it is gone the Store is stopping.
+                // The store thread waits for this answer; if it is gone the node is stopping.
                 let _ = done.send(result);
                 self.next_checkpoint();
             }
@@ -493,7 +493,7 @@ impl ApplyWorker {
         }
     }
 
-    /// One slice of background work; false when there is none to do.
+    /// Does one slice of background work. Returns false if there was nothing to do.
     fn upkeep(&mut self) -> bool {
         let mut busy = false;
         let (limit, counted, lacks_some) = {
@@ -538,7 +538,7 @@ impl ApplyWorker {
             .insight()
             .objects_to_free
             .fetch_add(objects, Ordering::Relaxed);
-        // Not while somebody waits for the engine to be left alone, or works on it.
+        // Start no background job while a snapshot waits for the engine, or is being installed.
         let may_work = self.waiting.quiesce.is_empty() && !self.replacing;
         let cleanup = may_work.then(|| dataset.next_cleanup()).flatten();
         let load = match (may_work && self.loader.is_idle()).then(|| dataset.next_load()) {
@@ -548,7 +548,7 @@ impl ApplyWorker {
         };
         drop(dataset);
         if std::mem::take(&mut self.has_clean) {
-            // As much as has come in meanwhile, or memory would grow. In between, readers get the lock.
+            // Drop as much as has come in meanwhile, or memory would grow. Readers get the lock between the slices.
             while self.machine.change().drop_cold(DROP_BUDGET) == DROP_BUDGET {}
             self.dataset().read().report_memory();
         }
@@ -572,7 +572,7 @@ impl ApplyWorker {
         }
     }
 
-    /// What is dead on the disk shall not stay there.
+    /// Asks the checkpoint thread to reclaim the space of dead records.
     fn reclaim(&mut self, least: DeadPart) {
         self.last_reclaim = Some(Instant::now());
         self.hand_over(CheckpointJob::Reclaim(least));
@@ -618,7 +618,7 @@ impl ApplyWorker {
         let fills =
             |share: &Share, bytes: usize| bytes as u64 >= share.allowance(limit as u64).max(1);
         let of_all = |share: &Share| share.sum().bytes() as usize;
-        // However few records the entries left: they are what a restart replays.
+        // Entries count even if they changed few records, because a restart replays them.
         let long = fills(&self.budget.applied, applied_bytes);
         let idle_work = self.idle_watch.look(
             now,
@@ -668,7 +668,7 @@ impl ApplyWorker {
         self.answer_quiesce();
     }
 
-    /// Starts the one that was asked for while none could be started, if any.
+    /// Starts a checkpoint if one was requested while that was impossible.
     fn next_checkpoint(&mut self) {
         self.waiting.checkpoint = std::mem::take(&mut self.waiting.next_checkpoint);
         if !self.waiting.checkpoint.is_empty() {
@@ -690,7 +690,7 @@ impl ApplyWorker {
         for done in self.waiting.quiesce.drain(..) {
             // Until the memory opens again.
             self.replacing = true;
-            // The store thread waits for this answer; if it is gone the Store is stopping.
+            // The store thread waits for this answer; if it is gone the node is stopping.
             let _ = done.send(());
         }
     }
@@ -711,7 +711,7 @@ mod tests {
     use crate::apply::budget::Budget;
     use machine::batch;
 
-    /// A worker with something to be checkpointed, and the jobs that it gives to the checkpoint thread.
+    /// Returns a worker with unsaved changes, and the receiver of its checkpoint jobs.
     fn worker(store: &Arc<Budget>) -> (ApplyWorker, Receiver<CheckpointJob>) {
         let engine = MemoryEngine::new();
         let open: OpenDataset = Arc::new(move || {

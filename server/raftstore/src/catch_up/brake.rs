@@ -1,14 +1,14 @@
-//! Slows writers for members that would not catch up otherwise. Proposals wait at the leader; none is refused.
+//! The throttle: slows writers for members that would not catch up otherwise. Proposals wait at the leader, and are never refused.
 //!
 //! | a member | the log may grow by |
 //! |---|---|
-//! | receives or installs a snapshot | the room that is left in the log, spread over the time that the snapshot takes in all |
+//! | receives or installs a snapshot | the room that is left in the log, spread over the snapshot's expected total time |
 //! | reads the log | two thirds of what it reads |
 //! | is stalled | any amount |
 //!
 //! The room shrinks and the time grows, so the log nears its limit ever more slowly. Writers that stay below the rate notice nothing.
-//! Proposals go on in their order, each when the log may grow by it, or after [`MAX_DELAY_SECONDS`]. The server's own requests never wait:
-//! removals of keys overtake the others. Any other request without commands, such as a pause, takes all before it along.
+//! Proposals are released in order, when the rate allows or after [`MAX_DELAY_SECONDS`]. The server's own requests never wait: removals of
+//! keys overtake the queue. Any other request without commands, such as a pause, releases all earlier proposals too.
 
 use std::collections::VecDeque;
 
@@ -16,32 +16,32 @@ use crate::catch_up::{Lagging, SECOND_NS, Stage};
 use crate::peer::Peer;
 use crate::time::clock::Now;
 
-/// The longest wait of a proposal: half the time-out of a forwarded request.
+/// The longest wait of a proposal: half the timeout of a forwarded request.
 const MAX_DELAY_SECONDS: u64 = 5;
 
 /// Writers may always fill the log within this time. A member that needs longer cannot catch up with that log.
 const LONGEST_FILLING_SECONDS: u64 = 2 * 60 * 60;
 
-/// Percents are a guess: a snapshot is expected to take at most this many times as long as it has so far.
+/// Caps the forecast of a snapshot's total time at this multiple of the time so far, because its percentage is only an estimate.
 const MAX_FORECAST: u64 = 8;
 
-/// Writers can save up this part of a second's bytes.
+/// Writers can save up a burst of `1 / BURST_PARTS` of a second's bytes.
 const BURST_PARTS: u64 = 4;
 
 /// Writers count as slowed for this long after a proposal has waited.
 const SHOWN_NS: u64 = 3 * SECOND_NS;
 
-/// See the module's page.
+/// The leader's throttle: the allowed rate, and the proposals that wait for it.
 #[derive(Debug, Default)]
 pub(crate) struct Brake {
-    /// `None` while nobody is waited for.
+    /// `None` while no member needs throttling.
     bytes_per_second: Option<u64>,
     /// Proposals wait while the log has reached this offset.
     end_offset: u64,
     minded_ns: u64,
-    /// Since when each of the proposals that are held has waited, in their order.
+    /// When each held proposal began to wait, in queue order.
     waiting_ns: VecDeque<u64>,
-    /// When a proposal waited last.
+    /// When a proposal last had to wait.
     waited_ns: Option<u64>,
 }
 
@@ -64,7 +64,7 @@ impl Peer {
         };
         let most = offset + rate.div_ceil(BURST_PARTS);
         let share = (rate as f64 * passed_ns as f64 / SECOND_NS as f64).ceil() as u64;
-        // A large write is paid for afterwards, but for no longer than a proposal waits.
+        // A large write is paid for afterwards, but the debt is limited to the longest wait of a proposal.
         let least = offset.saturating_sub(rate.saturating_mul(MAX_DELAY_SECONDS));
         brake.end_offset = match was_on {
             true => brake.end_offset.saturating_add(share).clamp(least, most),
@@ -72,7 +72,7 @@ impl Peer {
         };
     }
 
-    /// Bytes per second by which the log may grow so that this member catches up. `None`: any.
+    /// The bytes per second by which the log may grow so that this member catches up. `None` means no limit.
     fn rate_for(&self, lagging: &Lagging, now_ns: u64) -> Option<u64> {
         if lagging.is_stalled(now_ns) || lagging.is_mute() {
             return None;
@@ -104,7 +104,7 @@ impl Peer {
         self.brake.bytes_per_second.is_some()
     }
 
-    /// How many of the proposals that are held may go now. The caller must take them.
+    /// Returns how many of the held proposals are released now. The caller must take them.
     #[inline]
     pub(crate) fn released_by_brake(&mut self, now: Now) -> usize {
         match self.brake.bytes_per_second {

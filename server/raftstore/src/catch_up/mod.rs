@@ -1,13 +1,13 @@
-//! Members that catch up: from the start of their snapshot until their log is nearly whole. A learner that lags is one too.
+//! Tracks members that catch up, from the start of their snapshot until their log is nearly complete. A lagging learner counts too.
 //!
-//! The leader lists them in its heartbeats. So every Store keeps the log that they need (`compact`), and a new leader goes on where the
-//! former one was. The leader slows writers for them if it must (`brake`). `transfer` has the snapshots themselves.
+//! The leader lists them in its heartbeats. So every node keeps the log that they need (`compact`), and a new leader continues where the
+//! former one stopped. The leader throttles writers for them if it must (`brake`). `transfer` handles the snapshots themselves.
 //!
 //! | a member | the leader |
 //! |---|---|
-//! | makes no progress for [`STALLED_NS`] | slows nobody for it |
-//! | makes none for [`GIVE_UP_NS`], unless it installs | takes it off the list, and stops its snapshot. It begins anew when it answers |
-//! | needs more log than `Peer::log_limit` | the same, at the next checkpoint |
+//! | makes no progress for [`STALLED_NS`] | stops throttling for it |
+//! | makes no progress for [`GIVE_UP_NS`], unless it installs | takes it off the list, and stops its snapshot. It starts over when it answers |
+//! | needs more log than `Peer::log_limit` | does so too, at the next checkpoint |
 //! | is removed, or has caught up | takes it off the list |
 
 pub(crate) mod brake;
@@ -26,23 +26,23 @@ use crate::time::clock::Now;
 pub(crate) const SECOND_NS: u64 = 1_000_000_000;
 const MILLISECOND_NS: u64 = 1_000_000;
 
-/// See the module's page.
+/// After this long without progress, a member is stalled, and writers are not throttled for it.
 const STALLED_NS: u64 = 5 * SECOND_NS;
-/// See the module's page.
+/// After this long without progress, a member is taken off the list.
 const GIVE_UP_NS: u64 = 60 * SECOND_NS;
 
-/// A member answers nothing while it installs a snapshot. That counts as progress for this long, as long as its link stands...
+/// A member is silent while it installs a snapshot. If its link stays up, the silence counts as progress for this long...
 const INSTALLATION_NS: u64 = 30 * SECOND_NS;
-/// ...and for this many times the duration of the transfer more.
+/// ...plus this multiple of the transfer's duration.
 const INSTALLATION_TRANSFERS: u64 = 4;
 
 /// The speed of a member that reads the log is measured over this time.
 const WINDOW_NS: u64 = 2 * SECOND_NS;
 
-/// A member that lacks more gets only [`FAR_INFLIGHT_APPENDS`] at a time.
+/// A member that lags by this many bytes or more gets only [`FAR_INFLIGHT_APPENDS`] at a time.
 const FAR_BYTES: u64 = 8 << 20;
 
-/// Each is a megabyte, which the store thread reads from the disk. With more, heartbeats would wait, and the link would drop some.
+/// Each append is a megabyte that the store thread reads from disk. More would delay heartbeats, and the link would drop some.
 const FAR_INFLIGHT_APPENDS: usize = 8;
 
 /// What a member that catches up is doing.
@@ -50,7 +50,7 @@ const FAR_INFLIGHT_APPENDS: usize = 8;
 pub enum Stage {
     /// It receives a snapshot.
     Snapshot {
-        /// What has arrived, as far as the member has told.
+        /// How much has arrived, as last reported by the member.
         percent: u32,
     },
     /// It verifies and installs the snapshot.
@@ -60,7 +60,7 @@ pub enum Stage {
 }
 
 impl Stage {
-    /// As INFO prints it.
+    /// The name that INFO prints.
     pub fn name(self) -> &'static str {
         match self {
             Self::Snapshot { .. } => "snapshot",
@@ -77,15 +77,15 @@ pub struct CatchingUp {
     pub store: StoreId,
     /// What it is doing.
     pub stage: Stage,
-    /// The log that is kept for it.
+    /// The size of the log that is kept for it.
     pub log_bytes: u64,
-    /// Until the end of this stage, if that is known.
+    /// The time until the end of this stage, if known.
     pub seconds_left: Option<u64>,
     /// It has made no progress for some seconds.
     pub is_stalled: bool,
 }
 
-/// The list: a leader's own, or else as a leader has told it last.
+/// The members that catch up. A leader maintains the list, and a follower keeps the last copy that it received.
 pub(crate) type CatchUps = BTreeMap<StoreId, Lagging>;
 
 /// One member on the list.
@@ -93,9 +93,9 @@ pub(crate) type CatchUps = BTreeMap<StoreId, Lagging>;
 pub(crate) struct Lagging {
     /// It needs the entries after this one.
     pub(crate) index: LogIndex,
-    /// Until it is installed. It has 0 bytes until the member tells of it, which an older version never does.
+    /// Its snapshot, until that is installed. The size is 0 until the member reports it, which an older version never does.
     pub(crate) snapshot: Option<SnapshotArrival>,
-    /// What the member had when the snapshot began.
+    /// The member's matched index when the snapshot began.
     matched_before: u64,
     pub(crate) since_ns: u64,
     moved_ns: u64,
@@ -103,7 +103,7 @@ pub(crate) struct Lagging {
     whole_ns: Option<u64>,
     /// Its link has broken since its last answer.
     pub(crate) is_lost: bool,
-    /// Since when it answers without telling of its snapshot.
+    /// Since when its responses have not mentioned its snapshot.
     pub(crate) untold_ns: Option<u64>,
     window: Option<Window>,
     /// How fast it reads the log.
@@ -143,7 +143,7 @@ impl Lagging {
             .is_some_and(|own| (own.sender, own.index) == (sender, index))
     }
 
-    /// The member has told how far its snapshot is.
+    /// Records the progress that the member has reported for its snapshot.
     pub(crate) fn note_arrival(&mut self, arrival: SnapshotArrival, now_ns: u64) {
         let before = self.snapshot.replace(arrival);
         if before.is_none_or(|before| before.bytes != arrival.bytes) {
@@ -160,7 +160,7 @@ impl Lagging {
         }
     }
 
-    /// Whether it receives a snapshot and has told nothing of it.
+    /// Whether it receives a snapshot and has not reported any progress yet.
     pub(crate) fn is_mute(&self) -> bool {
         self.snapshot
             .is_some_and(|snapshot| snapshot.bytes == 0 && snapshot.percent == 0)
@@ -179,7 +179,7 @@ impl Lagging {
         }
     }
 
-    /// Takes the speed from a window that is over, and begins the next one.
+    /// Computes the speed if the current window is over, and then begins the next window.
     fn measure(&mut self, now: Window) {
         let start = *self.window.get_or_insert(now);
         let took_ms = now.at_ns.saturating_sub(start.at_ns) / MILLISECOND_NS;
@@ -197,7 +197,7 @@ impl Lagging {
 }
 
 impl Peer {
-    /// What a leader's heartbeat carries.
+    /// The list, as a leader's heartbeat carries it.
     pub(crate) fn told_catch_ups(&self, now: Now) -> Vec<CatchUp> {
         let told = |(store, lagging): (&StoreId, &Lagging)| CatchUp {
             store_id: store.get(),
@@ -208,7 +208,7 @@ impl Peer {
         self.catch_ups.iter().map(told).collect()
     }
 
-    /// The leader's heartbeat has brought its list.
+    /// Replaces the list with the one from the leader's heartbeat.
     pub(crate) fn heed_catch_ups(&mut self, told: &[CatchUp], now: Now) {
         let heard = |told: &CatchUp| {
             let elapsed_ns = told.elapsed_ms.saturating_mul(MILLISECOND_NS);
@@ -222,7 +222,7 @@ impl Peer {
         self.catch_ups = told.iter().map(heard).collect();
     }
 
-    /// This Peer leads from now on. It takes over the members whose snapshots its log can follow.
+    /// Called when this Peer becomes leader. It keeps the listed members, unless its log cannot continue from their snapshots.
     pub(crate) fn inherit_catch_ups(&mut self, now: Now) {
         let (log, own) = (&self.raw.raft.raft_log, self.config.store);
         self.catch_ups.retain(|store, lagging| {
@@ -248,8 +248,8 @@ impl Peer {
         }
     }
 
-    /// A member has answered a heartbeat. Raft ends its probing only when it acknowledges a new entry, and an idle Region has none. So after
-    /// a snapshot or a broken connection, a member with the whole log would never count as caught up.
+    /// Called at a member's heartbeat response. Raft ends probing only when the member acknowledges a new entry, and an idle Region has
+    /// none. So after a snapshot or a broken connection, a member with the whole log would never count as caught up.
     pub(crate) fn end_probing(&mut self, member: u64) {
         let last = self.raw.raft.raft_log.last_index();
         if let Some(progress) = self.raw.raft.mut_prs().get_mut(member)
@@ -290,7 +290,7 @@ impl Peer {
         }
     }
 
-    /// Notes a member's progress. False if it leaves the list.
+    /// Notes a member's progress. Returns false if the member leaves the list.
     fn follow(&mut self, store: StoreId, lagging: &mut Lagging, now: Now) -> bool {
         let (id, now_ns) = (peer_of(store), now.monotonic_ns);
         let Some(matched) = self.raw.raft.prs().get(id).map(|it| it.matched) else {
@@ -300,7 +300,7 @@ impl Peer {
             && matched > lagging.matched_before
             && self.log_reaches(matched)
         {
-            // It has installed this snapshot, or needs none after all.
+            // The member has installed this snapshot, or no longer needs one.
             self.abandon_snapshot(store);
             *lagging = Lagging {
                 since_ns: lagging.since_ns,
@@ -332,7 +332,7 @@ impl Peer {
             );
             return false;
         }
-        // Nobody knows how long an installation takes, and the log's limit still holds.
+        // An installation may take any time, and the log's limit still holds.
         let may_install = lagging.stage() == Stage::Install && !lagging.is_lost;
         let is_hopeless = now_ns >= lagging.moved_ns + GIVE_UP_NS && !may_install;
         if is_hopeless {
@@ -344,12 +344,12 @@ impl Peer {
         !is_hopeless
     }
 
-    /// Whether a member that has the entries up to `index` can go on with this Peer's log.
+    /// Whether a member that has the entries up to `index` can continue from this Peer's log.
     pub(crate) fn log_reaches(&self, index: u64) -> bool {
         index > 0 && index + 1 >= self.storage().first_index().get()
     }
 
-    /// For [`crate::Status`]; only the leader knows it.
+    /// The list for [`crate::Status`]. Empty unless this Peer leads.
     pub(crate) fn catching_up(&self) -> Vec<CatchingUp> {
         let seen = |(&store, lagging): (&StoreId, &Lagging)| {
             let is_stalled = lagging.is_stalled(self.last_tick_ns);

@@ -1,14 +1,14 @@
-//! Snapshots under way, and what an election does to them.
+//! Snapshot transfers, and how they survive an election.
 //!
-//! A snapshot is committed state, so it is good whoever sends it. But Raft ignores one from an earlier term, and a new leader would send
-//! its own. So:
+//! A snapshot is committed state, so it is valid from any sender. But Raft ignores a snapshot of an earlier term, and a new leader would
+//! send its own. To avoid that:
 //!
-//! 1. A member tells in its answers which snapshot it receives.
-//! 2. A new leader whose log can follow that snapshot waits for it, and lists it in its heartbeats (`catch_up`).
+//! 1. A member reports in its responses which snapshot it is receiving.
+//! 2. A new leader whose log can continue from that snapshot waits for it, and lists it in its heartbeats (`catch_up`).
 //! 3. The former leader goes on sending as long as the snapshot is listed.
-//! 4. The member holds the finished file until a heartbeat lists it. Then it takes it as that leader's snapshot.
+//! 4. The member holds the finished file until a heartbeat lists it. Then it treats the file as the new leader's snapshot.
 //!
-//! If the sender has died, or one of the three is of an older version, the new leader sends its own.
+//! If the sender has died, or one of the three nodes runs an older version, the new leader sends its own snapshot.
 
 use std::collections::BTreeMap;
 
@@ -23,20 +23,20 @@ use crate::peer::ready::Outbox;
 use crate::peer::{Peer, peer_of, store_of};
 use crate::time::clock::Now;
 
-/// A snapshot that the leader does not list is stopped after this time, in which a new leader hears of it.
+/// A transfer that the leader does not list is stopped after this time. That is long enough for a new leader to learn of it.
 const UNLISTED_NS: u64 = SECOND_NS;
 
-/// A leader waits this long for another Store's snapshot of which the member tells nothing any more. Its link may come back.
+/// How long a leader waits for another node's snapshot after the member has stopped reporting it. The link may come back.
 const UNTOLD_NS: u64 = 3 * SECOND_NS;
 
-/// See the module's page.
+/// The snapshots that this Peer is sending and receiving.
 #[derive(Default)]
 pub(crate) struct Transfers {
-    /// From this Store, until their end is reported.
+    /// Transfers from this node, until their end is reported.
     outgoing: BTreeMap<StoreId, Outgoing>,
-    /// To be stopped by the driver.
+    /// The receivers of transfers that the driver should stop.
     useless: Vec<StoreId>,
-    /// To this Store.
+    /// The transfer to this node.
     arriving: Option<SnapshotArrival>,
     held: Option<HeldSnapshot>,
 }
@@ -47,7 +47,7 @@ struct Outgoing {
     wanted_ns: Option<u64>,
 }
 
-/// A whole snapshot of an earlier term.
+/// A completely received snapshot of an earlier term.
 struct HeldSnapshot {
     message: Message,
     file: ReceivedSnapshot,
@@ -70,7 +70,7 @@ impl Transfers {
         }
     }
 
-    /// What a message of this kind tells of the snapshot to this Store.
+    /// The report on the incoming snapshot that a message of this kind carries.
     pub(crate) fn told(&self, kind: MessageType) -> Option<SnapshotArrival> {
         let held = self.held.as_ref().map(|held| held.arrival);
         self.arriving.or(held).filter(|_| is_answer(kind))
@@ -85,7 +85,7 @@ fn is_answer(kind: MessageType) -> bool {
 }
 
 impl Peer {
-    /// Tells which snapshot is on its way to this Store. The driver calls it before each tick.
+    /// Sets the snapshot that this node is receiving. The driver calls it before each tick.
     pub fn note_arriving(&mut self, arriving: Option<SnapshotArrival>) {
         self.transfers.arriving = arriving;
     }
@@ -99,7 +99,7 @@ impl Peer {
         out: &mut dyn Outbox,
     ) {
         if self.transfers.outgoing.contains_key(&to) {
-            // The member does not wait for that one. Raft asks again when its end is reported.
+            // The member no longer waits for the running transfer. Raft asks again when its end is reported.
             return self.transfers.stop(to);
         }
         let Some(source) = self.raw.store().snapshot_source(index) else {
@@ -129,10 +129,10 @@ impl Peer {
         out.send_snapshot(envelope, source);
     }
 
-    /// A snapshot to this Store arrived whole, or did not.
+    /// Reports the end of a transfer to `store`. `ok` is true if the whole snapshot arrived.
     pub fn report_snapshot(&mut self, store: StoreId, ok: bool) {
         let sent = self.transfers.outgoing.remove(&store);
-        // The next one is to be of the newest checkpoint, and the view holds back files.
+        // The next snapshot should be of the newest checkpoint, and the view keeps old files on disk.
         self.raw.mut_store().release_snapshot();
         let own = self.config.store.get();
         if let (Some(sent), Some(lagging)) = (sent, self.catch_ups.get_mut(&store))
@@ -150,7 +150,7 @@ impl Peer {
         self.raw.report_snapshot(peer_of(store), status);
     }
 
-    /// This leader waits no longer for a snapshot to this Store, whoever sends it.
+    /// Stops waiting for a snapshot to `store`, from any sender.
     pub(crate) fn abandon_snapshot(&mut self, store: StoreId) {
         self.transfers.stop(store);
         let progress = self.raw.raft.prs().get(peer_of(store));
@@ -160,7 +160,7 @@ impl Peer {
         }
     }
 
-    /// A leader takes note of what a member tells of its snapshot. Call it before Raft sees the answer, and sends one of its own.
+    /// Records a member's report on its snapshot. Call it before Raft sees the response, or Raft would send a snapshot of its own.
     pub(crate) fn heed_arrival(
         &mut self,
         answer: &Message,
@@ -174,7 +174,7 @@ impl Peer {
             return;
         }
         let (store, now_ns) = (store_of(answer.from), now.monotonic_ns);
-        // An answer can be older than the end of this Store's own transfer.
+        // An answer can be older than the end of this node's own transfer.
         let has_ended = |it: &SnapshotArrival| {
             it.sender == self.config.store.get() && !self.transfers.outgoing.contains_key(&store)
         };
@@ -196,7 +196,7 @@ impl Peer {
         }
     }
 
-    /// Waits for a snapshot that is under way already, if the member needs one and this log can follow it.
+    /// Waits for a snapshot that is already under way, if the member needs one and this log can continue from it.
     fn adopt(&mut self, store: StoreId, told: SnapshotArrival, now_ns: u64) {
         let raft = &self.raw.raft;
         let probed = raft
@@ -230,7 +230,7 @@ impl Peer {
         message: Message,
         file: ReceivedSnapshot,
     ) -> Option<Message> {
-        // Files of one index have one name.
+        // Files of the same index have the same name.
         let held = self.transfers.held.take();
         if let Some(held) = held.filter(|held| held.file.index() != file.index())
             && !self.installs()
@@ -257,7 +257,7 @@ impl Peer {
         None
     }
 
-    /// After a heartbeat of the leader: steps the snapshot that is held, if the leader has listed it.
+    /// Called after the leader's heartbeat: steps the held snapshot, if the leader has listed it.
     pub(crate) fn step_held_snapshot(&mut self, now: Now) {
         let listed = self
             .catch_ups

@@ -22,38 +22,38 @@ use crate::store::driver::Driver;
 use crate::store::{fatal, spawn};
 use crate::time::clock::Now;
 
-/// From here on a disk is slow, if another one is not.
+/// A disk with this latency or more counts as slow, if another voter's disk is fast.
 const SLOW_US: u64 = 100_000;
 
-/// The other one must be so many times as fast.
+/// The other disk must be faster by this factor.
 const TIMES: u64 = 4;
 
-/// A request that is larger is compared with the room that there is. Smaller ones are let in while there is any.
+/// A request of this size or more is compared with the free space. Smaller ones are accepted while there is any space.
 pub(crate) const LARGE_BYTES: usize = 1 << 20;
 
-/// Of the smoothed time, the newest counts one part in so many.
+/// The newest sample has a weight of `1 / PARTS` in the smoothed latency.
 const PARTS: u64 = 8;
 
-/// Ticks after which leadership is handed on again at the earliest.
+/// The fewest ticks between two leader transfers because of the disk.
 const AGAIN_TICKS: u32 = 1_000;
 
-/// While the disk is full, a Ready is tried again after so long.
+/// The interval between retries of a Ready while the disk is full.
 const RETRY_NS: u64 = 100_000_000;
 
 /// How much room a disk has.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, PartialOrd, Ord)]
 pub enum DiskRoom {
-    /// For nothing more.
+    /// No room for any write.
     None,
-    /// For what deletes.
+    /// Room for deletions only.
     Low,
-    /// For everything.
+    /// Room for all writes.
     #[default]
     Enough,
 }
 
-/// A Ready that the disk had no room for. Until it is saved Raft gets no entry and no vote, and nothing leaves: to the others this
-/// Peer is as silent as one whose disk stalls. It hears who leads.
+/// A Ready that the disk had no room for. Until it is saved, Raft gets no entries or votes, and nothing is sent. To the others, this Peer
+/// looks like one whose disk stalls. It still learns who leads.
 pub(crate) struct Unsaved {
     pub(crate) ready: Ready,
     retry_ns: u64,
@@ -72,31 +72,31 @@ impl Unsaved {
     }
 }
 
-/// What is known of a voter's disk.
+/// A voter's last report on its disk.
 #[derive(Clone, Copy, Debug, Default)]
 struct DiskReport {
     us: u64,
     low: bool,
 }
 
-/// What is known of the disks.
+/// The state of this node's disk, and the other voters' reports on theirs.
 #[derive(Debug, Default)]
 pub(crate) struct Disks {
     own_us: u64,
     own_room: DiskRoom,
-    /// Bytes that ordinary writes may take; `None` where nobody tells.
+    /// Bytes that ordinary writes may take; `None` if unknown.
     headroom_bytes: Option<u64>,
     told: BTreeMap<PeerId, DiskReport>,
     wait_ticks: u32,
 }
 
 impl Disks {
-    /// The own disk took so long to make something durable.
+    /// Records that this node's disk took `ns` to make a write durable.
     pub(crate) fn note_ns(&mut self, ns: u64) {
         self.own_us = self.own_us - self.own_us / PARTS + ns / 1_000 / PARTS;
     }
 
-    /// The smoothed time that the own disk takes, in microseconds.
+    /// The smoothed latency of this node's disk, in microseconds.
     pub(crate) fn own_us(&self) -> u64 {
         self.own_us
     }
@@ -126,15 +126,15 @@ impl Disks {
         self.told.get(&voter).is_some_and(|told| told.low)
     }
 
-    /// Whether this one is slow compared with the own disk, or nearly full.
+    /// Whether the voter's disk is worse than this node's: much slower, or nearly full while this one has room.
     pub(crate) fn is_worse(&self, voter: PeerId) -> bool {
         let told = self.told.get(&voter).copied().unwrap_or_default();
         let is_slow = told.us >= SLOW_US && told.us / TIMES >= self.own_us;
         is_slow || (told.low && self.own_room == DiskRoom::Enough)
     }
 
-    /// Of these, the one with the fastest disk that has room, if it is so much faster than the own, or the own has no room, that
-    /// leadership should move.
+    /// Returns the voter with the fastest disk that has room, if leadership should move there. It should if this node's disk is much
+    /// slower, or nearly full.
     fn better(&self, voters: impl Iterator<Item = u64>) -> Option<PeerId> {
         let of = |voter: u64| Some((*self.told.get(&PeerId(voter))?, PeerId(voter)));
         let with_room = voters.filter_map(of).filter(|(told, _)| !told.low);
@@ -147,17 +147,17 @@ impl Disks {
 }
 
 impl Peer {
-    /// Something was made durable outside of a Ready, or still is being: it took so long.
+    /// Records the duration of a sync outside a Ready. The sync may still be running.
     pub fn note_disk_ns(&mut self, ns: u64) {
         self.disks.note_ns(ns);
     }
 
-    /// Tells how much room the disk has.
+    /// Sets how much room the disk has.
     pub fn set_data_budget(&mut self, room: DiskRoom) {
         self.disks.own_room = room;
     }
 
-    /// Tells what ordinary writes may take of it.
+    /// Sets the disk space that ordinary writes may take.
     pub fn set_headroom(&mut self, bytes: u64) {
         self.disks.headroom_bytes = Some(bytes);
     }
@@ -171,7 +171,7 @@ impl Peer {
         self.unsaved.is_some()
     }
 
-    /// What may be proposed: as much as the own disk and those of a majority have room for.
+    /// Which writes may be proposed. Both this node's disk and the disks of a majority must have room for them.
     pub fn room(&self) -> DiskRoom {
         if self.waits_for_room() {
             return DiskRoom::None;
@@ -229,11 +229,11 @@ impl Peer {
     }
 }
 
-/// The file system that the data directory is on, as it was seen last.
+/// The last known state of the data directory's file system.
 #[derive(Default)]
 pub(crate) struct Volume {
     looks: u64,
-    /// The engine of the records asks for nothing but deletions.
+    /// The kv engine is too far behind with compactions, so only deletions are accepted.
     is_behind: bool,
 }
 
@@ -252,7 +252,7 @@ impl DiskWatch {
         }
     }
 
-    /// Called once a second: looks at the free space, and whether the engines are well.
+    /// Called once a second: checks the free space and the health of the engines.
     pub(crate) fn look(&self, raft: &dyn Engine, drivers: &mut [Driver]) {
         if let Err(error) = self.reserve.look() {
             tracing::warn!("cannot tell how much room the disk has: {error}");
@@ -272,7 +272,7 @@ impl DiskWatch {
         }
     }
 
-    /// Off this thread: not every file system can reserve space without writing it.
+    /// Grows the reserve on another thread, because some file systems can reserve space only by writing it.
     fn restore(&self, reserve: Arc<Reserve>) {
         let restoring = Arc::clone(&self.restoring);
         let started = spawn("reserve", move || {
@@ -305,8 +305,8 @@ impl Driver {
         self.judge_room();
     }
 
-    /// Called before anything is proposed: whoever writes has looked at the free space after each megabyte, and a fast load takes
-    /// hundreds of them in a second.
+    /// Called before each proposal, to pick up the free space that writers measure after each megabyte. A fast load writes hundreds of
+    /// megabytes in a second.
     pub(crate) fn follow_disk(&mut self) {
         let looks = self.options.reserve.looks();
         if looks != self.volume.looks {
@@ -330,7 +330,7 @@ impl Driver {
         self.publish_room();
     }
 
-    /// Tells the gates what this Store, if it leads, may propose.
+    /// Publishes to the gates whether this node leads and lacks disk space.
     pub(crate) fn publish_room(&self) {
         let low = self.peer.is_leader() && self.peer.room() < DiskRoom::Enough;
         self.router.disk_low.store(low, Ordering::Relaxed);

@@ -1,8 +1,8 @@
-//! Voters that may have lost the end of their log.
+//! Voters that may have lost their log's tail.
 //!
 //! With `appendfsync everysec` or `no`, a voter acknowledges entries before they are on its disk. A power cut loses the last of them. But
 //! Raft's proof assumes that voters forget nothing: a majority that has an entry and a majority that elects share a voter, *and that voter
-//! still has the entry*. So a Store checks at startup whether the end of its log may be lost (`storage::peer_storage::marks`). If so, its
+//! still has the entry*. So a node checks at startup whether the end of its log may be lost (`storage::peer_storage::marks`). If so, its
 //! Peer has a *gap*, and this module keeps the proof valid. A killed process loses nothing, and terms and votes are always synced.
 //!
 //! **The rule.** A Peer with a gap neither votes nor campaigns until its log again has every entry that it may have acknowledged. It still
@@ -23,20 +23,20 @@
 //!
 //! | the candidate | why |
 //! |---|---|
-//! | has an entry of a term after `T` | as above |
-//! | has led in `T` or later, and forgotten nothing since | what was committed in its term is in its log |
-//! | has the newest log of those that are there, and the others are waited for no longer | see below |
+//! | has led in `T` or later, and lost nothing since | its log has all that was committed in its term |
+//! | has the newest log of the reachable voters, and the wait for the others is over | see below |
+//! | runs a release that does not know this rule | it would go on without the rule anyway |
 //! | belongs to a release that does not know this rule | it would go on without it, as before |
 //!
 //! **No voter knows more** in two cases. In the first, all voters have answered in one round, none has a leader, and the voters without a
 //! gap are not a majority. In the second, there was no leader anywhere for [`PATIENCE_MS`]. The Peer with the newest log should then lead,
-//! even if it has a gap. If it fails before it is elected, it is waited for until then too.
+//! even if it has a gap. If it fails before it is elected, the others wait for it until that same timeout.
 //!
 //! Acknowledged writes can be lost here and only here. At risk are the writes of the last second before the power cut (with `no`, all that
-//! the system had not written out). They are lost if no reachable voter has them on disk. A log message says so. A Store that returns later
-//! may have executed an entry that the others have replaced. It then stops, and tells the operator how to replace the Store.
+//! the system had not written out). They are lost if no reachable voter has them on disk. A log message says so. A node that returns later
+//! may have executed an entry that the others have replaced. It then stops, and tells the operator how to replace the node.
 //!
-//! **Leases** count a Peer with a gap. It owes loyalty to its leader like any voter, and a gap only restricts its votes.
+//! **Leases** count a Peer with a gap. Like any voter it refuses other candidates after a heartbeat, and a gap only restricts its votes.
 //!
 //! **A leader of an older release** reports no index. The Peer waits [`TELLING_MS`] for one. After that, an append that reaches the
 //! leader's commit index closes the gap. Such a leader probes only because the power cut broke the connection.
@@ -51,26 +51,26 @@ use crate::election::gap::{Gap, PATIENCE_MS, ROUND_MS, whole};
 use crate::peer::ready::Outbox;
 use crate::peer::{Peer, Step, asks_for_a_vote, mix};
 
-/// For so long a leader may have told no index before it is taken for one of an older release.
+/// A leader that reports no index for this long is assumed to run an older release.
 const TELLING_MS: u64 = 2_000;
 
-/// What a Peer knows of gaps.
+/// A Peer's state about gaps: its own and, on a leader, those of the voters.
 #[derive(Debug, Default)]
 pub(crate) struct Forgetful {
-    /// In its own log.
+    /// The gap in this Peer's log.
     gap: Option<Gap>,
-    /// Of a leader: what it has told its voters of theirs.
+    /// On a leader: its report to each voter that has a gap.
     told: BTreeMap<PeerId, LogGap>,
     /// The newest term in which this Peer has led, since it started.
     led_term: u64,
     /// Questions and answers to be sent.
     outgoing: Vec<(u64, LogEnd)>,
-    /// The leader of others that have another entry where this Peer has executed one.
+    /// A leader whose log has a different entry at an index that this Peer has executed.
     contradicted_by: Option<u64>,
 }
 
 impl Forgetful {
-    /// A term begins in which this Peer leads.
+    /// Called when this Peer becomes leader.
     pub(crate) fn on_lead(&mut self, term: u64) {
         self.told.clear();
         self.led_term = term;
@@ -78,12 +78,12 @@ impl Forgetful {
 }
 
 impl Peer {
-    /// Whether this Peer's log may lack its end.
+    /// Whether this Peer may have lost its log's tail.
     pub fn is_forgetful(&self) -> bool {
         self.forgetful.gap.is_some()
     }
 
-    /// What the log tells of itself at the start.
+    /// Called at startup: opens a gap if the log's marks show that its tail may be lost.
     pub(crate) fn note_gap(&mut self) {
         let Some(term) = self.raw.store().forgotten_term() else {
             return;
@@ -104,7 +104,7 @@ impl Peer {
     }
 
     fn open_gap(&mut self, term: u64) {
-        // 0 is no number.
+        // 0 is not a valid gap number.
         let number = mix(self.config.seed ^ term) | 1;
         self.forgetful.gap = Some(Gap::new(term, number));
         self.forgetful.led_term = 0;
@@ -161,12 +161,12 @@ impl Peer {
         }
     }
 
-    /// Everybody who votes, before and after a change of members that is under way.
+    /// All voters. During a membership change, that includes the old and the new ones.
     fn all_voters(&self) -> Vec<u64> {
         self.raw.raft.prs().conf().voters().ids().iter().collect()
     }
 
-    /// Nobody who knows more is there, or waited for any longer.
+    /// Stops waiting for a voter with a newer log: either all have answered, or the timeout is over.
     fn settle_for_less(&mut self) {
         let voters = self.all_voters().len();
         let Some(gap) = &mut self.forgetful.gap else {
@@ -189,7 +189,7 @@ impl Peer {
         );
     }
 
-    /// What this Store says of its log.
+    /// This node's report on the end of its log.
     fn log_end(&self) -> LogEnd {
         let raft = &self.raw.raft;
         LogEnd {
@@ -202,7 +202,7 @@ impl Peer {
         }
     }
 
-    /// A question or an answer about the ends of logs.
+    /// Handles a question or an answer about the end of a log.
     pub(crate) fn step_log_end(&mut self, message: &RaftMessage, end: LogEnd) -> Step {
         let from = message.from_peer.map_or(0, |peer| peer.id);
         let conf_ver = message.epoch.map_or(0, |epoch| epoch.conf_ver);
@@ -226,7 +226,7 @@ impl Peer {
         Step::Stepped
     }
 
-    /// Sends what is to be asked and answered.
+    /// Sends the queued questions and answers.
     pub(crate) fn send_log_ends(&mut self, out: &mut dyn Outbox) {
         for (to, LogEnd { round, asks, .. }) in std::mem::take(&mut self.forgetful.outgoing) {
             let end = LogEnd {
@@ -251,13 +251,13 @@ impl Peer {
         gap.is_none_or(|gap| gap.is_settled && (log.last_term(), log.last_index()) >= gap.newest())
     }
 
-    /// Raft campaigns by its own clock: then nobody is asked, and the term stays as it is.
+    /// Drops the vote requests of a campaign that Raft began on its own timer. So no voter is asked, and the term stays the same.
     pub(crate) fn withhold_candidacy(&mut self) {
         let messages = &mut self.raw.raft.msgs;
         messages.retain(|message| !asks_for_a_vote(message.get_msg_type()));
     }
 
-    /// Looks at a message before Raft does: the reason if a gap forbids it.
+    /// Checks a message before Raft sees it. Returns the reason if a gap forbids the message.
     pub(crate) fn heed_gap(
         &mut self,
         message: &mut Message,
@@ -324,7 +324,7 @@ impl Peer {
         self.open_gap(self.raw.raft.term);
     }
 
-    /// Whether the leader has other entries where this log is committed, which Raft would not notice.
+    /// Whether the leader's entries differ from committed entries of this log. Raft would not notice that.
     fn contradicts(&self, message: &Message) -> bool {
         let log = &self.raw.raft.raft_log;
         if message.index > log.committed {
@@ -341,7 +341,7 @@ impl Peer {
         })
     }
 
-    /// Why this Store must stop: others have gone on without what it has executed.
+    /// The reason why this node must stop, if the cluster has gone on without entries that this node has executed.
     pub(crate) fn contradiction(&self) -> Option<String> {
         let by = self.forgetful.contradicted_by?;
         let me = self.config.store;
@@ -352,8 +352,8 @@ impl Peer {
         ))
     }
 
-    /// A voter's answer to a heartbeat, which says that it has committed so much: the first one of a gap makes this leader forget
-    /// what the voter had.
+    /// Handles a voter's heartbeat response, which carries its `commit` index. At the first report of a gap, this leader resets its record
+    /// of the voter's progress.
     pub(crate) fn heed_voter_gap(&mut self, voter: PeerId, gap: Option<LogGap>, commit: u64) {
         let Some(LogGap { number, .. }) = gap else {
             self.forgetful.told.remove(&voter);
@@ -386,7 +386,7 @@ impl Peer {
         );
     }
 
-    /// The leader's word on this Peer's gap.
+    /// Handles the leader's report on this Peer's gap.
     pub(crate) fn heed_told(&mut self, told: Option<LogGap>) {
         if told.is_some_and(|told| told.beyond) {
             self.forgetful.contradicted_by = Some(self.raw.raft.leader_id);
@@ -403,7 +403,7 @@ impl Peer {
         }
     }
 
-    /// What a message tells of gaps and ends.
+    /// The reports on a gap and on the log's end that go with an outgoing message.
     pub(crate) fn gap_stamps(&self, message: &Message) -> (Option<LogGap>, Option<LogEnd>) {
         match message.get_msg_type() {
             MessageType::MsgHeartbeat => {
@@ -423,7 +423,7 @@ impl Peer {
         }
     }
 
-    /// An answer leaves, and what it promises is saved.
+    /// Called when a response leaves, after its entries are saved. Closes the gap if the response acknowledges the required index.
     pub(crate) fn heed_answer(&mut self, answer: &Message) {
         let Some(Gap {
             until: Some((term, index)),

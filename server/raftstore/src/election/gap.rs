@@ -5,14 +5,14 @@ use std::collections::BTreeMap;
 
 use storage::proto::command::LogEnd;
 
-/// Between two rounds of questions; an answer that takes longer does not count.
+/// The time between two rounds of questions. An answer that takes longer does not count.
 pub(crate) const ROUND_MS: u64 = 500;
 
-/// For how long a Peer with a gap waits for voters that may know more, while there is no leader. Machines that lose power together are
-/// back within about a minute of each other; for longer a cluster should not stand still because of a second's writes.
+/// How long a Peer with a gap waits for voters that may know more, while there is no leader. Machines that lose power together are back
+/// within about a minute of each other. One second of writes does not justify a longer outage.
 pub(crate) const PATIENCE_MS: u64 = 60_000;
 
-/// Term and index of a log's last entry, in the order in which logs are newer.
+/// The term and index of a log's last entry. A greater value means a newer log.
 type End = (u64, u64);
 
 /// The gap that the log may have.
@@ -21,17 +21,17 @@ pub(crate) struct Gap {
     /// Nothing of a later term can be missing.
     pub(crate) term: u64,
     pub(crate) number: u64,
-    /// The term of the leader that has told it, and the index up to which the log must come from it.
+    /// The term of the leader that reported an index, and that index. The gap closes when the log reaches it.
     pub(crate) until: Option<(u64, u64)>,
-    /// Since when there is a leader and it has told nothing.
+    /// For how long there has been a leader that has reported no index.
     pub(crate) untold_ms: u64,
-    /// Since when nobody leads, as far as anybody knows.
+    /// For how long no reachable voter has known a leader.
     pub(crate) leaderless_ms: u64,
     pub(crate) round: u64,
     pub(crate) round_ms: u64,
-    /// What others have said last, with the round.
+    /// The last answer of each other voter, with its round.
     heard: BTreeMap<u64, (u64, LogEnd)>,
-    /// Others that may know more are waited for no longer.
+    /// This Peer has stopped waiting for voters that may know more.
     pub(crate) is_settled: bool,
 }
 
@@ -50,19 +50,19 @@ impl Gap {
         }
     }
 
-    /// Other gaps have other numbers.
+    /// Identifies the current round. It differs from the rounds of other gaps.
     pub(crate) fn round_number(&self) -> u64 {
         self.number.wrapping_add(self.round)
     }
 
-    /// There is a leader.
+    /// Called while a leader is known.
     pub(crate) fn on_leader(&mut self) {
         self.leaderless_ms = 0;
         self.is_settled = false;
         self.heard.clear();
     }
 
-    /// One of the `others` that vote has answered. True when nobody can know more: all of them have, in this round.
+    /// Records an answer from one of the `others`. Returns true if no voter can know more, which needs an answer from each in this round.
     pub(crate) fn on_answer(&mut self, from: u64, end: LogEnd, others: &[u64]) -> bool {
         if end.round != self.round_number() || !others.contains(&from) {
             return false;
@@ -82,14 +82,14 @@ impl Gap {
             && whole(answers.into_iter()) <= others.len().div_ceil(2)
     }
 
-    /// What those say that have answered in this round or the last one.
+    /// The answers of this round and of the previous one.
     pub(crate) fn present(&self) -> impl Iterator<Item = &LogEnd> {
         let heard = self.heard.values();
         let present = heard.filter(|(round, _)| round + 1 >= self.round);
         present.map(|(_, end)| end)
     }
 
-    /// The newest log of those that are present, or still waited for.
+    /// The newest log among the voters that are present, or that this Peer still waits for.
     pub(crate) fn newest(&self) -> End {
         let heard = self.heard.values().map(|(_, end)| end);
         let awaited = heard.filter(|_| self.leaderless_ms < PATIENCE_MS);
@@ -98,7 +98,7 @@ impl Gap {
         ends.max().unwrap_or_default()
     }
 
-    /// Whether a candidate may have this Peer's vote; it has sent `end`, or nothing if its release does not know the rule.
+    /// Whether this Peer may vote for a candidate. `end` is the candidate's report; `None` if its release does not know the rule.
     pub(crate) fn trusts(&self, candidate: End, end: Option<&LogEnd>) -> bool {
         let Some(end) = end else { return true };
         candidate.0 > self.term
@@ -107,7 +107,7 @@ impl Gap {
     }
 }
 
-/// How many of these have no gap.
+/// Counts the logs without a gap.
 pub(crate) fn whole<'a>(ends: impl Iterator<Item = &'a LogEnd>) -> usize {
     ends.filter(|end| !end.forgetful).count()
 }
@@ -125,7 +125,7 @@ mod tests {
         }
     }
 
-    /// Their answer in the present round.
+    /// A voter's answer in the current round.
     fn answer(gap: &Gap, last: End, forgetful: bool) -> LogEnd {
         LogEnd {
             round: gap.round_number(),

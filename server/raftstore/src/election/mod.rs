@@ -2,7 +2,7 @@
 //!
 //! | what is known | it campaigns |
 //! |---|---|
-//! | nothing: the leader may be slow, or the network | after the patience, lengthened by up to as much again, drawn from the seed |
+//! | nothing: the leader or the network may be slow | after one to two times the election timeout, drawn from the seed |
 //! | the leader's process is gone: its host refuses connections | as soon as the voters' loyalty allows, one voter after the other |
 //! | this Peer led, and lost touch with its majority | soon, and again |
 //! | such a quick attempt failed | soon, and again, a few times |
@@ -10,10 +10,10 @@
 //! After a voter hears from a leader, it neither campaigns nor votes for another candidate for some time. This time is the *loyalty*
 //! (`election-timeout-min-ms`). Leases are shorter ([`crate::peer::lease`]).
 //!
-//! The *patience* (`election-timeout-ms`) is how long a leader may be silent before the voters act. It grows to ten times the round trip,
-//! which the leader measures and sends in its heartbeats. It also grows to twice the longest silence of the present leader in the last
-//! seconds. Its limit is [`MAX_GROWTH`] times the configured value. So a crashed process is replaced quickly, but a busy machine or a slow
-//! link causes no elections. An outage is neither: its late answers and its silence do not count.
+//! The *election timeout* (`election-timeout-ms`) is how long a leader may be silent before the voters act. It grows to ten times the round
+//! trip, which the leader measures and sends in its heartbeats. It also grows to twice the present leader's longest recent silence. Its
+//! limit is [`MAX_GROWTH`] times the configured value. So a crashed process is replaced quickly, but a busy machine or a slow link causes
+//! no elections. The late answers and the silence of an outage do not raise the timeout.
 //!
 //! Heartbeats adapt too. A lease starts when a heartbeat is sent, so the round trip uses up part of it. The leader sends
 //! [`HEARTBEATS_IN_LEASE`] heartbeats in the remaining time. The interval stays between `heartbeat-interval-min-ms` and
@@ -35,23 +35,23 @@ use storage::ids::{PeerId, StoreId};
 use crate::config::PeerConfig;
 use crate::peer::{mix, store_of};
 
-/// The patience grows to so many times what is configured at most.
+/// The election timeout grows to at most this multiple of its configured value.
 pub(crate) const MAX_GROWTH: usize = 8;
 
-/// Round trips that fit into the patience.
+/// The election timeout grows to this many round trips.
 pub(crate) const ROUND_TRIPS: u64 = 10;
 
-/// Heartbeats in what a round trip leaves of a lease: the lease outlives the loss of all but one of them.
+/// Heartbeats per lease, after the round trip is subtracted. The lease survives the loss of all but one of them.
 const HEARTBEATS_IN_LEASE: usize = 3;
 
-/// Ticks by which the first voter waits longer than its loyalty: the others' clocks tick at other moments, and they may have heard
-/// the leader's last word a little later.
+/// The first voter waits this many ticks beyond its loyalty. The other voters' clocks tick at other moments, and they may have received the
+/// leader's last message a little later.
 const MARGIN_TICKS: usize = 2;
 
-/// Least ticks between the voters' attempts: longer than an election takes in a local network.
+/// The fewest ticks between the attempts of two voters: longer than an election takes in a local network.
 const SPACING_TICKS: usize = 3;
 
-/// Quick attempts before the patience counts again.
+/// The most quick attempts. After them, the election timeout applies again.
 const QUICK_ATTEMPTS: usize = 10;
 
 /// Silences are noted in periods of this many `election-timeout-ms`. The present period and the one before count.
@@ -72,7 +72,7 @@ struct RoundTrip {
 impl RoundTrip {
     fn record(&mut self, sent_ns: u64, now_ns: u64) {
         self.heard_ns = now_ns;
-        // One sample for each round trip: all heartbeats that have waited behind an outage are answered at once.
+        // Take one sample per round trip, because all heartbeats that an outage has delayed are answered at once.
         if sent_ns >= self.sampled_ns {
             self.sampled_ns = now_ns;
             self.samples_us.rotate_right(1);
@@ -87,10 +87,10 @@ impl RoundTrip {
     }
 }
 
-/// Why a Peer may be quick.
+/// Why a Peer may campaign before the election timeout.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 enum Reason {
-    /// The leader's process is gone; noticed when it had been silent for so many ticks.
+    /// The leader's process is gone. It had been silent for `silent_ticks` when that was noticed.
     LeaderGone {
         leader: StoreId,
         silent_ticks: usize,
@@ -99,44 +99,44 @@ enum Reason {
     SteppedDown,
 }
 
-/// The state of one Peer.
+/// One Peer's state for timing elections.
 #[derive(Debug, Default)]
 pub(crate) struct Election {
     reason: Option<Reason>,
-    /// Quick ones since there was a leader.
+    /// Quick attempts since there was a leader.
     attempts: usize,
-    /// Since the last of them, or since this Peer stepped down.
+    /// Ticks since the last quick attempt, or since this Peer stepped down.
     since_attempt_ticks: usize,
     /// The leader's longest silence in this period, and in the one before.
     silences_ticks: [usize; 2],
-    /// Since this period began.
+    /// Ticks since this period began.
     period_ticks: usize,
-    /// As the leader told it last.
+    /// The round trip that the leader reported last.
     pub(crate) round_trip_us: u64,
-    /// The longest one of all Regions of this Store: see [`crate::peer::large`].
+    /// The longest round trip of all Regions of this node: see [`crate::peer::large`].
     pub(crate) shared_round_trip_us: u64,
-    /// Of a leader.
+    /// On a leader: the round trip to each member.
     round_trips: BTreeMap<PeerId, RoundTrip>,
     /// A voter that was last heard before this is away, and its round trip does not count.
     away_before_ns: u64,
 }
 
 impl Election {
-    /// A leader is known, or another one than before: what was known of the last one is over.
+    /// Called when a new leader is known. Forgets the observations of the previous one.
     pub(crate) fn on_leader(&mut self) {
         self.reason = None;
         self.attempts = 0;
         self.silences_ticks = [0; 2];
     }
 
-    /// This Peer leads no more, and nobody else does.
+    /// Called when this Peer steps down and knows no other leader.
     pub(crate) fn on_step_down(&mut self) {
         self.reason = Some(Reason::SteppedDown);
         self.attempts = 0;
         self.since_attempt_ticks = 0;
     }
 
-    /// The leader was heard after so many ticks.
+    /// Called when a message of the leader arrives after a silence of `silent_ticks`.
     pub(crate) fn on_word(&mut self, silent_ticks: usize, round_trip_us: u64) {
         self.reason = None;
         self.attempts = 0;
@@ -168,13 +168,12 @@ impl Election {
         }
     }
 
-    /// False if [`Self::is_due`] certainly is.
+    /// A cheap precheck: if this is false, [`Self::is_due`] is false too.
     pub(crate) fn has_reason(&self) -> bool {
         self.reason.is_some()
     }
 
-    /// Whether to campaign now, out of turn, as one of `voters`. Raft campaigns by itself when the time-out of
-    /// [`Election::timeout_ticks`] has passed.
+    /// Whether this Peer, one of `voters`, should campaign early. Otherwise Raft campaigns by itself after [`Election::timeout_ticks`].
     pub(crate) fn is_due(&self, config: &PeerConfig, voters: &[u64], now: Moment) -> bool {
         if self.attempts >= QUICK_ATTEMPTS {
             return false;
@@ -207,7 +206,7 @@ impl Election {
         self.since_attempt_ticks = 0;
     }
 
-    /// After how long a silence Raft campaigns by itself.
+    /// The ticks of silence after which Raft campaigns by itself.
     pub(crate) fn timeout_ticks(&self, config: &PeerConfig, term: u64, elections: u64) -> usize {
         let patience_ticks = self.patience_ticks(config);
         let drawn = config.draw(term, elections) as usize % patience_ticks;
@@ -216,7 +215,7 @@ impl Election {
         ticks
     }
 
-    /// See the module.
+    /// The current election timeout: the configured value, raised for long round trips and recent silences.
     pub(crate) fn patience_ticks(&self, config: &PeerConfig) -> usize {
         let least = config.election_ticks;
         let round_trips =
@@ -246,7 +245,7 @@ impl Election {
         self.away_before_ns = now_ns.saturating_sub(2 * config.patience_ns());
     }
 
-    /// The longest of the voters' round trips, which a leader tells with its heartbeats, in microseconds.
+    /// The longest round trip to a voter, in microseconds. A leader sends it with its heartbeats.
     pub(crate) fn round_trip_us(&self, voters: &[u64]) -> u64 {
         let of_voters = voters
             .iter()
@@ -263,14 +262,14 @@ impl Election {
         (left / HEARTBEATS_IN_LEASE).clamp(config.heartbeat_min_ticks.min(most), most)
     }
 
-    /// A term begins in which this Peer leads.
+    /// Called when this Peer becomes leader.
     pub(crate) fn on_lead(&mut self) {
         self.on_leader();
         self.round_trips.clear();
     }
 }
 
-/// What the decision depends on besides.
+/// The parts of Raft's current state on which the decision to campaign depends.
 #[derive(Clone, Copy, Debug)]
 pub(crate) struct Moment {
     /// Ticks since the leader was heard, or since this Peer last voted or campaigned.
@@ -279,7 +278,7 @@ pub(crate) struct Moment {
     pub(crate) elections: u64,
 }
 
-/// A voter's place in the queue when `gone` leads no more: another order in every term, the same everywhere.
+/// A voter's position in the order of campaigns after the leader `gone` has died. All voters compute the same order, anew for each term.
 fn place(voters: &[u64], me: PeerId, gone: StoreId, term: u64) -> usize {
     let rank = |voter: u64| (mix(voter ^ mix(term)), voter);
     let others = voters
@@ -316,7 +315,7 @@ mod tests {
         }
     }
 
-    /// The tick at which a Peer campaigns that notices at `noticed` that Store 1, its leader, is gone.
+    /// The tick at which a Peer campaigns, if it notices at tick `noticed` that its leader, node 1, is gone.
     fn campaigns_at(peer: u64, voters: &[u64], noticed: usize) -> usize {
         let (config, mut election) = (config(peer), Election::default());
         election.on_gone(StoreId(1), noticed);

@@ -1,4 +1,4 @@
-//! Which Store should lead (`leader-priority`, `replica-priority`): a leader hands over to a voter of higher priority that has caught up.
+//! Which node should lead (`leader-priority`, `replica-priority`): a leader hands over to a voter of higher priority that has caught up.
 //!
 //! A voter of [`LAST_RESORT`] lets the others campaign first. It cannot stay out for good: it may be the only one left that has the newest
 //! entries. It then leads until another voter has them.
@@ -27,23 +27,23 @@ const FIRST_TICKS: u32 = 100;
 /// A Peer with more committed entries to execute would keep its clients waiting as a leader.
 const MOST_UNAPPLIED: u64 = 64;
 
-/// A leader of last resort waits this many times less.
+/// A leader of last resort divides its waits by this number.
 const HURRY: u32 = 10;
 
-/// Election time-outs without a leader for which a voter of last resort asks for no votes.
+/// Election timeouts without a leader for which a voter of last resort asks for no votes.
 const STAND_BACK_ELECTIONS: usize = 2;
 
-/// The own priority, as the operator set it last. Clones share it.
+/// This node's priority, as the operator last set it. Clones share the value.
 #[derive(Clone, Debug, Default)]
 pub struct SharedPriority(Arc<AtomicI64>);
 
 impl SharedPriority {
-    /// At first.
+    /// Creates the shared value.
     pub fn new(priority: i64) -> Self {
         Self(Arc::new(AtomicI64::new(priority)))
     }
 
-    /// From now on.
+    /// Changes the priority.
     pub fn set(&self, priority: i64) {
         self.0.store(priority, Ordering::Relaxed);
     }
@@ -53,17 +53,17 @@ impl SharedPriority {
     }
 }
 
-/// What a leader knows of the voters' priorities.
+/// The priorities that voters have reported to this leader, and the timers that go with them.
 #[derive(Debug, Default)]
 pub(crate) struct Priorities {
     told: BTreeMap<PeerId, i64>,
     wait_ticks: u32,
-    /// Since this Peer last knew a leader.
+    /// Ticks since this Peer last knew a leader.
     leaderless_ticks: usize,
 }
 
 impl Priorities {
-    /// This Peer leads from now on.
+    /// Called when this Peer becomes leader.
     pub(crate) fn on_lead(&mut self) {
         self.told.clear();
         self.wait_ticks = FIRST_TICKS;
@@ -73,14 +73,14 @@ impl Priorities {
         self.told.insert(voter, priority);
     }
 
-    /// One tick; true when the leader may hand over.
+    /// Counts one tick. Returns true when the leader may hand over.
     fn tick(&mut self, own: i64) -> bool {
         let ticks = if own == LAST_RESORT { HURRY } else { 1 };
         self.wait_ticks = self.wait_ticks.saturating_sub(ticks);
         self.wait_ticks == 0
     }
 
-    /// Of these, the one with the highest priority above `own`; the lowest id of several.
+    /// Returns the voter with the highest priority above `own`. The lowest id wins a tie.
     fn better(&self, own: i64, voters: impl Iterator<Item = u64>) -> Option<PeerId> {
         let of = |voter: u64| Some((*self.told.get(&PeerId(voter))?, voter));
         let higher = voters
@@ -112,7 +112,7 @@ impl Peer {
         }
     }
 
-    /// The own priority. Besides the Root only [`LAST_RESORT`] counts, because the leaders of other Regions are spread over all Stores.
+    /// This Peer's priority. Outside the Root only [`LAST_RESORT`] counts, because the other Regions' leaders are spread over all nodes.
     pub(crate) fn priority(&self) -> i64 {
         let own = self.config.priority.get();
         if self.is_root() || own == LAST_RESORT {
@@ -122,7 +122,7 @@ impl Peer {
         }
     }
 
-    /// As a member has told this leader. One that has not counts as its equal.
+    /// The priority that a member has reported to this leader. Without a report, it equals the leader's.
     pub(crate) fn priority_of(&self, member: u64) -> i64 {
         let told = self.priorities.told.get(&PeerId(member));
         told.copied().unwrap_or(self.priority())
@@ -134,7 +134,7 @@ impl Peer {
             && !self.disks.is_worse(PeerId(voter))
     }
 
-    /// Whether a voter could take over from this leader, and would not hand on by itself.
+    /// Whether a voter could take over from this leader, and would keep the leadership.
     pub(crate) fn may_lead(&self, voter: u64) -> bool {
         if voter == self.config.peer.get() {
             return self.priority() != LAST_RESORT && !self.roster.is_stopping;
@@ -143,7 +143,7 @@ impl Peer {
         told.is_some_and(|priority| *priority != LAST_RESORT) && self.is_fit_to_lead(voter)
     }
 
-    /// What this Peer tells its leader. Regions are handed to a Store soon after its start, so it declines while it replays their logs.
+    /// The priority reported to the leader. A node is offered Regions soon after its start, so it declines while it replays their logs.
     pub(crate) fn told_priority(&self) -> i64 {
         let is_replaying = self.raw.raft.raft_log.committed > self.applied.get() + MOST_UNAPPLIED;
         match is_replaying && self.config.region != FIRST_REGION {
@@ -157,7 +157,7 @@ impl Peer {
             Some(_) => 0,
             None => self.priorities.leaderless_ticks + 1,
         };
-        // A candidate has raised its term already, because a leader has handed over to it.
+        // Only pre-votes are withheld. A candidate has already raised its term, because a leader has handed over to it.
         if own == LAST_RESORT
             && self.raw.raft.state == StateRole::PreCandidate
             && self.priorities.leaderless_ticks

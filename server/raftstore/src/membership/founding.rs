@@ -1,31 +1,31 @@
-//! Which founders take part: a voter that has lost its disk must not come back as a voter that remembers nothing.
+//! Bootstrap: decides which initial members take part. A voter that has lost its disk must not come back and vote with an empty log.
 //!
-//! The Stores of `cluster-peers` start independently, with the same first index and no entry. A Store that lost its directory looks like a
-//! new one. It would vote although it has forgotten entries that it acknowledged. So a founder does not vote, acknowledge or campaign until
-//! it is *admitted*. Admission happens once and is durable.
+//! The nodes of `cluster-peers` start independently, with the same first index and no entry. A node that lost its directory looks like a
+//! new one. It would vote although it has forgotten entries that it acknowledged. So an initial member does not vote, acknowledge or
+//! campaign until it is *admitted*. Admission happens once and is durable.
 //!
-//! Each Store draws a random number, its *birth*, when its directory is created. A founder that is not admitted asks the other founders.
-//! Each of them records the birth, durably and permanently, before it answers. An answer with a different birth proves that this Store has
-//! lost its data. The Store then stops, and tells the operator how to replace it. With `n` founders, admission needs this many others to
-//! have recorded the birth:
+//! Each node draws a random number, its *birth*, when its directory is created. Until it is admitted, it sends its birth to the other
+//! initial members. Each records the birth, durably and permanently, before it answers. An answer with a different birth proves that this
+//! node has lost its data. The node then stops, and tells the operator how to replace it. With `n` initial members, admission needs this
+//! many others to have recorded the birth:
 //!
-//! | who | how many | then this Store |
+//! | which others | how many | then this node |
 //! |---|---|---|
-//! | any | ⌈n/2⌉ | was late |
-//! | founders that are not admitted and know of no founding, or that have founded the cluster with this Store | ⌊n/2⌋ | founds the cluster, with them |
+//! | any | ⌈n/2⌉ | is admitted late |
+//! | unadmitted members that know of no bootstrap, or members that bootstrapped with this node | ⌊n/2⌋ | bootstraps the cluster with them |
 //!
-//! The cluster is founded when all founders have answered, or after [`PATIENCE_ROUNDS`] without the silent ones. A Store need not wait if
-//! another Store has already founded the cluster with it.
+//! The cluster is bootstrapped when all initial members have answered, or after [`PATIENCE_ROUNDS`] without the silent ones. A node need
+//! not wait if another node has already bootstrapped the cluster with it.
 //!
-//! A Store may lose its disk and ask again. Any ⌈n/2⌉ others then include one that remembers its first birth, because ⌈n/2⌉ plus the Stores
-//! of its first admission are more than the `n - 1` others. It can find ⌊n/2⌋ unadmitted founders only among Stores that no admitted Store
-//! has ever reached. Together with it, they are a majority that cannot know of the rest. With three founders, this needs one that was never
-//! there, one that lost its disk and one that is unreachable. To rule that out, wait for all founders when you found a cluster.
+//! A node may lose its disk and ask again. Any ⌈n/2⌉ others then include one that remembers its first birth, because ⌈n/2⌉ plus the nodes
+//! of its first admission are more than the `n - 1` others. It can find ⌊n/2⌋ unadmitted members only among nodes that no admitted node has
+//! ever reached. Together with it, they are a majority that cannot know of the rest. With three members, this needs one that was never
+//! there, one that lost its disk and one that is unreachable. To rule that out, wait for all initial members when you bootstrap.
 //!
-//! A Store that is not admitted may still found another cluster after its configuration is corrected. It keeps the recorded births, because
-//! other Stores may rely on them (`storage::peer_storage::vacant`).
+//! A node that is not admitted may still bootstrap another cluster after its configuration is corrected. It keeps the recorded births,
+//! because other nodes may rely on them (`storage::peer_storage::vacant`).
 //!
-//! A Store that joins later is admitted from the start: the log makes it a voter, and ids are never reused.
+//! A node that joins later is admitted from the start: the log makes it a voter, and ids are never reused.
 
 use std::collections::BTreeMap;
 
@@ -41,28 +41,28 @@ use crate::peer::{Peer, Step};
 /// Ticks between two rounds of questions.
 const ASK_TICKS: u32 = 5;
 
-/// Rounds after which the cluster is founded without those that have not answered.
+/// After this many rounds, the cluster is bootstrapped without the members that have not answered.
 const PATIENCE_ROUNDS: u32 = 20;
 
-/// Rounds after which an operator is told that others are missing, again and again.
+/// After this many rounds, the node warns repeatedly that other members are missing.
 const REMIND_ROUNDS: u32 = 100;
 
-/// What one Store knows of the founding.
+/// One node's state of the bootstrap.
 #[derive(Clone, Debug)]
 pub(crate) struct Founding {
     me: u64,
-    /// All founders but this one; they matter until this Store is admitted, when no change of members is applied yet.
+    /// The other initial members. They matter only until this node is admitted, and no membership change is applied before that.
     others: Vec<u64>,
     state: FoundingState,
-    /// It differs from what is on the disk.
+    /// `state` differs from its copy on disk.
     is_dirty: bool,
-    /// What the others have answered last.
+    /// The last state that each other member has sent.
     heard: BTreeMap<u64, FoundingState>,
-    /// To be sent when the state is durable: to whom, and whether it asks.
+    /// Messages to send once the state is durable: the receiver, and whether the message is a question.
     outgoing: Vec<(u64, bool)>,
     wait_ticks: u32,
     rounds: u32,
-    /// Who remembers another birth of this Store.
+    /// A member that remembers a different birth of this node.
     refused_by: Option<u64>,
 }
 
@@ -89,7 +89,7 @@ impl Founding {
         self.state.admitted
     }
 
-    /// One tick of a Store that is not admitted: asks the others now and then.
+    /// Called once a tick until this node is admitted: asks the other members at intervals.
     pub(crate) fn tick(&mut self) {
         if self.wait_ticks > 0 {
             self.wait_ticks -= 1;
@@ -111,7 +111,7 @@ impl Founding {
         }
     }
 
-    /// Another member asks or answers.
+    /// Handles another member's question or answer.
     fn on_message(&mut self, from: u64, message: FoundingMessage) {
         let theirs = message.state.unwrap_or_default();
         self.remember(from, &theirs);
@@ -133,7 +133,7 @@ impl Founding {
         }
     }
 
-    /// The births of Stores that were unknown so far: first that of the sender, which knows it best.
+    /// Records the births of nodes that were unknown so far. The sender's own birth comes first, because the sender knows it best.
     fn remember(&mut self, from: u64, theirs: &FoundingState) {
         let own = theirs.births.iter().filter(|known| known.store_id == from);
         let others = theirs.births.iter().filter(|known| known.store_id != from);
@@ -175,7 +175,7 @@ impl Founding {
         self.is_dirty = true;
     }
 
-    /// Those that remember this Store, and whose own birth nobody disputes.
+    /// The members that remember this node's birth, and whose own birth is undisputed.
     fn knowing(&self) -> impl Iterator<Item = u64> {
         let heard = self.heard.iter();
         heard
@@ -195,7 +195,7 @@ impl Founding {
         })
     }
 
-    /// Whether that Store has founded the cluster with this one, or may still.
+    /// Whether `other` has bootstrapped the cluster with this node, or still may.
     fn founds_with(&self, other: u64) -> bool {
         self.heard.get(&other).is_some_and(|theirs| {
             let is_new = !theirs.admitted && !theirs.founded && !self.state.founded;
@@ -214,12 +214,12 @@ impl Founding {
 }
 
 impl Peer {
-    /// Whether this Store takes part in Raft; see the module `founding`.
+    /// Whether this node takes part in Raft; see the module `founding`.
     pub fn is_admitted(&self) -> bool {
         self.founding.is_admitted()
     }
 
-    /// Why this Store must stop: it was a founder before, and its data is lost; or the others have lost what it has.
+    /// Why this node must stop, if it must: it is an initial member that lost its data, or the others lost entries that it executed.
     pub fn refusal(&self) -> Option<String> {
         self.disowned().or_else(|| self.contradiction())
     }
@@ -234,7 +234,7 @@ impl Peer {
         ))
     }
 
-    /// A message about the founding.
+    /// Handles a bootstrap message.
     pub(crate) fn step_founding(&mut self, message: RaftMessage) -> Step {
         let from = message.from_peer.unwrap_or_default();
         let conf_ver = message.epoch.map_or(0, |epoch| epoch.conf_ver);
@@ -247,7 +247,7 @@ impl Peer {
         Step::Stepped
     }
 
-    /// Makes durable what was heard, and only then tells it.
+    /// Saves the bootstrap state, and only then sends the queued messages.
     pub(crate) fn settle_founding(&mut self, out: &mut dyn Outbox) -> storage::Result<()> {
         if std::mem::take(&mut self.founding.is_dirty) {
             let state = self.founding.state.clone();
@@ -267,7 +267,7 @@ impl Peer {
     }
 }
 
-/// What a new Peer begins with: the founders, if its Store is one of them. Any other knows no members, and gets a snapshot.
+/// The descriptor with which a new Peer begins. It lists the initial members if this node is one. Otherwise the Peer needs a snapshot.
 pub fn first_descriptor(
     listed: &pb::Region,
     own: StoreId,
@@ -280,7 +280,7 @@ pub fn first_descriptor(
         && matches!(&root.list[..], [only] if only.store == own)
         && first.peers.iter().all(was_member)
     {
-        // After RAFT.RECOVER the log may list a Region whose other founders are lost.
+        // After RAFT.RECOVER, the log may list a Region whose other initial members are lost.
         first.peers = vec![pb::Peer {
             id: own.get(),
             store_id: own.get(),
@@ -300,7 +300,7 @@ pub fn first_descriptor(
 mod tests {
     use super::*;
 
-    /// Founders by id. What one sends arrives at once, or is lost.
+    /// The initial members by id. A message arrives at once, or is lost.
     #[derive(Clone)]
     struct Group {
         stores: BTreeMap<u64, Founding>,
@@ -317,7 +317,7 @@ mod tests {
             }
         }
 
-        /// Those of a cluster of this size that make a majority, admitted.
+        /// A cluster of this size in which a majority has started and is admitted.
         fn founded(size: u64) -> Self {
             let mut group = Self::new(size);
             let founders: Vec<u64> = (1..=size / 2 + 1).collect();
@@ -327,7 +327,7 @@ mod tests {
             group
         }
 
-        /// A Store starts with an empty directory.
+        /// A node starts with an empty directory.
         fn start(&mut self, id: u64) {
             self.births += 1;
             let own = StoreBirth {
@@ -342,7 +342,7 @@ mod tests {
             self.stores.insert(id, founding);
         }
 
-        /// One asks those that are reachable, and hears what they answer.
+        /// Node `id` asks the reachable nodes, and receives their answers.
         fn ask(&mut self, id: u64, reachable: &[u64]) {
             self.stores.get_mut(&id).expect("it runs").rounds += 1;
             for &other in reachable.iter().filter(|other| **other != id) {
@@ -361,7 +361,7 @@ mod tests {
             }
         }
 
-        /// These ask each other for longer than anybody is patient.
+        /// The nodes in `up` ask each other until every timeout has passed.
         fn ask_on(&mut self, up: &[u64]) {
             for _ in 0..PATIENCE_ROUNDS + 3 {
                 for &id in up {
@@ -418,7 +418,7 @@ mod tests {
         assert_eq!(group.admitted(), [1]);
     }
 
-    /// Whoever let it in, and whomever it reaches when its disk is lost.
+    /// This holds for any set of nodes that admitted it, and any set that it reaches after losing its disk.
     #[test]
     fn a_late_founder_that_has_lost_its_disk_is_not_admitted_again() {
         for size in 3..=6 {
@@ -447,7 +447,7 @@ mod tests {
         }
     }
 
-    /// The late ones have been reached by somebody who takes part.
+    /// An admitted member has reached the late ones.
     #[test]
     fn late_founders_found_no_second_cluster_with_one_that_has_lost_its_disk() {
         for size in 3..=6 {

@@ -1,14 +1,15 @@
 //! Membership changes of the Region, from the request to the entry's effect.
 //!
-//! A Peer has the id of its Store, which has at most one Peer of a Region at a time. Raft's ConfState lists the voters. The Region's
+//! A Peer has the id of its node, which has at most one Peer of a Region at a time. Raft's ConfState lists the voters. The Region's
 //! descriptor lists the members and their addresses, and its `conf_ver` counts the changes. Both follow from the log alone. A change takes
 //! effect when its entry is handed over for execution, in log order, on every replica.
 //!
-//! A Store that gets a Region again has forgotten the votes of its former Peer. So the new one has another *seat*, and takes nothing that
-//! was meant for the former one ([`Peer::is_of_other_seat`]).
+//! A node that gets a Region again has forgotten the votes of its former Peer. So the new Peer has another *replica id*, and ignores
+//! messages for the former one ([`Peer::is_of_other_seat`]).
 //!
-//! A new member joins as a learner and gets a snapshot. The leader promotes it when it has nearly caught up ([`Peer::promote_learner`]).
-//! A voter may become an observer ([`crate::membership::roles`]). One change runs at a time. A change of several members uses a joint configuration, which Raft leaves by itself.
+//! A new member joins as a learner and gets a snapshot. The leader promotes it when it has nearly caught up ([`Peer::promote_learner`]). A
+//! voter may become an observer ([`crate::membership::roles`]). One change runs at a time. A change of several members uses a joint
+//! configuration, which Raft leaves by itself.
 
 pub(crate) mod founding;
 pub(crate) mod roles;
@@ -37,40 +38,40 @@ use crate::peer::timeline::Timeline;
 use crate::peer::{Peer, Pending, peer_of};
 use crate::time::clock::Now;
 
-/// Entries that a learner may lack when it is promoted: it has them before an election could need it.
+/// The most entries that a learner may lack when it is promoted. It gets them before an election could need its vote.
 const PROMOTE_WITHIN_ENTRIES: u64 = 64;
 
-/// What a committed entry makes of the configuration.
+/// The configuration after a committed membership change.
 #[derive(Clone, Debug)]
 pub struct Configuration {
     /// Raft's part.
     pub conf_state: proto::ConfState,
     /// Members and their addresses.
     pub region: Region,
-    /// The Store of the first step, for the answer.
+    /// The first node that the change names, for the response.
     pub store: StoreId,
 }
 
-/// A Store of the cluster, as the Region's descriptor has it.
+/// A node of the cluster, as the Region's descriptor has it.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Member {
-    /// The Store.
+    /// The node.
     pub store: StoreId,
-    /// Where it is reached; empty, with ports 0, when only its own configuration says so.
+    /// Its host. Empty, with all ports 0, if the descriptor has no address and only the configuration gives one.
     pub host: String,
-    /// For clients.
+    /// The port for clients.
     pub port: u16,
-    /// For clients that use TLS; 0: nowhere.
+    /// The port for TLS clients; 0 if there is no such port.
     pub tls_port: u16,
-    /// For Stores.
+    /// The port for other nodes.
     pub bus_port: u16,
-    /// What clients are told besides, or instead of `host`.
+    /// The addresses that are announced to clients, in addition to `host` or instead of it.
     pub announced: Option<Box<Announced>>,
     /// It votes.
     pub voter: bool,
     /// It has given up its vote, and stays a full member.
     pub observer: bool,
-    /// Its seat; 0 in a Region without seats.
+    /// Its replica id; 0 unless the Region is placed.
     pub seat: u64,
 }
 
@@ -83,7 +84,7 @@ impl Member {
         }
     }
 
-    /// Its `cluster-announce-hostname`; empty: none.
+    /// Its `cluster-announce-hostname`; empty if not set.
     pub fn hostname(&self) -> &str {
         self.announced.as_ref().map_or("", |it| &it.hostname)
     }
@@ -94,16 +95,16 @@ impl Member {
     }
 }
 
-/// The members of the Region, ascending by Store.
+/// The members of the Region, ascending by node.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct Members {
     /// Counts the changes; greater is newer.
     pub conf_ver: u64,
-    /// The members. Empty on a Store that has just joined and knows nothing yet.
+    /// The members. Empty on a node that has just joined and knows nothing yet.
     pub list: Vec<Member>,
-    /// Where Stores are that a joining Store was told of.
+    /// The addresses of nodes that a joining node was given.
     pub seeds: Vec<StoreAddress>,
-    /// Ids from here on were never given to a Store.
+    /// Ids from here on were never given to a node.
     pub next_store: StoreId,
     /// A joint change is under way.
     pub is_joint: bool,
@@ -148,7 +149,7 @@ impl Members {
         self.list.iter().find(|member| member.store == store)
     }
 
-    /// True on a Store that knows the members and is none of them: it was removed.
+    /// Whether `store` was removed: the members are known, and it is not among them.
     pub fn excludes(&self, store: StoreId) -> bool {
         !self.list.is_empty() && self.get(store).is_none()
     }
@@ -165,18 +166,18 @@ fn next_store_id(region: &Region) -> u64 {
     region.next_store_id.max(greatest.map_or(0, |id| id + 1))
 }
 
-/// The Stores that a leader's newest change of members removes, and the term in which it was appended.
+/// The nodes that a leader's newest change of members removes, and the term in which it was appended.
 #[derive(Default)]
 pub(crate) struct Leaving {
     term: u64,
     stores: Vec<u64>,
 }
 
-/// What a request comes to.
+/// The result of checking a requested membership change.
 enum Plan {
-    /// It is so already.
+    /// The change is already in effect.
     Done(StoreId),
-    /// To be proposed.
+    /// The change must be proposed.
     Propose {
         changes: Vec<ConfChangeSingle>,
         context: Box<MembershipEntry>,
@@ -193,7 +194,7 @@ impl Peer {
         now: Now,
     ) {
         if !self.leads_with_all() {
-            // The members may be others than it knows: whoever asks is held until it does.
+            // This leader may not know the current members yet. The request waits and is tried again.
             callback(Err(Error::ProposalDropped));
             return;
         }
@@ -255,15 +256,15 @@ impl Peer {
         });
     }
 
-    /// Whether a request comes from a Store whose removal this leader has appended, and which relies on its replica for the outcome. One
-    /// with a lane does not: its Store has only lost a seat, and goes on serving clients.
+    /// Whether a request comes from a node whose removal this leader has appended, and that needs its replica to learn the outcome. A
+    /// request in a forwarding session does not count: its node has only lost a replica, and still serves clients.
     pub(crate) fn is_of_leaving_store(&self, request: &Request) -> bool {
         let is_leaving =
             |origin: &Origin| origin.lane == 0 && self.leaving.stores.contains(&origin.store_id);
         self.leaving.term == self.raw.raft.term && request.origin.as_deref().is_some_and(is_leaving)
     }
 
-    /// Whether the change may be made, and what it comes to. A refusal says what to do.
+    /// Checks the change, and returns its plan. A refusal tells the operator what to do.
     fn plan(&self, change: &MembershipChange) -> Result<Plan, String> {
         if self.is_changing() {
             return Err(
@@ -364,7 +365,7 @@ impl Peer {
         self.raw.raft.prs().conf().voters().contains(peer_of(store))
     }
 
-    /// Refuses what would leave too few voters that answer to go on.
+    /// Refuses a change that would leave no majority of responding voters.
     fn check_quorum_after(&self, change: &MembershipChange) -> Result<(), String> {
         let removed: Vec<u64> = change
             .steps
@@ -419,7 +420,7 @@ impl Peer {
         if let Some(there) = region.stores.iter().find(same) {
             let progress = self.raw.raft.prs().get(there.store_id);
             let fresh = progress.is_some_and(|progress| progress.matched == 0);
-            // It asked before, and did not hear or did not survive the answer.
+            // The node has asked before, but missed the response or crashed after it.
             let is_same = [0, there.store_id].contains(&address.store_id);
             if fresh && self.roles.joining.contains(&there.store_id) && is_same {
                 return Ok(NewMember::Taken(StoreId(there.store_id)));
@@ -439,7 +440,7 @@ impl Peer {
         }
     }
 
-    /// Whether a Store's log is nearly whole. One that has nothing yet could not even vote, and the others might need it to.
+    /// Whether a member's log is nearly complete. An empty member could not even vote, and the others might need its vote.
     pub(crate) fn has_caught_up(&self, id: u64) -> bool {
         let raft = &self.raw.raft;
         raft.prs().get(id).is_some_and(|progress| {
@@ -449,7 +450,7 @@ impl Peer {
         })
     }
 
-    /// Makes a voter of a learner whose log is nearly whole; one at a time. In a Region with data, observers vote again too.
+    /// Promotes one learner whose log is nearly complete. In a Region with data, observers are promoted too.
     pub(crate) fn promote_learner(&mut self, now: Now) {
         if !self.is_leader() {
             return;
@@ -459,7 +460,7 @@ impl Peer {
         let Some(id) = learners.find(|id| self.has_caught_up(*id)) else {
             return;
         };
-        // A new seat lets a Store with a full disk go.
+        // In a placed Region, promote even when space is low: the new replica lets a node with a full disk leave.
         let needed = if self.config.seat > 0 {
             DiskRoom::Low
         } else {
@@ -483,7 +484,7 @@ impl Peer {
         self.propose_membership(&MembershipChange { steps: vec![step] }, promoted, now);
     }
 
-    /// Lets a committed entry change the configuration. An error is fatal.
+    /// Applies a committed membership change. An error is fatal.
     pub(crate) fn configure(&mut self, entry: &Entry, now: Now) -> storage::Result<Configuration> {
         let corrupt = |detail: String| {
             storage::Error::corrupt(
@@ -540,8 +541,8 @@ impl Peer {
         })
     }
 
-    /// A leader is never asked to remove or demote itself, but it may have taken over from one that asked for that. Raft leaves it
-    /// to us that it stops leading then.
+    /// A leader is never asked to remove or demote itself, but it may inherit such an entry from the previous leader. The `raft` crate does
+    /// not make it step down then, so this function does.
     fn step_down_without_vote(&mut self) {
         let raft = &mut self.raw.raft;
         if !raft.promotable() && raft.state == StateRole::Leader {
@@ -550,7 +551,7 @@ impl Peer {
         }
     }
 
-    /// The configuration in force is another one, or has been read.
+    /// Updates the members and their roles after the configuration was changed or loaded.
     pub(crate) fn note_members(&mut self) {
         let conf = self.raw.raft.prs().conf().to_conf_state();
         self.members = Arc::new(Members::of(self.raw.store().region(), &conf));
@@ -558,12 +559,12 @@ impl Peer {
         self.clocks.on_members(&self.members);
     }
 
-    /// Who belongs to the Region.
+    /// The members of the Region.
     pub fn members(&self) -> &Arc<Members> {
         &self.members
     }
 
-    /// Where this Store is, as the cluster knows.
+    /// This node's address in the Root's descriptor.
     pub(crate) fn own_address(&self) -> Option<&StoreAddress> {
         let stores = &self.raw.store().region().stores;
         stores
@@ -577,17 +578,17 @@ impl Peer {
         epoch.map_or(0, |epoch| epoch.conf_ver)
     }
 
-    /// False on a Store that has joined and has no snapshot yet: it knows nobody, and believes whoever proves the secret.
+    /// False on a node that has joined and has no snapshot yet. Such a node knows no members, and trusts any node that proves the secret.
     pub(crate) fn knows_members(&self) -> bool {
         !self.raw.store().region().peers.is_empty()
     }
 
-    /// The seat of a member; 0 if it has none, or is not known.
+    /// A member's replica id; 0 if the member is unknown or the Region is not placed.
     pub(crate) fn seat_of(&self, peer: u64) -> u64 {
         seat_in(self.raw.store().region(), peer)
     }
 
-    /// Whether a message is for a former Peer of this Store, or from a former Peer of a member's Store.
+    /// Whether a message is for a former Peer of this node, or from a former Peer of a member's node.
     pub(crate) fn is_of_other_seat(&self, message: &RaftMessage) -> bool {
         let (to, from) = (
             message.to_peer.unwrap_or_default(),
@@ -596,7 +597,7 @@ impl Peer {
         ![0, self.config.seat].contains(&to.seat) || from.seat < self.seat_of(from.id)
     }
 
-    /// Whether a message may come from this Peer: a member, or one that a newer configuration has.
+    /// Whether messages from this Peer are accepted: it is a member, or its configuration is newer than the one here.
     pub(crate) fn may_hear(&self, from: PeerId, conf_ver: u64) -> bool {
         let region = self.raw.store().region();
         !self.knows_members()
@@ -605,14 +606,14 @@ impl Peer {
     }
 }
 
-/// Where a new member goes.
+/// The id that a new member gets.
 enum NewMember {
     New(StoreId),
-    /// It is there already.
+    /// The node is already a member, with this id.
     Taken(StoreId),
 }
 
-/// The answer to a change of members.
+/// The response to a membership change.
 pub(crate) fn answer(store: StoreId) -> RaftCmdResponse {
     RaftCmdResponse {
         store_id: store.get(),

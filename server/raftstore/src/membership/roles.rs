@@ -1,4 +1,4 @@
-//! The members of a Region by what they do, for the work at every tick and message. That must not take longer with more observers.
+//! The members of a Region, sorted by role. The work for each tick and message uses these lists, so it does not grow with the observers.
 //!
 //! An *observer* is a member that has given up its vote. For Raft it is a learner. Only a Root without slots has observers, and
 //! `sharding::voters` chooses them.

@@ -1,17 +1,17 @@
-//! The roster: the members to which clients may be sent. The leader keeps it and sends it with its heartbeats, so all Stores tell clients
-//! the same (`services::members`). It leaves the roster out for a member that has answered with its digest.
+//! The live members: the nodes to which clients may be sent. The leader keeps the list and sends it with its heartbeats, so all nodes give
+//! clients the same list (`services::members`). The leader omits the list for a member that has responded with the list's digest.
 //!
-//! | a member | on the roster |
+//! | a member | effect on the list |
 //! |---|---|
-//! | is killed | no more, as soon as its host refuses connections |
-//! | stops in order | no more, from its next answer on: it takes no new clients while it makes its last checkpoint |
-//! | is frozen or cut off | no more, after two election time-outs without an answer. An observer may not be asked until its link breaks |
-//! | restarts, joins or goes on | from its first answer on; if it needs a snapshot, when it has installed it |
-//! | becomes the leader | it starts from the roster that it heard last, without a leader that fell silent, and with those who voted |
+//! | is killed | it is removed as soon as its host refuses connections |
+//! | shuts down | it is removed at its next response: it takes no new clients while it makes its last checkpoint |
+//! | is frozen or cut off | it is removed after two silent election timeouts. An observer may not be asked until its link breaks |
+//! | restarts, joins or resumes | it is added at its first response; if it needs a snapshot, after installing it |
+//! | becomes the leader | it starts from the last list that it received, minus a silent leader, plus the members that voted |
 //!
-//! A process starts with an empty roster. A leader of an older version sends none, which empties it too.
+//! A process starts with an empty list. A leader of an older version sends no list, which empties it too.
 //!
-//! Nothing here matters for safety. The leader also goes by it when it chooses a successor, and when it refuses a removal.
+//! Nothing here matters for safety. The leader also uses the list to choose a successor, and to decide whether to refuse a removal.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -21,17 +21,17 @@ use storage::ids::{PeerId, StoreId};
 
 use crate::peer::{Peer, peer_of, store_of};
 
-/// See the module's page.
+/// The live members, as this Peer knows them.
 #[derive(Debug, Default)]
 pub(crate) struct Roster {
     stores: BTreeSet<StoreId>,
-    /// Of `stores`; 0 if there are none.
+    /// The digest of `stores`; 0 if that is empty.
     digest: u64,
     /// On a leader: the digest with which each member has answered last.
     digests: BTreeMap<StoreId, u64>,
     /// The leader that sent it.
     sender: Option<StoreId>,
-    /// This Store stops.
+    /// This node is shutting down.
     pub(crate) is_stopping: bool,
     has_changed: bool,
 }
@@ -45,7 +45,7 @@ impl Roster {
         self.digest
     }
 
-    /// Whether a member has answered with the digest of this very roster.
+    /// Whether a member has responded with the digest of the current list.
     pub(crate) fn is_known_to(&self, store: StoreId) -> bool {
         self.digests.get(&store) == Some(&self.digest)
     }
@@ -61,26 +61,26 @@ impl Roster {
         }
     }
 
-    /// This Peer asks for votes because it hears no leader.
+    /// Called when this Peer campaigns because its leader is silent. Removes that leader.
     pub(crate) fn on_silence(&mut self) {
         if let Some(leader) = self.sender.take() {
             self.set(leader, false);
         }
     }
 
-    /// This Peer leads from now on.
+    /// Called when this Peer becomes leader.
     pub(crate) fn on_lead(&mut self, own: StoreId) {
         self.sender = None;
         self.digests.clear();
         self.set(own, !self.is_stopping);
     }
 
-    /// A message to this Store was lost. It may start again, with an empty roster.
+    /// Called when a message to `store` was lost. That node may restart, with an empty list.
     pub(crate) fn on_unreachable(&mut self, store: StoreId) {
         self.digests.remove(&store);
     }
 
-    /// What a message carries: the roster or its digest.
+    /// The list, or only its digest, to send with a message.
     pub(crate) fn sent_with(&self, message: &Message) -> (Vec<u64>, u64) {
         match message.get_msg_type() {
             MessageType::MsgHeartbeatResponse => (Vec::new(), self.digest),
@@ -106,24 +106,24 @@ fn digest_of(store: StoreId) -> u64 {
     storage::random::next(&mut store.get())
 }
 
-/// A leader that hands over sends it too, so its successor knows at once whether it stops.
+/// A leader that hands over sends the list too, so its successor knows at once whether the old leader is shutting down.
 fn carries_roster(kind: MessageType) -> bool {
     [MessageType::MsgHeartbeat, MessageType::MsgTimeoutNow].contains(&kind)
 }
 
 impl Peer {
-    /// This Store takes no new clients any more.
+    /// This node takes no new clients any more.
     pub fn begin_to_stop(&mut self) {
         self.roster.is_stopping = true;
         self.roster.set(self.config.store, false);
     }
 
-    /// Whether the roster has changed since the last call.
+    /// Whether the live members have changed since the last call.
     pub(crate) fn take_roster_change(&mut self) -> bool {
         std::mem::take(&mut self.roster.has_changed)
     }
 
-    /// Takes note of a message and of what came with it. Call it before Raft sees the message, which may begin another term.
+    /// Updates the live members from a message. Call it before Raft sees the message, which may begin another term.
     pub(crate) fn heed_roster(
         &mut self,
         message: &Message,
@@ -157,13 +157,13 @@ impl Peer {
     fn lacks_data(&self, id: u64) -> bool {
         let needed = self.storage().first_index().get().saturating_sub(1).max(1);
         self.raw.raft.prs().get(id).is_none_or(|progress| {
-            // A new leader does not know yet how far the logs are, and trusts the roster.
+            // A new leader does not know the members' progress yet, so it trusts the list.
             progress.state == ProgressState::Snapshot
                 || (progress.matched < needed && !self.roster.stores.contains(&store_of(id)))
         })
     }
 
-    /// Whether a member is on this leader's roster, or answers and only lacks data.
+    /// Whether a member is live, or responds and only lacks data.
     pub(crate) fn is_active(&self, id: u64) -> bool {
         let has_answered = self.echoes.newest_ns(PeerId(id)).is_some();
         id == self.config.peer.get()
@@ -171,14 +171,14 @@ impl Peer {
             || (has_answered && self.answers(id) && self.lacks_data(id))
     }
 
-    /// The host of this Store refuses connections. A follower leaves that to its leader, unless it is the leader's host.
+    /// Removes a node whose host refuses connections. A follower leaves that to its leader, unless the leader itself is gone.
     pub(crate) fn strike_from_roster(&mut self, gone: StoreId) {
         if self.is_leader() || self.leader_store().is_none_or(|leader| leader == gone) {
             self.roster.set(gone, false);
         }
     }
 
-    /// Called once a tick: a leader strikes off the members that are silent.
+    /// Called once a tick: a leader removes silent members from the list.
     pub(crate) fn mind_roster(&mut self) {
         if !self.is_leader() {
             return;

@@ -1,17 +1,17 @@
-//! What a leader tells its followers of commits, and when.
+//! When and how a leader notifies its followers of commits.
 //!
 //! **No follower executes an entry that a read under the leader's lease would miss,** because the follower's clients may see the result.
 //!
 //! | the leader | until it has applied the entry |
 //! |---|---|
-//! | has committed an entry that others act on | tells them at once, and suspends its lease |
+//! | has committed an entry that other nodes act on | notifies them at once, and suspends its lease |
 //! | answers a follower's ReadIndex | holds the answer |
 //! | sends any other message | names at most its applied index as the commit index |
 //!
 //! **A follower normally learns of a commit from the next append or heartbeat,** because a separate message per commit would be half of all
-//! messages. Without further writes, the delay is up to one heartbeat interval. Invalidations, keyspace notifications and messages of scripts
-//! would arrive that much later on one Store than on another. So a follower reports in its heartbeat responses that it has clients for
-//! them. The leader then sends a heartbeat as soon as it is idle. Under load the next append comes sooner.
+//! messages. Without further writes, the delay is up to one heartbeat interval. Invalidations, keyspace notifications and messages of
+//! scripts would arrive that much later on one node than on another. So a follower reports in its heartbeat responses that it has clients
+//! for them. The leader then sends a heartbeat as soon as it is idle. Under load the next append comes sooner.
 
 use std::collections::BTreeSet;
 
@@ -24,23 +24,23 @@ use crate::time::clock::Now;
 /// The most answers to ReadIndex that are held. Further ones are lost, and the follower asks again.
 const MAX_HELD_ANSWERS: usize = 1024;
 
-/// What a Peer remembers about commits that others have yet to hear of.
+/// The state of commit notifications to followers.
 #[derive(Debug, Default)]
 pub(crate) struct CommitNotices {
-    /// Clients of this Store wait to hear of changes.
+    /// This node has clients that wait for notifications of changes.
     pub(crate) has_listeners: bool,
     /// Followers that have such clients.
     listening: BTreeSet<PeerId>,
-    /// The greatest commit index that followers were told.
+    /// The greatest commit index that was sent to followers.
     told: u64,
-    /// The newest entry that is told whether it is applied or not.
+    /// The newest entry whose commit is announced even before it is applied.
     urgent: u64,
-    /// Answers to ReadIndex.
+    /// ReadIndex responses that wait until their index is applied.
     held: Vec<Message>,
 }
 
 impl CommitNotices {
-    /// A follower has told whether it has listeners.
+    /// Records whether a follower has listeners.
     pub(crate) fn record(&mut self, follower: PeerId, has_listeners: bool) {
         if has_listeners {
             self.listening.insert(follower);
@@ -51,12 +51,12 @@ impl CommitNotices {
 }
 
 impl Peer {
-    /// Notes whether clients of this Store wait to hear of changes.
+    /// Notes whether this node has clients that wait for notifications of changes.
     pub fn note_listeners(&mut self, are_here: bool) {
         self.notices.has_listeners = are_here;
     }
 
-    /// The message as it may leave now. `None` if it is held.
+    /// Caps the commit index of an outgoing message. Returns `None` if the message is held.
     pub(crate) fn limit_to_applied(&mut self, mut message: Message) -> Option<Message> {
         if !self.is_leader() {
             return Some(message);
@@ -89,8 +89,8 @@ impl Peer {
         self.notices.urgent > self.applied.get()
     }
 
-    /// Tells all followers at once when entries are committed that others act on: clients wait for that on every Store. An append does it,
-    /// because a heartbeat tells nothing to a follower whose acknowledgement is still on its way.
+    /// Notifies all followers at once of committed entries that other nodes act on, because clients on every node wait for them. It sends
+    /// an append: a heartbeat cannot advance the commit index of a follower whose acknowledgement is still on its way.
     ///
     /// Call it before the messages of the same Ready leave: later ones do not reach a member that such an entry removes.
     pub(crate) fn tell_of_commit(&mut self, entries: &[Entry], now: Now) {
@@ -105,8 +105,8 @@ impl Peer {
         }
     }
 
-    /// Tells followers of a commit that they have not heard of, if clients wait for that there and nothing else is to be done. True if there is
-    /// something to send.
+    /// Notifies followers of a new commit, if any of them has listeners and this leader is idle. Returns true if there is something to
+    /// send.
     pub(crate) fn tell_listeners(&mut self, is_idle: impl Fn() -> bool) -> bool {
         let applied = self.applied.get();
         let is_due = applied > self.notices.told && !self.notices.listening.is_empty();

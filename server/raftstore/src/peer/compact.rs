@@ -8,25 +8,24 @@ use storage::ids::LogIndex;
 use crate::election::disk::DiskRoom;
 use crate::peer::{Peer, store_of};
 
-/// The log may grow to this many times `log_retention_bytes` for a member that catches up, or that lags and answers. Otherwise a member
-/// whose snapshot takes longer than the retention lasts would need another one, each time.
+/// The log may grow to this multiple of `log_retention_bytes` for a member that catches up, or that lags but responds. Otherwise a snapshot
+/// that takes longer than the retention covers would always be followed by another one.
 const CATCH_UP_FACTOR: u64 = 8;
 
-/// Keeps entries in the log until backups have them; at first all. Clones share it.
+/// Keeps entries in the log until backups have them. At first it keeps all entries. Clones share the value.
 #[derive(Clone, Debug, Default)]
 pub struct LogHold(Arc<AtomicU64>);
 
 impl LogHold {
-    /// Gives up the entries before `index`.
+    /// Releases the entries before `index`.
     pub fn keep_from(&self, index: LogIndex) {
         self.0.store(index.get(), Ordering::Relaxed);
     }
 }
 
 impl Peer {
-    /// A checkpoint up to `index` is durable: entries at or below it are no longer needed here. They are kept for followers
-    /// that still need them, while they take no more than `log_retention_bytes`, or `log_limit` for those
-    /// that are catching up; a follower that is further behind gets a snapshot.
+    /// Compacts the log after a checkpoint up to `index` has become durable. Entries that followers still need are kept, up to
+    /// `log_retention_bytes`, or up to `log_limit` for followers that are catching up. A follower that is further behind gets a snapshot.
     pub fn on_checkpoint(&mut self, index: LogIndex) -> storage::Result<()> {
         if index < self.storage().checkpoint_index() {
             // A snapshot was installed while this report waited in the inbox.
@@ -36,7 +35,7 @@ impl Peer {
         let to = index.min(self.needed()).min(self.backed_up());
         if to >= self.raw.store().first_index() {
             match self.raw.mut_store().compact(to) {
-                // With the next checkpoint, then.
+                // The next checkpoint tries again.
                 Err(storage::Error::Full) => {}
                 compacted => compacted?,
             }
@@ -62,7 +61,7 @@ impl Peer {
         }))
     }
 
-    /// The bytes of log that are kept for members that catch up: at most half of the room that the disk has for it.
+    /// The most bytes of log that are kept for members that catch up. It is at most half of the disk space available to the log.
     pub(crate) fn log_limit(&self) -> u64 {
         let retention = self.log_retention();
         let most = retention.saturating_mul(CATCH_UP_FACTOR);
@@ -77,7 +76,7 @@ impl Peer {
         }
     }
 
-    /// The index up to which nobody needs the log who is to be waited for.
+    /// The index up to which the log can be compacted without harm to the members that it is kept for.
     fn needed(&self) -> LogIndex {
         let (storage, tracker) = (self.raw.store(), self.raw.raft.prs());
         let everything = LogIndex(u64::MAX);
@@ -86,7 +85,7 @@ impl Peer {
         }
         let is_short = storage.log_bytes() <= self.log_retention();
         if is_short && !self.is_leader() {
-            // This Peer may have to serve those who lag when it leads. What it keeps is written once more, into tables.
+            // This Peer may become leader and have to serve lagging members. The entries that it keeps are written again, into tables.
             return self.all_synced();
         }
         let lagging = tracker.iter().filter(|&(&id, _)| {

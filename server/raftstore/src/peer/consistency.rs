@@ -19,10 +19,10 @@ use crate::time::clock::Now;
 /// Ticks between two checks.
 const INTERVAL_TICKS: u32 = 50;
 
-/// Intervals that members have to tell what they found.
+/// Members have this many intervals to report their digests.
 const PATIENCE_INTERVALS: u32 = 4;
 
-/// What a leader knows of checks; it begins anew with each term.
+/// A leader's state of the consistency checks. It is reset in each term.
 #[derive(Debug, Default)]
 pub(crate) struct Consistency {
     wait_ticks: u32,
@@ -30,30 +30,30 @@ pub(crate) struct Consistency {
     proposed: LogIndex,
     /// The first slot of the next check.
     from_slot: u16,
-    /// Something else was appended since the first slot was checked last, so that the slots are to be checked again.
+    /// Other entries were appended since the current pass over the slots began, so another pass is needed.
     is_dirty: bool,
     /// Intervals since the last check was executed.
     waited: u32,
     told: BTreeMap<PeerId, (LogIndex, u64)>,
-    /// What a majority has found, for those who did not tell it.
+    /// The majority's digest, to be sent to the members that did not report it.
     agreed: Option<(LogIndex, u64)>,
 }
 
-/// What comes of a comparison.
+/// The result of comparing the digests.
 #[derive(Clone, Debug, PartialEq, Eq)]
 enum Comparison {
-    /// All members have found the same.
+    /// All members have the same digest.
     Same,
-    /// Some have not told yet.
+    /// Some voters have not reported yet.
     Incomplete,
-    /// A majority of the voters has found this; these members have not, or did not tell.
+    /// A majority of the voters has this digest. The listed members have another one, or did not report.
     Majority(u64, Vec<PeerId>),
-    /// There is no majority: some differ, and nobody knows who is wrong.
+    /// The digests differ and none has a majority, so the faulty replica is unknown.
     Undecided,
 }
 
 impl Consistency {
-    /// This Peer leads from now on.
+    /// Called when this Peer becomes leader.
     pub(crate) fn on_lead(&mut self) {
         *self = Self {
             wait_ticks: INTERVAL_TICKS,
@@ -68,7 +68,7 @@ impl Consistency {
         }
     }
 
-    /// Compares what the members found at `index`.
+    /// Compares the members' digests at `index`.
     fn compare(&self, index: LogIndex, voters: &[u64], learners: &[u64]) -> Comparison {
         let of = |member: &u64| {
             let (at, digest) = self.told.get(&PeerId(*member))?;
@@ -112,7 +112,7 @@ impl Peer {
         self.propose_check(now);
     }
 
-    /// False while there is something to wait for.
+    /// Compares the digests of the last check. Returns false while the leader must still wait.
     fn compare_last_check(&mut self) -> bool {
         let proposed = self.consistency.proposed;
         let Some(own) = self.checked.filter(|own| own.index == proposed) else {
@@ -176,7 +176,7 @@ impl Peer {
         }
     }
 
-    /// What a member tells its leader: (index, digest).
+    /// The index and digest of the last check, as a member reports them to its leader.
     pub(crate) fn found(&self) -> (u64, u64) {
         let found = self.checked.as_ref();
         found.map_or((0, 0), |Checked { index, digest, .. }| {

@@ -1,14 +1,14 @@
-//! Cuts: the ends of all Regions' logs at one moment. A backup that ends there holds no write without its cause.
+//! Cuts: the ends of all Regions' logs at one moment. A backup that ends at a cut holds the causes of all its writes.
 //!
-//! Any Store may take one, with a [`Cutting`]. It needs no clock, and writes nothing to a log.
+//! Any node may take one, with a [`Cutting`]. It needs no clock, and writes nothing to a log.
 //!
-//! 1. It asks all leaders where their logs end. *The moment* is when all have answered.
-//! 2. It asks them again. Each must give the same index and term. So its entries were proposed before the moment, and it proposed no other.
-//! 3. It reads each Region by ReadIndex. The last executed entry must be of that term, and not before that index. So the entries are
+//! 1. The node asks all leaders where their logs end. The cut's *moment* is when all have answered.
+//! 2. It asks again. Each leader must return the same index and term. So it proposed those entries before the moment, and no others.
+//! 3. It reads each Region by ReadIndex. The last executed entry must be of that term, and at or after that index. So the entries are
 //!    committed, and no later leader had committed anything at the moment.
 //!
-//! A busy log would never give the same answer twice, so a leader proposes nothing between the two questions. That is only for success,
-//! not for safety. If the asking Store or its link goes, the leader goes on by itself. If the leader goes, the cut does not count.
+//! A busy log would never give the same answer twice, so a leader proposes nothing between the two questions. Safety does not depend on
+//! that. If the asking node or its link fails, the leader resumes by itself. If the leader fails, the cut is invalid.
 
 use std::collections::BTreeMap;
 
@@ -20,20 +20,20 @@ use crate::peer::Peer;
 use crate::peer::propose::Proposal;
 use crate::time::clock::Now;
 
-/// How long leaders wait for the second question at most, in successive tries. The last one suits distant Stores.
+/// How long leaders wait at most for the second question, in successive tries. The last value suits distant nodes.
 pub const STOP_LIMITS_MS: [u32; 3] = [50, 200, 800];
 
 /// Where a log ends, or how far it is executed.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Mark {
-    /// Of the last entry.
+    /// The index of the last entry.
     pub index: LogIndex,
-    /// Of the same.
+    /// The term of the last entry.
     pub term: Term,
 }
 
 impl Mark {
-    /// A leader's answer to a [`question`].
+    /// Decodes a leader's answer to a [`question`].
     pub fn of(response: &RaftCmdResponse) -> Option<Self> {
         let (index, term) = response.replies.split_first_chunk()?;
         Some(Self {
@@ -60,14 +60,14 @@ pub fn question(region: RegionId, stop_ms: u32) -> Request {
     }
 }
 
-/// What is known of a cut.
+/// Whether a cut is valid.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub enum Validity {
-    /// It is one true moment.
+    /// The cut is consistent.
     Counts,
     /// Its entries are not all executed yet.
     Open,
-    /// Take another one.
+    /// The cut is invalid: take another one.
     Void,
 }
 
@@ -78,7 +78,7 @@ pub struct Cutting {
 }
 
 impl Cutting {
-    /// From the answers of steps 1 and 2, in the order of `regions`. `None` if one is missing, or has changed.
+    /// Compares the answers of steps 1 and 2, given in the order of `regions`. Returns `None` if one is missing or has changed.
     pub fn new(
         regions: &[RegionId],
         first: &[Option<Mark>],
@@ -92,9 +92,9 @@ impl Cutting {
         (first == second).then_some(Self { marks })
     }
 
-    /// Step 3. `executed` tells of a Peer on which a ReadIndex has ended that began after step 1; `None` if the Region is gone.
+    /// Step 3. `executed` returns a Region's last executed entry, after a ReadIndex that began after step 1; `None` if the Region is gone.
     ///
-    /// The caller also checks that the Root's map has got or lost no Region since before step 1.
+    /// The caller must also check that the Root's map has had the same Regions since before step 1.
     pub fn validity(&self, executed: impl Fn(RegionId) -> Option<Mark>) -> Validity {
         let each = self
             .marks
@@ -117,7 +117,7 @@ impl Cutting {
     }
 }
 
-/// The cuts for which a leader proposes nothing.
+/// The cuts in progress. A leader proposes nothing while there are any.
 #[derive(Debug, Default)]
 pub(crate) struct Stops {
     count: u32,
@@ -131,7 +131,7 @@ impl Stops {
 
     fn note(&mut self, stop_ms: u32, now_ns: u64) {
         if !self.are_any(now_ns) {
-            // Later cuts share the limit of the first, so they cannot keep writers out together.
+            // Later cuts share the deadline of the first, so overlapping cuts cannot keep blocking writers.
             let until_ns = now_ns + u64::from(stop_ms) * 1_000_000;
             *self = Self { count: 0, until_ns };
         }

@@ -1,15 +1,15 @@
-//! When a leader sends heartbeats, and to whom. An idle Store spends most of its time on them.
+//! When a leader sends heartbeats, and to whom. An idle node spends most of its time on them.
 //!
-//! | the leader | beats |
+//! | the leader | sends heartbeats |
 //! |---|---|
-//! | has work | every `heartbeat-interval-ms`, and more often on a long line ([`crate::election`]) |
-//! | *rests*: nothing has changed for [`REST_AFTER_US`], and all members are up to date | only as often as keeps its lease |
+//! | has work | every `heartbeat-interval-ms`, and more often if the round trip is long ([`crate::election`]) |
+//! | *rests*: nothing has changed for [`REST_AFTER_US`], and all members are up to date | just often enough to keep its lease |
 //!
-//! Raft's own clock has the interval of rest, and the leader adds the beats in between. Followers count their patience from the last
-//! heartbeat, so rest delays no election.
+//! Raft's own timer runs at the resting interval, and the leader adds the heartbeats in between. Followers count their election timeout
+//! from the last heartbeat, so resting delays no election.
 //!
-//! Observers get a heartbeat only while they are *awaited*: after a change, until each has shown that it knows of it. Besides, a few of
-//! them take their turn at each of Raft's beats. So a resting leader sends the same number of messages, however many observers it has.
+//! Observers get heartbeats only while they are *awaited*: after a change, until each has confirmed it. Also, each of Raft's own heartbeats
+//! goes to a few of them in rotation. So a resting leader sends the same number of messages, however many observers it has.
 
 use std::collections::BTreeMap;
 
@@ -18,10 +18,10 @@ use storage::ids::LogIndex;
 use crate::peer::{Peer, store_of};
 use crate::time::clock::Now;
 
-/// It is longer than the time between two reports of a broken link, or of a busy process.
+/// A leader rests after this long without a change. It is longer than the time between two reports of a broken link or a busy process.
 const REST_AFTER_US: u64 = 2_000_000;
 
-/// The observers that take their turn at one beat.
+/// The number of observers that get each heartbeat of the rotation.
 const TURN_OBSERVERS: usize = 8;
 
 /// What a leader remembers of its heartbeats.
@@ -30,12 +30,12 @@ pub(crate) struct Heartbeats {
     /// The members that have yet to show that they are up to date, and since when.
     awaited: BTreeMap<u64, u64>,
     news: News,
-    /// Since there was a reason not to rest.
+    /// Ticks since there was a reason not to rest.
     quiet_ticks: usize,
     turns: usize,
 }
 
-/// All members must hear of a change of any of these.
+/// The state whose changes all members must learn of.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 struct News {
     last_index: u64,
@@ -54,7 +54,7 @@ impl Heartbeats {
 }
 
 impl Peer {
-    /// Whether this Peer leads and rests. Then every member has answered its last heartbeat but one, and none catches up.
+    /// Whether this Peer leads and rests. Then every member has answered the previous heartbeat, and no member is catching up.
     pub(crate) fn is_resting(&self) -> bool {
         self.is_leader() && self.heartbeats.quiet_ticks >= self.config.ticks_of_us(REST_AFTER_US)
     }
@@ -64,7 +64,7 @@ impl Peer {
         self.heartbeats.quiet_ticks = 0;
     }
 
-    /// A message to this member was lost. It may be gone, or start again and know no leader.
+    /// Called when a message to this member was lost. The member may be gone, or may restart and know no leader.
     pub(crate) fn await_answer_of(&mut self, member: u64) {
         if self.is_leader() && self.raw.raft.prs().get(member).is_some() {
             self.heartbeats.await_all([member], self.last_tick_ns);
@@ -89,7 +89,7 @@ impl Peer {
         }
     }
 
-    /// Between two heartbeats of this leader.
+    /// The current interval between this leader's heartbeats.
     pub(crate) fn beat_ticks(&self) -> usize {
         match self.is_resting() {
             true => self.config.rest_ticks(),
@@ -119,7 +119,7 @@ impl Peer {
         self.stay_awake();
     }
 
-    /// Raft has just made a heartbeat for every member.
+    /// Called when Raft has made a heartbeat for every member. Awaits the voters, the joining learners and the next observers in rotation.
     fn begin_turn(&mut self, now: Now) {
         let round_trip_us = self.election.round_trip_us(self.voters());
         let is_near = 2 * self.config.ticks_of_us(round_trip_us) <= self.config.heartbeat_ticks;
@@ -143,8 +143,8 @@ impl Peer {
         self.roles.observers.len().div_ceil(TURN_OBSERVERS).max(1)
     }
 
-    /// Raft deposes a leader that hears no majority from now until its next look. At rest the only heartbeat may come late in that
-    /// time, so voters that owe no answer count as heard.
+    /// Raft deposes a leader that hears from no majority between now and its next quorum check. At rest, the only heartbeat may come late
+    /// in that period. So voters that owe no response count as active.
     fn excuse_voters(&mut self) {
         for voter in &self.roles.voters {
             if let Some(progress) = self.raw.raft.mut_prs().get_mut(*voter) {
@@ -158,7 +158,7 @@ impl Peer {
         !self.roles.observes(member) || self.heartbeats.awaited.contains_key(&member)
     }
 
-    /// A member has answered a heartbeat, and has committed this much.
+    /// Records a member's heartbeat response, which carries its `commit` index.
     pub(crate) fn note_heartbeat_answer(&mut self, member: u64, commit: u64, has_gap: bool) {
         let (log, progress) = (&self.raw.raft.raft_log, self.raw.raft.prs().get(member));
         if progress.is_some_and(|it| it.matched == log.last_index())
@@ -170,7 +170,7 @@ impl Peer {
         }
     }
 
-    /// Until when this member could not have answered, because it was not asked.
+    /// The time from which a member's silence counts. Before that it was not asked, so it could not respond.
     pub(crate) fn unasked_until_ns(&self, member: u64) -> u64 {
         match self.heartbeats.awaited.get(&member) {
             _ if !self.roles.observes(member) => self.lead_since_ns,
@@ -179,12 +179,12 @@ impl Peer {
         }
     }
 
-    /// An observer never campaigns, so Raft would let it name a lost leader for ever.
+    /// Makes an observer forget a silent leader. An observer never campaigns, so Raft would keep that leader for ever.
     fn forget_silent_leader(&mut self, now: Now) {
         if !self.observes() || self.leader_store().is_none() {
             return;
         }
-        // Never within its loyalty: it may have got a vote, and not know it yet.
+        // Never within its loyalty: it may have become a voter, and not know it yet.
         let limit_ticks = match self.election.has_reason() {
             true => self.config.loyalty_ticks,
             false => {

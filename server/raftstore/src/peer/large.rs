@@ -1,12 +1,12 @@
 //! Entries of many megabytes, which keep links and disks busy for seconds.
 //!
 //! During that time the leader sends no heartbeats, and its followers answer none. This must not be mistaken for a failure. So before such
-//! an entry, the leader sends a heartbeat that reports a longer round trip, which raises the followers' patience ([`crate::election`]). The
-//! leader does not step down over silent followers until the entry is committed or its time is up. Leases do not get longer: they count
-//! from answered heartbeats.
+//! an entry, the leader sends a heartbeat that reports a longer round trip. That raises the followers' election timeout
+//! ([`crate::election`]). The leader does not step down over silent followers until the entry is committed or its time is up. Leases do not
+//! get longer: they count from answered heartbeats.
 //!
-//! The Regions of a Store share links and disk, so they all wait for such an entry. Every Store hears that heartbeat, and makes all its
-//! Peers as patient ([`Patience`]).
+//! The Regions of a node share links and disk, so they all wait for such an entry. Every node receives that heartbeat, and raises the
+//! timeout of all its Peers ([`Patience`]).
 
 use bytes::{BufMut, BytesMut};
 use prost::Message as _;
@@ -21,10 +21,10 @@ use crate::error::{Error, Result};
 use crate::peer::Peer;
 use crate::time::clock::Now;
 
-/// What is sent and made durable in a millisecond, at least: a slow disk that all nodes share.
+/// The lowest expected speed of sending and syncing an entry: that of a slow disk that all nodes share.
 const BYTES_PER_MS: u64 = 32 << 10;
 
-/// Nobody waits longer for an entry, however large.
+/// The longest time that is allowed for an entry of any size.
 const MAX_MS: u64 = 30_000;
 
 /// The newest large entry of this leader.
@@ -32,12 +32,12 @@ const MAX_MS: u64 = 30_000;
 pub(crate) struct Large {
     index: LogIndex,
     takes_ms: u64,
-    /// What is left of its time.
+    /// The ticks that are left of its time.
     ticks: usize,
 }
 
 impl Large {
-    /// Of an entry that is about to be proposed.
+    /// Estimates the time for an entry that is about to be proposed.
     fn new(index: LogIndex, bytes: usize, config: &PeerConfig) -> Self {
         let takes_ms = (bytes as u64 / BYTES_PER_MS).min(MAX_MS);
         Self {
@@ -47,7 +47,7 @@ impl Large {
         }
     }
 
-    /// The round trip that makes followers as patient as the entry takes; 0 without one.
+    /// The round trip that raises the followers' election timeout to the entry's time; 0 if there is no large entry.
     pub(crate) fn round_trip_us(&self) -> u64 {
         match self.ticks {
             0 => 0,
@@ -56,8 +56,8 @@ impl Large {
     }
 }
 
-/// The longest round trip that a Region of this Store was told of. It lasts as long again as the entry may take, because the slowest
-/// Store may still be writing the entry when it is committed.
+/// The longest round trip that was reported to any Region of this node. It stays in force for the entry's expected time once more, because
+/// the slowest node may still be writing the entry when it is committed.
 #[derive(Debug, Default)]
 pub(crate) struct Patience {
     round_trip_us: u64,
@@ -85,7 +85,7 @@ impl Patience {
 }
 
 impl Peer {
-    /// Called before each tick: others may be silent for [`ROUND_TRIPS`] of this length.
+    /// Called before each tick: allows other nodes to be silent for [`ROUND_TRIPS`] times `round_trip_us`.
     pub(crate) fn be_patient(&mut self, round_trip_us: u64, now: Now) {
         self.election.shared_round_trip_us = round_trip_us;
         let patience_ns = round_trip_us * ROUND_TRIPS * 1_000;
@@ -99,16 +99,16 @@ impl Peer {
         }
     }
 
-    /// Called before an entry of so many bytes is proposed at `index`.
+    /// Called before an entry of size `bytes` is proposed at `index`.
     pub(crate) fn announce_large(&mut self, index: LogIndex, bytes: usize) {
         if bytes >= LARGE_ENTRY_BYTES && self.is_leader() && !self.is_alone() {
             self.large = Large::new(index, bytes, &self.config);
-            // It leaves before the entry does.
+            // The heartbeat leaves before the entry does.
             self.raw.ping();
         }
     }
 
-    /// Proposes an entry of so many bytes, encoded where the log can keep it.
+    /// Proposes an entry of size `bytes`. It is encoded into a buffer that the log can keep without copying.
     pub(crate) fn propose_large(
         &mut self,
         context: Vec<u8>,
@@ -138,12 +138,12 @@ impl Peer {
         proposed.map_err(|_| Error::ProposalDropped)
     }
 
-    /// The next message may bring this entry.
+    /// Passes the log the buffer of a large entry that the next message may bring.
     pub fn expect_large(&mut self, entry: LargeEntry) {
         self.raw.mut_store().expect_large(entry);
     }
 
-    /// Called before each tick of Raft's clock, at which a leader may find that its followers are silent.
+    /// Called before each tick of Raft's clock. Counts all followers as active while a large entry is under way.
     pub(crate) fn mind_large(&mut self) {
         if self.large.ticks == 0 {
             return;

@@ -1,10 +1,10 @@
 //! The leader's lease: for how long it may answer reads without a message.
 //!
-//! A voter that has heard from the leader at time *r* neither campaigns nor votes for another before *r* plus
-//! `election-timeout-min-ms` (check-quorum and pre-vote, Raft thesis section 6.4.1 and 9.6). The leader stamps what it sends with
-//! its own monotonic clock (`probe_ns`), voters echo the newest stamp, and the lease counts from the stamp that a quorum
-//! has echoed: from when the message was *sent*, which is before it was received. No clock is compared with another
-//! Store's; only their rates matter, and [`LEASE_MARGIN_PERCENT`] covers their drift.
+//! A voter that has heard from the leader at time *r* neither campaigns nor votes for another candidate before *r* plus
+//! `election-timeout-min-ms` (check-quorum and pre-vote, Raft thesis sections 6.4.1 and 9.6). The leader stamps its messages with its own
+//! monotonic clock (`probe_ns`), and voters echo the newest stamp. The lease counts from the stamp that a quorum has echoed. That is when
+//! the message was *sent*, so it is before *r*. Clocks of different nodes are never compared. Only their rates matter, and
+//! [`LEASE_MARGIN_PERCENT`] covers their drift.
 //!
 //! Two events break the lease. One is a leadership transfer in the same term: the target is told to campaign at once, and the voters obey.
 //! The other is a voter that restarts and forgets its leader. A restarted voter therefore refuses to vote for that long (see
@@ -19,14 +19,14 @@ use storage::ids::PeerId;
 
 use crate::time::clock::monotonic_ns;
 
-/// The part of the shortest election time-out that a lease may last; the rest is for clocks of different speed.
+/// The length of a lease, in percent of the shortest election timeout. The rest is a margin for clock drift.
 pub(crate) const LEASE_MARGIN_PERCENT: u64 = 85;
 
-/// Until when this Store may answer reads of the Region on its own. Shared with every connection.
+/// Until when this node may answer reads of the Region on its own. Shared with every connection.
 #[derive(Debug, Default)]
 pub struct Lease {
     valid_until_ns: AtomicU64,
-    /// The same, whether it is suspended or not.
+    /// The end of the lease, even while it is suspended.
     in_office_until_ns: AtomicU64,
 }
 
@@ -40,8 +40,8 @@ impl Lease {
         }
     }
 
-    /// Whether the lease holds now, or is only suspended, as for a transfer. A transfer may fail, and then the leader's duties go on
-    /// for the whole term. That is good enough for what goes through the log, and never for a read.
+    /// Whether the lease holds now, or is only suspended, as during a leader transfer. A transfer may fail, and then the leader keeps its
+    /// duties for the whole term. This check is enough for work that goes through the log, but never for a read.
     pub fn is_in_office(&self) -> bool {
         monotonic_ns() < self.in_office_until_ns.load(Ordering::Acquire)
     }
@@ -51,7 +51,7 @@ impl Lease {
         now_ns < self.valid_until_ns.load(Ordering::Acquire)
     }
 
-    /// For how long the lease holds from now on, in nanoseconds: 0 without one, `u64::MAX` for a Store that is alone.
+    /// For how long the lease holds from now on, in nanoseconds: 0 without one, `u64::MAX` for a node that is alone.
     pub fn left_ns(&self) -> u64 {
         match self.valid_until_ns.load(Ordering::Acquire) {
             u64::MAX => u64::MAX,
@@ -66,7 +66,7 @@ impl Lease {
             .store(valid_until_ns, Ordering::Release);
     }
 
-    /// Revokes it, and publishes when it would have ended.
+    /// Revokes the lease, and publishes when it would have ended.
     pub(crate) fn set_suspended(&self, until_ns: u64) {
         self.valid_until_ns.store(0, Ordering::Release);
         self.in_office_until_ns.store(until_ns, Ordering::Release);
@@ -89,7 +89,7 @@ impl Echoes {
         *newest = probe_ns.max(*newest);
     }
 
-    /// The newest stamp that this one has echoed.
+    /// The newest stamp that `peer` has echoed.
     pub(crate) fn newest_ns(&self, peer: PeerId) -> Option<u64> {
         self.newest_ns.get(&peer).copied()
     }

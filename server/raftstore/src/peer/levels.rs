@@ -15,19 +15,19 @@ use crate::peer::Peer;
 use crate::peer::propose::Upkeep;
 use crate::time::clock::Now;
 
-/// What a Peer knows of levels.
+/// A Peer's state about levels.
 #[derive(Debug, Default)]
 pub(crate) struct Levels {
-    /// As of the last entry executed.
+    /// The level as of the last executed entry.
     pub(crate) in_force: Level,
-    /// By members, to this leader in its term.
+    /// The levels that members have reported to this leader in its term.
     told: BTreeMap<PeerId, Level>,
-    /// The entry that raises it.
+    /// The last entry proposed to raise the level.
     proposed: LogIndex,
 }
 
 impl Levels {
-    /// This Peer leads from now on.
+    /// Called when this Peer becomes leader.
     pub(crate) fn on_lead(&mut self) {
         self.told.clear();
         self.proposed = LogIndex(0);
@@ -39,7 +39,7 @@ impl Levels {
 }
 
 impl Peer {
-    /// What a member executes; `None` if it has not told yet.
+    /// The newest level that a member supports; `None` if it has not reported yet.
     fn executes(&self, member: u64) -> Option<Level> {
         if member == self.config.peer.get() {
             return Some(self.config.executes);
@@ -47,7 +47,7 @@ impl Peer {
         self.levels.told.get(&PeerId(member)).copied()
     }
 
-    /// Called once a tick: the Root's leader raises the level when all members can follow. Other Regions get it with the catalog.
+    /// Called once a tick: the Root's leader raises the level when all members support it. Other Regions get it with the catalog.
     pub(crate) fn mind_level(&mut self, now: Now) {
         if !self.is_root()
             || self.levels.in_force >= self.config.executes
@@ -70,7 +70,7 @@ impl Peer {
         }
     }
 
-    /// Whether a request asks only for what all replicas execute.
+    /// Checks that the level which a request needs is in force.
     pub(crate) fn check_level(&self, request: &Request) -> Result<()> {
         let needs = Level(request.needs_level);
         if needs <= self.levels.in_force {
@@ -81,7 +81,7 @@ impl Peer {
             match self.executes(member) {
                 Some(level) if level >= needs => {}
                 Some(_) => older.push(member),
-                // It may be about to tell.
+                // It may be about to report its level.
                 None if self.answers(member) => is_settled = false,
                 None => older.push(member),
             }

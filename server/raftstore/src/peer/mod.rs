@@ -1,4 +1,4 @@
-//! A Region's replica on this Store: its fields, its inputs, and the work after each input. The operations are in the files below:
+//! A Region's replica on this node: its fields, its inputs, and the work after each input. The operations are in the files below:
 //! `propose`, `read`, `ready`, `compact`.
 
 pub(crate) mod commit_notices;
@@ -63,8 +63,8 @@ use crate::time::clocks::{ClockReport, Clocks};
 /// The context that the `raft` crate gives to the votes of a transfer of leadership.
 const CAMPAIGN_TRANSFER: &[u8] = b"CampaignTransfer";
 
-/// Election time-outs within which what became of the proposals of a lost leadership should show: another leader commits entries in
-/// their place, or these. On a busy machine that takes several elections, and until then nothing certain can be answered.
+/// How many election timeouts a deposed leader waits for the outcome of its proposals. The outcome is known once a new leader commits them,
+/// or other entries in their place. On a busy machine that takes several elections.
 const STALE_AFTER_ELECTIONS: u64 = 8;
 
 /// Entries that this Peer appended as a leader and that are not yet committed.
@@ -92,7 +92,7 @@ struct SeenLeadership {
     leader: u64,
 }
 
-/// A Region's replica on this Store.
+/// A Region's replica on this node.
 ///
 /// Invariants, asserted where they could break:
 /// - `applied <= commit <= last_index` (`PeerStorage` lists the invariants of the log);
@@ -109,33 +109,33 @@ pub struct Peer {
     pub(crate) stops: Stops,
     pub(crate) pending: VecDeque<Pending>,
     pub(crate) reads: PendingReads,
-    /// Whose requests go behind those that bring what they wait for.
+    /// The blocked clients. Their commands are proposed right after the writes that they wait for.
     pub(crate) waits: Arc<Waits>,
     pub(crate) leaving: Leaving,
-    /// See [`Machine::may_be_cold`].
+    /// Whether some keys may be only on disk: [`Machine::may_be_cold`].
     pub(crate) may_be_cold: Arc<AtomicBool>,
     pub(crate) log_hold: Option<LogHold>,
-    /// By which keys expire.
+    /// The time by which keys expire.
     pub(crate) time: Arc<LogicalTime>,
     pub(crate) clocks: Clocks,
     pub(crate) applied: LogIndex,
-    /// Waits for room on the disk.
+    /// A Ready that waits for room on the disk.
     pub(crate) unsaved: Option<Unsaved>,
     pub(crate) stopped: bool,
-    /// As of the configuration that is in force.
+    /// The members in the current configuration.
     pub(crate) members: Arc<Members>,
     pub(crate) roles: Roles,
-    /// As of the last entry executed.
+    /// Whether the Region serves any slot, as of the last executed entry.
     pub(crate) has_slots: bool,
     seen: SeenLeadership,
     lease: Arc<Lease>,
     pub(crate) echoes: Echoes,
-    /// Newest stamp of the present leader, with its term.
+    /// The term, the id and the newest stamp of the present leader.
     heard: Option<(u64, u64, u64)>,
     /// Index of the first entry of the term that this Peer leads.
     term_start: Option<LogIndex>,
     transfer_in_term: bool,
-    /// When this Peer began to lead, and when time came in last, by the monotonic clock.
+    /// When this Peer began to lead, and when it last ticked, by the monotonic clock.
     pub(crate) lead_since_ns: u64,
     pub(crate) last_tick_ns: u64,
     elections: u64,
@@ -238,18 +238,18 @@ impl Peer {
         Ok(peer)
     }
 
-    /// Serves the clients who wait for keys of this machine, and sizes entries for it.
+    /// Connects this Peer to its machine: to serve the blocked clients, and to keep entries small while there are cold keys.
     pub fn serve(&mut self, machine: &Machine) {
         self.waits = Arc::clone(machine.waits());
         self.may_be_cold = Arc::clone(machine.cold_flag());
     }
 
-    /// Goes by the Store's time from now on. All Peers of a Store must share one, which the Root's Peer steers.
+    /// Uses the node's time from now on. All Peers of a node must share one time, which the Root's Peer steers.
     pub fn share_time(&mut self, time: Arc<LogicalTime>) {
         self.time = time;
     }
 
-    /// Founding, clocks, levels, priorities and addresses concern the Root alone.
+    /// Whether this is the Root's Peer. Only the Root handles bootstrap, clocks, levels, priorities and addresses.
     pub(crate) fn is_root(&self) -> bool {
         self.config.region == FIRST_REGION
     }
@@ -277,7 +277,7 @@ impl Peer {
         voters.next() == Some(self.config.peer.get()) && voters.next().is_none()
     }
 
-    /// True when this Peer leads and there is no other, not even one without a vote.
+    /// True when this Peer leads and the Region has no other member, not even a learner.
     pub(crate) fn is_only_member(&self) -> bool {
         self.is_leader() && self.raw.raft.prs().iter().len() == 1
     }
@@ -292,12 +292,12 @@ impl Peer {
         Term(self.raw.raft.term)
     }
 
-    /// By which keys expire.
+    /// The time by which keys expire.
     pub fn logical_time(&self) -> Arc<LogicalTime> {
         self.time.clone()
     }
 
-    /// The Store of the leader that this Peer knows.
+    /// The node of the leader that this Peer knows.
     pub fn leader_store(&self) -> Option<StoreId> {
         Some(self.raw.raft.leader_id)
             .filter(|&leader| leader != 0)
@@ -309,12 +309,12 @@ impl Peer {
         self.applied
     }
 
-    /// The lease of this Peer at `now_ns`.
+    /// This Peer's lease.
     pub fn lease(&self) -> &Arc<Lease> {
         &self.lease
     }
 
-    /// Makes the log durable: the process ends in order. The last call of all.
+    /// Makes the log durable at a clean shutdown. It must be the last call.
     pub fn close(&mut self) -> storage::Result<()> {
         if self.waits_for_room() {
             return Err(storage::Error::Full);
@@ -322,7 +322,7 @@ impl Peer {
         self.raw.mut_store().close()
     }
 
-    /// Refuses everything from now on, and tells everybody who waits.
+    /// Refuses everything from now on, and fails all waiting proposals and reads.
     pub fn stop(&mut self) {
         self.stopped = true;
         self.lease.set(0);
@@ -333,8 +333,8 @@ impl Peer {
         self.reads.fail_all(&Error::Stopped);
     }
 
-    /// One tick of Raft's logical clock. Called at most once for each `tick_ms` that has passed. After a stall ticks are not made up for,
-    /// or a follower would campaign while messages of a healthy leader wait in its inbox.
+    /// One tick of Raft's logical clock. Called at most once for each `tick_ms` that has passed. Ticks missed in a stall are skipped.
+    /// Otherwise a follower would campaign while messages of a healthy leader wait in its inbox.
     pub fn tick(&mut self, now: Now) {
         self.last_tick_ns = now.monotonic_ns;
         self.mind_clocks(now);
@@ -354,7 +354,7 @@ impl Peer {
         self.mind_transfers(now);
         self.mind_brake(now);
         if self.waits_for_room() {
-            // Whoever leads and reaches nobody steps down; nobody is asked for a vote.
+            // Send nothing. A leader then reaches no follower and steps down, and a candidate asks for no votes.
             self.raw.raft.msgs.clear();
         } else if self.may_campaign() {
             self.campaign_if_due(now);
@@ -377,7 +377,7 @@ impl Peer {
         self.publish_lease(now);
     }
 
-    /// What became of the proposals of a lost leadership has not shown in time. This Peer may lead again, and has newer ones.
+    /// Fails the proposals of earlier leaderships whose outcome is still unknown. If this Peer leads again, its newer proposals stay.
     fn give_up_stale(&mut self) {
         let led = self.is_leader().then(|| self.term());
         let pending = std::mem::take(&mut self.pending).into_iter();
@@ -389,7 +389,7 @@ impl Peer {
         }
     }
 
-    /// Takes a message from another Store. A `MsgSnapshot` comes with the file that was received before it.
+    /// Takes a message from another node. A `MsgSnapshot` comes with the file that was received before it.
     pub fn step(&mut self, message: RaftMessage, file: Option<ReceivedSnapshot>, now: Now) -> Step {
         if message.region_id != self.config.region.get() {
             return Step::Ignored("for another Region");
@@ -417,7 +417,7 @@ impl Peer {
         };
         let (from, term, kind) = (inner.from, inner.term, inner.get_msg_type());
         let commit = inner.commit;
-        // An observer's silences tell nothing of the network. One that has led to an election was an outage.
+        // An observer's silences say nothing about the network. A silence that has led to an election was an outage.
         let silent_ticks = match self.observes() || self.raw.raft.leader_id != from {
             true => 0,
             false => self.raw.raft.election_elapsed,
@@ -429,7 +429,7 @@ impl Peer {
         if !self.may_hear(PeerId(from), conf_ver) {
             return Step::Ignored("from a Peer that is not a member");
         }
-        // Between a Ready and its saving Raft must not append; and who cannot persist has nothing to answer.
+        // Raft must not append while a Ready is unsaved, and a Peer that cannot persist has nothing to acknowledge.
         if self.waits_for_room() && kind != MessageType::MsgHeartbeat {
             return Step::Ignored("while the disk is full");
         }
@@ -518,8 +518,8 @@ impl Peer {
         Step::Stepped
     }
 
-    /// Asks a voter to take over; another Store than the leader's passes it on. The lease ends for the rest of this term: the target may be told to campaign at
-    /// any later moment, and voters will follow it.
+    /// Asks a voter to take over. A follower passes the request on to its leader. The lease ends for the rest of this term, because the
+    /// target may be told to campaign at any later moment, and voters will follow it.
     pub fn transfer_leader(&mut self, to: PeerId, now: Now) {
         if self.is_leader() && to == self.config.peer {
             return;
@@ -529,12 +529,12 @@ impl Peer {
         self.observe(now);
     }
 
-    /// The same by Store; unknown Stores are ignored.
+    /// Asks the Peer on node `to` to take over. Unknown nodes are ignored.
     pub fn transfer_leader_to(&mut self, to: StoreId, now: Now) {
         self.transfer_leader(PeerId(peer_of(to)), now);
     }
 
-    /// The last message to this Store could not be delivered.
+    /// Reports that the last message to `store` could not be delivered.
     pub fn report_unreachable(&mut self, store: StoreId) {
         self.raw.report_unreachable(peer_of(store));
         self.roster.on_unreachable(store);
@@ -544,7 +544,7 @@ impl Peer {
         }
     }
 
-    /// The host of this Store refuses connections: its process is gone.
+    /// Reports that the host of `store` refuses connections, so its process is gone.
     pub fn report_gone(&mut self, store: StoreId) {
         self.strike_from_roster(store);
         if self.leader_store() == Some(store) && !self.is_leader() {
@@ -553,7 +553,7 @@ impl Peer {
         }
     }
 
-    /// Campaigns before Raft would, where that is known to be right. See [`crate::election`].
+    /// Campaigns before Raft would, in the cases that [`crate::election`] lists.
     fn campaign_if_due(&mut self, now: Now) {
         self.election.tick(&self.config);
         let raft = &self.raw.raft;
@@ -575,7 +575,7 @@ impl Peer {
         self.observe(now);
     }
 
-    /// The apply worker has executed a task, before `now` was read.
+    /// Records that a task was executed. `now` must have been read after the execution.
     pub fn on_applied(&mut self, applied: Applied, now: Now) {
         let Applied {
             index,
@@ -608,7 +608,7 @@ impl Peer {
         self.publish_lease(now);
     }
 
-    /// What must follow every call into Raft: notices a change of role, term or leader.
+    /// Notices a change of role, term or leader. It must follow every call into Raft.
     pub(crate) fn observe(&mut self, now: Now) {
         let raft = &self.raw.raft;
         let seen = SeenLeadership {
@@ -660,15 +660,15 @@ impl Peer {
         self.reads.on_leader_change();
     }
 
-    /// A voter that has restarted may have promised loyalty to a leader that it no longer knows: it votes for nobody until
-    /// such a promise must have ended, unless the leader itself ended it by a transfer.
+    /// A restarted voter may have promised loyalty to a leader that it no longer knows. So it refuses all votes until such a promise has
+    /// certainly expired. Votes for a leader transfer are allowed, because the leader itself has ended the promise.
     fn may_vote(&self, message: &raft::eraftpb::Message, now: Now) -> bool {
         !asks_for_a_vote(message.get_msg_type())
             || now.monotonic_ns >= self.votes_refused_until_ns
             || &message.context[..] == CAMPAIGN_TRANSFER
     }
 
-    /// When this leader sent what a message of its term answers; 0: it answers nothing of the kind.
+    /// The stamp that a message echoes, if this Peer leads in the message's term; otherwise 0.
     fn own_echo_ns(&self, probe_echo_ns: u64, term: u64) -> u64 {
         match self.is_leader() && term == self.raw.raft.term {
             true => probe_echo_ns,
@@ -720,7 +720,7 @@ impl Peer {
         }
     }
 
-    /// Publishes the lease as it stands after whatever has just happened.
+    /// Publishes the current state of the lease.
     pub(crate) fn publish_lease(&mut self, now: Now) {
         let until_ns = self.lease_end_ns(now);
         match self.transfer_in_term || self.has_told_ahead() {
@@ -729,7 +729,7 @@ impl Peer {
         }
     }
 
-    /// 0 without a lease. It takes no account of what suspends one.
+    /// When the lease ends, ignoring any suspension; 0 without a lease.
     fn lease_end_ns(&self, now: Now) -> u64 {
         if !self.leads_with_all() || self.stopped {
             return 0;
@@ -752,7 +752,7 @@ impl Peer {
         }
     }
 
-    /// The election time-out, in ticks, that this Peer uses in its present term and attempt.
+    /// The election timeout, in ticks, that this Peer uses in its present term and attempt.
     fn election_timeout(&self) -> usize {
         let term = self.raw.raft.term;
         self.election
@@ -764,7 +764,7 @@ impl Peer {
         self.raw.raft.set_randomized_election_timeout(ticks);
     }
 
-    /// Raft draws its own time-out whenever it resets; ours replaces it.
+    /// Raft draws its own timeout whenever it resets; ours replaces it.
     fn keep_election_timeout(&mut self) {
         let ticks = self.election_timeout();
         if self.raw.raft.randomized_election_timeout() != ticks {
@@ -773,12 +773,12 @@ impl Peer {
     }
 }
 
-/// The Store of a Peer. Raft knows Peers, and the transport knows Stores. Both have the same number.
+/// The node of a Peer. Raft knows Peers, and the transport knows nodes. Both have the same number.
 pub(crate) fn store_of(peer: u64) -> StoreId {
     StoreId(peer)
 }
 
-/// The Peer on a Store, as Raft names it.
+/// The Peer on a node, as Raft names it.
 pub(crate) fn peer_of(store: StoreId) -> u64 {
     store.get()
 }

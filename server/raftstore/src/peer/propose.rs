@@ -35,17 +35,17 @@ const REQUEST_BYTES: usize = 48;
 
 /// One connection's batch, waiting to be proposed.
 pub struct Proposal {
-    /// For which Region, epoch and term it was made, if that matters; fields that are 0 or absent are not checked, those of the
-    /// epoch neither. A request with a seed begins an entry with that seed.
+    /// The Region, epoch and term for which the request was made. Fields that are 0 or absent are not checked, also within the epoch. A
+    /// request with a seed begins a new entry with that seed.
     pub header: Option<Box<RequestHeader>>,
     /// The commands.
     pub request: Request,
-    /// Told the outcome, exactly once.
+    /// Receives the outcome, exactly once.
     pub callback: Callback,
 }
 
 impl Proposal {
-    /// See the fields.
+    /// Creates a proposal from its fields.
     #[inline]
     pub fn new(header: Option<Box<RequestHeader>>, request: Request, callback: Callback) -> Self {
         Self {
@@ -55,7 +55,7 @@ impl Proposal {
         }
     }
 
-    /// The request of a client that waits, for whom there is something.
+    /// The proposal for a blocked client whose element has arrived.
     pub fn of_take(take: Take, waits: &Arc<Waits>) -> Self {
         let (waits, turn) = (Arc::clone(waits), take.turn);
         Self {
@@ -66,7 +66,7 @@ impl Proposal {
     }
 }
 
-/// The same callback, whose answer waits for the blocked clients that its entry has something for: see [`Waits::hold`].
+/// Wraps a callback, so that it runs after the blocked clients that its entry can serve: see [`Waits::hold`].
 fn answered_behind_takes(callback: Callback, waits: &Arc<Waits>) -> Callback {
     let waits = Arc::clone(waits);
     Box::new(move |result| match result {
@@ -86,23 +86,22 @@ fn verdict(result: Result<RaftCmdResponse>) -> Verdict {
 
 /// What the store thread does on behalf of the Region itself.
 pub enum Upkeep {
-    /// Remove keys whose time has come.
+    /// Remove expired keys.
     DeleteExpired(Vec<ExpiredKey>),
     /// Digest a part of the data, to compare the replicas.
     Check(StateCheck),
-    /// Let entries ask for more: see [`storage::level`].
+    /// Raise the level: see [`storage::level`].
     RaiseLevel(Level),
 }
 
-/// Entries on their way to a majority from which on proposals are held back, to share the next one. Two: while one makes
-/// its round trip, the other gathers. A single node is never held up by this: its entries are committed when its own
-/// fsync returns.
+/// With this many uncommitted entries, proposals are held back to share the next entry. Two are enough: one makes its round trip while the
+/// other gathers. A single node is never delayed by this, because its entries are committed when its own fsync returns.
 const MAX_GROUPS_IN_FLIGHT: u64 = 2;
 
-/// Held bytes that are worth an entry of their own at once.
+/// Once this many bytes are held, they are proposed without waiting for a commit.
 const GROUP_BYTES: usize = 64 << 10;
 
-/// Proposals that wait for a group in flight to be committed, for the brake, or for a cut.
+/// Proposals that wait for a commit of an entry in flight, for the throttle, or for a cut.
 #[derive(Default)]
 pub(crate) struct Held {
     proposals: Vec<Proposal>,
@@ -110,7 +109,7 @@ pub(crate) struct Held {
 }
 
 impl Held {
-    /// The bytes of each, in their order.
+    /// The size of each proposal's commands, in order.
     pub(crate) fn sizes(&self) -> impl ExactSizeIterator<Item = usize> + DoubleEndedIterator {
         self.proposals.iter().map(|it| it.request.commands.len())
     }
@@ -123,7 +122,7 @@ impl Held {
         self.proposals.drain(..count).collect()
     }
 
-    /// Refuses all of them: none was appended anywhere.
+    /// Refuses all held proposals. None of them was appended.
     pub(crate) fn refuse(&mut self, error: &Error) {
         for proposal in std::mem::take(self).proposals {
             (proposal.callback)(Err(error.clone()));
@@ -139,13 +138,13 @@ struct Coalesced {
     bytes: usize,
     /// Counted only while keys are on disk.
     arguments: usize,
-    /// The first request was rehearsed with this seed.
+    /// The first request was executed speculatively with this seed.
     seed: Option<u64>,
 }
 
 impl Peer {
-    /// Proposes everything that waits, as few entries as `MAX_ENTRY_BYTES` allows; at once, or when a group in flight is
-    /// committed ([`Peer::handle_raft_ready`] looks). Each proposal is checked then, and refused through its own callback.
+    /// Proposes all waiting requests, in as few entries as `MAX_ENTRY_BYTES` allows. That happens at once, or in
+    /// [`Peer::handle_raft_ready`] after an entry in flight is committed. Each proposal is checked then, and may be refused by itself.
     pub fn propose_raft_command(&mut self, mut proposals: Vec<Proposal>, now: Now) {
         self.answer_cuts(&mut proposals, now);
         if self.is_braking() && !self.stops.are_any(now.monotonic_ns) {
@@ -166,7 +165,7 @@ impl Peer {
         self.propose_held(now);
     }
 
-    /// Proposes what is held, unless it is better off waiting for more.
+    /// Proposes the held requests, unless they should wait for more.
     pub(crate) fn propose_held(&mut self, now: Now) {
         if self.held.proposals.is_empty() || self.stops.are_any(now.monotonic_ns) {
             return;
@@ -196,7 +195,7 @@ impl Peer {
                 proposal.callback = answered_behind_takes(proposal.callback, &self.waits);
             }
             self.gather(proposal, true, &mut coalesced, now);
-            // What one takes may be brought to another one, by BLMOVE. Nobody is in there twice.
+            // With BLMOVE, one client's pop may serve another blocked client. No client is listed twice.
             let mut takes = behind.takes;
             while !takes.is_empty() {
                 for take in std::mem::take(&mut takes) {
@@ -209,7 +208,7 @@ impl Peer {
         self.propose_entry(coalesced, None, now);
     }
 
-    /// Adds a proposal to the next entry, or refuses it. If the entry is full, it begins another one, provided that it `may_begin` one.
+    /// Adds a proposal to the next entry, or refuses it. If the entry is full and `may_begin` is true, a new entry begins.
     fn gather(&mut self, proposal: Proposal, may_begin: bool, coalesced: &mut Coalesced, now: Now) {
         let Proposal {
             header,
@@ -221,7 +220,7 @@ impl Peer {
             return callback(Err(error));
         }
         if request.waiting.is_some() && self.is_of_leaving_store(&request) {
-            // Its Store might never hear what it has taken.
+            // Its node might never learn what the client has popped.
             return callback(Err(Error::ProposalDropped));
         }
         if let Some(change) = &request.membership {
@@ -250,8 +249,8 @@ impl Peer {
         coalesced.callbacks.push(callback);
     }
 
-    /// Proposes the Region's own work. Dropped silently when this Peer does not lead: whoever leads finds the same work.
-    /// Answers the entry's index.
+    /// Proposes the Region's own work, and returns the entry's index. If this Peer does not lead, the work is dropped silently: the leader
+    /// finds the same work.
     pub fn propose_work(&mut self, work: Upkeep, now: Now) -> Option<LogIndex> {
         // Expiry would spoil most cuts, and its keys are found again. The other work is rare.
         let waits =
@@ -287,7 +286,7 @@ impl Peer {
         if header.term != 0 && header.term != self.raw.raft.term {
             return Err(Error::NotLeader { leader: None });
         }
-        // What deletes may still go when room is low; `client::gates` refuses what does not.
+        // Deletions are still allowed when room is low. `client::gates` refuses the other writes.
         if self.room() == DiskRoom::None {
             return Err(Error::Full);
         }
@@ -366,7 +365,7 @@ impl Peer {
         }
     }
 
-    /// The header of an entry: everything that its execution may know of the moment and of chance.
+    /// The header of an entry. It is the only source of time and randomness for the entry's execution.
     pub(crate) fn stamp(&mut self, index: LogIndex, now: Now) -> RequestHeader {
         RequestHeader {
             region_id: self.config.region.get(),
@@ -385,9 +384,9 @@ impl Peer {
         }
     }
 
-    /// The callbacks that were proposed with the entry at (`index`, `term`). What was proposed at `index` in another term has lost its
-    /// place to a committed entry: it never will be executed. What was proposed before `index` and was not taken then is
-    /// behind a snapshot: its outcome is unknown to this Peer.
+    /// Takes the callbacks of the entry at (`index`, `term`). A proposal at `index` from another term has lost its place, and will never be
+    /// executed. A proposal still pending before `index` is covered by a snapshot, so its outcome is unknown to this Peer. The callbacks of
+    /// both kinds get an error.
     pub(crate) fn take_callbacks(
         &mut self,
         index: LogIndex,

@@ -9,7 +9,7 @@ use crate::apply::ReadCallback;
 use crate::error::Error;
 use crate::peer::Peer;
 
-/// Ticks after which another round starts beside an unanswered one: a message of it may be lost, or only slow.
+/// After this many ticks, a second round starts beside an unanswered one, whose messages may be lost or only slow.
 const RETRY_TICKS: u32 = 4;
 
 /// One round of ReadIndex that Raft has been asked for.
@@ -21,12 +21,12 @@ struct Round {
 
 /// Reads that wait. All that arrive before a round starts share it.
 pub(crate) struct PendingReads {
-    /// Begins anywhere: the answer to a round of this Store's former process may still arrive.
+    /// Starts at a random value, because a response to a round of this node's previous process may still arrive.
     next_round: u64,
     waiting: Vec<ReadCallback>,
-    /// The oldest first. The answer to one confirms those before it too.
+    /// Oldest first. The response to a round also confirms all earlier rounds.
     rounds: Vec<Round>,
-    /// Confirmed, until the index is applied here.
+    /// Confirmed reads, which wait until their index is applied here.
     confirmed: VecDeque<(LogIndex, Vec<ReadCallback>)>,
 }
 
@@ -45,7 +45,7 @@ impl PendingReads {
         }
     }
 
-    /// Everything at or below `index` may be read.
+    /// Releases the confirmed reads that wait for `index` or an earlier one.
     pub(crate) fn on_applied(&mut self, index: LogIndex) {
         while self
             .confirmed

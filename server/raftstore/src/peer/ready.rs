@@ -14,7 +14,7 @@ use crate::election::disk::{DiskRoom, Unsaved};
 use crate::peer::{Peer, peer_of, store_of};
 use crate::time::clock::Now;
 
-/// See [`Peer::envelope_of_response`].
+/// The kinds of messages that are sent in [`Peer::envelope_of_response`].
 const RESPONSES: [MessageType; 4] = [
     MessageType::MsgAppendResponse,
     MessageType::MsgHeartbeatResponse,
@@ -24,17 +24,17 @@ const RESPONSES: [MessageType; 4] = [
 
 /// Where a Peer's output goes. The store thread and the simulated world are its two implementations.
 pub trait Outbox {
-    /// Sends a message to another Store, or loses it: Raft tolerates both.
+    /// Sends a message to another node, or loses it: Raft tolerates both.
     fn send(&mut self, message: RaftMessage);
     /// Streams a snapshot, then delivers its `MsgSnapshot`; the driver reports the end by `Peer::report_snapshot`.
     fn send_snapshot(&mut self, message: RaftMessage, source: SnapshotSource);
-    /// Stops the snapshot that is under way to this Store. The driver reports its end all the same.
+    /// Stops the snapshot transfer to `to`. The driver still reports its end.
     fn stop_snapshot(&mut self, to: StoreId);
     /// Hands committed entries to the apply worker without waiting for it.
     fn apply(&mut self, task: ApplyTask);
     /// The monotonic clock at this moment, in nanoseconds: to measure how long the disk takes.
     fn clock_ns(&self) -> u64;
-    /// The log was written and synced, in this time.
+    /// Records how long it took to write and sync the log.
     fn note_fsync(&self, _took_ns: u64) {}
     /// Returns when everything handed to the apply worker is executed and no checkpoint is under way: a snapshot is about
     /// to replace the kv engine's records.
@@ -43,7 +43,7 @@ pub trait Outbox {
     fn reopen(&mut self) -> storage::Result<()>;
 }
 
-/// [`Peer::handle_raft_ready`] for several Peers of one Store: their Readies share one write and one sync of the raft engine. False if
+/// [`Peer::handle_raft_ready`] for several Peers of one node: their Readies share one write and one sync of the raft engine. False if
 /// none was handled. A Ready that brings a snapshot, or has waited for room, is saved by itself.
 pub fn handle_raft_readies(
     peers: &mut [(&mut Peer, &mut dyn Outbox)],
@@ -97,11 +97,11 @@ pub fn handle_raft_readies(
     Ok(true)
 }
 
-/// How a write of the log went.
+/// The result and timing of a write to the log.
 #[derive(Clone, Copy)]
 struct Written {
     synced: bool,
-    /// A second for 150 MB does not mean that the disk is slow: nobody else need lead.
+    /// A large write is no sign of a slow disk. A second for 150 MB must not cause a leader transfer.
     is_large: bool,
     before_ns: u64,
     after_ns: u64,
@@ -120,7 +120,7 @@ fn report_full_disk() {
     );
 }
 
-/// What all heartbeats of one Ready tell alike. Each figure looks at all members, so it is made once.
+/// The values that all heartbeats of one Ready share. Each takes a pass over all members, so it is computed once.
 #[derive(Clone, Copy, Default)]
 struct Beat {
     round_trip_us: u64,
@@ -129,10 +129,10 @@ struct Beat {
 }
 
 impl Peer {
-    /// Handles one Ready; false if there was none, or the disk has no room for it: then the next calls try it again. What is asked
-    /// and answered about the founding leaves first.
+    /// Handles one Ready. Returns false if there was none, or if the disk has no room for it; later calls then retry it. Bootstrap messages
+    /// are sent first.
     ///
-    /// An error is fatal: what Raft believes to be on the disk may not be there, and nothing may be sent any more.
+    /// An error is fatal: state that Raft believes to be on disk may be missing, so nothing may be sent any more.
     pub fn handle_raft_ready(&mut self, now: Now, out: &mut dyn Outbox) -> storage::Result<bool> {
         if let Some(ready) = self.take_ready(now, out)? {
             let saved = self.save(ready, false, now, out)?;
@@ -161,7 +161,7 @@ impl Peer {
                 .is_none_or(|unsaved| unsaved.is_due(now))
     }
 
-    /// The first half of a Ready: all that need not wait for the disk. `None` if there is none, or the last one is not saved yet.
+    /// The first half of handling a Ready: the work that does not wait for the disk. `None` if there is no Ready, or the last is unsaved.
     fn take_ready(&mut self, now: Now, out: &mut dyn Outbox) -> storage::Result<Option<Ready>> {
         self.settle_founding(out)?;
         self.send_log_ends(out);
@@ -184,8 +184,8 @@ impl Peer {
         Ok(Some(ready))
     }
 
-    /// The second half of a Ready, which may have `waited` for room: makes it durable, and lets go what waits for that. False when
-    /// the disk has no room.
+    /// The second half of handling a Ready: saves it, and then sends and applies the rest. `waited` is true if the Ready has waited for
+    /// disk space. Returns false if the disk has no room.
     fn save(
         &mut self,
         mut ready: Ready,
@@ -196,7 +196,7 @@ impl Peer {
         let installs = !ready.snapshot().is_empty();
         if installs {
             if self.disks.own_room() < DiskRoom::Enough {
-                // A checkpoint under way may wait for room as well, and is waited for below.
+                // `quiesce` below waits for a running checkpoint, which may itself be waiting for room.
                 self.unsaved = Some(Unsaved::new(ready, now));
                 return Ok(false);
             }
@@ -239,7 +239,7 @@ impl Peer {
         }
     }
 
-    /// What follows when a Ready is saved.
+    /// Does the work that follows the saving of a Ready.
     fn advance(
         &mut self,
         mut ready: Ready,
@@ -251,13 +251,13 @@ impl Peer {
         let snapshot_index = LogIndex(ready.snapshot().get_metadata().index);
         if installs {
             out.reopen()?;
-            // Now: the entries that are handed over below may change them.
+            // Do this first, because the entries that are handed over below may change the members.
             self.note_members();
         }
-        // Only now: an acknowledgement or a vote must not leave before what it promises is on the disk.
+        // Send these only now: an acknowledgement or a vote must be on disk before it leaves.
         self.send_all(ready.take_persisted_messages(), now, out);
-        // Raft has heard of another leader or term since, or this leader has executed its own removal and still has messages to send.
-        // What follows comes with the next Ready.
+        // Raft may have learned of another leader or term since, or this leader has executed its own removal and still has messages to
+        // send. The remaining work comes with the next Ready.
         if waited || (!self.is_leader() && !self.raw.raft.msgs.is_empty()) {
             let number = ready.number();
             self.raw.advance_append_async(ready);
@@ -313,7 +313,7 @@ impl Peer {
         }
     }
 
-    /// `beat` comes with a heartbeat.
+    /// Adds this Peer's reports to a message, and sends it. `beat` is `Some` for a heartbeat.
     fn send(&mut self, message: Message, beat: Option<Beat>, now: Now, out: &mut dyn Outbox) {
         let to_store = store_of(message.to);
         let (probe_ns, probe_echo_ns) = self.stamps(&message, now);
@@ -370,7 +370,7 @@ impl Peer {
         }
     }
 
-    /// A message to this Peer, without content.
+    /// An empty message to the Peer `to`.
     pub(crate) fn envelope(&self, to: u64) -> RaftMessage {
         RaftMessage {
             region_id: self.config.region.get(),
@@ -389,7 +389,7 @@ impl Peer {
         }
     }
 
-    /// The same without a seat of its receiver. A Peer that lags knows only the former seat of who asks, and must be able to answer.
+    /// An empty message without the receiver's replica id. A lagging Peer may know only the requester's former id, and must still respond.
     pub(crate) fn envelope_of_response(&self, to: u64) -> RaftMessage {
         let mut envelope = self.envelope(to);
         if let Some(to) = &mut envelope.to_peer {

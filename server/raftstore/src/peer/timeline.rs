@@ -1,8 +1,8 @@
-//! When an entry of this leader reached each stage. Its responses carry the durations to the clients' Stores.
+//! When an entry of this leader reached each stage. Its responses carry the durations to the clients' nodes.
 
 use storage::proto::insight::WriteTimes;
 
-/// Readings of the monotonic clock.
+/// The times at which an entry was proposed, appended and committed, by the monotonic clock.
 #[derive(Clone, Copy, Debug, Default)]
 pub struct Timeline {
     proposed_ns: u64,
@@ -18,19 +18,19 @@ impl Timeline {
         }
     }
 
-    /// The leader's own log has it. False if that was noted before.
+    /// Notes that the leader's log has the entry. Returns false if that was noted before.
     pub(crate) fn note_appended(&mut self, now_ns: u64) -> bool {
         let is_new = self.appended_ns.is_none();
         self.appended_ns.get_or_insert(now_ns);
         is_new
     }
 
-    /// A majority has it. `now_ns` may have been read before the append.
+    /// Notes that a majority has the entry. `now_ns` may have been read before the append.
     pub(crate) fn note_committed(&mut self, now_ns: u64) {
         self.committed_ns = now_ns.max(self.appended_ns.unwrap_or(0));
     }
 
-    /// Of a request that is answered at `now_ns`.
+    /// The duration of each stage, for a request that is answered at `now_ns`.
     #[inline]
     pub(crate) fn times(&self, now_ns: u64) -> WriteTimes {
         let between_us = |from_ns: u64, to_ns: u64| {
@@ -54,7 +54,7 @@ pub(crate) struct WritingTime {
 }
 
 impl WritingTime {
-    /// Entries come in the order of the log.
+    /// Adds a committed entry's wait. Entries must come in log order.
     pub(crate) fn add(&mut self, committed: &Timeline) {
         let from_ns = committed.proposed_ns.max(self.until_ns);
         self.total_ns += committed.committed_ns.saturating_sub(from_ns);

@@ -92,13 +92,13 @@ impl Outbox for Output {
     }
 }
 
-/// A Peer, and what driving it takes.
+/// A Peer, with the state that is needed to drive it.
 pub(crate) struct Driver {
-    /// It has had an input since it last settled.
+    /// The Peer has had an input since its Readies were last handled.
     pub(crate) is_stirred: bool,
     pub(crate) rest: Rest,
     pub(crate) expiry: ExpiryPace,
-    /// Taken from the inbox.
+    /// The messages taken from the inbox.
     pub(crate) messages: Vec<StoreMessage>,
     pub(crate) peer: Peer,
     pub(crate) options: StoreOptions,
@@ -108,7 +108,7 @@ pub(crate) struct Driver {
 
     /// The `conf_ver` of the members that were published last.
     pub(crate) published: Option<u64>,
-    /// When this Store lost its leader, until it knows the next one.
+    /// When this node lost its leader, until it knows the next one.
     pub(crate) leaderless_since: Option<Instant>,
 
     pub(crate) volume: Volume,
@@ -118,12 +118,12 @@ pub(crate) struct Driver {
 }
 
 impl Driver {
-    /// Log lines name the Region while this lives.
+    /// Log lines name the Region while the returned guard lives.
     pub(crate) fn named(&self) -> EnteredSpan {
         self.peer.span.clone().entered()
     }
 
-    /// Proposes what this thread has brought.
+    /// Passes the calling thread's proposals to the Peer.
     pub(crate) fn propose(&mut self, proposals: Vec<Proposal>, drives: Drives, now: Now) {
         self.is_stirred = true;
         self.output
@@ -133,16 +133,16 @@ impl Driver {
         self.peer.propose_raft_command(proposals, now);
     }
 
-    /// Between the inputs and their Readies.
+    /// Called after the inputs, before their Readies are handled.
     pub(crate) fn before_readies(&mut self) {
-        // Before reads are answered: a client that has waited for the leader's word gets the roster that came with it.
+        // Publish first: a client whose read has waited for the leader must see the live members that came with the response.
         if self.peer.take_roster_change() {
             self.publish_status();
         }
         self.peer.flush_reads();
     }
 
-    /// A Ready may have been handled.
+    /// Called after a Ready may have been handled.
     pub(crate) fn after_ready(&mut self) {
         self.publish_members();
         if let Some(applied) = self.output.executor.take_applied() {
@@ -150,7 +150,7 @@ impl Driver {
         }
     }
 
-    /// Raft has no more decisions.
+    /// Called when Raft has no more Readies.
     pub(crate) fn after_readies(&mut self) {
         self.publish_leader();
         if let Some(reason) = self.peer.refusal() {
@@ -168,7 +168,7 @@ impl Driver {
         self.after_ready();
     }
 
-    /// The worker has executed a task.
+    /// Handles the worker's report that it has executed a task.
     fn on_reported(&mut self, applied: Option<Applied>, now: Now) {
         // A report may be older than a snapshot that was installed while it waited in the inbox.
         if let Some(applied) = applied.filter(|applied| applied.index > self.peer.applied()) {
@@ -176,7 +176,7 @@ impl Driver {
         }
     }
 
-    /// Hands the messages that were taken to the Peer; those of other Stores only if it `takes_part`. False if it has stopped.
+    /// Hands the taken messages to the Peer. Messages of other nodes are dropped unless it `takes_part`. Returns false if it has stopped.
     pub(crate) fn dispatch(&mut self, drives: Drives, takes_part: bool, now: Now) -> bool {
         let _named = self.named();
         let (mut proposals, mut goes_on) = (Vec::new(), true);
@@ -237,7 +237,7 @@ impl Driver {
         self.publish_room();
     }
 
-    /// Looks for expired keys, if it is time.
+    /// Proposes the removal of expired keys, if a search is due.
     pub(crate) fn propose_expired(&mut self, now: Now, instant: Instant) {
         let pace = &mut self.expiry;
         if !pace.is_due(self.peer.applied(), instant) {
@@ -245,7 +245,7 @@ impl Driver {
         }
         if !self.peer.is_leader() || !self.options.active_expire.load(Ordering::Relaxed) {
             pace.found(&[], instant);
-            // A leader may be told to look again at any time.
+            // On a leader, active expiry may be turned on again at any time.
             pace.set_near(self.peer.is_leader());
             return;
         }

@@ -1,8 +1,8 @@
 //! The store thread: drives the Peers of all Regions. Nothing here is async. The disk blocks the driving thread, so everything that arrives
 //! meanwhile, for any Region, shares the next fsync.
 //!
-//! A round visits the drivers that have messages, and at a tick all of them. A driver that has to install a snapshot leaves for a thread
-//! of its own, and comes back. Its inbox keeps the messages meanwhile.
+//! Each turn of the event loop visits the drivers that have messages, and at a tick all of them. A driver that must install a snapshot
+//! moves to its own thread, and returns afterwards. Its inbox keeps the messages meanwhile.
 
 use std::sync::Arc;
 use std::time::{Duration, Instant};
@@ -26,7 +26,7 @@ use crate::store::timers::Timers;
 use crate::store::{fatal, spawn};
 use crate::time::clock::{Now, monotonic_ns};
 
-/// How often free space on the disk is looked at, however little is written.
+/// How often free disk space is checked, however little is written.
 const DISK_INTERVAL: Duration = Duration::from_secs(1);
 
 /// Proposals, by the inbox of their Region.
@@ -34,7 +34,7 @@ pub(crate) type Groups = SmallVec<[(Arc<Inbox>, Vec<Proposal>); 4]>;
 
 /// Why the store thread is woken.
 pub(crate) enum Call {
-    /// An inbox is empty no more.
+    /// An inbox has received a message.
     Mail,
     /// A driver is new, or has installed its snapshot.
     Drive(Box<Driver>),
@@ -44,7 +44,7 @@ pub(crate) enum Call {
     Stop,
 }
 
-/// Whoever holds the lock drives: as a rule the store thread, and an I/O thread for what it has gathered itself.
+/// The lock on all drivers. Usually the store thread holds it. An I/O thread may take it for the proposals that it has gathered.
 #[derive(Default)]
 pub(crate) struct DriverLock {
     drivers: Mutex<Vec<Driver>>,
@@ -52,9 +52,9 @@ pub(crate) struct DriverLock {
 }
 
 impl DriverLock {
-    /// Proposes and lets Raft's decisions happen on this thread, fsync and execution included. Leaves a group in `groups` when another
-    /// thread is at it; when it would wait for the disk and may not; when there are other voters, whose answers are waited for longer than
-    /// a change of thread takes, while this thread has requests to parse; and when its Region has stopped.
+    /// Proposes the groups and handles their Readies on this thread, including fsync and execution. A group stays in `groups` if another
+    /// thread holds the lock, if it would wait for the disk without `may_wait`, or if its Region has stopped. It also stays if there are
+    /// other voters: their responses take longer than a thread switch, and this thread has requests to parse.
     pub(crate) fn drive(&self, groups: &mut Groups, may_wait: bool) {
         let Some(mut drivers) = self.drivers.try_lock() else {
             return;
@@ -83,7 +83,7 @@ impl DriverLock {
         }
     }
 
-    /// What must follow every input. Calls `settled` for each driver that had one.
+    /// Handles the Readies that follow any input. Calls `settled` for each driver that had an input.
     fn settle(&self, drivers: &mut Vec<Driver>, settled: impl Fn(&mut Driver)) {
         stirred(drivers).for_each(Driver::before_readies);
         self.handle_readies(drivers);
@@ -101,7 +101,7 @@ impl DriverLock {
         }
     }
 
-    /// Lets Raft's decisions happen until it has none.
+    /// Handles Readies until Raft has no more.
     fn handle_readies(&self, drivers: &mut Vec<Driver>) {
         loop {
             let now = Now::read();
@@ -150,7 +150,7 @@ fn drives(drivers: &[Driver], thread: Drives) -> Drives {
     }
 }
 
-/// What the store thread does once for all Regions.
+/// The store thread's event loop, with the duties that it does once for all Regions.
 pub(crate) struct Rounds {
     lock: Arc<DriverLock>,
     raft: Arc<dyn Engine>,
@@ -161,7 +161,7 @@ pub(crate) struct Rounds {
     sync_interval: Option<Duration>,
     /// When the sync that is under way in the background began.
     syncing_since_ns: Option<u64>,
-    /// Whether the Root's Peer is admitted. The others wait for that: a founder that has lost its disk may have restored them again.
+    /// Whether the Root's Peer is admitted. The other Peers wait for that: an initial member that lost its disk may have restored them.
     is_admitted: bool,
 }
 
@@ -186,7 +186,7 @@ impl Rounds {
         }
     }
 
-    /// The store thread: drives whatever nobody else has driven, until it is told to stop.
+    /// The store thread's loop. It handles all input that no I/O thread has handled, until it is told to stop.
     pub(crate) fn run(mut self) {
         let (lock, mut calls) = (Arc::clone(&self.lock), Vec::new());
         loop {
@@ -214,7 +214,7 @@ impl Rounds {
             driver.is_stirred |= !driver.messages.is_empty();
             self.is_admitted |= driver.peer.is_root() && driver.peer.is_admitted();
         }
-        // After the messages are taken: no tick from before their arrival may be counted behind them.
+        // Read the time after taking the messages, so that no tick from before their arrival is counted after them.
         let (now, instant) = (Now::read(), Instant::now());
         while self.timers.ticks.take_deferred(instant) {
             self.tick(drivers, now);
@@ -278,7 +278,7 @@ impl Rounds {
             == Some(true);
         for driver in drivers {
             driver.is_stirred = true;
-            // A leader loses a tick now and then until its heartbeats leave with those of the first. Idle Stores then wake once for all.
+            // A leader skips ticks until its heartbeats leave with those of the first leader. Idle nodes then wake once for all Regions.
             let is_out_of_step = first_has_beaten && driver.peer.has_just_beaten() == Some(false);
             if self.takes_part(driver) && !is_out_of_step {
                 driver.peer.be_patient(round_trip_us, now);
@@ -287,8 +287,8 @@ impl Rounds {
         }
     }
 
-    /// What `everysec` does, and what somebody wants. Off this thread, as in Redis: the disk must not stall the log's appends. Not while
-    /// the last one is under way: a disk that stalls would gather threads.
+    /// Syncs the log for `everysec`, or on request. As in Redis, another thread does it, so that the disk cannot stall appends. Only one
+    /// sync runs at a time, or threads would pile up on a stalled disk.
     fn sync_log(&mut self, drivers: &mut [Driver], now: Now) {
         let start_ns = now.monotonic_ns;
         if let Some(since_ns) = self.syncing_since_ns {

@@ -14,44 +14,44 @@ use crate::peer::propose::Proposal;
 use crate::store::drivers::Call;
 use crate::store::queue::Queue;
 
-/// Messages from other Stores that may wait; beyond it they are dropped, and Raft sends again.
+/// The most messages from other nodes that may wait. Further ones are dropped, and Raft sends them again.
 const MAX_WAITING_RAFT_MESSAGES: usize = 16 << 10;
 
-/// Bytes of proposals that may wait; beyond it they are refused as Busy and the connection holds them.
+/// The most bytes of proposals that may wait. Further ones are refused as `Busy`, and the connection holds them.
 const MAX_WAITING_PROPOSAL_BYTES: usize = 256 << 20;
 
-/// What the store thread is told.
+/// A message to a Region's driver.
 pub(crate) enum StoreMessage {
     Propose(Proposal),
     Read(ReadCallback),
     Step(Box<RaftMessage>, Option<ReceivedSnapshot>),
-    /// Of the message that comes next.
+    /// A large entry of the next message.
     Large(LargeEntry),
     Unreachable(StoreId),
-    /// The host of this Store refuses connections.
+    /// That node's host refuses connections.
     Gone(StoreId),
     SnapshotSent {
         to: StoreId,
         ok: bool,
     },
-    /// The apply worker has executed a task; nothing in it if the task was empty.
+    /// The apply worker has executed a task; `None` if the task was empty.
     Applied(Option<Applied>),
-    /// The same for the first entries of a task, which goes on.
+    /// The apply worker has executed the first entries of a task, and will continue it.
     AppliedSome(Option<Applied>),
     Checkpointed(LogIndex),
     Transfer(StoreId),
-    /// Somebody waits until logs are on disks up to here.
+    /// A client waits until the logs are synced up to this index.
     WantSynced(LogIndex),
 
-    /// Another thread has driven the Peer, so the Store is calm no more.
+    /// Another thread has driven the Peer, so the node is no longer calm.
     Wake,
-    /// This Store takes no new clients any more.
+    /// This node takes no new clients any more.
     Stopping,
     Stop,
 }
 
 impl StoreMessage {
-    /// The Peer has stopped: tells whoever waits for this message.
+    /// Fails the message's callback, if it has one, because the Peer has stopped.
     pub(crate) fn refuse(self) {
         match self {
             Self::Propose(proposal) => (proposal.callback)(Err(crate::Error::Stopped)),
@@ -89,7 +89,7 @@ impl Bell for Queue<Call> {
     }
 }
 
-/// The inbox.
+/// The messages that wait for one Region's driver.
 #[derive(Default)]
 pub(crate) struct Inbox {
     waiting: Mutex<InboxState>,
@@ -123,7 +123,7 @@ impl Inbox {
         self.wake(waiting, [message]);
     }
 
-    /// Adds proposals, or refuses them all when too much waits or nobody will come for them.
+    /// Adds proposals. Refuses them all if the inbox is full or closed.
     pub(crate) fn propose(&self, proposals: Vec<Proposal>) {
         let mut waiting = self.waiting.lock();
         if let Err(error) = waiting.admit() {
@@ -153,12 +153,12 @@ impl Inbox {
         }
     }
 
-    /// Whether nothing waits.
+    /// Whether no message is waiting.
     pub(crate) fn is_empty(&self) -> bool {
         self.waiting.lock().messages.is_empty()
     }
 
-    /// Takes all that waits into `into`, which is empty.
+    /// Moves all waiting messages into `into`, which must be empty.
     pub(crate) fn take(&self, into: &mut Vec<StoreMessage>) {
         let mut waiting = self.waiting.lock();
         std::mem::swap(&mut waiting.messages, into);
@@ -166,7 +166,7 @@ impl Inbox {
         waiting.proposal_bytes = 0;
     }
 
-    /// Refuses further proposals; what waits is returned so that each can be told.
+    /// Refuses further proposals. Returns the waiting messages, so that the caller can refuse them too.
     pub(crate) fn close(&self) -> Vec<StoreMessage> {
         let mut waiting = self.waiting.lock();
         waiting.closed = true;

@@ -51,7 +51,7 @@ use crate::time::expiry::ExpiryPace;
 /// How a Region's driver and workers run.
 #[derive(Clone)]
 pub struct StoreOptions {
-    /// Space that is kept on the data directory's file system, which is watched for free space.
+    /// The space reserved on the data directory's file system. It also tracks the free space there.
     pub reserve: Arc<Reserve>,
     /// Bytes of the write set at which a checkpoint starts.
     pub checkpoint_bytes: usize,
@@ -60,21 +60,21 @@ pub struct StoreOptions {
 
     /// Whether the leader removes expired keys on its own; shared with DEBUG SET-ACTIVE-EXPIRE.
     pub active_expire: Arc<AtomicBool>,
-    /// Of backups, if they are made.
+    /// Keeps entries in the log for backups, if backups are enabled.
     pub log_hold: Option<LogHold>,
 }
 
-/// What the store thread needs of the network. Never blocks.
+/// The store thread's interface to the network. No method may block.
 pub trait StoreTransport: Send + Sync + 'static {
-    /// Sends, or drops.
+    /// Sends a message, or drops it.
     fn send(&self, to: StoreId, message: RaftMessage);
-    /// The Root's members have changed: from now on these are the other Stores.
+    /// Sets the nodes to keep links to, after the Root's members have changed.
     fn set_members(&self, members: &Members);
     /// Streams a snapshot; its end is reported by [`RaftRouter::report_snapshot`].
     fn send_snapshot(&self, to: StoreId, message: RaftMessage, source: SnapshotSource);
-    /// Stops that snapshot; its end is reported all the same.
+    /// Stops a snapshot transfer. Its end is still reported.
     fn stop_snapshot(&self, region: RegionId, to: StoreId);
-    /// The Region's snapshot that is on its way to this Store.
+    /// The Region's snapshot that is on its way to this node.
     fn arrival(&self, region: RegionId) -> Option<SnapshotArrival>;
 }
 
@@ -87,7 +87,7 @@ pub struct StoreThread {
     thread: JoinHandle<()>,
 }
 
-/// One Region's part of it.
+/// One Region's part of the running Raft core: its router and its worker threads.
 pub struct RegionThreads {
     router: RaftRouter,
     workers: Vec<JoinHandle<()>>,
@@ -97,7 +97,7 @@ pub struct RegionThreads {
     driven: Receiver<()>,
 }
 
-/// Says why and stops the process: after a failed write or apply, serving on would break a promise already made.
+/// Logs the error and aborts the process. After a failed write or apply, serving on would break a promise already made.
 pub fn fatal(what: &str, error: &storage::Error) -> ! {
     let advice = match error {
         storage::Error::Corrupt { .. } => "Its files cannot be trusted any more",
@@ -110,7 +110,7 @@ pub fn fatal(what: &str, error: &storage::Error) -> ! {
     std::process::abort();
 }
 
-/// Says why and ends the process: this Store must not take part, and nothing of it is left to be saved.
+/// Logs the reason and exits. For a node that must not take part in the cluster, and has nothing left to save.
 pub fn refuse_to_serve(reason: &str) -> ! {
     tracing::error!("cannot serve: {reason}");
     eprintln!("tinykv-server: {reason}");
@@ -251,16 +251,16 @@ impl StoreThread {
 }
 
 impl RegionThreads {
-    /// The handle that everybody else uses.
+    /// The handle through which the rest of the server reaches the Region's Peer.
     pub fn router(&self) -> &RaftRouter {
         &self.router
     }
 
-    /// Stops the threads after what was handed to them; whoever waits is told. The caller takes a last checkpoint before.
+    /// Stops the threads once they have done their queued work, and fails waiting requests. The caller takes a last checkpoint first.
     pub fn stop(mut self) {
         drop(self.running);
         self.router.inbox.push(StoreMessage::Stop);
-        // Nothing is ever sent.
+        // Nothing is ever sent: this returns when the driver is dropped.
         let _ = self.driven.recv();
         self.router.apply.push(ApplyMessage::Stop);
         for worker in self.workers.drain(..) {

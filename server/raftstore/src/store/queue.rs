@@ -45,7 +45,7 @@ impl<T> Queue<T> {
         }
     }
 
-    /// The consumer is gone: drops what waits, and all that comes.
+    /// Drops the waiting items and all later ones, because the consumer is gone.
     pub(crate) fn close(&self) {
         let mut waiting = self.waiting.lock();
         waiting.closed = true;
@@ -54,7 +54,7 @@ impl<T> Queue<T> {
         drop(items);
     }
 
-    /// Takes all that waits into `into`, which is empty; waits up to `timeout` for a first item.
+    /// Moves all waiting items into `into`, which must be empty. Waits up to `timeout` for a first item.
     pub(crate) fn take(&self, into: &mut Vec<T>, timeout: Duration) {
         let mut waiting = self.waiting.lock();
         if waiting.items.is_empty() && !timeout.is_zero() {

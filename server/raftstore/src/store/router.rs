@@ -30,12 +30,12 @@ pub struct RaftRouter {
     pub(crate) status: Arc<RwLock<Status>>,
     pub(crate) leader: watch::Receiver<Option<StoreId>>,
     pub(crate) time: Arc<LogicalTime>,
-    /// When the last checkpoint became durable, or when the Store started.
+    /// When the last checkpoint became durable, or when the node started.
     pub(crate) checkpointed_ms: Arc<AtomicU64>,
-    /// Whether this Store leads and refuses writes that do not delete, because disks are nearly full.
+    /// Whether this node leads and accepts only deletions, because disks are nearly full.
     pub(crate) disk_low: Arc<AtomicBool>,
     pub(crate) log_hold: Option<LogHold>,
-    /// Who drives the Peers of this Store.
+    /// The lock that a thread needs to drive this node's Peers.
     pub(crate) driver_lock: Arc<DriverLock>,
 }
 
@@ -44,12 +44,12 @@ pub struct RaftRouter {
 pub struct Gathered {
     driver_lock: Option<Arc<DriverLock>>,
     groups: Groups,
-    /// The size of the first group last time. There will be about as many again.
+    /// The size of the first group last time, as an estimate for the next ones.
     expected: usize,
 }
 
 impl Gathered {
-    /// Keeps a proposal for the Region of `router`. All routers must be of one Store.
+    /// Keeps a proposal for the Region of `router`. All routers must be of one node.
     pub fn push(&mut self, router: &RaftRouter, proposal: Proposal) {
         if let Some((_, group)) = self
             .groups
@@ -65,12 +65,12 @@ impl Gathered {
         self.groups.push((Arc::clone(&router.inbox), group));
     }
 
-    /// The number of Regions that they are for.
+    /// The number of Regions that have proposals here.
     pub fn regions(&self) -> usize {
         self.groups.len()
     }
 
-    /// Takes all of them, if there are any.
+    /// Takes all proposals; `None` if there are none.
     pub fn take(&mut self) -> Option<Self> {
         let expected = self.groups.first()?.1.len();
         Some(std::mem::replace(
@@ -82,9 +82,9 @@ impl Gathered {
         ))
     }
 
-    /// Proposes them. This thread does the store thread's work for them if it can: that spares two changes of thread. Where it also
-    /// executes them, because they are small, the callbacks have been called when it returns. Unless it `may_wait`, it leaves them to the
-    /// store thread while every entry waits for the disk.
+    /// Proposes the gathered requests. If possible, this thread does the store thread's work for them, which saves two thread switches. If
+    /// they are small, it also executes them, and calls their callbacks before it returns. If entries wait for an fsync and `may_wait` is
+    /// false, it leaves them to the store thread.
     pub fn propose_and_drive(mut self, may_wait: bool) {
         if let Some(driver_lock) = &self.driver_lock {
             driver_lock.drive(&mut self.groups, may_wait);
@@ -96,17 +96,17 @@ impl Gathered {
 }
 
 impl RaftRouter {
-    /// Proposes a connection's batch. The callback is told the outcome exactly once; it may run on this thread.
+    /// Proposes a connection's batch. The callback receives the outcome exactly once, possibly on this thread.
     pub fn propose(&self, proposal: Proposal) {
         self.propose_all(vec![proposal]);
     }
 
-    /// Proposes batches of several connections; each callback is told its own outcome.
+    /// Proposes batches of several connections. Each callback receives its own outcome.
     pub fn propose_all(&self, proposals: Vec<Proposal>) {
         self.inbox.propose(proposals);
     }
 
-    /// Keeps this Region's entries for backups, if they are made.
+    /// The hold that keeps this Region's entries for backups, if backups are enabled.
     pub fn log_hold(&self) -> Option<&LogHold> {
         self.log_hold.as_ref()
     }
@@ -116,7 +116,7 @@ impl RaftRouter {
         self.inbox.push(StoreMessage::Read(callback));
     }
 
-    /// Whether this Store leads, and its disk or those of a majority are so full that only what deletes may be proposed.
+    /// Whether this node leads and may propose only deletions, because its disk or the disks of a majority are nearly full.
     pub fn is_low_on_disk(&self) -> bool {
         self.disk_low.load(Ordering::Relaxed)
     }
@@ -126,12 +126,12 @@ impl RaftRouter {
         &self.lease
     }
 
-    /// The Store of the leader, if one is known.
+    /// The node of the leader, if one is known.
     pub fn leader(&self) -> Option<StoreId> {
         *self.leader.borrow()
     }
 
-    /// The part of [`RaftRouter::status`] that tells who leads.
+    /// The part of [`RaftRouter::status`] that says who leads.
     pub fn leadership(&self) -> Leadership {
         self.status.read().leadership()
     }
@@ -141,7 +141,7 @@ impl RaftRouter {
         self.leader.clone()
     }
 
-    /// What the store thread published last, at most one tick old.
+    /// The status that the store thread published last, at most one tick old.
     pub fn status(&self) -> Status {
         self.status.read().clone()
     }
@@ -151,43 +151,43 @@ impl RaftRouter {
         &self.time
     }
 
-    /// Unix time in milliseconds of the last checkpoint; of the Store's start before the first one.
+    /// Unix time in milliseconds of the last checkpoint; of the node's start before the first one.
     pub fn last_checkpoint_ms(&self) -> u64 {
         self.checkpointed_ms.load(Ordering::Relaxed)
     }
 
-    /// An entry of the message that comes next, as the log keeps it.
+    /// Passes on a large entry of the next message, in a buffer that the log can keep.
     pub fn expect_large(&self, entry: LargeEntry) {
         self.inbox.push(StoreMessage::Large(entry));
     }
 
-    /// A message from another Store.
+    /// Delivers a message from another node.
     pub fn step(&self, message: RaftMessage) {
         self.inbox.push(StoreMessage::Step(Box::new(message), None));
     }
 
-    /// A `MsgSnapshot` whose chunks have all arrived in `file`.
+    /// Delivers a `MsgSnapshot` whose chunks have all arrived in `file`.
     pub fn step_snapshot(&self, message: RaftMessage, file: ReceivedSnapshot) {
         self.inbox
             .push(StoreMessage::Step(Box::new(message), Some(file)));
     }
 
-    /// The last message to this Store could not be delivered.
+    /// Reports that the last message to `store` could not be delivered.
     pub fn report_unreachable(&self, store: StoreId) {
         self.inbox.push(StoreMessage::Unreachable(store));
     }
 
-    /// The host of this Store refuses connections: its process is gone.
+    /// Reports that the host of `store` refuses connections, so its process is gone.
     pub fn report_gone(&self, store: StoreId) {
         self.inbox.push(StoreMessage::Gone(store));
     }
 
-    /// A snapshot to this Store arrived whole, or did not.
+    /// Reports the end of a snapshot transfer to `to`. `ok` is true if the whole snapshot arrived.
     pub fn report_snapshot(&self, to: StoreId, ok: bool) {
         self.inbox.push(StoreMessage::SnapshotSent { to, ok });
     }
 
-    /// This Store takes no new clients any more: the others stop offering it.
+    /// Reports that this node takes no new clients, so that the others stop sending clients to it.
     pub fn report_stopping(&self) {
         self.inbox.push(StoreMessage::Stopping);
     }
@@ -197,12 +197,12 @@ impl RaftRouter {
         self.inbox.push(StoreMessage::Transfer(to));
     }
 
-    /// Has logs that are not on disks up to `index` synced, here and on the other Stores. [`RaftRouter::status`] tells when they are.
+    /// Asks this node and the others to sync their logs up to `index`. [`RaftRouter::status`] shows when they have.
     pub fn want_synced(&self, index: LogIndex) {
         self.inbox.push(StoreMessage::WantSynced(index));
     }
 
-    /// Makes everything applied so far durable in the kv engine; calls back with the index that is.
+    /// Makes everything applied so far durable in the kv engine. The callback receives the durable index.
     pub fn checkpoint(&self, callback: Box<dyn FnOnce(Result<LogIndex, Error>) + Send>) {
         let callback: Box<dyn FnOnce(LogIndex) + Send> = Box::new(move |index| callback(Ok(index)));
         self.apply.push(ApplyMessage::Checkpoint(callback));

@@ -2,7 +2,7 @@
 //!
 //! With `appendfsync always`, a log is synced to its end. In the weaker modes, an acknowledgement means only that a majority has the entry
 //! in its log. A background sync makes it durable, every second or on request. Voters report their synced index in their responses to the
-//! leader. The leader's heartbeats carry the index that a majority has synced, so every Store can answer.
+//! leader. The leader's heartbeats carry the index that a majority has synced, so every node can answer.
 
 use std::collections::BTreeMap;
 
@@ -11,30 +11,30 @@ use storage::ids::{LogIndex, PeerId};
 
 use crate::peer::Peer;
 
-/// What is known of it. Of a log that was just opened nothing is: the process before may have left writes to the system.
+/// How far the logs are known to be synced. A newly opened log counts as unsynced: the last process may have left writes in the OS cache.
 #[derive(Debug, Default)]
 pub(crate) struct Synced {
-    /// Of the own log.
+    /// The synced index of this Peer's log.
     own: LogIndex,
-    /// Where the sync under way will have led.
+    /// The index that the running sync will make durable.
     pending: Option<LogIndex>,
-    /// What voters have told this leader. Their tails may not be the leader's.
+    /// The indexes that voters have reported to this leader. Their tails may differ from the leader's.
     told: BTreeMap<PeerId, LogIndex>,
-    /// What the leader has told of a majority that it belongs to: of committed entries, which never change.
+    /// The index that a majority including the leader has synced, as the leader reported. It covers committed entries, which never change.
     majority: LogIndex,
-    /// The same of all members. It falls when one joins.
+    /// The index that all members have synced, as the leader reported. It falls when a member joins.
     all: LogIndex,
-    /// Somebody waits for this one.
+    /// The greatest index that a client waits for.
     wanted: LogIndex,
 }
 
 impl Synced {
-    /// Up to where the own log is on the disk.
+    /// The last index of this Peer's log that is on disk.
     pub(crate) fn own(&self) -> LogIndex {
         self.own
     }
 
-    /// The entries from `first` on are about to be written, over others if there were any.
+    /// Called before the entries from `first` on are written. They may overwrite older entries.
     pub(crate) fn on_append(&mut self, first: LogIndex) {
         let before = LogIndex(first.get().saturating_sub(1));
         self.own = self.own.min(before);
@@ -59,7 +59,7 @@ impl Synced {
         self.told.clear();
     }
 
-    /// What this voter has on its disk of the leader's log, which it has up to `matched`.
+    /// How much of the leader's log a voter has on disk. Its log matches the leader's up to `matched`.
     pub(crate) fn of(&self, voter: PeerId, matched: LogIndex) -> LogIndex {
         let told = self.told.get(&voter).copied();
         told.map_or(LogIndex(0), |told| told.min(matched))
@@ -75,30 +75,30 @@ impl Synced {
 }
 
 impl Peer {
-    /// Somebody waits until the log is on disks up to `index`.
+    /// Notes that a client waits until the logs are synced up to `index`.
     pub fn want_synced(&mut self, index: LogIndex) {
         self.synced.want(index);
     }
 
-    /// Whether a sync of the log is wanted, which would bring something.
+    /// Whether a client waits for entries that this log has but has not synced, and no sync is running.
     pub fn needs_sync(&self) -> bool {
         let wanted = self.synced.wanted.min(self.stored_last());
         self.synced.own < wanted && self.synced.pending.is_none()
     }
 
-    /// A sync of everything that is written now begins.
+    /// Notes the start of a sync of everything written so far.
     pub fn sync_begins(&mut self) {
         self.synced.pending = Some(self.stored_last());
     }
 
-    /// The sync that began last has ended.
+    /// Notes the end of the last sync.
     pub fn sync_ended(&mut self) {
         if let Some(index) = self.synced.pending.take() {
             self.synced.own = self.synced.own.max(index);
         }
     }
 
-    /// Up to where the logs of a majority that the leader belongs to are on disks.
+    /// The last index that a majority, including the leader, has synced.
     pub(crate) fn majority_synced(&self) -> LogIndex {
         if !self.is_leader() {
             return self.synced.majority;
@@ -117,7 +117,7 @@ impl Peer {
             })
             .collect();
         others.sort_unstable();
-        // With the leader itself, so many others make a majority.
+        // This many other voters make a majority with the leader.
         let needed = voters.len() / 2;
         let least = needed.checked_sub(1).map_or(self.synced.own, |at| {
             others.iter().rev().nth(at).copied().unwrap_or_default()
@@ -127,7 +127,7 @@ impl Peer {
             .min(LogIndex(self.raw.raft.raft_log.committed))
     }
 
-    /// Up to where the logs of all members are on disks. Nobody will ask for those entries, whoever leads.
+    /// The last index that all members have synced. No member will need those entries from any leader.
     pub(crate) fn all_synced(&self) -> LogIndex {
         if !self.is_leader() {
             return self.synced.all;
@@ -139,12 +139,12 @@ impl Peer {
             .fold(self.synced.own, LogIndex::min)
     }
 
-    /// What a heartbeat of the present leader tells.
+    /// Records the index that all members have synced, from the present leader's heartbeat.
     pub(crate) fn on_all_synced(&mut self, index: u64) {
         self.synced.all = LogIndex(index);
     }
 
-    /// What a message tells: up to where logs are on disks, and up to where somebody waits for that. A heartbeat tells of the `majority`.
+    /// The synced index and the wanted index that an outgoing message carries. In a heartbeat, the synced index is that of the `majority`.
     pub(crate) fn synced_stamps(
         &self,
         kind: MessageType,
@@ -158,7 +158,7 @@ impl Peer {
         }
     }
 
-    /// What a message of the present leader tells.
+    /// Records the index that a majority has synced, from a message of the present leader.
     pub(crate) fn on_majority_synced(&mut self, index: u64) {
         self.synced.majority = self.synced.majority.max(LogIndex(index));
     }

@@ -1,8 +1,8 @@
 //! When the store thread wakes without a message, and which periodic duties are due.
 //!
-//! An idle Store spends nearly all its CPU time on waking up. So once it is *calm*, it sleeps through the ticks in which nothing can happen,
-//! and makes up for them when it wakes. It does that before it looks at the messages, so ticks and messages keep their order. The lease
-//! depends on this: a voter's loyalty is counted in ticks since it heard the leader.
+//! An idle node spends nearly all its CPU time on waking up. So once it is *calm*, it sleeps through the ticks in which nothing can happen.
+//! When it wakes, it runs those ticks before it handles any message, so ticks and messages keep their order. The lease depends on this: a
+//! voter counts its loyalty in ticks since it heard from the leader.
 
 use std::time::{Duration, Instant};
 
@@ -11,20 +11,20 @@ use storage::ids::LogIndex;
 use crate::peer::Peer;
 use crate::time::expiry::ExpiryPace;
 
-/// A Store is calm when its log has not grown for this long.
+/// A node is calm when its log has not grown for this long.
 const CALM_AFTER: Duration = Duration::from_millis(100);
 
-/// The longest sleep of a calm Store.
+/// The longest sleep of a calm node.
 pub(crate) const MAX_SLEEP: Duration = Duration::from_millis(250);
 
-/// Ticks for which a Store without others sleeps even if it is not calm: nobody waits for its heartbeats, nor it for theirs.
+/// A single node may sleep for this many ticks even if it is not calm, because it neither sends nor expects heartbeats.
 const TICKS_ALONE: u32 = 5;
 
-/// Raft's ticks. None runs before its time, and their times are at least `length` apart.
+/// Raft's ticks. No tick runs before its time, and their times are at least `length` apart.
 pub(crate) struct Ticks {
     length: Duration,
     due: Instant,
-    /// How many of the next ones the thread means to sleep through.
+    /// How many of the next ticks the thread plans to sleep through.
     deferred: u32,
 }
 
@@ -39,7 +39,7 @@ impl Ticks {
         is_due
     }
 
-    /// True if a tick is due. Those that were missed in a stall are not made up for.
+    /// True if a tick is due. Ticks that were missed in a stall are skipped.
     pub(crate) fn take(&mut self, now: Instant) -> bool {
         let is_due = now >= self.due;
         if is_due {
@@ -48,21 +48,21 @@ impl Ticks {
         is_due
     }
 
-    /// Returns the time of the first tick behind the deferred ones.
+    /// Defers the next `ticks` ticks, and returns the time of the first tick after them.
     fn defer(&mut self, ticks: u32) -> Instant {
         self.deferred = ticks;
         self.due + self.length * ticks
     }
 }
 
-/// When the periodic duties are due next. All Peers of a Store tick together.
+/// When the periodic duties are due next. All Peers of a node tick together.
 pub(crate) struct Timers {
     /// When the thread wakes although nothing has arrived.
     pub(crate) wake: Instant,
     pub(crate) ticks: Ticks,
 
     pub(crate) disk: Instant,
-    /// With `everysec`.
+    /// The next sync of the log, with `everysec`.
     pub(crate) sync: Option<Instant>,
 }
 
@@ -104,11 +104,11 @@ impl Timers {
 /// How long the store thread may sleep, as far as one Peer is concerned.
 #[derive(Clone, Copy)]
 pub(crate) enum Sleep {
-    /// Through this many ticks, which it makes up for.
+    /// Sleep through this many ticks, and run them on waking.
     Ticks(u32),
-    /// The only member needs few ticks, but looks for expired keys then.
+    /// The Region's only member needs few ticks, but must search for expired keys at this time.
     Until(Instant),
-    /// The only member is calm.
+    /// The Region's only member is calm: sleep as long as allowed.
     Long,
 }
 
@@ -147,7 +147,7 @@ impl Rest {
 }
 
 impl Peer {
-    /// Whether this leader's last tick brought its regular heartbeat. `None` if it sends none.
+    /// Whether this leader's last tick sent its regular heartbeat. `None` if this Peer sends no heartbeats.
     pub(crate) fn has_just_beaten(&self) -> Option<bool> {
         (self.is_leader() && !self.is_only_member()).then(|| self.raw.raft.heartbeat_elapsed() == 0)
     }
@@ -162,7 +162,7 @@ impl Peer {
             && !self.waits_for_room()
     }
 
-    /// The ticks before a leader's next heartbeat. On a follower, those until a resting leader's is late, which is long before any election.
+    /// The ticks before a leader's next heartbeat. On a follower: until a resting leader's heartbeat is overdue, long before any election.
     fn uneventful_ticks(&self) -> u32 {
         let (raft, most) = (&self.raw.raft, self.config.rest_ticks());
         if self.observes() {

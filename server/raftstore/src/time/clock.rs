@@ -5,7 +5,7 @@ use std::time::{SystemTime, UNIX_EPOCH};
 /// The readings of a [`Now`] are at most this far apart.
 const READ_WITHIN_NS: u64 = 500_000;
 
-/// How often that is tried. Beyond it the wall clock seems behind, which expires no key.
+/// The most attempts to read both clocks that close together. If all fail, the wall clock seems behind, which expires no key.
 const READ_TRIES: usize = 4;
 
 /// Nanoseconds of a monotonic clock that goes on while the machine is suspended, so that a lease cannot outlive a pause.
@@ -14,7 +14,7 @@ pub fn monotonic_ns() -> u64 {
     (now.tv_sec as u64) * 1_000_000_000 + now.tv_nsec as u64
 }
 
-/// Milliseconds of Unix time. May jump; whatever needs monotony makes it so.
+/// Milliseconds of Unix time. It may jump, so callers that need monotonic time must ensure that themselves.
 pub fn wall_ms() -> u64 {
     SystemTime::now()
         .duration_since(UNIX_EPOCH)
@@ -36,7 +36,7 @@ impl Now {
         Self::read_from(monotonic_ns, wall_ms)
     }
 
-    /// A stall between the two readings would look like a jump of the wall clock, so they are repeated then.
+    /// Reads both clocks, and repeats after a stall between the readings, which would look like a jump of the wall clock.
     fn read_from(monotonic_ns: impl Fn() -> u64, wall_ms: impl Fn() -> u64) -> Self {
         let mut now = Self {
             monotonic_ns: monotonic_ns(),

@@ -23,20 +23,20 @@ use crate::peer::{Peer, peer_of, store_of};
 use crate::time::Bounds;
 use crate::time::clock::Now;
 
-/// Clocks that are further apart are reported.
+/// Clocks that differ by more than this are reported.
 const APART_MS: u64 = 1_000;
 
-/// How often it is looked whether they are.
+/// How often the clocks are compared.
 const LOOK_MS: u64 = 1_000;
 
-/// They are reported when they were so at so many looks in a row: a clock that has just been set is told by the leader only after its
-/// next heartbeat.
+/// A difference is reported after this many checks in a row. One is not enough: when a clock is set, the leader reports the new value only
+/// after its next heartbeat.
 const LOOKS: u32 = 3;
 
-/// What a message takes that is no answer, at most, as a rule. Nothing bounds it; what it tells serves until there is an answer.
+/// The assumed longest delay of a message that is not a response. Nothing guarantees it, so its reading serves only until a response.
 const ONE_WAY_MS: u64 = 1_000;
 
-/// By one part in so many two monotonic clocks may differ in speed, with room to spare.
+/// Two monotonic clocks are assumed to differ in speed by at most `1 / DRIFT`, which leaves a margin.
 const DRIFT: u64 = 1_000;
 
 /// The most voters whose clocks count. Every heartbeat carries them.
@@ -44,20 +44,20 @@ const TIMEKEEPERS: usize = 9;
 
 const MS: u64 = 1_000_000;
 
-/// One clock.
+/// The estimate of another node's wall clock.
 #[derive(Clone, Copy, Debug)]
 struct KnownClock {
-    /// What it shows, less this node's monotonic clock.
+    /// Its time minus this node's monotonic clock.
     base_ms: i64,
     error_ms: u64,
-    /// When that was so, by this node's monotonic clock.
+    /// When it was measured, by this node's monotonic clock.
     at_ms: u64,
-    /// Told by a message that was no answer: the clock shows this or a little more.
+    /// The reading is not from a response, so its delay is unknown. The clock shows this time or a little more.
     is_rough: bool,
 }
 
 impl KnownClock {
-    /// The error by now.
+    /// The current error, including the drift since the measurement.
     fn error_ms(&self, monotonic_ms: u64) -> u64 {
         self.error_ms + monotonic_ms.saturating_sub(self.at_ms) / DRIFT
     }
@@ -93,7 +93,7 @@ pub struct ClockApart {
     pub peer: PeerId,
     /// By how much it is ahead; negative if it is behind.
     pub ahead_ms: i64,
-    /// That may be wrong by so much.
+    /// The most by which `ahead_ms` may be wrong.
     pub error_ms: u64,
 }
 
@@ -117,9 +117,9 @@ impl From<ClockApart> for ClockReading {
 #[derive(Debug, Default)]
 pub(crate) struct Clocks {
     known: BTreeMap<PeerId, KnownClock>,
-    /// At how many looks in a row a clock was apart; it is reported when there are [`LOOKS`].
+    /// For each clock, the checks in a row at which it differed. It is reported at [`LOOKS`].
     looks_apart: BTreeMap<PeerId, u32>,
-    /// As of the last look.
+    /// The differences as of the last check.
     seen: Vec<ClockApart>,
     next_look_ms: u64,
     /// The voters whose clocks count.
@@ -127,11 +127,11 @@ pub(crate) struct Clocks {
 }
 
 impl Clocks {
-    /// A better reading than the one that is known replaces it, and so does one that contradicts it: the clock was set.
+    /// Replaces the known reading if the new one is more precise, or contradicts it. A contradiction means that the clock was set.
     fn record(&mut self, peer: PeerId, read: KnownClock) {
         let known = self.known.entry(peer).or_insert(read);
         if read.is_rough && read.base_ms < known.base_ms {
-            // The message may have waited for any time. Only an answer shows that a clock was set back.
+            // The message may have been delayed for any time. Only a response proves that a clock was set back.
             return;
         }
         let error_ms = known.error_ms(read.at_ms);
@@ -141,7 +141,7 @@ impl Clocks {
         }
     }
 
-    /// What a node showed at some moment between these two by the own monotonic clock.
+    /// Records a wall clock that was read between `sent_ns` and `received_ns` of this node's monotonic clock.
     fn record_between(&mut self, peer: PeerId, wall_ms: u64, sent_ns: u64, received_ns: u64) {
         let half_ns = received_ns.saturating_sub(sent_ns) / 2;
         let middle_ms = (received_ns - half_ns) / MS;
@@ -154,7 +154,7 @@ impl Clocks {
         self.record(peer, read);
     }
 
-    /// What a node showed when it sent what has arrived now.
+    /// Records a wall clock that was read when a message was sent. The message has arrived `now`.
     fn record_sent(&mut self, peer: PeerId, wall_ms: u64, now: Now) {
         let at_ms = now.monotonic_ns / MS;
         let read = KnownClock {
@@ -166,7 +166,7 @@ impl Clocks {
         self.record(peer, read);
     }
 
-    /// A leader has told how far all clocks are from its own; `me` is among them once it has answered.
+    /// Records the leader's report of each clock's offset from the leader's clock. The report includes `me` once this node has responded.
     fn record_told(&mut self, leader: PeerId, told: &[ClockReading], me: PeerId, now: Now) {
         let Some(own) = told.iter().find(|told| told.peer_id == me.get()) else {
             return;
@@ -189,7 +189,7 @@ impl Clocks {
         }
     }
 
-    /// Forgets the other clocks.
+    /// Forgets the clocks for which `is_kept` is false.
     fn retain(&mut self, is_kept: impl Fn(PeerId) -> bool) {
         self.known.retain(|peer, _| is_kept(*peer));
         self.looks_apart.retain(|peer, _| is_kept(*peer));
@@ -205,19 +205,19 @@ impl Clocks {
         self.retain(|peer| ids.contains(&peer.get()));
     }
 
-    /// How far the others are from the own one, as of the last second.
+    /// The other clocks' offsets from this node's, as of the last second.
     pub(crate) fn seen(&self) -> &[ClockApart] {
         &self.seen
     }
 
-    /// How far each of the others is from the own one.
+    /// Each other clock's current offset from this node's.
     fn apart(&self, now: Now) -> impl Iterator<Item = ClockApart> {
         self.known
             .iter()
             .map(move |(&peer, known)| known.apart(peer, now))
     }
 
-    /// The same of the timekeepers, and of the member that is told.
+    /// The offsets that a heartbeat to `member` carries: those of the timekeepers, and the member's own.
     fn told_to(&self, member: u64, now: Now) -> Vec<ClockReading> {
         let own = Some(&member).filter(|it| !self.timekeepers.contains(it));
         let peers = self.timekeepers.iter().chain(own).map(|id| PeerId(*id));
@@ -225,7 +225,7 @@ impl Clocks {
         told.map(ClockReading::from).collect()
     }
 
-    /// Where the median of the voters' clocks lies, as far as it is known; `None` while no other one is.
+    /// The bounds of the median of the voters' clocks; `None` while no other voter's clock is known.
     fn median(&self, voters: &[u64], me: PeerId, now: Now) -> Option<Bounds> {
         let others = voters.iter().filter(|&&voter| voter != me.get());
         let known = others.filter_map(|&voter| self.known.get(&PeerId(voter)));
@@ -253,7 +253,7 @@ impl Clocks {
         now.monotonic_ns / MS >= self.next_look_ms
     }
 
-    /// Looks, once a second; answers the clocks of which it is to be said now that they are apart, or are no more.
+    /// Compares the clocks, once a second. Returns the clocks to report now: they have begun to differ, or agree again.
     fn look(&mut self, now: Now) -> Vec<ClockApart> {
         if !self.is_look_due(now) {
             return Vec::new();
@@ -273,23 +273,23 @@ impl Clocks {
     }
 }
 
-/// What the own wall clock shows, less the monotonic one.
+/// This node's wall clock minus its monotonic clock.
 fn own_base_ms(now: Now) -> i64 {
     now.wall_ms.wrapping_sub(now.monotonic_ns / MS) as i64
 }
 
-/// What a message tells of clocks.
+/// The clock readings in a received message.
 pub(crate) struct ClockReport<'a> {
     pub(crate) from: PeerId,
-    /// The sender's; 0: it does not tell.
+    /// The sender's wall clock; 0 if it is not included.
     pub(crate) wall_ms: u64,
-    /// When this Peer had sent what the message answers; 0: it is no answer.
+    /// When this Peer sent the message that this one answers; 0 if it is not a response.
     pub(crate) echo_ns: u64,
     pub(crate) others: &'a [ClockReading],
 }
 
 impl Peer {
-    /// What a message tells of clocks: the own one, and those that a leader knows.
+    /// The clock readings for an outgoing message: this node's wall clock and, in a heartbeat, the offsets of the others.
     pub(crate) fn told_clocks(&self, message: &Message, now: Now) -> (u64, Vec<ClockReading>) {
         match message.get_msg_type() {
             _ if !self.is_root() => (0, Vec::new()),
@@ -317,11 +317,11 @@ impl Peer {
             sent_ns => clocks.record_between(from, wall_ms, sent_ns, now.monotonic_ns),
         }
         clocks.record_told(from, others, self.config.peer, now);
-        // At once: this Peer may have been elected by it, and propose before the next tick.
+        // Do it at once: this message may have elected this Peer, which may then propose before the next tick.
         self.follow_clocks(now);
     }
 
-    /// A follower hears only of its leader's clock, and of the timekeepers'.
+    /// Forgets all clocks but the leader's and the timekeepers'. A follower gets no updates for the others.
     fn forget_stale_clocks(&mut self) {
         let (leader, timekeepers) = (self.leader_store(), self.clocks.timekeepers.clone());
         self.clocks.retain(|peer| {
@@ -337,7 +337,7 @@ impl Peer {
         self.time.steer(now);
     }
 
-    /// Called once a tick: time follows the clocks of all voters, and what is wrong with them is said once.
+    /// Called once a tick: steers the time by the voters' clocks, and logs each disagreement once.
     pub(crate) fn mind_clocks(&mut self, now: Now) {
         if !self.is_root() {
             return;
@@ -372,7 +372,7 @@ mod tests {
     const HOUR: i64 = 3_600_000;
     const ME: PeerId = PeerId(1);
 
-    /// So long after the start, on a node whose wall clock is wrong by so much.
+    /// The clocks `elapsed_ms` after the start, on a node whose wall clock is off by `wrong_by_ms`.
     fn now(elapsed_ms: u64, wrong_by_ms: i64) -> Now {
         Now {
             monotonic_ns: (5_000 + elapsed_ms) * MS,
@@ -380,7 +380,7 @@ mod tests {
         }
     }
 
-    /// After a round trip of 4 ms to a node whose clock is wrong by so much.
+    /// Records a response, after a round trip of 4 ms, from a node whose clock is off by `wrong_by_ms`.
     fn answer(clocks: &mut Clocks, peer: u64, wrong_by_ms: i64, received: Now) {
         let elapsed_ms = received.monotonic_ns / MS - 5_000;
         let told_ms = now(elapsed_ms - 2, wrong_by_ms).wall_ms;
@@ -388,7 +388,7 @@ mod tests {
         clocks.record_between(PeerId(peer), told_ms, sent_ns, received.monotonic_ns);
     }
 
-    /// By how much the clock that counts is wrong, at least and at most, if the own one is wrong by so much.
+    /// The least and greatest error of the median clock, given the errors of the `others` and of the `own` clock.
     fn counts(others: &[i64], own: i64, voters: &[u64]) -> Option<(i64, i64)> {
         let mut clocks = Clocks::default();
         let now_ms = |wrong_by_ms| now(10, wrong_by_ms);
@@ -408,14 +408,14 @@ mod tests {
         assert_eq!(counts(&[0, HOUR], 0, &three), Some((0, 3)));
         assert_eq!(counts(&[-HOUR, 0], 0, &three), Some((-3, 0)));
         assert_eq!(counts(&[7, HOUR], -HOUR, &three), Some((4, 10)));
-        // Of two, and while the third is not known, the earlier one, whoever asks.
+        // With two clocks the earlier one counts, on every node. That also holds while the third is unknown.
         assert_eq!(counts(&[HOUR], 0, &[1, 2]), Some((0, 0)));
         assert_eq!(counts(&[0], HOUR, &three), Some((-3, 3)));
         assert_eq!(
             counts(&[-HOUR, HOUR, 0], 2 * HOUR, &[1, 2, 3, 4]),
             Some((-3, 3))
         );
-        // A learner's does not count.
+        // A learner's clock does not count.
         assert_eq!(counts(&[0, HOUR, HOUR], HOUR, &[2]), Some((-3, 3)));
         assert_eq!(
             counts(&[0, HOUR, HOUR], HOUR, &[1, 3, 4]),

@@ -10,27 +10,26 @@ use storage::dataset::Dataset;
 use storage::ids::LogIndex;
 use storage::proto::command::ExpiredKey;
 
-/// Keys of one DeleteExpired entry: a millisecond or two of execution, for which commands wait.
+/// The most keys in one DeleteExpired entry. Executing it takes a millisecond or two, and commands wait meanwhile.
 pub(crate) const MAX_EXPIRED_KEYS: usize = 2048;
 
-/// How often it is looked where little expires.
+/// Searches per second while few keys expire.
 pub const EXPIRE_ROUNDS_PER_SECOND: u64 = 20;
 const INTERVAL: Duration = Duration::from_millis(1000 / EXPIRE_ROUNDS_PER_SECOND);
 
-/// How often at most where much does: 2048 keys each time are 200,000 in a second. Not less than a tick of the store thread.
+/// The interval while many keys expire: 2048 keys each time are 200,000 a second. It is at least one tick of the store thread.
 const BUSY_INTERVAL: Duration = Duration::from_millis(10);
 
-/// After so many looks for which the memory was locked, the next one waits for it: whoever writes all the time would keep
-/// everything that has expired there.
+/// After this many failed `try_read`s, the search waits for the lock. Otherwise constant writes would keep expired keys in memory for ever.
 const MAX_MISSED: u32 = 8;
 
-/// How long it waits then.
+/// The longest wait for the lock.
 const LOCK_LIMIT: Duration = Duration::from_millis(2);
 
-/// See the module's page.
+/// Decides when the leader next searches for expired keys.
 pub(crate) struct ExpiryPace {
     due: Instant,
-    /// The entry that removes what was found last. Before it is executed the same would be found again.
+    /// The entry that removes the keys found last. Until it is executed, a search would find the same keys.
     removal: Option<LogIndex>,
     missed: u32,
     is_near: bool,
@@ -46,27 +45,27 @@ impl ExpiryPace {
         }
     }
 
-    /// When it is time to look, at the earliest.
+    /// The earliest time of the next search.
     pub(crate) fn due(&self) -> Instant {
         self.due
     }
 
-    /// Whether something may expire before a calm Store looks again.
+    /// Whether a key may expire before a calm node searches again.
     pub(crate) fn is_near(&self) -> bool {
         self.is_near
     }
 
-    /// See [`Self::is_near`].
+    /// Sets the value of [`Self::is_near`].
     pub(crate) fn set_near(&mut self, is_near: bool) {
         self.is_near = is_near;
     }
 
-    /// Whether it is time to look, when everything up to `applied` is executed.
+    /// Whether a search is due, given that the log is executed up to `applied`.
     pub(crate) fn is_due(&self, applied: LogIndex, now: Instant) -> bool {
         now >= self.due && self.removal.is_none_or(|index| applied >= index)
     }
 
-    /// The memory to look at; none while it is locked, because what has expired is invisible anyway and can wait.
+    /// Locks the Region's memory for a search. Returns `None` if the lock is taken: expired keys are invisible anyway, so they can wait.
     pub(crate) fn lock<'a>(
         &mut self,
         dataset: &'a RwLock<Dataset>,
@@ -90,15 +89,15 @@ impl ExpiryPace {
         self.due = now + BUSY_INTERVAL;
     }
 
-    /// Notes what a look found.
+    /// Notes the keys that a search found, and schedules the next search.
     pub(crate) fn found(&mut self, keys: &[ExpiredKey], now: Instant) {
         self.removal = None;
-        // Of one hash, an entry removes some thousand fields.
+        // One entry removes only a few thousand fields of a hash, so more may be left.
         let left = keys.len() >= MAX_EXPIRED_KEYS || keys.iter().any(|key| key.fields);
         self.due = now + if left { BUSY_INTERVAL } else { INTERVAL };
     }
 
-    /// Notes the entry that removes what was found, if one was proposed.
+    /// Notes the entry that removes the found keys, if one was proposed.
     pub(crate) fn removed_by(&mut self, removal: Option<LogIndex>) {
         self.removal = removal;
     }
@@ -114,8 +113,8 @@ mod tests {
         vec![ExpiredKey::default(); count]
     }
 
-    /// Ticks until `expired` keys are gone, when an entry is executed so many ticks after it was proposed and every look but one in
-    /// `free_one_in` finds the memory locked.
+    /// Ticks until `expired` keys are gone. An entry is executed `execution_ticks` after it is proposed, and the lock is free at only one
+    /// tick in `free_one_in`.
     fn ticks_to_remove(mut expired: usize, execution_ticks: u64, free_one_in: u64) -> u64 {
         let start = Instant::now();
         let mut pace = ExpiryPace::new(start);

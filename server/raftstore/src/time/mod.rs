@@ -1,13 +1,13 @@
 //! The Region's logical time, by which keys expire.
 //!
-//! It advances with the monotonic clock and follows the local wall clock, which [`crate::time::clocks`] corrects by the other nodes' clocks:
+//! It advances with the monotonic clock and follows the local wall clock, as [`crate::time::clocks`] corrects it by the other nodes':
 //!
 //! | the wall clock is | the Region's time |
 //! |---|---|
 //! | where it is expected, or up to a second ahead | is the wall clock |
-//! | further ahead, for less than ten seconds | goes on as if nothing had happened |
+//! | further ahead, for less than ten seconds | ignores the jump |
 //! | further ahead, for longer | follows: the clock was wrong before |
-//! | behind | goes on, one part in a thousand slower, until the wall clock has caught up |
+//! | behind | runs 0.1% slower until the wall clock has caught up |
 //!
 //! It never goes back, so expired keys do not return. It never stops, so a ten-second lock lasts ten seconds. Its *skew* is how far it is
 //! ahead of the wall clock. Expiry times that clients give in Unix time are shifted by the skew ([`storage::skew`]).
@@ -29,21 +29,21 @@ use storage::skew::{ClockSkew, SLOWER_BY};
 
 use crate::time::clock::{Now, wall_ms};
 
-/// A wall clock that is ahead of what the monotonic clock lets expect by no more is followed at once.
+/// A forward jump of the wall clock up to this size, measured against the monotonic clock, is followed at once.
 const STEP_MS: u64 = 1_000;
 
-/// One that is further ahead must have been so for so long. A clock that is set wrongly and right again, by a person or by a time
-/// server's one bad answer, stays away for less; keys that should be gone stay for no longer.
+/// A larger jump is followed after it has lasted this long. A mistake by a person, or a time server's one bad answer, is corrected sooner.
+/// After a real correction, keys expire late for at most this long.
 const LASTING_MS: u64 = 10_000;
 
-/// A smaller skew counts as none. It comes of clocks that are read on different nodes, and is over within seconds.
+/// A smaller skew counts as 0. It comes from reading clocks on different nodes, and is over within seconds.
 const LEAST_SKEW_MS: u64 = 100;
 
-/// A wall clock that is further behind is wrong itself, as on a board that has no battery and begins in the past: then the Region's time
-/// is the better Unix time, and nothing is moved.
+/// A wall clock that is further behind is itself wrong, as on a board without a battery that boots in the past. Then the Region's time is
+/// the better Unix time, and expiry times are not shifted.
 const MOST_SKEW_MS: u64 = 7 * 24 * 3_600_000;
 
-/// Threads that read the clock at the same moment may be so far apart.
+/// Threads that read the clock at the same moment may get values this far apart.
 const RACE_MS: u64 = 10;
 
 const MS: u64 = 1_000_000;
@@ -51,16 +51,16 @@ const MS: u64 = 1_000_000;
 /// The Region's logical time. Shared by all threads.
 #[derive(Debug, Default)]
 pub struct LogicalTime {
-    /// The greatest time that was given or observed.
+    /// The greatest time that was handed out or observed.
     latest_ms: AtomicU64,
-    /// What to add to the own wall clock, as of the last steering.
+    /// The time minus this node's wall clock, as of the last steering.
     offset_ms: AtomicI64,
-    /// By how much it is ahead of what the wall clocks show.
+    /// How far the time is ahead of the wall clocks.
     skew_ms: AtomicU64,
     steering: Mutex<Steering>,
 }
 
-/// Between which values the wall clock is believed, less the own monotonic clock: what the other voters' clocks leave open.
+/// The range to which the other voters' clocks limit this node's wall clock, as offsets from its monotonic clock.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) struct Bounds {
     pub(crate) least_ms: i64,
@@ -69,23 +69,23 @@ pub(crate) struct Bounds {
     pub(crate) clocks: usize,
 }
 
-/// Where time was when both clocks were last looked at.
+/// The state of the time when both clocks were last read.
 #[derive(Debug, Default)]
 struct Steering {
     time_ns: u64,
-    /// What was given, gone on until then: time is never before it. Of a time that nobody was given, nothing needs to stay.
+    /// The time last handed out, advanced to that reading. Time never falls below it. A time that was never handed out may be undone.
     given_ns: u64,
     /// The newest reading of any thread.
     read: Now,
     /// Since when the wall clock has been too far ahead, and what it showed then.
     ahead: Option<(u64, u64)>,
     bounds: Option<Bounds>,
-    /// Another clock has become known: what it changes is no jump of a clock.
+    /// Another node's clock has become known. The resulting change is not treated as a jump.
     has_learned: bool,
 }
 
 impl LogicalTime {
-    /// The time now, in milliseconds of Unix time; never less than any that was given before.
+    /// The time at `now`, in milliseconds of Unix time. It is never less than a time returned before.
     pub fn at(&self, now: Now) -> u64 {
         self.of_wall(now.wall_ms).unwrap_or_else(|| {
             let at_ms = self.steer(now);
@@ -94,14 +94,14 @@ impl LogicalTime {
         })
     }
 
-    /// The same by this process's clocks.
+    /// The current time, by this process's clocks.
     #[inline]
     pub fn now_ms(&self) -> u64 {
         self.of_wall(wall_ms())
             .unwrap_or_else(|| self.at(Now::read()))
     }
 
-    /// By how much such a time is ahead of Unix time.
+    /// How far the Region's time `now_ms` is ahead of Unix time.
     #[inline]
     pub fn skew_at(&self, now_ms: u64) -> ClockSkew {
         ClockSkew::new(now_ms, self.skew_ms())
@@ -112,7 +112,7 @@ impl LogicalTime {
         self.skew_at(self.now_ms()).unix_now_ms()
     }
 
-    /// The time now, if the wall clock is where it is expected: nearly always, and then the other clock need not be read.
+    /// Returns the current time if the wall clock is where it is expected. That is nearly always so, and saves reading the other clock.
     #[inline]
     pub fn of_wall(&self, wall_ms: u64) -> Option<u64> {
         let at_ms = wall_ms.saturating_add_signed(self.offset_ms.load(Ordering::Relaxed));
@@ -127,7 +127,7 @@ impl LogicalTime {
         (at_ms + RACE_MS >= latest_ms).then_some(latest_ms)
     }
 
-    /// Another Store, or an earlier process, gave this time before `now` was read.
+    /// Records a time that another node, or an earlier process, handed out before `now` was read.
     pub fn observe(&self, ms: u64, now: Now) {
         if ms > self.latest_ms.load(Ordering::Relaxed) {
             self.steer_beyond(ms, now);
@@ -148,7 +148,7 @@ impl LogicalTime {
         }
     }
 
-    /// What the other voters' clocks say of the own one.
+    /// Sets the bounds that the other voters' clocks put on this node's wall clock.
     pub(crate) fn bound(&self, bounds: Option<Bounds>) {
         let mut steering = self.steering.lock();
         let known = |bounds: Option<Bounds>| bounds.map(|bounds| bounds.clocks);
@@ -156,8 +156,8 @@ impl LogicalTime {
         steering.bounds = bounds;
     }
 
-    /// Looks at both clocks; answers the time, which is not given by that. Called at every tick, and when the wall clock is not where it
-    /// was expected.
+    /// Adjusts the time to both clocks, and returns it. The result does not count as handed out. Called at every tick, and when the wall
+    /// clock is not where it was expected.
     #[cold]
     pub(crate) fn steer(&self, now: Now) -> u64 {
         self.steer_beyond(0, now)
@@ -173,7 +173,7 @@ impl LogicalTime {
         let time_ms = steering.go_on(now, shown_ms, latest_ms, observed_ms);
         let skew_ms = match steering.ahead {
             None => time_ms.saturating_sub(shown_ms),
-            // Which of them is right is not known yet.
+            // It is not known yet which of the two is right.
             Some(_) => 0,
         };
         let offset_ms = time_ms.wrapping_sub(now.wall_ms) as i64;
@@ -184,7 +184,7 @@ impl LogicalTime {
 }
 
 impl Steering {
-    /// The wall clock, as the others' clocks let it be believed.
+    /// The wall clock, clamped to the bounds from the other voters' clocks.
     fn shown_ms(&self, now: Now) -> u64 {
         let Some(bounds) = self.bounds else {
             return now.wall_ms;
@@ -194,7 +194,7 @@ impl Steering {
         monotonic_ms.saturating_add_signed(own_ms.min(bounds.most_ms).max(bounds.least_ms))
     }
 
-    /// Moves time on to this moment, and answers it. `latest_ms` may be newer than `now`; `observed_ms` is not.
+    /// Advances the time to `now`, and returns it. `latest_ms` may be newer than `now`; `observed_ms` is not.
     fn go_on(&mut self, now: Now, shown_ms: u64, latest_ms: u64, observed_ms: u64) -> u64 {
         let is_first = self.time_ns == 0;
         let before = std::mem::replace(&mut self.read, now);
@@ -206,7 +206,7 @@ impl Steering {
             self.given_ns = self.given_ns.max(self.time_ns);
         }
         self.given_ns += elapsed_ns - elapsed_ns / SLOWER_BY;
-        // Without the margin, Stores would push each other ahead by their rounding.
+        // Without the margin, nodes would push each other ahead by their rounding.
         if observed_ms > self.given_ns / MS + RACE_MS {
             self.given_ns = observed_ms * MS;
         }
@@ -247,7 +247,7 @@ mod tests {
     const START: u64 = 1_000_000 * HOUR;
     const TICK: u64 = 10;
 
-    /// A Region's time on a machine whose wall clock is wrong by what each step says.
+    /// A Region's time on a machine whose wall clock is off by the amount that each call passes.
     #[derive(Default)]
     struct Machine {
         time: LogicalTime,
@@ -263,7 +263,7 @@ mod tests {
             }
         }
 
-        /// Lets so much time pass; answers by how much the Region's time is then ahead of the right one.
+        /// Lets `ms` pass. Returns how far the Region's time is then ahead of the true time.
         fn run(&mut self, ms: u64, wrong_by_ms: i64) -> i64 {
             for _ in 0..ms / TICK {
                 self.elapsed_ms += TICK;
@@ -300,7 +300,7 @@ mod tests {
         assert_eq!(machine.run(9 * SECOND, HOUR as i64), 0);
         assert_eq!(machine.run(TICK, 0), 0);
         assert_eq!(machine.time.skew_ms(), 0);
-        // Nor does one that is now here and now there.
+        // A clock that keeps jumping moves nothing either.
         for wrong_by in 1..10 {
             assert_eq!(machine.run(9 * SECOND, wrong_by * HOUR as i64), 0);
         }
@@ -360,7 +360,7 @@ mod tests {
     #[test]
     fn what_another_store_gave_is_not_undercut() {
         let mut machine = Machine::default();
-        // As of the data, at the start.
+        // The time stored with the data, observed at startup.
         machine.time.observe(START + SECOND, machine.now(0));
         let slower_ms = SECOND / SLOWER_BY;
         assert_eq!(machine.run(SECOND, 0), (SECOND - slower_ms) as i64);

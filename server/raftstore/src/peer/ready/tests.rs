@@ -173,7 +173,7 @@ fn an_ended_region_leaves_only_its_record() {
     assert_eq!([2, 3, 4].map(count), [2, 0, 2]);
 }
 
-/// A Store that gets a Region again has a new seat. What was on its way to the former Peer must not reach the new one.
+/// A node that gets a Region again has a new replica id. Messages for the former Peer must not reach the new one.
 #[test]
 fn a_message_for_a_former_seat_is_ignored() {
     let mut node = Node::new(Durability::Synced);
@@ -187,7 +187,7 @@ fn a_message_for_a_former_seat_is_ignored() {
     assert_eq!(is_of_other_seat, [true, false, false]);
 }
 
-/// It tells the others of the commit, and steps down, in one Ready.
+/// The leader notifies the others of the commit and steps down, both in one Ready.
 #[test]
 fn a_leader_survives_its_own_removal() {
     let mut node = Node::new(Durability::Synced);
