@@ -1,15 +1,15 @@
 //! Authenticates the other end: the hello, the proofs of the cluster secret, and the refusals.
 //!
 //! A proof is an HMAC-SHA256 keyed with the cluster secret. It covers a label for the role, the whole hello (protocol version, purpose,
-//! cluster id, both store ids, the dialer's nonce) and the acceptor's nonce. So it cannot be replayed on another connection (nonces), for
-//! another purpose or between other Stores. Nor can it be reflected to its sender (role and ids).
+//! cluster id, both node ids, the dialer's nonce) and the acceptor's nonce. So it cannot be replayed on another connection (nonces), for
+//! another purpose or between other nodes. Nor can it be reflected to its sender (role and ids).
 
 use bytes::{Buf, BufMut};
 use hmac::{Hmac, Mac};
 use sha2::Sha256;
 use storage::ids::StoreId;
 
-/// Version of everything on the peer link. Another one is refused.
+/// The version of the peer protocol. Any other version is refused.
 pub(crate) const PROTOCOL_VERSION: u16 = 1;
 
 const MAGIC: &[u8; 6] = b"TINYKV";
@@ -24,22 +24,22 @@ pub(crate) const HELLO_BYTES: usize = 6 + 2 + 1 + 16 + 8 + 8 + 32;
 /// Fresh randomness of one side.
 pub(crate) type Nonce = [u8; 32];
 
-/// What the nonces of a Store that tells its process begin with. Today's release draws all 32 bytes at random.
+/// The prefix of a nonce that identifies its process. Nodes of the first release draw all 32 bytes at random.
 const PROCESS_MARK: [u8; 8] = *b"process:";
 
-/// One start of a Store: a number that it draws when it starts, and tells with every nonce.
+/// Identifies one run of a node: a number that the node draws at startup, and sends in every nonce.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Process(u64);
 
 impl Process {
-    /// Of a Store that starts now.
+    /// Draws the number for a node that starts now.
     pub fn draw() -> Result<Self, getrandom::Error> {
         let mut number = [0; 8];
         getrandom::fill(&mut number)?;
         Ok(Self(u64::from_le_bytes(number)))
     }
 
-    /// A nonce of this process: 16 of its bytes are fresh, which is enough for none to come twice.
+    /// A new nonce of this process. 16 of its bytes are random, which is enough to prevent repeats.
     pub(crate) fn nonce(self) -> Result<Nonce, getrandom::Error> {
         let mut nonce = [0; 32];
         let (mark, rest) = nonce.split_at_mut(PROCESS_MARK.len());
@@ -50,7 +50,7 @@ impl Process {
         Ok(nonce)
     }
 
-    /// Whose nonce it is; `None` where the other side tells none.
+    /// The process that made a nonce; `None` if the nonce does not identify one.
     pub(crate) fn of(nonce: &Nonce) -> Option<Self> {
         let number = nonce.strip_prefix(&PROCESS_MARK)?.first_chunk()?;
         Some(Self(u64::from_le_bytes(*number)))
@@ -60,7 +60,7 @@ impl Process {
 /// HMAC-SHA256's output.
 pub(crate) type Proof = [u8; 32];
 
-/// What a connection is for. One connection carries one thing, so that bulk never delays a heartbeat.
+/// What a connection is for. Each connection has one purpose, so that bulk data never delays a heartbeat.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
 pub(crate) enum Purpose {
     Raft,
@@ -96,15 +96,15 @@ impl Purpose {
     }
 }
 
-/// The dialer's first words.
+/// The dialer's first message.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(crate) struct Hello {
     pub(crate) version: u16,
     pub(crate) purpose: Purpose,
     pub(crate) cluster_id: [u8; 16],
-    /// Who dials.
+    /// The dialer.
     pub(crate) from: StoreId,
-    /// Whom it believes to reach.
+    /// The node that the dialer expects to reach.
     pub(crate) to: StoreId,
     pub(crate) nonce: Nonce,
 }
@@ -157,7 +157,7 @@ impl Hello {
 pub(crate) enum Role {
     Dialer,
     Acceptor,
-    /// An acceptor that turns the dialer away because another process of its Store lives.
+    /// An acceptor that refuses the dialer because another process with the dialer's id is alive.
     Witness,
 }
 
@@ -217,8 +217,8 @@ pub(crate) enum Refusal {
     Plain,
 }
 
-/// Code of the refusal that goes to a second process of a Store. Behind it stand the proof of [`Role::Witness`], because whoever
-/// believes it stops, and the address of the first one.
+/// The code of the refusal that is sent to a node's second process. It is followed by a proof of [`Role::Witness`] and the address of the
+/// first process. The refusal is signed, because it makes the receiver exit.
 pub(crate) const TWIN_CODE: u8 = 9;
 
 impl Refusal {

@@ -48,30 +48,30 @@ pub(crate) enum LinkError {
 /// What [`Connection::step`] did.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum Step {
-    /// Bytes arrived: there may be frames.
+    /// Bytes were read, so there may be frames.
     Read,
-    /// Bytes left.
+    /// Bytes were written.
     Wrote,
-    /// Somebody notified.
+    /// `wake` was notified.
     Woken,
     /// A ping interval went by.
     Tick,
 }
 
-/// How a link notices that nobody is there any more.
+/// The timing by which a link detects that its peer is gone.
 #[derive(Clone, Copy, Debug)]
 pub(crate) struct Liveness {
     pub(crate) ping_interval: Duration,
     pub(crate) silence_limit: Duration,
 }
 
-/// What was done at the socket: so many bytes.
+/// The number of bytes that one socket operation wrote or read.
 enum Moved {
     Written(usize),
     Read(usize),
 }
 
-/// The socket, with what has been read of it.
+/// The socket and its read buffer.
 struct Wire {
     socket: LinkSocket,
     reader: FrameReader,
@@ -134,10 +134,10 @@ pub(crate) struct Connection {
     last_tick: Instant,
     last_alive: Instant,
     last_read: Instant,
-    /// The start and the end of the last time in which two pings were missing.
+    /// The start and the end of the last silence in which two pings were missing.
     last_silence: Option<(Instant, Instant)>,
     bytes: ByteCounters,
-    /// Who wants to know of pings and pongs.
+    /// Receives this connection's pings and pongs, to detect a second process of the peer.
     pulse: Option<Arc<Pulse>>,
 }
 
@@ -184,15 +184,15 @@ impl Connection {
         }
     }
 
-    /// The same, telling this pulse that the connection is with that process, and whether it answers.
+    /// Makes the connection report to `pulse` which process it reaches, and whether that process answers.
     pub(crate) fn felt_by(mut self, pulse: Arc<Pulse>, process: Option<Process>) -> Self {
         pulse.begins(process);
         self.pulse = Some(pulse);
         self
     }
 
-    /// Waits until something can be done and does it: writes what is in `out`, reads unless told not to, or returns
-    /// because of `wake` or the time. Safe to cancel.
+    /// Waits for one event and handles it: writes from `out`, reads if `may_read`, or returns because of `wake` or the timer. Safe to
+    /// cancel.
     pub(crate) async fn step(&mut self, wake: &Notify, may_read: bool) -> Result<Step, LinkError> {
         let Self {
             out,
@@ -207,8 +207,8 @@ impl Connection {
                 Moved::Read(0) => Err(LinkError::Closed),
                 Moved::Written(count) => {
                     bytes.sent.increment(count as u64);
-                    // Progress of a backlog is a sign of life: the ping waits behind it. A socket that takes everything
-                    // at once tells nothing, it would do so for a dead peer too.
+                    // Progress on a backlog is a sign of life, because the ping waits behind it. A socket that takes everything at once
+                    // proves nothing: it would do so for a dead peer too.
                     if out.has_remaining() {
                         self.last_alive = Instant::now();
                     }
@@ -245,14 +245,14 @@ impl Connection {
         self.last_alive.elapsed() > self.liveness.ping_interval * 3 / 2
     }
 
-    /// For how long nothing was read, if two pings are missing now, or were a moment ago. This process may have been the frozen one.
+    /// The length of the current or recent silence, if two pings were missing; otherwise zero. This process may have been the frozen one.
     pub(crate) fn recent_silence(&self) -> Duration {
         let silence = self.silence_until(Instant::now()).or(self.last_silence);
         let recent = silence.filter(|(_, end)| end.elapsed() < self.liveness.silence_limit);
         recent.map_or(Duration::ZERO, |(start, end)| end - start)
     }
 
-    /// Whether the last bytes came right behind such a silence, and may have waited all through it.
+    /// Whether the last bytes arrived right after such a silence, so that they may have been delayed for all of it.
     pub(crate) fn is_late(&self) -> bool {
         self.last_silence
             .is_some_and(|(_, end)| self.last_read - end < self.liveness.ping_interval / 2)
@@ -264,7 +264,7 @@ impl Connection {
 
     fn on_tick(&mut self, may_read: bool) -> Result<(), LinkError> {
         let now = Instant::now();
-        // If this process stood still, the peer's words may lie unread; so they do while nobody reads.
+        // If this process was frozen, or is not reading, the peer's messages may be waiting unread.
         if now - self.last_tick > 2 * self.liveness.ping_interval || !may_read {
             self.last_alive = now;
         }
@@ -279,7 +279,7 @@ impl Connection {
                     pulse.asked();
                 }
             }
-            // The dialer's pings lie unread: say so without being asked.
+            // The dialer's pings are not being read, so send a pong unasked.
             Role::Acceptor if !may_read => self.out.push_with(Kind::Pong, Bytes::new(), |_| ()),
             Role::Acceptor | Role::Witness => {}
         }
@@ -302,8 +302,8 @@ impl Connection {
         Ok(None)
     }
 
-    /// Writes what is left and waits until the peer hangs up, within a bound, before the connection is closed on
-    /// purpose: closing with unread bytes would reset it, and the last words might be lost.
+    /// Before a deliberate close, writes the remaining bytes and waits up to `limit` for the peer to hang up. Closing with unread bytes
+    /// would reset the connection, and the last messages might be lost.
     pub(crate) async fn finish(&mut self, limit: Duration) {
         let talk = async {
             while self.out.has_remaining() {
@@ -315,7 +315,7 @@ impl Connection {
             while self.wire.socket.read(&mut scratch).await? > 0 {}
             io::Result::Ok(())
         };
-        // Best effort: who does not take it in time learns of the close instead.
+        // Best effort: a peer that does not read in time sees only the close.
         let _ = timeout(limit, talk).await;
     }
 }

@@ -1,4 +1,4 @@
-//! Counters, by the `metrics` crate: a recorder must be installed before the transport starts, else they count nowhere.
+//! Counters, through the `metrics` crate. A recorder must be installed before the transport starts, or the counts are lost.
 //! `admin::metrics` lists their names, with help texts.
 
 use metrics::{Counter, counter};
@@ -6,7 +6,7 @@ use storage::ids::StoreId;
 
 use crate::auth::Purpose;
 
-/// Bytes of one connection's purpose.
+/// Bytes sent and received on the connections of one purpose.
 pub(crate) struct ByteCounters {
     pub(crate) sent: Counter,
     pub(crate) received: Counter,
@@ -21,7 +21,7 @@ impl ByteCounters {
     }
 }
 
-/// Raft messages to one Store.
+/// Raft messages to one node.
 pub(crate) struct MessageCounters {
     pub(crate) sent: Counter,
     pub(crate) dropped: Counter,
@@ -36,12 +36,12 @@ impl MessageCounters {
     }
 }
 
-/// Requests forwarded to one Store.
+/// Requests forwarded to one node.
 pub(crate) fn forwarded(store: StoreId) -> Counter {
     counter!("tinykv_transport_forwarded", "store" => store.to_string())
 }
 
-/// Links opened to one Store.
+/// Links opened to one node.
 pub(crate) fn connects(store: StoreId, purpose: Purpose) -> Counter {
     counter!("tinykv_transport_connects", "store" => store.to_string(), "purpose" => purpose.name())
 }

@@ -1,4 +1,4 @@
-//! The other Stores: their ids, their addresses and the links to them. It changes with the membership.
+//! The other nodes: their ids, their addresses and the links to them. It changes with the membership.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -15,7 +15,7 @@ use crate::forward::ForwardLink;
 use crate::link::{self, Context, Remote};
 use crate::raft_link::RaftLink;
 
-/// What connects this Store with another one.
+/// The links from this node to one other node.
 #[derive(Clone)]
 pub(crate) struct PeerLinks {
     pub(crate) remote: Arc<Remote>,
@@ -23,23 +23,23 @@ pub(crate) struct PeerLinks {
     pub(crate) forward: Arc<ForwardLink>,
 }
 
-/// The links, by Store.
+/// The links, by node.
 #[derive(Default)]
 pub(crate) struct Directory {
-    /// Ascending by store id, few: found by looking.
+    /// Ascending by node id. There are few, so they are searched linearly.
     links: ArcSwap<Vec<PeerLinks>>,
     /// Held while the links change.
     changing: Mutex<()>,
-    /// Ids from here on were never given to a Store, as far as this one knows.
+    /// Ids from here on were never given to a node, as far as this one knows.
     next_store: AtomicU64,
-    /// A member said that this Store is none, and none has accepted it since.
+    /// A member has refused this node as a non-member, and no member has accepted it since.
     expelled: AtomicBool,
-    /// This Store was removed, and has taken leave.
+    /// This node was removed, and has ended its links.
     left: AtomicBool,
 }
 
 impl Directory {
-    /// The links to a Store.
+    /// The links to a node.
     pub(crate) fn get(&self, store: StoreId) -> Option<PeerLinks> {
         let links = self.links.load();
         links
@@ -48,19 +48,18 @@ impl Directory {
             .cloned()
     }
 
-    /// All links, ascending by store id.
+    /// All links, ascending by node id.
     pub(crate) fn all(&self) -> Arc<Vec<PeerLinks>> {
         self.links.load_full()
     }
 
-    /// Whether a Store may connect: a member, or one whose id this Store has not heard of yet. An id that was given and is no
-    /// member's any more was removed.
+    /// Whether a node may connect: it is a member, or its id is too new for this node to know. Any other id belongs to a removed member.
     pub(crate) fn admits(&self, store: StoreId) -> bool {
         store.get() >= self.next_store.load(Ordering::Relaxed) || self.get(store).is_some()
     }
 
-    /// Where another process of this Store lives, if one does. Until that is known some time passes, at most `limit`: the links to a
-    /// process that has gone without a word still stand.
+    /// The address of another live process of `store`, if there is one. Finding out takes up to `limit`, because the links to a process
+    /// that has vanished still look open.
     pub(crate) async fn twin_of(
         &self,
         store: StoreId,
@@ -74,7 +73,7 @@ impl Directory {
         if remote.is_found_as_told() {
             return Some(remote.address());
         }
-        // It was only found where it said itself. Who is where the members know the Store decides.
+        // That process is at an address that only it has announced. The process at the address that the members know has priority.
         remote.look_again();
         None
     }
@@ -87,20 +86,20 @@ impl Directory {
         self.expelled.load(Ordering::Relaxed)
     }
 
-    /// From now on there are no other Stores for this one: it was removed.
+    /// Ends all links, because this node was removed.
     pub(crate) fn leave(context: &Arc<Context>) {
         context.directory.left.store(true, Ordering::Relaxed);
         Self::set(context, &[], StoreId(0));
         context.directory.note_expulsion(true);
     }
 
-    /// Whether this Store has taken leave. It turns away whoever connects, and must not say that they are no members: one that
-    /// executes the removal later than this Store connects again meanwhile, and would take itself for removed.
+    /// Whether this node has left. It then closes every connection, but must not refuse the caller as a non-member. A member that executes
+    /// the removal later than this node reconnects meanwhile, and would conclude that it was removed itself.
     pub(crate) fn has_left(&self) -> bool {
         self.left.load(Ordering::Relaxed)
     }
 
-    /// From now on these are the other Stores: links to new ones begin, those to Stores that are not among them end.
+    /// Sets the other nodes. Links to new nodes begin, and links to unlisted nodes end.
     pub(crate) fn set(context: &Arc<Context>, peers: &[(StoreId, String)], next_store: StoreId) {
         let directory = &context.directory;
         let changing = directory.changing.lock();
@@ -127,13 +126,13 @@ impl Directory {
             }
         }
         directory.links.store(Arc::new(links));
-        // Last: until there is a link to a member, its id is new, and it may connect.
+        // Do this last: until there is a link to a member, its id must count as new, so that it may connect.
         let next = next_store.get();
         directory.next_store.fetch_max(next, Ordering::Relaxed);
         drop(changing);
     }
 
-    /// A Store says where it is: one that this one has not heard of, or that has moved.
+    /// Records the address that a node has announced. The node may be unknown so far, or have moved.
     pub(crate) fn introduce(context: &Arc<Context>, store: StoreId, address: &str) {
         let directory = &context.directory;
         if store == context.identity.store_id || !directory.admits(store) {
@@ -154,7 +153,7 @@ impl Directory {
     }
 }
 
-/// The addresses of each Store, in their order, without repetitions.
+/// The addresses of each node, in their order, without repetitions.
 fn addresses_by_store(peers: &[(StoreId, String)]) -> BTreeMap<StoreId, Vec<String>> {
     let mut by_store: BTreeMap<StoreId, Vec<String>> = BTreeMap::new();
     for (store, address) in peers {

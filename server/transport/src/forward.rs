@@ -27,10 +27,10 @@ use crate::forward_wire::{push_request, request_bytes, take_response};
 use crate::frame::Kind;
 use crate::link::{Context, Driver};
 
-/// Encoded but unwritten bytes up to which more requests are encoded. What is not encoded can still be called back.
+/// More requests are encoded while fewer bytes than this are unwritten. A request that is not encoded yet can still be cancelled.
 const BATCH_BYTES: usize = 256 * 1024;
 
-/// Why a forwarded request has no answer. Says what may be done with it now.
+/// Why a forwarded request has no answer. Each variant says whether the request may be sent again.
 #[derive(Clone, Debug, PartialEq, Eq, Error)]
 pub enum ForwardError {
     /// It certainly never left this process whole: safe to send again.
@@ -39,30 +39,30 @@ pub enum ForwardError {
     /// It may or may not have been executed: never send a write again.
     #[error("outcome unknown")]
     Unknown,
-    /// The other Store does not lead; certainly not appended. Names the leader if it knows one.
+    /// The other node does not lead; certainly not appended. Names the leader if it knows one.
     #[error("the other node does not lead")]
     NotLeader {
-        /// Whom to ask instead.
+        /// The node to ask instead.
         leader: Option<StoreId>,
     },
-    /// The other Store has too much to do; certainly not appended.
+    /// The other node has too much to do; certainly not appended.
     #[error("the other node is busy")]
     Busy,
-    /// The other Store's disk is full; certainly not appended.
+    /// The other node's disk is full; certainly not appended.
     #[error("the other node's disk is full")]
     Full,
-    /// The other Store's memory is full and nothing may be deleted; certainly not appended.
+    /// The other node's memory is full and nothing may be deleted; certainly not appended.
     #[error("the other node's memory is full")]
     OutOfMemory,
     /// Refused for another reason, which is for the log; certainly not appended.
     #[error("refused: {reason}")]
     Refused {
-        /// In words, at most 200 bytes of it travel.
+        /// The reason in words. At most 200 bytes of it are sent.
         reason: String,
     },
 }
 
-/// What [`Transport::forward`](crate::Transport::forward) answers.
+/// The result of [`Transport::forward`](crate::Transport::forward).
 pub type ForwardResult = Result<RaftCmdResponse, ForwardError>;
 
 /// Bounds of one forwarding link.
@@ -92,7 +92,7 @@ struct Queue {
 /// Whether queueing makes sense.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 enum Phase {
-    /// The first attempt is under way, or a link stands.
+    /// The first attempt is under way, or the link is up.
     Hopeful,
     /// The last attempt failed or the link broke: requests are refused at once, so that their callers can look for
     /// another leader.
@@ -103,7 +103,7 @@ thread_local! {
     static ANSWERS: Rc<Mailbox<ForwardResult>> = Mailbox::open(|| Err(ForwardError::Unknown));
 }
 
-/// The way of an answer to the caller.
+/// The channel on which an answer reaches the caller.
 enum Reply {
     Channel(oneshot::Sender<ForwardResult>),
     Letter(Letter<ForwardResult>),
@@ -131,24 +131,24 @@ struct Queued {
     request: Request,
     reply: Reply,
     deadline: Instant,
-    /// Its answer may take any time, once it is sent.
+    /// The request is a blocked client's: once it is sent, its answer may take any time.
     waits: bool,
 }
 
 struct InFlight {
     reply: Reply,
-    /// None of a client that waits.
+    /// `None` for a blocked client.
     deadline: Option<Instant>,
     /// Position of the frame's end in the connection's stream.
     end: u64,
 }
 
-/// What is in flight on one connection; whatever is left when it ends gets its verdict.
+/// The requests in flight on one connection. When it ends, each remaining request fails as `NotSent` or `Unknown`.
 #[derive(Default)]
 struct Flights {
     by_id: HashMap<u64, InFlight>,
     last_id: u64,
-    /// Those of clients that wait, as of the last tick: they keep nobody from being sent.
+    /// The requests of blocked clients, as of the last tick. They do not count towards the limit of requests in flight.
     waiting: usize,
 }
 
@@ -168,7 +168,7 @@ impl Flights {
         for (_, flight) in self.by_id.extract_if(|_, flight| {
             flight.deadline.is_some_and(|deadline| deadline <= now) || flight.reply.is_closed()
         }) {
-            // Even if its end is not written yet: it still may be, there is no calling back half a frame.
+            // Unknown even if the frame is only partly written: the rest may still follow, and half a frame cannot be cancelled.
             flight.reply.send(Err(ForwardError::Unknown));
         }
         let waiting = self
@@ -199,24 +199,24 @@ impl ForwardLink {
         self.is_silent.load(Ordering::Relaxed)
     }
 
-    /// Sends a request and waits for its answer, at most about as long as the time-out.
+    /// Sends a request and waits for its answer, at most about as long as the timeout.
     /// A caller that stops waiting must treat the outcome as unknown.
     pub(crate) async fn forward(&self, request: Request) -> ForwardResult {
         self.send(request, false).await
     }
 
-    /// The same for a client that waits: once it is sent, there is no time-out.
+    /// Sends a blocked client's request and waits for its answer. Once the request is sent, there is no timeout.
     pub(crate) async fn forward_waiting(&self, request: Request) -> ForwardResult {
         self.send(request, true).await
     }
 
-    /// [`Self::forward`] on an I/O thread. The requests of its lap share a packet, and the answers in a packet share a wake-up.
+    /// [`Self::forward`] on an I/O thread. Requests of one event-loop turn share a packet, and the answers in a packet share a wake-up.
     pub(crate) fn forward_gathered(&self, request: Request) -> Expected<ForwardResult> {
         let is_alone = ANSWERS.with(|answers| answers.is_idle());
         let (letter, answer) = ANSWERS.with(Mailbox::expect);
         self.enqueue(request, Reply::Letter(letter), false);
         match is_alone {
-            // A single client would wait for nobody.
+            // A single client has no other requests to share a packet with.
             true => self.wake.notify_one(),
             false => bell::ring_after_this_lap(&self.wake),
         }
@@ -230,7 +230,7 @@ impl ForwardLink {
         answered.await.unwrap_or(Err(ForwardError::Unknown))
     }
 
-    /// Queues a request, or answers why not.
+    /// Queues a request, or fails it at once.
     fn enqueue(&self, request: Request, reply: Reply, waits: bool) {
         let bytes = request_bytes(&request);
         if bytes > Kind::ForwardRequest.max_bytes() {
@@ -255,7 +255,7 @@ impl ForwardLink {
         });
     }
 
-    /// Encodes as many queued requests as one write wants and as may be in flight.
+    /// Encodes queued requests, up to the size of one write and the limit of requests in flight.
     fn fill(&self, flights: &mut Flights, connection: &mut Connection) {
         while connection.out.remaining() < BATCH_BYTES
             && flights.by_id.len().saturating_sub(flights.waiting) < self.limits.in_flight
@@ -338,7 +338,7 @@ impl ForwardLink {
 fn receive(flights: &mut Flights, connection: &mut Connection) -> Result<(), LinkError> {
     while let Some(frame) = connection.next(&[Kind::ForwardResponse, Kind::Pong])? {
         let (id, result) = take_response(frame.payload)?;
-        // An answer that nobody waits for any more came after its deadline.
+        // An answer with an unknown id came after its deadline.
         if let Some(flight) = flights.by_id.remove(&id) {
             flight.reply.send(result);
         }

@@ -15,7 +15,7 @@ use crate::forward_wire::{push_response, response_bytes, take_request};
 use crate::frame::Kind;
 use crate::link::{Context, FINISH_LIMIT};
 
-/// Encoded but unwritten bytes up to which more answers are encoded.
+/// More answers are encoded while fewer bytes than this are unwritten.
 const BATCH_BYTES: usize = 256 * 1024;
 
 /// Answers that wait for one connection.
@@ -23,7 +23,7 @@ const BATCH_BYTES: usize = 256 * 1024;
 struct Answers {
     queue: Mutex<Queue>,
     wake: Arc<Notify>,
-    /// Open requests of blocked clients. The peer's `maxclients` bounds them, and they keep no other request out.
+    /// Open requests of blocked clients. The peer's `maxclients` bounds them, and they do not count towards the limit of open requests.
     blocked: AtomicUsize,
 }
 
@@ -60,7 +60,7 @@ impl Answers {
     }
 }
 
-/// The connection's end of the answers: when it goes, they go nowhere.
+/// The connection's end of the answer queue. Once it is dropped, answers are discarded.
 struct Receiver(Arc<Answers>);
 
 impl Drop for Receiver {
@@ -126,7 +126,7 @@ async fn run(
     let limits = context.options.forward_limits();
     loop {
         fill(answers, connection, open, BATCH_BYTES);
-        // Whoever does not take its answers may ask no more.
+        // Stop reading requests from a peer that does not read its answers.
         let waiting_bytes = connection.out.remaining() + answers.queue.lock().bytes;
         let may_read = waiting_bytes <= limits.queued_bytes;
         let step = connection.step(&answers.wake, may_read).await?;
@@ -145,7 +145,7 @@ fn accept_all(
     answers: &Arc<Answers>,
     open: &mut usize,
 ) -> Result<(), LinkError> {
-    // The other side keeps to the same bound; one that does not is told so.
+    // The peer keeps to the same limit. A peer that exceeds twice the limit gets `Busy`.
     let most = context.options.forward_limits().in_flight * 2;
     while let Some(frame) = connection.next(&[Kind::ForwardRequest, Kind::Ping])? {
         let has_room = open.saturating_sub(answers.blocked.load(Ordering::Relaxed)) < most;

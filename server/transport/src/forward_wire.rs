@@ -11,11 +11,11 @@ use crate::forward::{ForwardError, ForwardResult};
 use crate::frame::{FrameError, Kind};
 use crate::outbox::Outbox;
 
-/// Field numbers of the bulk, from command.proto; the tests hold them against prost's own encoding.
+/// The field numbers of the large fields, from command.proto. The tests compare them with prost's own encoding.
 const REQUEST_COMMANDS: u32 = 3;
 const RESPONSE_REPLIES: u32 = 2;
 
-/// Room for everything of a message but its bulk.
+/// Room for all of a message except its large field.
 const ENVELOPE_BYTES: usize = 128;
 
 /// A refusal's reason is cut to this.
@@ -29,7 +29,7 @@ const REFUSED: u8 = 4;
 const UNKNOWN: u8 = 5;
 const OUT_OF_MEMORY: u8 = 6;
 
-/// At least the payload's size.
+/// An upper bound on the size of a request's payload.
 pub(crate) fn request_bytes(request: &Request) -> usize {
     ENVELOPE_BYTES + request.commands.len()
 }
@@ -45,7 +45,7 @@ pub(crate) fn push_request(out: &mut Outbox, id: u64, mut request: Request) {
     });
 }
 
-/// What precedes the bytes of a field in its message.
+/// Writes the key and the length that precede a field's bytes.
 fn put_bulk_key(head: &mut BytesMut, field: u32, length: usize) {
     if length > 0 {
         head.reserve(2 * encoded_len_varint(u64::MAX));
@@ -84,7 +84,7 @@ pub(crate) fn push_response(out: &mut Outbox, id: u64, result: ForwardResult) {
     });
 }
 
-/// At least the payload's size.
+/// An upper bound on the size of a response's payload.
 pub(crate) fn response_bytes(response: &RaftCmdResponse) -> usize {
     ENVELOPE_BYTES
         + response.replies.len()
@@ -109,7 +109,7 @@ fn push_error(out: &mut Outbox, id: u64, error: &ForwardError) {
                 head.put_u8(REFUSED);
                 head.put_slice(&reason.as_bytes()[..reason.len().min(REASON_MAX_BYTES)]);
             }
-            // The handler passed it on in vain: certainly not appended, which is what Refused says.
+            // The handler could not forward it further. It was certainly not appended, which `Refused` also means.
             ForwardError::NotSent => head.put_u8(REFUSED),
             ForwardError::Unknown => head.put_u8(UNKNOWN),
         }

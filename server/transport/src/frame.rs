@@ -13,21 +13,21 @@ use thiserror::Error;
 /// Bytes before the payload.
 pub(crate) const HEADER_BYTES: usize = 9;
 
-/// Room that a read always finds. A quiet link holds no more than this.
+/// The usual size of the read buffer. A quiet link holds no more than this.
 const READ_BYTES: usize = 64 * 1024;
 
 /// Below this much room the buffer is renewed before reading.
 const READ_LOW_BYTES: usize = 4 * 1024;
 
-/// A longer frame takes the buffer with it.
+/// After a longer frame, the read buffer is replaced, so that its memory can be freed.
 const KEEP_BYTES: usize = 1024 * 1024;
 
-/// What a frame carries. The numbers are the wire's; none is a printable character or the start of TLS, so that a client
-/// of another protocol is known by its first byte.
+/// What a frame carries. The numbers are sent on the wire. None is a printable character or the first byte of TLS, so a client of another
+/// protocol is recognised by its first byte.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 #[repr(u8)]
 pub(crate) enum Kind {
-    /// Dialer: who I am, whom I want, for what; and a nonce.
+    /// Dialer: its id, the acceptor's id, the purpose and a nonce.
     Hello = 0xA1,
     /// Acceptor: its nonce.
     Challenge = 0xA2,
@@ -35,17 +35,17 @@ pub(crate) enum Kind {
     Proof = 0xA3,
     /// Acceptor: its own proof. From here on the link is open.
     Welcome = 0xA4,
-    /// Acceptor: why not. The connection ends.
+    /// Acceptor: the reason for a refusal. The connection ends.
     Refused = 0xA5,
-    /// Dialer: are you there.
+    /// Dialer: a liveness check.
     Ping = 0xB1,
-    /// Acceptor: yes. Also unasked, while it reads nothing because it has enough to do.
+    /// Acceptor: the answer to a ping. It is also sent unasked while the acceptor is too busy to read.
     Pong = 0xB2,
     /// One `RaftMessage`.
     Raft = 0xC1,
     /// `id u64`, then a `Request`.
     ForwardRequest = 0xD1,
-    /// `id u64 | status u8`, then what the status says.
+    /// `id u64 | status u8`, then the data for that status.
     ForwardResponse = 0xD2,
     /// The `RaftMessage` (MsgSnapshot) that a stream belongs to.
     SnapshotBegin = 0xE1,
@@ -78,7 +78,7 @@ impl Kind {
         })
     }
 
-    /// The longest payload of this kind, in bytes; the contract page gives the reasons.
+    /// The longest payload of this kind, in bytes. The crate's documentation gives the reasons.
     pub(crate) const fn max_bytes(self) -> usize {
         match self {
             Self::Ping | Self::Pong => 0,
@@ -100,7 +100,7 @@ pub(crate) struct Frame {
     pub(crate) payload: Bytes,
 }
 
-/// Why bytes are no frame. The connection ends: there is no way to find the next frame.
+/// Why bytes are not a valid frame. The connection ends, because there is no way to find the next frame.
 #[derive(Debug, Error, PartialEq, Eq)]
 pub(crate) enum FrameError {
     #[error("unknown frame kind {0:#04x}")]
@@ -128,7 +128,7 @@ pub(crate) struct Header {
 }
 
 impl Header {
-    /// Checks kind and length against what may come now, before anything is allocated for the payload.
+    /// Checks that the kind is in `accepts` and the length within its limit, before anything is allocated for the payload.
     pub(crate) fn parse(bytes: &[u8; HEADER_BYTES], accepts: &[Kind]) -> Result<Self, FrameError> {
         let [kind, l0, l1, l2, l3, c0, c1, c2, c3] = *bytes;
         let kind = Kind::from_byte(kind).ok_or(FrameError::UnknownKind(kind))?;
@@ -188,7 +188,7 @@ fn checksum(kind: Kind, length: u32, parts: &[&[u8]]) -> u32 {
 #[derive(Debug, Default)]
 pub(crate) struct FrameReader {
     buffer: BytesMut,
-    /// Payload bytes still to come of the frame at the buffer's start, as far as its header is known.
+    /// The payload bytes still missing from the first frame in the buffer; 0 until its header has arrived.
     missing: usize,
 }
 
@@ -232,7 +232,7 @@ impl FrameReader {
         }))
     }
 
-    /// Bytes that the buffer holds room for: what a hostile length must not move.
+    /// The buffer's capacity. A hostile length field must not increase it.
     #[cfg(test)]
     pub(crate) fn capacity(&self) -> usize {
         self.buffer.capacity()

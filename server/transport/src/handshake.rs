@@ -18,21 +18,21 @@ use crate::directory::Directory;
 use crate::frame::{FrameError, HEADER_BYTES, Header, Kind, header};
 use crate::secrets::Secrets;
 
-/// How long a refused connection may linger so that the reason arrives, and how much of its talk is swallowed meanwhile
-/// (closing with unread bytes would reset the connection and lose the reason).
+/// How long a refused connection stays open so that the reason arrives, and how many of its bytes are discarded meanwhile. Closing with
+/// unread bytes would reset the connection and lose the reason.
 const LINGER: Duration = Duration::from_millis(500);
 const LINGER_BYTES: usize = 64 * 1024;
 
-/// What a client of another protocol gets: readable in redis-cli, telnet and a browser alike.
+/// The reply to a client of another protocol. It is readable in redis-cli, telnet and a browser.
 const FOREIGN_REPLY: &[u8] =
     b"-ERR this port is for TinyKV peers only, clients use the node's own port\r\n";
 
-/// What a handshake is done over.
+/// A stream over which a handshake can run.
 pub(crate) trait Wire: AsyncRead + AsyncWrite + Unpin {}
 
 impl<S: AsyncRead + AsyncWrite + Unpin> Wire for S {}
 
-/// What this Store says about itself.
+/// This node's identity in handshakes.
 pub(crate) struct Identity {
     pub(crate) store_id: StoreId,
     pub(crate) cluster_id: [u8; 16],
@@ -47,11 +47,11 @@ impl Identity {
     }
 }
 
-/// Who has dialed, and what for.
+/// The node that has dialed, and the purpose of its connection.
 pub(crate) struct Caller {
     pub(crate) store: StoreId,
     pub(crate) purpose: Purpose,
-    /// `None` if it does not tell.
+    /// `None` if the caller does not identify its process.
     pub(crate) process: Option<Process>,
 }
 
@@ -62,45 +62,45 @@ pub(crate) enum HandshakeError {
     Io(#[from] io::Error),
     #[error("{0}")]
     Frame(#[from] FrameError),
-    /// The other side turned this Store away.
+    /// The other side turned this node away.
     #[error("refused: {reason}")]
     RefusedByPeer {
-        /// Of its [`Refusal`].
+        /// The code of its [`Refusal`].
         code: u8,
         /// Its advice.
         reason: String,
     },
-    /// The TLS handshake before failed, on either side.
+    /// The preceding TLS handshake failed, on either side.
     #[error("no TLS connection: {}", tls::reason(.0))]
     Tls(io::Error),
     /// This side turned the other one away.
     #[error("{}", .0.advice())]
     Refused(Refusal),
-    /// A node that knows the secret, of another cluster, takes this Store for a member of that.
+    /// A node of another cluster, which knows the secret, mistakes this node for a member of that cluster.
     #[error("{}", Refusal::ClusterId.advice())]
     Mistaken {
-        /// Who.
+        /// The dialer.
         by: StoreId,
-        /// For whom.
+        /// The node that it expected to reach.
         taken_for: StoreId,
     },
-    /// Another process of the dialer's Store lives, and answers this side.
+    /// Another process with the dialer's id is alive, and answers this side.
     #[error(
         "node {store} lives at {address}, and another process says that it is node {store}: that one has its node-id, or a copy of its \
          data directory, and is turned away"
     )]
     Twin {
-        /// Whose.
+        /// The id that both processes use.
         store: StoreId,
-        /// Where the one that lives is.
+        /// The address of the live process.
         address: String,
     },
-    /// What a dialer of whom another process lives gets.
+    /// This dialer was refused because another process with its id is alive.
     #[error("refused: another process of this node lives at {address}")]
     TwinLives {
-        /// That of [`Role::Witness`].
+        /// The acceptor's proof, as [`Role::Witness`].
         proof: Proof,
-        /// Where.
+        /// The address of the other process.
         address: String,
     },
     /// The acceptor could not prove the secret.
@@ -108,7 +108,7 @@ pub(crate) enum HandshakeError {
         "the node there does not know the cluster secret: check cluster-secret, and the address in cluster-peers"
     )]
     FalseAcceptor,
-    /// This Store was removed, and speaks to no other.
+    /// This node was removed, and accepts no connections.
     #[error("this node was removed from the cluster")]
     Left,
     /// The first byte was not a hello's.
@@ -119,7 +119,7 @@ pub(crate) enum HandshakeError {
 }
 
 impl HandshakeError {
-    /// Trying again soon cannot help: someone must change a configuration first.
+    /// Whether a quick retry is useless, because a configuration must be changed first.
     pub(crate) fn is_lasting(&self) -> bool {
         matches!(
             self,
@@ -127,7 +127,7 @@ impl HandshakeError {
         )
     }
 
-    /// The two sides know different secrets: another one may be right.
+    /// Whether the two sides used different secrets. Another secret may work.
     pub(crate) fn is_for_secret(&self) -> bool {
         match self {
             Self::RefusedByPeer { code, .. } => *code == Refusal::Secret.code(),
@@ -136,12 +136,12 @@ impl HandshakeError {
         }
     }
 
-    /// The other side wants TLS.
+    /// Whether the other side requires TLS.
     pub(crate) fn is_for_tls(&self) -> bool {
         matches!(self, Self::RefusedByPeer { code, .. } if *code == Refusal::Plain.code())
     }
 
-    /// The other side knows that this Store is no member.
+    /// Whether the other side refused this node as a non-member.
     pub(crate) fn is_expulsion(&self) -> bool {
         matches!(self, Self::RefusedByPeer { code, .. } if *code == Refusal::UnknownStore.code())
     }
@@ -191,8 +191,8 @@ async fn read_frame<S: Wire, const N: usize>(
     Ok(payload)
 }
 
-/// The dialer's side. `Ok` means that the acceptor is `to` and knows `secret`, and has accepted us; it names its process, if the
-/// acceptor tells it.
+/// The dialer's side. `Ok` means that the acceptor is `to`, knows `secret`, and has accepted this node. It holds the acceptor's process, if
+/// the acceptor identifies it.
 pub(crate) async fn dial<S: Wire>(
     stream: &mut S,
     identity: &Identity,
@@ -237,7 +237,7 @@ async fn dial_unbounded<S: Wire>(
     }
 }
 
-/// The acceptor's side: who it is and what for. A connection that is turned away has been told why when this returns.
+/// The acceptor's side. Returns the caller and its purpose. A refused caller has been sent the reason when this returns.
 pub(crate) async fn accept<S: Wire>(
     stream: &mut S,
     identity: &Identity,
@@ -260,7 +260,7 @@ pub(crate) async fn accept<S: Wire>(
         HandshakeError::Mistaken { .. } => {
             linger(stream, &refused_frame(Refusal::ClusterId)).await;
         }
-        // It has been told.
+        // The refusal is already sent.
         HandshakeError::Twin { .. } => linger(stream, &[]).await,
         HandshakeError::Frame(_) => linger(stream, &refused_frame(Refusal::Malformed)).await,
         _ => {}
@@ -316,7 +316,7 @@ async fn accept_unbounded<S: Wire>(
     })
 }
 
-/// What can be told before the proof, to a node of this cluster. None of it is a secret, and naming it saves an operator's evening.
+/// The checks before the proof, for a node of this cluster. Their refusals reveal no secret, and save operators a long search.
 fn check(hello: &Hello, identity: &Identity, directory: &Directory) -> Result<(), Refusal> {
     if hello.from == identity.store_id {
         return Err(Refusal::OwnId);
@@ -379,7 +379,7 @@ fn looks_like(bytes: &[u8]) -> &'static str {
     }
 }
 
-/// As much of the address as fits.
+/// The payload of the refusal to a second process. The address is truncated if it does not fit.
 fn twin_payload(proof: &Proof, address: &str) -> Vec<u8> {
     let mut payload = [&[TWIN_CODE], &proof[..], address.as_bytes()].concat();
     payload.truncate(Kind::Refused.max_bytes());
@@ -391,7 +391,7 @@ fn refused_frame(refusal: Refusal) -> Vec<u8> {
     [&header(Kind::Refused, &[&payload])[..], &payload].concat()
 }
 
-/// Says the last word and waits, within bounds, until it is heard.
+/// Sends a last message, and waits within limits until the peer hangs up.
 async fn linger<S: Wire>(stream: &mut S, last_word: &[u8]) {
     let talk = async {
         stream.write_all(last_word).await?;

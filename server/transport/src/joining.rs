@@ -9,10 +9,10 @@ use sha2::Sha256;
 const LABEL: &[u8] = b"tinykv, proof of a node that joins\0";
 const NONCE_BYTES: usize = 32;
 
-/// What the error says that answers a proof with an unknown secret.
+/// The text of the error for a proof with an unknown secret.
 pub const WRONG_SECRET: &str = "wrong cluster secret";
 
-/// Proof of a node that will be at this address.
+/// Makes the proof for a node that will be at this address.
 pub fn prove(secret: &[u8], address: &str) -> Result<String, getrandom::Error> {
     let mut nonce = [0; NONCE_BYTES];
     getrandom::fill(&mut nonce)?;
@@ -21,7 +21,7 @@ pub fn prove(secret: &[u8], address: &str) -> Result<String, getrandom::Error> {
     Ok(format!("{nonce}:{}", hex(&proof)))
 }
 
-/// Whether whoever made the proof knows the secret. Compares in constant time.
+/// Whether the proof was made with `secret`. Compares in constant time.
 pub fn verify(secret: &[u8], address: &str, proof: &str) -> bool {
     let Some((nonce, code)) = proof.split_once(':') else {
         return false;

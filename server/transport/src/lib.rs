@@ -1,13 +1,13 @@
-//! The links between Stores.
+//! The links between nodes.
 //!
-//! Every Store listens on its peer port and dials every other Store. A connection carries one thing in one direction, so
-//! that bulk never delays a heartbeat:
+//! Every node listens on its peer port and dials every other node. A connection has one purpose and one direction, so that bulk data never
+//! delays a heartbeat:
 //!
-//! | purpose | connections | dialer to acceptor | acceptor to dialer | beyond the bounds, or without a link |
+//! | purpose | connections | dialer to acceptor | acceptor to dialer | over a limit, or without a link |
 //! |---|---|---|---|---|
-//! | raft | one per peer, kept standing | raft messages, in order | pongs | dropped; [`Handler::unreachable`] |
-//! | forward | one per peer, kept standing | requests with an id | answers, in any order | [`ForwardError::NotSent`] |
-//! | snapshot | one per snapshot, dialed again after a break | the MsgSnapshot, paced chunks | where to go on; one acknowledgement | [`Handler::snapshot_sent`] with false |
+//! | raft | one per peer, kept open | raft messages, in order | pongs | dropped; [`Handler::unreachable`] |
+//! | forward | one per peer, kept open | requests with an id | answers, in any order | [`ForwardError::NotSent`] |
+//! | snapshot | one per snapshot, dialed again after a break | the MsgSnapshot, paced chunks | where to resume; one acknowledgement | [`Handler::snapshot_sent`] with false |
 //!
 //! The store thread writes a small message itself if the link is idle (`shortcut`). Any other goes into a queue and wakes the link's task,
 //! which writes all queued messages with one system call. The task that reads an incoming message passes it to the [`Handler`].
@@ -18,7 +18,7 @@
 //!
 //! | kind | payload | at most | why |
 //! |---|---|---|---|
-//! | A1 hello | `TINYKV`, version, purpose, cluster id, both store ids, nonce | 73 bytes, exactly | before authentication nothing is allocated |
+//! | A1 hello | `TINYKV`, version, purpose, cluster id, both node ids, nonce | 73 bytes, exactly | nothing is allocated before authentication |
 //! | A2 challenge, A3 proof, A4 welcome | nonce, HMAC, HMAC | 32 bytes, exactly | the same |
 //! | A5 refused | code, advice (to a second process: code, HMAC, address of the first) | 256 bytes | it is for a log line |
 //! | B1 ping, B2 pong | nothing | 0 | |
@@ -36,21 +36,21 @@
 //! # The handshake
 //!
 //! 1. The dialer sends hello: its own id, the acceptor's id, the cluster, the purpose, and a nonce of 32 bytes.
-//! 2. The acceptor refuses another version, an unknown store id, its own id, or a hello meant for another Store; else it answers
-//!    with a nonce of its own.
+//! 2. The acceptor refuses another version, an unknown node id, its own id, or a hello meant for another node. Otherwise it answers with a
+//!    nonce of its own.
 //! 3. The dialer proves the cluster secret: HMAC-SHA256 over its role, the whole hello and the acceptor's nonce.
 //! 4. The acceptor compares the proof in constant time. It refuses a dialer of another cluster, and can now trust that the mistake is real
 //!    ([`Handler::mistaken`]). Otherwise it proves the secret in the same way, in its own role.
 //!
-//! A Store knows several secrets while operators rotate them. As an acceptor it takes any of them, and answers with the one that the dialer
+//! A node knows several secrets while operators rotate them. As an acceptor it takes any of them, and answers with the one that the dialer
 //! proved. As a dialer it tries them in turn when it is refused ([`Transport::set_secrets`]).
 //!
 //! A nonce holds a number that the sender's process drew at startup, and 16 random bytes. (Nodes of the first release send 32 random
-//! bytes.) While a Store's first process answers, a second process is refused and stops ([`Handler::twin`]); see `pulse`.
+//! bytes.) While a node's first process answers, a second process is refused and stops ([`Handler::twin`]); see `pulse`.
 //!
-//! The two nonces prevent replay. The role, store ids and purpose make a proof useless on other links and in the other direction. The
-//! dialer proves first, so the port gives strangers no material for guessing the secret. The handshake does not encrypt the traffic or
-//! protect later packets from tampering. `tls-cluster` does that ([`base::os::tls`]). Without it, links need a trusted network, and the secret
+//! The two nonces prevent replay. The role, node ids and purpose make a proof useless on other links and in the other direction. The dialer
+//! proves first, so the port gives strangers no material for guessing the secret. The handshake does not encrypt the traffic or protect
+//! later packets from tampering. `tls-cluster` does that ([`base::os::tls`]). Without it, links need a trusted network, and the secret
 //! should be long and random.
 //!
 //! With TLS, the TLS handshake comes before the hello. The acceptor detects it by the first byte. An acceptor that requires TLS refuses a
@@ -65,7 +65,7 @@
 //!
 //! The dialer pings every [`TransportOptions::ping_interval`]. Either side closes the connection when it receives nothing for
 //! [`TransportOptions::silence_limit`]. This detects a vanished peer long before TCP would. After a break, the dialer backs off
-//! exponentially with jitter, up to [`TransportOptions::backoff_longest`], or until that peer dials this Store. At the acceptor, a new
+//! exponentially with jitter, up to [`TransportOptions::backoff_longest`], or until that peer dials this node. At the acceptor, a new
 //! connection replaces the old one of the same peer and purpose. While there is no link, raft messages wait for the current connection
 //! attempt, and are dropped if it fails.
 //!
@@ -75,7 +75,7 @@
 //! byte of the frame has not reached the kernel: the queue was full, there was no link, or the link broke first. The overall timeout has
 //! the resolution of the ping interval.
 //!
-//! All of this applies to a Store with peers. A Store without peers has no listener, no task and no destination.
+//! A node without peers dials no other node. Without a secret it also has no listener and no task.
 
 mod auth;
 mod connection;
@@ -130,80 +130,80 @@ use snapshot_receive::Incoming;
 /// Answers a forwarded request, from any thread. Dropped without being called, it answers [`ForwardError::Unknown`].
 pub type ForwardReply = Box<dyn FnOnce(ForwardResult) + Send>;
 
-/// Tells whether the requests of a peer can arrive.
+/// A link event, which shows whether a peer's requests can arrive.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Sign {
-    /// The link on which it forwards requests stands. An old version does not tell its process.
+    /// The link on which the peer forwards requests is up. An old version does not identify its process.
     Met(Option<Process>),
-    /// That link has ended, and the peer has begun no other.
+    /// That link has ended, and the peer has not opened another.
     Parted {
-        /// For how long nothing had arrived, at its end or shortly before. Zero if no pings were missing.
+        /// How long the link had been silent, at its end or shortly before. Zero if no pings were missing.
         silent_for: Duration,
     },
-    /// This Store begins to dial it. Unless its host refuses, it may live.
+    /// This node begins to dial the peer. Unless its host refuses, the peer may be alive.
     Dialed,
-    /// Its host refuses connections.
+    /// The peer's host refuses connections.
     Refused,
-    /// It is no member any more.
+    /// The peer is no longer a member.
     Removed,
 }
 
-/// What arrives. Called by the links' tasks, so nothing here may block.
+/// Receives messages and events from the links. The links' tasks call it, so no method may block.
 pub trait Handler: Send + Sync + 'static {
     /// A raft message from a peer, in the order of its sending.
     fn raft(&self, message: RaftMessage);
-    /// An entry of the raft message that comes next, as the log keeps it: it need not be copied.
+    /// A large entry of the next raft message, in a buffer that the log can keep without copying.
     fn large_entry(&self, _region: RegionId, _entry: LargeEntry) {}
-    /// Messages to this Store were lost, or there is no link to it.
+    /// Messages to `store` were lost, or there is no link to it.
     fn unreachable(&self, store: StoreId);
-    /// The host of this Store refuses connections, after one that stood has broken: its process is gone, or seems to be.
+    /// The host of `store` refuses connections. Its process is gone, or seems to be.
     fn gone(&self, store: StoreId);
-    /// Something has happened that tells whether a peer is heard.
+    /// A link event for a peer.
     fn sign(&self, _store: StoreId, _sign: Sign) {}
-    /// Answers to what a peer has forwarded so far may never reach it: its link has ended, or is silent.
+    /// Answers to the requests that a peer has forwarded so far may never reach it: its link has ended, or is silent.
     fn out_of_reach(&self, _store: StoreId) {}
-    /// Whether a request is still good after it may have waited for a second or more. If not, the peer gets `Busy`.
+    /// Whether a request may still run after a possible delay of a second or more. If not, the peer gets `Busy`.
     fn takes_late(&self, _request: &Request) -> bool {
         true
     }
-    /// A peer forwards a request. If it was certainly not appended, say why with anything but `Unknown`.
+    /// A peer forwards a request. If it was certainly not appended, reply with an error other than `Unknown`.
     fn forwarded(&self, request: Request, reply: ForwardReply);
     /// A snapshot has arrived, verified and durable; step its MsgSnapshot.
     fn snapshot_received(&self, message: RaftMessage, file: ReceivedSnapshot);
-    /// A snapshot that was sent is verified and durable over there (`ok`), or it did not arrive.
+    /// A snapshot transfer has ended. If `ok`, the snapshot is verified and durable at the receiver. Otherwise it did not arrive.
     fn snapshot_sent(&self, region: RegionId, to: StoreId, ok: bool);
     /// For how long writes have waited for disks or the network so far. Time in which several waited counts once.
     fn writing_ns(&self) -> u64 {
         0
     }
-    /// The own data cannot be read for a snapshot: another Store must lead, with data that it can read.
+    /// This node's data cannot be read for a snapshot. Another node, whose data is readable, must lead.
     fn unreadable(&self, error: &storage::Error);
-    /// A Store that knows the secret, of another cluster, takes this one for a member of that.
+    /// A node of another cluster, which knows the secret, mistakes this node for a member of that cluster.
     fn mistaken(&self, by: StoreId, taken_for: StoreId);
-    /// Another process of this Store lives at this address, as that Store has found out: one of the two must stop, and it is this one.
+    /// Node `by` has found another live process with this node's id, at `address`. This process is the one that must stop.
     fn twin(&self, by: StoreId, address: &str);
 }
 
-/// The state of the link to one Store.
+/// The state of the link to one node.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct LinkStatus {
-    /// The other Store.
+    /// The other node.
     pub store: StoreId,
     /// Its peer address, `host:port`.
     pub address: String,
-    /// Whether our raft link to it stands.
+    /// Whether this node's raft link to it is up.
     pub connected: bool,
     /// How often dialing it succeeded since this process started.
     pub dials_ok: u64,
-    /// How often it failed.
+    /// How often dialing it failed.
     pub dials_failed: u64,
-    /// How long ago it succeeded last.
+    /// How long ago a dial last succeeded.
     pub last_dial_ok: Option<Duration>,
-    /// The snapshots that are on their way to it, all together.
+    /// The combined progress of the snapshots that are being sent to it.
     pub snapshot: Option<SnapshotProgress>,
 }
 
-/// All links of one Store. Dropped, it ends them at once; [`Transport::shutdown`] is gentler.
+/// All links of one node. Dropping it ends them at once; [`Transport::shutdown`] first sends the queued messages.
 pub struct Transport {
     context: Arc<Context>,
     local_address: Option<SocketAddr>,
@@ -278,25 +278,25 @@ impl Transport {
         }))
     }
 
-    /// From now on these are the Stores of the cluster, each with the `host:port` of its peer link, or with several, which are
-    /// tried by turns; this Store itself may be among them. Links to new ones begin, those to others end. Ids from `next_store` on are not known yet: a Store with one
-    /// of them may connect, because this Store may be behind. From any thread.
+    /// Sets the nodes of the cluster, from any thread. Each has one or more `host:port` addresses, which are tried in turn. The list may
+    /// include this node. Links to new nodes begin, and links to unlisted nodes end. A node with an id from `next_store` on may connect
+    /// although it is unknown, because this node may be behind.
     pub fn set_peers(&self, peers: &[(StoreId, String)], next_store: StoreId) {
         Directory::set(&self.context, peers, next_store);
     }
 
-    /// A Store says where it is. That is tried first while it is not found, until [`Transport::set_peers`] is called the next time
-    /// with other addresses.
+    /// Records the address that a node has announced. While the node is unreachable, that address is tried first, until
+    /// [`Transport::set_peers`] is called with other addresses.
     pub fn introduce(&self, store: StoreId, address: &str) {
         Directory::introduce(&self.context, store, address);
     }
 
-    /// What all snapshots of this Store together may take from now on, as [`TransportOptions::snapshot_bytes_per_second`].
+    /// Sets the rate limit for all snapshots of this node together, like [`TransportOptions::snapshot_bytes_per_second`].
     pub fn set_snapshot_rate(&self, bytes_per_second: Option<u64>) {
         self.context.pace.set(bytes_per_second);
     }
 
-    /// From the next handshake on this Store proves the first of these secrets and accepts all of them. Links that stand go on.
+    /// From the next handshake on, this node proves the first of these secrets and accepts all of them. Existing links stay up.
     pub fn set_secrets(&self, secrets: Vec<Vec<u8>>) {
         self.context.identity.secrets.replace(secrets);
     }
@@ -309,7 +309,7 @@ impl Transport {
             .any(|secret| joining::verify(secret, address, proof))
     }
 
-    /// This Store.
+    /// This node's id.
     pub fn store(&self) -> StoreId {
         self.context.identity.store_id
     }
@@ -327,8 +327,8 @@ impl Transport {
         }
     }
 
-    /// Sends a snapshot on a connection of its own, from any thread. [`Handler::snapshot_sent`] tells the end. While one
-    /// of its Region is under way to that Store another is not begun, and the end of the first is the answer for both.
+    /// Sends a snapshot on its own connection, from any thread. [`Handler::snapshot_sent`] reports the end. If a snapshot of the same
+    /// Region is already under way to that node, no second one begins, and the end of the first counts for both.
     pub fn send_snapshot(&self, to: StoreId, message: RaftMessage, source: SnapshotSource) {
         let context = Arc::clone(&self.context);
         match self.links_to(to) {
@@ -344,16 +344,15 @@ impl Transport {
         }
     }
 
-    /// Stops the snapshot that is under way to that Store, if there is one. [`Handler::snapshot_sent`] tells its end.
+    /// Stops the snapshot that is under way to that node, if there is one. [`Handler::snapshot_sent`] reports its end.
     pub fn stop_snapshot(&self, region: RegionId, to: StoreId) {
         if let Some(links) = self.links_to(to) {
             links.remote.snapshot.stop(region);
         }
     }
 
-    /// Sends a request to another Store and waits for its answer, at most about
-    /// [`TransportOptions::forward_timeout`]. Whoever drops the future before it is ready must take the outcome for
-    /// unknown.
+    /// Sends a request to another node and waits for its answer, at most about [`TransportOptions::forward_timeout`]. A caller that drops
+    /// the future early must treat the outcome as unknown.
     pub async fn forward(&self, to: StoreId, request: Request) -> ForwardResult {
         match self.links_to(to) {
             Some(links) => links.forward.forward(request).await,
@@ -361,20 +360,20 @@ impl Transport {
         }
     }
 
-    /// The same for a connection, whose thread has a `LocalSet`. The request leaves together with those of the other connections that are
-    /// ready.
+    /// Forwards a client connection's request together with the requests of the other connections that are ready. The calling thread must
+    /// have a `LocalSet`.
     pub async fn forward_gathered(&self, to: StoreId, request: Request) -> ForwardResult {
         let links = self.links_to(to).ok_or(ForwardError::NotSent)?;
         links.forward.forward_gathered(request).await
     }
 
-    /// Whether the link that forwards to a Store is without a sign of life since its last ping. It may break only seconds later.
+    /// Whether the forwarding link to a node has received nothing since its last ping. Such a link may take seconds more to break.
     pub fn is_silent(&self, store: StoreId) -> bool {
         self.links_to(store)
             .is_some_and(|links| links.forward.is_silent())
     }
 
-    /// [`Self::forward`] for a client that waits: the answer may take any time.
+    /// [`Self::forward`] for a blocked client: the answer may take any time.
     pub async fn forward_waiting(&self, to: StoreId, request: Request) -> ForwardResult {
         match self.links_to(to) {
             Some(links) => links.forward.forward_waiting(request).await,
@@ -382,23 +381,23 @@ impl Transport {
         }
     }
 
-    /// All Stores that this one has links to, or tries to have.
+    /// All nodes to which this one has a link, or is dialing one.
     pub fn others(&self) -> SmallVec<[StoreId; 4]> {
         let links = self.context.directory.all();
         links.iter().map(|links| links.remote.store).collect()
     }
 
-    /// The members refuse this Store, because it is none: it was removed.
+    /// Whether the members refuse this node because it was removed.
     pub fn is_expelled(&self) -> bool {
         self.context.directory.is_expelled()
     }
 
-    /// This Store was removed, and says goodbye to all.
+    /// Says goodbye to all peers, after this node was removed.
     pub fn leave(&self) {
         Directory::leave(&self.context);
     }
 
-    /// The links' state, ascending by store id.
+    /// The links' state, ascending by node id.
     pub fn links(&self) -> Vec<LinkStatus> {
         let status = |links: &PeerLinks| {
             let dials = *links.remote.dials.lock();
@@ -415,28 +414,28 @@ impl Transport {
         self.context.directory.all().iter().map(status).collect()
     }
 
-    /// Whether the link to a Store is up.
+    /// Whether the link to a node is up.
     pub fn is_connected(&self, store: StoreId) -> bool {
         let links = self.context.directory.get(store);
         links.is_some_and(|it| it.remote.connected.load(Ordering::Relaxed))
     }
 
-    /// The snapshots that are on their way to this Store, all together.
+    /// The combined progress of the snapshots that this node is receiving.
     pub fn receiving(&self) -> Option<SnapshotProgress> {
         self.context.receiving.progress()
     }
 
-    /// That of one Region, as its leader is told of it; `None` while its link is broken.
+    /// The progress of one Region's incoming snapshot, as reported to its leader; `None` while its link is broken.
     pub fn arrival(&self, region: RegionId) -> Option<SnapshotArrival> {
         self.context.receiving.arrival(region)
     }
 
-    /// Sends what is queued, within a bound, and ends every task. Requests that were not sent yet are answered `NotSent`,
-    /// those that wait for their answer `Unknown`.
+    /// Sends the queued messages, within a time limit, and ends every task. Unsent requests get `NotSent`, and requests that wait for their
+    /// answer get `Unknown`.
     pub async fn shutdown(&self) {
         self.context.shutdown.send_replace(true);
         self.context.tasks.end(link::FINISH_LIMIT * 5).await;
-        // In case a task had to be ended before it could say so: nobody waits in a queue that nobody serves.
+        // A task may have been aborted before it closed its queue. No caller may be left waiting in such a queue.
         for links in self.context.directory.all().iter() {
             links.raft.closed();
             links.forward.closed();

@@ -30,13 +30,13 @@ use crate::{Handler, Sign, TransportOptions};
 /// An outage is logged when it begins and when it has a new cause, and then only this often.
 const REPEAT_LOG_AFTER: Duration = Duration::from_secs(60);
 
-/// Causes of one outage that are told.
+/// The most causes that are logged for one outage.
 const MAX_CAUSES: usize = 8;
 
 /// How long a closing link may go on writing what it holds.
 pub(crate) const FINISH_LIMIT: Duration = Duration::from_millis(200);
 
-/// Addresses of one Store that are tried; the last of them gives way to what the Store says itself.
+/// The most addresses that are tried for one node. An address that the node announces replaces the last one.
 const MAX_ADDRESSES: usize = 4;
 
 /// What all tasks of one transport share.
@@ -49,11 +49,11 @@ pub(crate) struct Context {
     /// Becomes true once, at shutdown.
     pub(crate) shutdown: watch::Sender<bool>,
     pub(crate) tasks: Tasks,
-    /// Shared by all snapshots that leave this Store.
+    /// Shared by all snapshots that leave this node.
     pub(crate) pace: Pace,
-    /// The other Stores.
+    /// The other nodes.
     pub(crate) directory: Directory,
-    /// The snapshot that is on its way to this Store.
+    /// The snapshots that this node is receiving.
     pub(crate) receiving: Incoming,
 }
 
@@ -85,7 +85,7 @@ pub(crate) struct Tasks {
 }
 
 impl Tasks {
-    /// For the runtime that this is called in.
+    /// Creates an empty set for the current runtime.
     pub(crate) fn new() -> Self {
         Self {
             runtime: Handle::current(),
@@ -93,7 +93,7 @@ impl Tasks {
         }
     }
 
-    /// From any thread. `None` after the end.
+    /// Spawns a task, from any thread. Returns `None` once the tasks have been ended.
     pub(crate) fn spawn(
         &self,
         task: impl Future<Output = ()> + Send + 'static,
@@ -104,7 +104,7 @@ impl Tasks {
         Some(set.spawn_on(task, &self.runtime))
     }
 
-    /// Waits until the tasks have ended by themselves, and after `limit` ends them.
+    /// Waits up to `limit` for the tasks to end, and then aborts them.
     pub(crate) async fn end(&self, limit: Duration) {
         let Some(mut set) = self.set.lock().take() else {
             return;
@@ -115,13 +115,13 @@ impl Tasks {
         }
     }
 
-    /// Ends them at once.
+    /// Aborts all tasks at once.
     pub(crate) fn abort(&self) {
         self.set.lock().take();
     }
 }
 
-/// Attempts to connect to a Store.
+/// Attempts to connect to a node.
 #[derive(Clone, Copy, Debug, Default)]
 pub(crate) struct Dials {
     pub(crate) oks: u64,
@@ -137,39 +137,39 @@ impl Dials {
     }
 }
 
-/// Another Store, as one link sees it.
+/// Another node, and the state that the links to it share.
 #[derive(Debug)]
 pub(crate) struct Remote {
     pub(crate) store: StoreId,
     addresses: Mutex<Addresses>,
-    /// Becomes true once, when the Store is no member any more.
+    /// Becomes true once, when the node is no member any more.
     gone: watch::Sender<bool>,
-    /// Whether the raft link to it stands.
+    /// Whether the raft link to it is up.
     pub(crate) connected: AtomicBool,
-    /// What became of dialing it for the raft link.
+    /// The results of dialing it for the raft link.
     pub(crate) dials: Mutex<Dials>,
-    /// The Store has just dialed us, so dialing it is worth trying at once.
+    /// The node has just dialed us, so dialing it is worth trying at once.
     pub(crate) appeared: Notify,
     /// It has refused a connection without TLS.
     wants_tls: AtomicBool,
-    /// How often it has refused a secret of this Store's: it may know another one.
+    /// How often it has refused one of this node's secrets. It may know another one.
     refused_secrets: AtomicUsize,
-    /// The snapshot that is under way to it.
+    /// The snapshots that are being sent to it.
     pub(crate) snapshot: Outgoing,
     /// Which of its processes answers on the raft link.
     pub(crate) pulse: Arc<Pulse>,
-    /// The raft link must ask the other addresses first.
+    /// Makes the raft link reconnect, starting at the first address.
     doubted: Notify,
 }
 
-/// Where a Store may be, each `host:port`, resolved anew at every attempt: as the configuration says, as the cluster knows, as it
-/// says itself. They are tried by turns; the handshake tells whether it is the right Store.
+/// A node's possible `host:port` addresses: from the configuration, from the cluster, or announced by the node itself. They are tried in
+/// turn, and resolved anew at every attempt. The handshake shows whether the right node answers.
 #[derive(Debug, Default)]
 struct Addresses {
     /// Never empty.
     list: Vec<String>,
     current: usize,
-    /// Of the first ones the configuration or the cluster told; of the others only the Store itself.
+    /// How many of the first addresses came from the configuration or the cluster. The node itself announced the others.
     told: usize,
 }
 
@@ -178,7 +178,7 @@ impl Addresses {
         self.list.get(self.current).map_or("", String::as_str)
     }
 
-    /// These instead, the present one first where it is among them.
+    /// Replaces the addresses. The current one stays current if it is in the new list.
     fn set(&mut self, list: &[String]) {
         let current = list.iter().position(|address| address == self.current());
         self.list = list.to_vec();
@@ -186,7 +186,7 @@ impl Addresses {
         self.current = current.unwrap_or(0);
     }
 
-    /// Another one, to be tried next.
+    /// Adds an address, and makes it the next one to try.
     fn add(&mut self, address: &str) {
         let known = self.list.iter().position(|known| known == address);
         self.current = known.unwrap_or_else(|| {
@@ -197,7 +197,7 @@ impl Addresses {
         });
     }
 
-    /// The next one, if this one is still the present one: several links may fail there.
+    /// Moves to the next address, but only if `failed` is still the current one: several links may fail there.
     fn pass_over(&mut self, failed: &str) {
         if self.current() == failed {
             self.current = (self.current + 1) % self.list.len().max(1);
@@ -226,24 +226,24 @@ impl Remote {
         }
     }
 
-    /// Whether the address that is tried now, or was found, is one that the configuration or the cluster told.
+    /// Whether the current address came from the configuration or the cluster.
     pub(crate) fn is_found_as_told(&self) -> bool {
         let addresses = self.addresses.lock();
         addresses.current < addresses.told
     }
 
-    /// Gives the raft link up and begins anew at the first address.
+    /// Drops the raft link, and starts again at the first address.
     pub(crate) fn look_again(&self) {
         self.addresses.lock().current = 0;
         self.doubted.notify_waiters();
     }
 
-    /// `host:port` of its peer link, as it is tried now or was found.
+    /// The current `host:port` of its peer link: the one being tried, or the one that worked.
     pub(crate) fn address(&self) -> String {
         self.addresses.lock().current().to_owned()
     }
 
-    /// From the next attempt on; a connection that stands is with the right Store and goes on.
+    /// Sets the addresses for the next attempts. An open connection stays, because it reaches the right node.
     pub(crate) fn set_addresses(&self, list: &[String]) {
         let mut addresses = self.addresses.lock();
         if addresses.list != list {
@@ -253,7 +253,7 @@ impl Remote {
         }
     }
 
-    /// The Store says itself where it is, which matters while it is not found.
+    /// Adds an address that the node has announced. It is ignored while the node is connected.
     pub(crate) fn add_address(&self, address: &str) {
         if self.connected.load(Ordering::Relaxed) {
             return;
@@ -271,7 +271,7 @@ impl Remote {
         self.gone.send_replace(true);
     }
 
-    /// Ends when the Store is no member any more.
+    /// Ends when the node is no member any more.
     pub(crate) async fn removed(&self) {
         // An error would mean that the sender is gone, but it lives in self.
         let _ = self.gone.subscribe().wait_for(|gone| *gone).await;
@@ -294,13 +294,13 @@ pub(crate) enum DialError {
 }
 
 impl DialError {
-    /// Nobody listens there, and the host says so: the process is gone.
+    /// Whether the host refused the connection, which means that the process is gone.
     fn is_refused_connection(&self) -> bool {
         matches!(self, Self::Connect(error) if error.kind() == io::ErrorKind::ConnectionRefused)
     }
 }
 
-/// Connects and authenticates. After a failure the next attempt is made at the Store's next address.
+/// Connects and authenticates. After a failure the next attempt is made at the node's next address.
 pub(crate) async fn dial(
     context: &Context,
     remote: &Remote,
@@ -365,7 +365,7 @@ async fn dial_at(
     })
 }
 
-/// Begins TLS where this Store or the other one wants it.
+/// Begins TLS where this node or the other one wants it.
 async fn secure(
     context: &Context,
     remote: &Remote,
@@ -397,7 +397,7 @@ async fn connect(address: &str) -> Result<TcpStream, DialError> {
     Err(last.into())
 }
 
-/// What a standing link does, and what happens while it does not stand.
+/// The behaviour of one kind of link, while it is up and while it is down.
 pub(crate) trait Driver: Send + Sync {
     const PURPOSE: Purpose;
 
@@ -415,7 +415,7 @@ pub(crate) trait Driver: Send + Sync {
     fn closed(&self);
 }
 
-/// Keeps one link standing until shutdown.
+/// Keeps one link up until shutdown.
 pub(crate) async fn keep<D: Driver>(context: Arc<Context>, remote: Arc<Remote>, driver: Arc<D>) {
     let mut backoff = Backoff::new(&context.options);
     let mut outage = Outage::default();
@@ -495,8 +495,8 @@ pub(crate) async fn keep<D: Driver>(context: Arc<Context>, remote: Arc<Remote>, 
     driver.closed();
 }
 
-/// Exponential back-off; the wait is drawn from the upper half of the current length, so that Stores that lost each other
-/// together do not return together.
+/// Exponential backoff. The wait is drawn from the upper half of the current length, so that nodes that lost their links together do not
+/// all dial again together.
 #[derive(Debug)]
 struct Backoff {
     first: Duration,
@@ -513,8 +513,8 @@ impl Backoff {
         }
     }
 
-    /// Only a connection that lasted starts the series over: a peer that accepts and hangs up is not courted. True if the next
-    /// attempt is worth making at once.
+    /// Resets the backoff if the connection lasted, so a peer that accepts and hangs up is not dialed in a tight loop. Returns true if the
+    /// next attempt should be made at once.
     fn lived(&mut self, lifetime: Duration) -> bool {
         let lasted = lifetime >= self.longest / 4;
         if lasted {
@@ -543,8 +543,8 @@ fn fraction() -> f64 {
     }
 }
 
-/// Logs an outage without flooding: each cause when it is new, now and then how long it has lasted, and its end. Only the raft link
-/// speaks up: the others share its fate.
+/// Logs an outage without flooding: each new cause, its duration at intervals, and its end. Only the raft link reports it, because the
+/// other links fail with it.
 #[derive(Debug, Default)]
 struct Outage {
     current: Option<Lasting>,
@@ -555,7 +555,7 @@ struct Lasting {
     since: Instant,
     told_at: Instant,
     attempts: u64,
-    /// Several addresses may fail in several ways by turns.
+    /// The causes logged so far. Several addresses may fail in turn, each in its own way.
     causes: Vec<String>,
 }
 

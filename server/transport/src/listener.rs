@@ -23,10 +23,10 @@ use crate::link::{Context, FINISH_LIMIT};
 use crate::socket::LinkSocket;
 use crate::{Sign, counters, forward_serve, raft_link, snapshot_receive};
 
-/// Pause after accept fails (out of file descriptors, say), which repeats at once otherwise.
+/// The pause after `accept` fails, for example without file descriptors. Otherwise the failure would repeat at once.
 const ACCEPT_PAUSE: Duration = Duration::from_millis(100);
 
-/// Connections that others do not get.
+/// Limits the warnings about refused connections.
 static REFUSED: Recurring = Recurring::new();
 
 /// The listener's shared state.
@@ -34,7 +34,7 @@ struct Gate {
     context: Arc<Context>,
     /// Connections that have not proved anything yet, oldest first.
     strangers: Mutex<Strangers>,
-    /// The connection that counts, for each peer and purpose.
+    /// The current connection of each peer and purpose.
     standing: Mutex<HashMap<(StoreId, Purpose), Arc<Notify>>>,
     refused: Counter,
 }
@@ -69,8 +69,8 @@ pub(crate) async fn run(context: Arc<Context>, listener: TcpListener) {
 }
 
 impl Gate {
-    /// Starts a connection's task. Beyond the bound the oldest stranger goes: a peer needs two round trips to become
-    /// known, so whoever is oldest is the likeliest not to be one.
+    /// Starts a connection's task. Over the limit, the oldest unauthenticated connection is closed. A peer authenticates in two round
+    /// trips, so the oldest connection is the least likely to be a peer's.
     fn admit(gate: &Arc<Self>, stream: TcpStream, address: SocketAddr) {
         let mut strangers = gate.strangers.lock();
         strangers.last_number += 1;
@@ -94,7 +94,7 @@ impl Gate {
         }
     }
 
-    /// No longer a stranger; false if it was sent away meanwhile.
+    /// Takes a connection off the list of unauthenticated ones. Returns false if it was closed meanwhile.
     fn is_known(&self, number: u64) -> bool {
         let mut strangers = self.strangers.lock();
         let position = strangers
@@ -115,7 +115,7 @@ impl Gate {
         match greeted {
             Ok((stream, caller)) => {
                 let (peer, purpose) = (caller.store, caller.purpose);
-                // Without it messages are late, not wrong.
+                // Without TCP_NODELAY messages are only late, so a failure is not fatal.
                 if let Err(error) = stream.set_nodelay() {
                     debug!("cannot set TCP_NODELAY: {error}");
                 }
@@ -140,7 +140,7 @@ impl Gate {
         }
     }
 
-    /// Does the handshakes: TLS's, if the other side begins it, and the peers'.
+    /// Runs the TLS handshake if the other side begins one, and then the peer handshake.
     async fn greet(&self, stream: TcpStream) -> Result<(LinkSocket, Caller), HandshakeError> {
         let context = &self.context;
         if context.directory.has_left() {
@@ -156,7 +156,7 @@ impl Gate {
         Ok((socket, caller))
     }
 
-    /// A peer's newer connection takes the place of its older one, which it has given up.
+    /// Serves an authenticated connection. It replaces the peer's older connection, which the peer has given up.
     async fn serve_peer(&self, caller: &Caller, connection: &mut Connection) {
         let (peer, purpose) = (caller.store, caller.purpose);
         let replaced = Arc::new(Notify::new());
@@ -184,7 +184,7 @@ impl Gate {
                 None => std::future::pending().await,
             }
             if purpose == Purpose::Forward {
-                // Entries before the removal may still be executed, and their answers are to reach it.
+                // Entries before the removal may still be executed, and their answers should reach the peer.
                 tokio::time::sleep(FINISH_LIMIT).await;
             }
         };
@@ -210,7 +210,7 @@ impl Gate {
             self.context.handler.sign(peer, Sign::Parted { silent_for });
         }
         match end {
-            // The peer sent what it must not: worth knowing.
+            // The peer broke the protocol, which deserves a warning.
             LinkError::Frame(error) => warn!(
                 "closed the {} link from node {peer}: {error}",
                 purpose.name()

@@ -14,27 +14,27 @@ use tracing::warn;
 
 use crate::forward::ForwardLimits;
 
-/// A secret shorter than this can be guessed by whoever has watched one handshake.
+/// A shorter secret can be guessed by an attacker who has recorded one handshake.
 const SECRET_ADVISED_BYTES: usize = 16;
 
-/// Who this Store is and whom it talks to.
+/// This node's identity, its peers, and the settings of its links.
 #[derive(Clone)]
 pub struct TransportConfig {
-    /// Own id.
+    /// This node's id.
     pub store_id: StoreId,
-    /// The cluster's id, the same on all Stores.
+    /// The cluster's id, the same on all nodes.
     pub cluster_id: [u8; 16],
-    /// The cluster secrets, none of them empty. One is the same on all Stores; others are accepted while it is changed.
+    /// The cluster secrets, all non-empty. One is the same on all nodes; the others are accepted during a rotation.
     pub secrets: Vec<Vec<u8>>,
     /// Where to accept peers.
     pub listen: SocketAddr,
-    /// Every Store of the cluster with the `host:port` of its peer link, or with several. This Store itself may be among them.
+    /// Every node of the cluster with the `host:port` of its peer link, or with several. This node itself may be among them.
     pub peers: Vec<(StoreId, String)>,
-    /// Ids from here on were never given: a Store with one of them may be a new member that this Store does not know yet.
+    /// Ids from here on were never given: a node with one of them may be a new member that this node does not know yet.
     pub next_store: StoreId,
     /// Where received snapshots are written.
     pub snapshot_dir: PathBuf,
-    /// With what links are encrypted, if they are.
+    /// The TLS settings and certificates for the links.
     pub tls: Arc<Tls>,
     /// Time-outs and bounds.
     pub options: TransportOptions,
@@ -56,37 +56,37 @@ impl fmt::Debug for TransportConfig {
 /// Time-outs and bounds of the links. The defaults are for a local network.
 #[derive(Clone, Debug)]
 pub struct TransportOptions {
-    /// For one attempt to connect. Short, because a lost first packet is only repeated after a second.
+    /// The limit for one attempt to connect. It is short, because TCP resends a lost first packet only after a second.
     pub connect_timeout: Duration,
-    /// From connecting to being authenticated, on both sides.
+    /// The limit from connecting to being authenticated, on both sides.
     pub handshake_timeout: Duration,
-    /// Between two pings; also the grain of other time-outs of a link.
+    /// The time between two pings. It is also the resolution of a link's other timeouts.
     pub ping_interval: Duration,
-    /// After this long without a word a connection counts as broken.
+    /// A connection that is silent for this long counts as broken.
     pub silence_limit: Duration,
     /// The first wait before dialing again.
     pub backoff_first: Duration,
     /// The longest wait before dialing again.
     pub backoff_longest: Duration,
-    /// Raft messages waiting for one peer; as many again may be about to be written. Beyond: dropped.
+    /// The most raft messages queued for one peer; more are dropped. As many again may be about to be written.
     pub raft_queue_messages: usize,
-    /// Bytes of raft messages waiting for one peer; as many again may be about to be written. Beyond: dropped. A large message
-    /// counts for a part of this.
+    /// The most bytes of raft messages queued for one peer; more are dropped. As many again may be about to be written. A large message
+    /// counts as only a fraction of this limit.
     pub raft_queue_bytes: usize,
-    /// Requests waiting to be forwarded to one peer. Beyond: `NotSent`.
+    /// The most requests queued for forwarding to one peer; more get `NotSent`.
     pub forward_queued: usize,
-    /// Bytes of requests waiting to be forwarded to one peer (beyond: `NotSent`), and of answers waiting to be fetched by
-    /// one peer (beyond: no more of its requests are read).
+    /// The most bytes of requests queued for one peer; more get `NotSent`. It also limits the answers that wait for one peer: above it,
+    /// that peer's requests are not read.
     pub forward_queued_bytes: usize,
-    /// Requests forwarded to one peer and not answered yet. Beyond: they wait in the queue.
+    /// The most unanswered requests to one peer; more wait in the queue.
     pub forward_in_flight: usize,
-    /// From forwarding a request to giving its answer up.
+    /// How long a forwarded request waits for its answer.
     pub forward_timeout: Duration,
-    /// What all snapshots sent by this Store together may take. 0 means no limit, and `None` what clients leave over.
+    /// The rate limit for all snapshots that this node sends. 0 means no limit, and `None` adapts to the clients' load.
     pub snapshot_bytes_per_second: Option<u64>,
-    /// How long both sides of a snapshot wait for a link that has broken. Beyond: the transfer fails.
+    /// How long both sides of a snapshot wait for a broken link to come back. After that, the transfer fails.
     pub snapshot_patience: Duration,
-    /// Connections accepted but not authenticated yet. Beyond: the oldest is closed.
+    /// The most accepted connections that are not authenticated yet. Above it, the oldest is closed.
     pub unauthenticated_connections: usize,
 }
 
@@ -126,7 +126,7 @@ impl TransportOptions {
 /// Why a transport does not start. Says what to do.
 #[derive(Debug, Error)]
 pub enum StartError {
-    /// The peer port cannot be had.
+    /// The peer port cannot be bound.
     #[error("cannot listen for peers on {address}: {source}; is another process using the port?")]
     Listen {
         /// The address asked for.
@@ -142,18 +142,18 @@ pub enum StartError {
         "cluster-peers needs a cluster-secret: choose a long random one, the same on all nodes"
     )]
     NoSecret,
-    /// Ids that cannot be told apart, or an address that is none.
+    /// A node id or an address is invalid.
     #[error("cluster-peers: {0}")]
     Peers(String),
 }
 
 impl TransportConfig {
-    /// Whether other Stores may connect: whoever has a secret may be joined.
+    /// Whether other nodes may connect. Any node with a secret listens, so that others can join it.
     pub(crate) fn listens(&self) -> bool {
         !self.secrets.is_empty()
     }
 
-    /// Whether any Store but this one is listed.
+    /// Whether any node but this one is listed.
     pub(crate) fn has_peers(&self) -> bool {
         self.peers.iter().any(|(store, _)| *store != self.store_id)
     }

@@ -18,7 +18,7 @@ const KEEP_BYTES: usize = 1024 * 1024;
 /// Encoded frames in the order of the wire. [`Buf`] is the writing side.
 #[derive(Debug, Default)]
 pub(crate) struct Outbox {
-    /// Before `tail`; never empty ones.
+    /// The bytes before `tail`. No segment is empty.
     segments: VecDeque<Bytes>,
     tail: BytesMut,
     remaining: usize,
@@ -26,7 +26,7 @@ pub(crate) struct Outbox {
 }
 
 impl Outbox {
-    /// A frame with a prost message as its payload. Its large fields are not copied.
+    /// Appends a frame with a prost message as its payload. The message's large fields are not copied.
     pub(crate) fn push_message(&mut self, kind: Kind, message: &impl Message) {
         if message.encoded_len() < OWN_SEGMENT_BYTES {
             return self.push_copy(kind, message);
@@ -43,12 +43,12 @@ impl Outbox {
         self.pushed += bytes as u64;
     }
 
-    /// The same in one piece.
+    /// Appends a frame with a prost message as its payload, copied into one buffer.
     pub(crate) fn push_copy(&mut self, kind: Kind, message: &impl Message) {
         self.push_with(kind, Bytes::new(), |out| message.encode_raw(out));
     }
 
-    /// Puts the rest of a frame that another writer has begun before all others. None of those may be begun.
+    /// Puts the rest of a frame that another writer has begun at the front. Writing of the other frames must not have begun.
     pub(crate) fn put_first(&mut self, rest: Bytes) {
         if !rest.is_empty() {
             self.remaining += rest.len();
@@ -57,7 +57,7 @@ impl Outbox {
         }
     }
 
-    /// A frame whose payload is what `head` writes, then `body`. A large body is not copied.
+    /// Appends a frame whose payload is the output of `head`, followed by `body`. A large body is not copied.
     pub(crate) fn push_with(&mut self, kind: Kind, body: Bytes, head: impl FnOnce(&mut BytesMut)) {
         let start = self.tail.len();
         self.tail.put_bytes(0, HEADER_BYTES);
@@ -136,9 +136,9 @@ impl Buf for Outbox {
 /// A message that is being encoded.
 #[derive(Default)]
 struct Payload {
-    /// Never empty ones.
+    /// The finished parts. No part is empty.
     parts: Vec<Bytes>,
-    /// Behind them.
+    /// The bytes after `parts`.
     tail: BytesMut,
 }
 
@@ -151,14 +151,14 @@ impl Payload {
 }
 
 #[expect(unsafe_code, reason = "the trait asks for it")]
-// SAFETY: what is written by hand goes to a `BytesMut`, by its own implementation.
+// SAFETY: raw writes go to a `BytesMut`, through its own implementation of the trait.
 unsafe impl BufMut for Payload {
     fn remaining_mut(&self) -> usize {
         self.tail.remaining_mut()
     }
 
     unsafe fn advance_mut(&mut self, count: usize) {
-        // SAFETY: as for the caller.
+        // SAFETY: the caller upholds the same contract.
         unsafe { self.tail.advance_mut(count) };
     }
 

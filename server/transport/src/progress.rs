@@ -6,25 +6,25 @@ use storage::ids::{FIRST_REGION, RegionId};
 use storage::snapshot::{CHUNK_BYTES, SnapshotChunk};
 use tokio::time::{Duration, Instant};
 
-/// Percents between two lines in the log.
+/// The progress, in percent, between two log lines.
 const TENTH: u8 = 10;
 
 /// The time left follows from the speed of the last one or two periods of this length.
 const PERIOD: Duration = Duration::from_secs(5);
 
-/// A snapshot on its way.
+/// The progress of a snapshot transfer.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub struct SnapshotProgress {
     /// 0 to 100.
     pub percent: u8,
-    /// What has gone, or come.
+    /// The bytes sent or received so far.
     pub bytes: u64,
-    /// At the present speed. `None` before the first percent, and while nothing moves.
+    /// The time left at the present speed. `None` before the first percent, and while nothing moves.
     pub seconds_left: Option<u64>,
 }
 
 impl SnapshotProgress {
-    /// Of the snapshots of two Regions together: they are as far as the slower one.
+    /// Combines the progress of two Regions' snapshots. The slower one sets the percentage and the time left.
     pub(crate) fn and(self, other: Self) -> Self {
         Self {
             percent: self.percent.min(other.percent),
@@ -34,7 +34,7 @@ impl SnapshotProgress {
     }
 }
 
-/// What log lines put behind "snapshot": nothing for the Root.
+/// The text that follows "snapshot" in log lines; empty for the Root.
 pub(crate) fn of_region(region: RegionId) -> String {
     match region {
         FIRST_REGION => String::new(),
@@ -57,7 +57,7 @@ impl fmt::Display for SnapshotProgress {
 pub(crate) struct Meter {
     percent: u8,
     bytes: u64,
-    /// The size of all of it, as it seemed when the last percent was reached.
+    /// The total size, as estimated when the last percent was reached.
     expected_bytes: u64,
     moved: Instant,
     /// The time and the bytes at the start of the last two periods, the older first.
@@ -76,7 +76,7 @@ impl Meter {
         }
     }
 
-    /// The transfer has reached this chunk. True when it completes another tenth.
+    /// Notes that the transfer has reached this chunk. Returns true when it completes another tenth.
     pub(crate) fn note(&mut self, chunk: &SnapshotChunk) -> bool {
         let before = chunk.sequence.saturating_mul(CHUNK_BYTES as u64);
         self.bytes = before.saturating_add(chunk.bytes.len() as u64);

@@ -1,9 +1,9 @@
-//! Tracks which process of a Store is alive, to detect a second process with the same id.
+//! Tracks which process of a node is alive, to detect a second process with the same id.
 //!
-//! A machine may start with the id of a live Store, by mistake or because its data directory is a copy. A restarted Store's connections
+//! A machine may start with the id of a live node, by mistake or because its data directory is a copy. A restarted node's connections
 //! replace the older ones. If a duplicate's connections did so too, the two processes would keep displacing each other.
 //!
-//! So each process draws a random number at startup and sends it in the handshake. This Store's outgoing connection decides which process
+//! So each process draws a random number at startup and sends it in the handshake. This node's outgoing connection decides which process
 //! counts. The process at its other end is alive if it answers a ping that was sent after the newcomer arrived. A process that has ended,
 //! or whose machine is gone, never answers, even if its connection still looks open.
 
@@ -12,7 +12,7 @@ use tokio::time::{Duration, timeout};
 
 use crate::auth::Process;
 
-/// Pings and pongs of the raft link to one Store.
+/// Pings and pongs of the raft link to one node.
 #[derive(Debug, Default)]
 pub(crate) struct Pulse {
     beats: watch::Sender<Beats>,
@@ -38,17 +38,17 @@ impl Pulse {
         self.begins(None);
     }
 
-    /// A ping is about to leave.
+    /// Notes that a ping is about to be sent.
     pub(crate) fn asked(&self) {
         self.beats.send_modify(|beats| beats.asked += 1);
     }
 
-    /// A pong has come.
+    /// Notes that a pong has arrived.
     pub(crate) fn answered(&self) {
         self.beats.send_modify(|beats| beats.answered += 1);
     }
 
-    /// Whether another process than this one answers a ping that leaves from now on, within the limit.
+    /// Whether a process other than `newcomer` answers a ping that is sent from now on, within `limit`.
     pub(crate) async fn outlives(&self, newcomer: Process, limit: Duration) -> bool {
         let mut beats = self.beats.subscribe();
         let now = *beats.borrow_and_update();

@@ -1,4 +1,4 @@
-//! Raft messages: one connection per direction and pair of Stores, in order, lost when they cannot be sent.
+//! Raft messages: one connection per direction and pair of nodes, in order, lost when they cannot be sent.
 
 use std::collections::VecDeque;
 
@@ -22,14 +22,14 @@ use crate::shortcut::Shortcut;
 /// A larger message is left to the link's task, which sends it while the store thread writes the log.
 const SHORTCUT_MAX_BYTES: usize = 64 * 1024;
 
-/// Encoded but unwritten bytes up to which more messages are encoded: one system call writes about this much.
+/// More messages are encoded while fewer bytes than this are unwritten. One system call writes about this much.
 const BATCH_BYTES: usize = 256 * 1024;
 
-/// A message counts for one part in so many of the bound at most. An entry may be as large as a client's value. If it filled the queue,
-/// the heartbeats around it would be dropped or it because of them, and Raft would send it again and again.
+/// A message counts as at most `1 / LARGEST_PARTS` of the queue's byte limit. An entry may be as large as a client's value. If it filled
+/// the queue, either it or the heartbeats around it would be dropped, and Raft would send it again and again.
 const LARGEST_PARTS: usize = 4;
 
-/// The sending side. The store thread pushes, the link's task encodes and writes everything that waits at once.
+/// The sending side. The store thread pushes messages, and the link's task encodes and writes all waiting ones together.
 pub(crate) struct RaftLink {
     store: StoreId,
     max_messages: usize,
@@ -43,7 +43,7 @@ pub(crate) struct RaftLink {
 struct Queue {
     messages: VecDeque<RaftMessage>,
     bytes: usize,
-    /// A message was dropped because the queue was full, and nobody has been told yet.
+    /// A message was dropped because the queue was full, and that is not reported yet.
     overflowed: bool,
     closed: bool,
     shortcut: Option<Shortcut>,
@@ -70,7 +70,7 @@ impl RaftLink {
         }
     }
 
-    /// Never blocks. Beyond the bounds the message is dropped, and Raft told of it by the link's task.
+    /// Sends or queues a message, without blocking. If the queue is full, the message is dropped, and the link's task notifies Raft.
     pub(crate) fn push(&self, message: RaftMessage) {
         let bytes = size_bytes(&message);
         if bytes > Kind::Raft.max_bytes() {
@@ -113,7 +113,7 @@ impl RaftLink {
         }
     }
 
-    /// Takes what waits: `taken` must be empty, and its room serves the queue from now on. Tells of an overflow.
+    /// Swaps the queued messages into `taken`, if that is empty. Returns true if the queue has overflowed since the last call.
     fn take(&self, taken: &mut VecDeque<RaftMessage>) -> bool {
         let mut queue = self.queue.lock();
         if taken.is_empty() {
@@ -123,7 +123,7 @@ impl RaftLink {
         std::mem::take(&mut queue.overflowed)
     }
 
-    /// Encodes into `connection` as much as one write wants.
+    /// Encodes messages into `connection`, up to the size of one write.
     fn fill(
         &self,
         context: &Context,
@@ -175,7 +175,7 @@ impl Driver for RaftLink {
         let end: Result<(), LinkError> = tokio::select! {
             end = run => end,
             () = context.closing() => {
-                // What the store thread said last (a transfer of the leadership, say) should still arrive.
+                // The store thread's last messages, such as a leader transfer, should still arrive.
                 self.fill(context, &mut taken, connection);
                 connection.finish(FINISH_LIMIT).await;
                 Err(LinkError::Shutdown)
@@ -250,7 +250,7 @@ pub(crate) async fn serve(context: &Context, connection: &mut Connection) -> Lin
     end.expect_err("a link runs until an error")
 }
 
-/// The large entry of a message, as the log keeps it: in the memory that it has arrived in.
+/// Prepares a message's large entry for the log, in the buffer in which it arrived.
 fn take_large(payload: Bytes, message: &mut RaftMessage) -> Option<LargeEntry> {
     let message = message.message.as_mut()?;
     let [entry] = &mut message.entries[..] else {
@@ -288,7 +288,7 @@ fn receive(context: &Context, peer: StoreId, message: RaftMessage) {
     }
 }
 
-/// A Store speaks only for itself and only to us. Where a message names no Store, the connection's own are meant.
+/// Whether a message is from `from` and to `to`: a node may speak only for itself, and only to the receiver. Absent ids match.
 pub(crate) fn is_between(message: &RaftMessage, from: StoreId, to: StoreId) -> bool {
     message
         .from_peer
@@ -316,7 +316,7 @@ mod tests {
             context: Bytes::from_static(b"takes long"),
             ..Entry::default()
         });
-        // What every message has besides is room enough for the log's head.
+        // The message's other fields leave enough room for the log's head.
         let peer = Some(Peer {
             seat: 0,
             id: 1,

@@ -1,10 +1,10 @@
-//! The cluster secrets that a Store knows: more than one while an operator changes them node by node.
+//! The cluster secrets that a node knows: more than one while an operator changes them node by node.
 
 use std::sync::Arc;
 
 use arc_swap::ArcSwap;
 
-/// This Store proves one of them, the first by preference, and accepts a proof of any.
+/// This node proves one of them, the first by preference, and accepts a proof of any.
 #[derive(Default)]
 pub(crate) struct Secrets(ArcSwap<Vec<Vec<u8>>>);
 
@@ -13,24 +13,24 @@ impl Secrets {
         Self(ArcSwap::from_pointee(list))
     }
 
-    /// From the next handshake on. Links that stand go on.
+    /// Replaces the secrets, from the next handshake on. Open links stay up.
     pub(crate) fn replace(&self, list: Vec<Vec<u8>>) {
         self.0.store(Arc::new(list));
     }
 
-    /// What is accepted.
+    /// All accepted secrets.
     pub(crate) fn all(&self) -> Arc<Vec<Vec<u8>>> {
         self.0.load_full()
     }
 
-    /// What is proved to a Store that has refused others `refusals` times: by turns each.
+    /// The secret to prove to a node that has refused `refusals` proofs so far. The secrets are tried in turn.
     pub(crate) fn to_prove(&self, refusals: usize) -> Vec<u8> {
         let all = self.0.load();
         let nth = refusals.checked_rem(all.len()).unwrap_or(0);
         all.get(nth).cloned().unwrap_or_default()
     }
 
-    /// Whether there is another one to be tried.
+    /// Whether there is another secret to try.
     pub(crate) fn are_several(&self) -> bool {
         self.0.load().len() > 1
     }

@@ -1,7 +1,7 @@
 //! Lets the store thread write a small Raft message to the socket itself, while the link has nothing else to write.
 //!
-//! That saves a thread switch on the leader and on each follower, for every entry. The write never blocks. What the socket does not take is
-//! left to the link's task, which also meets any error again. A link in TLS has no shortcut, because its cipher belongs to that task.
+//! That saves a thread switch on the leader and on each follower, for every entry. The write never blocks. The link's task writes any bytes
+//! that the socket did not take, and so also sees any error. A TLS link has no shortcut, because its cipher belongs to that task.
 
 use std::io::Write;
 use std::net::TcpStream;
@@ -24,7 +24,7 @@ pub(crate) struct Shortcut {
 }
 
 impl Shortcut {
-    /// Closed at first. `socket` does not block.
+    /// Creates a closed shortcut. `socket` must be non-blocking.
     pub(crate) fn new(socket: TcpStream) -> Self {
         Self {
             socket,
@@ -39,18 +39,18 @@ impl Shortcut {
         self.is_open
     }
 
-    /// The link's task has written all that it had, and writes no more before [`Self::close`].
+    /// Opens the shortcut. The link's task must have written all its bytes, and write no more before [`Self::close`].
     pub(crate) fn open(&mut self) {
         self.is_open = true;
     }
 
-    /// Returns what has to be written before anything else.
+    /// Closes the shortcut. Returns the unwritten rest of a frame, which must be written before anything else.
     pub(crate) fn close(&mut self) -> Bytes {
         self.is_open = false;
         self.unwritten.copy_to_bytes(self.unwritten.remaining())
     }
 
-    /// False if a rest is left for the link's task.
+    /// Writes a message. Returns false if a part is left for the link's task.
     pub(crate) fn write(&mut self, message: &RaftMessage) -> bool {
         assert!(self.is_open, "two writers would mix their frames");
         self.unwritten.push_copy(Kind::Raft, message);

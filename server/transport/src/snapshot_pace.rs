@@ -1,9 +1,9 @@
-//! How fast the snapshots of this Store leave, all together.
+//! Limits the combined rate of the snapshots that this node sends.
 //!
-//! Unless the operator has set a rate, it follows what clients leave over. Their *load* is a number from 0 to 1, the greater of two:
-//! the part of the time in which a write waits for disks or the network, and the part of half the cores that the process uses for other
-//! things than snapshots. The rate is [`LOADED_BYTES_PER_SECOND`] divided by the square of the load. So an idle Store sends as fast as it
-//! can, and a snapshot that delays writes raises the load and slows itself.
+//! Unless the operator has set a rate, it adapts to the clients' *load*, a number from 0 to 1. The load is the greater of two fractions:
+//! the time in which a write waits for disks or the network, and the process's use of half the cores for work other than snapshots. The
+//! rate is [`LOADED_BYTES_PER_SECOND`] divided by the square of the load. So an idle node sends as fast as it can, and a snapshot that
+//! delays writes raises the load and slows itself.
 
 use std::num::NonZero;
 use std::sync::atomic::{AtomicU64, Ordering};
@@ -15,16 +15,16 @@ use tokio::time::{Duration, Instant};
 /// The rate under full load. Clients hardly notice it.
 const LOADED_BYTES_PER_SECOND: f64 = (16 << 20) as f64;
 
-/// A lower load counts as this one, at which no disk or network keeps up.
+/// The lowest load that is assumed. Its rate is beyond any disk or network.
 const LEAST_LOAD: f64 = 0.01;
 
-/// Between two measurements of the load.
+/// The time between two measurements of the load.
 const LOOK_INTERVAL: Duration = Duration::from_millis(100);
 
 /// Turns that were missed can be made up for this long. A timer is late by a millisecond, which is several chunks.
 const SLACK: Duration = Duration::from_millis(4);
 
-/// See the module's page.
+/// The rate limiter that all outgoing snapshots share. It gives each chunk a *turn*: the time at which it may be sent.
 #[derive(Debug)]
 pub(crate) struct Pace {
     /// CPU time that snapshots have taken.
@@ -71,7 +71,7 @@ impl Pace {
         }
     }
 
-    /// From the next turn on.
+    /// Sets the limit, from the next turn on.
     pub(crate) fn set(&self, limit: Option<u64>) {
         self.state.lock().limit = limit;
     }
@@ -85,7 +85,7 @@ impl Pace {
         result
     }
 
-    /// Takes a turn for `bytes`: they may go at the moment that is returned. For `writing_ns` see [`crate::Handler::writing_ns`].
+    /// Takes a turn for `bytes`, and returns the time at which they may be sent. For `writing_ns` see [`crate::Handler::writing_ns`].
     pub(crate) fn reserve(
         &self,
         bytes: usize,
@@ -121,7 +121,7 @@ impl Pace {
         let cpu_ns = look.cpu_ns.saturating_sub(last.cpu_ns) as f64 / self.cores;
         let writing_ns = look.writing_ns.saturating_sub(last.writing_ns) as f64;
         let load = cpu_ns.max(writing_ns) / (at - last.at).as_nanos() as f64;
-        // Half of it stays, so that a pause between two bursts of writes is not taken for idleness.
+        // Average with the old load, so that a pause between two bursts of writes is not taken for idleness.
         state.load = f64::midpoint(state.load, load).clamp(LEAST_LOAD, 1.0);
     }
 }
@@ -149,7 +149,7 @@ mod tests {
 
     #[test]
     fn without_one_the_rate_follows_the_writes() {
-        // Long periods, beside which the CPU time of other tests is nothing.
+        // The periods are long, so that the CPU time of other tests is negligible.
         let period = LOOK_INTERVAL * 10_000;
         for (writing_percent, megabytes_per_second) in [(100, 16.0), (50, 64.0), (10, 1600.0)] {
             let (pace, start) = (Pace::new(None), Instant::now());

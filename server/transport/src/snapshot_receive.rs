@@ -1,13 +1,13 @@
 //! Snapshots, the receiving side: chunks go to a file on a thread that may block, the socket is served meanwhile.
 //!
-//! A Store receives one snapshot of each Region at a time.
+//! A node receives one snapshot of each Region at a time.
 //!
 //! | event | the part that has arrived |
 //! |---|---|
-//! | the link breaks | is kept for `snapshot_patience`, and the sender goes on with it. A sender of an older version cannot |
+//! | the link breaks | is kept for `snapshot_patience`, and the sender resumes after it. A sender of an older version cannot resume |
 //! | the sender stops the transfer, or a chunk is wrong | is removed |
-//! | another transfer begins | is removed, unless the other one is of an earlier term: then that one is refused |
-//! | this Store stops or crashes | is removed, at the latest by the next start |
+//! | another transfer begins | is removed, unless the new transfer is of an earlier term: then the new one is refused |
+//! | this node stops or crashes | is removed, at the latest by the next start |
 
 use std::collections::BTreeMap;
 use std::path::Path;
@@ -31,14 +31,14 @@ use crate::link::{Context, FINISH_LIMIT};
 use crate::progress::{Meter, SnapshotProgress, of_region};
 use crate::raft_link::is_between;
 
-/// Chunks between socket and file: enough to read on while the file is synced. When they are full, nothing is read, and TCP slows the
-/// sender down.
+/// The most chunks queued between socket and file: enough to keep reading while the file is synced. When the queue is full, reading stops,
+/// and TCP slows the sender down.
 const WAITING_CHUNKS: usize = 16;
 
 /// A failure's text is cut to this.
 const TEXT_MAX_BYTES: usize = 200;
 
-/// The snapshots that are on their way to this Store.
+/// The snapshots that are on their way to this node.
 #[derive(Default)]
 pub(crate) struct Incoming(Mutex<BTreeMap<RegionId, Slot>>);
 
@@ -52,7 +52,7 @@ struct Slot {
 }
 
 struct Transfer {
-    /// 0 from a sender that cannot go on after a break.
+    /// The transfer's id; 0 if the sender cannot resume after a break.
     id: u64,
     message: RaftMessage,
     /// The number of the connection that brings it, or brought it last.
@@ -77,7 +77,7 @@ impl Incoming {
             .reduce(SnapshotProgress::and)
     }
 
-    /// For the leader; `None` while the link is broken.
+    /// The progress of a Region's snapshot, for its leader; `None` while the link is broken.
     pub(crate) fn arrival(&self, region: RegionId) -> Option<SnapshotArrival> {
         let slots = self.0.lock();
         let transfer = slots
@@ -97,7 +97,7 @@ impl Incoming {
     }
 }
 
-/// A connection's hold on the transfer, until a newer connection takes over. Dropped, it removes what has arrived.
+/// A connection's ownership of the transfer, until a newer connection takes over. Dropping it removes the partial snapshot.
 struct Hold {
     region: RegionId,
     context: Arc<Context>,
@@ -204,8 +204,8 @@ impl Drop for Hold {
     }
 }
 
-/// A hold whose connection may end at any moment: the link may break, or the listener drop it. Then the hold lasts for
-/// `snapshot_patience`.
+/// Keeps a `Hold` for `snapshot_patience` after its connection has ended. That may happen at any moment: the link may break, or the
+/// listener may drop the connection.
 struct Patient(Option<Hold>);
 
 impl Drop for Patient {
@@ -279,7 +279,7 @@ fn is_break(error: &LinkError) -> bool {
     )
 }
 
-/// Receives one snapshot, or fails to, and says so to the sender.
+/// Receives one snapshot, and reports success or failure to the sender.
 pub(crate) async fn serve(context: &Arc<Context>, connection: &mut Connection) -> LinkError {
     let result = tokio::select! {
         result = receive(context, connection) => result,
@@ -318,7 +318,7 @@ pub(crate) fn push_end(connection: &mut Connection, result: Result<(), &str>) {
         });
 }
 
-/// What [`push_end`] was given.
+/// Decodes the result that [`push_end`] has encoded.
 pub(crate) fn read_end(payload: &[u8]) -> Result<(), String> {
     match payload.split_first() {
         Some((1, _)) => Ok(()),
@@ -404,7 +404,7 @@ impl FileWorker {
         tokio::task::spawn_blocking(move || {
             let result = SnapshotReceiver::create(&dir, region, index, term)
                 .and_then(|receiver| write(receiver, taken, &worker_wake));
-            // If nobody waits any more, the sender will not hear of success and sends again.
+            // If the transfer was dropped meanwhile, the sender gets no acknowledgement and sends again.
             let _ = tell.send(result);
             worker_wake.notify_one();
         });
@@ -416,7 +416,7 @@ impl FileWorker {
         })
     }
 
-    /// Hands the waiting chunk over; true if another may come.
+    /// Hands the waiting chunk to the thread. Returns true if there is room for another.
     fn offer_waiting(&mut self) -> bool {
         let Some(chunk) = self.waiting.take() else {
             return true;

@@ -29,18 +29,18 @@ use crate::snapshot_receive::{push_end, read_end};
 /// Chunks read ahead of the socket.
 const READ_AHEAD_CHUNKS: usize = 8;
 
-/// Unwritten bytes up to which another chunk is taken: enough that the socket never waits for the disk.
+/// Another chunk is taken while fewer bytes than this are unwritten. That is enough that the socket never waits for the disk.
 const BACKLOG_BYTES: usize = 256 * 1024;
 
 /// Attempts to dial again in each `backoff_longest`.
 const REDIALS: u32 = 4;
 
-/// What a receiver may send.
+/// The frames that a receiver may send.
 const ANSWERS: &[Kind] = &[Kind::SnapshotResume, Kind::SnapshotEnd, Kind::Pong];
 
 type Chunks = mpsc::Receiver<Result<SnapshotChunk, storage::Error>>;
 
-/// The snapshots that are under way to one Store, each with the signal that stops it.
+/// The snapshots that are under way to one node, each with the signal that stops it.
 #[derive(Debug, Default)]
 pub(crate) struct Outgoing(Mutex<BTreeMap<RegionId, (Meter, Arc<Notify>)>>);
 
@@ -59,7 +59,7 @@ impl Outgoing {
         }
     }
 
-    /// The signal of a new transfer; `None` while another one is under way.
+    /// Registers a transfer and returns its stop signal; `None` while another one of the Region is under way.
     fn begin(&self, region: RegionId) -> Option<Arc<Notify>> {
         let mut underway = self.0.lock();
         let stop = (!underway.contains_key(&region)).then(Arc::<Notify>::default)?;
@@ -67,14 +67,14 @@ impl Outgoing {
         Some(stop)
     }
 
-    /// The progress, when this chunk completes another tenth.
+    /// Notes a sent chunk. Returns the progress if the chunk completes another tenth.
     fn note(&self, region: RegionId, chunk: &SnapshotChunk) -> Option<SnapshotProgress> {
         let mut underway = self.0.lock();
         let (meter, _) = underway.get_mut(&region)?;
         meter.note(chunk).then(|| meter.progress())
     }
 
-    /// The bytes that have gone.
+    /// Unregisters the transfer, and returns the bytes sent.
     fn end(&self, region: RegionId) -> u64 {
         let ended = self.0.lock().remove(&region);
         ended.map_or(0, |(meter, _)| meter.progress().bytes)
@@ -98,8 +98,8 @@ enum SendError {
     Stopped(&'static str),
 }
 
-/// Begins to send a snapshot, and tells the handler how it went. While one of its Region is under way to that Store, another is not begun:
-/// the end of the first is the answer for both.
+/// Begins to send a snapshot, and reports its end to the handler. If a snapshot of the same Region is already under way to that node, no
+/// second one begins, and the end of the first counts for both.
 pub(crate) fn start(
     context: &Arc<Context>,
     remote: Arc<Remote>,
@@ -109,7 +109,7 @@ pub(crate) fn start(
     let Some(stop) = remote.snapshot.begin(RegionId(message.region_id)) else {
         return;
     };
-    // Two views at one index may differ in dead records, so the index cannot name the stream. 0 makes a transfer that cannot go on.
+    // Two views at one index may differ in dead records, so the index cannot identify the stream. With 0, the transfer cannot resume.
     message.snapshot_transfer = getrandom::u64().unwrap_or(0);
     let transfer = Transfer {
         context: Arc::clone(context),
@@ -131,9 +131,9 @@ struct Transfer {
     /// Locked by the thread that reads it.
     source: Arc<Mutex<SnapshotSource>>,
     connection: Option<Connection>,
-    /// The chunk that the receiver asked for last. `None` as long as it may be of an older version.
+    /// The chunk that the receiver asked for last. `None` until it asks, which an older version never does.
     resumed_at: Option<u64>,
-    /// When the link broke, until the receiver is known to be further.
+    /// When the link broke. Cleared once the receiver reports progress.
     broken_since: Option<Instant>,
 }
 
@@ -242,7 +242,7 @@ impl Transfer {
     }
 }
 
-/// Hands chunks to the connection while it has room and their turn has come. Returns the turn of the one that waits.
+/// Hands chunks to the connection while it has room and their turn has come. Returns when the next waiting chunk is due.
 fn push_due(
     context: &Context,
     remote: &Remote,
@@ -285,7 +285,7 @@ fn push_chunk(connection: &mut Connection, chunk: SnapshotChunk) {
         });
 }
 
-/// One byte for both: 1 for the last chunk, else 2 more than the percents.
+/// Encodes both in one byte: 1 for the last chunk, otherwise the percentage plus 2.
 fn last_or_percent(last: bool, percent: u8) -> u8 {
     if last { 1 } else { percent.min(100) + 2 }
 }

@@ -8,7 +8,7 @@ use tokio::io::{AsyncRead, AsyncWrite, ReadBuf};
 use tokio::net::TcpStream;
 use tokio_rustls::TlsStream;
 
-/// A connection to another Store.
+/// A connection to another node.
 pub(crate) enum LinkSocket {
     Plain(TcpStream),
     Tls(Box<TlsStream<TcpStream>>),
