@@ -1,4 +1,4 @@
-//! This Store's replication stream for replicas of Redis: the [effects](commands::effects) of the entries that it executes.
+//! This node's replication stream for Redis replicas: the [effects](commands::effects) of the entries that it executes.
 //!
 //! The stream begins with the first replica, and costs nothing before. All replicas read the same bytes, which are kept for the slowest
 //! one and for a partial sync. The stream ends when the data is replaced as a whole; replicas then need a new copy.
@@ -14,13 +14,13 @@ use parking_lot::Mutex;
 use storage::ids::LogIndex;
 use tokio::sync::Notify;
 
-/// The most that a reader takes at once.
+/// The most bytes that a reader takes at once.
 const READ_BYTES: usize = 256 << 10;
 
 const PING: Bytes = Bytes::from_static(b"*1\r\n$4\r\nPING\r\n");
 const GETACK: Bytes = Bytes::from_static(b"*3\r\n$8\r\nREPLCONF\r\n$6\r\nGETACK\r\n$1\r\n*\r\n");
 
-/// See the module's page.
+/// The replication backlog: the stream, if there is one, and the replicas that read it.
 #[derive(Default)]
 pub struct Backlog {
     is_on: AtomicBool,
@@ -50,22 +50,22 @@ struct Chunk {
 /// A connected replica.
 #[derive(Clone, Debug, Default)]
 pub struct Replica {
-    /// Where it listens.
+    /// The host at which it listens.
     pub host: String,
-    /// 0 if it has not told.
+    /// The port at which it listens; 0 if it has not reported one.
     pub port: u16,
     /// It has sent PSYNC, not SYNC.
     pub can_resume: bool,
-    /// It has all of the copy.
+    /// It has received the whole copy.
     pub is_online: bool,
-    /// The offset that it has executed, and when it said so.
+    /// The offset that it has executed, and when it reported that offset.
     pub acknowledged: Option<(u64, Instant)>,
     sent: u64,
     over_limit_since: Option<Instant>,
 }
 
 impl Replica {
-    /// One that has just connected.
+    /// A replica that has just connected.
     pub fn new(host: String, port: u16, can_resume: bool) -> Self {
         Self {
             host,
@@ -83,11 +83,11 @@ pub struct BacklogFacts {
     pub id: String,
     /// The offsets that are kept.
     pub kept: std::ops::Range<u64>,
-    /// Who reads it.
+    /// The connected replicas.
     pub replicas: Vec<Replica>,
 }
 
-/// A position in a stream that replicas are to acknowledge.
+/// A position in a stream, for replicas to acknowledge.
 #[derive(Debug)]
 pub struct Mark {
     id: String,
@@ -95,7 +95,7 @@ pub struct Mark {
 }
 
 impl Backlog {
-    /// Whether effects are wanted.
+    /// Whether there is a stream, so that entries must record their effects.
     #[inline]
     pub(crate) fn is_on(&self) -> bool {
         self.is_on.load(Ordering::Acquire)
@@ -149,7 +149,7 @@ impl Backlog {
         });
     }
 
-    /// A reader of all entries that begin after this call. A stream that starts for it gets `new_id`.
+    /// A reader of all entries that begin after this call. If there is no stream yet, starts one with the id `new_id`.
     pub fn attach(
         self: &Arc<Self>,
         client: u64,
@@ -216,7 +216,7 @@ impl Backlog {
             stream.push(LogIndex(0), GETACK);
             self.changed.notify_waiters();
         }
-        // A replica answers with its offset before the question.
+        // A replica reports the offset that it had before the GETACK.
         let offset = stream.end - GETACK.len() as u64;
         let id = stream.id.clone();
         Some(Mark { id, offset })
@@ -230,7 +230,7 @@ impl Backlog {
         Some(offsets.filter(|(offset, _)| *offset >= mark.offset).count() as u64)
     }
 
-    /// `None` without a stream.
+    /// The state of the stream. `None` without a stream.
     pub fn facts(&self) -> Option<BacklogFacts> {
         self.stream.lock().as_ref().map(|stream| BacklogFacts {
             id: stream.id.clone(),
@@ -285,14 +285,14 @@ impl Stream {
     }
 }
 
-/// One replica's place in the stream. Methods answer `None` once the stream has ended or has dropped the replica.
+/// One replica's position in the stream. Methods return `None` once the stream has ended or has dropped the replica.
 pub struct BacklogReader {
     backlog: Arc<Backlog>,
     client: u64,
 }
 
 impl BacklogReader {
-    /// Skips the entries up to `index`, which the replica's copy has. Answers the stream's id and the offset there.
+    /// Skips the entries up to `index`, which the replica's copy includes. Returns the stream's id and the offset there.
     pub fn skip_to(&self, index: LogIndex) -> Option<(String, u64)> {
         let mut stream = self.backlog.stream.lock();
         let stream = stream.as_mut()?;
@@ -336,7 +336,7 @@ impl BacklogReader {
         Some(taken.freeze())
     }
 
-    /// The replica has executed the stream up to `offset`.
+    /// Records that the replica has executed the stream up to `offset`.
     pub fn acknowledge(&self, offset: u64) {
         if let Some(stream) = &mut *self.backlog.stream.lock()
             && let Some(replica) = stream.replicas.get_mut(&self.client)

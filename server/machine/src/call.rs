@@ -34,34 +34,34 @@ use crate::script::{self, Patience};
 /// A data command with its arguments.
 #[derive(Clone, Copy)]
 pub struct Call<'a> {
-    /// Its row.
+    /// The command's row in the table of commands.
     pub command: &'static DataCommand,
-    /// The name first.
+    /// The arguments, beginning with the command's name.
     pub args: &'a [&'a [u8]],
-    /// The position of the first argument: 2 behind the name of a subcommand.
+    /// The position of the first argument: 2 after the name of a subcommand.
     pub first: usize,
 }
 
-/// What the commands of an entry have in common.
+/// The context that the commands of an entry share.
 #[derive(Clone, Copy)]
 pub struct ApplyContext<'r> {
-    /// Of the entry's time.
+    /// The clock skew at the entry's time.
     pub skew: ClockSkew,
-    /// Somebody waits for replies: otherwise what only answers is left out.
+    /// Whether replies are needed. If not, work that only builds a reply is skipped.
     pub makes_replies: bool,
-    /// This Store answers a client, or may have to. Then it tells of the keys that reads miss.
+    /// This node replies to a client, or may have to. Only then do reads raise events for missed keys.
     pub tells_misses: bool,
-    /// What there was none of: scripts do not begin to write what needs more.
+    /// The resource that was short, if any. Scripts then do not begin writes that need more of it.
     pub lack: Lack,
     /// The databases that commands may name.
     pub databases: DbCount,
-    /// Where scripts that take long are noted.
+    /// Registers long-running scripts.
     pub long_run: &'r LongRun,
-    /// Where it is counted what scripts call.
+    /// Counts the commands that scripts call.
     pub called: &'r AllCalled,
     /// Where scripts publish messages.
     pub notices: &'r Notices,
-    /// Who is told of changes.
+    /// Sends invalidations to tracking clients.
     pub told: Told<'r>,
     /// The users.
     pub users: &'r Arc<Directory>,
@@ -75,24 +75,24 @@ pub struct ApplyContext<'r> {
     pub has_other_members: bool,
     /// The command comes from the Redis server that the Region copies.
     pub is_of_primary: bool,
-    /// Where writes are noted for replicas of Redis, if there are any.
+    /// Collects the writes for Redis replicas, if there are any.
     pub effects: Option<&'r RefCell<Effects>>,
 }
 
-/// What commands under the shared lock leave to be done when the lock is free.
+/// The options of reads under the shared lock, and the work that they leave until the lock is released.
 #[derive(Debug, Default)]
 pub struct ReadEffects {
-    /// Expired keys that they met, to be removed.
+    /// Expired keys that the reads met, to be removed.
     pub expired: Vec<ExpiredKey>,
-    /// Keys that they have not found, if that is to be told.
+    /// Events for keys that were not found, if such events are wanted.
     pub missed: Vec<Event>,
-    /// Keys that they have used, if the leader is to be told.
+    /// The keys that were used, if they must be reported to the leader.
     pub used: Vec<(DbIndex, Box<[u8]>)>,
-    /// What each script has called, to be counted.
+    /// The commands that each script has called, to be counted.
     pub called: Vec<Called>,
-    /// It is to be shown, too.
+    /// Monitors must see those commands too.
     pub is_monitored: bool,
-    /// Who keeps copies of what is read.
+    /// The tracking client that caches the replies, if any.
     pub keeper: Keeper,
     /// The user who runs scripts.
     pub caller: Caller,
@@ -106,21 +106,21 @@ pub struct ReadEffects {
     pub was_killed: bool,
 }
 
-/// What became of a command under the shared lock.
+/// The outcome of a command under the shared lock.
 #[derive(Clone, Debug, PartialEq)]
 pub enum Ran {
     /// The reply is written; it may be an error.
     Answered,
-    /// It has something to change, or may have.
+    /// The command changes data, or may do so.
     MustWrite,
-    /// It reads for too long to be run here. A script goes on in [`Call::read_for_long`], any other command on an excerpt.
+    /// The read takes too long to run here. A script goes on in [`Call::read_for_long`], any other command on a read snapshot.
     TakesLong,
-    /// It needs all of a large collection that is only on disk, which is to be loaded first.
+    /// The command needs all of a large collection that is only on disk. The caller must load it first.
     Needs(Box<UnreadKey>),
 }
 
 impl<'a> Call<'a> {
-    /// What these arguments ask for; none if that is no data command.
+    /// Finds the data command that these arguments name. `None` if they name no data command.
     pub fn find(args: &'a [&'a [u8]]) -> Option<Self> {
         match data_commands().find(args) {
             Lookup::Found { command, args_from } => Some(Self {
@@ -132,7 +132,7 @@ impl<'a> Call<'a> {
         }
     }
 
-    /// The same for a command of an entry, or of a request that was checked.
+    /// Finds the data command of an entry, or of a checked request. Any other command is reported as corruption.
     #[inline]
     pub fn of(args: &'a [&'a [u8]]) -> storage::Result<Self> {
         Self::find(args).ok_or_else(|| {
@@ -148,30 +148,30 @@ impl<'a> Call<'a> {
             .any(|args| Call::find(&args).is_some_and(&mut test))
     }
 
-    /// Whether it may ask for a change.
+    /// Whether the command may write.
     #[inline]
     pub fn writes(&self) -> bool {
         self.command.handler.writes(self.args)
     }
 
-    /// Whether a client may keep its reply (CLIENT TRACKING). PFCOUNT is such a read even where it writes its estimate.
+    /// Whether a client may cache the reply (CLIENT TRACKING). PFCOUNT is such a read even when it stores its estimate.
     pub fn is_tracked(&self) -> bool {
         self.command.spec.flags.has(Flags::READONLY) || !self.writes()
     }
 
-    /// Whether it runs commands of its own.
+    /// Whether the command runs a script or function.
     #[inline]
     pub fn runs_script(&self) -> bool {
         matches!(self.command.handler, DataHandler::Program(_))
     }
 
-    /// Whether [`Self::read`] may answer it: it reads, or turns out to change nothing.
+    /// Whether [`Self::read`] may be enough: the command reads, or may turn out to change nothing.
     #[inline]
     pub fn may_only_read(&self) -> bool {
         !self.writes() || self.probe().is_some() || self.runs_script()
     }
 
-    /// Runs it under the shared lock, if it changes nothing. It draws the numbers that begin with `seed`.
+    /// Runs the command under the shared lock, if it changes nothing. Its random numbers come from `seed`.
     // Inlined: a view is large, and would be copied from function to function.
     #[inline(always)]
     pub fn read(
@@ -245,7 +245,7 @@ impl<'a> Call<'a> {
         Ok(ran)
     }
 
-    /// The answer, if it is certain that nothing would change.
+    /// The reply, if it is certain that nothing would change.
     fn unchanged(&self, context: &ReadContext<'_>) -> storage::Result<Option<Unchanged>> {
         match self.probe() {
             Some(probe) => (probe.ask)(context, self.args),
@@ -253,13 +253,13 @@ impl<'a> Call<'a> {
         }
     }
 
-    /// What tells whether such a write would change anything, if that is worth asking.
+    /// The check of whether this write would change anything. `None` if there is no check, or it is not worth running.
     pub fn probe(&self) -> Option<Probe> {
         let probe = self.command.traits.probe;
         probe.filter(|probe| self.args.len() >= probe.least_args)
     }
 
-    /// Runs a script under the shared lock for longer than a moment, unless it is killed.
+    /// Runs a long script under the shared lock, until it ends or is killed.
     pub fn read_for_long(
         &self,
         mut view: View<'_>,
@@ -285,7 +285,7 @@ impl<'a> Call<'a> {
         )
     }
 
-    /// Runs it in the transaction of an entry.
+    /// Runs the command in the transaction of an entry.
     #[inline]
     pub fn apply(
         &self,
@@ -300,7 +300,7 @@ impl<'a> Call<'a> {
             Some(None) if self.command.is_for_strings() => {
                 txn.focus_on_strings();
                 let applied = self.apply_focused(txn, around, out);
-                // That focus is about all keys. Blocked clients, who come next, must see their collections.
+                // That focus covers all keys. Blocked clients run next, and must see their collections.
                 txn.unfocus();
                 return applied;
             }
@@ -326,7 +326,7 @@ impl<'a> Call<'a> {
         };
         match handler {
             DataHandler::Read(handler) => {
-                // Drawn by all replicas, or the writes that follow would draw different numbers.
+                // All replicas draw this seed. Otherwise later writes would draw different numbers.
                 let seed = txn.random();
                 if around.told.keeper.is_any() {
                     around.told.keeper.has_read(self.keys());
@@ -374,7 +374,7 @@ impl<'a> Call<'a> {
                     Ok(())
                 });
                 around.told.tell(txn);
-                // Behind its own change, which makes only older copies stale.
+                // Track the keys after the command's own change, which invalidates only older copies.
                 if around.told.keeper.is_any() && self.is_tracked() {
                     around.told.keeper.has_read(self.keys());
                 }
@@ -393,7 +393,7 @@ impl<'a> Call<'a> {
         }
     }
 
-    /// The keys that it names.
+    /// The keys that the command names.
     pub fn keys(&self) -> impl Iterator<Item = &'a [u8]> {
         let args = self.args;
         let positions = self.command.spec.keys.positions(args);
@@ -409,7 +409,7 @@ impl<'a> Call<'a> {
     }
 }
 
-/// An error of the command is its reply, in place of what it has written; an error of the storage is not.
+/// Calls `run`. A command error replaces the output so far and becomes the reply. A storage error is returned.
 #[inline]
 pub(crate) fn answer(
     out: &mut Writer<'_>,

@@ -8,8 +8,8 @@
 //! | `request` | the kinds of requests, their framing, and how their outcome is recognised in the log |
 //! | `call`, [`transaction`], `script` | one command; MULTI and EXEC; scripts and functions |
 //! | [`waits`] | blocked clients |
-//! | `notices`, [`backlog`] | what an entry tells others: events, messages and invalidations; the stream for Redis replicas |
-//! | `memory`, [`preparation`] | limits of memory and reads from the disk; long writes that run ahead of their entry |
+//! | `notices`, [`backlog`] | what an entry sends out: events, messages and invalidations; the stream for Redis replicas |
+//! | `memory`, [`preparation`] | memory limits and disk reads; speculative execution of long writes |
 //! | `admin` | entries that change how the Region works |
 
 pub mod backlog;
@@ -80,17 +80,17 @@ pub use script::runnable::{declares_no_writes, shuns_cluster};
 pub use script::{Patience, most_steps};
 pub use waits::Waits;
 
-/// Commands from which on it is worth it to touch their keys together first.
+/// From this many commands on, it pays to prefetch their keys together.
 pub const WARM_FROM: usize = 4;
 
 /// Executes entries on a Region's memory. Clones share it.
 #[derive(Clone)]
 pub struct Machine {
     dataset: Arc<RwLock<Dataset>>,
-    /// Keys may be only on disk. As of the last slice of upkeep.
+    /// Whether some keys may be only on disk, as of the last slice of upkeep.
     cold: Arc<AtomicBool>,
     large_slots: Arc<LargeSlots>,
-    /// The greatest level that was seen in force.
+    /// The highest level seen in force.
     level: Arc<AtomicU32>,
     reserved_bytes: Arc<AtomicUsize>,
     outstanding: Arc<Outstanding>,
@@ -112,7 +112,7 @@ pub struct Machine {
     backlog: Arc<Backlog>,
 }
 
-/// For so long a writer keeps new readers out while it waits for the others; then it looks who they are.
+/// How long a writer keeps new readers out while it waits for the lock. Then it checks whether a long script holds the lock.
 const WRITER_PATIENCE: Duration = Duration::from_millis(20);
 
 impl Machine {
@@ -151,7 +151,7 @@ impl Machine {
         }
     }
 
-    /// The same, which recognises what its Store has forwarded.
+    /// Makes the machine recognise, in the log, the requests that its node has forwarded.
     pub fn recognising(self, outstanding: Outstanding) -> Self {
         Self {
             outstanding: Arc::new(outstanding),
@@ -159,7 +159,7 @@ impl Machine {
         }
     }
 
-    /// The same, which keeps `users` up to date with the Region's memory.
+    /// Makes the machine keep `users` up to date with the Region's memory.
     pub fn with_users(self, users: Directory) -> storage::Result<Self> {
         let machine = Self {
             users: Arc::new(users),
@@ -169,7 +169,7 @@ impl Machine {
         Ok(machine)
     }
 
-    /// The machine of another Region of this Store.
+    /// Creates the machine of another Region of this node.
     pub fn beside(
         &self,
         dataset: Dataset,
@@ -189,29 +189,29 @@ impl Machine {
         Ok(machine)
     }
 
-    /// The same, which notes its measurements in `insight`.
+    /// Makes the machine record its measurements in `insight`.
     pub fn with_insight(self, insight: Arc<Insight>) -> Self {
         Self { insight, ..self }
     }
 
-    /// What this Store measures of itself.
+    /// This node's statistics.
     #[inline]
     pub fn insight(&self) -> &Arc<Insight> {
         &self.insight
     }
 
-    /// The users that this Store knows.
+    /// The users that this node knows.
     #[inline]
     pub fn users(&self) -> &Arc<Directory> {
         &self.users
     }
 
-    /// What this Store has forwarded and waits for.
+    /// The pending requests that this node has forwarded.
     pub fn outstanding(&self) -> &Arc<Outstanding> {
         &self.outstanding
     }
 
-    /// What Stores without a replica have forwarded.
+    /// The responses kept for nodes without a replica.
     pub fn kept_replies(&self) -> &KeptReplies {
         &self.kept_replies
     }
@@ -226,7 +226,7 @@ impl Machine {
         &self.dataset
     }
 
-    /// The same for who changes it.
+    /// Takes the Region's lock exclusively. Waits for a long read-only script first.
     pub fn change(&self) -> RwLockWriteGuard<'_, Dataset> {
         loop {
             self.long_run.wait();
@@ -236,7 +236,7 @@ impl Machine {
         }
     }
 
-    /// The same for a thread that serves clients: it must stay free to hear SCRIPT KILL, so a script that runs for long is an error.
+    /// Takes the exclusive lock on a thread that serves clients. Fails during a long script: the thread must stay free for SCRIPT KILL.
     pub fn change_unless_busy(&self) -> CommandResult<RwLockWriteGuard<'_, Dataset>> {
         loop {
             self.long_run.check(Duration::ZERO)?;
@@ -246,7 +246,7 @@ impl Machine {
         }
     }
 
-    /// The same if readers let go within `patience`.
+    /// Takes the exclusive lock if readers release it within `patience`. `None` at once while a long script reads.
     pub fn try_change(&self, patience: Duration) -> Option<RwLockWriteGuard<'_, Dataset>> {
         if self.long_run.reads() {
             return None;
@@ -254,37 +254,37 @@ impl Machine {
         self.dataset.try_write_for(patience)
     }
 
-    /// The script that runs for long now.
+    /// The long-running script, if any.
     pub fn long_run(&self) -> &LongRun {
         &self.long_run
     }
 
-    /// Clients that wait for keys.
+    /// The blocked clients.
     pub fn waits(&self) -> &Arc<Waits> {
         &self.waits
     }
 
-    /// What subscribers are to hear.
+    /// The events and messages for subscribers.
     pub fn notices(&self) -> &Notices {
         &self.notices
     }
 
-    /// Copies that clients of this Store keep.
+    /// The keys that this node's tracking clients cache.
     pub fn tracking(&self) -> &Arc<Tracking> {
         &self.tracking
     }
 
-    /// Whether clients of this Store wait to hear of changes.
+    /// Whether this node has tracking clients, or subscribers that wait for events or messages.
     pub fn has_listeners(&self) -> bool {
         self.tracking.is_any() || self.notices.are_awaited()
     }
 
-    /// What scripts have called.
+    /// Statistics of the commands that scripts have called.
     pub fn called(&self) -> &Arc<AllCalled> {
         &self.called
     }
 
-    /// What entries may ask for: see [`storage::level`]. Takes no lock once everything that this version knows is in force.
+    /// The level in force: see [`storage::level`]. Takes no lock once this version's newest level is in force.
     pub fn level(&self) -> Level {
         let known = Level(self.level.load(Ordering::Relaxed));
         if known == level::NEWEST {
@@ -295,7 +295,7 @@ impl Machine {
         level
     }
 
-    /// Whether keys may be only on disk. Takes no lock: writers hold the Region's for a whole entry.
+    /// Whether some keys may be only on disk. Takes no lock, because writers hold the Region's lock for a whole entry.
     pub fn may_be_cold(&self) -> bool {
         self.cold.load(Ordering::Relaxed)
     }
@@ -305,12 +305,12 @@ impl Machine {
         &self.cold
     }
 
-    /// For who holds the lock and has dropped objects or loaded some.
+    /// Updates the cold flag. Call it under the lock, after dropping or loading objects.
     pub fn note_cold(&self, dataset: &Dataset) {
         self.cold.store(dataset.has_cold_keys(), Ordering::Relaxed);
     }
 
-    /// Where commands may take long. Takes no lock.
+    /// The slots in which commands may take long. Takes no lock.
     #[inline]
     pub fn large_slots(&self) -> &LargeSlots {
         &self.large_slots
@@ -322,7 +322,7 @@ impl Machine {
         self.has_primary.load(Ordering::Relaxed)
     }
 
-    /// Ready when it does. For one task only.
+    /// Waits until the Region has a primary. Only one task may call it.
     pub async fn until_primary(&self) {
         while !self.has_primary() {
             self.primary_changed.notified().await;
@@ -335,12 +335,12 @@ impl Machine {
         self.primary_changed.notify_one();
     }
 
-    /// The stream for replicas of Redis.
+    /// The stream for Redis replicas.
     pub fn backlog(&self) -> &Arc<Backlog> {
         &self.backlog
     }
 
-    /// For who holds the lock and has put a snapshot in the place of the Region's memory.
+    /// Updates the machine after a snapshot has replaced the Region's memory. Call it under the lock.
     pub fn note_replaced(&self, dataset: &Dataset) -> storage::Result<()> {
         self.tracking.replaced();
         self.notices.skip_to(dataset);
@@ -364,8 +364,8 @@ impl Machine {
         Ok(())
     }
 
-    /// Executes the entry at `index`. With `answer`, returns one response for each of its requests; a replica that nobody
-    /// waits at leaves out what only answers.
+    /// Executes the entry at `index`. With `answer`, returns one response for each of its requests. If no client needs the replies, work
+    /// that only builds them is skipped.
     pub fn apply(
         &self,
         dataset: &mut Dataset,
@@ -381,7 +381,7 @@ impl Machine {
         Ok(responses)
     }
 
-    /// The same; `answer` is given the responses in the order of the requests, as a rule before all of them are executed.
+    /// Executes the entry at `index`, and passes the responses to `answer` in order, usually before the whole entry is executed.
     pub fn apply_answering<'a>(
         &'a self,
         dataset: &mut Dataset,
@@ -479,11 +479,11 @@ const REQUEST_BYTES: usize = 48;
 /// Short replies share buffers of this size.
 const REPLIES_BYTES: usize = 1 << 10;
 
-/// Requests of an entry for which room is made before they are counted.
+/// The most requests to preallocate for when an entry is decoded.
 const MOST_ROOM: usize = 64;
 
-/// Commands of an entry that are executed before the answers to them leave: those who wait get theirs while the rest is
-/// executed, and a thread is not woken for every one.
+/// Responses leave after this many commands of an entry. So clients get their replies while the rest is executed, and a thread is not woken
+/// for each reply.
 const COMMANDS_PER_ANSWER: usize = 128;
 
 /// A command of an entry: which request it belongs to, and its arguments.
@@ -494,31 +494,31 @@ struct Execution<'d, 'a> {
     machine: &'a Machine,
     txn: Txn<'d>,
     around: ApplyContext<'a>,
-    /// Of the present request.
+    /// The replies of the present request.
     replies: BytesMut,
-    /// The present request has found nothing, and waits on.
+    /// The present request has found nothing, and stays blocked.
     still_waits: bool,
-    /// The blocked clients behind the present request.
+    /// The blocked clients that follow the present request in the entry.
     standby: Standby,
-    /// The present request has changed the pause, or has met it.
+    /// Set if the present request has changed the pause, or was held back by it.
     pause: Option<Pause>,
     /// The present request is refused, because of its slots.
     elsewhere: Option<Box<Elsewhere>>,
     /// The rest of the present request is left to a later entry.
     has_stopped: bool,
-    /// Commands since answers left.
+    /// Commands executed since responses last left.
     executed: usize,
     answers: Answers<'a>,
 }
 
-/// The responses to the requests of an entry, on their way to those who wait.
+/// The responses to the requests of an entry, on their way to the senders.
 struct Answers<'a> {
     answer: Option<&'a mut (dyn FnMut(RaftCmdResponse) + 'a)>,
     outstanding: &'a Outstanding,
     recognised: request::outstanding::Recognised,
     /// Not given to `answer` yet.
     waiting: Vec<RaftCmdResponse>,
-    /// Requests that have been executed.
+    /// The number of requests executed.
     done: usize,
 }
 
@@ -540,8 +540,7 @@ impl Answers<'_> {
 }
 
 impl Execution<'_, '_> {
-    /// Executes all commands in order, a window at a time: what a window will look at is fetched into the processor's caches
-    /// together.
+    /// Executes all commands in order, a window at a time. The data for a whole window is prefetched into the processor's caches.
     fn run(mut self, requests: &[Request]) -> storage::Result<()> {
         let mut window: SmallVec<[Decoded<'_>; WARM_KEYS]> = SmallVec::new();
         let mut current = 0;
@@ -608,10 +607,10 @@ impl Execution<'_, '_> {
     }
 
     fn send_answers(&mut self) {
-        // First: a client that hears of its deletion may write at once, and must find the room.
+        // Before the replies leave: a client may write as soon as its deletion is acknowledged, and must find the freed room.
         self.machine.pressure.look(self.txn.dataset());
         if self.machine.is_sharded() {
-            // Commands change it too: those of the catalog, and flushes.
+            // Catalog commands and flushes change the sharding state too.
             self.machine.note_shard(self.txn.dataset());
         }
         self.answers.leave();
@@ -624,7 +623,7 @@ impl Execution<'_, '_> {
         current: &mut usize,
     ) -> storage::Result<()> {
         if window.len() >= WARM_FROM {
-            // The first argument is nearly always the key; touching another changes nothing.
+            // The first argument is nearly always the key. Prefetching a wrong key does no harm.
             self.txn.select(database(requests[window[0].0].db)?);
             self.txn
                 .warm_commands(window.iter().filter_map(|(_, args)| ahead(args)));
@@ -654,7 +653,7 @@ impl Execution<'_, '_> {
         Ok(())
     }
 
-    /// Replicas of Redis execute what was done since the last call as one step.
+    /// Ends an atomic unit: Redis replicas execute all writes since the last call atomically.
     #[inline]
     fn end_step(&mut self) {
         self.txn.begin_step();
@@ -665,7 +664,7 @@ impl Execution<'_, '_> {
         }
     }
 
-    /// The request is executed: its replies go to whoever waits.
+    /// Finishes an executed request, and builds its response if one is needed.
     fn respond(&mut self, request: &Request) {
         self.end_step();
         self.around.told.by(request.client).announce();
@@ -692,7 +691,7 @@ impl Execution<'_, '_> {
         }
     }
 
-    /// Answers 1 if the users are replaced, and 0 if another change came first.
+    /// Replies 1 if the users are replaced, and 0 if another change came first.
     fn replace_users(&mut self, change: &UsersMessage) -> storage::Result<()> {
         let is_replaced = self.txn.replace_users(change.version, &change.table);
         if is_replaced {
@@ -703,7 +702,7 @@ impl Execution<'_, '_> {
         Ok(())
     }
 
-    /// Adds a part to an upload, or executes the command that completes it. Answers nothing if the upload is lost.
+    /// Adds a part to an upload, or executes the command that completes it. Writes no reply if the upload is lost.
     fn upload(&mut self, request: &Request, upload: &Upload) -> storage::Result<()> {
         self.txn.select(database(request.db)?);
         let args = batch::iter(&request.commands)
@@ -747,8 +746,8 @@ impl Execution<'_, '_> {
     }
 }
 
-/// The key of a collection from which each of these commands takes an element, and which: where they look is known before they are
-/// executed.
+/// If all these commands pop from one collection in the same way, returns its key and the kind of pop. Their elements are then known before
+/// they are executed.
 fn taken_by<'a>(window: &[Decoded<'a>]) -> Option<(&'a [u8], Taken)> {
     let (_, first) = window.first()?;
     let [name, key] = first[..] else {
@@ -760,19 +759,19 @@ fn taken_by<'a>(window: &[Decoded<'a>]) -> Option<(&'a [u8], Taken)> {
     all.then_some((key, taken))
 }
 
-/// The origin of a request from a Store that has no replica.
+/// The origin of a request from a node that has no replica.
 #[inline]
 fn with_lane(request: &Request) -> Option<&Origin> {
     request.origin.as_deref().filter(|origin| origin.lane != 0)
 }
 
-/// When the leader began to rehearse a request, if it tells.
+/// When the leader began to execute the request speculatively, if the request records that.
 #[inline]
 fn began_ms(request: &Request) -> Option<u64> {
     Some(request.began_ms).filter(|at_ms| *at_ms > 0)
 }
 
-/// What a command of these arguments is about to look at.
+/// The key and the further arguments of a command, for prefetching.
 pub fn ahead<'a>(args: &'a [&'a [u8]]) -> Option<Ahead<'a>> {
     let (key, args) = args.get(1..)?.split_first()?;
     Some((key, args))
@@ -797,7 +796,7 @@ fn remove_keys(txn: &mut Txn<'_>, entry: &RaftCmdRequest) -> storage::Result<()>
     Ok(())
 }
 
-/// Removes keys whose time has come, unless they were given another time or removed since this was proposed.
+/// Removes expired keys, unless they got a new expiry or were removed since the entry was proposed.
 fn delete_expired(txn: &mut Txn<'_>, expired: &[ExpiredKey]) -> storage::Result<()> {
     for key in expired {
         if !txn.dataset().shard().serves_key(&key.key) {
@@ -813,7 +812,7 @@ fn delete_expired(txn: &mut Txn<'_>, expired: &[ExpiredKey]) -> storage::Result<
     Ok(())
 }
 
-/// The database of this number, which an entry or another Store names.
+/// The database with this number, which comes from an entry or another node.
 pub fn database(db: u32) -> storage::Result<DbIndex> {
     let known = u8::try_from(db)
         .ok()

@@ -1,7 +1,7 @@
-//! Rehearses long writes ahead of their entries, without the lock. A write is long by its sources, or by its payload (RESTORE).
+//! Executes long writes speculatively, before their entries and without the lock. Large sources or a RESTORE payload make a write long.
 //!
-//! The leader does it before it proposes the request, so that only the sender waits. Other replicas do it just before they execute the
-//! entry, so that their readers go on. The results are only an offer: an entry without them has the same effect.
+//! The leader does so before it proposes the request, so that only the sender waits. Other replicas do so just before they execute the
+//! entry, so that their readers go on. Speculative results are optional: an entry has the same effect without them.
 
 use std::sync::Arc;
 
@@ -24,16 +24,16 @@ use crate::{Machine, began_ms, database, protocol};
 /// Smaller payloads are decoded under the lock, in some milliseconds.
 const LARGE_PAYLOAD_BYTES: usize = 128 << 10;
 
-/// Results that are held at once, each as large as a collection. Further long writes run in their entry. The steps of one command are all
-/// rehearsed, or none. Payloads have no such limit: the size of the entry bounds them.
+/// The most results held at once, each as large as a collection. Further long writes run in their entry. The steps of one command are
+/// executed speculatively all or not at all. Payloads have no such limit: the size of the entry bounds them.
 const MOST_REHEARSED: usize = 4;
 
-/// Results for the commands of some requests. Dropping them withdraws them, and may take long.
+/// Speculative results for the commands of some requests. Dropping them withdraws them, and may take long.
 #[derive(Default)]
 pub struct Prepared(Vec<Arc<Offer>>);
 
 impl Prepared {
-    /// Whether no source has changed since its rehearsal.
+    /// Whether all sources are unchanged since the speculative execution.
     pub fn is_current(&self, dataset: &Dataset) -> bool {
         self.0.iter().all(|it| dataset.is_current(it))
     }
@@ -54,7 +54,7 @@ impl Sources {
         self.0.is_empty()
     }
 
-    /// Whether `key` is one of them.
+    /// Whether `key` is a source.
     pub fn contains(&self, key: &[u8]) -> bool {
         self.0.iter().any(|it| **it == *key)
     }
@@ -119,7 +119,7 @@ impl Machine {
         Ok(())
     }
 
-    /// The results for the entry that is executed next. A wrong entry gives none: its execution tells why.
+    /// Computes the results for the next entry. A malformed entry gives no results: its execution reports the error.
     pub fn prepare_entry(&self, data: &Bytes) -> storage::Result<Prepared> {
         let mut prepared = Prepared::default();
         if (self.large_slots.is_any() || data.len() >= LARGE_PAYLOAD_BYTES)
@@ -198,7 +198,7 @@ impl<'a> Call<'a> {
             && self.sources().any(|key| machine.large_slots.may_hold(key))
     }
 
-    /// Whether it would run without the lock now, if it came alone. Counts as no use and no lookup of keys.
+    /// Whether the command, sent alone, would now run without the lock. The check counts as neither a use nor a lookup of keys.
     pub fn is_long(&self, view: View<'_>) -> bool {
         let DataHandler::Read(handler) = self.command.handler.of(self.args) else {
             return !self.long_steps(&view).is_empty();
@@ -222,7 +222,7 @@ impl<'a> Call<'a> {
         has_run && context.is_deferred()
     }
 
-    /// The arguments of those [steps](commands::traits::Traits::steps) of a write that take long and can be rehearsed.
+    /// The arguments of each long [step](commands::traits::Traits::steps) of a write that can be executed speculatively.
     fn long_steps(&self, view: &View<'_>) -> Vec<Vec<&'a [u8]>> {
         if let Some(payload) = self.large_payload() {
             return vec![work::restore_step(self.args[1], payload).to_vec()];
@@ -238,7 +238,7 @@ impl<'a> Call<'a> {
         steps
     }
 
-    /// Installs the result of its rehearsal, and writes the reply. False if there is none.
+    /// Installs the command's speculative result, and writes the reply. False if there is no such result.
     pub(crate) fn replay(&self, txn: &mut Txn<'_>, out: &mut Writer<'_>) -> storage::Result<bool> {
         let reply = work::replay(txn, self.args, out.protocol(), self.command.traits.delivers)?;
         if reply.is_some() {
@@ -247,7 +247,7 @@ impl<'a> Call<'a> {
         Ok(reply.map(|reply| out.raw(&reply)).is_some())
     }
 
-    /// The keys that its rehearsal reads. The step that stores a payload reads none.
+    /// The keys that the speculative execution reads. The step that stores a payload reads no keys.
     fn sources(&self) -> impl Iterator<Item = &'a [u8]> {
         let (args, reads) = (self.args, self.command.traits.payload.is_none());
         let positions = self.command.sources(args).filter(move |_| reads);

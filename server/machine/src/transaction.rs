@@ -1,4 +1,4 @@
-//! A transaction: the commands of one request as one step, or none of them.
+//! Transactions: the commands of one request run atomically, or not at all.
 
 use std::cell::Cell;
 
@@ -11,7 +11,7 @@ use storage::proto::command::{Published, Request, Transaction};
 use crate::request::batch;
 use crate::{Call, Execution, Notice, protocol, script};
 
-/// Whether a request is a transaction with messages. Those reach subscribers only through the log.
+/// Whether a request is a transaction that publishes messages. They reach subscribers only through the log.
 #[inline]
 pub fn publishes(request: &Request) -> bool {
     let transaction = request.transaction.as_ref();
@@ -33,8 +33,8 @@ pub fn commands<'a>(
     })
 }
 
-/// Runs the transactions of a request one after the other: `head` is told of each, with the number of its commands, before they are given
-/// to `run` with their databases.
+/// Runs the transactions of a request in order. For each, calls `head` with the number of its commands, then `run` with each command and
+/// its database.
 pub fn run<T>(
     request: &Request,
     transaction: &Transaction,

@@ -1,8 +1,8 @@
 //! CLIENT PAUSE in the log.
 //!
-//! An entry begins or ends the pause. Between the two, a request with [`Request::heeds_pause`] is not executed if it writes. Its response
-//! has no replies and tells the pause, and its Store sends it again afterwards. All replicas decide alike, so the pause holds whoever leads,
-//! and whatever the client's Store knew.
+//! One entry begins the pause, and another ends it. In between, a write with [`Request::heeds_pause`] is not executed. Its response has no
+//! replies and reports the pause, and its node sends it again afterwards. All replicas decide alike, so the pause holds under any leader,
+//! even if the client's node did not know of it.
 
 use std::sync::OnceLock;
 
@@ -15,11 +15,11 @@ use storage::proto::store::Pause;
 use crate::script::runnable::declares_no_writes;
 use crate::{Call, Execution, Machine, transaction};
 
-/// Told of each change under the Region's lock: it must not block.
+/// Called at each change of the pause, under the Region's lock. It must not block.
 pub(crate) type PauseHook = OnceLock<Box<dyn Fn(&Pause) + Send + Sync>>;
 
-/// Whether a data command waits in a pause of writes. A script does unless it `declares_no_writes`. So does a read that may write what it
-/// has counted, as in Redis.
+/// Whether a data command waits during a write pause. A script waits unless it `declares_no_writes`. As in Redis, a read that may store its
+/// count waits too.
 pub fn counts_as_write(
     command: &DataCommand,
     declares_no_writes: impl FnOnce(Program) -> bool,
@@ -45,7 +45,7 @@ fn writes(dataset: &Dataset, request: &Request) -> bool {
 }
 
 impl Machine {
-    /// Tells `hook` the pause, now and at each change. Only the first call counts.
+    /// Calls `hook` with the pause, now and at each change. Only the first hook is kept.
     pub fn follow_pause(&self, hook: impl Fn(&Pause) + Send + Sync + 'static) {
         self.pause_hook.get_or_init(|| Box::new(hook));
         self.note_pause(&self.dataset.read());
@@ -59,14 +59,14 @@ impl Machine {
 }
 
 impl Execution<'_, '_> {
-    /// Whether a request is not executed because of the pause.
+    /// Whether the pause keeps this request from being executed.
     #[inline]
     pub(crate) fn meets_pause(&self, request: &Request) -> bool {
         let dataset = self.txn.dataset();
         dataset.is_paused() && request.heeds_pause() && writes(dataset, request)
     }
 
-    /// Executes such a request, or one that makes a `change` of the pause. Its response tells the pause.
+    /// Makes `change`, if any, and puts the pause into the response. Also used for a request that the pause holds back.
     pub(crate) fn answer_with_pause(&mut self, change: Option<PauseChange>) {
         if let Some(change) = change {
             match change.ends {

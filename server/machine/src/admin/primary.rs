@@ -1,18 +1,18 @@
-//! Executes what REPLICAOF and its link put into the log.
+//! Executes replication entries: the requests that REPLICAOF and its link to the primary put into the log.
 //!
-//! The position in the primary's stream changes in the same entry as the data, so any leader can go on from it. A link numbers its steps.
-//! A step counts only if its link connected last, and all its earlier steps were executed. So a lost proposal or a deposed leader can
-//! neither leave a hole nor repeat a command.
+//! The position in the primary's stream changes in the same entry as the data, so any leader can resume from it. A link numbers its
+//! entries. An entry takes effect only if its link connected last, and all earlier entries of that link were executed. So a lost proposal
+//! or a deposed leader can neither leave a hole nor repeat a command.
 //!
-//! From [`EXACT_LINK`] on, a command that fails *stops* the link. Nothing behind it is executed, and only REPLICAOF with a new copy
-//! starts the link again. Below that level the rest of the step is executed, as older members do, and the leader stops the link.
+//! From [`EXACT_LINK`] on, a failed command *stops* the link. No later command is executed, and only REPLICAOF with a new copy starts the
+//! link again. Below that level the rest of the entry is executed, as on older members, and the leader stops the link.
 //!
-//! A step of the stream stops early, outside a transaction, when its entry is [full](crate::memory::bounds). The position tells the link where.
+//! The stream's commands stop early, outside a transaction, when the log entry is [full](crate::memory::bounds). The position shows where.
 //!
-//! In a sharded cluster each Region has the link to one master of a Redis Cluster. The copy begins by a step of sharding, and the Root
-//! ends it for all Regions. A write to a slot of another Region fails.
+//! In a sharded cluster each Region has a link to one master of a Redis Cluster. A shard command begins the copy, and the Root ends it for
+//! all Regions. A write to a slot of another Region fails.
 //!
-//! The reply is 1, or 0 for a step that does not count, or the first error of the step's commands.
+//! The reply is 1, or 0 for an ignored entry, or the first error of the entry's commands.
 
 use base::notify::pubsub::Space;
 use commands::args::Args;
@@ -29,7 +29,7 @@ use crate::memory::bounds::is_refused;
 use crate::request::batch;
 use crate::{ApplyContext, Call, Execution, FULL_BYTES, Notice, database};
 
-/// Bytes of a key, and of an error, that a message shows.
+/// The most bytes of a key or an error that a message shows.
 const SHOWN_BYTES: usize = 200;
 
 /// A command of the primary that enters the log.
@@ -38,12 +38,12 @@ pub enum Replicated<'a> {
     Select(DbIndex),
     /// PUBLISH or SPUBLISH, with the channel and the message.
     Publish(Space, &'a [u8], &'a [u8]),
-    /// Any other.
+    /// A data command.
     Data(Call<'a>),
 }
 
 impl<'a> Replicated<'a> {
-    /// `None` if it cannot be executed here.
+    /// Parses a command. `None` if it cannot be executed here.
     pub fn of(args: &'a [&'a [u8]]) -> Option<Self> {
         if let Some(call) = Call::find(args) {
             return call
@@ -64,7 +64,7 @@ impl<'a> Replicated<'a> {
 }
 
 impl Call<'_> {
-    /// Tells an operator that this command of a primary has got the reply `error`. It shows no values.
+    /// A message for operators: this command of a primary has failed with `error`. It shows no values.
     pub fn describe_failure(&self, error: &[u8]) -> String {
         let name = self.command.spec.name.to_uppercase().replace('|', " ");
         let key = self.keys().next();
@@ -79,21 +79,21 @@ fn shown(bytes: &[u8]) -> String {
     text.replace(char::is_control, " ")
 }
 
-/// The commands of a step that have failed.
+/// The failed commands of a replication entry.
 #[derive(Default)]
 struct Failures {
     count: u64,
     first: Option<String>,
 }
 
-/// Where a step has stopped early.
+/// Where a replication entry has stopped early.
 struct Stop {
     executed: usize,
     db: DbIndex,
 }
 
 impl Failures {
-    /// A command has a key of another Region.
+    /// Counts a command whose key belongs to another Region.
     fn add_foreign(&mut self, key: &[u8]) {
         self.count += 1;
         self.first = Some(format!(
@@ -103,7 +103,7 @@ impl Failures {
         ));
     }
 
-    /// `call` has failed, behind `writes_before` writes of its transaction.
+    /// Counts a failed `call`, which came after `writes_before` writes of its transaction.
     fn add(&mut self, call: &Call<'_>, error: &[u8], writes_before: usize) {
         self.count += 1;
         self.first.get_or_insert_with(|| {
@@ -134,9 +134,9 @@ fn counts(action: PrimaryAction, told: &Primary, known: Option<&Primary>, level:
         }
         PrimaryAction::Stop => known.link == told.link,
         PrimaryAction::BeginHandover => is_same && !is_stopped && known.handover.is_none(),
-        // One that is given up differs from the one that is told.
+        // A handover that was given up no longer equals the one in the entry.
         PrimaryAction::FinishHandover => known.handover == told.handover && !is_stopped,
-        // Also one that is forgotten: its Store may have been slow, and have made the primary read-only since.
+        // Also applies to a forgotten handover: its node may have been slow, and may have made the primary read-only since.
         PrimaryAction::GiveUpHandover => is_same && id(known).is_none_or(|_| id(known) == id(told)),
         PrimaryAction::ForgetHandover => id(known) == id(told),
         PrimaryAction::Functions => is_same,
@@ -180,7 +180,7 @@ impl Execution<'_, '_> {
         Ok(())
     }
 
-    /// Executes a step that counts, and answers the record after it.
+    /// Executes a replication entry that takes effect. Returns the new record of the primary.
     fn advance(
         &mut self,
         request: &Request,
@@ -216,11 +216,11 @@ impl Execution<'_, '_> {
         Ok(Some(known))
     }
 
-    /// Puts `told` in the place of the present link. The position stays: another server may have the same stream, after a failover there.
+    /// Replaces the present link with `told`. Keeps the position: after a failover at the source, another server may have the same stream.
     fn end_link(&mut self, told: Primary, mut known: Primary) -> Primary {
         self.txn.clear_staging();
         if self.txn.level() >= EXACT_LINK && known.is_stopped() {
-            // A part of the last step may be executed, so no position describes the data.
+            // The last replication entry may be partly executed, so no position describes the data.
             (known.position, known.failed_commands) = (None, 0);
         }
         Primary {
@@ -233,7 +233,7 @@ impl Execution<'_, '_> {
         }
     }
 
-    /// Executes a step that has commands of the primary.
+    /// Executes a replication entry that carries commands of the primary.
     fn take_data(
         &mut self,
         request: &Request,
@@ -288,7 +288,7 @@ impl Execution<'_, '_> {
             ..self.around
         };
         let (mut reply, mut failures) = (bytes::BytesMut::new(), Failures::default());
-        // Of the open transaction, if there is one.
+        // The writes so far of the open transaction, if there is one.
         let mut executed_writes = None::<usize>;
         let mut stop = None;
         self.txn.hold_expiry(true);

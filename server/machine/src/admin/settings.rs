@@ -1,4 +1,4 @@
-//! The settings of the cluster in the log. No command reads them: each Store adopts them as its configuration, after their entry.
+//! Cluster settings in the log. No command reads them: each node adopts them as its configuration, after their entry.
 
 use std::sync::Arc;
 
@@ -16,7 +16,7 @@ impl Machine {
         Arc::clone(&self.settings.borrow())
     }
 
-    /// Tells of each change. Do not borrow from it: the next change would wait for that, under the Region's lock.
+    /// Notifies of each change. Do not borrow from the receiver: that would block the next change, which holds the Region's lock.
     pub fn settings_changes(&self) -> watch::Receiver<Arc<ClusterSettings>> {
         self.settings.subscribe()
     }
@@ -28,7 +28,7 @@ impl Machine {
 }
 
 impl Execution<'_, '_> {
-    /// Answers the new version.
+    /// Applies the changes. The reply is the new version.
     pub(crate) fn change_settings(&mut self, changes: &[SettingChange]) {
         self.txn.change_settings(changes);
         let dataset = self.txn.dataset();

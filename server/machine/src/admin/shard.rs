@@ -1,4 +1,4 @@
-//! Steps of sharding in the log, and the Region's slots for those who must not wait for its lock. See [`storage::shard`].
+//! Executes shard commands, and publishes the Region's slots for threads that must not wait for its lock. See [`storage::shard`].
 
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
@@ -13,7 +13,7 @@ use tokio::sync::watch;
 
 use crate::{Execution, Machine};
 
-/// A copy of [`Dataset::shard`]. It is never older than an answer.
+/// A copy of [`Dataset::shard`]. It is updated before responses leave.
 pub(crate) struct Published {
     is_sharded: AtomicBool,
     shard: watch::Sender<Arc<Shard>>,
@@ -36,23 +36,23 @@ impl Published {
 }
 
 impl Machine {
-    /// Whether the rules of a sharded cluster hold here. Takes no lock.
+    /// Whether the rules of a sharded cluster apply here. Takes no lock.
     #[inline]
     pub fn is_sharded(&self) -> bool {
         self.shard.is_sharded.load(Ordering::Relaxed)
     }
 
-    /// The Region's part in sharding. Does not take the Region's lock.
+    /// The Region's sharding state. Does not take the Region's lock.
     pub fn shard(&self) -> Arc<Shard> {
         Arc::clone(&self.shard.shard.borrow())
     }
 
-    /// Tells of each change, except for pieces. Borrow from it only briefly: the next entry waits for that.
+    /// Notifies of each change, except for the chunks of a move. Borrow from the receiver only briefly: a borrow blocks the next entry.
     pub fn shard_changes(&self) -> watch::Receiver<Arc<Shard>> {
         self.shard.shard.subscribe()
     }
 
-    /// For who holds the lock, after an entry that may have changed it.
+    /// Publishes the sharding state. Call it under the lock, after an entry that may have changed that state.
     #[inline]
     pub fn note_shard(&self, dataset: &Dataset) {
         self.shard.set(dataset.shard(), true);
@@ -60,7 +60,7 @@ impl Machine {
 }
 
 impl Execution<'_, '_> {
-    /// Answers a [`StepOutcome`].
+    /// Executes a shard command. The reply is a [`StepOutcome`].
     pub(crate) fn shard_step(&mut self, step: &Step) -> storage::Result<()> {
         let has_counted = self.txn.step(step)?;
         self.txn.note_reply(&[has_counted.into()]);
@@ -70,7 +70,7 @@ impl Execution<'_, '_> {
             }
             Some(Action::Catalog(_)) => self.machine.note_catalog(self.txn.dataset())?,
             Some(Action::Follow(_)) => self.machine.note_primary(self.txn.dataset()),
-            // A replica of Redis would get only a part of the writes.
+            // A Redis replica would get only some of the writes.
             Some(Action::TurnOn(_)) => self.machine.backlog.end(),
             _ => {}
         }

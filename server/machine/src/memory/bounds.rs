@@ -1,10 +1,10 @@
-//! Keeps what the commands of an entry take together within bounds. [`commands::budget`] does so for each of them.
+//! Bounds the memory that the commands of an entry take together. [`commands::budget`] bounds each single command.
 //!
-//! - An entry is *full* when its commands have reserved and answered [`FULL_BYTES`]. It then leaves the rest of its pipelines
-//!   unexecuted, and their connections send that again. Checkpoints and replies go out in between.
-//! - A transaction cannot be cut. Once its replies are too long, its further commands are refused.
+//! - An entry is *full* when its commands' reservations and replies reach [`FULL_BYTES`]. It then leaves the rest of its batches
+//!   unexecuted, and their connections send that rest again. Checkpoints and replies go out in between.
+//! - A transaction cannot be split. Once its replies are too long, its further commands are refused.
 //!
-//! A replica runs reads only if somebody waits for them. So their replies never decide whether a write is executed.
+//! A replica runs reads only if their replies are needed. So those replies never decide whether a write is executed.
 
 use std::sync::atomic::Ordering;
 
@@ -17,11 +17,11 @@ use storage::proto::command::Request;
 
 use crate::{ApplyContext, Call, Execution, Machine, call};
 
-/// See the module's page. Another figure needs a new level.
+/// An entry is full at this many bytes of reservations and replies. Changing the figure needs a new level.
 pub const FULL_BYTES: usize = 16 << 20;
 
 impl Machine {
-    /// What all entries so far have reserved and answered. It wraps around.
+    /// The bytes of reservations and replies of all entries so far. The counter wraps around.
     pub fn reserved_bytes(&self) -> usize {
         self.reserved_bytes.load(Ordering::Relaxed)
     }
@@ -39,7 +39,7 @@ impl Execution<'_, '_> {
     }
 }
 
-/// Makes the refusal of a command its reply.
+/// If `checked` is a refusal, writes it as the reply and returns true.
 #[inline]
 pub(crate) fn is_refused(checked: CommandResult, out: &mut Writer<'_>) -> storage::Result<bool> {
     let is_refused = checked.is_err();
@@ -71,7 +71,7 @@ impl Call<'_> {
         let start = out.mark();
         if let Err(error) = checked {
             if !writes {
-                // The replicas that do not answer it draw its number too.
+                // Replicas that build no reply draw this read's random number, so draw it here too.
                 self.apply(
                     txn,
                     &ApplyContext {
@@ -94,7 +94,7 @@ impl Call<'_> {
             return Ok(());
         }
         self.apply(txn, around, out)?;
-        // Only a script knows whether its reply is alike on all replicas.
+        // A script counts its own reply: only the script knows whether that reply is the same on all replicas.
         if writes && !self.runs_script() {
             txn.count_reply(out.since(start).len());
         }

@@ -1,4 +1,4 @@
-//! Room in memory for a collection that is being loaded, and for the reply that holds all of it.
+//! Makes room in memory for a collection that is being loaded, and for a reply that holds all of it.
 //!
 //! Other objects are dropped from memory to make room, based on the data set's accounting. But dropped objects leave holes: the allocator
 //! cannot release a page that still holds live data. Releasing free pages also takes time. So the load waits for resident memory to fall,
@@ -13,22 +13,22 @@ use storage::dataset::Headroom;
 
 use crate::Machine;
 
-/// What is still to come when so much was read, in parts of it: the object is counted only when it is complete, then the reply.
+/// The memory still needed, as a ratio to the bytes read. The object is accounted for only when it is complete, and the reply follows.
 const TO_COME_PARTS: (u64, u64) = (5, 2);
 
-/// Of that, what will become resident: the reply, and as much of the object again.
+/// The share of that need which becomes resident, as a multiple of the bytes read: the reply, and as much of the object again.
 const RESIDENT_TO_COME_PARTS: u64 = 2;
 
-/// Objects that are dropped while the lock is held.
+/// The most objects dropped each time the lock is taken.
 const DROPPED_AT_ONCE: usize = 256;
 
-/// And how often at most between two pieces that are read: others may take as much memory meanwhile.
+/// The most rounds of dropping between two chunks that are read. Other clients may fill the freed memory meanwhile.
 const MOST_DROPS: usize = 64;
 
-/// What was freed is given back after about twice as long.
+/// The interval between checks of resident memory. Freed memory returns to the system after about twice this time.
 const WAIT: Duration = Duration::from_millis(5);
 
-/// A load may wait so long for each megabyte that it has read, which takes about as long.
+/// How long a load may wait for each megabyte that it has read. Reading a megabyte takes about as long.
 const PATIENCE_PER_MB: Duration = Duration::from_millis(16);
 const MOST_PATIENCE: Duration = Duration::from_millis(250);
 
@@ -36,15 +36,15 @@ const MOST_PATIENCE: Duration = Duration::from_millis(250);
 pub struct Clearing<'m> {
     machine: &'m Machine,
     headroom: Headroom,
-    /// Bytes of elements that were read.
+    /// Bytes of elements read so far.
     read: u64,
-    /// Bytes that are dropped besides, because less came back than was dropped.
+    /// Extra bytes to drop, because resident memory fell by less than was dropped.
     more: u64,
     waited: Duration,
 }
 
 impl<'m> Clearing<'m> {
-    /// Nothing was read yet.
+    /// Starts with nothing read.
     pub fn new(machine: &'m Machine) -> Self {
         Self {
             machine,
@@ -55,7 +55,7 @@ impl<'m> Clearing<'m> {
         }
     }
 
-    /// To be called for every piece, with the bytes that were read so far.
+    /// Makes room. Call it after every chunk, with the bytes read so far.
     pub fn has_read(&mut self, bytes: u64) {
         self.read = bytes;
         let maxmemory = self.machine.dataset().read().process_limit_bytes();
@@ -78,13 +78,13 @@ impl<'m> Clearing<'m> {
         }
     }
 
-    /// Room for the reply, now that the object is counted.
+    /// Keeps room for the reply alone, once the object is accounted for.
     pub fn for_reply(mut self) -> Headroom {
         self.headroom.set(self.read);
         self.headroom
     }
 
-    /// Room for the reply and the object, which is not counted.
+    /// Keeps room for both the reply and the object, if the object is not accounted for.
     pub fn for_all(mut self) -> Headroom {
         self.headroom.set(to_come(self.read));
         self.headroom
@@ -113,7 +113,7 @@ fn patience(read: u64) -> Duration {
     PATIENCE_PER_MB.mul_f64(megabytes).min(MOST_PATIENCE)
 }
 
-/// By how much resident memory is above so many bytes, if it is.
+/// The bytes of resident memory above `most`, if any.
 fn resident_above(most: u64) -> Option<u64> {
     let over = resident::bytes()?.saturating_sub(most);
     (over > 0).then_some(over)

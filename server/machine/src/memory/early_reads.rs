@@ -1,4 +1,4 @@
-//! Reads from the disk what the next entry needs, under the shared lock: see [`storage::dataset::EarlyReads`].
+//! Reads the records that the next entry needs from disk, under the shared lock: see [`storage::dataset::EarlyReads`].
 
 use bytes::Bytes;
 use prost::Message;
@@ -11,13 +11,13 @@ use crate::request::batch;
 use crate::{Machine, database};
 
 impl Machine {
-    /// Reads what the entry with this data needs, and then lets `execute` change the Region's memory.
+    /// Reads the records that the entry in `data` needs, then runs `execute` under the exclusive lock.
     pub fn change_for_entry<R>(&self, data: &Bytes, execute: impl FnOnce(&mut Dataset) -> R) -> R {
         let early = self.read_early(data);
         self.change().with_early_reads(early, execute)
     }
 
-    /// False if all keys that the entry with this data names are in memory. Does not wait for the lock.
+    /// False if all keys that the entry in `data` names are in memory. Does not wait for the lock.
     pub fn may_name_cold_key(&self, data: &Bytes) -> bool {
         let entry = RaftCmdRequest::decode(data.clone());
         let (Ok(entry), Some(dataset)) = (entry, self.dataset.try_read()) else {
@@ -41,7 +41,7 @@ impl Machine {
         let entry = RaftCmdRequest::decode(data.clone()).ok()?;
         let dataset = self.dataset.read();
         let early = dataset.early_reads();
-        // The entry meets the same error, if it needs that record.
+        // Errors are ignored: the entry meets the same error if it needs that record.
         read_entry(&dataset, &early, &entry).ok()?;
         Some(early)
     }

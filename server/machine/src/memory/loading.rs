@@ -1,4 +1,4 @@
-//! Loading a large collection while others work on it: see [`storage::dataset::Load`].
+//! Loads a large collection while other clients work on it: see [`storage::dataset::Load`].
 
 use std::time::Instant;
 
@@ -9,8 +9,8 @@ use crate::Machine;
 use crate::memory::clearing::Clearing;
 
 impl Machine {
-    /// Reads the collection while others change it, and catches up with them. None if it stays on disk; else what tells how much room a
-    /// reply with all of it takes.
+    /// Reads the collection while other clients change it, then catches up with their changes. Returns `None` if it stays on disk.
+    /// Otherwise the result gives the room for a reply that holds the whole collection.
     pub fn load(&self, load: Load) -> storage::Result<Option<Clearing<'_>>> {
         let (id, started) = (load.id(), Instant::now());
         let loaded = self.read_and_admit(load);

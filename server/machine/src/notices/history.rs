@@ -1,7 +1,7 @@
-//! What the recent entries of a Region with seats have had for listeners. The Stores read it from the leader (`services::feeds`).
+//! The recent events, messages and changed keys of a placed Region. Nodes read this history from the leader (`services::feeds`).
 //!
-//! Every replica keeps it, so a reader goes on at the next leader without a gap. Messages and moves are always kept. Key events and changed
-//! keys cost time, so they are kept only while a Store wants them. For each of the three, a reader is told behind which entry it is whole.
+//! Every replica keeps it, so a reader resumes at the next leader without a gap. Messages and moves are always kept. Key events and changed
+//! keys cost time, so they are kept only while a node wants them. A reader learns after which entry each of the three is complete.
 
 use std::collections::VecDeque;
 use std::time::{Duration, Instant};
@@ -16,12 +16,12 @@ use crate::Notice;
 /// Older records are dropped beyond this size or age. A reader that needs them has a gap.
 const MOST_BYTES: usize = 16 << 20;
 const LONGEST_KEPT: Duration = Duration::from_secs(30);
-/// A reading ends with the entry that exceeds this size.
+/// One read ends with the entry that takes it beyond this size.
 const READING_BYTES: usize = 1 << 20;
-/// A wish holds for so long unless it is repeated.
+/// How long a node's request for optional records lasts, unless it is repeated.
 pub const WISH_LASTS: Duration = Duration::from_secs(10);
 
-/// What is kept besides messages and moves.
+/// The optional records to keep, besides messages and moves.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub struct Wishes {
     /// Key events, of all classes.
@@ -30,39 +30,39 @@ pub struct Wishes {
     pub changes: bool,
 }
 
-/// Something that an entry has had for listeners.
+/// One item that an entry has produced for listeners.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum Record {
     /// For subscribers.
     Notice(Notice),
-    /// For clients that track: what a command of this client has changed.
+    /// For tracking clients: a writer's client id, and the changes that its command made.
     Changes(u64, Vec<Changed>),
 }
 
-/// The records behind some entry.
+/// The records after a given entry.
 #[derive(Debug, Default, PartialEq, Eq)]
 pub struct Reading {
-    /// In order.
+    /// The records, in log order.
     pub records: Vec<(LogIndex, Record)>,
     /// The entries up to this one have no further records.
     pub up_to: LogIndex,
-    /// The newest move up to there, or 0.
+    /// The newest move up to `up_to`, or 0.
     pub last_commit: u64,
     /// Whether there was a move at all, up to any entry.
     pub has_had_slots: bool,
-    /// Messages and moves are whole behind this entry.
+    /// Messages and moves are complete after this entry.
     pub messages_after: LogIndex,
-    /// So are key events.
+    /// Key events are complete after this entry.
     pub events_after: LogIndex,
-    /// So are changes.
+    /// Changed keys are complete after this entry.
     pub changes_after: LogIndex,
 }
 
-/// See the module's page.
+/// The records of a placed Region's recent entries.
 #[derive(Default)]
 pub struct History {
     state: Mutex<State>,
-    /// Tells when an entry with records is executed, or an awaited one.
+    /// Notifies when an entry with records, or an awaited entry, is executed.
     news: watch::Sender<()>,
 }
 
@@ -85,16 +85,16 @@ struct Dated {
     record: Record,
 }
 
-/// A kind of records that is kept while it is wanted.
+/// A kind of record that is kept only while it is wanted.
 #[derive(Default)]
 struct Optional {
     wanted_until: Option<Instant>,
-    /// `None` while it is not kept.
+    /// The records are complete after this entry. `None` while they are not kept.
     whole_after: Option<LogIndex>,
 }
 
 impl Optional {
-    /// Decides whether it is kept from the entry behind `last` on.
+    /// Decides whether this kind is kept for the entries after `last`.
     fn decide(&mut self, is_wanted_here: bool, last: LogIndex, now: Instant) -> bool {
         let is_wanted = is_wanted_here || self.wanted_until.is_some_and(|until| now < until);
         self.whole_after = is_wanted.then(|| self.whole_after.unwrap_or(last));
@@ -134,7 +134,7 @@ impl State {
     fn lose(&mut self, index: LogIndex, record: &Record) {
         match record {
             Record::Notice(Notice::Event(..)) => self.events.lose_up_to(index),
-            // Without the messages behind it, a move or an order means nothing.
+            // A move or an ordering record means nothing without the messages that follow it.
             Record::Notice(_) => self.messages_after = self.messages_after.max(index),
             Record::Changes(..) => self.changes.lose_up_to(index),
         }
@@ -152,7 +152,7 @@ impl State {
 }
 
 impl History {
-    /// The entries up to the last one of a data set were not executed here.
+    /// Restarts after the data set's last entry. The entries up to that one were not executed here.
     pub(crate) fn begin_behind(&self, dataset: &Dataset) {
         let (applied, state) = (
             LogIndex(dataset.apply_state().applied_index),
@@ -165,7 +165,7 @@ impl History {
         self.news.send_replace(());
     }
 
-    /// The entry at `index` is about to be executed. Answers what is to be kept of it.
+    /// Call before the entry at `index` is executed. Returns the optional records to keep for it.
     pub(crate) fn begin(&self, index: LogIndex, wants_events_here: bool) -> Wishes {
         let (now, state) = (Instant::now(), &mut *self.state.lock());
         let last = std::mem::replace(&mut state.begun, index);
@@ -176,7 +176,7 @@ impl History {
         }
     }
 
-    /// Keeps records of that entry.
+    /// Adds records of the present entry.
     pub(crate) fn add(&self, records: impl IntoIterator<Item = Record>) {
         let (at, state) = (Instant::now(), &mut *self.state.lock());
         for record in records {
@@ -190,14 +190,14 @@ impl History {
         state.trim(at);
     }
 
-    /// Keeps what a command of that entry has changed, if that is wanted.
+    /// Adds the changes of a command of the present entry, if changes are wanted.
     pub(crate) fn add_changes(&self, writer: u64, changes: &[Changed]) {
         if !changes.is_empty() && self.state.lock().changes.whole_after.is_some() {
             self.add([Record::Changes(writer, changes.to_vec())]);
         }
     }
 
-    /// That entry was executed. `last_commit` is the newest move so far.
+    /// Marks the present entry as executed. `last_commit` is the newest move so far.
     pub(crate) fn finish(&self, last_commit: u64) {
         let state = &mut *self.state.lock();
         let has_records = state
@@ -210,7 +210,7 @@ impl History {
         (state.executed, state.last_commit) = (state.begun, last_commit);
     }
 
-    /// Keeps what a Store wishes for, from the next entry on. Answers the last entry that may lack it.
+    /// Keeps the records that a node asks for, from the next entry on. Returns the last entry that may lack them.
     pub fn want(&self, wishes: Wishes) -> LogIndex {
         let (now, state) = (Instant::now(), &mut *self.state.lock());
         for (is_wanted, kind) in [
@@ -224,7 +224,7 @@ impl History {
         state.begun
     }
 
-    /// Ready when the entry at `index` is executed.
+    /// Waits until the entry at `index` is executed.
     pub async fn until_executed(&self, index: LogIndex) {
         self.until(|state| {
             state.awaited = state.awaited.max(index);
@@ -233,7 +233,7 @@ impl History {
         .await;
     }
 
-    /// Ready when an entry behind `after` has had records.
+    /// Waits until an executed entry later than `after` has records.
     pub async fn until_news(&self, after: LogIndex) {
         self.until(|state| {
             let first = state.records.partition_point(|it| it.index <= after);
@@ -248,12 +248,12 @@ impl History {
     async fn until(&self, is_ready: impl Fn(&mut State) -> bool) {
         let mut news = self.news.subscribe();
         while !is_ready(&mut self.state.lock()) {
-            // The sender is this one's own.
+            // Cannot fail: `self` owns the sender.
             let _ = news.changed().await;
         }
     }
 
-    /// The records of whole entries behind `after`. A reader that `skips` gets none, and is told that they are missing.
+    /// Returns the records of whole entries later than `after`. With `skips` it returns no records, and reports them as missing.
     pub fn read(&self, after: LogIndex, skips: bool) -> Reading {
         let state = self.state.lock();
         let mut reading = Reading {

@@ -1,11 +1,11 @@
-//! Messages for subscribers from the entries executed here: key events, and messages that scripts and transactions publish.
+//! Events for subscribers from the entries executed here: key events, and messages that scripts and transactions publish.
 //!
-//! Each notice tells its entry. A Store may execute an entry long after it was answered, and subscribers that came in between must not
-//! hear it.
+//! Each event names its entry. A node may execute an entry long after the client got its reply, and clients that have subscribed in between
+//! must not receive the event.
 //!
-//! Each Region has its own notices. Where their order depends on another Region, a notice says so: [`Notice::Behind`], [`Notice::Moved`].
+//! Each Region has its own events. [`Notice::Behind`] and [`Notice::Moved`] mark where their order depends on another Region.
 //!
-//! In a Region with seats, the notices of entries go into its [`History`] instead, from which all Stores get them.
+//! In a placed Region, the events of entries go into its [`History`] instead, and all nodes read them from there.
 
 pub(crate) mod history;
 pub(crate) mod overwrites;
@@ -25,67 +25,67 @@ use tokio::sync::Notify;
 
 use crate::notices::history::{History, Record, Wishes};
 
-/// Notices that wait at most. Beyond it, a [`Notice::Gap`] replaces them.
+/// The most events that wait for delivery. Beyond it, a [`Notice::Gap`] replaces them.
 const MOST_WAITING: usize = 1 << 20;
 
-/// Something that subscribers are to hear.
+/// An event or message for subscribers, or a marker between them.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum Notice {
-    /// What has happened to a key, for keyspace notifications, and the leader that has proposed its entry.
+    /// A keyspace event, and the leader that has proposed its entry.
     Event(Event, StoreId),
-    /// A message that an entry has published. Every Store executes the entry, and tells its own subscribers.
+    /// A message that an entry has published. Every node executes the entry, and notifies its own subscribers.
     Message {
         /// Channels or shard channels.
         space: Space,
         /// The name of the channel.
         channel: Box<[u8]>,
-        /// What is said there.
+        /// The payload.
         text: Box<[u8]>,
     },
-    /// Notices up to here are lost, for this reason.
+    /// The events up to here are lost, for this reason.
     Gap(&'static str),
-    /// The messages that follow stand behind those of these entries.
+    /// The messages that follow must be delivered after the messages of these entries.
     Behind(Places),
     /// A move has taken slots away, or has brought some.
     Moved {
-        /// Of the move.
+        /// The id of the move.
         id: u64,
-        /// The Region that has had the slots. Its events come first.
+        /// The Region that had the slots before. Its events come first.
         source: RegionId,
     },
 }
 
-/// What [`Notices::take`] answers.
+/// The result of [`Notices::take`].
 pub struct TakenNotices {
-    /// In order.
+    /// The events in order, each with its origin.
     pub notices: Vec<(Said, Notice)>,
-    /// Entries up to this one have no further notices.
+    /// Entries up to this one have no further events.
     pub executed: LogIndex,
-    /// Nor have the slots that moves up to this one have taken away.
+    /// Slots that left by moves up to this one have no further events either.
     pub last_commit: u64,
 }
 
-/// What the Regions of a Store have in common.
+/// The state that the Regions of a node share.
 #[derive(Default)]
 struct Common {
     events_are_wanted: AtomicBool,
     misses_are_wanted: AtomicBool,
     overwrites_are_wanted: AtomicBool,
     fields_are_wanted: AtomicBool,
-    /// Entries publish messages, and this Store has subscribers.
+    /// Entries publish messages, and this node has subscribers.
     messages_are_heard: AtomicBool,
     /// [`Notices::newest`] of each Region.
     newest: RwLock<Vec<(RegionId, Arc<AtomicU64>)>>,
 }
 
-/// Notices of one Region on their way to this Store's subscribers.
+/// The events of one Region on their way to this node's subscribers.
 #[derive(Default)]
 pub struct Notices {
     region: RegionId,
     common: Arc<Common>,
-    /// The entry that is executed, or was last.
+    /// The present entry: the one being executed, or else the last one.
     begun: AtomicU64,
-    /// The Store that has proposed it.
+    /// The node that has proposed the present entry.
     proposer: AtomicU64,
     executed: AtomicU64,
     newest: Arc<AtomicU64>,
@@ -93,24 +93,24 @@ pub struct Notices {
     last_commit: AtomicU64,
     /// The source of the move that was open before the present entry.
     source: AtomicU64,
-    /// The index of an entry, and what its messages stand behind.
+    /// The index of an entry, and the log positions that its messages must follow.
     behind: Mutex<Option<(LogIndex, Places)>>,
-    /// Up to this entry, each one wakes [`Self::arrived`].
+    /// Each entry up to this one wakes [`Self::arrived`].
     awaited: AtomicU64,
     waiting: Mutex<Vec<(Said, Notice)>>,
     arrived: Notify,
     history: Option<History>,
-    /// The history keeps the events of the present entry. Other Stores may want any class of them.
+    /// The history keeps the events of the present entry. Other nodes may want any class of them.
     keeps_all_events: AtomicBool,
 }
 
 impl Notices {
-    /// Of the first Region of a Store.
+    /// Creates the queue of a node's first Region.
     pub(crate) fn of(dataset: &Dataset) -> Self {
         Self::default().beside(dataset, false)
     }
 
-    /// Of a further Region.
+    /// Creates the queue of a further Region.
     pub(crate) fn beside(&self, dataset: &Dataset, has_seats: bool) -> Self {
         let applied = dataset.apply_state().applied_index;
         let history = has_seats.then(History::default);
@@ -124,7 +124,7 @@ impl Notices {
         }
     }
 
-    /// Of a Region whose entries are not executed here. It knows only the [newest](Self::newest) entry with notices.
+    /// Creates the queue of a Region without a replica here. It knows only the [newest](Self::newest) entry with events.
     pub fn without_replica(&self, region: RegionId) -> Self {
         let notices = Self {
             region,
@@ -138,13 +138,13 @@ impl Notices {
         notices
     }
 
-    /// Of a Region with seats.
+    /// The history of a placed Region. `None` for other Regions.
     #[inline]
     pub fn history(&self) -> Option<&History> {
         self.history.as_ref()
     }
 
-    /// The Region has ended: later messages do not name it.
+    /// Unregisters a Region that has ended, so later messages do not name it.
     pub fn end(&self) {
         self.common
             .newest
@@ -152,7 +152,7 @@ impl Notices {
             .retain(|(_, newest)| !Arc::ptr_eq(newest, &self.newest));
     }
 
-    /// Which events are to be kept from the next entry on, in all Regions.
+    /// Sets which events are kept from the next entry on, in all Regions.
     pub fn want_events(&self, wanted: KeyEvents) {
         let overwrites = ["new", OVERWRITTEN, TYPE_CHANGED]
             .iter()
@@ -174,30 +174,30 @@ impl Notices {
             || self.keeps_all_events.load(Ordering::Relaxed)
     }
 
-    /// Whether reads are to tell which keys they have not found.
+    /// Whether reads must report the keys that they miss.
     #[inline]
     pub fn misses_are_wanted(&self) -> bool {
         self.common.misses_are_wanted.load(Ordering::Relaxed)
     }
 
-    /// See [`Self::want_events`].
+    /// Whether [`Self::want_events`] has turned on any key events.
     pub fn events_are_wanted(&self) -> bool {
         self.common.events_are_wanted.load(Ordering::Relaxed)
     }
 
-    /// An entry has published a message: notes whether this Store has subscribers.
+    /// Records whether this node has subscribers. Called when an entry has published a message.
     pub fn note_subscribers(&self, are_any: bool) {
         self.common
             .messages_are_heard
             .store(are_any, Ordering::Relaxed);
     }
 
-    /// Whether subscribers wait for what entries tell.
+    /// Whether subscribers wait for events or messages from entries.
     pub(crate) fn are_awaited(&self) -> bool {
         self.events_are_wanted() || self.common.messages_are_heard.load(Ordering::Relaxed)
     }
 
-    /// The entry that is executed, or was last. This Store has answered nothing of later ones.
+    /// The entry being executed, or else the last one. This node has sent no reply for later entries.
     pub fn begun(&self) -> LogIndex {
         LogIndex(self.begun.load(Ordering::Acquire))
     }
@@ -207,13 +207,13 @@ impl Notices {
         LogIndex(self.executed.load(Ordering::SeqCst))
     }
 
-    /// The last entry that may have had notices, here or on a leader that has answered this Store; 0 if none since the start.
+    /// The last entry that may have had events, here or on a leader that has responded to this node; 0 if there was none since the start.
     #[inline]
     pub fn newest(&self) -> LogIndex {
         LogIndex(self.newest.load(Ordering::Acquire))
     }
 
-    /// The same of all Regions. The next messages of this Store's clients stand behind these entries.
+    /// [`Self::newest`] of every Region. The next messages of this node's clients must follow these entries.
     pub fn newest_of_all(&self) -> Places {
         let mut places = Places::default();
         for (region, newest) in self.common.newest.read().iter() {
@@ -222,12 +222,12 @@ impl Notices {
         places
     }
 
-    /// The entry at `index` may have notices.
+    /// Records that the entry at `index` may have events.
     pub fn note_newest(&self, index: LogIndex) {
         self.newest.fetch_max(index.get(), Ordering::AcqRel);
     }
 
-    /// The entry at `index` is about to be executed. Answers what the history keeps of it.
+    /// Call before the entry at `index` is executed. Returns the optional records that the history keeps for it.
     #[inline]
     pub fn prepare(&self, dataset: &mut Dataset, index: LogIndex) -> Wishes {
         self.begun.store(index.get(), Ordering::Release);
@@ -250,7 +250,7 @@ impl Notices {
         kept
     }
 
-    /// These are the header and the requests of that entry.
+    /// Records the proposer of the present entry, and the log positions that its messages must follow.
     pub(crate) fn follow(&self, header: &RequestHeader, requests: &[Request]) {
         let proposer = header.peer.map_or(0, |peer| peer.store_id);
         self.proposer.store(proposer, Ordering::Relaxed);
@@ -263,7 +263,7 @@ impl Notices {
         }
     }
 
-    /// To be called before notices are kept: the entry may have brought their keys.
+    /// Queues a marker if a move has committed. Call it before adding events: the entry may have brought their keys.
     fn note_move(&self, dataset: &Dataset) {
         let id = dataset.shard().last_commit();
         if id != self.last_commit.load(Ordering::Relaxed) {
@@ -276,7 +276,7 @@ impl Notices {
         }
     }
 
-    /// Keeps the events of that entry so far. So they stand before the messages that it publishes next.
+    /// Queues the present entry's events so far, so that they precede the messages that it publishes next.
     #[inline]
     pub(crate) fn gather_so_far(&self, txn: &mut Txn<'_>) {
         if txn.dataset().records_events() {
@@ -285,7 +285,7 @@ impl Notices {
         }
     }
 
-    /// It was executed.
+    /// Queues the remaining events of the present entry, and marks it as executed.
     #[inline]
     pub fn gather(&self, dataset: &mut Dataset) {
         let index = self.begun();
@@ -308,7 +308,7 @@ impl Notices {
         }
     }
 
-    /// A snapshot has taken the place of entries.
+    /// Skips the entries that a snapshot has replaced. Subscribers get a gap.
     pub(crate) fn skip_to(&self, dataset: &Dataset) {
         let applied = LogIndex(dataset.apply_state().applied_index);
         if applied > self.executed() {
@@ -325,7 +325,7 @@ impl Notices {
         }
     }
 
-    /// Keeps the events of reads beside the log.
+    /// Queues the events of reads that ran outside the log.
     #[inline]
     pub fn keep(&self, events: Vec<Event>) {
         if !events.is_empty() {
@@ -333,7 +333,7 @@ impl Notices {
         }
     }
 
-    /// Keeps messages of the entry that is executed.
+    /// Queues messages of the present entry.
     pub fn publish(&self, messages: Vec<Notice>) {
         if !messages.is_empty() {
             let index = self.begun();
@@ -355,7 +355,7 @@ impl Notices {
         let proposer = StoreId(self.proposer.load(Ordering::Relaxed));
         let notice = |event| Notice::Event(event, proposer);
         if self.history.is_some() {
-            // Only the Store that answers a read knows of its misses.
+            // Only the node that serves a read knows of its misses.
             let misses: Vec<_> = events.extract_if(.., |it| it.kind == MISSED).collect();
             if !misses.is_empty() {
                 self.add_here(said, misses.into_iter().map(notice));
@@ -386,20 +386,20 @@ impl Notices {
         self.arrived.notify_one();
     }
 
-    /// Has [`Self::arrived`] tell when the entry at `index` is executed, even if there are no notices.
+    /// Makes [`Self::arrived`] wake when the entry at `index` is executed, even if it has no events.
     pub fn await_entry(&self, index: LogIndex) {
         self.awaited.fetch_max(index.get(), Ordering::SeqCst);
         self.arrived.notify_one();
     }
 
-    /// Ready when there may be notices, or an awaited entry may be executed.
+    /// Waits until there may be events, or an awaited entry may have been executed.
     pub async fn arrived(&self) {
         self.arrived.notified().await;
     }
 
-    /// The notices since the last call.
+    /// Takes the events since the last call.
     pub fn take(&self) -> TakenNotices {
-        // First: an entry adds its notices before it counts as executed.
+        // Read this first: an entry adds its events before it counts as executed.
         let executed = self.executed();
         let last_commit = self.last_commit.load(Ordering::Acquire);
         let notices = std::mem::take(&mut *self.waiting.lock());

@@ -1,7 +1,7 @@
 //! The events `overwritten` and `type_changed`.
 //!
-//! They need the type that a key had before a command. So a Store that publishes them looks at the command's keys first, and adds them to
-//! the command's own events afterwards. No data changes, so replicas may differ in this.
+//! They need the type that a key had before a command. So a node that publishes them looks up the command's keys first, and adds the two
+//! events to the command's own events afterwards. No data changes, so replicas may differ in this.
 
 use std::borrow::Cow;
 use std::collections::BTreeMap;
@@ -17,9 +17,9 @@ use crate::call::Call;
 /// How an event has replaced the whole value of its key.
 #[derive(Clone, Copy, PartialEq, Eq)]
 enum Replacement {
-    /// The key stays. Redis tells `overwritten` before the event.
+    /// The key stays. Redis sends `overwritten` before the event.
     InPlace,
-    /// The key is deleted and is new again. Redis tells `overwritten` behind the event.
+    /// The key is deleted and created again. Redis sends `overwritten` after the event.
     Anew,
 }
 
@@ -35,14 +35,14 @@ impl Replacement {
 
 /// The keys of a command before it runs.
 pub(crate) struct Overwrites<'a> {
-    /// Those that exist.
+    /// The types of the keys that exist.
     kinds: BTreeMap<(DbIndex, Cow<'a, [u8]>), Kind>,
     /// The position of the command's first event.
     first_event: usize,
 }
 
 impl<'a> Overwrites<'a> {
-    /// Looks at the keys, also in the databases that the command names.
+    /// Looks up the keys, also in the databases that the command names.
     #[cold]
     pub(crate) fn before(call: &Call<'a>, txn: &mut Txn<'_>) -> storage::Result<Self> {
         let named = (call.command.spec.databases.named)(call.args).into_iter();
@@ -93,7 +93,7 @@ impl<'a> Overwrites<'a> {
                     events.pop_if(|last| {
                         last.kind == "new" && last.key == event.key && txn.level() >= REDIS_8
                     });
-                    // MSETEX tells of the expiry first.
+                    // MSETEX sends its `expire` event first.
                     let expire =
                         events.pop_if(|last| last.kind == "expire" && last.key == event.key);
                     events.extend(added.chain(expire).chain([event.clone()]));

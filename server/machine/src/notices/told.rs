@@ -8,22 +8,22 @@ use storage::proto::command::Request;
 
 use crate::History;
 
-/// On whose behalf commands are executed.
+/// Sends the invalidations for the commands of one client.
 #[derive(Clone, Copy)]
 pub struct Told<'r> {
     tracking: &'r Arc<Tracking>,
-    /// For the clients of other Stores.
+    /// Keeps the changes for the clients of other nodes.
     history: Option<&'r History>,
-    /// Who has sent them, if he needs to be told apart; else 0.
+    /// The id of the client that sent the commands, if tracking needs it; else 0.
     client: u64,
-    /// The same, if he keeps copies of what they read.
+    /// That client, if it caches the keys that the commands read.
     pub keeper: &'r Keeper,
 }
 
 static NOBODY: Keeper = Keeper::NOBODY;
 
 impl<'r> Told<'r> {
-    /// Nobody's: what an entry does by itself.
+    /// For the changes that an entry makes by itself, without a client.
     pub fn of_nobody(tracking: &'r Arc<Tracking>, history: Option<&'r History>) -> Self {
         Self {
             tracking,
@@ -33,12 +33,12 @@ impl<'r> Told<'r> {
         }
     }
 
-    /// The same, sent by this client.
+    /// Sets the client that sent the commands.
     pub fn by(self, client: u64) -> Self {
         Self { client, ..self }
     }
 
-    /// The same, with copies of what is read kept by this client.
+    /// Sets the client that caches the keys that are read.
     pub fn kept_by<'k>(self, keeper: &'k Keeper) -> Told<'k>
     where
         'r: 'k,
@@ -46,7 +46,7 @@ impl<'r> Told<'r> {
         Told { keeper, ..self }
     }
 
-    /// The client of a request, if it keeps copies of what that reads.
+    /// The client of a request, if it caches the keys that the request reads.
     #[inline]
     pub fn keeper_of(self, request: &Request) -> Keeper {
         match request.keeps_copies && self.tracking.is_any() {
@@ -55,7 +55,7 @@ impl<'r> Told<'r> {
         }
     }
 
-    /// Tells of what has changed since the last call.
+    /// Sends invalidations for the changes since the last call.
     #[inline]
     pub fn tell(self, txn: &mut Txn<'_>) {
         if txn.dataset().records_changes() {
@@ -67,7 +67,7 @@ impl<'r> Told<'r> {
         }
     }
 
-    /// A request is done: tells of all that it has changed whoever wants to hear of prefixes.
+    /// Sends all changes of a finished request to the clients that track prefixes.
     #[inline]
     pub fn announce(self) {
         if self.tracking.has_unannounced() {

@@ -1,4 +1,4 @@
-//! A replica that rehearses every write is like one that rehearses none.
+//! A replica that executes every write speculatively behaves like one that never does.
 
 use std::collections::BTreeSet;
 
@@ -12,8 +12,8 @@ use storage::{level, random, rdb};
 
 use super::*;
 
-/// Every command that can be rehearsed. `S`, `Z`, `L`, `X` and `B` stand for a set, sorted set, list, stream and string, `K` for any key, and
-/// `N` for a number.
+/// Every command that can be executed speculatively. `S`, `Z`, `L`, `X` and `B` stand for a set, sorted set, list, stream and string, `K`
+/// for any key, and `N` for a number.
 const WRITES: &[&str] = &[
     "sunionstore K S S",
     "sinterstore K S S",
@@ -48,7 +48,7 @@ const WRITES: &[&str] = &[
     "xgroup destroy X g",
 ];
 
-/// What may come between a rehearsal and its entry.
+/// Commands that may come between a speculative execution and its entry.
 const OTHERS: &[&str] = &[
     "sadd S N",
     "zadd Z N N",
@@ -64,7 +64,7 @@ const OTHERS: &[&str] = &[
 
 const KEYS: [&str; 9] = ["S0", "S1", "Z0", "Z1", "L0", "L1", "B0", "X0", "other"];
 
-/// What an entry has shown.
+/// The observable results of an entry.
 #[derive(Debug, PartialEq)]
 struct Seen {
     replies: Bytes,
@@ -120,7 +120,7 @@ impl Replica {
         self.machine.dataset().read().digest().expect("a digest")
     }
 
-    /// Of what a restart finds.
+    /// The digest of the data that a restart finds.
     fn durable_digest(&self) -> u64 {
         self.checkpoint();
         Self::open(Arc::clone(&self.engine), 0).digest()
@@ -227,7 +227,7 @@ impl Pair {
         ));
     }
 
-    /// True if the result of a rehearsal was used.
+    /// True if a speculative result was used.
     fn rehearse(&mut self, pattern: &str, meanwhile: impl FnOnce(&mut Self)) -> bool {
         let entry = self.entry(pattern);
         let prepared = self.rehearses.machine.prepare_entry(&entry);
@@ -425,7 +425,7 @@ fn only_much_work_is_long() {
         ("sinterstore to big small", false),
         ("sunionstore big small", false),
         ("sort big alpha store to", true),
-        // An excerpt lacks the keys that patterns name.
+        // A read snapshot lacks the keys that patterns name.
         ("sort big by w_* store to", false),
         ("sort big alpha get w_*", false),
         ("zrangestore to sorted 0 300", true),

@@ -3,19 +3,19 @@
 
 use bytes::{BufMut, BytesMut};
 
-/// The longest request, in bytes. Its entry has to fit a frame between Stores, a gigabyte with everything around it, on those of
-/// older versions too: one that does not could never leave the leader, and the cluster would stand still. It also keeps each
-/// entry and each value far from the 4 GB that lengths on the disk can tell.
+/// The longest request, in bytes. Its entry must fit a frame between nodes, also on older versions: a gigabyte, overhead included. A larger
+/// entry could never leave the leader, and the cluster would stall. The limit also keeps each entry and each value far below 4 GB, the
+/// largest length that the disk format can hold.
 pub const MAX_BYTES: usize = (1 << 30) - (1 << 20);
 
-/// Arguments of one entry while keys are on disk: 100 to 250 small commands. This bounds what is read early, and what is
-/// read under the exclusive lock. A single command or transaction may have more.
+/// The most arguments in one entry while keys are on disk: 100 to 250 small commands. This bounds both the early reads and the reads under
+/// the exclusive lock. A single command or transaction may have more.
 pub const MAX_COLD_ARGUMENTS: usize = 512;
 
 /// The arguments of one command, the name first, as slices of the batch.
 pub type Arguments<'a> = resp::Arguments<'a>;
 
-/// Bytes that a command of these arguments takes.
+/// The framed size of a command with these arguments.
 pub fn size_bytes(args: &[&[u8]]) -> usize {
     4 + args.iter().map(|arg| 4 + arg.len()).sum::<usize>()
 }
@@ -40,7 +40,7 @@ pub fn iter(bytes: &[u8]) -> Batch<'_> {
     Batch { rest: bytes }
 }
 
-/// See [`iter`].
+/// An iterator over framed commands, made by [`iter`].
 pub struct Batch<'a> {
     rest: &'a [u8],
 }

@@ -1,10 +1,10 @@
-//! Keeps the responses to requests of Stores that have no replica. So their outcome is known even if the leader stops answering.
+//! Keeps the responses for nodes that have no replica. So such a node learns a request's outcome even if the leader stops responding.
 //!
-//! Such a Store cannot look into the log ([`crate::Outstanding`]), and asks the replicas. Each of its requests names a *lane*, which carries
-//! one request at a time, with ascending numbers. So a replica keeps only the last response of each lane, and needs no acknowledgement.
+//! It cannot search the log ([`crate::Outstanding`]), so it asks the replicas. Each request names a *forwarding session*, which carries one
+//! request at a time, with ascending numbers. So a replica keeps only each session's last response, and needs no acknowledgement.
 //!
-//! A request that is not here was not executed, if this replica has seen every entry in which it could be. Nothing is saved: after a start
-//! or a snapshot, a replica knows only of the later entries.
+//! A request that is missing here was not executed, provided that this replica has seen every entry that could hold it. Nothing is
+//! persisted: after a start or a snapshot, a replica knows only the later entries.
 
 use std::collections::HashMap;
 
@@ -15,12 +15,12 @@ use storage::proto::command::{Origin, RaftCmdResponse};
 
 use crate::Verdict;
 
-/// Beyond this many lanes, all are forgotten. A Store has one for each request that it has ever had under way at the same time.
+/// Beyond this many sessions, all are forgotten. A node has as many sessions as its peak number of concurrent requests.
 const MOST_LANES: usize = 1 << 17;
 /// Beyond this many bytes of replies, the older half is dropped. The outcome of those requests is unknown then.
 const MOST_BYTES: usize = 16 << 20;
 
-/// See the module's page.
+/// The last response of each forwarding session.
 #[derive(Default)]
 pub struct KeptReplies(Mutex<Lanes>);
 
@@ -28,7 +28,7 @@ pub struct KeptReplies(Mutex<Lanes>);
 struct Lanes {
     last: HashMap<u64, Kept>,
     bytes: usize,
-    /// All entries behind the one with this index and term were seen.
+    /// All entries after the one with this index and term were seen.
     seen_after: (LogIndex, u64),
 }
 
@@ -45,16 +45,16 @@ impl Kept {
 }
 
 impl KeptReplies {
-    /// Begins anew, behind the last entry that a data set has.
+    /// Restarts after the data set's last entry.
     pub(crate) fn begin_behind(&self, dataset: &Dataset) {
         let applied = dataset.apply_state();
         self.0.lock().seen_after = (LogIndex(applied.applied_index), applied.applied_term);
     }
 
-    /// A request was executed in the entry that its response names.
+    /// Keeps the response of a request. The response names the entry that executed it.
     pub(crate) fn keep(&self, origin: &Origin, response: &RaftCmdResponse) {
         let lanes = &mut *self.0.lock();
-        // Its Store has given this one up, and uses the lane for another.
+        // The node has given up on this request, and uses the session for a later one.
         if lanes
             .last
             .get(&origin.lane)
@@ -82,8 +82,8 @@ impl KeptReplies {
         }
     }
 
-    /// What became of a request that was sent after the entry `since`. `None` while that is open. It is not if the request `is_over`: no
-    /// entry that is yet to be executed here can hold it.
+    /// The outcome of a request that was sent after the entry `since`, or `None` while it is undecided. `is_over` means that no entry still
+    /// to be executed here can hold the request; then the result is never `None`.
     pub fn verdict(&self, origin: &Origin, since: LogIndex, is_over: bool) -> Option<Verdict> {
         let lanes = self.0.lock();
         let (index, term) = lanes.seen_after;

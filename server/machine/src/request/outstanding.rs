@@ -1,12 +1,12 @@
-//! Recognises this Store's forwarded requests in the log. So their outcome is known even if the leader stops answering.
+//! Recognises this node's forwarded requests in the log. So their outcome is known even if the leader stops responding.
 //!
-//! A forwarded request carries its origin: the Store, a number, and the only term in which it may be appended. Every replica executes every
-//! entry. So the origin finds its own request in the log, and builds the replies that the leader would have sent.
+//! A forwarded request carries its origin: the node, a number, and the only term in which it may be appended. Every replica executes every
+//! entry. So the node finds its own request in the log, and builds the replies that the leader would have sent.
 //!
 //! If an entry of a later term is executed first, the request is not in the log and never will be. Terms only grow along the log, and the
 //! leader of a later term refuses the request. It may then be sent again.
 //!
-//! A Store without a replica sees no entry. Its requests get lanes, by which it asks the replicas ([`crate::KeptReplies`]).
+//! A node without a replica sees no entries. It uses forwarding sessions, and asks the replicas ([`crate::KeptReplies`]).
 
 use std::collections::HashMap;
 use std::hash::{BuildHasherDefault, DefaultHasher};
@@ -19,31 +19,31 @@ use storage::ids::{StoreId, Term};
 use storage::proto::command::{Origin, RaftCmdResponse, Request};
 use tokio::sync::oneshot;
 
-/// What became of a request.
+/// The outcome of a request.
 #[derive(Debug, PartialEq)]
 pub enum Verdict {
     /// It is in the log, and was executed here.
     Executed(RaftCmdResponse),
     /// It is not in the log, and never will be.
     Lost,
-    /// A snapshot has taken the place of the entries that it may have been in.
+    /// A snapshot has replaced the entries that may have held it.
     Unknown,
 }
 
-/// Positions in an entry of requests that somebody waits for here, with their numbers.
+/// The positions in an entry of this node's pending requests, with their numbers.
 pub(crate) type Recognised = SmallVec<[(usize, u64); 4]>;
 
-/// Requests of one Store that are under way to a leader.
+/// The pending requests that one node has forwarded to a leader.
 #[derive(Default)]
 pub struct Outstanding {
-    /// 0: nothing is recognised.
+    /// This node's id. With 0, no request is recognised.
     store: u64,
     next: AtomicU64,
-    /// Of the last entry executed.
+    /// The term of the last entry executed.
     term: AtomicU64,
-    /// Not seeded at random: the order of verdicts must repeat in a simulation.
+    /// Not seeded at random: the order of outcomes must repeat in a simulation.
     waiting: Mutex<HashMap<u64, ForwardedRequest, BuildHasherDefault<DefaultHasher>>>,
-    /// The lanes that carry no request; `None` on a Store with a replica.
+    /// The idle forwarding sessions; `None` on a node with a replica.
     free_lanes: Option<Mutex<Vec<u64>>>,
 }
 
@@ -53,7 +53,7 @@ struct ForwardedRequest {
 }
 
 impl Outstanding {
-    /// Of this Store. `first` is drawn anew by every process: requests of a former one may still come by.
+    /// Numbers this node's requests from `first`. Every process draws `first` anew: requests of an earlier process may still appear.
     pub fn of(store: StoreId, first: u64) -> Self {
         Self {
             store: store.get(),
@@ -62,25 +62,25 @@ impl Outstanding {
         }
     }
 
-    /// The same for a Region of which this Store has no replica.
+    /// Like [`Self::of`], with forwarding sessions: for a Region of which this node has no replica.
     pub fn with_lanes(store: StoreId, first: u64) -> Self {
         Self {
             free_lanes: Some(Mutex::default()),
-            // Numbers in a lane must ascend, and no lane is 0.
+            // Numbers in a session must ascend, and no session has the id 0.
             ..Self::of(store, first / 2 + 1)
         }
     }
 
-    /// Whether an entry of a later term than this one was executed here.
+    /// Whether an entry of a term later than `term` was executed here.
     pub fn has_passed(&self, term: Term) -> bool {
         self.term.load(Ordering::Acquire) > term.get()
     }
 
-    /// Begins to look out for a request that may be appended in `term` only. None if that term is over.
+    /// Registers a request that may be appended only in `term`. `None` if that term is over.
     pub fn claim(self: &Arc<Self>, term: Term) -> Option<Claim> {
         let free = self.free_lanes.as_ref().map(|free| free.lock().pop());
         let number = self.next.fetch_add(1, Ordering::Relaxed);
-        // A new lane is named after its first request.
+        // A new session's id is the number of its first request.
         let lane = free.map_or(0, |free| free.unwrap_or(number));
         let (verdict, told) = oneshot::channel();
         let term = term.get();
@@ -102,7 +102,7 @@ impl Outstanding {
         })
     }
 
-    /// An entry of `term` is about to be executed: requests of earlier terms that have not come by are lost.
+    /// Call before an entry of `term` is executed. Pending requests of earlier terms are then lost.
     pub(crate) fn enter(&self, term: Term) {
         let term = term.get();
         if self.term.load(Ordering::Relaxed) == term {
@@ -115,7 +115,7 @@ impl Outstanding {
         }
     }
 
-    /// Which requests of an entry somebody waits for here.
+    /// Finds this node's pending requests in an entry.
     pub(crate) fn recognise(&self, requests: &[Request]) -> Recognised {
         let own = requests.iter().enumerate().filter_map(|(at, request)| {
             let origin = request.origin.as_ref()?;
@@ -129,7 +129,7 @@ impl Outstanding {
         own
     }
 
-    /// The request at this position of the entry has been executed. One that still waits will come by again.
+    /// Delivers the response of the entry's request at `at`. A request that stays blocked remains pending: it will appear again.
     pub(crate) fn deliver(&self, recognised: &Recognised, at: usize, response: &RaftCmdResponse) {
         if response.still_waits {
             return;
@@ -142,7 +142,7 @@ impl Outstanding {
         }
     }
 
-    /// A snapshot was installed, or the replica has ended: some entries are never seen here.
+    /// Makes all pending outcomes unknown. After a snapshot or the replica's end, some entries are never seen here.
     pub fn forget(&self) {
         for (_, skipped) in self.waiting.lock().drain() {
             tell(skipped, Verdict::Unknown);
@@ -150,12 +150,12 @@ impl Outstanding {
     }
 }
 
-/// Whoever waits may have got an answer in another way, and be gone.
+/// Sends the outcome. The receiver may have got its response in another way, and be gone.
 fn tell(waiting: ForwardedRequest, verdict: Verdict) {
     let _ = waiting.verdict.send(verdict);
 }
 
-/// A request that is looked out for until this is dropped.
+/// A pending request. The log is watched for it until this is dropped.
 pub struct Claim {
     outstanding: Arc<Outstanding>,
     origin: Origin,
@@ -163,19 +163,19 @@ pub struct Claim {
 }
 
 impl Claim {
-    /// What the request must carry.
+    /// The origin that the request must carry.
     pub fn origin(&self) -> Origin {
         self.origin
     }
 
-    /// What became of the request, if that is certain by now. Told once.
+    /// The outcome of the request, if it is known by now. It is returned only once.
     pub fn try_verdict(&mut self) -> Option<Verdict> {
         self.told.try_recv().ok()
     }
 
-    /// The same, when it is certain.
+    /// Waits for the outcome of the request.
     pub async fn next_verdict(&mut self) -> Verdict {
-        // Told already, or the sender is in the table until it tells something.
+        // The outcome was already sent, or the sender stays in the table until it sends one.
         (&mut self.told).await.unwrap_or(Verdict::Unknown)
     }
 }

@@ -1,6 +1,6 @@
 //! Which slots a command needs, and what a sharded cluster refuses.
 //!
-//! That depends only on slots, and never on the Regions that have them. Otherwise a program would work until a move breaks it.
+//! Both depend only on slots, never on the Regions that have them. Otherwise a program would work until a move breaks it.
 
 use commands::error::{CommandError, CommandResult};
 use commands::sort;
@@ -11,7 +11,7 @@ use storage::shard::Shard;
 
 use crate::Call;
 
-/// The error for keys of several slots in one step.
+/// The error for keys of several slots in one atomic unit.
 pub const CROSS_SLOT: &str = "CROSSSLOT Keys in request don't hash to the same slot. The cluster is sharded: give keys that are used \
     together one hash tag, as in {user1}:name and {user1}:mail";
 const PATTERN: &str = "CROSSSLOT BY or GET may name keys of another slot. The cluster is sharded: put the hash tag of the sorted key \
@@ -29,7 +29,7 @@ pub enum Reach {
     Anywhere,
     /// In the Region of this slot.
     Slot(Slot),
-    /// Its keys have several slots. Each Region runs it with its own.
+    /// Its keys are in several slots. Each Region runs it on its own keys.
     Divided(Join),
     /// In every Region.
     Everywhere(Cover),
@@ -40,7 +40,7 @@ pub enum Reach {
 }
 
 impl Reach {
-    /// Of a command by itself.
+    /// The reach of a single command.
     pub fn of(call: Call<'_>) -> Self {
         let (traits, mut slots) = (&call.command.traits, call.keys().map(slot_of));
         match (traits.spread, slots.next()) {
@@ -48,7 +48,7 @@ impl Reach {
             (Spread::Catalog, _) => Self::Catalog,
             (Spread::Impossible, _) => Self::Refused(SWAP),
             (_, None) => Self::Anywhere,
-            // It answers that a value is missing, and looks at no key.
+            // The reply is an error about a missing value, and no key is read.
             (Spread::Divided(Join::Pairs), Some(slot)) if call.args.len().is_multiple_of(2) => {
                 Self::Slot(slot)
             }
@@ -63,13 +63,13 @@ impl Reach {
         }
     }
 
-    /// Whether this Region can answer it alone.
+    /// Whether this Region can serve the command alone.
     pub fn is_served_by(self, shard: &Shard) -> bool {
         self.within(None)
             .is_ok_and(|slot| slot.map_or(shard.is_root(), |slot| shard.serves(slot)))
     }
 
-    /// The slot of a transaction that needs `so_far`, and this too. An error if it cannot be one step.
+    /// The slot of a transaction that needs `so_far` and adds this command. An error if they cannot run atomically.
     pub fn within(self, so_far: Option<Slot>) -> Result<Option<Slot>, &'static str> {
         match self {
             Self::Anywhere => Ok(so_far),

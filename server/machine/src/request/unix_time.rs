@@ -15,10 +15,10 @@ use storage::skew::ClockSkew;
 
 use crate::request::batch;
 
-/// A changed argument: its place, and what stands there now.
+/// Changed arguments: the position and the new value of each.
 type Changes = SmallVec<[(usize, Vec<u8>); 2]>;
 
-/// The same commands in the Region's time; `None` if none of them tells a time that differs there.
+/// Rewrites commands to the Region's time. `None` if no time in them changes.
 pub fn in_region_time(commands: &[u8], skew: ClockSkew) -> Option<Bytes> {
     let differs = |args: storage::Result<batch::Arguments<'_>>| {
         args.is_ok_and(|args| changes(&args, skew).is_some())
@@ -28,7 +28,7 @@ pub fn in_region_time(commands: &[u8], skew: ClockSkew) -> Option<Bytes> {
     }
     let mut told = BytesMut::with_capacity(commands.len() + 64);
     for args in batch::iter(commands) {
-        // What does not decode stays as it is, and is noticed when it is executed.
+        // A batch that does not decode stays unchanged. Its execution reports the error.
         let args = args.ok()?;
         let changes = changes(&args, skew).unwrap_or_default();
         let mut changed = args.to_vec();
@@ -40,7 +40,7 @@ pub fn in_region_time(commands: &[u8], skew: ClockSkew) -> Option<Bytes> {
     Some(told.freeze())
 }
 
-/// The arguments of a command in the Region's time; none if it tells no time that differs there.
+/// The arguments of a command, rewritten to the Region's time. Empty if no time in them changes.
 pub fn changed<'a>(args: &[&'a [u8]], skew: ClockSkew) -> Vec<Cow<'a, [u8]>> {
     if !skew.is_some() {
         return Vec::new();
@@ -55,7 +55,7 @@ pub fn changed<'a>(args: &[&'a [u8]], skew: ClockSkew) -> Vec<Cow<'a, [u8]>> {
     told
 }
 
-/// What to change in a command. Nothing in one that is wrong: its error is the client's.
+/// The changes for one command. An invalid command stays unchanged, so the client gets its usual error.
 fn changes(args: &[&[u8]], skew: ClockSkew) -> Option<Changes> {
     let told = data_commands().by_name(args.first()?)?.traits.unix_time?;
     let time = |place: usize, unit_ms: i64| {
@@ -87,7 +87,7 @@ fn changes(args: &[&[u8]], skew: ClockSkew) -> Option<Changes> {
     (!changes.is_empty()).then_some(changes)
 }
 
-/// The changes behind these words. `data_len` tells how many arguments from a position on are no options.
+/// The changes for the times that follow these option words. `data_len` returns how many arguments from a position on are not options.
 fn behind_words(
     args: &[&[u8]],
     words: &[(&str, i64, &str)],
@@ -208,7 +208,7 @@ mod tests {
             "HGETEX h FIELDS 2 EXAT 5",
             "RESTORE k 10000 dump",
             "RESTORE k 0 dump ABSTTL",
-            // By then they agree.
+            // By then the two clocks agree.
             "EXPIREAT k 4600000",
         ] {
             assert_eq!(told(line), None, "{line}");

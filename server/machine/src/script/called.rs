@@ -1,4 +1,4 @@
-//! Counts the commands that scripts call. INFO shows them as if a client of this Store had sent them.
+//! Counts the commands that scripts call. INFO shows them as if a client of this node had sent them.
 
 use std::collections::BTreeMap;
 use std::ops::AddAssign;
@@ -12,18 +12,18 @@ use parking_lot::Mutex;
 use smallvec::SmallVec;
 use storage::ids::DbIndex;
 
-/// Refusals of one run that reach ACL LOG. Further ones are dropped.
+/// The most refusals of one run that reach ACL LOG. Further ones are dropped.
 const MAX_DENIED: usize = 128;
 
-/// The memory for the lines of `redis.log` that one run holds back. Beyond it they are written at once, and a further run repeats them.
+/// The most bytes of `redis.log` lines that one run holds back. Beyond it they are written at once, and a rerun repeats them.
 const MAX_HELD_LOG_BYTES: usize = 256 << 10;
 
 /// Counters of one command.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub struct CommandFigures {
-    /// Executed.
+    /// Calls that were executed.
     pub calls: u64,
-    /// Microseconds that they took; for a client's writes with their replication.
+    /// Their total time in microseconds. For a client's writes it includes replication.
     pub usec: u64,
     /// Refused before execution.
     pub rejected: u64,
@@ -47,24 +47,24 @@ pub fn error_code(reply: &[u8]) -> String {
     String::from_utf8_lossy(code.unwrap_or_default()).into_owned()
 }
 
-/// What scripts have called, command by command.
+/// The commands that one run of a script has called.
 #[derive(Debug, Default)]
 pub struct Called {
     commands: SmallVec<[(&'static str, Counted); 2]>,
-    /// The errors that were answered, by their codes.
+    /// The number of error replies, by code.
     errors: BTreeMap<String, u64>,
     /// The commands themselves, if monitors want to see them.
     shown: Option<Vec<Shown>>,
-    /// The command that runs the script, likewise.
+    /// The command that runs the script, also only for monitors.
     script: Vec<Vec<u8>>,
     /// For ACL LOG.
     denied: Vec<Refusal>,
-    /// The lines of `redis.log`, which are written if the run counts.
+    /// The lines of `redis.log`. They are written unless the run is abandoned.
     held_log: Vec<(LogLevel, Vec<u8>)>,
     held_log_bytes: usize,
 }
 
-/// A command that monitors will see, if the run of the script counts.
+/// A command that monitors will see, unless the script's run is abandoned.
 #[derive(Debug)]
 struct Shown {
     db: DbIndex,
@@ -75,12 +75,12 @@ struct Shown {
 #[derive(Clone, Copy, Debug, Default)]
 struct Counted {
     figures: CommandFigures,
-    /// Of the calls: most take less than a microsecond.
+    /// The total time of the calls. Most take less than a microsecond.
     nanos: u64,
 }
 
 impl Called {
-    /// Of a script that begins. Commands are kept for monitors if there are any.
+    /// Starts the record of a run. With `is_monitored`, commands are kept for monitors.
     pub(crate) fn new(is_monitored: bool, args: &[&[u8]]) -> Self {
         Self {
             shown: is_monitored.then(Vec::new),
@@ -110,7 +110,7 @@ impl Called {
         counted.nanos += took.as_nanos() as u64;
     }
 
-    /// Counts one that was refused; there may be none of its name.
+    /// Counts a refused command. `name` is `None` if it is not a known data command.
     pub(crate) fn refused(&mut self, name: Option<&'static str>, reply: &[u8]) {
         self.note_error(reply);
         if let Some(name) = name {
@@ -125,7 +125,7 @@ impl Called {
         }
     }
 
-    /// Holds a line of `redis.log` back, because this run may be given up and begun again.
+    /// Holds back a line of `redis.log`, because this run may be abandoned and restarted.
     pub(crate) fn hold_log(&mut self, level: LogLevel, text: &[u8]) {
         self.held_log.push((level, text.to_vec()));
         self.held_log_bytes += size_of::<(LogLevel, Vec<u8>)>() + text.len();
@@ -134,14 +134,14 @@ impl Called {
         }
     }
 
-    /// The run counts, or was killed.
+    /// Writes the held lines. Called when the run is final, or was killed.
     pub(crate) fn write_held_log(&mut self) {
         for (level, text) in self.held_log.drain(..) {
             write_log(level, &text);
         }
     }
 
-    /// The script has ended with this reply. If that is the error of one of its commands, it is counted by who gets it.
+    /// Ends the run. If `reply` is the error of one of the script's commands, uncounts it here: the receiver of the reply counts it.
     pub(crate) fn end(&mut self, ending: Ending, reply: &[u8]) {
         let is_of_command = Ending::Failed {
             is_of_command: true,
@@ -183,7 +183,7 @@ pub(crate) fn write_log(level: LogLevel, text: &[u8]) {
     }
 }
 
-/// What all scripts have called on this Store, since its start or since CONFIG RESETSTAT.
+/// The commands that all scripts have called on this node, since its start or since CONFIG RESETSTAT.
 #[derive(Debug, Default)]
 pub struct AllCalled {
     totals: Mutex<Totals>,
@@ -197,16 +197,16 @@ struct Totals {
 }
 
 impl AllCalled {
-    /// Who sees the commands.
+    /// The monitors that see the commands.
     pub fn monitors(&self) -> &Arc<Monitors> {
         &self.monitors
     }
 
-    /// Adds what a script has called.
+    /// Adds the record of one run.
     pub fn add(&self, mut called: Called, log: &Log) {
         called.write_held_log();
         for refusal in called.denied {
-            // The client may be connected to another Store.
+            // The client may be connected to another node.
             log.add(refusal, String::new());
         }
         if called.commands.is_empty() && called.errors.is_empty() {

@@ -9,19 +9,19 @@ use std::time::{Duration, Instant};
 use commands::error::{CommandError, CommandResult};
 use parking_lot::{Condvar, Mutex};
 
-/// Those that run for long now, if any do.
+/// The long-running scripts of the moment, if any.
 #[derive(Default)]
 pub struct LongRun {
-    /// Whether one holds the shared lock, or waits for it.
+    /// Whether a read-only script holds the shared lock, or waits for it.
     reads: AtomicBool,
     killed: AtomicBool,
-    /// The process stops: whatever reads ends, also what begins only now.
+    /// The process is stopping: every read-only script is killed, even one that begins later.
     stopping: AtomicBool,
     now: Mutex<Runs>,
     over: Condvar,
 }
 
-/// One that reads may wait for the lock while another writes.
+/// A read-only script may wait for the lock while another script writes.
 #[derive(Default)]
 struct Runs {
     reads: Option<Running>,
@@ -29,27 +29,27 @@ struct Runs {
 }
 
 impl Runs {
-    /// The one that holds the lock.
+    /// The script that holds the lock.
     fn current(&self) -> Option<&Running> {
         self.writes.as_ref().or(self.reads.as_ref())
     }
 }
 
-/// What is known of it.
+/// A description of a running script.
 #[derive(Clone, Debug)]
 pub struct Running {
-    /// Since when.
+    /// When it began.
     pub since: Instant,
-    /// The function's name; none for a script.
+    /// The function's name; `None` for a script.
     pub function: Option<String>,
-    /// As the client has sent it.
+    /// The command, as the client sent it.
     pub command: Vec<Vec<u8>>,
     /// It runs in an entry of the log, and so on all replicas.
     pub writes: bool,
 }
 
 impl LongRun {
-    /// Begins one that only reads; it is over when the answer is dropped. One at a time.
+    /// Registers a read-only script until the result is dropped. Only one runs at a time, so this may block.
     pub fn read(&self, function: Option<String>, command: &[&[u8]]) -> LongRead<'_> {
         let mut now = self.now.lock();
         while now.reads.is_some() {
@@ -61,17 +61,17 @@ impl LongRun {
         LongRead(self)
     }
 
-    /// Takes note of one that is executed in an entry, until [`Self::has_written`].
+    /// Registers a script that runs in an entry, until [`Self::has_written`].
     pub(crate) fn writes(&self, function: Option<String>, command: &[&[u8]]) {
         self.now.lock().writes = Some(Running::new(function, command, true));
     }
 
-    /// The one of [`Self::writes`] is over.
+    /// Unregisters the script of [`Self::writes`].
     pub(crate) fn has_written(&self) {
         self.now.lock().writes = None;
     }
 
-    /// Returns when none reads any more.
+    /// Blocks while a long read-only script runs.
     pub(crate) fn wait(&self) {
         if !self.reads() {
             return;
@@ -82,18 +82,18 @@ impl LongRun {
         }
     }
 
-    /// Whether one reads.
+    /// Whether a long read-only script runs.
     #[inline]
     pub fn reads(&self) -> bool {
         self.reads.load(Ordering::Acquire)
     }
 
-    /// The one that runs.
+    /// The running script, if any.
     pub fn now(&self) -> Option<Running> {
         self.now.lock().current().cloned()
     }
 
-    /// Refuses a command while one has been running for longer than `patience`.
+    /// Returns BUSY while a read-only script has been running for longer than `patience`.
     #[inline]
     pub fn check(&self, patience: Duration) -> CommandResult {
         if !self.reads() {
@@ -105,7 +105,7 @@ impl LongRun {
         }
     }
 
-    /// Ends it: a function, or a script.
+    /// Kills the running script: FUNCTION KILL if `function`, else SCRIPT KILL.
     pub fn kill(&self, function: bool) -> CommandResult {
         let now = self.now.lock();
         match now.current() {
@@ -124,12 +124,12 @@ impl LongRun {
         }
     }
 
-    /// Ends whatever reads: the process stops.
+    /// Kills all read-only scripts, because the process stops.
     pub fn stop(&self) {
         self.stopping.store(true, Ordering::Relaxed);
     }
 
-    /// Whether it is to end.
+    /// Whether the read-only script must end.
     pub(crate) fn is_killed(&self) -> bool {
         self.killed.load(Ordering::Relaxed) || self.stopping.load(Ordering::Relaxed)
     }
@@ -154,11 +154,11 @@ impl Running {
     }
 }
 
-/// See [`LongRun::read`].
+/// The guard that [`LongRun::read`] returns. Dropping it unregisters the script.
 pub struct LongRead<'r>(&'r LongRun);
 
 impl LongRead<'_> {
-    /// The next script of a transaction begins. A kill was meant for the one before; BUSY stays.
+    /// Begins the next script of a transaction. Clears a kill that was meant for the previous script; BUSY stays.
     pub fn goes_on_with(&self, function: Option<String>, command: &[&[u8]]) {
         let mut now = self.0.now.lock();
         if let Some(running) = &mut now.reads {

@@ -14,10 +14,10 @@ use crate::call::{ApplyContext, Call};
 use crate::memory::bounds::is_refused;
 use crate::script::most_steps;
 
-/// Keys of which [`Meter`] remembers that they were read from the disk. Beyond, it begins anew.
+/// The most keys that [`Meter`] remembers as read from disk. Beyond it, all are forgotten.
 const MOST_REMEMBERED: usize = 1024;
 
-/// A refusal to load may have read as much as memory holds. So a script's steps last for this many.
+/// A refused load may have read as much as memory holds. So a script's fuel lasts for only this many refusals.
 const MOST_REFUSED_LOADS: u64 = 10;
 
 /// Executes the commands of one script.
@@ -28,7 +28,7 @@ pub(crate) struct Meter {
 }
 
 impl Meter {
-    /// Executes a command, and returns its steps.
+    /// Executes a command, and returns the fuel that it used.
     pub(crate) fn apply(
         &mut self,
         call: Call<'_>,
@@ -57,11 +57,11 @@ impl Meter {
         command.steps_taken(estimate, &txn.view_of(txn.db()), args, out.since(start))
     }
 
-    /// Costs are those of data in memory, so a loop must not read the same collection from the disk again and again. A read loads it at
-    /// its second turn: a script that reads many collections once keeps none of them.
+    /// Costs assume data in memory, so a loop must not read the same collection from disk again and again. A read loads the collection the
+    /// second time only, so a script that reads many collections once keeps none of them.
     fn preload(&mut self, call: Call<'_>, txn: &mut Txn<'_>) -> storage::Result<()> {
         let Call { command, args, .. } = call;
-        // A wide search for places falls back on the whole set.
+        // A wide geo search falls back on the whole set.
         let searches = matches!(command.traits.cost, Cost::Places(_));
         if !searches && (!command.may_need_all() || command.needs(args, txn.limits()).is_some()) {
             return Ok(());
@@ -81,7 +81,7 @@ impl Meter {
     }
 }
 
-/// A script makes up its arguments, so the size of its entry does not bound what it stores.
+/// Reserves memory for a write's arguments. A script generates them, so the size of its entry does not bound what it stores.
 fn reserve_arguments(call: Call<'_>, txn: &mut Txn<'_>) -> CommandResult {
     let Call { command, args, .. } = call;
     if !call.writes() {

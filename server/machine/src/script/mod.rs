@@ -1,11 +1,11 @@
-//! Runs scripts, whose commands run as a client's do.
+//! Runs scripts. Their commands run in the same way as a client's.
 //!
 //! The leader first runs a script as a read ([`read`]), under the shared lock. A read-only script is answered from that run and needs no
-//! log entry. The first write aborts the run. Every replica then runs the script from the start when it executes the entry ([`apply`]): as
-//! one step, with the entry's time and seed.
+//! log entry. The first write aborts the run. Every replica then runs the script from the start when it executes the entry ([`apply`]):
+//! atomically, with the entry's time and seed.
 //!
-//! In an entry a script is ended when it has done the work that the entry allows (`script-max-work-ms`), at the same step on all replicas.
-//! Its commands count too ([`commands::cost`]). Its writes stay, just as an error inside a transaction undoes nothing.
+//! In an entry, a script ends when it has used up its fuel (`script-max-work-ms`), at the same point on all replicas. Its commands use fuel
+//! too ([`commands::cost`]). Its writes stay, just as an error inside a transaction undoes nothing.
 
 pub(crate) mod called;
 pub(crate) mod caller;
@@ -47,16 +47,16 @@ use crate::script::long_run::LongRun;
 use crate::script::meter::Meter;
 use crate::script::runnable::{Runnable, named};
 
-/// Steps that a script may take in an entry before [`SCRIPT_WORK`].
+/// The fuel of a script in an entry, below the level [`SCRIPT_WORK`].
 const FORMER_MOST_STEPS: u64 = 100_000_000;
 
-/// A long read that EVALSHA does not know yet is run again in an entry if it took at most this part of what an entry allows.
+/// A long read that EVALSHA does not know yet runs again in an entry if it used at most an entry's fuel divided by this.
 const RUN_AGAIN_UP_TO_ONE_IN: u64 = 10;
 
-/// Steps that a read may take on a thread that serves others: tens of milliseconds. No entry allows fewer.
+/// The fuel of a read on a thread that serves other clients: tens of milliseconds. An entry always allows at least as much.
 const QUICK_STEPS: u64 = 4 << 20;
 
-/// The steps that a script may take in an entry of this level, with this `script-max-work-ms`.
+/// The fuel of a script in an entry of this level, with this `script-max-work-ms`.
 pub fn most_steps(level: Level, work_ms: u64) -> u64 {
     if level < SCRIPT_WORK {
         return FORMER_MOST_STEPS;
@@ -64,14 +64,14 @@ pub fn most_steps(level: Level, work_ms: u64) -> u64 {
     work_ms.saturating_mul(script::edition(level).steps_per_second() / 1000)
 }
 
-/// How a read goes on for longer than a moment.
+/// The limits of a long read-only script.
 #[derive(Clone, Copy)]
 pub struct Patience<'r> {
-    /// Where it can be killed.
+    /// Signals when the script is killed.
     pub long_run: &'r LongRun,
-    /// What an entry would allow it: see [`most_steps`].
+    /// The fuel that an entry would allow: see [`most_steps`].
     pub steps_in_entry: u64,
-    /// It ends as [`Ran::TakesLong`] beyond those steps.
+    /// The script ends as [`Ran::TakesLong`] once it has used that fuel.
     pub is_bounded: bool,
 }
 
@@ -86,11 +86,11 @@ pub(crate) fn write_killed(program: script::Program, out: &mut Writer<'_>) {
     ));
 }
 
-/// What a script may do, besides what any may.
+/// The rights that differ from script to script.
 #[derive(Clone, Copy)]
 struct Rights {
     reads_only: bool,
-    /// Whatever there is none of.
+    /// It may write even when memory or disk space is short (`allow-oom`).
     may_grow: bool,
 }
 
@@ -110,14 +110,14 @@ impl Rights {
     }
 }
 
-/// What a script has called.
+/// A command that a script has called.
 enum ScriptCall<'a> {
     Data(Call<'a>),
-    /// Answered here: it touches nothing that others see.
+    /// Handled in this module: it touches no shared data.
     Own(Own),
 }
 
-/// Commands of a connection that scripts may use on their own.
+/// Connection commands that scripts may call.
 #[derive(Clone, Copy, PartialEq, Eq)]
 enum Own {
     Select,
@@ -136,7 +136,7 @@ impl Own {
     }
 }
 
-/// With their arities.
+/// The names and arities of those commands.
 const OWN: [(&str, i32, Own); 8] = [
     ("select", 2, Own::Select),
     ("ping", -1, Own::Ping),
@@ -148,7 +148,7 @@ const OWN: [(&str, i32, Own); 8] = [
     ("waitaof", 4, Own::WaitAof),
 ];
 
-/// What every run of a script has.
+/// The state of a script's run, as a read or in an entry.
 struct Running {
     rights: Rights,
     /// Only in a sharded cluster.
@@ -159,20 +159,20 @@ struct Running {
     skew: ClockSkew,
     lack: Lack,
     has_written: bool,
-    /// It has read a figure that differs between replicas. From there on it may run differently on each, and must change nothing.
+    /// The script has read a figure that differs between replicas. From then on it may run differently on each, and must change nothing.
     has_diverged: bool,
     called: Called,
-    /// As far as scripts may publish.
+    /// The level in force. It decides, for example, whether scripts may publish.
     level: Level,
-    /// What it has published, in an entry. A read publishes nothing: its messages could not be taken back if it had to run again.
+    /// The messages published, in an entry. A read publishes nothing: its messages could not be taken back if it had to run again.
     published: Option<Vec<Notice>>,
     /// The cost of its last command.
     steps_of_command: u64,
 }
 
 impl Running {
-    /// Answers what a script calls, and counts it. `run` runs a data command in a database, and tells its steps. If that does not
-    /// answer it, the script is given up.
+    /// Runs and counts a command that the script calls. `run` runs a data command in a database, and returns the fuel used. If `run` does
+    /// not produce a reply, the script's run is abandoned.
     #[inline]
     fn answer(
         &mut self,
@@ -283,14 +283,14 @@ impl Running {
             .then(|| self.caller.refusal(args, self.db, self.level).is_none())
     }
 
-    /// Whether all members know a command of this name, allowed or not. A script can store the answer.
+    /// Whether all members know a command of this name, allowed or not. A script can store the result.
     fn is_command(&self, name: &[u8]) -> bool {
         let name = String::from_utf8_lossy(name).to_ascii_lowercase();
         // Every member that runs scripts knows the commands that came with them.
         docs::level_of(&name).is_some_and(|level| level <= self.level.max(SCRIPTS))
     }
 
-    /// Whether all members let scripts use it.
+    /// Whether all members let scripts call `own`.
     fn may_use(&self, own: Own) -> bool {
         match own {
             Own::Select | Own::Ping | Own::Echo | Own::Time => true,
@@ -299,7 +299,7 @@ impl Running {
         }
     }
 
-    /// Refuses what needs more of what there is none of, until something is written: a script does not stop halfway.
+    /// Refuses a command that needs a resource which is short. Memory and disk count only until the first write: no script stops halfway.
     fn check_room(&mut self, flags: Flags) -> CommandResult {
         if self.lack == Lack::Replicas && self.level >= SAFEGUARDS && flags.has(Flags::WRITE) {
             return Err(CommandError::NO_REPLICAS);
@@ -344,10 +344,10 @@ impl Running {
                         channel,
                         text,
                     });
-                // How many hear it differs from Store to Store, and a script must run alike on all.
+                // The number of receivers differs from node to node, and a script must run alike on all.
                 out.integer(0);
             }
-            // A script never waits, as in Redis. Each Store knows other counts, so 0 is all that they can agree on.
+            // A script never waits, as in Redis. Each node has different counts, so they can agree only on 0.
             Own::Wait => {
                 script::parse_wait(args)?;
                 out.integer(0);
@@ -384,9 +384,9 @@ struct Reading<'v, 'm> {
     view: View<'v>,
     seed: u64,
     effects: &'m mut ReadEffects,
-    /// It may go on for longer than a moment.
+    /// Set if the run may take long.
     patience: Option<Patience<'m>>,
-    /// Why it was given up.
+    /// Why the run was abandoned.
     stopped: Option<storage::Result<Ran>>,
 }
 
@@ -447,8 +447,8 @@ impl Host for Reading<'_, '_> {
     }
 }
 
-/// Runs a script as far as it only reads, for a moment or until it is killed. One that the Region does not keep yet has to go through the
-/// log, to be known everywhere.
+/// Runs a script for as long as it only reads: briefly, or with `patience` until it is killed. A script that the Region does not keep yet
+/// must go through the log, so that all nodes know it.
 #[cold]
 #[inline(never)]
 #[expect(clippy::too_many_arguments, reason = "those of a read, and two more")]
@@ -502,7 +502,7 @@ pub(crate) fn read(
             db: view.db(),
             databases: effects.databases,
             skew,
-            // A write is given up in any case.
+            // A write abandons this run in any case.
             lack: Lack::Nothing,
             has_written: false,
             has_diverged: false,
@@ -523,7 +523,7 @@ pub(crate) fn read(
     host.effects.in_script = false;
     let mut called = host.running.called;
     let has_ended = matches!(outcome.ending, Ending::Replied | Ending::Failed { .. });
-    // Now it is known to end: run once more in an entry, it is kept for EVALSHA through every Store.
+    // The script is now known to end. Running it again in an entry keeps it for EVALSHA on every node.
     let is_short = |it: Patience<'_>| outcome.steps <= it.steps_in_entry / RUN_AGAIN_UP_TO_ONE_IN;
     let is_made_known = has_ended && !is_kept && patience.is_none_or(is_short);
     if !has_ended || is_made_known {
@@ -583,7 +583,7 @@ impl Host for Applying<'_, '_> {
             Writer::new(reply, protocol).error(&error.to_string());
             return Ok(());
         }
-        // Unix times that a client's commands tell were translated before they came into the log.
+        // Unix times in a client's own commands were translated before they entered the log. A script's are translated here.
         let told = unix_time::changed(args, self.running.skew);
         let told: Vec<&[u8]> = told.iter().map(AsRef::as_ref).collect();
         let args = if told.is_empty() { args } else { &told[..] };
@@ -708,7 +708,7 @@ pub(crate) fn apply(
     around
         .notices
         .publish(host.running.published.take().unwrap_or_default());
-    // Once, where somebody waits for the reply.
+    // Count the calls only once, on the node that builds the reply.
     if around.makes_replies {
         let mut called = std::mem::take(&mut host.running.called);
         called.end(outcome.ending, out.since(start));

@@ -8,7 +8,7 @@ use lua::{Edition, Host, Run};
 use resp::Writer;
 use storage::dataset::{Dataset, Program};
 
-/// What is to run.
+/// A script or function that is ready to run.
 pub(crate) struct Runnable {
     program: Arc<Program>,
     /// The edition in force.
@@ -82,7 +82,7 @@ fn function(dataset: &Dataset, name: &[u8]) -> Option<Runnable> {
     })
 }
 
-/// What a command names, if the Region keeps it.
+/// The script or function that a command names, if the Region keeps it.
 fn known(
     dataset: &Dataset,
     program: script::Program,
@@ -104,7 +104,7 @@ fn known(
     Ok(found.map(|found| Runnable::script(found, edition)))
 }
 
-/// The same, and what it is given. Redis looks at a function first, and at a script last.
+/// Finds the script or function, and parses its keys and arguments. As in Redis, a function is looked up first, and a script last.
 pub(crate) fn named<'a>(
     dataset: &Dataset,
     program: script::Program,
@@ -128,11 +128,11 @@ pub fn declares_no_writes(dataset: &Dataset, program: script::Program, name: &[u
     declared(dataset, program, name).is_some_and(|flags| flags.no_writes)
 }
 
-/// What a script or function declares, if it does.
+/// The flags that a script or function declares, if any.
 fn declared(dataset: &Dataset, program: script::Program, name: &[u8]) -> Option<lua::Flags> {
     match known(dataset, program, name) {
         Ok(Some(found)) => found.declared(),
-        // The command itself answers what is wrong.
+        // The command itself reports any error.
         Ok(None) => script::declared(name).ok().flatten(),
         Err(_) => None,
     }

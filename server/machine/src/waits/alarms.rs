@@ -1,4 +1,4 @@
-//! The times at which keys have something for their waiters without a change: a pending entry becomes idle enough for XREADGROUP CLAIM.
+//! Times at which a key can serve blocked clients without a write: a pending entry becomes idle enough for XREADGROUP CLAIM.
 
 use std::collections::{BTreeSet, HashMap};
 

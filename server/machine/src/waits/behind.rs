@@ -9,19 +9,19 @@ use super::queue::Queue;
 use crate::Call;
 use crate::request::batch;
 
-/// Further clients that a pipeline takes along for commands that do not tell how much they bring, such as scripts and RENAME. Each such
-/// command takes one anyway.
+/// The most extra clients that a batch takes along for commands that add an unknown number of elements, such as scripts and RENAME. Each
+/// such command takes one client anyway.
 const SPARE_GUESSES: usize = 64;
 
-/// The most bytes of commands behind one request.
+/// The most bytes of blocked clients' commands that follow one request.
 const MOST_BYTES: usize = 4 << 20;
 
-/// The clients that wait for what a request may bring.
+/// The blocked clients that a request may serve.
 #[derive(Default)]
 pub struct Behind {
-    /// Their requests, to be proposed right behind it.
+    /// Their requests, to be proposed right after that request.
     pub takes: Vec<Take>,
-    /// It may have something for other clients too.
+    /// The request may serve other clients too.
     pub may_serve_others: bool,
 }
 
@@ -50,7 +50,7 @@ pub(super) fn find(queue: &mut Queue, request: &Request) -> Behind {
             .keys()
             .skip(brings.map_or(0, |_| keys.saturating_sub(1)))
         {
-            // Unless the count is known the key may be that of any database: MOVE names it for another one.
+            // Unless the count is known, the key may be in any database: MOVE writes it to another one.
             for line in queue.lines_of_takers(key, count.map(|_| request.db)) {
                 let most = count.unwrap_or(if is_last_step { 1 } else { 1 + spare });
                 let mut sent = 0;

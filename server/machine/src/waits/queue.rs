@@ -1,11 +1,11 @@
-//! The waiters, and the lines in which they stand.
+//! The queue of blocked clients (waiters), grouped into lines.
 //!
-//! A *line* is the waiters with one want at one key. If its first waiter finds nothing there, nor does any other. Invariants:
+//! A *line* holds the waiters with the same wait condition on one key. If the first finds nothing, the others would too. Invariants:
 //!
 //! 1. A waiter is counted in the line of each of its keys, and is among the `idle` ones of these lines exactly while its state is `Idle`.
-//! 2. A key that has something for an idle waiter is `touched`, or a waiter that was called for the key is not back yet. When that
-//!    waiter is back or leaves, the key is touched again: it may have taken from another key, or nothing.
-//! 3. A key that will have something for an idle waiter as time passes is `touched` too, or has an alarm.
+//! 2. If a key can serve an idle waiter, either the key is `touched`, or a waiter that was called for it has not returned yet. When that
+//!    waiter returns or leaves, the key is touched again: the waiter may have popped from another key, or not at all.
+//! 3. If a key will be able to serve an idle waiter as time passes, it is `touched` too, or has an alarm.
 
 use std::collections::{BTreeMap, BTreeSet, HashMap};
 use std::sync::Arc;
@@ -25,10 +25,10 @@ use super::wish::{self, Found, Wish};
 use super::{Take, Turn, Waited};
 use crate::Verdict;
 
-/// Gives a request its answer.
+/// Sends the response to a request.
 pub type Answer = Box<dyn FnOnce() + Send>;
 
-/// Answers of one entry. They are given when the last waiter that holds them lets go.
+/// The held responses of one entry. They are sent when the last waiter that holds them lets go.
 pub(super) struct HeldAnswers(Mutex<Vec<Answer>>);
 
 impl Drop for HeldAnswers {
@@ -40,7 +40,7 @@ impl Drop for HeldAnswers {
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 enum State {
     Idle,
-    /// There is something for it.
+    /// A key can serve the waiter.
     Due,
     /// Its request is on its way into the log.
     UnderWay,
@@ -51,7 +51,7 @@ pub(super) struct Waiter {
     header: Option<Box<RequestHeader>>,
     wish: Wish,
     state: State,
-    /// The key that had something for it, unless it is idle.
+    /// The key for which the waiter was called. `None` while it is idle.
     called_for: Option<Bytes>,
     holds: Option<Arc<HeldAnswers>>,
     /// How its wait ends if its request finds nothing.
@@ -88,18 +88,18 @@ impl Waiter {
     }
 }
 
-/// Names a line: key, database and want.
+/// Names a line: key, database and wait condition.
 pub(super) struct LineName(Bytes, (u32, Want));
 
 struct Line {
     place: KeyFingerprint,
     waiters: usize,
     idle: BTreeSet<Turn>,
-    /// Of readers: what the key had at the last look. Nothing is new for them while that stays.
+    /// For readers: the key's supply at the last check. They have nothing new to read until it changes.
     seen: Option<Supply>,
 }
 
-/// The lines at one key, by database and want.
+/// The lines at one key, by database and wait condition.
 type Lines = BTreeMap<(u32, Want), Line>;
 
 #[derive(Default)]
@@ -108,16 +108,16 @@ pub(super) struct Queue {
     waiters: BTreeMap<Turn, Waiter>,
     readers: usize,
     keys: HashMap<Bytes, Lines>,
-    /// The key of each line. Lines share a place if they differ in their want, and rarely by chance.
+    /// The key of each line, by fingerprint. Lines share a fingerprint if only their wait conditions differ, and rarely by collision.
     by_place: HashMap<KeyFingerprint, BTreeMap<Bytes, usize>>,
     by_origin: BTreeMap<(u64, u64), Turn>,
-    /// Keys that may have something for their takers.
+    /// Keys that may be able to serve a blocked pop.
     touched: BTreeSet<Bytes>,
-    /// A key was touched, and no entry is being executed after which it would be looked at.
+    /// A key was touched outside an entry, so no check after an entry will cover it.
     pub(super) needs_look: bool,
     pub(super) alarms: Alarms,
     due: Vec<Turn>,
-    /// Of the entry that is being executed.
+    /// The held responses of the entry that is being executed.
     pub(super) held: Vec<Answer>,
     /// To be dropped without the lock.
     pub(super) released: Vec<Arc<HeldAnswers>>,
@@ -186,7 +186,7 @@ impl Queue {
         turn
     }
 
-    /// A waiter has become idle. If time alone may serve it, the next look at its keys sets their alarms.
+    /// Call when a waiter becomes idle. If time alone may serve it, the next check of its keys sets their alarms.
     fn ask_for_alarms(&mut self, turn: Turn) {
         let wish = &self.waiters[&turn].wish;
         if wish.want.comes_with_time() {
@@ -195,7 +195,7 @@ impl Queue {
         }
     }
 
-    /// Touches the keys whose alarms are due. True if a key has to be looked at.
+    /// Touches the keys whose alarms are due. True if a key must be checked.
     pub(super) fn take_need_of_look(&mut self, now_ms: u64) -> bool {
         while let Some(key) = self.alarms.take(now_ms) {
             self.touched.insert(key);
@@ -228,7 +228,7 @@ impl Queue {
             self.by_origin.remove(&origin);
         }
         self.readers -= usize::from(id.1 == Want::Entries);
-        // Whoever waited may be gone.
+        // The receiver may be gone.
         let _ = waiter.told.send(waited);
     }
 
@@ -262,7 +262,7 @@ impl Queue {
         waiter
     }
 
-    /// The request of a waiter, which is on its way from now on.
+    /// Marks a waiter as under way, and returns its request to be proposed.
     pub(super) fn send(&mut self, turn: Turn, called_for: Option<&Bytes>) -> Take {
         let waiter = self.set_state(turn, State::UnderWay);
         if let Some(key) = called_for {
@@ -275,7 +275,7 @@ impl Queue {
         }
     }
 
-    /// The same for the first idle waiter of a line.
+    /// Marks the first idle waiter of a line as under way, and returns its request.
     pub(super) fn send_first(&mut self, LineName(key, id): &LineName) -> Option<Take> {
         let first = *self.keys.get(key)?.get(id)?.idle.first()?;
         Some(self.send(first, Some(key)))
@@ -300,7 +300,7 @@ impl Queue {
         due.into_iter().map(|turn| self.send(turn, None)).collect()
     }
 
-    /// Notes what was touched, and answers the readers of these keys.
+    /// Records the touched keys, and serves their readers.
     pub(super) fn serve_readers(
         &mut self,
         touches: Touches,
@@ -354,7 +354,7 @@ impl Queue {
         Ok(())
     }
 
-    /// Makes as many waiters due as the touched keys have elements for. They hold back the answers of the entry.
+    /// Makes as many waiters due as the touched keys have elements for. These waiters hold back the entry's responses.
     pub(super) fn call_takers(&mut self, dataset: &Dataset, now_ms: u64) -> storage::Result<()> {
         let held = (!self.held.is_empty()).then(|| std::mem::take(&mut self.held));
         let held = held.map(|answers| Arc::new(HeldAnswers(Mutex::new(answers))));
@@ -391,7 +391,7 @@ impl Queue {
         waiter
     }
 
-    /// A waiter that was called is back, or leaves. True if its key is to be looked at again.
+    /// Call when a called waiter returns or leaves. True if its key must be checked again.
     fn end_call(&mut self, turn: Turn) -> bool {
         let waiter = self.waiters.get_mut(&turn).expect("it is in the queue");
         self.released.extend(waiter.holds.take());
@@ -399,7 +399,7 @@ impl Queue {
         key.map(|key| self.touched.insert(key)).is_some()
     }
 
-    /// The request of a waiter has come to its end.
+    /// Handles the outcome of a waiter's request.
     pub(super) fn ended(&mut self, turn: Turn, verdict: Verdict) {
         assert_eq!(self.waiters[&turn].state, State::UnderWay);
         self.needs_look |= self.end_call(turn) && !matches!(verdict, Verdict::Executed(_));
@@ -418,7 +418,7 @@ impl Queue {
         }
     }
 
-    /// A waiter goes away. False if its request is on its way: it goes when that has ended.
+    /// Removes a waiter. False if its request is under way: the waiter is then removed once the outcome is known.
     pub(super) fn leave(&mut self, turn: Turn, waited: Waited) -> bool {
         let Some(waiter) = self.waiters.get_mut(&turn) else {
             return true;

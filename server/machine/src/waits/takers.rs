@@ -1,8 +1,8 @@
-//! Executes the requests of blocked clients: the *takers* of an entry.
+//! Executes the requests of the blocked clients in an entry.
 //!
-//! The leader puts takers behind the request that brings what they wait for ([`crate::waits`]). Redis serves a blocked client before the
-//! pusher's next command. So each taker gets a chance after every *step* of that request which names one of its keys. A step is a command,
-//! a script or a transaction. A taker that is not served by then is tried once more, in its place.
+//! The leader puts blocked clients after the request that brings their elements ([`crate::waits`]). Redis serves a blocked client before
+//! the pusher's next command. So each client is tried after every atomic unit (command, script or transaction) of that request which names
+//! one of its keys. A client that is not served by then is tried once more, at its own position in the entry.
 //!
 //! All of this follows from the entry alone, and is alike on all replicas.
 
@@ -19,21 +19,21 @@ use crate::request::batch;
 use crate::waits::{self, Wish};
 use crate::{Call, Execution, database};
 
-/// The takers that wait for one key, by database and want: their positions in [`Standby::takers`], in order.
+/// The blocked clients on one key, by database and wait condition: their positions in [`Standby::takers`], in order.
 type Lines = BTreeMap<(u32, Want), VecDeque<usize>>;
 
-/// The takers behind a request.
+/// The blocked clients that follow a request in its entry.
 #[derive(Default)]
 pub(crate) struct Standby {
     /// In the entry's order, each with its reply once it is served.
     takers: VecDeque<(Request, Option<BytesMut>)>,
     keys: BTreeMap<Bytes, Lines>,
-    /// Those of the keys that the present step has named.
+    /// The awaited keys that the present atomic unit has named.
     named: VecDeque<Bytes>,
 }
 
 impl Standby {
-    /// The takers with which these requests begin.
+    /// Collects the blocked clients at the start of `requests`.
     pub(crate) fn of(requests: &[Request], level: Level) -> Self {
         let mut standby = Self::default();
         if level < TAKES_BETWEEN_COMMANDS {
@@ -68,7 +68,7 @@ impl Standby {
 }
 
 impl Execution<'_, '_> {
-    /// Executes the commands of a request that has takers behind it.
+    /// Executes the commands of a request that blocked clients follow.
     pub(crate) fn commands_beside_takers(&mut self, request: &Request) -> storage::Result<()> {
         for args in batch::iter(&request.commands) {
             let args = args?;
@@ -82,7 +82,7 @@ impl Execution<'_, '_> {
         Ok(())
     }
 
-    /// Ends a step of `request`: serves the blocked clients for which it has brought something.
+    /// Ends an atomic unit of `request`, and serves the blocked clients for which it has brought something.
     pub(crate) fn serve_blocked(&mut self, request: &Request) -> storage::Result<()> {
         self.end_step();
         self.serve_readers()?;
@@ -102,7 +102,7 @@ impl Execution<'_, '_> {
         Ok(())
     }
 
-    /// Answers clients that only read, such as XREAD. They are not in the log, and only the leader has any.
+    /// Serves blocked clients that only read, such as XREAD. They are not in the log, and only the leader has any.
     #[inline]
     pub(crate) fn serve_readers(&mut self) -> storage::Result<()> {
         let waits = self.machine.waits();
@@ -113,7 +113,7 @@ impl Execution<'_, '_> {
         waits.serve_readers(touches, self.txn.dataset(), self.txn.now_ms())
     }
 
-    /// Tries the taker at this position of the standby. True if it is served, now or earlier.
+    /// Tries the blocked client at this position of the standby. True if it is served, now or earlier.
     fn serve_early(&mut self, at: usize) -> storage::Result<bool> {
         let (taker, None) = &self.standby.takers[at] else {
             return Ok(true);
@@ -128,7 +128,7 @@ impl Execution<'_, '_> {
             self.standby.takers[at].1 = Some(reply);
             for args in batch::iter(&taker.commands) {
                 let args = args?;
-                // BLMOVE brings something to the next one. Trying all keys of a pop would cost the square of their number.
+                // BLMOVE may serve the next client. Trying all keys of a plain pop would cost the square of their number.
                 if Call::find(&args).is_some_and(|call| call.command.traits.brings.is_some()) {
                     self.standby.note(&args);
                 }
@@ -137,7 +137,7 @@ impl Execution<'_, '_> {
         Ok(is_served)
     }
 
-    /// Executes a taker in its place, unless it was served earlier.
+    /// Executes a blocked client's request at its own position in the entry, unless it was served earlier.
     pub(crate) fn serve(&mut self, taker: &Request) -> storage::Result<()> {
         match self.standby.takers.pop_front() {
             Some((_, Some(reply))) => self.replies.unsplit(reply),
@@ -146,13 +146,13 @@ impl Execution<'_, '_> {
         Ok(())
     }
 
-    /// Executes a taker's command if there is something for it. True if that has an answer.
+    /// Executes a blocked client's command if a key can serve it. True if the client is served.
     fn take(&mut self, taker: &Request) -> storage::Result<bool> {
         let Some(args) = batch::iter(&taker.commands).next().transpose()? else {
             return Ok(true);
         };
         if !self.txn.dataset().shard().accepts(taker) {
-            // Its Store takes it to the Region that has its slot.
+            // The client's node retries in the Region that has the slot.
             return Ok(false);
         }
         self.txn.select(database(taker.db)?);

@@ -1,4 +1,4 @@
-//! What the request of a blocked client asks for. It has one command.
+//! The wait condition of a blocked client's request. Such a request has one command.
 
 use bytes::{Bytes, BytesMut};
 use commands::context::ReadContext;
@@ -14,16 +14,16 @@ use storage::skew::ClockSkew;
 use crate::request::batch;
 use crate::{Call, Ran, ReadEffects, protocol};
 
-/// What a request waits for, and where.
+/// A wait condition, with its database and keys.
 pub(crate) struct Wish {
     pub(crate) db: u32,
     pub(crate) want: Want,
-    /// No key twice.
+    /// The keys, without duplicates.
     pub(crate) keys: SmallVec<[Bytes; 1]>,
 }
 
 impl Wish {
-    /// `None` if the request holds no command that waits.
+    /// `None` if the request holds no blocking command.
     pub(crate) fn of(request: &Request, level: Level) -> Option<Self> {
         let args = batch::iter(&request.commands).next()?.ok()?;
         let waits = Call::find(&args)?.command.traits.waits?;
@@ -42,7 +42,7 @@ impl Wish {
     }
 }
 
-/// What the command of a request would find at a time.
+/// Whether the request's command would find something at `now_ms`.
 pub fn ready(dataset: &Dataset, now_ms: u64, request: &Request) -> storage::Result<Ready> {
     ready_at(dataset.view(db_of(request), now_ms), request)
 }
@@ -54,7 +54,7 @@ fn ready_at(view: View<'_>, request: &Request) -> storage::Result<Ready> {
     }
 }
 
-/// The same for its arguments, the name first.
+/// Whether the command in `args`, name first, would find something.
 pub(crate) fn ready_in(ctx: &ReadContext<'_>, args: &[&[u8]]) -> storage::Result<Ready> {
     match Call::find(args).and_then(|call| call.command.traits.waits) {
         Some(waits) => (waits.ready)(ctx, waits.keys, args),
@@ -67,15 +67,15 @@ pub fn is_nothing(reply: &[u8]) -> bool {
     matches!(reply, b"*-1\r\n" | b"$-1\r\n" | b"_\r\n")
 }
 
-/// What a request that only reads finds.
+/// The result of a blocked request that only reads.
 pub(super) enum Found {
     Nothing,
     Reply(Bytes),
-    /// Something that is not at hand: the request has to go through the log.
+    /// The data is not in memory, so the request must go through the log.
     OnDisk,
 }
 
-/// Runs a request that only reads, if there is something for it.
+/// Runs a request that only reads, if a key can serve it.
 pub(super) fn read(dataset: &Dataset, now_ms: u64, request: &Request) -> storage::Result<Found> {
     let view = || match request.no_touch {
         true => dataset.view(db_of(request), now_ms).without_touching(),
@@ -90,7 +90,7 @@ pub(super) fn read(dataset: &Dataset, now_ms: u64, request: &Request) -> storage
     };
     let mut reply = BytesMut::new();
     let mut out = Writer::new(&mut reply, protocol(request.protocol));
-    // Expired keys are left to others.
+    // Expired keys are not removed here.
     let ran = call.read(
         view(),
         0,

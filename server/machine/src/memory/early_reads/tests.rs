@@ -86,7 +86,7 @@ impl Replica {
         })
     }
 
-    /// Lets `meanwhile` run when a checkpoint is on the disk, and not yet known to be. Then drops all keys from memory.
+    /// Runs `meanwhile` after a checkpoint is written, but before the data set learns of that. Then drops all keys from memory.
     fn checkpoint(&self, meanwhile: impl FnOnce()) {
         let checkpoint = self.machine.change().freeze();
         let done = checkpoint.map(|it| it.run(&*self.engine).expect("it is written"));

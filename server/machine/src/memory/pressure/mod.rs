@@ -1,10 +1,10 @@
 //! How far a cache exceeds its memory limit, as seen by the thread that executes an entry. Eviction starts as soon as the limit is
 //! exceeded, and writers wait when eviction lags behind. Memory is *full* when eviction cannot make room.
 //!
-//! It is derived from the Region's memory before an entry's answers leave, on every replica. So it is never older than a reply, and a new
-//! leader knows it from its first entry on.
+//! Every replica computes the pressure from the Region's memory before an entry's responses leave. So the pressure is never older than a
+//! reply, and a new leader knows it from its first entry on.
 //!
-//! The limit is the Store's. With several Regions, an entry of one changes the pressure on all of them (`parts`).
+//! The limit applies to the whole node. With several Regions, an entry of one changes the pressure on all of them (`parts`).
 
 mod parts;
 
@@ -18,13 +18,13 @@ use tokio::sync::{Notify, watch};
 
 use self::parts::{Division, Usage};
 
-/// Writers wait from one part in so many of the limit above it on, and go on at half of that.
+/// Writers wait once the excess is above the limit divided by this. They go on when it has fallen to half of that.
 const HIGH_PARTS: u64 = 64;
 
-/// While keys are in memory twice because they move, memory is full only this fraction above the limit.
+/// While a move keeps keys in memory twice, memory is full only when the excess is above the limit divided by this.
 const MOVING_PARTS: u64 = 8;
 
-/// Of one Region. Shared by those who execute, delete and wait.
+/// The memory pressure on one Region. Shared by the threads that execute entries, the eviction, and waiting writers.
 pub struct Pressure {
     own: Arc<Gauge>,
     store: Arc<Common>,
@@ -34,30 +34,30 @@ pub struct Pressure {
 struct Gauge {
     part_bytes: AtomicU64,
     is_full: AtomicBool,
-    /// For a look that costs nothing.
+    /// A copy of `high` that is cheap to read.
     is_high: AtomicBool,
     high: watch::Sender<bool>,
     risen: Notify,
     asked: Mutex<Asked>,
 }
 
-/// What a leader evicts for Stores that have more data than its own.
+/// The eviction that a leader does for nodes that have more data than its own node.
 #[derive(Default)]
 pub struct Asked {
-    /// Still to be evicted.
+    /// Bytes still to be evicted.
     pub bytes: u64,
-    /// The last entry that has evicted some. A follower that has not executed it would ask for them twice.
+    /// The last entry that has evicted some of them. A follower that has not executed it would ask for the same bytes twice.
     pub evicted_at: LogIndex,
 }
 
 #[derive(Default)]
 struct Common {
     regions: Mutex<Vec<Member>>,
-    /// The Store exceeds its limit.
+    /// The node exceeds its limit.
     is_over: AtomicBool,
-    /// By more than the usual lag of its leaders.
+    /// The excess is more than the usual lag of the leaders explains.
     is_far_over: AtomicBool,
-    /// Has all Regions drop what does not fit.
+    /// Makes all Regions drop the objects that do not fit.
     make_room: OnceLock<Box<dyn Fn() + Send + Sync>>,
 }
 
@@ -84,7 +84,7 @@ impl Drop for Pressure {
 }
 
 impl Gauge {
-    /// The Store is `over` its `limit`, and this Region has to evict `part`.
+    /// Records that the node is `over` bytes above its `limit`, and that this Region must evict `part`.
     fn set(&self, limit: u64, over: u64, part: u64, is_full: bool) {
         if self.part_bytes.swap(part, Ordering::Relaxed) == 0 && part > 0 {
             self.risen.notify_one();
@@ -115,17 +115,17 @@ impl Pressure {
         Self { own, store }
     }
 
-    /// Of another Region of this Store.
+    /// Creates the pressure of another Region of this node.
     pub(crate) fn beside(&self, has_seats: bool) -> Self {
         Self::of(Arc::clone(&self.store), has_seats)
     }
 
-    /// Whether the Store has other Regions.
+    /// Whether the node has other Regions.
     pub fn is_shared(&self) -> bool {
         Arc::strong_count(&self.store) > 1
     }
 
-    /// To be called under the lock, when the data, the limit or the policy may have changed.
+    /// Recomputes the pressure. Call it under the lock whenever the data, the limit or the policy may have changed.
     pub fn look(&self, dataset: &Dataset) {
         if !dataset.is_meant_as_cache() && !self.is_over() {
             return;
@@ -205,12 +205,12 @@ impl Pressure {
         }
     }
 
-    /// Whether the data of the Store exceeds the limit.
+    /// Whether the node's data exceeds the limit.
     pub fn is_over(&self) -> bool {
         self.store.is_over.load(Ordering::Relaxed)
     }
 
-    /// Whether a Store with several Regions exceeds it by more than the usual lag of their leaders.
+    /// Whether a node with several Regions exceeds the limit by more than the usual lag of their leaders.
     pub fn is_far_over(&self) -> bool {
         self.store.is_far_over.load(Ordering::Relaxed)
     }
@@ -225,24 +225,24 @@ impl Pressure {
         self.own.part_bytes.load(Ordering::Relaxed)
     }
 
-    /// Sets what [`Self::ask_others_for_room`] does. The first call of a Store counts.
+    /// Sets the function that [`Self::ask_others_for_room`] calls. Only the first call on a node has an effect.
     pub fn on_lack_of_room(&self, make_room: impl Fn() + Send + Sync + 'static) {
         self.store.make_room.get_or_init(|| Box::new(make_room));
     }
 
-    /// Has the other Regions drop the objects for which a store has no room, soon.
+    /// Asks the other Regions to drop objects soon, if a store (not a cache) has no room for them.
     pub fn ask_others_for_room(&self) {
         if let Some(make_room) = self.store.make_room.get().filter(|_| self.is_shared()) {
             make_room();
         }
     }
 
-    /// The limit has changed, or what happens beyond it: that is to be looked at now.
+    /// Wakes [`Self::risen`], because the limit or the policy has changed.
     pub fn rouse(&self) {
         self.own.risen.notify_one();
     }
 
-    /// Ready when a limit was exceeded that was not before, or has changed.
+    /// Waits until the limit is newly exceeded, or has changed.
     pub async fn risen(&self) {
         self.own.risen.notified().await;
     }
@@ -253,19 +253,19 @@ impl Pressure {
         self.own.is_full.load(Ordering::Relaxed)
     }
 
-    /// Whether writers are to wait.
+    /// Whether writers must wait.
     #[inline]
     pub fn is_high(&self) -> bool {
         self.own.is_high.load(Ordering::Relaxed)
     }
 
-    /// Ready when they need not.
+    /// Waits until writers may go on.
     pub async fn relieved(&self) {
-        // The sender is this one's own.
+        // Cannot fail: `self` owns the sender.
         let _ = self.own.high.subscribe().wait_for(|high| !high).await;
     }
 
-    /// This Store evicts nothing for now: nobody waits for it.
+    /// Releases the waiting writers, because this node evicts nothing for now.
     pub fn give_up(&self) {
         if self.is_high() {
             self.own.set_high(false);

@@ -1,34 +1,34 @@
-//! Which Regions of a cache evict when their data together exceeds the Store's limit.
+//! Decides which Regions of a cache evict when their data together exceeds the node's limit.
 //!
-//! Only a Region's leader knows which of its keys are in use, so keys of two Regions cannot be compared. But every Store sees how much
-//! each Region takes in. A Region's *quota* follows that, so a key that nobody uses lives about equally long everywhere. Regions above
-//! their quotas evict. A small Region has a floor, so a flood elsewhere does not take its keys.
+//! Only a Region's leader knows which of its keys are in use, so keys of two Regions cannot be compared. But every node sees how much each
+//! Region takes in. A Region's *quota* follows its intake, so an unused key lives about equally long everywhere. Regions above their quotas
+//! evict. A small Region has a floor, so a flood of writes elsewhere does not evict its keys.
 //!
-//! Leaders on different Stores may disagree, and a Region may have no leader. So beyond a slack all Regions above the floor evict.
-//! A Region with seats does not. The others hear of the excess later than one that is led here, which would lose all its keys.
+//! Leaders on different nodes may disagree, and a Region may have no leader. So beyond a slack, all Regions above the floor evict, except
+//! placed Regions. A placed Region that is led here sees the excess before the others do, and would lose all its keys.
 
 /// The floors of all Regions together are the limit divided by this.
 const FLOOR_PARTS: u64 = 4;
 /// The slack is the limit divided by this. Writers begin to wait only above it.
 const SLACK_PARTS: u64 = 256;
-/// While any key may be evicted, memory is full only if the others exceed the limit by the limit divided by this.
+/// While any key is evictable, memory is full only if the unevictable keys exceed the limit by the limit divided by this.
 const DOUBT_PARTS: u64 = 8;
 
-/// What one Region takes.
+/// The memory use of one Region.
 #[derive(Clone, Copy, Debug, Default)]
 pub(super) struct Usage {
     pub(super) bytes: u64,
     pub(super) evictable_bytes: u64,
-    /// By how much it has grown lately, whatever was deleted in between.
+    /// The Region's recent growth. Deletions are not subtracted.
     pub(super) intake_bytes: u64,
     pub(super) has_seats: bool,
 }
 
-/// The sums from which each Region's part follows.
+/// The totals from which each Region's share of the eviction is computed.
 pub(super) struct Division {
     limit: u64,
     floor: u64,
-    /// Of all Regions.
+    /// The sum over all Regions.
     pub(super) all: Usage,
     above_quotas: u64,
     above_floors: u64,
@@ -59,14 +59,14 @@ impl Division {
         self.all.bytes.saturating_sub(self.limit)
     }
 
-    /// Whether they are more than the slack.
+    /// Whether the excess is more than the slack.
     pub(super) fn is_far_over(&self) -> bool {
         self.over() > self.limit / SLACK_PARTS
     }
 
-    /// Whether eviction cannot bring the data within the limit and this many `tolerated` bytes more.
+    /// Whether eviction cannot bring the data down to the limit plus `tolerated` bytes.
     pub(super) fn is_full(&self, tolerated: u64) -> bool {
-        // A Region that lags, or has no leader, keeps its evictable keys for any time. Their size is an estimate.
+        // A Region that lags, or has no leader, may keep its evictable keys indefinitely. Their size is an estimate.
         let doubt = match self.all.evictable_bytes {
             0 => 0,
             bytes => bytes + self.limit / DOUBT_PARTS,
@@ -84,7 +84,7 @@ impl Division {
             all => scale(bytes, self.above_floor(region), all),
         };
         match self.above_quotas {
-            // Those above their quotas have no key that may go.
+            // The Regions above their quotas have no evictable key.
             0 => by_size(self.over() + spare),
             all if region.has_seats => scale(self.over() + spare, self.above_quota(region), all),
             all => scale(self.over() + spare, self.above_quota(region), all).max(by_size(
@@ -123,7 +123,7 @@ fn scale(bytes: u64, part: u64, whole: u64) -> u64 {
 mod tests {
     use super::*;
 
-    /// With a limit of 24,000. A Region is its bytes, those that may go, and its intake.
+    /// The limit is 24,000. Each Region is given as its bytes, its evictable bytes and its intake.
     fn usages(regions: [(u64, u64, u64); 3]) -> [Usage; 3] {
         regions.map(|(bytes, evictable_bytes, intake_bytes)| Usage {
             bytes,
