@@ -1,4 +1,4 @@
-//! What all parts of the server use: configuration, users, statistics, sessions, notifications and the operating system.
+//! The base for all parts of the server: configuration, users, statistics, sessions, notifications and the operating system.
 
 pub mod acl;
 pub mod config;

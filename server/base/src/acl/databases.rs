@@ -1,4 +1,4 @@
-//! What limits the databases of a request: the directive `databases`, and Valkey's rules `db=0,1` and `resetdbs`.
+//! Limits on the databases of a request: the directive `databases`, and Valkey's rules `db=0,1` and `resetdbs`.
 
 use std::collections::BTreeSet;
 
@@ -10,8 +10,8 @@ use storage::proto::command::Request;
 use super::error::{Denial, Mistake};
 use super::profile::Profile;
 
-/// How many databases a client may use. The data always has [`DB_COUNT`], so Stores may differ in this: a request carries the number of its
-/// client's Store.
+/// How many databases a client may use. The data always has [`DB_COUNT`], so nodes may differ in this: a request carries the number of its
+/// client's node.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct DbCount(u8);
 
@@ -22,12 +22,12 @@ impl Default for DbCount {
 }
 
 impl DbCount {
-    /// `None` unless it is from 1 to [`DB_COUNT`].
+    /// `None` unless `count` is from 1 to [`DB_COUNT`].
     pub fn new(count: u8) -> Option<Self> {
         (1..=DB_COUNT).contains(&count).then_some(Self(count))
     }
 
-    /// For the commands of this request.
+    /// The count that applies to the commands of this request.
     #[inline]
     pub fn of(request: &Request) -> Self {
         let told = u8::try_from(request.databases).ok();
@@ -39,7 +39,7 @@ impl DbCount {
         self.0
     }
 
-    /// Whether it limits nothing.
+    /// Whether all databases are allowed.
     #[inline]
     pub fn is_all(self) -> bool {
         self.0 == DB_COUNT
@@ -60,12 +60,12 @@ impl DbCount {
     }
 }
 
-/// The databases that a selector allows. As in Valkey, a rule may name some that do not exist.
+/// The databases that a selector allows. As in Valkey, a rule may name databases that do not exist.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub(super) struct Databases(BTreeSet<i32>);
 
 impl Databases {
-    /// Reads numbers with commas between them.
+    /// Parses comma-separated numbers.
     pub(super) fn parse(list: &[u8]) -> Result<Self, Mistake> {
         let number = |digits: &[u8]| {
             let text = std::str::from_utf8(digits).map_err(|_| Mistake::Syntax)?;
@@ -77,7 +77,7 @@ impl Databases {
         numbers.map(Self)
     }
 
-    /// The rule.
+    /// The rule as text.
     pub(super) fn describe(&self) -> Vec<u8> {
         if self.0.is_empty() {
             return b"resetdbs".to_vec();

@@ -1,7 +1,7 @@
-//! The users that this Store knows now.
+//! The users that this node knows now.
 //!
-//! Connections get the newest users, which may come from the leader before this Store has applied them. Scripts in an entry get those
-//! of their Region at that entry.
+//! Connections get the newest users, which may come from the leader before this node has applied them. Scripts in an entry get the users of
+//! their Region as of that entry.
 
 use std::collections::BTreeMap;
 use std::sync::atomic::{AtomicU64, Ordering};
@@ -16,22 +16,22 @@ use super::profile::Profile;
 use super::selector::Selector;
 use super::users::Users;
 
-/// See the module's page.
+/// The newest known users, the commands' profiles, and the log of refusals.
 #[derive(Debug, Default)]
 pub struct Directory {
     newest: watch::Sender<Arc<Users>>,
-    /// Of `newest`, for connections that ask before every command.
+    /// The version of `newest`, for connections that check it before every command.
     version: AtomicU64,
     /// By the commands' own names, whatever `rename-command` says.
     commands: BTreeMap<&'static str, Profile>,
-    /// What was refused.
+    /// The refusals, for ACL LOG.
     pub log: Log,
-    /// Why an [`Order`](super::Order) of this start was not carried out, and what to do.
+    /// Why an [`Order`](super::Order) given at this start was not carried out, and what to do.
     pub refused_order: OnceLock<String>,
 }
 
 impl Directory {
-    /// The `configured` users count until there are replicated ones.
+    /// The `configured` users apply until there are replicated ones.
     pub fn new(configured: Users, commands: impl IntoIterator<Item = Profile>) -> Self {
         warn_of_unknown_names(&Users::default(), &configured);
         let commands = commands
@@ -44,7 +44,7 @@ impl Directory {
         }
     }
 
-    /// Takes committed users, unless newer ones are known.
+    /// Adopts committed users, unless newer ones are known.
     pub fn learn(&self, users: Arc<Users>) {
         self.newest.send_if_modified(|known| {
             let is_newer = users.version() > known.version();
@@ -68,7 +68,7 @@ impl Directory {
         self.version.load(Ordering::Acquire)
     }
 
-    /// Tells when [`Self::newest`] changes.
+    /// Notifies when [`Self::newest`] changes.
     pub fn subscribe(&self) -> watch::Receiver<Arc<Users>> {
         self.newest.subscribe()
     }
@@ -78,21 +78,21 @@ impl Directory {
         self.command_at(args, NEWEST)
     }
 
-    /// The same among the subcommands that all members know at this level.
+    /// Finds a request's command or subcommand, among the subcommands that all members know at this level.
     pub fn command_at(&self, args: &[&[u8]], level: Level) -> Option<&Profile> {
         let find = |words: &[&[u8]]| {
             let name = words.join(&b'|').to_ascii_lowercase();
             self.commands.get(std::str::from_utf8(&name).ok()?)
         };
         let command = find(args.get(..1)?)?;
-        // Versions up to SAFEGUARDS find every subcommand of theirs at any level.
+        // Versions up to SAFEGUARDS find all their subcommands at any level.
         let is_known = |it: &&Profile| docs::level_of(it.spec.name) <= Some(level.max(SAFEGUARDS));
         let subcommand = args.get(..2).and_then(find).filter(is_known);
         Some(subcommand.unwrap_or(command))
     }
 }
 
-/// A mistyped name leaves a command allowed, so the log tells of each user whose rules have changed.
+/// Logs the unknown names in each changed user's rules, because a mistyped name leaves a command allowed.
 fn warn_of_unknown_names(before: &Users, after: &Users) {
     for user in after.iter() {
         let selectors = user.selectors();

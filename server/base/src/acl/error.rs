@@ -40,10 +40,10 @@ pub enum RuleError {
     /// A rule, and its mistake.
     #[error("Error in ACL SETUSER modifier '{0}': {1}")]
     Rule(String, Mistake),
-    /// The first word of a selector that does not end.
+    /// The first word of a selector that is not closed.
     #[error("Unmatched parenthesis in acl selector starting at '{0}'.")]
     Unmatched(String),
-    /// The name cannot stand in a line.
+    /// The name is empty, or would break a line of rules.
     #[error("Usernames can't contain spaces or null characters, or be empty")]
     BadName,
     /// A file has two lines for this user.
@@ -67,7 +67,7 @@ impl RuleError {
 /// Why a user may not run a request. Where all selectors refuse, the greatest reason is reported: that selector came closest.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub enum Denial {
-    /// The database at this position; `None`: the one that the command works on.
+    /// The database at this argument position; `None` for the database that the command works on.
     Database(Option<usize>),
     /// The command itself.
     Command,

@@ -1,4 +1,4 @@
-//! The commands and logins that this Store refused: ACL LOG, and the counters of INFO.
+//! The commands and logins that this node refused: ACL LOG, and the counters of INFO.
 
 use std::collections::VecDeque;
 use std::time::{SystemTime, UNIX_EPOCH};
@@ -10,9 +10,9 @@ use super::error::Denial;
 use super::profile::Profile;
 use super::user::User;
 
-/// Equal refusals share an entry if it is among this many of the newest,
+/// A refusal is merged with an equal entry only if that is among this many newest entries.
 const GROUPED_ENTRIES: usize = 10;
-/// and was last updated within this time.
+/// That entry must also have been updated within this time.
 const GROUPED_MS: u64 = 60_000;
 /// Longer names and keys are cut, so that a client without rights cannot fill the memory.
 const MAX_TEXT_BYTES: usize = 1024;
@@ -32,7 +32,7 @@ pub enum Reason {
     Database,
 }
 
-/// Where the command stood.
+/// Where the command was called.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Context {
     /// By itself.
@@ -53,7 +53,7 @@ pub struct Refusal {
 }
 
 impl Refusal {
-    /// Of a request.
+    /// The refusal of a command.
     pub fn of_command(
         denial: Denial,
         context: Context,
@@ -75,7 +75,7 @@ impl Refusal {
         }
     }
 
-    /// Of a login by AUTH or HELLO.
+    /// The refusal of a login by AUTH or HELLO.
     pub fn of_login(command: &[u8], user: &[u8]) -> Self {
         Self {
             reason: Reason::Auth,
@@ -100,7 +100,7 @@ struct LogEntry {
     client: String,
 }
 
-/// See the module's page.
+/// The recent refusals, and their totals by reason.
 #[derive(Debug, Default)]
 pub struct Log(Mutex<LogState>);
 
@@ -115,7 +115,7 @@ struct LogState {
 }
 
 impl Log {
-    /// `acllog-max-len`. Older entries go when the next one comes.
+    /// Sets `acllog-max-len`. Excess entries are dropped when the next one is added.
     pub fn set_max_len(&self, max_len: usize) {
         self.0.lock().max_len = max_len;
     }

@@ -1,7 +1,7 @@
-//! Users and their permissions, by the rules of Redis 7.2 and of Valkey 9. This module knows neither connections nor other Stores.
+//! Users and their permissions, by the rules of Redis 7.2 and of Valkey 9. This module knows neither connections nor other nodes.
 //!
-//! Checks are deterministic, because every replica repeats them for the commands of a script. `services::users` tells how a change
-//! reaches all Stores.
+//! Checks are deterministic, because every replica repeats them for the commands of a script. `services::users` explains how a change
+//! reaches all nodes.
 //!
 //! | module | what it holds |
 //! |---|---|
@@ -10,8 +10,8 @@
 //! | [`databases`] | the databases that a request names, and what limits them |
 //! | `user` | passwords and selectors; their rules |
 //! | `users` | all users; as lines of a file, and as they are replicated |
-//! | `orders` | how an operator gets in again without a login |
-//! | `directory` | the users that this Store knows now |
+//! | `orders` | how a locked-out operator regains access |
+//! | `directory` | the users that this node knows now |
 //! | `error` | wrong rules, and refused commands |
 //! | `log` | the refusals that ACL LOG shows |
 

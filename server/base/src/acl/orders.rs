@@ -1,8 +1,8 @@
-//! How an operator gets in again without a login: a Store is started with an *order* to change the users.
+//! How a locked-out operator regains access: a node is started with an *order*, an option that changes the users.
 //!
-//! An order acts once, although its option may stay in a unit file that all nodes share. So the users carry a *mark* for each Store that was
-//! last started with it. The first mark is replicated together with the change itself. A Store removes its mark when it starts without the
-//! option, and the order can act again when no mark is left.
+//! An order acts once, although its option may stay in a unit file that all nodes share. So the users carry a *mark* for each node that was
+//! last started with the option. The first mark is replicated together with the change itself. A node removes its mark when it starts
+//! without the option. The order can act again when no mark is left.
 
 use std::collections::BTreeSet;
 
@@ -13,7 +13,7 @@ use super::selector::ChannelsDefault;
 use super::user::User;
 use super::users::{DEFAULT_USER, Users};
 
-/// A mark is stored as a disabled user whose name begins with this. So members of older versions read it and keep it.
+/// A mark is stored as a disabled user whose name has this prefix. So members of older versions can read it, and keep it.
 const MARK: &str = "\u{1f}done:";
 
 /// The values of `acl-replace`.
@@ -21,13 +21,13 @@ const MARK: &str = "\u{1f}done:";
 pub enum AclReplace {
     /// No order.
     No,
-    /// Unless clients without a password would gain access.
+    /// Replace the users, unless clients without a password would gain access.
     Yes,
-    /// Even then.
+    /// Replace the users, even if clients without a password gain access.
     Open,
 }
 
-/// What a Store was started to do.
+/// A change of users that a node's start options ask for.
 pub enum Order<'a> {
     /// `acl-replace`
     Replace {
@@ -38,15 +38,15 @@ pub enum Order<'a> {
     },
     /// `acl-reset-password`
     ResetPassword {
-        /// Whose.
+        /// The name of the user.
         user: &'a str,
-        /// The new one, or why its file cannot be read. The file may be gone once the order has acted.
+        /// The new password, or why its file cannot be read. The file may be gone once the order has acted.
         password: Result<Vec<u8>, String>,
     },
 }
 
 impl Order<'_> {
-    /// The directive that gives it.
+    /// The directive that gives this order.
     pub fn directive(&self) -> &'static str {
         match self {
             Self::Replace { .. } => "acl-replace",
@@ -54,7 +54,7 @@ impl Order<'_> {
         }
     }
 
-    /// Orders of the same name are the same.
+    /// Identifies the order: orders with the same name count as one.
     fn name(&self) -> String {
         match self {
             Self::Replace { .. } => self.directive().to_owned(),
@@ -63,7 +63,7 @@ impl Order<'_> {
     }
 }
 
-/// The marks: each a Store, and the name of an order.
+/// The marks. Each has a node and the name of an order.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub(super) struct Done(BTreeSet<(StoreId, String)>);
 
@@ -99,12 +99,12 @@ impl Users {
         self.done.0.iter().any(|(_, done)| *done == name)
     }
 
-    /// Whether this Store has a mark.
+    /// Whether this node has a mark.
     pub fn has_mark_of(&self, store: StoreId) -> bool {
         self.done.0.iter().any(|(marked, _)| *marked == store)
     }
 
-    /// Replaces the marks of `store`. It also takes over those that removed Stores have left for the same orders.
+    /// Replaces the marks of `store`. Also takes over the marks that removed nodes have left for the same orders.
     pub fn mark(
         &mut self,
         store: StoreId,
@@ -123,7 +123,7 @@ impl Users {
             .extend(names.into_iter().map(|name| (store, name)));
     }
 
-    /// The users after those of the `orders` that have not acted yet. The error says what to do.
+    /// The users after carrying out the `orders` that have not acted yet. The error says what to do.
     pub fn obeying(&self, orders: &[Order<'_>], requirepass: &str) -> Result<Self, String> {
         let (mut users, mut may_open) = (self.clone(), false);
         for order in orders.iter().filter(|order| !self.has_obeyed(order)) {
@@ -148,7 +148,7 @@ impl Users {
                         password or as off. If you want an open cluster, use acl-replace open"
                 .to_owned());
         }
-        // Other Stores may have no `requirepass`.
+        // Other nodes may have no `requirepass`.
         users.reset_password(DEFAULT_USER, requirepass.as_bytes())?;
         Ok(users)
     }
@@ -187,7 +187,7 @@ impl Users {
     }
 }
 
-/// Whether a client without a password may do something as `after` that it could not do as `before`. Where in doubt, it may.
+/// Whether a client without a password gains any right when `before` becomes `after`. True if in doubt.
 fn opens(before: &User, after: &User) -> bool {
     let had_as_much = before.is_unrestricted() || before.selectors() == after.selectors();
     after.accepts(None) && !(before.accepts(None) && had_as_much)

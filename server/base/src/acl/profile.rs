@@ -1,4 +1,4 @@
-//! What a check of permissions needs to know of a command, looked up once.
+//! The facts about a command that permission checks need, looked up once.
 
 use std::ops::Range;
 
@@ -34,7 +34,7 @@ const OF_VALKEY: [&str; 6] = [
     "script|show",
 ];
 
-/// What a request does with a key, or what a pattern permits.
+/// The access that a request needs to a key, or that a pattern permits.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub(super) struct KeyAccess {
     pub(super) read: bool,
@@ -64,7 +64,7 @@ pub(super) enum Channels {
 /// A command, as permissions see it.
 #[derive(Clone, Copy, Debug)]
 pub struct Profile {
-    /// Its row.
+    /// The command's row in its table.
     pub spec: &'static Spec,
     /// The name without the subcommand.
     pub(super) command: &'static str,
@@ -76,7 +76,7 @@ pub struct Profile {
 }
 
 impl Profile {
-    /// Of the command with this row.
+    /// Builds the profile of the command with this row.
     pub fn of(spec: &'static Spec) -> Self {
         Self {
             spec,
@@ -92,7 +92,7 @@ impl Profile {
         }
     }
 
-    /// Whether requests have keys. Shard channels only stand where keys would.
+    /// Whether the command has keys. Shard channels take the positions of keys, but are not keys.
     pub(super) fn has_keys(&self) -> bool {
         !self.spec.keys.is_none() && self.spec.group != Group::PubSub
     }
@@ -105,7 +105,7 @@ impl Profile {
         self.has_keys() || of_data.any(|bit| self.categories & bit != 0)
     }
 
-    /// What a request does with the key at `position`.
+    /// The access that a request needs to the key at `position`.
     pub(super) fn access(&self, args: &[&[u8]], position: usize) -> KeyAccess {
         match self.spec.key_flags(args, position) {
             [] => KeyAccess::FULL,
@@ -150,7 +150,7 @@ pub(super) fn may_exist_elsewhere(name: &str) -> bool {
         _ if is_command(name) => false,
         (Some(category), _) => is_word(category) && category_bit(name).is_none(),
         (None, None) => is_word(name),
-        // A wrong subcommand is a mistake, as in Redis. But a rule that was stored before its command came must stay readable.
+        // A wrong subcommand is a mistake, as in Redis. But a rule stored before its command was added must stay readable.
         (None, Some((command, subcommand))) => {
             is_word(command)
                 && is_word(subcommand)
@@ -178,7 +178,7 @@ fn is_among(names: &[&str], name: &str) -> bool {
     names.contains(&name) || names.contains(&name.split('|').next().unwrap_or_default())
 }
 
-/// Whether a command has subcommands. All that do have HELP.
+/// Whether a command has subcommands. Every such command has HELP.
 pub(super) fn is_container(name: &str) -> bool {
     docs::of(&format!("{name}|help")).is_some()
 }

@@ -21,22 +21,22 @@ pub enum ChannelsDefault {
     All,
 }
 
-/// What a rule about commands names.
+/// The target of a command rule.
 #[derive(Clone, Debug, PartialEq, Eq)]
 enum Target {
-    /// With its bit.
+    /// A category, with its bit.
     Category(u32),
     Command,
     /// A subcommand, or the first argument of a plain command. In lower case.
     FirstArgument(String),
-    /// A command or category that does not exist here. The rule is kept for a version that has it, and for the way back to Redis.
+    /// A command or category that does not exist here. The rule is kept for a version that has it, and for migrating back to Redis.
     Unknown,
 }
 
 #[derive(Clone, Debug, PartialEq, Eq)]
 struct CommandRule {
     allows: bool,
-    /// Of the command, or of the category with its `@`.
+    /// The name of the command, or of the category with its `@`.
     name: String,
     target: Target,
 }
@@ -83,7 +83,7 @@ impl CommandRule {
         }
     }
 
-    /// As a rule has it, without its sign.
+    /// The name as written in a rule, without the sign.
     fn full_name(&self) -> String {
         match &self.target {
             Target::FirstArgument(first) => format!("{}|{first}", self.name),
@@ -97,21 +97,21 @@ impl CommandRule {
     }
 }
 
-/// See the module's page.
+/// One set of permissions: commands, keys, channels and databases.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct Selector {
-    /// The verdict on commands that no rule concerns.
+    /// Whether commands that match no rule are allowed.
     all_commands: bool,
-    /// The last rule that concerns a command decides.
+    /// The last rule that matches a command decides.
     commands: Vec<CommandRule>,
     keys: Vec<(Vec<u8>, KeyAccess)>,
     channels: Vec<Vec<u8>>,
-    /// `None`: all.
+    /// `None` allows all databases.
     databases: Option<Databases>,
 }
 
 impl Selector {
-    /// One that allows no command and no key.
+    /// A selector that allows no command and no key.
     pub(super) fn new(channels: ChannelsDefault) -> Self {
         let channels = (channels == ChannelsDefault::All).then(|| EVERYTHING.to_vec());
         Self {
@@ -128,7 +128,7 @@ impl Selector {
         }
     }
 
-    /// Makes one of rules with spaces between them.
+    /// Parses a selector from space-separated rules.
     pub(super) fn parse(rules: &[u8], channels: ChannelsDefault) -> Result<Self, Mistake> {
         let mut selector = Self::new(channels);
         words(rules).try_for_each(|rule| selector.apply(rule))?;
@@ -266,7 +266,7 @@ impl Selector {
         Ok(())
     }
 
-    /// A pattern of PSUBSCRIBE must be one of the selector's, letter for letter.
+    /// Whether a channel is allowed. A pattern of PSUBSCRIBE must equal one of the selector's patterns exactly.
     pub(super) fn allows_channel(&self, name: &[u8], is_pattern: bool) -> bool {
         self.channels.iter().any(|allowed| {
             allowed == EVERYTHING
@@ -294,7 +294,7 @@ impl Selector {
             .fold(least, Ord::max)
     }
 
-    /// The commands and categories that it forbids, and that do not exist.
+    /// The forbidden commands and categories that do not exist here.
     pub(super) fn unknown_names(&self) -> impl Iterator<Item = &str> {
         let unknown = self
             .commands

@@ -50,7 +50,7 @@ impl fmt::Debug for PasswordHash {
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct User {
     name: Bytes,
-    /// The version of the users that created it. A user of the same name that comes later is another one.
+    /// The version of the users in which it was created. A later user of the same name is a different user.
     pub(super) created: u64,
     is_enabled: bool,
     /// `None`: any password will do.
@@ -59,7 +59,7 @@ pub struct User {
     skips_sanitizing: bool,
     /// Never empty. Rules outside of parentheses change the first.
     selectors: Vec<Selector>,
-    /// Follows from the selectors, and spares most connections all checks.
+    /// Derived from the selectors. It lets most connections skip all checks.
     is_unrestricted: bool,
 }
 
@@ -77,7 +77,7 @@ impl User {
         }
     }
 
-    /// One who needs no password and may do everything.
+    /// A user who needs no password and may do everything.
     pub(super) fn unrestricted(name: &[u8]) -> Self {
         Self {
             is_enabled: true,

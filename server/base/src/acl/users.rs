@@ -1,6 +1,6 @@
 //! All users at one version.
 //!
-//! `requirepass` belongs to one Store and is not replicated. It is the password of `default` for as long as that user has `nopass`.
+//! `requirepass` belongs to one node and is not replicated. It is the password of `default` for as long as that user has `nopass`.
 
 use std::borrow::Cow;
 use std::collections::BTreeMap;
@@ -17,7 +17,7 @@ use super::user::{PasswordHash, User};
 /// The user of a connection that has not sent AUTH. It always exists.
 pub const DEFAULT_USER: &[u8] = b"default";
 
-/// See the module's page.
+/// One version of the table of users.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Users {
     /// 0: these users are not replicated.
@@ -50,7 +50,7 @@ impl Users {
         }
     }
 
-    /// Makes users of lines, each a name and its rules. Returns every mistake with the label of its line.
+    /// Builds users from lines, each with a name and its rules. Returns every mistake with the label of its line.
     pub fn of_lines<'w, L>(
         lines: impl IntoIterator<Item = (L, Vec<&'w [u8]>)>,
         channels: ChannelsDefault,
@@ -115,7 +115,7 @@ impl Users {
         Ok(Self::of(stored.version, users))
     }
 
-    /// As they are replicated: a line for each.
+    /// The replicated form: one line for each user.
     pub fn encode(&self) -> StoredUsers {
         let lines: Vec<_> = self
             .iter()
@@ -128,12 +128,12 @@ impl Users {
         }
     }
 
-    /// Counts the replicated changes.
+    /// The number of replicated changes so far.
     pub fn version(&self) -> u64 {
         self.version
     }
 
-    /// In order of their names.
+    /// All users, ordered by name.
     pub fn iter(&self) -> impl ExactSizeIterator<Item = &Arc<User>> {
         self.by_name.values()
     }
@@ -148,7 +148,7 @@ impl Users {
         &self.by_name[DEFAULT_USER]
     }
 
-    /// What has become of a user of an earlier version. `None` if it was deleted, even if the name is in use again.
+    /// The present state of a user from an earlier version. `None` if it was deleted, even if the name is in use again.
     pub fn successor(&self, earlier: &User) -> Option<&Arc<User>> {
         self.get(earlier.name())
             .filter(|user| user.created == earlier.created)
@@ -205,7 +205,7 @@ impl Users {
         self.by_name = Self::of(self.version, users).by_name;
     }
 
-    /// Gives a user the identity of its name, or a new one.
+    /// Gives a user the identity of the existing user of that name, or else a new identity.
     fn stamped(&self, mut user: User) -> User {
         user.created = self
             .get(user.name())
@@ -215,7 +215,7 @@ impl Users {
 }
 
 impl User {
-    /// The user as a Store with this `requirepass` sees it.
+    /// The user as a node with this `requirepass` sees it.
     pub fn with_requirepass(&self, requirepass: &str) -> Cow<'_, Self> {
         let mut user = Cow::Borrowed(self);
         if self.name() == DEFAULT_USER && self.passwords.is_none() && !requirepass.is_empty() {

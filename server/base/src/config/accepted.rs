@@ -6,7 +6,7 @@ use super::directives::Directive;
 use super::fields::{INT_MAX, bool_of, choice_of, int_of};
 use super::kind::{Choice, Kind};
 
-/// The values.
+/// The values of the directives that have no effect.
 #[derive(Clone, Debug, PartialEq, Eq)]
 #[expect(
     missing_docs,
@@ -19,7 +19,7 @@ pub struct Accepted {
 }
 
 impl Default for Accepted {
-    /// Redis's.
+    /// Redis's defaults.
     fn default() -> Self {
         Self {
             list_compress_depth: 0,
@@ -29,14 +29,14 @@ impl Default for Accepted {
     }
 }
 
-/// Whose payloads Redis looks into before it takes them.
+/// Which payloads Redis checks before it loads them.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Sanitize {
-    /// Nobody's.
+    /// No payloads.
     No,
-    /// Everybody's.
+    /// All payloads.
     Yes,
-    /// Those of RESTORE.
+    /// The payloads of RESTORE.
     Clients,
 }
 
@@ -90,7 +90,7 @@ pub const ROWS: &[Directive] = &[
 mod tests {
     use crate::config::Config;
 
-    /// What CONFIG SET accepts, CONFIG GET shows, by every name.
+    /// CONFIG GET shows every value that CONFIG SET accepts, under every name.
     #[test]
     fn values_are_shown_as_they_were_set() {
         let config = Config::default();

@@ -1,4 +1,4 @@
-//! What clients are told of a Store's address, beyond what other Stores use.
+//! The address that a node announces to clients, where it differs from the address that other nodes use.
 
 use storage::proto::store::Announced;
 
@@ -11,7 +11,7 @@ const HOST_LIMIT: usize = 256;
 /// `cluster-preferred-endpoint-type`: where clients of Redis Cluster are sent.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub enum EndpointType {
-    /// To a Store's address.
+    /// To a node's address.
     #[default]
     Ip,
     /// To its `cluster-announce-hostname`.
@@ -29,7 +29,7 @@ impl Choice for EndpointType {
 }
 
 impl EndpointType {
-    /// The endpoint of a Store. Without a `hostname` Redis says `?`, but the address is of more use.
+    /// The endpoint of a node. Without a `hostname` Redis reports `?`, but the address is more useful.
     pub fn choose<'a>(self, host: &'a str, hostname: &'a str) -> Option<&'a str> {
         match self {
             Self::Hostname if !hostname.is_empty() => Some(hostname),
@@ -40,7 +40,7 @@ impl EndpointType {
 }
 
 impl Settings {
-    /// What clients are told of this Store, if other Stores reach it at `host`. `None` if that is all.
+    /// The names that clients get for this node, which other nodes reach at `host`. `None` if clients get only `host`.
     pub fn announced(&self, host: &str) -> Option<Box<Announced>> {
         let other_host = Some(&self.cluster_announce_ip).filter(|ip| *ip != host);
         let announced = Announced {
@@ -52,7 +52,7 @@ impl Settings {
 }
 
 pub(super) fn set_ip(settings: &mut Settings, host: &str) -> Result<(), String> {
-    // IPv6 addresses, and the names of containers.
+    // These signs allow IPv6 addresses and the names of containers.
     settings.cluster_announce_ip = checked(host, b"-.:%[]_")?;
     Ok(())
 }
@@ -62,7 +62,7 @@ pub(super) fn set_hostname(settings: &mut Settings, name: &str) -> Result<(), St
     Ok(())
 }
 
-/// Other characters than letters, digits and `signs` could break a line of CLUSTER NODES.
+/// Allows only letters, digits and `signs`. Other characters could break a line of CLUSTER NODES.
 fn checked(host: &str, signs: &[u8]) -> Result<String, String> {
     if host.len() >= HOST_LIMIT {
         return Err(format!(

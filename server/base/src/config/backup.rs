@@ -7,7 +7,7 @@ use super::kind::{Choice, Kind};
 /// Which service gives the credentials for S3.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub enum BackupRole {
-    /// None is asked: variables give an access key.
+    /// No service: variables give an access key.
     #[default]
     None,
     /// The metadata service of an EC2 instance.
@@ -27,7 +27,7 @@ impl Choice for BackupRole {
     ];
 }
 
-/// The values.
+/// The values of the backup directives.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 #[expect(
     missing_docs,

@@ -1,12 +1,12 @@
-//! `maxmemory-clients`: a number of bytes, or a part of `maxmemory`.
+//! `maxmemory-clients`: a number of bytes, or a percentage of `maxmemory`.
 
 use super::kind::memory_bytes;
 use super::settings::Settings;
 
-/// A part of `maxmemory` is never less than this: a small one is a mistake, and would close everybody.
+/// The least limit that a percentage can give. A smaller one is a mistake, and would close all clients.
 const LEAST_PART_BYTES: u64 = 128 << 10;
 
-/// What all clients may take together.
+/// The memory limit for all clients together.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum ClientsLimit {
     /// A number of bytes. 0 means no limit.
@@ -40,7 +40,7 @@ impl ClientsLimit {
         }
     }
 
-    /// As CONFIG GET answers it.
+    /// The value as CONFIG GET shows it.
     pub fn text(self) -> String {
         match self {
             Self::Bytes(bytes) => bytes.to_string(),
@@ -50,7 +50,7 @@ impl ClientsLimit {
 }
 
 impl Settings {
-    /// What all clients may take together; none without a limit.
+    /// The memory limit for all clients together; `None` without a limit.
     #[inline]
     pub fn clients_limit_bytes(&self) -> Option<u64> {
         match self.maxmemory_clients {

@@ -1,4 +1,4 @@
-//! The directives of [`storage::types::Limits`]: when a collection is no longer kept in one piece of memory, and when a script is ended.
+//! The directives of [`storage::types::Limits`]: when a collection leaves its compact encoding, and when a script is ended.
 
 use storage::types::stream::Window;
 

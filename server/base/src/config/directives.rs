@@ -8,16 +8,16 @@ use super::kind::Kind;
 use super::settings::{AppendFsync, DebugAccess, LogLevel, Supervised};
 use super::{accepted, cluster, collections, forms, inert, insight, key_events, memory, tls};
 
-/// One row.
+/// One directive: a row of the table.
 #[derive(Debug)]
 pub struct Directive {
     /// Lower case, as in the file.
     pub name: &'static str,
-    /// Older names, also answered by CONFIG GET.
+    /// Older names, which CONFIG GET shows too.
     pub aliases: &'static [&'static str],
-    /// How the value is read and written, and where it is.
+    /// How the value is read and written, and which field holds it.
     pub kind: Kind,
-    /// As a line of the file has it, after the name.
+    /// The default, as written after the name in the file.
     pub default: &'static str,
     /// What it does, for operators. The first sentence stands alone in shell completions. Names and values are in backticks, further lines
     /// are list items that begin with `- `, and a word such as `docs/sizing.md` becomes a link.
@@ -78,7 +78,7 @@ impl Directive {
         self
     }
 
-    /// Older versions skip a directive that they do not have as such, so a further one needs a level: see [`storage::level`].
+    /// Marks the directive as cluster-wide. Older versions skip unknown cluster settings, so a new one needs a [`storage::level`].
     pub(super) const fn cluster_wide(mut self) -> Self {
         self.access = Access::ClusterWide;
         self
@@ -116,12 +116,12 @@ impl Directive {
         self.access == Access::ClusterWide
     }
 
-    /// Whether CONFIG SET explains why it refuses another value than the one in force.
+    /// Whether CONFIG SET accepts only the value in force, and explains why it refuses others.
     pub fn is_confirmed(&self) -> bool {
         self.access == Access::Confirmed
     }
 
-    /// Whether only its exact name shows it.
+    /// Whether CONFIG GET shows it only for its exact name.
     pub fn is_hidden(&self) -> bool {
         self.access == Access::Hidden
     }
@@ -198,7 +198,7 @@ pub fn lookup(name: &str) -> Option<&'static Directive> {
     all().find(|row| row.is_named(name))
 }
 
-/// All rows that CONFIG knows: those of the file, and [`inert::ROWS`].
+/// All rows that CONFIG knows: the rows of the file, and [`inert::ROWS`].
 pub fn with_inert() -> impl Iterator<Item = &'static Directive> {
     all().chain(inert::ROWS)
 }

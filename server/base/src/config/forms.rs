@@ -67,7 +67,7 @@ pub(super) fn set_save(settings: &mut Settings, words: &[String]) -> Result<(), 
     Ok(())
 }
 
-/// As Redis prints them: bytes, and the class replica under its old name.
+/// Prints the limits as Redis does: in bytes, and with the class `replica` under its old name.
 pub(super) fn get_output_limits(settings: &Settings) -> String {
     let limits = &settings.client_output_buffer_limit;
     let class = |name: &str, limit: &Limit| {
@@ -84,7 +84,7 @@ pub(super) fn get_output_limits(settings: &Settings) -> String {
     .join(" ")
 }
 
-/// Groups of class, hard limit, soft limit, soft seconds; classes that are not named stay as they are.
+/// Parses groups of class, hard limit, soft limit and soft seconds. Classes that are not named keep their limits.
 pub(super) fn set_output_limits(settings: &mut Settings, words: &[String]) -> Result<(), String> {
     let (groups, []) = words.as_chunks::<4>() else {
         return Err("Wrong number of arguments in buffer limit configuration.".to_owned());

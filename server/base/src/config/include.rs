@@ -5,7 +5,7 @@ use std::path::{Component, Path, PathBuf};
 
 use glob::Pattern;
 
-/// The files of a path, in byte order. Where it has wildcards, there may be none.
+/// The files that a path names, in byte order. A path with wildcards may match no file.
 pub(super) fn files(path: &str) -> Vec<PathBuf> {
     if !has_wildcard(path) {
         return vec![path.into()];
@@ -33,7 +33,7 @@ fn has_wildcard(text: &str) -> bool {
     text.contains(['*', '?', '['])
 }
 
-/// One name of a path, read as a shell reads it: `**` is `*`, `[^a]` is `[!a]`, and brackets that do not close are plain text.
+/// Parses one component of a path as a shell does: `**` is `*`, `[^a]` is `[!a]`, and unclosed brackets are plain text.
 fn pattern(name: &str) -> Pattern {
     let mut name = name.replace("[^", "[!");
     while name.contains("**") {
@@ -44,9 +44,9 @@ fn pattern(name: &str) -> Pattern {
         .unwrap_or_default()
 }
 
-/// The entries of a folder that match. A folder that cannot be read has none.
+/// The entries of a folder that match. Empty if the folder cannot be read.
 ///
-/// `glob::glob` is no substitute: it passes over names that are not UTF-8, and finds either all hidden files or none.
+/// `glob::glob` is no substitute: it skips names that are not UTF-8, and finds either all hidden files or none of them.
 fn within(folder: &Path, pattern: &Pattern) -> Vec<PathBuf> {
     let here = if folder.as_os_str().is_empty() {
         Path::new(".")

@@ -1,7 +1,7 @@
 //! The directives of Redis 7.2 that have no effect here. Tools read them, set them and put them back, so CONFIG keeps their values.
 //!
-//! They are about forks, the append-only file, Redis's own replication and its memory management. The log says that they have no effect,
-//! and `tinykv.conf` does not list them. A value that asks for a protection is met anyway, refused, or gets a warning of its own ([`redis_only`]).
+//! They are about forks, the append-only file, and Redis's own replication and memory management. The log says that they have no effect,
+//! and `tinykv.conf` omits them. A value that asks for a protection is met anyway, refused, or gets its own warning ([`redis_only`]).
 
 use super::directives::Directive;
 use super::kind::{Kind, parse_bool, parse_memory, parse_signed};
@@ -18,14 +18,14 @@ enum Form {
     Bool,
     Int(i64, i64),
     Memory,
-    /// With a comma and a space between them.
+    /// One of these names, which are separated by a comma and a space.
     OneOf(&'static str),
     Text,
-    /// Only the default: any other value asks for something that would be missed.
+    /// Only the default: any other value asks for behaviour that TinyKV lacks and users would miss.
     Unchanged,
 }
 
-/// The value of such a directive.
+/// The name, default and accepted values of an inert directive.
 #[derive(Debug)]
 pub struct Inert {
     name: &'static str,
@@ -86,7 +86,7 @@ const fn at_start(name: &'static str, default: &'static str) -> Directive {
     with_form(name, default, Text)
 }
 
-/// With Redis's defaults.
+/// The rows, with Redis's defaults.
 #[rustfmt::skip]
 pub static ROWS: &[Directive] = &[
     row("active-defrag-cycle-max", "25", Int(1, 99)),

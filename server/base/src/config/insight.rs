@@ -8,7 +8,7 @@ use super::kind::Kind;
 use super::settings::Settings;
 use crate::insight::Insight;
 
-/// The values.
+/// The values of the directives for command logs and latency.
 #[derive(Clone, Debug, Default, PartialEq)]
 #[expect(
     missing_docs,
@@ -30,7 +30,7 @@ pub struct InsightSettings {
 impl Eq for InsightSettings {}
 
 impl InsightSettings {
-    /// Puts them in force.
+    /// Puts these values in force.
     pub fn apply_to(&self, insight: &Insight) {
         let Insight {
             slow_log,

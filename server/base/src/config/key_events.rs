@@ -25,7 +25,7 @@ const OF_REDIS_8: KeyEvents = KeyEvents::of(b"aocSTIV");
 const CHANNELS_OF_KEYS: KeyEvents = KeyEvents::of(b"KE");
 const CHANNELS_OF_FIELDS: KeyEvents = KeyEvents::of(b"STIV");
 
-/// A family of channels, with its letter. The last four tell the fields of a hash.
+/// A family of channels, with its letter. The last four name the fields of a hash.
 #[derive(Clone, Copy, Debug)]
 #[repr(u8)]
 pub enum Channel {
@@ -48,7 +48,7 @@ pub enum Channel {
 pub struct KeyEvents(u32);
 
 impl KeyEvents {
-    /// Those of these letters that exist.
+    /// The set of these letters. Unknown letters are ignored.
     const fn of(letters: &[u8]) -> Self {
         let (mut bits, mut at) = (0, 0);
         while at < letters.len() {
@@ -81,7 +81,7 @@ impl KeyEvents {
         self.is_any() && self.has_letter(class(event))
     }
 
-    /// Whether they go to this family of channels.
+    /// Whether events go to this family of channels.
     pub fn uses(self, channel: Channel) -> bool {
         self.has_letter(channel as u8)
     }
@@ -135,7 +135,7 @@ fn class(event: &str) -> u8 {
         "del" | "expire" | "persist" | "restore" | "rename_from" | "rename_to" | "move_from"
         | "move_to" | "copy_to" => b'g',
         "sortstore" => b'l',
-        // Of a type that Redis has as a module, such as `json.set`.
+        // An event of a type that Redis has as a module, such as `json.set`.
         _ if event.contains('.') => b'd',
         _ => match event.as_bytes().first() {
             Some(b'l' | b'r') => b'l',
@@ -147,7 +147,7 @@ fn class(event: &str) -> u8 {
     }
 }
 
-/// Whether a directive has a value that Stores from before [`storage::level::REDIS_8`] cannot read.
+/// Whether a directive has a value that nodes from before [`storage::level::REDIS_8`] cannot read.
 pub fn needs_redis_8(directive: &str, value: &str) -> bool {
     directive == "notify-keyspace-events" && KeyEvents::of(value.as_bytes()).meets(OF_REDIS_8)
 }

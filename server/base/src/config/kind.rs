@@ -115,13 +115,13 @@ pub enum Kind {
     },
     /// A value that is checked and kept, and has no effect.
     Inert(Inert),
-    /// Redis's directive with the one value that is true of TinyKV.
+    /// A Redis directive that has only one possible value in TinyKV.
     Fixed {
         /// The value.
         value: &'static str,
-        /// Values that Redis knows besides; none: every other value is refused with `reason`.
+        /// The other values that Redis knows. If empty, every other value is refused with `reason`.
         others: &'static [&'static str],
-        /// Whether a file with one of the others is read all the same, with a notice: nothing is lost when it is not heeded.
+        /// Whether a file may give one of `others`. The line is then ignored with a notice, because ignoring it loses nothing.
         passed_over: bool,
         /// Why the others are refused, and what to do instead.
         reason: &'static str,
@@ -170,7 +170,7 @@ impl Kind {
         }
     }
 
-    /// The value as CONFIG GET answers it.
+    /// The value as CONFIG GET shows it.
     pub fn get(&self, settings: &Settings) -> String {
         match self {
             Self::Bool { get, .. } => (if get(settings) { "yes" } else { "no" }).to_owned(),
@@ -185,7 +185,7 @@ impl Kind {
         }
     }
 
-    /// The value as a line of the file has it, after the directive's name.
+    /// The value as written after the directive's name in the file.
     pub fn line_value(&self, settings: &Settings) -> String {
         match self {
             Self::Memory { get, .. } => format_memory(get(settings)),
@@ -196,7 +196,7 @@ impl Kind {
         }
     }
 
-    /// Whether a line of a file with these words has another value than the only one, and is passed over.
+    /// Whether these words give a fixed directive another value, which is ignored instead of refused.
     pub fn passes_over(&self, words: &[String]) -> bool {
         let Self::Fixed {
             others,

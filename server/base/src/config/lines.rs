@@ -1,4 +1,4 @@
-//! redis.conf's lines: words separated by blanks, with `"double"` quotes that know escapes and `'single'` ones that do not.
+//! The lines of redis.conf: words separated by blanks. `"Double"` quotes allow escapes, and `'single'` quotes do not.
 
 /// Splits a line into words. `None` when a quote is not closed or something follows a closing quote directly.
 pub fn split(line: &str) -> Option<Vec<String>> {
@@ -12,7 +12,7 @@ pub fn split(line: &str) -> Option<Vec<String>> {
     Some(words)
 }
 
-/// Reads one word from the start of `text` into `word`, and answers what follows.
+/// Reads one word from the start of `text` into `word`, and returns the rest.
 fn word_of<'a>(text: &'a str, word: &mut Vec<u8>) -> Option<&'a str> {
     let bytes = text.as_bytes();
     let mut at = 0;

@@ -40,8 +40,8 @@ impl Settings {
         bytes as usize
     }
 
-    /// The limit for the replies to all reads of a transaction or pipeline. Its writes run even if a read is refused, and may delete what
-    /// that should have returned. So by default they get what this machine can spare.
+    /// The limit for the replies to all reads of a transaction or pipeline. Its writes run even if a read is refused, and may delete the
+    /// data that the read should have returned. So the default is as much as this machine can spare.
     pub fn replies_max_bytes(&self) -> usize {
         match self.command_max_memory_bytes {
             0 => self.command_max_bytes().max((*MACHINE_BYTES / 4) as usize),
@@ -49,7 +49,7 @@ impl Settings {
         }
     }
 
-    /// The limits that this Store puts into entries while it leads.
+    /// The limits that this node puts into entries while it leads.
     pub fn entry_limits(&self) -> Limits {
         Limits {
             command_max_bytes: self.command_max_bytes(),

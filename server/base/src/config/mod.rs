@@ -11,15 +11,15 @@
 //! |---|---|
 //! | [`directives`], [`memory`], [`collections`], [`insight`], [`replication`], [`backup`], [`tls`], [`sharding`], `cluster` | the rows |
 //! | `fields` | macros that tie a row to its field of [`Settings`] |
-//! | [`accepted`], [`inert`] | rows on which nothing depends |
+//! | [`accepted`], [`inert`] | rows that have no effect |
 //! | [`key_events`] | `notify-keyspace-events` |
 //! | `forms` | values with a form of their own: `save`, `client-output-buffer-limit` |
 //! | [`kind`] | kinds of values: how each is read, checked and written |
-//! | [`settings`] | the typed values and the check of them together |
+//! | [`settings`] | the typed values, and their validation as a whole |
 //! | [`peers`] | the list of `cluster-peers` |
 //! | [`lines`] | redis.conf's lines: splitting into words and quoting |
 //! | [`source`] | files, `include`, the command line |
-//! | `settle` | from lines to values, with all that is wrong and all that is not heeded |
+//! | `settle` | turns lines into values, and reports wrong and ignored lines |
 //! | `text`, `include`, `users` | files as people save them, wildcards in `include`, lines of Redis's access lists |
 //! | `overlay` | the settings of the cluster, on top of this node's own values |
 //! | [`rewrite`] | CONFIG REWRITE |
@@ -78,7 +78,7 @@ const NEEDS_RESTART: &str =
 /// Called with the new values before they are in force; an error refuses the whole CONFIG SET.
 pub type Hook = Box<dyn Fn(&Settings) -> Result<(), String> + Send + Sync>;
 
-/// The configuration of a running Store.
+/// The configuration of a running node.
 pub struct Config {
     settings: Arc<ArcSwap<Settings>>,
     /// Serializes writers; readers never wait for it.
@@ -89,7 +89,7 @@ pub struct Config {
     notices: Vec<String>,
 }
 
-/// The values in force, of which the newest is at hand ([`Config::follow`]).
+/// A cached handle to the newest values in force ([`Config::follow`]).
 pub type Followed = Cache<Arc<ArcSwap<Settings>>, Arc<Settings>>;
 
 /// Why CONFIG SET did nothing. `Display` is Redis's reply, with its code.
@@ -98,7 +98,7 @@ pub enum SetError {
     /// No directive has this name.
     #[error("ERR Unknown option or number of arguments for CONFIG SET - '{0}'")]
     Unknown(String),
-    /// The directive exists, and the value or the moment is wrong.
+    /// The directive exists, but the value is wrong or cannot be set now.
     #[error("ERR CONFIG SET failed (possibly related to argument '{name}') - {reason}")]
     Refused {
         /// The directive.
@@ -118,14 +118,14 @@ impl fmt::Debug for Config {
 }
 
 impl Default for Config {
-    /// What a Store has that is started without file and arguments.
+    /// The configuration of a node that is started without a file or arguments.
     fn default() -> Self {
         Self::new(Settings::default())
     }
 }
 
 impl Config {
-    /// A configuration that no file stands behind, for tests and tools.
+    /// A configuration without a file, for tests and tools.
     pub fn new(settings: Settings) -> Self {
         Self::from_parts(settings, None, Vec::new())
     }
@@ -145,7 +145,7 @@ impl Config {
         self.settings.load()
     }
 
-    /// The values in force, for who looks at them all the time: looking costs one comparison until they change.
+    /// The values in force, for frequent readers: each read costs one comparison until the values change.
     pub fn follow(&self) -> Followed {
         Cache::new(Arc::clone(&self.settings))
     }
@@ -155,17 +155,17 @@ impl Config {
         self.settings.load_full()
     }
 
-    /// The file that the Store was started with, absolute; CONFIG REWRITE writes it.
+    /// The absolute path of the file that the node was started with. CONFIG REWRITE writes it.
     pub fn file(&self) -> Option<&Path> {
         self.file.as_deref()
     }
 
-    /// What the operator should know about the file and the arguments, to be logged once logging works.
+    /// Notices for the operator about the file and the arguments, to be logged once logging works.
     pub fn notices(&self) -> &[String] {
         &self.notices
     }
 
-    /// Registers who must act when `name` is set at run time. The hook runs while nothing else can set, so it must not set.
+    /// Registers a hook that runs when `name` is set at run time. The hook runs under the writers' lock, so it must not set anything.
     ///
     /// # Panics
     /// When no directive has this name.
@@ -181,7 +181,7 @@ impl Config {
 
     /// CONFIG GET: names and values of the directives whose name satisfies `matches`, in the table's order.
     ///
-    /// A hidden directive answers only to its exact name, which the caller passes in `exact`.
+    /// A hidden directive matches only its exact name, which the caller passes in `exact`.
     pub fn get(
         &self,
         exact: &[&str],
@@ -235,7 +235,7 @@ impl Config {
     }
 }
 
-/// Lets the components act on a change of `rows`. If one refuses, those before it get the old values back.
+/// Runs the hooks for a change of `rows`. If one refuses, the earlier hooks get the old values back.
 fn run_hooks(
     hooks: &[(&'static str, Hook)],
     rows: &[&Directive],
@@ -260,7 +260,7 @@ fn run_hooks(
     Ok(())
 }
 
-/// Finds every directive, and refuses what may not be set.
+/// Finds every directive, and refuses any that may not be set.
 fn resolve<'a>(
     pairs: &[(&str, &'a str)],
     in_force: &Settings,
@@ -272,7 +272,7 @@ fn resolve<'a>(
             return Err(SetError::Unknown((*name).to_owned()));
         };
         if !directive.is_mutable() && !directive.is_confirmed() {
-            // Tools put back all that they have read.
+            // Tools write back every value that they have read.
             if directive.kind.get(in_force) == *value {
                 continue;
             }

@@ -17,7 +17,7 @@ use super::{Config, SetError, run_hooks};
 /// Where the values in force come from.
 #[derive(Clone, Default)]
 pub(super) struct Overlay {
-    /// As they were adopted last.
+    /// The cluster's settings, as last adopted.
     cluster: ClusterSettings,
     /// The own values that are not in force.
     hidden: BTreeMap<&'static str, String>,
@@ -33,7 +33,7 @@ impl Overlay {
         }
     }
 
-    /// Changes `settings` as the cluster's have changed. Answers the rows that it has written.
+    /// Applies the changes in the cluster's settings to `settings`. Returns the rows that it has written.
     fn follow(
         &mut self,
         cluster: &ClusterSettings,
@@ -61,7 +61,7 @@ impl Overlay {
     }
 }
 
-/// Writes a value that was checked before. Only another version can have accepted one that this version refuses.
+/// Writes a value that was checked before. It fails only if another version accepted a value that this version refuses.
 fn write(row: &Directive, value: &str, settings: &mut Settings) {
     if let Err(reason) = row.kind.set_at_run_time(settings, value) {
         tracing::error!("{} {value} has no effect on this node: {reason}", row.name);
@@ -69,7 +69,7 @@ fn write(row: &Directive, value: &str, settings: &mut Settings) {
 }
 
 impl Config {
-    /// Brings the settings of the cluster into force, all or none. It fails if a component cannot act now, and is to be tried again.
+    /// Puts the cluster's settings in force atomically. Fails if a component cannot act now; the caller must then retry.
     pub fn adopt(&self, cluster: &ClusterSettings) -> Result<(), SetError> {
         let hooks = self.hooks.lock();
         let old = self.snapshot();
@@ -117,7 +117,7 @@ impl Config {
     }
 }
 
-/// The row of a directive that can be set for the cluster, or why there is none.
+/// The row of a directive that can be set for the cluster, or else the reason why it cannot.
 pub fn cluster_row(name: &str) -> Result<&'static Directive, String> {
     match directives::with_inert().find(|row| row.is_named(name)) {
         Some(row) if row.is_cluster_wide() => Ok(row),
@@ -133,7 +133,7 @@ pub fn cluster_row(name: &str) -> Result<&'static Directive, String> {
     }
 }
 
-/// A value as CONFIG GET would answer it, or why it is refused.
+/// A value as CONFIG GET would show it, or why it is refused.
 pub fn cluster_value(row: &Directive, value: &str) -> Result<String, String> {
     let mut settings = Settings::default();
     let set = row.kind.set_at_run_time(&mut settings, value);

@@ -1,6 +1,6 @@
 //! The list of `cluster-peers`: `1@10.0.0.1:6379,2@10.0.0.2:6379,3@[fe80::3]:6379@17000`.
 //!
-//! Clients connect to these addresses. Other Stores connect to the port 10000 higher, or to the port after a second `@`.
+//! Clients connect to these addresses. Other nodes connect to the port 10000 higher, or to the port after a second `@`.
 
 use std::fmt;
 
@@ -9,24 +9,24 @@ use storage::proto::store::StoreAddress;
 
 use super::settings::Settings;
 
-/// From a client port to the peer link's, as Redis Cluster has it.
+/// The distance from a client port to the port of the peer link, as in Redis Cluster.
 pub const BUS_PORT_OFFSET: u16 = 10_000;
 
-/// One Store of the cluster.
+/// One node of the cluster.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct PeerAddress {
     /// Its `node-id`.
     pub store_id: StoreId,
     /// Name or address, without brackets.
     pub host: String,
-    /// For clients.
+    /// The port for clients.
     pub port: u16,
-    /// For Stores, if it was given.
+    /// The port for other nodes, if it was given.
     pub given_bus_port: Option<u16>,
 }
 
 impl PeerAddress {
-    /// For Stores; `None` when the client port is too high to add 10000, which `check` refuses.
+    /// The port for other nodes. `None` if the client port is too high to add 10000, which `check` refuses.
     pub fn bus_port(&self) -> Option<u16> {
         self.given_bus_port
             .or_else(|| self.port.checked_add(BUS_PORT_OFFSET))
@@ -132,7 +132,7 @@ fn port(text: &str) -> Option<u16> {
     text.parse().ok().filter(|port| *port != 0)
 }
 
-/// `cluster-peers` together with `node-id`, `port`, `cluster-port` and `cluster-secret`.
+/// Checks `cluster-peers` against `node-id`, `port`, `cluster-port` and `cluster-secret`.
 pub(super) fn check(settings: &Settings) -> Result<(), String> {
     let list = &settings.cluster_peers;
     if list.is_empty() {
@@ -172,7 +172,7 @@ pub(super) fn check(settings: &Settings) -> Result<(), String> {
         .collect::<Vec<_>>()
         .join(", ");
     if settings.own_address().is_none() && !settings.join.is_empty() {
-        // Who joins need not be in the list.
+        // A joining node need not be in the list.
         return check_secret(settings);
     }
     if settings.node_id == 0 {

@@ -6,16 +6,16 @@
 
 use super::inert;
 
-/// What becomes of a line.
+/// The outcome for a line.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Verdict {
-    /// It is passed over with a notice in the log.
+    /// The line is ignored, with a notice in the log.
     Ignored,
     /// The server does not start; the text says what to do.
     Refused(&'static str),
 }
 
-/// The verdict on a line whose name is not in the table; `None` when Redis does not know it either.
+/// The outcome for a line whose name is not in the table. `None` if Redis does not know the name either.
 pub fn find(name: &str, words: &[String]) -> Option<Verdict> {
     let name = name.to_ascii_lowercase();
     if let Some((_, off, advice)) = SWITCHED_OFF.iter().find(|(known, ..)| *known == name) {
@@ -35,7 +35,7 @@ pub fn find(name: &str, words: &[String]) -> Option<Verdict> {
         .or_else(|| is_known().then_some(Verdict::Ignored))
 }
 
-/// Why what a line asks for does not hold here; none when it asks for nothing that somebody would miss.
+/// Why a line has no effect here. `None` if it asks for nothing that an operator would miss.
 pub fn unmet(name: &str, words: &[String]) -> Option<&'static str> {
     if loads_built_in_module(name, words) {
         return Some("JSON and Bloom filters are built in, and take no arguments");
@@ -49,7 +49,7 @@ pub fn unmet(name: &str, words: &[String]) -> Option<&'static str> {
     (!harmless.contains(&value.to_ascii_lowercase().as_str())).then_some(*reason)
 }
 
-/// Goes by the name of the file, such as `rejson.so`, `libjson.so`, `redisbloom.so` or `libvalkey_bloom.so`.
+/// Judges by the name of the file, such as `rejson.so`, `libjson.so`, `redisbloom.so` or `libvalkey_bloom.so`.
 fn loads_built_in_module(name: &str, words: &[String]) -> bool {
     let file = words.first().and_then(|path| path.rsplit('/').next());
     let file = file.unwrap_or_default().to_ascii_lowercase();
@@ -64,7 +64,7 @@ pub(super) fn advice(name: &str, words: &[String]) -> &'static str {
     }
 }
 
-/// Names, values that ask for nothing, and why others have no effect.
+/// Directive names, their harmless values, and why other values have no effect.
 const UNMET: &[(&[&str], &[&str], &str)] = &[
     (
         &["save"],
@@ -119,7 +119,7 @@ const UNMET: &[(&[&str], &[&str], &str)] = &[
     ),
 ];
 
-/// Names of Valkey and of other versions of Redis than 7.2. Those of 7.2 are in [`inert`].
+/// Directives of Valkey, and of Redis versions other than 7.2. The directives of 7.2 are in [`inert`].
 const IGNORED: &[&str] = &[
     "active-defrag-cycle-us",
     "aof-disable-auto-gc",
@@ -180,7 +180,7 @@ const IGNORED: &[&str] = &[
     "watchdog-period",
 ];
 
-/// Names that are passed over with the value that switches them off; and what to do instead of any other.
+/// Directives that are ignored only when switched off: the name, the value that means off, and advice for any other value.
 const SWITCHED_OFF: &[(&str, &str, &str)] = &[
     (
         "bind-source-addr",
@@ -237,7 +237,7 @@ const SWITCHED_OFF: &[(&str, &str, &str)] = &[
 const REPLICAOF: &str = "remove this line, and send the command REPLICAOF, which the cluster remembers. The line would replace the data \
      again at a restart after the move. Nodes of TinyKV replicate when they are listed in cluster-peers";
 
-/// Prefixes of names, and what to do instead.
+/// Prefixes of refused directives, and what to do instead.
 const REFUSED: &[(&str, &str)] = &[
     (
         "cluster-announce-client-",

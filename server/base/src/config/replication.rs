@@ -1,4 +1,4 @@
-//! The directives of REPLICAOF and of replicas of Redis, and the safeguards of replication that Redis has.
+//! The directives of REPLICAOF, of Redis replicas, and of Redis's safeguards for replication.
 
 use super::directives::Directive;
 use super::fields::{INT_MAX, bool_of, int_of, secret_of, text_of};
@@ -11,7 +11,7 @@ pub const LAST_RESORT: i64 = i64::MIN;
 /// The default of `replica-priority`.
 const USUAL_PRIORITY: i64 = 100;
 
-/// The values.
+/// The values of the replication directives.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 #[expect(
     missing_docs,

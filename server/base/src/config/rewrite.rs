@@ -17,16 +17,16 @@ pub enum RewriteError {
     /// The server was started without a file.
     #[error("ERR The server is running without a config file")]
     NoFile,
-    /// The file is as it was.
+    /// Writing failed, and the file is unchanged.
     #[error("ERR Rewriting config file: {0}")]
     Io(#[from] io::Error),
-    /// The file was changed since, and does not read any more.
+    /// The file was edited since the start, and no longer parses.
     #[error("ERR Rewriting config file: {0}")]
     Unreadable(#[from] ConfigError),
 }
 
 impl Config {
-    /// CONFIG REWRITE. The file is exchanged as a whole, so that a crash leaves the old or the new one.
+    /// CONFIG REWRITE. The file is replaced atomically, so a crash leaves either the old or the new one.
     pub fn rewrite(&self) -> Result<(), RewriteError> {
         let path = self.file().ok_or(RewriteError::NoFile)?;
         let bytes = fs::read(path)?;
@@ -56,10 +56,10 @@ pub fn replace_file(path: &Path, bytes: &[u8]) -> io::Result<()> {
     written
 }
 
-/// The new text of a file that reads as `said`, includes and all.
+/// The new text of a file. `said` holds the values that the file and its includes give now.
 ///
-/// The lines of a directive stay as they are while the file says what is in force. Otherwise one line takes their place: at
-/// the first of them, or at the end when an `include` that follows could override it.
+/// A directive's lines stay unchanged if the file gives the value in force. Otherwise one line replaces them. It takes the place of the
+/// first of them, or goes to the end if a later `include` could override it.
 fn updated(bytes: &[u8], said: &Settings, in_force: &Settings) -> Vec<u8> {
     let given = text::lines(bytes).map(given).collect::<Vec<_>>();
     let last_include = given
@@ -97,7 +97,7 @@ fn updated(bytes: &[u8], said: &Settings, in_force: &Settings) -> Vec<u8> {
     output.join(&b'\n')
 }
 
-/// What a line of the file is.
+/// The kind of a line in the file.
 enum Given {
     Directive(&'static Directive),
     Include,

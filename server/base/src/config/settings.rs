@@ -39,11 +39,11 @@ pub struct Settings {
     pub tcp_backlog: u32,
     /// Empty: none.
     pub unixsocket: String,
-    /// 0: as the process's umask makes it.
+    /// 0: the process's umask decides.
     pub unixsocketperm: u32,
     /// 0: never.
     pub timeout_seconds: u64,
-    /// For how long others wait for a script before they are told, in milliseconds.
+    /// How long other clients wait for a script before they get BUSY, in milliseconds.
     pub busy_reply_threshold_ms: u64,
     /// 0: off.
     pub tcp_keepalive_seconds: u64,
@@ -56,7 +56,7 @@ pub struct Settings {
     pub aclfile: String,
     pub acl_pubsub_default: ChannelsDefault,
     pub acllog_max_len: usize,
-    /// Of the `user` lines or of `aclfile`, as they were at the start.
+    /// The users from the `user` lines or from `aclfile`, as they were at the start.
     pub users: Users,
     pub join_user: String,
     pub join_password: Secret,
@@ -80,7 +80,7 @@ pub struct Settings {
     pub enable_debug_command: DebugAccess,
     pub supervised: Supervised,
     pub disable_thp: bool,
-    /// `rename-command`: commands and their new names; an empty one is none.
+    /// `rename-command`: commands and their new names. An empty name disables the command.
     pub renamed_commands: Vec<(String, String)>,
     // durability
     pub appendfsync: AppendFsync,
@@ -122,7 +122,7 @@ pub struct Settings {
     pub sharding: bool,
     /// 0: by the number of cores.
     pub regions_per_node: u32,
-    /// 0: as the cluster has it.
+    /// 0: the cluster keeps its present number.
     pub shard_replicas: u32,
     pub shard_replace_after_seconds: u64,
     /// 0: slots are never weighed.
@@ -138,7 +138,7 @@ pub struct Settings {
     pub sentinel_nopass: bool,
     /// As given; 0: not given. See [`Settings::store_id`].
     pub node_id: u64,
-    /// Empty: a single Store.
+    /// Empty: a single node.
     pub cluster_peers: Vec<PeerAddress>,
     /// As given; 0: not given. See [`Settings::bus_port`].
     pub cluster_port: u16,
@@ -150,7 +150,7 @@ pub struct Settings {
     /// Empty: none.
     pub cluster_announce_hostname: String,
     pub endpoint_type: EndpointType,
-    /// 0: as it listens. The same holds for the other two.
+    /// 0: the port at which the node listens. Likewise for the next two fields.
     pub cluster_announce_port: u16,
     pub cluster_announce_tls_port: u16,
     pub cluster_announce_bus_port: u16,
@@ -240,13 +240,13 @@ impl Choice for DebugAccess {
         &[("no", Self::No), ("yes", Self::Yes), ("local", Self::Local)];
 }
 
-/// Who is told when the server is ready.
+/// The service manager that is notified when the server is ready.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub enum Supervised {
-    /// Nobody.
+    /// No service manager.
     #[default]
     No,
-    /// Nobody: Upstart is known by name only.
+    /// Accepted, but Upstart is not notified.
     Upstart,
     /// systemd.
     Systemd,
@@ -263,14 +263,14 @@ impl Choice for Supervised {
     ];
 }
 
-/// How much of replies may wait for a client that does not read. 0 in a field: no limit.
+/// The limit on unsent replies for a client that does not read. 0 in a field means no limit.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub struct Limit {
     /// Beyond this the connection is closed at once.
     pub hard_bytes: u64,
     /// Beyond this for `soft_seconds` the connection is closed.
     pub soft_bytes: u64,
-    /// See `soft_bytes`.
+    /// How long the replies may stay above `soft_bytes`.
     pub soft_seconds: u64,
 }
 
@@ -279,7 +279,7 @@ pub struct Limit {
 pub struct OutputLimits {
     /// Ordinary clients.
     pub normal: Limit,
-    /// Redis servers that replicate from this Store.
+    /// Redis servers that replicate from this node.
     pub replica: Limit,
     /// Clients that subscribed.
     pub pubsub: Limit,
@@ -300,7 +300,7 @@ impl Secret {
         &self.0
     }
 
-    /// Whether none was given.
+    /// Whether no secret was given.
     pub fn is_empty(&self) -> bool {
         self.0.is_empty()
     }
@@ -339,7 +339,7 @@ impl Settings {
         }
     }
 
-    /// Where the table's defaults are written into.
+    /// Placeholder values, which the table's defaults overwrite.
     fn blank() -> Self {
         Self {
             bind: Vec::new(),
@@ -437,7 +437,7 @@ impl Settings {
         }
     }
 
-    /// This Store's id: `node-id`, or 1 for a single Store that was given none.
+    /// This node's id: `node-id`, or 1 for a single node without one.
     pub fn store_id(&self) -> StoreId {
         StoreId(self.node_id.max(1))
     }
@@ -447,12 +447,12 @@ impl Settings {
         self.cluster_enabled || self.sentinel_port != 0
     }
 
-    /// Whether the Sentinel port has a password of its own, or none, in place of the users of the other ports.
+    /// Whether the Sentinel port has its own password, or needs no password, instead of using the users of the other ports.
     pub fn sentinel_has_own_login(&self) -> bool {
         self.sentinel_nopass || !self.sentinel_password.is_empty()
     }
 
-    /// The port that clients are told of: `port`, or `tls-port` where there is no other. 0: none.
+    /// The port for clients: `port`, or `tls-port` if `port` is 0. 0 if both are off.
     pub fn client_port(&self) -> u16 {
         match self.port {
             0 => self.tls.port,
@@ -460,13 +460,13 @@ impl Settings {
         }
     }
 
-    /// This Store's own row in `cluster-peers`: the one that `node-id` names, whatever id the cluster has given this Store.
+    /// This node's own row in `cluster-peers`. `node-id` selects it, whatever id the cluster has given this node.
     pub fn own_address(&self) -> Option<&PeerAddress> {
         let mut rows = self.cluster_peers.iter();
         rows.find(|peer| peer.store_id.get() == self.node_id)
     }
 
-    /// Where clients find this Store: `cluster-announce-port`, or where it listens.
+    /// The port announced to clients: `cluster-announce-port`, or else the port at which this node listens.
     pub fn announced_port(&self) -> u16 {
         match self.cluster_announce_port {
             0 => self.client_port(),
@@ -474,7 +474,7 @@ impl Settings {
         }
     }
 
-    /// The same for clients that use TLS; 0: nowhere.
+    /// The port announced to TLS clients; 0 if there is no such port.
     pub fn announced_tls_port(&self) -> u16 {
         match self.cluster_announce_tls_port {
             0 => self.tls.port,
@@ -482,7 +482,7 @@ impl Settings {
         }
     }
 
-    /// The same for other Stores.
+    /// The port announced to other nodes.
     pub fn announced_bus_port(&self) -> Option<u16> {
         match self.cluster_announce_bus_port {
             0 => self.bus_port(),
@@ -490,7 +490,7 @@ impl Settings {
         }
     }
 
-    /// Where this Store listens for other Stores.
+    /// The port at which this node listens for other nodes.
     pub fn bus_port(&self) -> Option<u16> {
         match (self.cluster_port, self.own_address()) {
             (0, Some(own)) if self.cluster_announce_bus_port == 0 => own.bus_port(),
@@ -499,8 +499,8 @@ impl Settings {
         }
     }
 
-    /// Where other Stores reach this one: its row in `cluster-peers`; else `cluster-announce-ip` or the first address of `bind` that
-    /// is one, with its ports. `None` when none of them tells.
+    /// Where other nodes reach this one: its row in `cluster-peers`, or else `cluster-announce-ip`, or else the first `bind` address unless
+    /// that is a wildcard. Includes the ports. `None` if these give no address.
     pub fn advertised(&self, store: StoreId) -> Option<StoreAddress> {
         if let Some(row) = self.own_address() {
             return Some(StoreAddress {
@@ -527,13 +527,13 @@ impl Settings {
         })
     }
 
-    /// Whether other nodes can be spoken to.
+    /// Whether a cluster secret is configured. A node needs it to talk to other nodes.
     pub fn has_cluster_secret(&self) -> bool {
         !self.cluster_secret.is_empty() || !self.cluster_secret_file.is_empty()
     }
 
-    /// The secret that this node proves to others, and then those that it accepts besides; none on a node that has no others.
-    /// Reads `cluster-secret-file`, a secret a line, where there is one.
+    /// The secret that this node proves to others, followed by further secrets that it accepts. Empty on a node without a secret. Reads
+    /// `cluster-secret-file` if it is set, one secret per line.
     pub fn cluster_secrets(&self) -> Result<Vec<Secret>, String> {
         let file = &self.cluster_secret_file;
         if file.is_empty() {
@@ -568,7 +568,7 @@ impl Settings {
             .ok_or_else(|| format!("bind {host}: no such address"))
     }
 
-    /// What one row cannot see: values that contradict each other. The text says what to do.
+    /// Finds values that contradict each other, which no single row can see. The error says what to do.
     pub fn check(&self) -> Result<(), String> {
         if self.client_port() == 0 && self.unixsocket.is_empty() {
             return Err(

@@ -8,10 +8,10 @@ use super::settings::Settings;
 use super::source::{Assignment, Complaint, Origin};
 use super::{inert, users};
 
-/// Gives a command another name, or none.
+/// Renames or disables a command.
 const RENAME_COMMAND: &str = "rename-command";
 
-/// What comes of the lines.
+/// The result of applying the lines.
 #[derive(Default)]
 pub(super) struct Settled {
     pub(super) settings: Settings,
@@ -23,8 +23,8 @@ pub(super) struct Settled {
 }
 
 impl Settled {
-    /// Values that contradict each other, told at a line of those that the reason names. Nothing when such a line is wrong by
-    /// itself: that is told already.
+    /// Reports values that contradict each other, at the line of a directive that the reason names. `None` if such a line is wrong by
+    /// itself, because that is already reported.
     pub(super) fn contradiction(&self, assignments: &[Assignment]) -> Option<Complaint> {
         let reason = self.settings.check().err()?;
         let words = reason.split(|c: char| !c.is_ascii_alphanumeric() && c != '-');
@@ -46,7 +46,7 @@ impl Assignment {
         self.name.eq_ignore_ascii_case(name)
     }
 
-    /// Whether a value that cannot be heeded is passed over. Who asks for a daemon on a command line waits for it to return.
+    /// Whether an unsupported value may be ignored. Not so `--daemonize` on the command line: the caller waits for the process to return.
     fn may_be_passed_over(&self) -> bool {
         self.origin != Origin::CommandLine || !self.is("daemonize")
     }
@@ -58,7 +58,7 @@ impl Assignment {
         }
     }
 
-    /// Its value is not told: it may be a password.
+    /// The notice for an ignored line. It omits the value, which may be a password.
     fn has_no_effect(&self, reason: &str) -> String {
         match &self.origin {
             Origin::CommandLine => format!("--{} has no effect: {reason}", self.name),
@@ -67,7 +67,7 @@ impl Assignment {
     }
 }
 
-/// What is not heeded, for the log: values of which somebody may expect something, and names of all others.
+/// Ignored lines, for the log: the values that an operator may rely on, and only the names of all others.
 #[derive(Default)]
 struct PassedOver<'a> {
     values: Vec<(&'a Assignment, String)>,
@@ -75,7 +75,7 @@ struct PassedOver<'a> {
 }
 
 impl<'a> PassedOver<'a> {
-    /// The last line of a directive counts; `reason` is why its value does not hold, if so.
+    /// Records why a value has no effect, if there is a `reason`. The last line of a directive counts.
     fn value(&mut self, assignment: &'a Assignment, reason: Option<&str>) {
         self.values
             .retain(|(earlier, _)| !earlier.is(&assignment.name));
@@ -109,7 +109,7 @@ pub(super) fn settle(assignments: &[Assignment]) -> Settled {
     for assignment in assignments {
         let done = match directives::lookup(&assignment.name) {
             _ if assignment.is(RENAME_COMMAND) => rename(assignment, &mut settled.settings),
-            // Read below, when the directives that it depends on are known.
+            // Read below, once the directives that it depends on are known.
             _ if assignment.is("user") => Ok(()),
             Some(directive) => {
                 let words = gather(directive, assignment, &mut repeated);
@@ -163,7 +163,7 @@ fn set<'a>(
     }
 }
 
-/// A line of Redis's that has no row in the table.
+/// Handles a Redis directive that has no row in the table.
 fn not_ours<'a>(
     assignment: &'a Assignment,
     settings: &mut Settings,
@@ -173,7 +173,7 @@ fn not_ours<'a>(
         Some(Verdict::Refused(advice)) => Err(advice.to_owned()),
         Some(Verdict::Ignored) => {
             if let Some(row) = inert::lookup(&assignment.name) {
-                // Other versions know other values. Such a line is ignored all the same.
+                // Other versions accept other values. Such a line is still ignored.
                 let _ = row.kind.set(settings, &[assignment.words.join(" ")]);
             }
             match redis_only::unmet(&assignment.name, &assignment.words) {
@@ -186,7 +186,7 @@ fn not_ours<'a>(
     }
 }
 
-/// The words of a directive so far, where lines add up; the command line starts anew.
+/// The words of a directive so far, for directives whose lines add up. The command line starts anew.
 fn gather(
     directive: &'static Directive,
     assignment: &Assignment,

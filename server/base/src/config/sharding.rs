@@ -7,16 +7,16 @@ use super::fields::{bool_of, int_of};
 use super::kind::Kind;
 use super::settings::Settings;
 
-/// Each Region costs threads, files and heartbeats on every Store.
+/// Each Region costs threads, files and heartbeats on every node.
 const MAX_REGIONS_PER_NODE: u32 = 64;
 
 /// More copies make writes slower, and hardly safer.
 const MAX_REPLICAS: u64 = 9;
 
-/// Every report of a Store has its zone. A longer name is refused.
+/// The longest zone name, because every report of a node carries it. A longer name is refused.
 const MAX_ZONE_BYTES: usize = 255;
 
-/// The level that the cluster needs before one of these directives can be its setting.
+/// The level that the cluster needs before this directive can be set for the whole cluster.
 pub fn level_of(name: &str) -> Option<Level> {
     match name {
         "shard-replicas" | "shard-replace-after" | "shard-weigh-interval" => Some(PLACEMENT),

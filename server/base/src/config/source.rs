@@ -10,10 +10,10 @@ use super::settings::Settings;
 use super::settle::settle;
 use super::{Config, include, lines, text};
 
-/// How deep files may include each other; more is a circle.
+/// The deepest nesting of includes. Deeper nesting counts as a cycle.
 const INCLUDE_DEPTH_MAX: usize = 16;
 
-/// Reads other files where it stands.
+/// The directive that reads other files at its position.
 const INCLUDE: &str = "include";
 
 /// The directives that were read from standard input, for a process that starts itself again.
@@ -32,7 +32,7 @@ pub enum Invocation {
     DefaultConfig,
 }
 
-/// Everything that is wrong with a configuration; `Display` says where and what, a line each.
+/// All mistakes in a configuration. `Display` prints one line for each, with its place.
 #[derive(Debug)]
 pub struct ConfigError(Vec<Complaint>);
 
@@ -48,7 +48,7 @@ impl fmt::Display for ConfigError {
     }
 }
 
-/// One thing that is wrong.
+/// One mistake.
 #[derive(Debug, thiserror::Error)]
 #[error("{origin}: {reason}")]
 pub(super) struct Complaint {
@@ -98,12 +98,12 @@ pub(super) struct Assignment {
     pub(super) origin: Origin,
 }
 
-/// What was read so far. Reading goes on after a mistake, so that all are told at once.
+/// The input read so far. Reading goes on after a mistake, so that all mistakes are reported at once.
 #[derive(Default)]
 struct Reading {
     assignments: Vec<Assignment>,
     complaints: Vec<Complaint>,
-    /// Ends all including: a circle through wildcards would take exponential time.
+    /// Stops all further includes: a cycle through wildcards would take exponential time.
     has_circle: bool,
 }
 
@@ -147,12 +147,12 @@ pub fn from_args(args: impl IntoIterator<Item = OsString>) -> Result<Invocation,
     ))))
 }
 
-/// The path as it is where there is no working directory: then it cannot be read, which is told.
+/// Makes a path absolute. Without a working directory the path stays as it is; reading it then fails with an error.
 fn absolute(file: &str) -> PathBuf {
     std::path::absolute(file).unwrap_or_else(|_| file.into())
 }
 
-/// What a file alone says, for CONFIG REWRITE.
+/// The values that a file alone gives, for CONFIG REWRITE.
 pub(super) fn read_settings(file: &Path) -> Result<Settings, ConfigError> {
     let mut reading = Reading::default();
     reading.file(file, 0);
@@ -165,7 +165,7 @@ pub(super) fn read_settings(file: &Path) -> Result<Settings, ConfigError> {
 }
 
 impl Reading {
-    /// The values in force, and what the operator should know of them.
+    /// The values in force, and the notices for the operator.
     fn settle(mut self) -> Result<(Settings, Vec<String>), ConfigError> {
         let settled = settle(&self.assignments);
         let contradiction = settled.contradiction(&self.assignments);
@@ -181,7 +181,7 @@ impl Reading {
     /// them may be a whole line: `"--maxmemory 100mb"`. `--name=value` is the same as `--name value`.
     fn options(&mut self, options: &[String]) {
         let mut given: Vec<Assignment> = Vec::new();
-        // After a word that is no option, its values are no mistakes of their own.
+        // After a word that is not a valid option, its values are not reported as further mistakes.
         let mut is_lost = false;
         for option in options.iter().filter(|option| *option != "-") {
             if let Some(line) = option.strip_prefix("--").filter(|name| !name.is_empty()) {
@@ -251,7 +251,7 @@ impl Reading {
             }
             let before = self.complaints.len();
             self.file(&file, depth + 1);
-            // A line tells its place; of a file that cannot be read, it is the line that names it.
+            // A wrong line reports its own position. An unreadable file is reported at the line that includes it.
             for complaint in &mut self.complaints[before..] {
                 if matches!(&complaint.origin, Origin::File(_)) {
                     complaint.reason = complaint.to_string();
@@ -277,7 +277,7 @@ impl Reading {
                 text: text.to_owned(),
             };
             let Some(words) = lines::split(line) else {
-                // What the line says beyond its name may be a secret.
+                // The rest of the line may be a secret, so only its name is shown.
                 let name = line.split_ascii_whitespace().next().unwrap_or_default();
                 self.complain(origin(name), "unbalanced quotes, or not UTF-8");
                 continue;
@@ -302,7 +302,7 @@ impl Reading {
     }
 }
 
-/// The two words of `name=value`. An equals sign behind the name belongs to the value: `requirepass a=b`.
+/// Splits `name=value` into two words. An equals sign later in the line belongs to the value: `requirepass a=b`.
 fn name_and_value(option: &str) -> Option<Vec<String>> {
     let (name, value) = option.split_once('=')?;
     let is_name = |byte: u8| byte.is_ascii_alphanumeric() || byte == b'-';

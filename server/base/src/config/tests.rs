@@ -200,7 +200,7 @@ fn a_file_written_for_redis_is_read_with_notices() {
     let one = "ignored, because these directives of Redis have no meaning here: rdbcompression, hz";
     assert_eq!(configured(&[&path]).notices(), [one]);
 
-    // What somebody may count on has a line of its own, without its value. The last one counts.
+    // A value that an operator may rely on gets its own notice, without the value. The last line counts.
     let text =
         "port 7000\nsave 900 1\nsave 300 10\nappendonly no\ndaemonize yes\nsyslog-ident redis\n";
     let (_dir, path) = file(text);
@@ -252,7 +252,7 @@ fn all_that_is_wrong_is_told_at_once() {
     for (line, start) in lines.iter().zip(&starts) {
         assert!(line.starts_with(start), "{line}");
     }
-    // What follows from a mistake is none.
+    // A consequence of a mistake is not reported as another mistake.
     let told = refusal(&[
         "--heartbeat-interval-ms",
         "400",
@@ -262,7 +262,7 @@ fn all_that_is_wrong_is_told_at_once() {
     assert_eq!(told.lines().count(), 1, "{told}");
 }
 
-/// What the redis.conf of Redis 7.0 and of Debian's package sets, comments aside, is no reason not to start.
+/// The server starts with the settings in the redis.conf of Redis 7.0 and of Debian's package.
 #[test]
 fn the_redis_conf_that_comes_with_redis_starts_the_server() {
     let (_dir, path) = file(

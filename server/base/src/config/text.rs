@@ -6,7 +6,7 @@ use std::borrow::Cow;
 const UTF_8_MARK: &[u8] = b"\xef\xbb\xbf";
 const UTF_16_MARKS: [&[u8]; 2] = [b"\xff\xfe", b"\xfe\xff"];
 
-/// The lines of a file, without their ends.
+/// The lines of a file, without line endings.
 pub(super) fn lines(bytes: &[u8]) -> impl Iterator<Item = &[u8]> {
     let bytes = bytes.strip_prefix(UTF_8_MARK).unwrap_or(bytes);
     let most = if bytes.is_empty() { 0 } else { usize::MAX };

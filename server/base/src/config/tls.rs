@@ -4,7 +4,7 @@ use super::directives::Directive;
 use super::fields::{bool_of, choice_of, int_of, text_of};
 use super::kind::Choice;
 
-/// The values.
+/// The values of the TLS directives.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 #[expect(missing_docs, reason = "each field is documented by its row in ROWS")]
 pub struct TlsSettings {
@@ -22,7 +22,7 @@ pub struct TlsSettings {
     pub auth_clients: AuthClients,
     pub cluster: bool,
     pub replication: bool,
-    /// As given; empty: all. The same holds for the suites.
+    /// As given; empty allows all. Likewise for the cipher suites.
     pub protocols: String,
     pub ciphers: String,
     pub ciphersuites: String,
@@ -39,12 +39,12 @@ impl TlsSettings {
         self.cluster || self.replication
     }
 
-    /// Whether anything here is to be encrypted.
+    /// Whether any connection uses TLS.
     pub fn is_used(&self) -> bool {
         self.port != 0 || self.links()
     }
 
-    /// Values that contradict each other. The text says what to do.
+    /// Finds values that contradict each other. The error says what to do.
     pub(super) fn check(&self) -> Result<(), String> {
         let pair = |cert: &str, key: &str| cert.is_empty() != key.is_empty();
         if pair(&self.cert_file, &self.key_file) {
@@ -79,10 +79,10 @@ impl TlsSettings {
 pub enum AuthClients {
     /// They are not asked for one.
     No,
-    /// They must.
+    /// Clients must present a certificate.
     #[default]
     Yes,
-    /// They may; one that is shown must be good.
+    /// Clients may present a certificate, which must then be valid.
     Optional,
 }
 

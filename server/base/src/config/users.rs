@@ -89,7 +89,7 @@ pub(super) fn configured<'a>(
     settings: &Settings,
 ) -> Result<Users, Vec<(&'a Assignment, String)>> {
     let mut lines: Vec<_> = assignments.iter().filter(|line| line.is("user")).collect();
-    // CONFIG REWRITE of Redis leaves such a line. `requirepass` stays in charge then.
+    // Redis's CONFIG REWRITE leaves such a line. It is ignored, so `requirepass` stays in charge.
     if lines
         .iter()
         .all(|line| says_nothing_new(&line.words, settings.requirepass.expose()))
@@ -115,7 +115,7 @@ pub(super) fn configured<'a>(
     })
 }
 
-/// What a line may say of a user who may do everything.
+/// The rules that may appear in the line of an unrestricted user.
 const EVERYTHING: [&str; 10] = [
     "on",
     "sanitize-payload",

@@ -1,4 +1,4 @@
-//! The last commands of this Store's clients that were slow, or had a large request or reply.
+//! The last commands of this node's clients that were slow, or had a large request or reply.
 
 use std::collections::VecDeque;
 
@@ -16,7 +16,7 @@ const MAX_ARG_BYTES: usize = 128;
 /// An entry.
 #[derive(Clone)]
 pub struct Logged {
-    /// What has reached the threshold: microseconds in the slow log, bytes in the others.
+    /// The figure that reached the threshold: microseconds in the slow log, bytes in the others.
     pub amount: u64,
     /// The command, its client and its times.
     pub command: SlowCommand,
@@ -67,17 +67,17 @@ impl CommandLog {
         entries.newest_first.iter().take(count).cloned().collect()
     }
 
-    /// Entries that are kept.
+    /// The number of entries kept.
     pub fn kept(&self) -> usize {
         self.entries.lock().newest_first.len()
     }
 
-    /// Entries since the start.
+    /// The number of entries added since the start.
     pub fn total(&self) -> u64 {
         self.entries.lock().next_id
     }
 
-    /// Forgets all entries. Ids go on.
+    /// Forgets all entries. Ids are not reset.
     pub fn clear(&self) {
         self.entries.lock().newest_first.clear();
     }

@@ -26,7 +26,7 @@ pub struct Executed {
     pub reply_bytes: usize,
 }
 
-/// Which way a batch took.
+/// The path that a batch took.
 #[derive(Clone, Copy, Debug)]
 pub enum BatchKind {
     /// Data commands that needed no entry of the log.
@@ -40,7 +40,7 @@ pub enum BatchKind {
 /// The time of commands that ran together.
 #[derive(Clone, Copy, Debug)]
 pub struct Batch {
-    /// Which way they took.
+    /// The path that the commands took.
     pub kind: BatchKind,
     /// Each of them waited this long for its reply.
     pub took_ns: u64,
@@ -51,7 +51,7 @@ pub struct Batch {
 /// The executions of one command.
 #[derive(Clone, Debug, Default)]
 pub struct CommandTimes {
-    /// How many.
+    /// The number of calls.
     pub calls: u64,
     /// Their shares in the times of their batches.
     pub shares_ns: u64,
@@ -62,13 +62,13 @@ pub struct CommandTimes {
 /// All commands since the start.
 #[derive(Clone, Debug, Default)]
 pub struct Latencies {
-    /// How many, of any kind.
+    /// The number of commands of any kind.
     pub commands: u64,
-    /// See [`BatchKind::Read`].
+    /// The latencies of [`BatchKind::Read`].
     pub reads: Histogram,
-    /// See [`BatchKind::Write`].
+    /// The latencies of [`BatchKind::Write`].
     pub writes: Histogram,
-    /// The same for each of [`STAGES`].
+    /// The latencies of writes in each of [`STAGES`].
     pub stages: [Histogram; STAGES.len()],
 }
 
@@ -84,7 +84,7 @@ struct Shard {
 #[repr(align(128))]
 struct Padded(Mutex<Shard>);
 
-/// See the module's page.
+/// The counters of all threads, in shards.
 #[derive(Default)]
 pub struct Counts {
     shards: [Padded; SHARDS],
@@ -97,7 +97,7 @@ impl Counts {
         self.tracks_latency.store(is_on, Ordering::Relaxed);
     }
 
-    /// Counts a batch. Returns the commands whose keys are to be looked at: nearly always none.
+    /// Counts a batch. Returns the commands that are sampled for hot keys; nearly always there are no samples.
     #[inline]
     pub fn add(&self, batch: &Batch, commands: &[Executed]) -> Vec<Sample> {
         let (count, took_us) = (commands.len() as u64, batch.took_ns / 1000);

@@ -9,15 +9,15 @@ use parking_lot::Mutex;
 use super::Threshold;
 use super::histogram::Histogram;
 
-/// Spikes that are kept of each event, as in Redis.
+/// The most spikes kept for each event, as in Redis.
 const MAX_SPIKES: usize = 160;
 
-/// What has taken time.
+/// The kind of a timed event.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Event {
     /// A batch of commands.
     Command,
-    /// One whose commands all have the flag `fast`.
+    /// A batch whose commands all have the flag `fast`.
     FastCommand,
     /// Writing and syncing the log.
     Fsync,
@@ -25,7 +25,7 @@ pub enum Event {
     Checkpoint,
     /// Merging tables of the kv engine.
     Compaction,
-    /// The time in which this Store knew no leader.
+    /// The time in which this node knew no leader.
     Election,
     /// Reading a large collection into memory.
     Loading,
@@ -43,7 +43,7 @@ impl Event {
         Self::Loading,
     ];
 
-    /// As LATENCY calls it.
+    /// The event's name in LATENCY.
     pub fn name(self) -> &'static str {
         match self {
             Self::Command => "command",
@@ -63,7 +63,7 @@ impl Event {
             .find(|event| event.name().as_bytes() == name)
     }
 
-    /// What its spikes mean.
+    /// Advice for operators who see spikes of this event.
     pub fn advice(self) -> &'static str {
         match self {
             Self::Command | Self::FastCommand => {
@@ -121,7 +121,7 @@ impl Spikes {
     }
 }
 
-/// See the module's page.
+/// The histogram and the spikes of each event.
 #[derive(Default)]
 pub struct Events {
     threshold: Threshold,
@@ -136,7 +136,7 @@ impl Events {
         self.threshold.set(ns);
     }
 
-    /// Whether an event of this duration is a spike. Commands have histograms of their own, and are only recorded if so.
+    /// Whether an event of this duration is a spike. Commands have their own histograms, so only their spikes are recorded here.
     #[inline]
     pub fn is_spike(&self, took_ns: u64) -> bool {
         self.threshold.is_reached_by(took_ns)

@@ -2,10 +2,10 @@
 
 use std::ops::AddAssign;
 
-/// The bits behind the leading one that choose a bucket.
+/// The number of bits after the leading one that choose a bucket.
 const PRECISION_BITS: u32 = 3;
 
-/// See the module's page. It takes no memory until something is recorded.
+/// A histogram of durations in microseconds. It takes no memory until something is recorded.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct Histogram {
     buckets: Vec<u64>,
@@ -47,7 +47,7 @@ impl Histogram {
         self.buckets.iter().sum()
     }
 
-    /// Their sum.
+    /// The sum of all durations.
     pub fn sum_us(&self) -> u64 {
         self.sum_us
     }
@@ -57,7 +57,7 @@ impl Histogram {
         self.buckets.iter().take(bucket_of(us) + 1).sum()
     }
 
-    /// The duration that `percent` of all do not exceed; 0 without any.
+    /// The duration that `percent` of all durations do not exceed; 0 if the histogram is empty.
     pub fn percentile_us(&self, percent: f64) -> u64 {
         let wanted = ((self.count() as f64 * percent / 100.0).ceil() as u64).max(1);
         let mut seen = 0;

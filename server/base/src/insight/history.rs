@@ -14,7 +14,7 @@ struct State {
     before: Latencies,
 }
 
-/// See the module's page.
+/// The figures of each recent second.
 #[derive(Default)]
 pub struct History(Mutex<State>);
 

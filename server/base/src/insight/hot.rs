@@ -14,23 +14,23 @@ use super::top::{Amounts, Top};
 /// A report covers the window that is open, and the one before it.
 const WINDOW: Duration = Duration::from_secs(30);
 
-/// Names that a report holds for each measure.
+/// The most names that a report holds for each measure.
 pub const MAX_REPORTED: usize = 64;
 
 /// A key that was seen once is not hot.
 const LEAST_KEY_REQUESTS: u64 = 2;
 
-/// A slot is reported if it has this many requests in a window, and one part in `SLOT_PARTS` of all.
+/// A slot is reported if a window has at least this many requests for it, and at least the total divided by `SLOT_PARTS`.
 const LEAST_SLOT_REQUESTS: u32 = 1000;
 const SLOT_PARTS: u64 = 2048;
 
-/// What one command has used.
+/// The resources that one command has used.
 pub struct Usage<'a> {
     /// The keys that it names. They share its bytes and its time.
     pub keys: &'a [&'a [u8]],
-    /// Of request and reply.
+    /// The size of the request and the reply.
     pub bytes: u64,
-    /// Of its execution.
+    /// The execution time.
     pub time_ns: u64,
 }
 
@@ -100,7 +100,7 @@ impl Default for Windows {
     }
 }
 
-/// See the module's page.
+/// The samples of the open window, and the report of the previous window.
 #[derive(Default)]
 pub struct Hot(Mutex<Windows>);
 
@@ -145,14 +145,14 @@ impl Hot {
     }
 }
 
-/// The reports of several Stores as one, over the longest of their times. Shorter ones are scaled up, so that rates are right.
+/// Merges the reports of several nodes, over the longest of their durations. Shorter ones are scaled up, so that rates are right.
 pub fn merge(mut reports: Vec<HotSpots>) -> HotSpots {
     let duration_ms = reports
         .iter()
         .map(|report| report.duration_ms)
         .max()
         .unwrap_or(0);
-    // A Store that has just started has had no load before.
+    // A node that has just started had no load before, so its report is not scaled.
     for report in reports
         .iter_mut()
         .filter(|report| u128::from(report.duration_ms) >= WINDOW.as_millis())

@@ -1,7 +1,7 @@
-//! What this Store measures of itself: how long things take, and who causes the load. Nothing here changes what a command does.
+//! This node's statistics: how long things take, and which clients cause the load. Nothing here changes what a command does.
 //!
 //! The unit of measurement is a *batch*: the commands of one connection that run together. A batch costs one reading of the clock and one
-//! lock that only its own thread takes. Keys and arguments are looked at only for a sample, and when a batch was slow or large.
+//! lock that only its own thread takes. Keys and arguments are inspected only for a sample, and when a batch was slow or large.
 //!
 //! | file | what it holds |
 //! |---|---|
@@ -11,9 +11,9 @@
 //! | [`command_log`] | the last commands that were slow or large |
 //! | [`events`] | fsyncs, checkpoints, elections and other things that take time |
 //! | [`hot`], `sampler`, `top` | the heaviest keys and clients of the last minute |
-//! | [`recording`] | the same for keys between HOTKEYS START and STOP |
+//! | [`recording`] | the heaviest keys between HOTKEYS START and STOP |
 //! | `history` | the last minutes, second by second |
-//! | [`process`] | what the operating system says of this process |
+//! | [`process`] | the operating system's figures for this process |
 
 pub mod command_log;
 mod counts;
@@ -42,7 +42,7 @@ pub use sampler::Sample;
 pub use stages::{STAGES, Stage, Stages};
 pub use top::Measure;
 
-/// All measurements of a Store.
+/// All measurements of a node.
 #[derive(Default)]
 pub struct Insight {
     /// Calls and latencies of commands.
@@ -63,7 +63,7 @@ pub struct Insight {
     pub history: History,
     /// Objects that the checkpoint thread is about to free.
     pub objects_to_free: AtomicU64,
-    /// Objects that it has freed.
+    /// Objects that the checkpoint thread has freed.
     pub objects_freed: AtomicU64,
 }
 
@@ -84,7 +84,7 @@ impl Insight {
     }
 }
 
-/// An amount from which on something is noted. Off at first.
+/// The least amount that is recorded. Off by default.
 struct Threshold(AtomicU64);
 
 impl Default for Threshold {

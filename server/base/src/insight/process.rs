@@ -17,7 +17,7 @@ pub struct CpuTimes {
 pub struct Memory {
     /// Resident now.
     pub resident_bytes: u64,
-    /// Of the machine.
+    /// The machine's total memory.
     pub system_bytes: u64,
 }
 

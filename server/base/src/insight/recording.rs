@@ -1,4 +1,4 @@
-//! The keys of this Store's clients between HOTKEYS START and STOP. Every command is looked at meanwhile.
+//! Records the keys of this node's clients between HOTKEYS START and STOP. Every command is inspected during that time.
 
 use std::collections::BTreeSet;
 use std::sync::atomic::{AtomicBool, Ordering};
@@ -17,35 +17,35 @@ use super::top::{Amounts, Measure, Top};
 /// The arguments of HOTKEYS START.
 #[derive(Clone, Debug)]
 pub struct Options {
-    /// What is reported besides requests.
+    /// The measures to report besides requests.
     pub measures: Vec<Measure>,
-    /// Keys that are reported.
+    /// The number of keys to report.
     pub count: usize,
-    /// After this it stops by itself.
+    /// The recording stops by itself after this time.
     pub duration: Option<Duration>,
-    /// One command of this many is counted. At least 1.
+    /// One command in this many is sampled. At least 1.
     pub sample_ratio: u64,
     /// Only keys of these slots count. Empty: all.
     pub slots: BTreeSet<u16>,
 }
 
-/// What a recording has found so far.
+/// The results of a recording so far.
 pub struct Recorded {
-    /// What was asked for.
+    /// The options that it was started with.
     pub options: Options,
-    /// It goes on.
+    /// The recording is still running.
     pub is_active: bool,
     /// Unix time of its start.
     pub started_ms: u64,
     /// For how long it has run.
     pub duration: Duration,
-    /// What the process has used meanwhile.
+    /// The CPU time that the process has used meanwhile.
     pub cpu: CpuTimes,
     /// All commands.
     pub all: Load,
-    /// Those in the chosen slots.
+    /// The commands in the chosen slots.
     pub selected: Load,
-    /// The sample of those.
+    /// The sample of the commands in the chosen slots.
     pub sampled: Load,
     /// The heaviest keys of the sample.
     pub keys: Vec<Load>,

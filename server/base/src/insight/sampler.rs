@@ -1,4 +1,4 @@
-//! Chooses the commands of a thread whose keys are looked at.
+//! Samples a thread's commands for the statistics of hot keys.
 //!
 //! The first commands of each second are all chosen, so a quiet server counts exactly. Then the gaps grow with the number of commands: a
 //! million in a second give about 1,200 samples. Gaps are random, or they could fall in step with a client's loop.
@@ -24,15 +24,15 @@ pub(super) struct Sampler {
     second_ends_ns: u64,
     /// Commands of this second.
     seen: u64,
-    /// The number of the next chosen one among them.
+    /// The number of the next sampled command within this second.
     next: u64,
-    /// Its distance from the last chosen one.
+    /// The distance from the previous sample to the next one.
     gap: u64,
     seed: u64,
 }
 
 impl Sampler {
-    /// Adds the chosen ones of the next `commands` to `samples`.
+    /// Samples the next `commands` commands into `samples`.
     #[inline]
     pub(super) fn choose(&mut self, commands: u64, now_ns: u64, samples: &mut Vec<Sample>) {
         if now_ns >= self.second_ends_ns {

@@ -1,8 +1,8 @@
-//! The five stages of a write. They follow each other, and add up to the time that the client's Store has measured.
+//! The five stages of a write. They follow each other, and add up to the time that the client's node has measured.
 
 use storage::proto::insight::WriteTimes;
 
-/// One stage, as operators read of it.
+/// One stage, as shown to operators.
 pub struct Stage {
     /// In replies and metrics.
     pub name: &'static str,
@@ -40,10 +40,10 @@ pub const STAGES: [Stage; 5] = [
 pub struct Stages(pub [u64; STAGES.len()]);
 
 impl Stages {
-    /// Of a write that a connection began at `started_ns`, and that took `took_ns` in all.
+    /// The stages of a write that a connection began at `started_ns`, and that took `took_ns` in all.
     #[inline]
     pub fn of(times: WriteTimes, started_ns: u64, took_ns: u64) -> Self {
-        // Two machines have measured: no stage gets more than is left of the whole.
+        // The times come from two machines, so each stage is capped at the remaining total.
         let mut left_us = took_ns / 1000;
         let mut take = |us: u64| {
             let taken = us.min(left_us);

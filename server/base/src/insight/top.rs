@@ -1,10 +1,10 @@
 //! The heaviest names of an endless stream, in bounded memory.
 //!
-//! This is Space-Saving (Metwally, Agrawal and El Abbadi, 2005), which drops many names at a time here. A new name is ranked as if it had
-//! as much as the heaviest name that was dropped, so it can overtake old names. Only what was really counted is reported.
+//! This is Space-Saving (Metwally, Agrawal and El Abbadi, 2005), changed to drop many names at a time. A new name starts with the rank of
+//! the heaviest dropped name, so it can overtake old names. Only amounts that were really counted are reported.
 //!
-//! A sample may stand for a thousand commands, but proves only itself: the others may have named other keys. So the figures of a name are
-//! scaled up only if it has enough samples. Otherwise they are those of the samples alone.
+//! A sample may stand for a thousand commands, but those commands may have named other keys. So the figures of a name are scaled up only if
+//! it has enough samples. Otherwise only the samples themselves are reported.
 
 use std::cmp::Reverse;
 use std::collections::HashMap;
@@ -15,7 +15,7 @@ use storage::proto::insight::Load;
 /// With this many names, the light ones are dropped.
 const MAX_NAMES: usize = 1024;
 
-/// Names that stay then, for each measure.
+/// The number of names that survive a drop, for each measure.
 const KEPT_NAMES: usize = 192;
 
 /// Longer names are cut.
@@ -24,7 +24,7 @@ const MAX_NAME_BYTES: usize = 256;
 /// An estimate counts if it is this many times its standard error. That takes about 16 samples of equal weight.
 const LEAST_STANDARD_ERRORS: u64 = 4;
 
-/// What makes a name heavy.
+/// The measure by which names are ranked.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Measure {
     /// Commands.
@@ -84,11 +84,11 @@ impl Amounts {
 
 #[derive(Default)]
 struct Tracked {
-    /// Of the samples themselves.
+    /// The amounts of the samples themselves.
     seen: Amounts,
-    /// Of the commands that they stand for.
+    /// The amounts of all commands that the samples stand for.
     estimated: Amounts,
-    /// Of the estimated requests. 0 if every command was a sample.
+    /// The variance of the estimated requests. 0 if every command was a sample.
     variance: u64,
     rank: Amounts,
 }

@@ -1,4 +1,4 @@
-//! The clients of this Store that are told of something without asking: subscribers, clients that keep copies, and monitors.
+//! This node's clients that get messages without a request: subscribers, tracking clients and monitors.
 
 pub mod monitor;
 pub mod pubsub;

@@ -8,7 +8,7 @@ use tokio::time::{Instant, sleep_until};
 /// The period of a task that has nothing to do, and does not expect to.
 pub const SLOW: Duration = Duration::from_millis(500);
 
-/// A whole second of the wall clock. So the pings and questions of other nodes arrive while this one is awake anyway.
+/// A whole second of the wall clock. So the pings and requests of other nodes arrive while this one is awake anyway.
 static ORIGIN: LazyLock<Instant> = LazyLock::new(|| {
     let (now, wall) = (Instant::now(), SystemTime::UNIX_EPOCH.elapsed());
     let into_second = Duration::from_nanos(wall.unwrap_or_default().subsec_nanos().into());
@@ -20,13 +20,13 @@ pub async fn next(period: Duration) {
     sleep_until(next_time(period)).await;
 }
 
-/// That moment.
+/// The next whole multiple of `period`.
 pub fn next_time(period: Duration) -> Instant {
     let (origin, now) = (*ORIGIN, Instant::now());
     now + left(now - origin, period)
 }
 
-/// The time until then.
+/// The time until the next whole multiple of `period`.
 pub fn until_next(period: Duration) -> Duration {
     left(ORIGIN.elapsed(), period)
 }

@@ -1,7 +1,7 @@
 //! Wakes another thread once for many items.
 //!
-//! If no core is idle, a thread that is woken takes the place of the one that woke it. Woken by the first item of many, it handles that
-//! one and goes back to sleep, and so on for each item. So a producer rings only when it has queued all that it has.
+//! If no core is idle, a woken thread preempts the thread that woke it. If the first of many items wakes the consumer, it handles that item
+//! and goes back to sleep, and so on for each item. So a producer rings only after it has queued all its items.
 
 use std::cell::RefCell;
 use std::sync::Arc;
@@ -45,14 +45,14 @@ thread_local! {
 
 /// Rings now, or at the end of [`together`].
 pub fn ring(bell: &Arc<impl Bell>) {
-    // A thread that ends may drop what it owed an answer to, after its own variables.
+    // An exiting thread may drop a pending response after its thread-locals are destroyed.
     let is_put_off = TOGETHER.try_with(|due| due.borrow_mut().as_mut().map(|due| due.add(bell)));
     if is_put_off != Ok(Some(())) {
         bell.ring();
     }
 }
 
-/// Runs `work`, and then rings its bells. It must be short, and wait for nobody: other producers count on these bells too.
+/// Runs `work`, then rings its bells. `work` must be short and must not block: other producers count on these bells too.
 pub fn together<T>(work: impl FnOnce() -> T) -> T {
     /// Holds the bells of an outer call.
     struct RingsAtEnd(Option<Due>);
@@ -67,8 +67,8 @@ pub fn together<T>(work: impl FnOnce() -> T) -> T {
     work()
 }
 
-/// Rings when all tasks of this thread that are ready have run, and those that one more look at the network makes ready. Needs a
-/// `LocalSet`.
+/// Rings after this turn of the event loop: once all ready tasks of this thread have run, including the tasks that one more poll of the
+/// network makes ready. Needs a `LocalSet`.
 pub fn ring_after_this_lap(bell: &Arc<impl Bell>) {
     LAP.with_borrow_mut(|due| {
         if due.0.is_empty() {

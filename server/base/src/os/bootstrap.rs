@@ -13,8 +13,8 @@ use crate::config::Settings;
 
 /// Makes every panic stop the process, after its message and the program's `commit` are in the log.
 ///
-/// A thread that died alone would leave a Store that looks alive and does not apply, or one that answers after a failed
-/// fsync. Stopping at once is what lets the other Stores take over.
+/// If only one thread died, the node would look alive but apply nothing, or would reply after a failed fsync. Stopping at once lets the
+/// other nodes take over.
 pub fn abort_on_panic(settings: &Settings, commit: &'static str) {
     let to_file = !settings.logfile.is_empty();
     std::panic::set_hook(Box::new(move |info| {
@@ -38,8 +38,7 @@ fn crash_report(commit: &str, info: &PanicHookInfo<'_>, backtrace: &Backtrace) -
     )
 }
 
-/// SIGHUP no longer ends the process, from its first moment on: log rotation may send it at any time. Heeded it is later
-/// (`reload`).
+/// Ignores SIGHUP from the start of the process, because log rotation may send it at any time. A handler is installed later (`reload`).
 #[expect(
     unsafe_code,
     reason = "signal has no safe form in the standard library"
@@ -54,7 +53,7 @@ pub fn survive_hangup() {
 pub struct PidFile(PathBuf);
 
 impl PidFile {
-    /// Writes it; `None` when no `pidfile` is configured.
+    /// Writes the file. `None` if no `pidfile` is configured.
     pub fn write(settings: &Settings) -> io::Result<Option<Self>> {
         if settings.pidfile.is_empty() {
             return Ok(None);
@@ -72,7 +71,7 @@ impl Drop for PidFile {
     }
 }
 
-/// Waits for SIGTERM or SIGINT, and answers its name. A second one while the server stops ends the process at once.
+/// Waits for SIGTERM or SIGINT, and returns its name. A second signal while the server stops ends the process at once.
 pub async fn stop_signal() -> io::Result<&'static str> {
     let mut terminate = signal(SignalKind::terminate())?;
     let mut interrupt = signal(SignalKind::interrupt())?;

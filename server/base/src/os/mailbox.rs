@@ -1,8 +1,8 @@
-//! Answers of other threads on their way to connections.
+//! Carries responses from other threads to connections.
 //!
-//! Waking a task of another thread costs a system call each time. A group commit, or a packet from the leader, answers dozens of
-//! connections of one I/O thread at once. Their answers go into that thread's mailbox, and only the first one rings its [`bell`]. A task on
-//! the I/O thread then hands each answer to its connection, which costs nothing.
+//! Waking a task of another thread costs a system call each time. A group commit, or a packet from the leader, has responses for dozens of
+//! connections of one I/O thread. They go into that thread's mailbox, and only the first one rings its [`bell`]. A task on the I/O thread
+//! then hands each response to its connection, which costs nothing.
 
 use std::cell::RefCell;
 use std::collections::BTreeSet;
@@ -24,7 +24,7 @@ struct Letters<T> {
     arrived: Arc<Notify>,
     /// The slots that are [`Slot::Abandoned`].
     abandoned: Mutex<BTreeSet<usize>>,
-    /// Makes the answer of a letter that was dropped.
+    /// Makes the response for a letter that was dropped unsent.
     lost: fn() -> T,
 }
 
@@ -40,22 +40,22 @@ impl<T> Letters<T> {
     }
 }
 
-/// A connection that waits, or no longer does.
+/// The state of one expected response.
 enum Slot<T> {
     Waiting(Option<Waker>),
     Answered(T),
-    /// The connection is gone; its answer is still to come.
+    /// The connection is gone; its response is still to come.
     Abandoned,
 }
 
-/// The mailbox of one I/O thread for answers of one type.
+/// The mailbox of one I/O thread for responses of one type.
 pub struct Mailbox<T> {
     letters: Arc<Letters<T>>,
     slots: RefCell<Slab<Slot<T>>>,
 }
 
 impl<T: 'static> Mailbox<T> {
-    /// Starts the task that empties it, which needs a `LocalSet`. `lost` makes the answer of a letter that is dropped.
+    /// Starts the task that empties the mailbox, which needs a `LocalSet`. `lost` makes the response for a dropped letter.
     pub fn open(lost: fn() -> T) -> Rc<Self> {
         let letters = Letters {
             waiting: Mutex::default(),
@@ -71,14 +71,14 @@ impl<T: 'static> Mailbox<T> {
         mailbox
     }
 
-    /// A letter for another thread, and the answer that it will bring to this one.
+    /// Returns a letter for another thread to send, and the future that receives its response on this thread.
     pub fn expect(self: &Rc<Self>) -> (Letter<T>, Expected<T>) {
         let slot = Some(self.slots.borrow_mut().insert(Slot::Waiting(None)));
         let (letters, mailbox) = (Arc::clone(&self.letters), Rc::clone(self));
         (Letter { letters, slot }, Expected { mailbox, slot })
     }
 
-    /// Whether no answer is on its way.
+    /// Whether no response is on its way.
     pub fn is_idle(&self) -> bool {
         self.slots.borrow().is_empty()
     }
@@ -107,7 +107,7 @@ impl<T: 'static> Mailbox<T> {
     }
 }
 
-/// Puts an answer into the mailbox, at the latest when it is dropped: whoever waits must hear.
+/// The sending end for one response. If it is dropped unsent, it sends the `lost` response, so the receiver never hangs.
 pub struct Letter<T> {
     letters: Arc<Letters<T>>,
     slot: Option<usize>,
@@ -120,7 +120,7 @@ impl<T> Letter<T> {
             .is_some_and(|slot| self.letters.abandoned.lock().contains(&slot))
     }
 
-    /// Never blocks.
+    /// Sends the response. Never blocks.
     pub fn send(mut self, answer: T) {
         if let Some(slot) = self.slot.take() {
             self.letters.put(slot, answer);
@@ -136,7 +136,7 @@ impl<T> Drop for Letter<T> {
     }
 }
 
-/// An answer that will come. Dropped early, the answer is dropped when it comes.
+/// The future of a response. If this is dropped early, the response is dropped when it arrives.
 pub struct Expected<T> {
     mailbox: Rc<Mailbox<T>>,
     slot: Option<usize>,
@@ -156,7 +156,7 @@ impl<T> Future for Expected<T> {
             self.slot = None;
             return Poll::Ready(answer);
         }
-        // A pipeline that waits for several Regions looks again at all of them after each answer.
+        // A pipeline that waits for several Regions polls all of them again after each response.
         if !matches!(&slots[slot], Slot::Waiting(Some(waker)) if waker.will_wake(context.waker())) {
             slots[slot] = Slot::Waiting(Some(context.waker().clone()));
         }

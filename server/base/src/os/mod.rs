@@ -1,4 +1,4 @@
-//! What the process has to do with its operating system: memory, files, wake-ups, signals, the log, systemd and TLS.
+//! The process's use of the operating system: memory, files, wake-ups, signals, the log, systemd and TLS.
 
 pub mod allocator;
 pub mod beat;

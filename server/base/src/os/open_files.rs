@@ -1,6 +1,6 @@
 //! The limit on open files and sockets (`ulimit -n`), and how it is divided.
 //!
-//! An engine opens tables on demand, and the Store stops if that fails. So clients never get the last descriptors. The limit is raised to
+//! An engine opens tables on demand, and the node stops if that fails. So clients never get the last descriptors. The limit is raised to
 //! the total need if the system allows it. Otherwise `maxclients` is lowered, as in Redis. The engines reopen closed tables, so they can
 //! work with fewer descriptors. They get a third of a small limit.
 
@@ -8,24 +8,24 @@ use std::sync::Once;
 
 use crate::config::{Config, Settings};
 
-/// What is open besides clients and tables: connections to the peer port that have proved nothing yet (64), scrapers (16), seven
-/// for the links to each of ten nodes, and journals, locks, listeners, the log, files that are imported, written or sent (42).
+/// Descriptors besides clients and tables: unauthenticated connections to the peer port (64), scrapers (16), seven for the links to each of
+/// ten nodes, and journals, locks, listeners, the log, and files that are imported, written or sent (42).
 const OTHERS: u64 = 192;
 
-/// What the runtime of an I/O thread opens.
+/// The descriptors that the runtime of an I/O thread opens.
 const PER_IO_THREAD: u64 = 4;
 
-/// Tables that are held open at most, and at least. A read that merges all levels has a few dozen open at once.
+/// The upper and lower bound on open tables. A read that merges all levels has a few dozen open at once.
 const MOST_TABLES: u64 = 1856;
 const LEAST_TABLES: u64 = 64;
 
-/// Tables get one part in so many of a limit that is too low for all.
+/// If the limit is too low for everything, tables get the available descriptors divided by this.
 const PART_OF_TABLES: u64 = 3;
 
-/// However low the limit is, clients get one part in so many of it: a Store with little data needs few of the others.
+/// Clients get at least the limit divided by this, however low it is: a node with little data needs few other descriptors.
 const PART_OF_CLIENTS: u64 = 8;
 
-/// What a further Region opens besides tables: its engine's journal and lock, and files that are being written or sent.
+/// A further Region's descriptors besides tables: its engine's journal and lock, and files that are being written or sent.
 const PER_REGION: u64 = 8;
 /// Tables that a Region holds open at least.
 const LEAST_TABLES_PER_REGION: usize = 24;
@@ -34,7 +34,7 @@ fn others(settings: &Settings) -> u64 {
     OTHERS + PER_IO_THREAD * settings.io_thread_count() as u64
 }
 
-/// Raises the limit as far as `maxclients` needs, or lowers `maxclients` to what the limit allows, and tells the log.
+/// Raises the limit as far as `maxclients` needs. If that fails, lowers `maxclients` to fit, and logs a warning.
 pub fn fit(config: &Config) {
     let settings = config.snapshot();
     let others = others(&settings);
@@ -93,7 +93,7 @@ pub fn for_region(settings: &Settings, tables: usize, regions: usize) -> usize {
     part
 }
 
-/// Lets CONFIG SET maxclients go as far as the limit can be raised; what the engines have got stays theirs.
+/// Lets CONFIG SET raise `maxclients` as far as the limit can be raised. The engines keep their descriptors.
 pub fn heed_maxclients(config: &Config) {
     let settings = config.snapshot();
     let at_start = settings.maxclients;
@@ -114,7 +114,7 @@ pub fn heed_maxclients(config: &Config) {
     });
 }
 
-/// Raises the limit to `wanted` if it is lower, as far as the system allows; answers what it is then.
+/// Raises the limit to `wanted` if it is lower, as far as the system allows. Returns the resulting limit.
 #[expect(
     unsafe_code,
     reason = "getrlimit and setrlimit have no safe form in the standard library"

@@ -9,7 +9,7 @@ use resp::{Frame, FrameDecoder};
 
 use super::tls::Tls;
 
-/// A waiting reader looks this often whether it is still wanted.
+/// How often a waiting reader checks whether it was cancelled.
 const TICK: Duration = Duration::from_millis(50);
 
 /// Connecting cannot be cancelled, so it has a limit of its own.
@@ -17,26 +17,26 @@ const CONNECT_LIMIT: Duration = Duration::from_secs(5);
 
 const BUFFER_BYTES: usize = 256 << 10;
 
-/// A longer status or error is no reply of Redis.
+/// The longest status or error line. Redis sends no longer ones.
 const MAX_LINE_BYTES: u64 = 64 << 10;
 
 trait Duplex: Read + Write + Send {}
 
 impl<T: Read + Write + Send> Duplex for T {}
 
-/// See the module's page.
+/// An open connection to a Redis server, with or without TLS.
 pub struct Outbound<'a> {
     input: BufReader<Patient<'a>>,
     /// The socket below TLS.
     socket: TcpStream,
 }
 
-/// Reads until the other side has been silent for `timeout`, or nobody wants the bytes any more.
+/// A reader that gives up when the other side has been silent for `timeout`, or when `is_wanted` returns false.
 struct Patient<'a> {
     stream: Box<dyn Duplex>,
     timeout: Duration,
     is_wanted: &'a (dyn Fn() -> bool + Sync),
-    /// Otherwise a read ends after one [`TICK`] at most.
+    /// If false, a read ends after at most one [`TICK`].
     waits: bool,
 }
 
@@ -157,19 +157,19 @@ impl<'a> Outbound<'a> {
         }
     }
 
-    /// The bytes behind the last reply.
+    /// The input that follows the last reply.
     pub fn input(&mut self) -> &mut (impl BufRead + Send + use<'a>) {
         &mut self.input
     }
 
-    /// Waits a moment for bytes, and appends all that have arrived, up to about `limit`. Answers how many.
+    /// Waits a moment for bytes, and appends all that have arrived, up to about `limit`. Returns their number.
     pub fn receive(&mut self, into: &mut BytesMut, limit: usize) -> io::Result<usize> {
         self.input.get_mut().waits = false;
         let mut received = 0;
         while received < limit {
             let bytes = match self.input.fill_buf() {
                 Ok(bytes) => bytes,
-                // The last words of a server count; the next call finds the error again.
+                // Keep the bytes that came before an error. The next call meets the error again.
                 Err(error) if is_silence(&error) || received > 0 => break,
                 Err(error) => return Err(error),
             };

@@ -20,14 +20,14 @@ const INNER: [&str; 3] = ["kv", "raft", "snapshots"];
 /// The space that is kept for deletions.
 const RESERVE: &str = "reserve";
 
-/// What the umask leaves of a directory's permissions where nobody has thought of them.
+/// A directory's permissions under the usual umask, if they were never set on purpose.
 const UNTHOUGHT: u32 = 0o755;
 
-/// Reading, for the owner, and for the others as far as they can look into the directory.
+/// A file's permissions: the owner's, plus read access for others if they can read the directory.
 const OWNER_FILE: u32 = 0o600;
 const OTHERS_READ: u32 = 0o044;
 
-/// Makes the directories that are missing, and closes those of an earlier release.
+/// Creates the missing directories, and makes the directories of an earlier release private.
 pub fn make_directories(settings: &Settings) -> io::Result<()> {
     let dir = &settings.dir;
     dirs::make(dir)?;
@@ -49,8 +49,8 @@ pub fn make_directories(settings: &Settings) -> io::Result<()> {
     Ok(())
 }
 
-/// Whether `dir` looks as an earlier release would have made it: this user's, with no thought given to permissions, on its parent's
-/// disk, and with nothing in it that is not this server's.
+/// Whether an earlier release seems to have created `dir`: it belongs to this user, has the default permissions, is on its parent's disk,
+/// and holds only this server's files.
 fn is_made_by_server(settings: &Settings) -> io::Result<bool> {
     let dir = settings.dir.canonicalize()?;
     let found = fs::metadata(&dir)?;
@@ -74,7 +74,7 @@ fn is_made_by_server(settings: &Settings) -> io::Result<bool> {
     Ok(true)
 }
 
-/// Makes a file that holds data, or empties it.
+/// Creates or truncates a file that holds data.
 pub fn create_file(path: &Path) -> io::Result<File> {
     let dir = path.parent().unwrap_or(Path::new("."));
     let mode = OWNER_FILE | (dirs::mode(dir)? & OTHERS_READ);
@@ -95,7 +95,7 @@ mod tests {
         fs::set_permissions(path, fs::Permissions::from_mode(mode)).expect("changed");
     }
 
-    /// As an earlier release has left it.
+    /// Sets up `dir` as an earlier release has left it.
     fn of_earlier_release(dir: &Path) -> Settings {
         for name in INNER {
             fs::create_dir_all(dir.join(name)).expect("made");

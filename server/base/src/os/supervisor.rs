@@ -19,25 +19,25 @@ use crate::config::settings::Supervised;
 
 const SOCKET: &str = "NOTIFY_SOCKET";
 
-/// Microseconds without a word after which systemd ends the server.
+/// The variable with the microseconds of silence after which systemd ends the server.
 const WATCHDOG: &str = "WATCHDOG_USEC";
 
-/// The process that this is meant for.
+/// The variable with the id of the process that the watchdog is meant for.
 const WATCHDOG_PROCESS: &str = "WATCHDOG_PID";
 
-/// Between two words about a start that takes long.
+/// The time between two progress reports during a long start.
 const PROGRESS_INTERVAL: Duration = Duration::from_secs(2);
 
-/// Time that systemd grants a start with each of them, whatever the unit's `TimeoutStartSec`.
+/// The extra time that systemd grants the start with each report, whatever the unit's `TimeoutStartSec`.
 const MORE_TIME: Duration = Duration::from_secs(60);
 
-/// Where systemd listens; `None` if it did not start this process, or is not to be told.
+/// Where systemd listens. `None` if it did not start this process, or `supervised` turns reports off.
 fn socket(settings: &Settings) -> Option<OsString> {
     let is_told = matches!(settings.supervised, Supervised::Systemd | Supervised::Auto);
     env::var_os(SOCKET).filter(|name| is_told && !name.is_empty())
 }
 
-/// What INFO calls the supervisor.
+/// The supervisor's name in INFO.
 pub fn name(settings: &Settings) -> &'static str {
     match socket(settings) {
         Some(_) => "systemd",
@@ -45,7 +45,7 @@ pub fn name(settings: &Settings) -> &'static str {
     }
 }
 
-/// The server accepts connections.
+/// Reports that the server accepts connections.
 pub fn ready(settings: &Settings) {
     if settings.supervised == Supervised::Systemd && socket(settings).is_none() {
         tracing::warn!(
@@ -55,7 +55,7 @@ pub fn ready(settings: &Settings) {
     tell(settings, "READY=1\nSTATUS=Ready to accept connections\n");
 }
 
-/// The server starts: `progress` says how far it is, as long as it has something to say. To be dropped when the server is ready.
+/// Reports the progress of the start, whenever `progress` returns a text. Drop the future when the server is ready.
 pub async fn starting(settings: &Settings, progress: impl Fn() -> Option<String>) -> Infallible {
     let mut interval = interval(PROGRESS_INTERVAL);
     loop {
@@ -70,7 +70,7 @@ pub async fn starting(settings: &Settings, progress: impl Fn() -> Option<String>
     }
 }
 
-/// Tells systemd's watchdog all the time that the process is alive, if it has one.
+/// Pings systemd's watchdog periodically, if the unit has one.
 pub async fn stay_awake(settings: Arc<Settings>) {
     let limit = env::var(WATCHDOG).ok();
     let process = env::var(WATCHDOG_PROCESS).ok();
@@ -83,14 +83,14 @@ pub async fn stay_awake(settings: Arc<Settings>) {
     }
 }
 
-/// Half of the limit, as sd_watchdog_enabled(3) recommends. None without one, or when it is another process's.
+/// Half of the limit, as sd_watchdog_enabled(3) recommends. `None` without a limit, or if it is meant for another process.
 fn between_pings(limit: Option<&str>, process: Option<&str>, own: u32) -> Option<Duration> {
     let is_own = process.is_none_or(|process| process.parse() == Ok(own));
     let micros: u64 = limit?.parse().ok()?;
     (is_own && micros > 1).then(|| Duration::from_micros(micros / 2))
 }
 
-/// The server begins to stop.
+/// Reports that the server begins to stop.
 pub fn stopping(settings: &Settings) {
     tell(settings, "STOPPING=1\n");
 }
@@ -103,7 +103,7 @@ fn tell(settings: &Settings, lines: &str) {
     }
 }
 
-/// A name that begins with `@` is no file: it is in Linux's abstract namespace.
+/// A name that begins with `@` is not a file: it is in Linux's abstract namespace.
 fn send(socket: &OsStr, lines: &str) -> io::Result<()> {
     let address = match socket.as_bytes().strip_prefix(b"@") {
         Some(name) => SocketAddr::from_abstract_name(name)?,
@@ -113,7 +113,7 @@ fn send(socket: &OsStr, lines: &str) -> io::Result<()> {
     Ok(())
 }
 
-/// Does blocking `work` before the Store runs, and meanwhile reports `status`. The tasks that `beside` spawns run until the work ends.
+/// Does blocking `work` before the node runs, and meanwhile reports `status`. The tasks that `beside` spawns run until the work ends.
 pub fn starting_while<T: Send>(
     settings: &Settings,
     status: impl Fn() -> String,

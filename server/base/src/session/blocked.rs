@@ -7,7 +7,7 @@ const WAITS: u8 = 1;
 const RELEASED: u8 = 2;
 const RELEASED_WITH_ERROR: u8 = 3;
 
-/// See the module.
+/// The blocking state of one client.
 #[derive(Debug, Default)]
 pub struct Blocked {
     state: AtomicU8,
@@ -15,7 +15,7 @@ pub struct Blocked {
 }
 
 impl Blocked {
-    /// The client waits until this is dropped.
+    /// Marks the client as blocked until the result is dropped.
     pub fn begin(&self, has_timeout: bool) -> Wait<'_> {
         self.has_timeout.store(has_timeout, Ordering::Relaxed);
         self.state.store(WAITS, Ordering::Release);
@@ -32,7 +32,7 @@ impl Blocked {
         self.is() && self.has_timeout.load(Ordering::Relaxed)
     }
 
-    /// Releases it: as if its time were over, or with an error. False if it does not wait.
+    /// Releases the client, as if by a timeout or with an error. False if it is not blocked.
     pub(super) fn release(&self, with_error: bool) -> bool {
         let new = if with_error {
             RELEASED_WITH_ERROR
@@ -45,7 +45,7 @@ impl Blocked {
             .is_ok()
     }
 
-    /// Whether it was released, and did not find out yet.
+    /// Whether the client was released, and has not noticed yet.
     pub(super) fn is_released(&self) -> bool {
         self.state.load(Ordering::Acquire) >= RELEASED
     }
@@ -56,7 +56,7 @@ impl Blocked {
     }
 }
 
-/// See [`Blocked::begin`].
+/// The guard that [`Blocked::begin`] returns. The client is blocked until it is dropped.
 pub struct Wait<'b>(&'b Blocked);
 
 impl Drop for Wait<'_> {

@@ -67,10 +67,10 @@ pub fn is_loopback(address: IpAddr) -> bool {
     }
 }
 
-/// What others see of a connection. Written by its own thread.
+/// The state of a connection that other threads can read. Written by its own thread.
 #[derive(Debug)]
 pub struct Client {
-    /// See [`ids`]. Ascending.
+    /// The connection's id, in ascending order: see [`ids`].
     pub id: u64,
     /// Where it comes from.
     pub address: Address,
@@ -88,15 +88,15 @@ pub struct Client {
     pub is_readonly: AtomicBool,
     /// MONITOR.
     pub is_monitor: AtomicBool,
-    /// It waits for what others say, and may be silent for as long as it likes (`timeout`).
+    /// It waits for messages, so `timeout` does not close it however long it is silent.
     pub listens: AtomicBool,
-    /// Its command waits, and CLIENT UNBLOCK cannot release it: for the end of CLIENT PAUSE, or as WAIT does.
+    /// Its command waits, and CLIENT UNBLOCK cannot release it: during CLIENT PAUSE, or in a command such as WAIT.
     pub is_held: AtomicBool,
-    /// It has sent SYNC or PSYNC, and is no ordinary client any more.
+    /// It has sent SYNC or PSYNC, and is no longer an ordinary client.
     pub is_replica: AtomicBool,
-    /// What it has asked for as a replica.
+    /// The options that it has given as a replica.
     pub replica: Mutex<ReplicaWishes>,
-    /// What it has subscribed to.
+    /// The counts of its subscriptions.
     pub subscribed: pubsub::Counts,
     /// Messages for it.
     pub mailbox: Arc<pubsub::Mailbox>,
@@ -104,7 +104,7 @@ pub struct Client {
     pub redirects: AtomicBool,
     /// The number of the thread that serves it.
     pub io_thread: AtomicUsize,
-    /// What it has sent, received and run.
+    /// The totals of its traffic.
     pub traffic: Traffic,
     users_version: AtomicU64,
     db: AtomicU8,
@@ -114,12 +114,12 @@ pub struct Client {
     last_active_ms: AtomicU64,
     query_bytes: AtomicUsize,
     query_capacity: AtomicUsize,
-    /// Received while replies wait, and not in the query buffer yet; and the memory for that.
+    /// Bytes received while replies wait, which are not in the query buffer yet. The next field is their capacity.
     backlog_bytes: AtomicUsize,
     backlog_capacity: AtomicUsize,
     arguments_bytes: AtomicUsize,
     output_bytes: AtomicUsize,
-    /// Lines that wait for a monitor, besides.
+    /// Bytes of MONITOR lines that wait, in addition to the replies.
     lines_bytes: AtomicUsize,
     output_peak_bytes: AtomicUsize,
     output_capacity: AtomicUsize,
@@ -129,20 +129,20 @@ pub struct Client {
     watched_keys: AtomicUsize,
     watch_bytes: AtomicUsize,
     prefixes_bytes: AtomicUsize,
-    /// What [`ClientRegistry::count_memory`] has counted.
+    /// The bytes that [`ClientRegistry::count_memory`] last counted for it.
     counted_bytes: AtomicUsize,
     /// It executes something.
     busy: AtomicBool,
-    /// That may change data.
+    /// The running command may change data.
     writing: AtomicBool,
     /// It closes when its present command is answered.
     closing: AtomicBool,
     killed: AtomicBool,
     finishing: AtomicBool,
     trimming: AtomicBool,
-    /// The connection's task, which looks at these three whenever it waits.
+    /// The connection's task, which checks the three flags above whenever it waits.
     task: Mutex<Option<Waker>>,
-    /// Tells that task from others without the lock.
+    /// Identifies that task without taking the lock.
     task_address: AtomicUsize,
 }
 
@@ -151,36 +151,36 @@ fn clock_ms(clock: ClockId) -> u64 {
     now.tv_sec as u64 * 1000 + now.tv_nsec as u64 / 1_000_000
 }
 
-/// As the number of commands that wait for EXEC: the connection sent no MULTI.
+/// The value of `queued` outside MULTI.
 const NO_QUEUE: usize = usize::MAX;
 
-/// Memory of a connection, in bytes, as of its last round.
+/// Memory of a connection, in bytes, as of the last run of its pipeline.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub struct Buffers {
-    /// Received and not dropped yet.
+    /// Bytes received and not dropped yet.
     pub query: usize,
-    /// Room for more of it.
+    /// Free room in the query buffer.
     pub query_free: usize,
-    /// Where the arguments of the present requests are; the arguments themselves are in the query buffer.
+    /// The memory for the positions of the present requests' arguments. The arguments themselves are in the query buffer.
     pub arguments: usize,
     /// Replies that wait to be sent.
     pub output: usize,
-    /// The most that ever waited.
+    /// The peak of `output`.
     pub output_peak: usize,
     /// Memory of the buffer of replies, used or not.
     pub output_room: usize,
 }
 
-/// What a connection has said with REPLCONF, SYNC and PSYNC.
+/// The options that a connection has given with REPLCONF, SYNC and PSYNC.
 #[derive(Clone, Debug, Default)]
 pub struct ReplicaWishes {
     /// Where it listens, if not at the address that it connects from.
     pub host: Option<String>,
-    /// 0 if it has not told.
+    /// The port at which it listens; 0 if it has not reported one.
     pub port: u16,
-    /// It wants no writes behind the RDB file.
+    /// It wants no writes after the RDB file.
     pub file_only: bool,
-    /// It wants no keys in it.
+    /// It wants no keys in the RDB file.
     pub functions_only: bool,
     /// The format that it reads.
     pub dialect: storage::rdb::Dialect,
@@ -278,12 +278,12 @@ impl Client {
         self.set_protocol(Protocol::Resp2);
     }
 
-    /// Notes up to which version of the users its connection has followed them.
+    /// Records the version of the users that the connection has caught up with.
     pub fn set_users_version(&self, version: u64) {
         self.users_version.store(version, Ordering::Relaxed);
     }
 
-    /// The newest version of the users that it has checked, and stays open with.
+    /// The newest version of the users that the connection was checked against without being closed.
     pub fn users_version(&self) -> u64 {
         self.users_version.load(Ordering::Relaxed)
     }
@@ -468,7 +468,7 @@ impl Client {
         self.wake();
     }
 
-    /// Closes the connection when its present command is answered. What was sent behind that is not run.
+    /// Closes the connection after the reply to its present command. Later commands are not run.
     pub fn close_behind_reply(&self) {
         self.closing.store(true, Ordering::Relaxed);
     }
@@ -478,7 +478,7 @@ impl Client {
         self.closing.load(Ordering::Relaxed)
     }
 
-    /// Closes the connection when it has answered what it was sent.
+    /// Closes the connection once it has replied to all that it has received.
     pub fn finish(&self) {
         self.finishing.store(true, Ordering::Release);
         self.wake();
@@ -489,13 +489,13 @@ impl Client {
         self.finishing.load(Ordering::Acquire)
     }
 
-    /// Has the connection give its empty buffers back until the next request.
+    /// Asks the connection to free its empty buffers until the next request.
     pub fn trim_buffers(&self) {
         self.trimming.store(true, Ordering::Release);
         self.wake();
     }
 
-    /// Ready, once, after `trim_buffers`. To be polled behind [`Self::until_done`], which has the task woken.
+    /// Ready once after `trim_buffers`. Poll it after [`Self::until_done`], which registers the waker.
     pub async fn until_trim(&self) {
         poll_fn(|_| {
             if self.trimming.load(Ordering::Acquire) {
@@ -508,14 +508,14 @@ impl Client {
         .await;
     }
 
-    /// Has the connection look at what has come for it.
+    /// Wakes the connection's task.
     pub fn wake(&self) {
         if let Some(task) = &*self.task.lock() {
             task.wake_by_ref();
         }
     }
 
-    /// Has `task` woken when the connection is to end. What it looks at afterwards is not missed.
+    /// Registers `task` to be woken when the connection must end. Call it before checking the flags, so that no change is missed.
     fn wakes(&self, task: &Waker) {
         let address = task.data().addr();
         if self.task_address.load(Ordering::Relaxed) != address {
@@ -524,7 +524,7 @@ impl Client {
         }
     }
 
-    /// Ready when the connection was killed, or is to end while it waits for a request. True in the second case.
+    /// Waits until the connection is killed, or must finish while it waits for a request. Returns true in the second case.
     pub async fn until_done(&self) -> bool {
         poll_fn(|context| {
             self.wakes(context.waker());
@@ -547,7 +547,7 @@ impl Client {
         self.blocked.is() || self.is_held.load(Ordering::Relaxed)
     }
 
-    /// Releases it from a command in which it waits: as if its time were over, or with an error. False if it does not wait.
+    /// Releases the client from a blocking command, as if by a timeout or with an error. False if it is not blocked.
     pub fn release(&self, with_error: bool) -> bool {
         let released = self.blocked.release(with_error);
         if released {
@@ -556,7 +556,7 @@ impl Client {
         released
     }
 
-    /// Ready when it was released.
+    /// Waits until the client is released.
     pub async fn until_released(&self) {
         poll_fn(|context| {
             self.wakes(context.waker());
@@ -569,7 +569,7 @@ impl Client {
         .await
     }
 
-    /// Ready when the connection was killed, and is not blocked: a blocking command ends by itself, and leaves nothing taken.
+    /// Waits until the connection is killed and not blocked. A blocking command ends by itself, so that no popped element is lost.
     pub async fn until_killed(&self) {
         poll_fn(|context| {
             self.wakes(context.waker());
@@ -598,7 +598,7 @@ impl Watcher for Client {
     }
 }
 
-/// An open socket, counted for `maxclients` until it is closed: also before its client is known and after it is forgotten.
+/// An open socket. It counts for `maxclients` until it is closed, even before its client is registered and after it is removed.
 #[derive(Debug)]
 pub struct OpenSocket(Arc<AtomicUsize>);
 
@@ -614,12 +614,12 @@ pub struct ClientRegistry {
     sockets: Arc<AtomicUsize>,
     clients: Mutex<BTreeMap<u64, Arc<Client>>>,
     last_id: AtomicU64,
-    /// The sum of what was counted of each.
+    /// The sum of all clients' counted bytes.
     counted_bytes: AtomicUsize,
 }
 
 impl ClientRegistry {
-    /// For the connections of this Store; there are none yet.
+    /// An empty registry for the connections of this node.
     pub fn new(store: StoreId) -> Self {
         Self {
             sockets: Arc::default(),
@@ -646,7 +646,7 @@ impl ClientRegistry {
         client
     }
 
-    /// Closes a connection, which is not shown any more; false if it was closed already.
+    /// Closes a connection, and removes it from the list. False if it was closed already.
     pub fn kill(&self, client: &Client) -> bool {
         let was_there = self.remove(client);
         client.kill();
@@ -656,19 +656,19 @@ impl ClientRegistry {
     /// Forgets a connection that was closed; false if it was not known any more.
     pub fn remove(&self, client: &Client) -> bool {
         let was_there = self.clients.lock().remove(&client.id).is_some();
-        // A connection that ends may count itself once more, and is forgotten again at its very end.
+        // An ending connection may count itself once more. It is removed again at its very end.
         self.count(client, 0);
         was_there
     }
 
-    /// Counts what a client takes now, and answers what all take that were counted.
+    /// Recounts a client's memory, and returns the total of all counted clients.
     pub fn count_memory(&self, client: &Client) -> usize {
         self.count(client, client.memory_bytes())
     }
 
     fn count(&self, client: &Client, bytes: usize) -> usize {
         let before = client.counted_bytes.swap(bytes, Ordering::Relaxed);
-        // Modulo the size of a word, as the addition.
+        // The subtraction wraps, like the addition below.
         let change = bytes.wrapping_sub(before);
         if change == 0 {
             return self.counted_bytes.load(Ordering::Relaxed);
@@ -696,13 +696,13 @@ impl ClientRegistry {
             .sum()
     }
 
-    /// How many wait in commands, or for the end of a pause.
+    /// The number of clients that are blocked or paused.
     pub fn waiting(&self) -> u64 {
         let clients = self.clients.lock();
         clients.values().filter(|client| client.waits()).count() as u64
     }
 
-    /// How many there are.
+    /// The number of connections.
     pub fn len(&self) -> usize {
         self.clients.lock().len()
     }

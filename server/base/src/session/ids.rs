@@ -1,23 +1,23 @@
-//! Connection ids, unique in the cluster: an id from CLIENT ID on one Store works in CLIENT KILL on another.
+//! Connection ids, unique in the cluster: an id from CLIENT ID on one node works in CLIENT KILL on another.
 //!
-//! The upper bits identify the Store. The lower bits count its connections since the process started. So the first connection of node 1 has
-//! the id 1, and an id shows which Store to ask.
+//! The upper bits identify the node. The lower bits count its connections since the process started. So the first connection of node 1 has
+//! the id 1, and an id shows which node to ask.
 
 use storage::ids::StoreId;
 
 /// Bits that count connections: a thousand a second for thirty years.
 const COUNT_BITS: u32 = 40;
 
-/// Bits that name the Store. With the others they are 53: JavaScript's numbers hold no longer integers exactly. Stores whose ids differ by a
-/// multiple of 8192 share a name. Then both are asked for a connection.
+/// Bits that identify the node. An id has 53 bits in all, the most that JavaScript's numbers hold exactly. Nodes whose ids differ by a
+/// multiple of 8192 share these bits, and then both are asked about a connection.
 const STORE_BITS: u32 = 13;
 
-/// The id before that of a Store's first connection.
+/// The id of a node's first connection, minus one.
 pub(super) fn before_first(store: StoreId) -> u64 {
     name(store) << COUNT_BITS
 }
 
-/// Whether the connection of this id may be one of this Store.
+/// Whether the connection with this id may belong to `store`.
 pub fn may_be_of(id: u64, store: StoreId) -> bool {
     id >> COUNT_BITS == name(store)
 }

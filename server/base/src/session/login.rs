@@ -6,7 +6,7 @@ use super::Session;
 use crate::acl::{Directory, PasswordHash, User, Users};
 use crate::notify::pubsub::Space;
 
-/// As whom a connection acts.
+/// The user that a connection is logged in as.
 pub struct Login {
     /// The user, as of `version`.
     pub user: Arc<User>,
@@ -30,7 +30,7 @@ impl Login {
         self.version != directory.version()
     }
 
-    /// The users that accepted the login were the newest. From now on it outlasts its password, as in Redis.
+    /// Confirms that the newest users accepted the login. From now on it survives a change of the password, as in Redis.
     #[inline]
     pub fn confirm(&mut self) {
         self.provisional = None;
@@ -63,7 +63,7 @@ impl Session {
         (self.login, self.authenticated) = (login, authenticated);
     }
 
-    /// Takes over the newest permissions. The connection closes if its user is gone, or may no longer hear what it listens to.
+    /// Adopts the newest permissions. The connection closes if its user is gone, or may no longer receive what it listens to.
     #[cold]
     pub fn follow_users(&mut self, directory: &Directory, requirepass: &str) {
         let users = directory.newest();
@@ -84,7 +84,7 @@ impl Session {
         }
     }
 
-    /// Whether the newest users end this connection. For a command that waits, and cannot change the session meanwhile.
+    /// Whether the newest users close this connection. Used by a waiting command, which cannot change the session meanwhile.
     pub fn is_to_close(&self, directory: &Directory) -> bool {
         self.login.is_outdated(directory)
             && !directory

@@ -1,4 +1,4 @@
-//! A connection's state, and nothing of the commands that change it.
+//! A connection's state. The commands that change it are elsewhere.
 
 pub mod clients;
 pub mod ids;
@@ -36,14 +36,14 @@ pub enum Reads {
     /// At the leader.
     #[default]
     Leader,
-    /// On the Store of the connection, and linearizable all the same: behind a round of ReadIndex (READONLY).
+    /// On the connection's node, after a ReadIndex round, so still linearizable (READONLY).
     Here,
-    /// On the Store of the connection, as old as this at most (CLIENT STALENESS).
+    /// On the connection's node, with data that is at most this old (CLIENT STALENESS).
     Stale(Duration),
 }
 
 impl Reads {
-    /// Whether the Store of the connection runs them even if it does not lead.
+    /// Whether the connection's node runs the reads even if it does not lead.
     pub fn are_local(self) -> bool {
         self != Self::Leader
     }
@@ -57,14 +57,14 @@ pub enum ReplyMode {
     On,
     /// They are dropped.
     Off,
-    /// That of the next command is dropped.
+    /// The reply of the next command is dropped.
     SkipNext,
-    /// That of the present command is dropped.
+    /// The reply of the present command is dropped.
     Skip,
 }
 
 impl ReplyMode {
-    /// Whether the reply of the command that has just run is sent; goes on to that of the next one.
+    /// Returns whether the reply of the command that has just run is sent, and advances to the next command.
     pub fn settle(&mut self) -> bool {
         let (next, is_sent) = match *self {
             Self::On => (Self::On, true),
@@ -86,13 +86,13 @@ pub enum Multi {
     No,
     /// They wait.
     Queueing(Queue),
-    /// MULTI was refused. Clients send the commands and EXEC without looking at its reply, so all are refused until then.
+    /// MULTI was refused. Clients send the commands and EXEC without reading that reply, so all commands up to EXEC are refused.
     Refused,
 }
 
 /// The state of one connection.
 pub struct Session {
-    /// What others see of it.
+    /// The part of the state that other threads can read.
     pub client: Arc<Client>,
     /// The selected database.
     pub db: DbIndex,
@@ -108,13 +108,13 @@ pub struct Session {
     pub reads: Reads,
     /// CLIENT TRACKING.
     pub tracks: Tracks,
-    /// What happens to its commands.
+    /// Whether its commands are queued for EXEC.
     pub multi: Multi,
     /// Bounds the replies to its pipelines.
     pub window: Window,
     /// The keys that it watches.
     pub watch: Option<Watch>,
-    /// What it sees of others, since MONITOR.
+    /// Its feed of commands, after MONITOR.
     pub monitor: Option<Feed>,
     /// What it has subscribed to.
     pub subscriptions: Subscriptions,
@@ -151,20 +151,20 @@ impl Session {
         }
     }
 
-    /// RESET: as a fresh connection, but for its id.
+    /// RESET: makes it a fresh connection with the same id.
     pub fn reset(&mut self, users: &Users, requirepass: &str) {
         self.client.reset();
         *self = Self::new(Arc::clone(&self.client), users, requirepass);
         self.note_subscriptions();
     }
 
-    /// A subscriber with RESP2: it takes every array for a message, and so may send little else.
+    /// Whether this is a RESP2 subscriber. Such a client takes every array for a message, so it may send only a few commands.
     pub fn only_subscribes(&self) -> bool {
         self.protocol == Protocol::Resp2 && !self.subscriptions.is_empty()
     }
 
-    /// Where its reads run. Who keeps copies reads on this Store, which tells him when they are stale.
-    /// That holds with BCAST too: this Store may tell of a change before the leader has executed it, and the leader's answer would be older.
+    /// Where its reads run. A caching client reads on this node, because this node sends its invalidations. That holds with BCAST too: this
+    /// node may invalidate a key before the leader has executed the change, and the leader's reply would then be older.
     pub fn reads(&self) -> Reads {
         let hears_of_prefixes = self.tracks.mode == Some(crate::notify::tracking::Mode::Prefixes);
         match self.reads {
@@ -173,7 +173,7 @@ impl Session {
         }
     }
 
-    /// Has a request tell what executing it must know of this connection.
+    /// Copies into `request` the connection's state that its execution needs.
     pub fn mark(&self, request: &mut Request) {
         request.db = self.db.get().into();
         request.protocol = match self.protocol {
@@ -184,7 +184,7 @@ impl Session {
         self.tracks.mark(request, self.client.id);
     }
 
-    /// The database in which its next command will run. Behind MULTI, a queued SELECT counts.
+    /// The database in which its next command will run. After MULTI, a queued SELECT counts.
     pub fn next_db(&self) -> DbIndex {
         match &self.multi {
             Multi::Queueing(queue) => queue.selected.unwrap_or(self.db),
@@ -192,13 +192,13 @@ impl Session {
         }
     }
 
-    /// Has others know what it subscribes to.
+    /// Publishes its subscription counts to other threads.
     pub fn note_subscriptions(&self) {
         self.client.subscribed.note(&self.subscriptions);
         self.note_hears();
     }
 
-    /// Has others know what can be sent to it besides replies.
+    /// Publishes what the client can receive besides replies.
     fn note_hears(&self) {
         self.client.mailbox.note_hears(match self.protocol {
             Protocol::Resp3 => Hears::Pushes,

@@ -33,7 +33,7 @@ pub struct Queued<'q> {
     pub first: usize,
     /// Why its user may no longer run it.
     pub denial: Option<Denial>,
-    /// The name first.
+    /// The arguments, beginning with the command's name.
     pub args: resp::Arguments<'q>,
 }
 
@@ -60,7 +60,7 @@ impl Queue {
         }
     }
 
-    /// How many there are.
+    /// The number of commands.
     pub fn len(&self) -> usize {
         self.commands.len()
     }
@@ -70,7 +70,7 @@ impl Queue {
         self.commands.is_empty()
     }
 
-    /// All of them, in order.
+    /// All commands, in order.
     pub fn iter(&self) -> impl Iterator<Item = Queued<'_>> {
         let (mut at, mut argument) = (0, 0);
         self.commands.iter().map(move |command| {

@@ -4,19 +4,19 @@ use storage::proto::command::Request;
 
 use crate::notify::tracking::Mode;
 
-/// See the module.
+/// A client's tracking mode and flags.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub struct Tracks {
-    /// What it wants to hear of; `None` if it does not track.
+    /// The keys for which it gets invalidations; `None` if it does not track.
     pub mode: Option<Mode>,
-    /// Not of what it has written itself.
+    /// NOLOOP: no invalidations for its own writes.
     pub no_loop: bool,
-    /// CLIENT CACHING was sent: it is about the next command, or transaction.
+    /// CLIENT CACHING was sent. It applies to the next command or transaction.
     pub has_chosen: bool,
 }
 
 impl Tracks {
-    /// Whether it keeps copies of what its next command reads.
+    /// Whether the client caches the keys that its next command reads.
     #[inline]
     pub fn keeps_copies(self) -> bool {
         match self.mode {
@@ -27,7 +27,7 @@ impl Tracks {
         }
     }
 
-    /// Has the entry of a request tell whose it is, if this client's Store needs to know that.
+    /// Puts the client's id into the request, if the client's node needs it when it executes the entry.
     pub(super) fn mark(self, request: &mut Request, client: u64) {
         request.keeps_copies = self.keeps_copies();
         if request.keeps_copies || (self.no_loop && self.mode.is_some()) {

@@ -2,7 +2,7 @@
 
 use std::sync::atomic::{AtomicU64, Ordering};
 
-/// Since the connection began. RESET leaves them.
+/// The totals since the connection began. RESET does not clear them.
 #[derive(Debug, Default)]
 pub struct Traffic {
     /// Bytes read from it.
@@ -15,7 +15,7 @@ pub struct Traffic {
     pub commands: Total,
     /// Requests that were parsed.
     pub requests: Total,
-    /// Rounds in which they were parsed. `requests / pipelines` is the mean length of a pipeline.
+    /// The runs of the pipeline in which requests were parsed. `requests / pipelines` is the mean length of a pipeline.
     pub pipelines: Total,
 }
 

@@ -5,34 +5,34 @@ use storage::ids::{LogIndex, RegionId, StoreId};
 use storage::proto::command::WatchedKey;
 use tokio::sync::oneshot;
 
-/// It ends when it is dropped.
+/// A connection's WATCH. It ends when it is dropped.
 pub enum Watch {
-    /// This Store's replica follows the keys.
+    /// This node's replica watches the keys.
     Here(dataset::Watch),
-    /// The replica of another Store does.
+    /// Another node's replica watches the keys.
     Lodged(Box<Lodged>),
 }
 
-/// A watch in a Region that this Store lacks.
+/// A remote watch, in a Region that this node lacks.
 pub struct Lodged {
     /// The Region that had the keys.
     pub region: RegionId,
-    /// The Store that follows them.
+    /// The node that watches the keys.
     pub host: StoreId,
-    /// Names the watch there.
+    /// The id of the watch on that node.
     pub id: u64,
-    /// As they were.
+    /// The keys, as they were when watched.
     pub keys: Vec<WatchedKey>,
     /// The Region's newest move when the first key was watched.
     pub last_commit: u64,
-    /// The entry up to which the host has found them unchanged. `None` if one has changed, or the host has lost the watch.
+    /// The entry up to which the host has found the keys unchanged. `None` if one has changed, or the host has lost the watch.
     pub unchanged_up_to: Option<LogIndex>,
-    /// When it is dropped, the host is told.
+    /// Dropping this notifies the host.
     pub end: oneshot::Sender<()>,
 }
 
 impl Watch {
-    /// The keys, as they were.
+    /// The keys, as they were when watched.
     pub fn keys(&self) -> Vec<WatchedKey> {
         match self {
             Self::Here(watch) => watch.keys(),
@@ -56,7 +56,7 @@ impl Watch {
         }
     }
 
-    /// What it takes on this Store.
+    /// The memory that the watch takes on this node.
     pub fn memory_bytes(&self) -> usize {
         match self {
             Self::Here(watch) => watch.memory_bytes(),

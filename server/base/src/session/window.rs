@@ -1,19 +1,19 @@
 //! How many commands with long replies a connection puts into one entry.
 //!
-//! The replies of an entry are all made before the client takes the first, and nobody knows their size beforehand. So a connection begins
-//! with a few such commands, and sends more at a time while their replies stay short. Segments that only read need no window: they stop
-//! when their replies are long.
+//! All replies of an entry are built before the client reads the first, and their size is not known beforehand. So a connection begins with
+//! a few such commands, and sends more at a time while their replies stay short. Read-only batches need no window: they stop when their
+//! replies are long.
 
-/// Usual pipelines fit from the start.
+/// The initial window. Usual pipelines fit from the start.
 const FIRST: usize = 16;
 
-/// It bounds the harm when short replies are followed by long ones.
+/// The largest window. It bounds the harm when short replies are followed by long ones.
 const WIDEST: usize = 64;
 
 /// The replies of a full window should take this much.
 const TARGET_BYTES: usize = 2 << 20;
 
-/// See the module's page.
+/// The most commands with long replies that a connection puts into one entry.
 #[derive(Clone, Copy, Debug)]
 pub struct Window(usize);
 
@@ -29,7 +29,7 @@ impl Window {
         self.0
     }
 
-    /// A segment with `commands` of them has brought `reply_bytes`. Only a window that was full grows.
+    /// Adapts to a batch in which `commands` such commands produced `reply_bytes`. Only a full window grows.
     #[inline]
     pub fn learn(&mut self, commands: usize, reply_bytes: usize) {
         if commands >= self.0 || reply_bytes > TARGET_BYTES {

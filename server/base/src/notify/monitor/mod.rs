@@ -1,4 +1,4 @@
-//! MONITOR: streams the commands that this Store executes for its clients, one line each.
+//! MONITOR: streams the commands that this node executes for its clients, one line each.
 //!
 //! The thread that executes a command adds the line to each monitor's feed, and never waits for a monitor. The monitor's connection sends
 //! the feed. A monitor that reads too slowly is closed (`client-output-buffer-limit`, 64 MB at most).
@@ -18,7 +18,7 @@ use parking_lot::{Mutex, RwLock};
 use crate::config::Config;
 use crate::config::settings::Limit;
 
-/// Most bytes that wait for a monitor where `client-output-buffer-limit` allows more: lines come as fast as all others send commands.
+/// The most bytes that wait for a monitor, even if `client-output-buffer-limit` allows more. Lines come as fast as all clients send.
 const MOST_WAITING_BYTES: u64 = 64 << 20;
 
 /// Where a command comes from.
@@ -30,15 +30,15 @@ pub enum Origin<'a> {
     Script(&'a [&'a [u8]]),
 }
 
-/// Who watches, as far as its feed is concerned.
+/// A monitor's client, as its feed sees it.
 pub trait Watcher: fmt::Debug + Send + Sync {
     /// Notes the bytes that wait for it.
     fn note_waiting(&self, bytes: usize);
-    /// Closes its connection, for which so many bytes wait.
+    /// Closes the client's connection, because `bytes` bytes wait for it.
     fn close_slow(&self, bytes: usize);
 }
 
-/// A part of the server that sees what monitors see.
+/// A part of the server that sees the same commands as monitors.
 pub trait Observer: fmt::Debug + Send + Sync {
     /// Called by the thread that executes the command. See [`Monitors::show`].
     fn see(&self, origin: Origin<'_>, name: &str, args: &[&[u8]]);
@@ -61,7 +61,7 @@ struct Audience {
     observers: Vec<Arc<dyn Observer>>,
 }
 
-/// All monitors of a Store.
+/// All monitors of a node.
 #[derive(Debug, Default)]
 pub struct Monitors {
     is_any: AtomicBool,
@@ -69,13 +69,13 @@ pub struct Monitors {
 }
 
 impl Monitors {
-    /// Whether anybody watches: to be asked before anything is done for [`Self::show`].
+    /// Whether there is any monitor or observer. Check this before doing any work for [`Self::show`].
     #[inline]
     pub fn is_any(&self) -> bool {
         self.is_any.load(Ordering::Relaxed)
     }
 
-    /// Adds one, until its feed is dropped.
+    /// Adds a monitor, until its feed is dropped.
     pub fn add(self: &Arc<Self>, watcher: Arc<dyn Watcher>, config: &Arc<Config>) -> Feed {
         let lines = Arc::new(Lines {
             watcher,
@@ -95,7 +95,7 @@ impl Monitors {
         Observing(self, observer)
     }
 
-    /// Shows a command that runs in this database. `name` is its own, whatever it was called by: its secret arguments are not shown.
+    /// Shows a command that runs in `db`. `name` is its real name, even if it was renamed, so that its secret arguments are hidden.
     pub fn show(&self, origin: Origin<'_>, db: u8, name: &str, args: &[&[u8]]) {
         let all = self.audience.read();
         for observer in &all.observers {
@@ -124,7 +124,7 @@ impl Monitors {
     }
 }
 
-/// What waits for one monitor.
+/// The lines that wait for one monitor.
 #[derive(Debug)]
 struct Lines {
     watcher: Arc<dyn Watcher>,
@@ -139,12 +139,12 @@ struct Backlog {
     over_since: Option<Instant>,
     /// Its connection ends, and nothing more is kept for it.
     is_closed: bool,
-    /// The connection's, while it waits for lines.
+    /// The waker of the connection, while it waits for lines.
     task: Option<Waker>,
 }
 
 impl Backlog {
-    /// Whether this is too much, or has been for too long.
+    /// Whether the waiting lines exceed a hard limit, or have exceeded the soft limit for too long.
     fn is_too_much(&mut self, limit: Limit) -> bool {
         let bytes = self.text.len() as u64;
         let is_over = |limit_bytes: u64| limit_bytes > 0 && bytes >= limit_bytes;
@@ -184,7 +184,7 @@ impl Lines {
     }
 }
 
-/// A monitor's own end of its lines.
+/// The receiving end of a monitor's lines.
 #[derive(Debug)]
 pub struct Feed {
     monitors: Arc<Monitors>,
@@ -192,7 +192,7 @@ pub struct Feed {
 }
 
 impl Feed {
-    /// Ready when there are lines.
+    /// Waits until there are lines.
     pub async fn arrived(&self) {
         poll_fn(|context| {
             let mut waiting = self.lines.waiting.lock();
@@ -208,7 +208,7 @@ impl Feed {
         .await;
     }
 
-    /// Moves them to `out`.
+    /// Moves the waiting lines to `out`.
     pub fn take(&self, out: &mut BytesMut) {
         let mut waiting = self.lines.waiting.lock();
         if out.is_empty() {

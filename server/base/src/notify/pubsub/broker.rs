@@ -1,4 +1,4 @@
-//! The subscribers of this Store by channel and pattern.
+//! The subscribers of this node by channel and pattern.
 
 use std::collections::HashMap;
 use std::sync::Arc;
@@ -14,23 +14,23 @@ use super::start::{Age, Said, Start};
 use super::{Message, Places, Space};
 use crate::config::settings::Limit;
 
-/// All subscriptions of this Store's clients.
+/// All subscriptions of this node's clients.
 ///
-/// Publishers share the lock, and hold it until a message is in all mailboxes. So who has unsubscribed gets no more, and all
-/// subscribers get the messages of one publisher in their order.
+/// Publishers share the lock, and hold it until a message is in all mailboxes. So a client gets no more messages once it has unsubscribed,
+/// and all subscribers get the messages of one publisher in order.
 #[derive(Debug, Default)]
 pub struct Broker {
     /// By [`Space`].
     spaces: RwLock<[Names; 3]>,
-    /// A subscription was made whose start is not known.
+    /// Notified when a subscription is made whose start in the log is not known.
     has_open_start: Notify,
-    /// See [`Self::note_message_behind`].
+    /// The log positions from [`Self::note_message_behind`].
     passed: Mutex<Places>,
 }
 
 type Names = HashMap<Box<[u8]>, Receivers>;
 
-/// Subscribers of one name, ascending by client; never none.
+/// The subscribers of one name, ascending by client id. Never empty.
 #[derive(Debug, Default)]
 struct Receivers(Vec<Receiver>);
 
@@ -70,19 +70,19 @@ impl Receivers {
     }
 }
 
-/// What became of a message.
+/// The outcome of publishing a message.
 #[derive(Debug, Default, PartialEq, Eq)]
 pub struct Delivery {
-    /// What PUBLISH answers: who has subscribed to the channel and to a pattern counts for both.
+    /// The reply of PUBLISH. A client that has subscribed to the channel and to a pattern counts for both.
     pub receivers: u64,
     /// Clients that must be disconnected: they take messages too slowly.
     pub outgrown: Vec<u64>,
-    /// Clients that must be disconnected: nobody knows whether they have subscribed before the message was published.
+    /// Clients that must be disconnected: it is unknown whether they subscribed before the message was published.
     pub unsure: Vec<u64>,
 }
 
 impl Broker {
-    /// Puts a message into the mailboxes of all who had subscribed to its channel when it was published.
+    /// Puts a message into the mailboxes of all clients that were subscribed to its channel when it was published.
     pub fn publish(&self, message: &Message<'_>, limit: Limit) -> Delivery {
         let (channel, text) = (message.channel, message.text);
         let mut delivery = Delivery::default();
@@ -97,8 +97,8 @@ impl Broker {
         delivery
     }
 
-    /// A message is about to be offered that follows these entries. Later subscribers miss the message, so they must not hear them either:
-    /// that would leave a hole among the messages of one client.
+    /// Call before offering a message that follows these entries. Later subscribers miss the message, so they must not get the messages of
+    /// these entries either. That would leave a hole among the messages of one client.
     #[inline]
     pub fn note_message_behind(&self, entries: &Places) {
         if !entries.is_empty() {
@@ -109,7 +109,7 @@ impl Broker {
         }
     }
 
-    /// How many would get a message, as [`Delivery::receivers`].
+    /// How many subscribers would get a message, counted as in [`Delivery::receivers`].
     pub fn receivers(&self, message: &Message<'_>) -> u64 {
         let mut count = 0;
         self.each_of(message, |_, receivers| {
@@ -122,7 +122,7 @@ impl Broker {
         count as u64
     }
 
-    /// Whether one of them hears what was said at `earlier` too.
+    /// Whether any receiver of `message` also gets a message that was published at `earlier`.
     pub fn has_receiver_since(&self, message: &Message<'_>, earlier: Said) -> bool {
         let mut has_one = false;
         let hears_both =
@@ -150,7 +150,7 @@ impl Broker {
 
     pub(super) fn add(&self, space: Space, name: &[u8], mailbox: &Arc<Mailbox>, mut start: Start) {
         let names = &mut self.spaces.write()[space as usize];
-        // Under the lock: a message that is not noted yet finds this subscriber.
+        // Under the lock, so that any message that is not noted yet will find this subscriber.
         start.pass(&self.passed.lock());
         let is_open = start.is_open();
         let receivers = match names.get_mut(name) {
@@ -190,12 +190,12 @@ impl Broker {
         }
     }
 
-    /// Ready when a subscription was made since the last call that waits for [`Self::close_starts`].
+    /// Waits until a subscription needs [`Self::close_starts`] that was made since the last call.
     pub async fn until_open_start(&self) {
         self.has_open_start.notified().await;
     }
 
-    /// `later` was found after `asked`. So subscriptions from before then hear the entries behind it.
+    /// Bounds the unknown starts. `later` was found after `asked`, so subscriptions made before `asked` get the entries after `later`.
     pub fn close_starts(&self, asked: Instant, later: &Start) {
         let spaces = &mut *self.spaces.write();
         let all = spaces.iter_mut().flat_map(HashMap::values_mut);
@@ -206,12 +206,12 @@ impl Broker {
         }
     }
 
-    /// Whether anybody has subscribed to anything.
+    /// Whether there is any subscription.
     pub fn is_any(&self) -> bool {
         self.spaces.read().iter().any(|names| !names.is_empty())
     }
 
-    /// Whether anybody may have subscribed to anything before `said`.
+    /// Whether any subscription may be older than `said`.
     pub fn is_any_since(&self, said: Said) -> bool {
         let spaces = self.spaces.read();
         let all = spaces.iter().flat_map(HashMap::values);
@@ -224,7 +224,7 @@ impl Broker {
         self.spaces.read()[space as usize].len()
     }
 
-    /// How many have subscribed to this name.
+    /// How many clients have subscribed to this name.
     pub fn subscribers(&self, space: Space, name: &[u8]) -> u64 {
         let spaces = self.spaces.read();
         let receivers = spaces[space as usize].get(name);

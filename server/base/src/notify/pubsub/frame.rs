@@ -13,17 +13,17 @@ const ENVELOPE_BYTES: usize = 64;
 pub struct Frame(Bytes);
 
 impl Frame {
-    /// For those who subscribed to its channel (`message`) or shard channel (`smessage`).
+    /// The frame for subscribers of a channel (`message`) or shard channel (`smessage`).
     pub(super) fn of_channel(word: &str, channel: &[u8], text: &[u8]) -> Self {
         Self::encode(&[word.as_bytes(), channel, text])
     }
 
-    /// For those who subscribed to a pattern.
+    /// The frame for subscribers of a pattern.
     pub(super) fn of_pattern(pattern: &[u8], channel: &[u8], text: &[u8]) -> Self {
         Self::encode(&[b"pmessage", pattern, channel, text])
     }
 
-    /// Tells a client to forget its copies of these keys, or all copies. `None` if it does not hear that.
+    /// An invalidation of these keys, or of all keys. `None` if the client cannot receive one.
     pub fn forget(keys: Option<&[&[u8]]>, hears: Hears) -> Option<Self> {
         let bytes: usize = keys.into_iter().flatten().map(|key| key.len()).sum();
         let mut encoded = BytesMut::with_capacity(bytes + 2 * ENVELOPE_BYTES);
@@ -53,7 +53,7 @@ impl Frame {
         Some(Self(encoded.freeze().split_off(1)))
     }
 
-    /// Tells a client that whoever it sent its invalidations to is gone.
+    /// Notifies a client that the target of its redirected invalidations is gone.
     pub fn redirect_is_broken(redirect: u64) -> Self {
         let mut encoded = BytesMut::with_capacity(ENVELOPE_BYTES);
         let mut out = Writer::new(&mut encoded, Protocol::Resp3);
@@ -85,7 +85,7 @@ impl Frame {
         &self.0
     }
 
-    /// Bytes of the whole.
+    /// The size of the whole frame in bytes.
     pub(super) fn len(&self) -> usize {
         1 + self.0.len()
     }

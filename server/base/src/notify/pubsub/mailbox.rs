@@ -16,24 +16,24 @@ use crate::config::settings::Limit;
 /// which it does not count either.
 const UNCOUNTED_BYTES: usize = 16 << 10;
 
-/// A message from this size on is written from the bytes that all subscribers share, not copied for each connection.
+/// Messages of at least this size are written from the bytes that all subscribers share, not copied for each connection.
 const SHARED_FROM_BYTES: usize = 16 << 10;
 
-/// Room for more messages than this is given back when they are sent.
+/// A queue with room for more messages than this is freed once it is empty.
 const KEEP_MESSAGES: usize = 64;
 
-/// Whether so much waiting output exceeds a limit; 0 is none.
+/// Whether `waiting` bytes of output exceed a limit. A limit of 0 means no limit.
 pub fn is_over(limit_bytes: u64, waiting: usize) -> bool {
     limit_bytes > 0 && waiting > UNCOUNTED_BYTES && waiting as u64 >= limit_bytes
 }
 
-/// What a client can be sent that is no reply.
+/// What a client can receive besides replies.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 #[repr(u8)]
 pub enum Hears {
     /// Nothing: RESP2 has replies only.
     Nothing,
-    /// Messages of channels: it subscribes, with RESP2.
+    /// Channel messages: the client is a RESP2 subscriber.
     Messages,
     /// Anything, with RESP3.
     Pushes,
@@ -45,11 +45,11 @@ pub struct Mailbox {
     /// The client's id.
     pub client: u64,
     mail: Mutex<Mail>,
-    /// The bytes that wait, for others to see.
+    /// The bytes that wait, for other threads to read.
     waiting_bytes: AtomicUsize,
-    /// Something may come. Until then the connection does not look.
+    /// Messages may arrive. Until this is set, the connection does not check the mailbox.
     is_open: AtomicBool,
-    /// See [`Hears`].
+    /// A [`Hears`] value.
     hears: AtomicU8,
     /// The connection has ended.
     has_ended: AtomicBool,
@@ -61,9 +61,9 @@ struct Mail {
     bytes: usize,
     /// Since when there has been more than the soft limit.
     over_since: Option<Instant>,
-    /// It has outgrown its limit. The connection ends; nothing more is kept for it.
+    /// The mailbox has exceeded its limit. The connection ends, and nothing more is kept for it.
     is_closed: bool,
-    /// The connection's, while it waits for mail.
+    /// The waker of the connection, while it waits for messages.
     task: Option<Waker>,
 }
 
@@ -106,7 +106,7 @@ impl Mail {
 }
 
 impl Mailbox {
-    /// That of a new client, closed.
+    /// The mailbox of a new client. It is not open yet.
     pub fn new(client: u64) -> Self {
         Self {
             client,
@@ -118,7 +118,7 @@ impl Mailbox {
         }
     }
 
-    /// Messages may come from now on. If the connection waits, and is not the caller, it must be woken: it did not look here.
+    /// Lets messages arrive. If the caller is not the connection itself, it must wake the connection, which was not polling the mailbox.
     pub fn open(&self) {
         self.is_open.store(true, Ordering::Release);
     }
@@ -129,7 +129,7 @@ impl Mailbox {
         self.is_open.load(Ordering::Acquire)
     }
 
-    /// The connection has ended: nothing more is for it.
+    /// Marks the connection as ended. No more messages are kept for it.
     pub fn end(&self) {
         self.has_ended.store(true, Ordering::Relaxed);
         self.mail.lock().close();
@@ -159,7 +159,7 @@ impl Mailbox {
         self.waiting_bytes.load(Ordering::Relaxed)
     }
 
-    /// Adds a message. False, once, if the connection must end because it takes them too slowly; it notices that itself, too.
+    /// Adds a message. Returns false, once, if the connection reads too slowly and must end. The connection also notices that itself.
     pub fn put(&self, frame: &Frame, limit: Limit) -> bool {
         let mut mail = self.mail.lock();
         if mail.is_closed {
@@ -184,7 +184,7 @@ impl Mailbox {
         self.waiting_bytes.store(mail.bytes, Ordering::Relaxed);
     }
 
-    /// Ready when there is a message, or will be none any more.
+    /// Ready when there is a message, or the mailbox is closed.
     pub(super) fn poll(&self, context: &Context<'_>) -> Poll<()> {
         let mut mail = self.mail.lock();
         if !mail.waiting.is_empty() || mail.is_closed {
@@ -197,8 +197,8 @@ impl Mailbox {
         Poll::Pending
     }
 
-    /// Moves messages to `out` until there is about as much as `most`. It stops at a large one, and returns all but its first byte, which is
-    /// the last one in `out` then.
+    /// Moves messages to `out` until it holds about `most` bytes. Stops at a large message: writes only its first byte to `out`, and
+    /// returns the rest.
     pub(super) fn take(
         &self,
         protocol: Protocol,
@@ -220,7 +220,7 @@ impl Mailbox {
         None
     }
 
-    /// Moves messages to `out` until there is about as much as `most`, or a large one comes.
+    /// Moves messages to `out` until it holds about `most` bytes, or the next message is large.
     pub(super) fn take_small(&self, protocol: Protocol, out: &mut BytesMut, most: usize) {
         let mut mail = self.mail.lock();
         while out.len() < most
@@ -232,7 +232,7 @@ impl Mailbox {
         self.show(&mail);
     }
 
-    /// Whether the connection must end, though nothing was added.
+    /// Whether the connection must end. The soft limit can run out even if nothing was added.
     pub(super) fn has_outgrown(&self, limit: Limit) -> bool {
         let mut mail = self.mail.lock();
         mail.is_closed || mail.has_outgrown(limit)
@@ -293,7 +293,7 @@ mod tests {
         assert_eq!(kept.count(), 48);
         assert!(mailbox.put(&frame(1_000), hard), "nobody is told twice");
         assert_eq!(mailbox.mail.lock().bytes, 0);
-        // Of a soft limit, time counts too.
+        // For a soft limit, time counts too.
         let soft = Limit {
             soft_bytes: 20_000,
             soft_seconds: 1_000,

@@ -1,10 +1,10 @@
-//! The subscriptions of this Store's clients, and message delivery to them.
+//! The subscriptions of this node's clients, and message delivery to them.
 //!
 //! | module | what it holds |
 //! |---|---|
 //! | `frame` | a message as subscribers get it |
 //! | `mailbox` | the messages that wait for one connection |
-//! | `start`, `places` | whether a message is older than a subscription; places in the Regions' logs |
+//! | `start`, `places` | whether a message is older than a subscription; positions in the Regions' logs |
 //! | [`broker`] | the mailboxes by channel and pattern |
 //! | [`subscriptions`] | what one connection has subscribed to |
 //!
@@ -18,7 +18,7 @@
 //! The mailbox belongs to the client, and also carries the invalidations from [`crate::notify::tracking`].
 //!
 //! A message reaches only subscriptions that are older than it, however late it arrives. `services::pubsub` takes messages to the clients
-//! of other Stores.
+//! of other nodes.
 
 pub mod broker;
 mod frame;
@@ -41,20 +41,20 @@ pub struct Message<'m> {
     pub space: Space,
     /// The name of the channel.
     pub channel: &'m [u8],
-    /// What is said there.
+    /// The payload.
     pub text: &'m [u8],
     /// When it was published.
     pub said: Said,
 }
 
-/// What can be subscribed to. A channel and a shard channel of one name have nothing to do with each other.
+/// The kinds of names that clients subscribe to. A channel and a shard channel of the same name are unrelated.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Space {
     /// SUBSCRIBE, PUBLISH.
     Channels,
     /// PSUBSCRIBE: all channels whose names match.
     Patterns,
-    /// SSUBSCRIBE, SPUBLISH. Redis Cluster keeps them on the nodes of one slot; here messages reach every Store.
+    /// SSUBSCRIBE, SPUBLISH. Redis Cluster keeps them on the nodes of one slot; here messages reach every node.
     ShardChannels,
 }
 
@@ -62,7 +62,7 @@ impl Space {
     /// All of them, in the order of their numbers.
     pub const ALL: [Self; 3] = [Self::Channels, Self::Patterns, Self::ShardChannels];
 
-    /// The first word of what confirms a subscription.
+    /// The first word of the reply that confirms a subscription.
     pub fn subscribed(self) -> &'static str {
         match self {
             Self::Channels => "subscribe",
@@ -71,7 +71,7 @@ impl Space {
         }
     }
 
-    /// The first word of what confirms its end.
+    /// The first word of the reply that confirms the end of a subscription.
     pub fn unsubscribed(self) -> &'static str {
         match self {
             Self::Channels => "unsubscribe",

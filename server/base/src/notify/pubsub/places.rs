@@ -1,9 +1,9 @@
-//! A place in the log of each Region. Log indexes of two Regions are never compared.
+//! Log positions: one index for each Region. Log indexes of two Regions are never compared.
 
 use smallvec::SmallVec;
 use storage::ids::{LogIndex, RegionId};
 
-/// An index for each Region; 0 for those that it does not name.
+/// A log index for each Region; 0 for Regions that are not listed.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct Places(SmallVec<[(RegionId, LogIndex); 1]>);
 
@@ -24,24 +24,24 @@ impl Places {
         }
     }
 
-    /// The Regions that it names.
+    /// The listed Regions, with their indexes.
     pub fn iter(&self) -> impl Iterator<Item = (RegionId, LogIndex)> {
         self.0.iter().copied()
     }
 
-    /// Whether it names none.
+    /// Whether no Region is listed.
     pub fn is_empty(&self) -> bool {
         self.0.is_empty()
     }
 
-    /// As a request carries them: a Region, its index, the next Region.
+    /// The form that a request carries: pairs of Region id and index, in one flat list.
     pub fn numbers(&self) -> Vec<u64> {
         self.iter()
             .flat_map(|(region, index)| [region.get(), index.get()])
             .collect()
     }
 
-    /// Raises its indexes to such [`Self::numbers`].
+    /// Raises the indexes to at least the positions in `numbers`, which has the form of [`Self::numbers`].
     pub fn raise_to(&mut self, numbers: &[u64]) {
         for pair in numbers.chunks_exact(2) {
             self.raise(RegionId(pair[0]), LogIndex(pair[1]));

@@ -13,9 +13,9 @@ use super::Places;
 pub enum Said {
     /// Its publisher still waits for the reply.
     Now,
-    /// At this moment, beside the log.
+    /// At this moment, outside the log.
     At(Instant),
-    /// By this entry, which this Store may execute long after it was answered.
+    /// By this entry, which this node may execute long after its client got the reply.
     InEntry(RegionId, LogIndex),
 }
 
@@ -24,17 +24,17 @@ pub enum Said {
 pub struct Span {
     /// Entries up to this one are older than the subscription.
     pub(super) after: LogIndex,
-    /// Entries behind this one are newer. Those between the two may be either.
+    /// Entries after this one are newer than the subscription. Entries between the two bounds may be older or newer.
     pub(super) unsure_up_to: LogIndex,
 }
 
 /// [`Span::unsure_up_to`] until a leader is found.
 const UNKNOWN: LogIndex = LogIndex(u64::MAX);
-/// Behind all entries of a Region that has ended.
+/// A position after all entries of a Region that has ended.
 const END: LogIndex = LogIndex(u64::MAX - 1);
 
 impl Span {
-    /// Right behind this entry.
+    /// Begins right after this entry.
     pub fn after(index: LogIndex) -> Self {
         Self {
             after: index,
@@ -42,7 +42,7 @@ impl Span {
         }
     }
 
-    /// Somewhere behind this entry: no leader has said where.
+    /// Begins somewhere after this entry. No leader has reported where.
     pub fn somewhere_after(index: LogIndex) -> Self {
         Self {
             after: index,
@@ -50,7 +50,7 @@ impl Span {
         }
     }
 
-    /// The same, with all entries up to `index` older than the subscription.
+    /// Moves the start so that all entries up to `index` are older than the subscription.
     fn not_before(self, index: LogIndex) -> Self {
         Self {
             after: self.after.max(index),
@@ -58,12 +58,12 @@ impl Span {
         }
     }
 
-    /// Whether it still needs a leader's word.
+    /// Whether a leader has yet to report the upper bound.
     fn is_open(self) -> bool {
         self.unsure_up_to == UNKNOWN
     }
 
-    /// The same, known to begin no later than `later`.
+    /// Bounds an open span, so that it begins no later than `later`.
     fn closed_by(self, later: Self) -> Self {
         match self.is_open() {
             true => Self {
@@ -86,19 +86,19 @@ pub struct Start {
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 struct Others {
     listed: BTreeMap<RegionId, Span>,
-    /// Regions with greater ids were made after the subscription, and are all new to it.
+    /// Regions with greater ids were created after the subscription, so all their entries are newer.
     last_region: RegionId,
-    /// Of the remaining ones.
+    /// The span of all remaining Regions.
     unlisted: Span,
 }
 
 impl Start {
-    /// Right behind this entry of the Root, which has made Regions up to `last_region`. Those that are not [set](Self::set) have ended.
+    /// Begins right after this entry of the Root, which has created Regions up to `last_region`. Regions not [set](Self::set) have ended.
     pub fn after(root: LogIndex, last_region: RegionId) -> Self {
         Self::new(Span::after(root), last_region, Span::after(END))
     }
 
-    /// Somewhere behind this entry of the Root: no leader has said where, nor which Regions there are.
+    /// Begins somewhere after this entry of the Root. No leader has reported where, or which Regions exist.
     pub fn somewhere_after(root: LogIndex) -> Self {
         Self::new(
             Span::somewhere_after(root),
@@ -121,7 +121,7 @@ impl Start {
         }
     }
 
-    /// Sets where it begins in one Region.
+    /// Sets where the subscription begins in one Region.
     pub fn set(&mut self, region: RegionId, span: Span) {
         if region == FIRST_REGION {
             self.root = span;
@@ -154,19 +154,19 @@ impl Start {
         others.chain([FIRST_REGION])
     }
 
-    /// Makes all entries up to these older than the subscription.
+    /// Makes all entries up to these positions older than the subscription.
     pub(super) fn pass(&mut self, entries: &Places) {
         for (region, index) in entries.iter() {
             self.set(region, self.of(region).not_before(index));
         }
     }
 
-    /// Whether it still needs a leader's word.
+    /// Whether a leader has yet to report the upper bound in any Region.
     pub fn is_open(&self) -> bool {
         self.listed().any(|region| self.of(region).is_open())
     }
 
-    /// The same, known to begin no later than `later`.
+    /// Bounds the open spans, so that the subscription begins no later than `later`.
     pub(super) fn closed_by(&self, later: &Self) -> Self {
         let mut closed = self.clone();
         if self.root.is_open() && !later.root.is_open() {
@@ -191,18 +191,18 @@ impl Start {
     }
 }
 
-/// What a message is to a subscription.
+/// The age of a message relative to a subscription.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) enum Age {
     /// It was published before, and is not delivered.
     Old,
     New,
-    /// Either. It must not be delivered, nor be dropped in silence.
+    /// It may be old or new. It must be neither delivered nor silently dropped.
     Unsure,
 }
 
 impl Said {
-    /// For a subscription that was made at `since`.
+    /// The message's age for a subscription that was made at `since`.
     pub(super) fn age(self, start: &Start, since: Instant) -> Age {
         match self {
             Self::At(at) if at < since => Age::Old,
@@ -217,7 +217,7 @@ impl Said {
 mod tests {
     use super::*;
 
-    /// Of the entry 7 of the Regions 1 to 4.
+    /// The age of entry 7 in each of the Regions 1 to 4.
     fn ages(start: &Start) -> [Age; 4] {
         [1, 2, 3, 4]
             .map(|region| Said::InEntry(RegionId(region), LogIndex(7)).age(start, Instant::now()))

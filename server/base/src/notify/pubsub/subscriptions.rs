@@ -14,22 +14,22 @@ use super::mailbox::Mailbox;
 use super::{Broker, Space, Start};
 use crate::config::settings::Limit;
 
-/// How often a connection that cannot write looks whether too much has been waiting for too long.
+/// How often a connection that cannot write checks whether its mailbox has exceeded the soft limit for too long.
 const LOOK_INTERVAL: Duration = Duration::from_secs(1);
 
-/// The subscriptions of one connection. Dropped, they end.
+/// The subscriptions of one connection. They end when this is dropped.
 #[derive(Debug)]
 pub struct Subscriptions {
     mailbox: Arc<Mailbox>,
-    /// From the first one on.
+    /// Set at the first subscription.
     open: Option<Box<Open>>,
-    /// The reply of EXEC is being written: messages may stand before or behind it, but not within.
+    /// The reply of EXEC is being written. Messages may come before or after it, but not inside it.
     pub is_within_exec: bool,
-    /// Where in the log the next ones begin.
+    /// Where in the log the next subscriptions begin.
     pub start: Start,
 }
 
-/// Of a connection that has subscribed to something.
+/// The state of a connection that has subscribed to something.
 #[derive(Debug)]
 struct Open {
     broker: Arc<Broker>,
@@ -48,7 +48,7 @@ impl Drop for Open {
 }
 
 impl Subscriptions {
-    /// None yet, of the client whose mailbox this is.
+    /// No subscriptions yet, for the client with this mailbox.
     pub fn new(mailbox: Arc<Mailbox>) -> Self {
         Self {
             mailbox,
@@ -58,18 +58,18 @@ impl Subscriptions {
         }
     }
 
-    /// Ends all of them.
+    /// Ends all subscriptions.
     pub fn end(&mut self) {
         self.open = None;
     }
 
-    /// How many there are of a kind.
+    /// The number of subscriptions of a kind.
     pub fn count(&self, space: Space) -> usize {
         let open = self.open.as_ref();
         open.map_or(0, |open| open.names[space as usize].len())
     }
 
-    /// What confirmations tell: channels and patterns together, or shard channels.
+    /// The count that confirmations report: channels and patterns together, or shard channels.
     pub fn confirmed(&self, space: Space) -> usize {
         match space {
             Space::ShardChannels => self.count(Space::ShardChannels),
@@ -79,7 +79,7 @@ impl Subscriptions {
         }
     }
 
-    /// Whether there are none.
+    /// Whether there are no subscriptions.
     pub fn is_empty(&self) -> bool {
         let open = self.open.as_ref();
         open.is_none_or(|open| open.names.iter().all(BTreeSet::is_empty))
@@ -119,7 +119,7 @@ impl Subscriptions {
         names.map(|name| name.to_vec()).collect()
     }
 
-    /// Ready when there is a message, or when some were dropped: see [`Self::has_lost_messages`].
+    /// Waits until there is a message, or some were dropped: see [`Self::has_lost_messages`].
     pub async fn arrived(&self) {
         poll_fn(|context| match self.mailbox.is_open() {
             true => self.mailbox.poll(context),
@@ -128,13 +128,13 @@ impl Subscriptions {
         .await;
     }
 
-    /// Whether messages were dropped, because more had to wait than the client may let wait.
+    /// Whether messages were dropped, because they exceeded the client's output limit.
     pub fn has_lost_messages(&self) -> bool {
         self.mailbox.is_open() && self.mailbox.is_closed()
     }
 
-    /// Moves waiting messages to `out`, up to about `most` bytes there. Of a large one only the first byte is written there, as the last
-    /// one; the others are returned, and must come next.
+    /// Moves waiting messages to `out`, until it holds about `most` bytes. For a large message it writes only the first byte, and stops. It
+    /// returns the other bytes, which must be sent next.
     pub fn take(&self, protocol: Protocol, out: &mut BytesMut, most: usize) -> Option<Bytes> {
         match self.is_within_exec {
             true => None,
@@ -142,7 +142,7 @@ impl Subscriptions {
         }
     }
 
-    /// Moves waiting messages to `out`, up to about `most` bytes there, but no large one.
+    /// Moves waiting messages to `out`, until it holds about `most` bytes or the next message is large.
     pub fn take_small(&self, protocol: Protocol, out: &mut BytesMut, most: usize) {
         if self.mailbox.is_open() {
             self.mailbox.take_small(protocol, out, most);
@@ -156,7 +156,7 @@ impl Subscriptions {
         }
     }
 
-    /// Ready when more than the soft limit has been waiting for too long. Publishers notice it too, as long as there are any.
+    /// Waits until the mailbox has exceeded the soft limit for too long. Publishers notice that too, but there may be no publisher.
     pub async fn outgrown(&self, limit: Limit) {
         if !self.mailbox.is_open() {
             return std::future::pending().await;
@@ -167,7 +167,7 @@ impl Subscriptions {
     }
 }
 
-/// How many subscriptions a client has, for others to see. Written by its own thread.
+/// How many subscriptions a client has, for other threads to read. Written by its own thread.
 #[derive(Debug, Default)]
 pub struct Counts {
     /// By [`Space`].
@@ -175,19 +175,19 @@ pub struct Counts {
 }
 
 impl Counts {
-    /// Notes them.
+    /// Updates the counts.
     pub fn note(&self, subscriptions: &Subscriptions) {
         for (space, count) in Space::ALL.into_iter().zip(&self.subscriptions) {
             count.store(subscriptions.count(space), Ordering::Relaxed);
         }
     }
 
-    /// How many there are of a kind.
+    /// The number of subscriptions of a kind.
     pub fn of(&self, space: Space) -> usize {
         self.subscriptions[space as usize].load(Ordering::Relaxed)
     }
 
-    /// Whether there are any.
+    /// Whether the client has any subscription.
     pub fn is_any(&self) -> bool {
         Space::ALL.into_iter().any(|space| self.of(space) > 0)
     }

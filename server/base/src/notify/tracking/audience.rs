@@ -5,21 +5,21 @@ use std::sync::Arc;
 use crate::config::{Limit, OutputLimits};
 use crate::notify::pubsub::{Frame, Hears, Mailbox};
 
-/// What a client wants to hear of.
+/// The keys for which a client gets invalidations.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub enum Mode {
     /// All keys that it has read.
     #[default]
     Reads,
-    /// Those that it has read behind CLIENT CACHING YES (OPTIN).
+    /// The keys that it has read after CLIENT CACHING YES (OPTIN).
     ChosenReads,
-    /// Those that it has read, but not behind CLIENT CACHING NO (OPTOUT).
+    /// The keys that it has read, except after CLIENT CACHING NO (OPTOUT).
     OtherReads,
     /// All keys that begin with one of its prefixes (BCAST).
     Prefixes,
 }
 
-/// Another client that is told in its place.
+/// Another client that gets the invalidations instead (REDIRECT).
 #[derive(Clone, Debug)]
 pub struct Redirect {
     /// Its id.
@@ -31,23 +31,23 @@ pub struct Redirect {
 /// The options of CLIENT TRACKING.
 #[derive(Clone, Debug)]
 pub struct Wishes {
-    /// What it wants to hear of.
+    /// The keys for which the client gets invalidations.
     pub mode: Mode,
-    /// Not of what it has written itself.
+    /// NOLOOP: no invalidations for its own writes.
     pub no_loop: bool,
-    /// With [`Mode::Prefixes`]; the empty one for all keys.
+    /// The prefixes for [`Mode::Prefixes`]. The empty prefix matches all keys.
     pub prefixes: Vec<Box<[u8]>>,
     /// Its own mailbox.
     pub mailbox: Arc<Mailbox>,
-    /// Who is told in its place.
+    /// The client that gets the invalidations instead.
     pub redirect: Option<Redirect>,
 }
 
-/// A client that tracks.
+/// A tracking client.
 #[derive(Debug)]
 pub(super) struct Listener {
     pub(super) wishes: Wishes,
-    /// Whoever was to be told in its place is gone.
+    /// The target of the redirection is gone.
     pub(super) is_broken: bool,
 }
 
@@ -65,11 +65,11 @@ impl Listener {
         *self = Self::new(wishes);
     }
 
-    /// Tells it, or whoever is told in its place. A connection that lets too much wait ends by itself.
+    /// Sends an invalidation to the client, or to its redirection. A connection that exceeds its output limit ends by itself.
     pub(super) fn tell(&mut self, forget: &mut Forget<'_>, limits: &OutputLimits) {
         let own = &self.wishes.mailbox;
         let Some(redirect) = &self.wishes.redirect else {
-            // With RESP2 it would take a message for a reply.
+            // A RESP2 client would mistake the message for a reply.
             if own.hears() == Hears::Pushes
                 && let Some(frame) = forget.frame(Hears::Pushes)
             {
@@ -99,7 +99,7 @@ fn limit_of(hears: Hears, limits: &OutputLimits) -> Limit {
     }
 }
 
-/// What clients are to forget, encoded once for all who hear alike.
+/// An invalidation, encoded once for each protocol.
 pub(super) struct Forget<'k> {
     keys: Option<&'k [&'k [u8]]>,
     message: Option<Frame>,
@@ -107,7 +107,7 @@ pub(super) struct Forget<'k> {
 }
 
 impl<'k> Forget<'k> {
-    /// Copies of these keys.
+    /// Invalidates these keys.
     pub(super) fn keys(keys: &'k [&'k [u8]]) -> Self {
         Self {
             keys: Some(keys),
@@ -116,7 +116,7 @@ impl<'k> Forget<'k> {
         }
     }
 
-    /// All copies.
+    /// Invalidates all keys.
     pub(super) fn all() -> Self {
         Self {
             keys: None,
@@ -125,7 +125,7 @@ impl<'k> Forget<'k> {
         }
     }
 
-    /// As somebody hears it; `None` if there is nothing to tell, or he does not.
+    /// The frame for a client. `None` if there are no keys, or the client cannot receive it.
     fn frame(&mut self, hears: Hears) -> Option<&Frame> {
         if self.keys.is_some_and(<[&[u8]]>::is_empty) {
             return None;

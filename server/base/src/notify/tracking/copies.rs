@@ -1,4 +1,4 @@
-//! Which client may have a copy of which key.
+//! The tracking table: which clients may have cached which keys.
 
 use indexmap::IndexMap;
 use smallvec::SmallVec;
@@ -9,7 +9,7 @@ use storage::shard::Slots;
 /// Ids of clients; nearly always one.
 pub type Clients = SmallVec<[u64; 1]>;
 
-/// By the name of the key alone, as in Redis: a key of that name in another database counts too.
+/// The clients by key name alone, as in Redis: a key of that name in another database counts too.
 #[derive(Debug, Default)]
 pub struct Copies {
     by_key: IndexMap<Box<[u8]>, Clients>,
@@ -25,7 +25,7 @@ impl Copies {
         self.most_keys = most_keys;
     }
 
-    /// A client may have a copy.
+    /// Records that a client may have cached a key.
     pub fn add(&mut self, key: &[u8], client: u64) {
         let clients = match self.by_key.get_mut(key) {
             Some(clients) => clients,
@@ -37,7 +37,7 @@ impl Copies {
         }
     }
 
-    /// Forgets a key; who may have copies of it.
+    /// Forgets a key, and returns the clients that may have cached it.
     pub fn take(&mut self, key: &[u8]) -> Option<Clients> {
         let clients = self.by_key.swap_remove(key)?;
         self.items -= clients.len();
@@ -69,12 +69,12 @@ impl Copies {
         self.items = 0;
     }
 
-    /// Keys that are remembered.
+    /// The number of keys in the table.
     pub fn keys(&self) -> usize {
         self.by_key.len()
     }
 
-    /// Clients that may have copies, counted for each key.
+    /// The number of pairs of key and client.
     pub fn items(&self) -> usize {
         self.items
     }

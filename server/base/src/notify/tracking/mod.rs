@@ -1,28 +1,28 @@
 //! Client-side caching (CLIENT TRACKING): clients cache the values that they read, and the server invalidates these copies.
 //!
-//! A client gets invalidations from the Store that it is connected to. That Store executes every entry, so it sees every change. It records
-//! the keys that its own clients have read. This state is neither sent to other Stores nor saved on disk.
+//! A client gets invalidations from the node that it is connected to. That node executes every entry, so it sees every change. It records
+//! the keys that its own clients have read. This state is neither sent to other nodes nor saved on disk.
 //!
 //! | module | what it holds |
 //! |---|---|
 //! | [`copies`] | which client may have a copy of which key |
-//! | [`audience`] | how one client wants to be told, and telling it |
+//! | [`audience`] | one client's options, and the delivery of its invalidations |
 //!
 //! # No copy stays stale
 //!
 //! Reading a key, recording the read and sending an invalidation all happen under the lock of the Region's memory, or in log order:
 //!
-//! - A client's reads run on this Store's memory, after a ReadIndex round if the Store is not the leader. They run and are recorded under
-//!   the same shared lock.
+//! - A client's reads run on this node's memory, after a ReadIndex round if the node is not the leader. They run and are recorded under the
+//!   same shared lock.
 //! - Some reads go through the log: after writes of the same pipeline, or in a transaction. They are recorded when their entry is executed
 //!   here. So entries identify the client ([`storage::proto::command::Request::client`]).
 //! - An invalidation is sent while its entry is executed. A client that tracks gets the replies to its own writes only then.
 //!
 //! Any key may have changed when a snapshot replaces the data or databases are swapped. So all copies of all clients are invalidated then.
-//! A Store that is cut off disconnects its tracking clients (`services::pubsub`).
+//! A node that is cut off disconnects its tracking clients (`services::pubsub`).
 //!
-//! All Regions of a Store tell one table. The commit of a move invalidates the copies of its slots. For a Region that this Store lacks, a
-//! read is recorded before it is sent, and a feed brings the changes (`services::feeds`).
+//! All Regions of a node report to one table. The commit of a move invalidates the copies of its slots. For a Region that this node lacks,
+//! a read is recorded before it is sent, and a feed brings the changes (`services::feeds`).
 //!
 //! One case differs from Redis: a NOLOOP client that wrote a key itself still gets an invalidation when another client changes the key.
 
@@ -45,10 +45,10 @@ use copies::Copies;
 
 pub use audience::{Mode, Redirect, Wishes};
 
-/// What this Store knows of its clients' copies.
+/// This node's tracking clients, and the keys that they cache.
 #[derive(Debug, Default)]
 pub struct Tracking {
-    /// How many clients track: zero nearly always, and then nothing else is looked at.
+    /// The number of tracking clients. It is nearly always zero, and then nothing else is checked.
     clients: AtomicUsize,
     /// See [`Self::has_unannounced`].
     has_unannounced: AtomicBool,
@@ -59,9 +59,9 @@ pub struct Tracking {
 struct State {
     listeners: HashMap<u64, Listener>,
     copies: Copies,
-    /// Those who want to hear of all keys that begin so, whether they have read them or not.
+    /// The BCAST clients by prefix. They get invalidations for all keys with that prefix, read or not.
     prefixes: BTreeMap<Box<[u8]>, Vec<u64>>,
-    /// What the present request has changed, for them. By the thread that executes it, because Regions run side by side.
+    /// The present request's changes, for BCAST clients. Keyed by the executing thread, because Regions run in parallel.
     unannounced: HashMap<ThreadId, Vec<Changed>>,
     output: crate::config::OutputLimits,
 }
@@ -75,12 +75,12 @@ pub struct Figures {
     pub keys: usize,
     /// Copies that they may have.
     pub items: usize,
-    /// Prefixes that somebody wants to hear of.
+    /// Prefixes that any client tracks.
     pub prefixes: usize,
 }
 
 impl Tracking {
-    /// Heeds `tracking-table-max-keys` and `client-output-buffer-limit`.
+    /// Applies `tracking-table-max-keys` and `client-output-buffer-limit`.
     pub fn heed(&self, settings: &Settings) {
         let state = &mut *self.state.lock();
         state.output = settings.client_output_buffer_limit;
@@ -94,7 +94,7 @@ impl Tracking {
         self.clients.load(Ordering::Acquire) > 0
     }
 
-    /// Tells a client from now on, as it wishes. Further prefixes are added to those that it has.
+    /// Turns tracking on for a client, with these options. New prefixes are added to its existing ones.
     pub fn begin(&self, client: u64, wishes: Wishes) {
         let state = &mut *self.state.lock();
         for prefix in &wishes.prefixes {
@@ -112,7 +112,7 @@ impl Tracking {
         }
     }
 
-    /// Tells a client no more.
+    /// Turns tracking off for a client.
     pub fn end(&self, client: u64) {
         if !self.is_any() {
             return;
@@ -134,7 +134,7 @@ impl Tracking {
         }
     }
 
-    /// What a client wishes, and whether whoever is to be told in its place is gone; `None` if it does not track.
+    /// A client's options, and whether the target of its redirection is gone. `None` if it does not track.
     pub fn wishes(&self, client: u64) -> Option<(Wishes, bool)> {
         let state = self.state.lock();
         let listener = state.listeners.get(&client)?;
@@ -160,7 +160,7 @@ impl Tracking {
         }
     }
 
-    /// An entry is about to be executed: has the data set keep what changes, if anybody here or on another Store wants to know it.
+    /// Call before an entry is executed. Makes the data set record changes if this node or another one needs them.
     #[inline]
     pub fn prepare(&self, dataset: &mut Dataset, is_wanted_elsewhere: bool) {
         let wanted = is_wanted_elsewhere || self.is_any();
@@ -175,7 +175,7 @@ impl Tracking {
         self.has_unannounced.load(Ordering::Relaxed)
     }
 
-    /// Tells those who may have copies of what one command has changed, or time has. `writer` is its client; 0 if it is not known.
+    /// Sends invalidations for the changes of one command, or of expiry. `writer` is the command's client; 0 if it is not known.
     pub fn changed(&self, changes: Vec<Changed>, writer: u64) {
         if changes.is_empty() {
             return;
@@ -199,7 +199,7 @@ impl Tracking {
         }
     }
 
-    /// Tells of all that one request has changed whoever wants to hear of keys that begin so.
+    /// Sends all changes of one request to the BCAST clients whose prefixes match.
     pub fn announce(&self, writer: u64) {
         let state = &mut *self.state.lock();
         let Some(changes) = state.unannounced.remove(&thread::current().id()) else {
@@ -236,14 +236,14 @@ impl Tracking {
         }
     }
 
-    /// The data were replaced: nobody knows what has changed.
+    /// Invalidates everything after the data was replaced, because any key may have changed.
     pub fn replaced(&self) {
         if self.is_any() {
             self.state.lock().forget_all();
         }
     }
 
-    /// A client may have copies of these keys from now on. To be called under the lock under which they were read.
+    /// Records that a client may cache these keys. Call it under the same lock as the read.
     pub fn has_read<'k>(&self, client: u64, keys: impl Iterator<Item = &'k [u8]>) {
         let state = &mut *self.state.lock();
         if state.listeners.contains_key(&client) {
@@ -276,7 +276,7 @@ impl State {
                 continue;
             }
             if listener.wishes.no_loop && client == writer {
-                // Its copy is what it wrote, until somebody else writes.
+                // The writer's copy is the value that it wrote. It stays tracked until another client writes.
                 self.copies.add(key, client);
                 continue;
             }
@@ -298,7 +298,7 @@ impl State {
         }
     }
 
-    /// Has clients forget copies of keys, chosen at random, while there are more than may be remembered.
+    /// Invalidates random keys until the table is within its limit.
     fn shrink(&mut self) {
         while let Some(key) = self.copies.excess() {
             self.forget_key(&key, 0);
@@ -306,26 +306,26 @@ impl State {
     }
 }
 
-/// The client on whose behalf commands are executed, if it keeps copies of what they read.
+/// The client whose commands are executed, if it caches the keys that they read.
 #[derive(Clone, Debug, Default)]
 pub struct Keeper(Option<(Arc<Tracking>, u64)>);
 
 impl Keeper {
-    /// Copies are not kept.
+    /// No client caches the reads.
     pub const NOBODY: Self = Self(None);
 
-    /// This client, which keeps copies.
+    /// A client that caches its reads.
     pub fn new(tracking: &Arc<Tracking>, client: u64) -> Self {
         Self(Some((Arc::clone(tracking), client)))
     }
 
-    /// Whether there is one.
+    /// Whether a client caches the reads.
     #[inline]
     pub fn is_any(&self) -> bool {
         self.0.is_some()
     }
 
-    /// It has read these keys.
+    /// Records that the client has read these keys.
     pub fn has_read<'k>(&self, keys: impl Iterator<Item = &'k [u8]>) {
         if let Some((tracking, client)) = &self.0 {
             tracking.has_read(*client, keys);

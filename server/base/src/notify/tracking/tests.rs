@@ -6,7 +6,7 @@ use resp::Protocol;
 use super::*;
 use crate::notify::pubsub::{Hears, Mailbox, Subscriptions};
 
-/// A client that speaks RESP3, and what it has heard.
+/// A RESP3 client, and the messages that it has received.
 struct Heard(Arc<Mailbox>, Subscriptions);
 
 impl Heard {
@@ -17,7 +17,7 @@ impl Heard {
         Self(Arc::clone(&mailbox), Subscriptions::new(mailbox))
     }
 
-    /// The words of what has come since the last call.
+    /// The words of the messages since the last call.
     fn take(&self) -> String {
         let mut bytes = BytesMut::new();
         self.1.take_all(Protocol::Resp3, &mut bytes);
@@ -69,7 +69,7 @@ fn a_client_is_told_once_of_what_it_has_read() {
     assert_eq!(tracking.figures(), Figures::default());
 }
 
-/// Redis forgets the copy of who has written the key himself, which then stays stale for good.
+/// Redis stops tracking a key for the client that wrote it, so that client's copy stays stale forever.
 #[test]
 fn a_writer_without_loop_hears_of_the_next_write_of_another() {
     let tracking = Tracking::default();
@@ -108,7 +108,7 @@ fn prefixes_are_told_of_together_at_the_end_of_a_request() {
     tracking.announce(1);
     assert_eq!(one.take(), "invalidate a:1 a:2 invalidate b:1");
     assert_eq!(other.take(), "invalidate a:1 a:2 b:1 c");
-    // What time does is nobody's own.
+    // An expiry is not any client's own write.
     tracking.changed(written("d"), 2);
     tracking.changed(vec![Changed::Expired(b"e".as_slice().into())], 2);
     tracking.announce(2);

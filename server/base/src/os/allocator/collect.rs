@@ -10,25 +10,25 @@ use std::sync::OnceLock;
 use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
 use std::time::{Duration, Instant};
 
-/// A thread does not look again for so many times as long as it took. What it is asked meanwhile it does afterwards.
+/// After a collection, a thread pauses for this multiple of the time that it took. Requests during the pause are served afterwards.
 const PAUSE_PER_LOOK: u32 = 100;
 
-/// Nor for less than this: what was freed a moment ago is not the last.
+/// The shortest pause, because more memory is likely to be freed soon.
 const MIN_PAUSE: Duration = Duration::from_millis(5);
 
-/// How the allocator is told to look. Nothing happens without, in programs that have another one.
+/// The allocator's collection function. Programs with another allocator leave it unset, and then nothing is collected.
 static COLLECT: OnceLock<fn()> = OnceLock::new();
 
-/// How often was asked.
+/// The number of requests to collect so far.
 static ASKED: AtomicU64 = AtomicU64::new(0);
 
-/// Bytes of large buffers that were freed since threads were asked because of them.
+/// Bytes of large buffers freed since they last caused a request to collect.
 static FREED: AtomicU64 = AtomicU64::new(0);
 
-/// They were many at the last call of [`ask_for_freed`].
+/// The last call of [`ask_for_freed`] found enough freed bytes for a collection.
 static IS_DUE: AtomicBool = AtomicBool::new(false);
 
-/// So many are worth it.
+/// The freed bytes that make a collection worthwhile.
 const FREED_BYTES: u64 = 1 << 20;
 
 thread_local! {
@@ -36,23 +36,23 @@ thread_local! {
     static NEXT: Cell<Option<Instant>> = const { Cell::new(None) };
 }
 
-/// `collect` gives back what others have freed of the memory that the calling thread has allocated. The first call counts.
+/// Installs `collect`, which releases the calling thread's memory that other threads have freed. Only the first call has an effect.
 pub(super) fn install(collect: fn()) {
     COLLECT.get_or_init(|| collect);
 }
 
-/// Much was freed that other threads have allocated: each gives it back when it calls [`collect_if_asked`] the next time.
+/// Asks every thread to collect at its next [`collect_if_asked`]. Call it after freeing much memory that other threads allocated.
 pub fn ask_all() {
     ASKED.fetch_add(1, Ordering::Relaxed);
 }
 
-/// A large buffer was freed, or will be in a moment. The allocator gives it back only when a thread looks some time later: see
+/// Records that a large buffer was freed, or is about to be. The allocator releases it only when a thread collects some time later: see
 /// [`ask_for_freed`].
 pub fn note_freed(bytes: usize) {
     FREED.fetch_add(bytes as u64, Ordering::Relaxed);
 }
 
-/// Asks all threads if much had been freed at the last call. To be called now and then, more rarely than free memory is kept.
+/// Asks all threads to collect if the previous call found much freed memory. Call it at intervals longer than the purge delay.
 pub fn ask_for_freed() {
     if IS_DUE.swap(false, Ordering::Relaxed) {
         ask_all();
@@ -63,7 +63,7 @@ pub fn ask_for_freed() {
     }
 }
 
-/// To be called by a thread that is about to wait.
+/// Collects if that was requested. A thread calls this when it is about to wait.
 pub fn collect_if_asked() {
     let asked = ASKED.load(Ordering::Relaxed);
     if ANSWERED.get() != asked {
@@ -80,7 +80,7 @@ fn thread_cpu() -> Duration {
 fn collect_at(started: Instant, asked: u64) {
     if NEXT.get().is_none_or(|next| started >= next) {
         ANSWERED.set(asked);
-        // Not by the clock: a thread that loses its core for 10 ms meanwhile would give nothing back for a second.
+        // CPU time, not wall time: otherwise a thread that is preempted for 10 ms would release nothing for a second.
         let before = thread_cpu();
         if let Some(collect) = COLLECT.get() {
             collect();

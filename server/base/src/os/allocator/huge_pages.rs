@@ -5,7 +5,7 @@
 
 use std::io;
 
-/// The process gets none from now on.
+/// Turns off transparent huge pages for the process.
 pub fn refuse() -> io::Result<()> {
     // SAFETY: sets a flag of the process, and touches no memory.
     match unsafe { libc::prctl(libc::PR_SET_THP_DISABLE, 1, 0, 0, 0) } {

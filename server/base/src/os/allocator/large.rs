@@ -14,7 +14,7 @@ use libc::{
     munmap,
 };
 
-/// Smaller blocks are mimalloc's: it keeps their memory for a moment, and the next one finds it.
+/// Smaller blocks come from mimalloc. It keeps freed memory for a moment, so the next block can reuse it.
 pub(super) const MIN_BYTES: usize = 8 << 20;
 
 /// A multiple of the page size of every machine.
@@ -30,10 +30,10 @@ pub(super) fn map(size: usize) -> *mut u8 {
     }
 }
 
-/// Makes a block larger or smaller, and moves it if needed; null, and the block as it was, when there is no memory.
+/// Resizes a block, and moves it if needed. Without memory it returns null, and the block stays unchanged.
 ///
 /// # Safety
-/// `block` is of [`map`] or [`remap`], with `old` bytes; `size` is at least [`MIN_BYTES`].
+/// `block` comes from [`map`] or [`remap`], with `old` bytes; `size` is at least [`MIN_BYTES`].
 pub(super) unsafe fn remap(block: *mut u8, old: usize, size: usize) -> *mut u8 {
     // SAFETY: the caller's block is a mapping of that length.
     match unsafe { mremap(block.cast(), length(old), length(size), MREMAP_MAYMOVE) } {
@@ -45,13 +45,13 @@ pub(super) unsafe fn remap(block: *mut u8, old: usize, size: usize) -> *mut u8 {
 /// Gives a block back.
 ///
 /// # Safety
-/// `block` is of [`map`] or [`remap`], with `size` bytes, and not used any more.
+/// `block` comes from [`map`] or [`remap`], with `size` bytes, and is not used any more.
 pub(super) unsafe fn unmap(block: *mut u8, size: usize) {
     // SAFETY: the caller's block is a mapping of that length.
     unsafe { munmap(block.cast(), length(size)) };
 }
 
-/// Of the mapping of a block: sizes of blocks leave room for this.
+/// The length of a block's mapping. Block sizes leave room for this rounding.
 const fn length(size: usize) -> usize {
     size.next_multiple_of(PAGE)
 }

@@ -24,7 +24,7 @@ const SMALL_ALIGN: usize = 8;
 /// `mi_option_purge_delay` of mimalloc 3: milliseconds until free memory goes back to the system.
 const PURGE_DELAY: mi_option_t = 15;
 
-/// Far below mimalloc's own second: what a checkpoint frees is otherwise still resident when the next one begins.
+/// Far below mimalloc's default of a second. Otherwise the memory that a checkpoint frees is still resident when the next one begins.
 const PURGE_DELAY_MS: c_long = 10;
 
 /// The allocator, to be named as the program's `global_allocator`.
@@ -35,14 +35,14 @@ const fn is_aligned(size: usize, align: usize) -> bool {
     align <= SMALL_ALIGN || (align <= ALIGN && size >= ALIGN)
 }
 
-/// True of what [`large`] takes care of.
+/// Whether [`large`] handles such a block.
 const fn is_large(size: usize, align: usize) -> bool {
     size >= large::MIN_BYTES && align <= large::PAGE
 }
 
 #[expect(unsafe_code, reason = "an allocator cannot be had without")]
-// SAFETY: mimalloc's functions behave as their namesakes in C, each block is aligned as `is_aligned` tells or as was asked for, and
-// every one of them may be freed and resized by the same function.
+// SAFETY: mimalloc's functions behave like their namesakes in C. Each block has the requested alignment, either by `is_aligned` or by an
+// aligned allocation. The same functions may free and resize all of these blocks.
 unsafe impl GlobalAlloc for Mimalloc {
     #[inline]
     unsafe fn alloc(&self, layout: Layout) -> *mut u8 {
@@ -127,7 +127,7 @@ unsafe fn resize_large(block: *mut u8, layout: Layout, size: usize) -> *mut u8 {
     }
 }
 
-/// Moves a block, or its beginning, to one of another size; null, and the block as it was, when there is no memory.
+/// Copies a block, or its beginning, to a block of another size. Without memory it returns null, and the block stays unchanged.
 ///
 /// # Safety
 /// As for [`GlobalAlloc::realloc`].
@@ -145,7 +145,7 @@ unsafe fn move_to_new(block: *mut u8, layout: Layout, size: usize) -> *mut u8 {
     }
 }
 
-/// Sets mimalloc up, and tells [`super::ask_all`] how it is asked to look. To be called before there are threads.
+/// Sets mimalloc up, and installs the collection function for [`super::ask_all`]. Call it before any thread is spawned.
 #[expect(
     unsafe_code,
     reason = "the only way to set an option that is not in the environment"
@@ -250,7 +250,7 @@ mod tests {
         let marked = |size: usize| (0..size).step_by(100_003);
         for align in [1, 64, 4096] {
             let layout = |size| Layout::from_size_align(size, align).expect("it is valid");
-            // SAFETY: the block is used within its size, has the layout that is told, and is freed once.
+            // SAFETY: the block is used within its size, has the given layout, and is freed once.
             unsafe {
                 let mut block = Mimalloc.alloc_zeroed(layout(sizes[0]));
                 for pair in sizes.windows(2) {

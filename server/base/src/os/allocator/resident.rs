@@ -1,16 +1,16 @@
 //! The resident memory of the process, and its target.
 
-/// The target, in parts of `maxmemory`. A quarter may be above it: most of that is left for what happens between two looks.
+/// The target as a fraction of `maxmemory`. The process may exceed `maxmemory` by a quarter, mostly left for growth between two checks.
 const TARGET_PARTS: (u64, u64) = (17, 16);
 /// Below this the program alone would leave no room for data.
 const LEAST_MAXMEMORY_BYTES: u64 = 32 << 20;
 
-/// What should be resident at most with a limit of so many bytes; none if there is no limit, or nothing could be left for data.
+/// The most resident memory to aim for with this `maxmemory`. `None` if there is no limit, or it leaves no room for data.
 pub fn target_bytes(maxmemory: u64) -> Option<u64> {
     (maxmemory >= LEAST_MAXMEMORY_BYTES).then_some(maxmemory / TARGET_PARTS.1 * TARGET_PARTS.0)
 }
 
-/// Resident memory of the process; none where the system does not say.
+/// Resident memory of the process; `None` if the system does not report it.
 pub fn bytes() -> Option<u64> {
     let status = std::fs::read_to_string("/proc/self/status").ok()?;
     let line = status

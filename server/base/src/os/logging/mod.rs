@@ -35,13 +35,13 @@ pub fn start(config: &Config) -> Result<(), String> {
     Ok(())
 }
 
-/// Ids and names as a sentence has them: `1, 2, 3`.
+/// Joins ids or names for a sentence: `1, 2, 3`.
 pub fn list<T: std::fmt::Display>(items: impl IntoIterator<Item = T>) -> String {
     let items = items.into_iter().map(|item| item.to_string());
     items.collect::<Vec<_>>().join(", ")
 }
 
-/// Ids behind their noun: `node 1`, `nodes 1, 2`.
+/// A noun followed by ids: `node 1`, `nodes 1, 2`.
 pub fn named<T: std::fmt::Display>(noun: &str, ids: &[T]) -> String {
     let plural = if ids.len() == 1 { "" } else { "s" };
     format!("{noun}{plural} {}", list(ids))
@@ -56,7 +56,7 @@ pub fn counted(count: usize, noun: &str) -> String {
 /// Where the process logs to.
 static OUTPUT: OnceLock<Output> = OnceLock::new();
 
-/// Opens `logfile` anew: the old one may have been renamed, to be kept or deleted. After an error the old one goes on.
+/// Reopens `logfile`, which log rotation may have renamed. After an error the old file stays in use.
 pub fn reopen(settings: &Settings) -> Result<(), String> {
     match OUTPUT.get() {
         Some(Output::File(current)) => {
@@ -85,7 +85,7 @@ where
         .with_writer(writer)
         .with_ansi(colours)
         .with_target(false);
-    // The client of S3 tells of each connection and retry. Backups report what comes of them.
+    // The S3 client logs each connection and retry. Backups report the outcome themselves.
     let quiet = ["object_store", "reqwest", "hyper", "h2"].map(|target| (target, LevelFilter::OFF));
     let targets = Targets::new()
         .with_default(LevelFilter::TRACE)
@@ -144,8 +144,8 @@ impl io::Write for Output {
             Self::Stdout => io::stdout().write(bytes),
             Self::File(file) => file.load().as_ref().write(bytes),
         };
-        // A terminal that is closed or a disk that is full costs the line. An error here would be told on standard error, and end
-        // the process where that is closed too.
+        // A closed terminal or a full disk loses the line. An error here would be printed on standard error, which ends the process if that
+        // is closed too.
         Ok(written.unwrap_or(bytes.len()))
     }
 

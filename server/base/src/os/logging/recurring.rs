@@ -7,23 +7,23 @@ use std::time::Duration;
 use parking_lot::Mutex;
 use tokio::runtime::Handle;
 
-/// Between two words about the same thing. After so long without it, it has ended.
+/// The time between two log lines about one event. An event that does not recur within this time has ended.
 const INTERVAL: Duration = Duration::from_secs(60);
 
-/// Things that are told apart; further ones are not told while these go on.
+/// The most distinct events at a time. Further ones are not logged while these go on.
 const MAX_THINGS: usize = 32;
 
-/// Troubles of one place in the program, which others may cause as often as they like.
+/// Throttles the warnings of one place in the program, which clients or other nodes can cause at any rate.
 #[derive(Debug, Default)]
 pub struct Recurring(Mutex<BTreeMap<String, Seen>>);
 
-/// Since a thing was told last.
+/// The occurrences of an event since it was last logged.
 #[derive(Debug, Default)]
 struct Seen {
     times: u64,
-    /// What was particular the last time.
+    /// The details of the last occurrence.
     last: String,
-    /// It was told more than once.
+    /// The event was logged more than once.
     is_repeated: bool,
 }
 
@@ -33,7 +33,7 @@ impl Recurring {
         Self(Mutex::new(BTreeMap::new()))
     }
 
-    /// `what` has happened, which reads the same each time; `whom` is particular to this time. Called within a runtime.
+    /// Reports an event. `what` is the same text each time, and `whom` is particular to this occurrence. Call it within a runtime.
     pub fn warn(&'static self, what: impl Display, whom: impl Display) {
         let what = what.to_string();
         let mut seen = self.0.lock();
@@ -60,7 +60,7 @@ impl Recurring {
         }
     }
 
-    /// Tells what came since the last look; false when nothing did.
+    /// Logs the occurrences since the last check. False if there were no occurrences.
     fn look(&self, what: &str) -> bool {
         let mut all = self.0.lock();
         let Some(seen) = all.get_mut(what) else {
@@ -97,7 +97,7 @@ mod tests {
 
     #[test]
     fn a_flood_is_told_when_it_begins_goes_on_and_ends() {
-        // Without a runtime nobody looks but the test.
+        // Without a runtime, only the test runs the checks.
         let text = logged(LogLevel::Notice, |_| {
             for port in 1..=70 {
                 TROUBLES.warn("refused", port);

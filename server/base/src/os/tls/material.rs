@@ -26,10 +26,10 @@ const ENCRYPTED: &str = "ENCRYPTED";
 /// Why TLS cannot be used. Says which file, and what to do.
 #[derive(Debug, ThisError)]
 pub enum Error {
-    /// A file is not there, or not what it should be.
+    /// A file is missing or invalid.
     #[error("{directive} {}: {reason}", path.display())]
     File {
-        /// Who names it.
+        /// The directive that names the file.
         directive: &'static str,
         /// The file.
         path: PathBuf,
@@ -44,12 +44,12 @@ pub enum Error {
     Rustls(#[from] rustls::Error),
 }
 
-/// Everything that connections begin with.
+/// The rustls configurations for new connections.
 #[derive(Debug)]
 pub(super) struct Material {
     /// For the port for clients.
     pub(super) clients: Arc<ServerConfig>,
-    /// For links to other nodes, where there are authorities.
+    /// For links to other nodes, if authorities are configured.
     pub(super) links: Option<Links>,
     /// Links without TLS are refused.
     pub(super) links_must: bool,
@@ -63,7 +63,7 @@ pub(super) struct Links {
 }
 
 impl Material {
-    /// Reads the files; none without a certificate.
+    /// Reads the files. `None` if no certificate is configured.
     pub(super) fn load(settings: &TlsSettings) -> Result<Option<Self>, Error> {
         if settings.cert_file.is_empty() {
             return Ok(None);
@@ -86,7 +86,7 @@ impl Material {
     }
 }
 
-/// What both kinds of connections have.
+/// The parts that client connections and links share.
 struct Base {
     provider: Arc<CryptoProvider>,
     versions: Vec<&'static SupportedProtocolVersion>,
@@ -266,7 +266,7 @@ fn private_key(directive: &'static str, path: &Path) -> Result<PrivateKeyDer<'st
     })
 }
 
-/// The authorities; none without a directive.
+/// The trusted authorities. `None` if no directive names any.
 fn roots(settings: &TlsSettings) -> Result<Option<Arc<RootCertStore>>, Error> {
     let mut roots = RootCertStore::empty();
     for (directive, path) in authority_files(settings)? {
@@ -326,7 +326,7 @@ pub(super) fn files(settings: &TlsSettings) -> Vec<PathBuf> {
         .filter(|name| !name.is_empty())
         .map(PathBuf::from)
         .collect();
-    // A directory that cannot be read is noticed when it is.
+    // An unreadable directory is reported when the files are loaded.
     files.extend(
         authority_files(settings)
             .unwrap_or_default()

@@ -9,7 +9,7 @@
 //!
 //! | file | what it holds |
 //! |---|---|
-//! | `material` | from files and settings to what rustls needs |
+//! | `material` | builds the rustls configuration from files and settings |
 //! | `reasons` | why a handshake has failed |
 //! | `suites` | names of protocol versions and cipher suites |
 //! | `sessions` | sessions that clients may resume |
@@ -45,7 +45,7 @@ pub const FIRST_BYTE: u8 = 0x16;
 /// A connection of this node, as a client, to another one.
 pub type BlockingTls = StreamOwned<ClientConnection, BlockingStream>;
 
-/// What TLS connections begin with, now.
+/// The TLS configuration in force for new connections.
 #[derive(Debug, Default)]
 pub struct Tls {
     current: ArcSwapOption<Material>,
@@ -59,7 +59,7 @@ impl Tls {
         Ok(tls)
     }
 
-    /// Reads them again. After an error what was in force stays.
+    /// Reads the files again. After an error the old configuration stays in force.
     pub fn replace(&self, settings: &TlsSettings) -> Result<(), Error> {
         self.current.store(Material::load(settings)?.map(Arc::new));
         Ok(())
@@ -70,13 +70,13 @@ impl Tls {
         self.current.load().is_some()
     }
 
-    /// Whether links must use it.
+    /// Whether links between nodes must use TLS.
     pub fn links_must(&self) -> bool {
         let current = self.current.load();
         current.as_ref().is_some_and(|material| material.links_must)
     }
 
-    /// Whether links can use it: there are a certificate and authorities.
+    /// Whether links between nodes can use TLS: a certificate and authorities are configured.
     pub fn links_can(&self) -> bool {
         let current = self.current.load();
         let links = current
@@ -112,7 +112,7 @@ impl Tls {
         Ok(connector.connect(server_name(host), stream).await?.into())
     }
 
-    /// Makes a connection to another node's port for clients one of TLS. The handshake is done by the first bytes.
+    /// Wraps a connection to another node's client port in TLS. The first read or write does the handshake.
     pub fn dial_blocking(&self, host: &str, stream: BlockingStream) -> io::Result<BlockingTls> {
         let current = self.current.load_full().ok_or_else(off)?;
         let links = current.links.as_ref().ok_or_else(off)?;
@@ -122,7 +122,7 @@ impl Tls {
     }
 }
 
-/// The name that is asked for, which a node behind a proxy may be chosen by. It is not compared.
+/// The server name to request (SNI), by which a proxy may choose the node. It is not compared with the certificate.
 fn server_name(host: &str) -> ServerName<'static> {
     let host = host.trim_start_matches('[').trim_end_matches(']');
     let fallback = || ServerName::IpAddress(std::net::IpAddr::from([127, 0, 0, 1]).into());

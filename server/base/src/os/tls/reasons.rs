@@ -4,7 +4,7 @@ use std::io;
 
 use tokio_rustls::rustls::{AlertDescription, CertificateError, Error};
 
-/// What was wrong with the other side, or with this one in its eyes.
+/// Describes what was wrong with the other side, or why the other side refused this one.
 pub fn reason(error: &io::Error) -> String {
     let inner = error.get_ref();
     match inner.and_then(|inner| inner.downcast_ref::<Error>()) {
@@ -29,8 +29,8 @@ fn of_library(error: &Error) -> &'static str {
     }
 }
 
-/// Whether a certificate has the form that `openssl x509 -req` gives it when no extension is asked for. The library wraps the error
-/// of another one, which only its text tells.
+/// Whether the error is about an X.509 version 1 certificate, as `openssl x509 -req` makes without extensions. rustls wraps the error of
+/// another library, so only its text identifies it.
 pub(super) fn is_of_version_1(error: &CertificateError) -> bool {
     matches!(error, CertificateError::Other(other) if format!("{other:?}").contains("UnsupportedCertVersion"))
 }

@@ -5,7 +5,7 @@ use std::time::{Duration, Instant};
 
 use tokio_rustls::rustls::server::{ServerSessionMemoryCache, StoresServerSessions};
 
-/// Length of the time that is stored before a session.
+/// The length of the timestamp that is stored before a session.
 const TIME_BYTES: usize = 8;
 
 /// A bounded number of sessions, each for a bounded time.
@@ -29,7 +29,7 @@ impl Sessions {
         self.start.elapsed().as_millis() as u64
     }
 
-    /// A stored session without its time, if that has not run out at `now_ms`.
+    /// A stored session without its timestamp, unless it has expired at `now_ms`.
     fn live(&self, stored: &[u8], now_ms: u64) -> Option<Vec<u8>> {
         let (time, session) = stored.split_first_chunk::<TIME_BYTES>()?;
         let age_ms = now_ms.saturating_sub(u64::from_le_bytes(*time));

@@ -10,14 +10,14 @@ use crate::config::Config;
 use crate::config::tls::TlsSettings;
 use crate::os::beat;
 
-/// Between two looks.
+/// The time between two checks of the files.
 const INTERVAL: Duration = Duration::from_secs(1);
 
-/// What tells one state of a file from another.
+/// The metadata by which a change of a file is detected.
 #[derive(Clone, Debug, PartialEq, Eq)]
 struct Stamp {
     path: PathBuf,
-    /// None while the file is not there.
+    /// `None` while the file is missing.
     state: Option<(SystemTime, u64, u64)>,
 }
 
@@ -35,8 +35,8 @@ fn stamps(settings: &TlsSettings) -> Vec<Stamp> {
         .collect()
 }
 
-/// Looks at the files again and again. A certificate and its key are two files: while they do not match yet, what was in force
-/// stays.
+/// Polls the files, and reloads them when they change. A certificate and its key are two files: until they match, the old configuration
+/// stays in force.
 pub async fn keep_current(tls: &Tls, config: &Config) -> Infallible {
     let mut settings = config.load().tls.clone();
     let mut seen = stamps(&settings);
@@ -47,7 +47,7 @@ pub async fn keep_current(tls: &Tls, config: &Config) -> Infallible {
         if now == seen {
             continue;
         }
-        // What CONFIG SET has changed is in force already.
+        // Changes made by CONFIG SET are in force already.
         if current == settings {
             match tls.replace(&current) {
                 Ok(()) => tracing::info!("the files of TLS have changed and are in force"),

@@ -7,7 +7,7 @@ use rcgen::{BasicConstraints, CertificateParams, CertifiedIssuer, IsCa, KeyPair}
 use super::{Material, files};
 use crate::config::tls::{AuthClients, TlsSettings};
 
-/// What `openssl x509 -req` makes without extensions, as the test certificates of old versions of Redis.
+/// A certificate from `openssl x509 -req` without extensions, like the test certificates of old versions of Redis.
 const VERSION_1: &str = "\
 -----BEGIN CERTIFICATE-----
 MIIBGTCBwQIUDfCyUM2cQpSRNdnUkzkMzBTrHl0wCgYIKoZIzj0EAwIwDzENMAsG
