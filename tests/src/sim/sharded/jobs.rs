@@ -3,7 +3,7 @@
 //! | clients | the checker requires |
 //! |---|---|
 //! | RPUSH of jobs; BLMOVE of each job into a list of its own | each such list holds exactly the job that its client was given |
-//! | `SET NX PX` of locks | no lock is taken again within its time to live; at rest, all locks have expired on all replicas |
+//! | `SET NX PX` of locks | with right wall clocks, no lock is taken again within its time to live. At rest, all locks have expired on all replicas |
 //! | INCR of counters; FLUSHDB | each counter is linearizable, with a flush as one write of 0 |
 
 use std::collections::BTreeMap;
@@ -54,11 +54,6 @@ impl Jobs {
     /// Unsynced entries may be lost, so earlier answers are checked no more.
     pub(super) fn accept_loss(&mut self) {
         self.pops.clear();
-        self.locks.clear();
-    }
-
-    /// All nodes start anew. They take their time from their wall clocks, which are seconds apart.
-    pub(super) fn accept_jump_of_time(&mut self) {
         self.locks.clear();
     }
 
@@ -136,7 +131,9 @@ impl Store {
         );
         for (other_asked_ns, other_granted_ns) in &*others {
             assert!(
-                granted_ns >= other_asked_ns + least_ns || *other_granted_ns >= asked_ns + least_ns,
+                !self.scene.has_right_clocks()
+                    || granted_ns >= other_asked_ns + least_ns
+                    || *other_granted_ns >= asked_ns + least_ns,
                 "a lock has expired early: lock:{lock}, asked for at {other_asked_ns} ns and granted again at {granted_ns} ns"
             );
         }

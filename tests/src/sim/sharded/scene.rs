@@ -87,6 +87,11 @@ impl Scene {
         scene
     }
 
+    /// In the other worlds wall clocks are seconds apart, and a clock that is ahead lets keys expire early.
+    pub(super) fn has_right_clocks(&self) -> bool {
+        self.options.seed % 4 < 2
+    }
+
     pub(super) fn any(&self, range: Range<u64>) -> u64 {
         self.rng.borrow_mut().random_range(range)
     }
@@ -116,13 +121,16 @@ impl Scene {
     pub(super) fn add_node(&self, founders: Vec<StoreId>) -> StoreId {
         self.last_store.set(self.last_store.get() + 1);
         let id = StoreId(self.last_store.get());
-        let node = Node::new(
+        let mut node = Node::new(
             id,
             founders,
             self.options.log_retention_bytes,
             self.options.durability,
             &mut self.rng.borrow_mut(),
         );
+        if self.has_right_clocks() {
+            node.clock.wall_offset_ms = 0;
+        }
         self.nodes.borrow_mut().insert(id, Rc::new(node.into()));
         id
     }

@@ -216,10 +216,14 @@ impl Store {
     fn propose_expired(&self, region: RegionId) {
         if let Some(machine) = self.machine(region).filter(|_| self.leads(region)) {
             self.stir(region, |peer, now| {
-                let keys = machine
-                    .dataset()
-                    .read()
-                    .expired(peer.logical_time().at(now), EXPIRED_KEYS);
+                let dataset = machine.dataset().read();
+                let now_ms = peer.logical_time().at(now).max(dataset.now_ms());
+                let mut keys = dataset.expired(now_ms, EXPIRED_KEYS);
+                // Nothing loads the keys of this world after a start. The sweep reads all of them, so it is rare.
+                if dataset.has_cold_keys() && self.scene.any(0..10) == 0 {
+                    let swept = dataset.expired_on_disk(Default::default(), now_ms, usize::MAX);
+                    keys.extend(swept.expect("the engine works").expired);
+                }
                 if !keys.is_empty() {
                     peer.propose_work(Upkeep::DeleteExpired(keys), now);
                 }

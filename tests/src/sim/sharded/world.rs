@@ -225,7 +225,6 @@ impl ShardedWorld {
             .iter()
             .for_each(|store| store.write_checkpoints());
         scene.ids().into_iter().for_each(|id| scene.end(id, &end));
-        scene.jobs.borrow_mut().accept_jump_of_time();
         if scene.options.durability == Durability::Buffered {
             scene.jobs.borrow_mut().accept_loss();
             let mut history = scene.history.borrow_mut();
