@@ -207,7 +207,7 @@ impl Kept {
         if let Some(legacy) = legacy {
             self.inherit(id, legacy)?;
         }
-        let members = self.shared.regions.root().status().members;
+        let members = self.shared.regions.root().members();
         self.start(
             id,
             seat,
@@ -255,7 +255,7 @@ impl Kept {
         folders::make(&settings.dir, id)?;
         let root = regions.root().shard();
         let copies = match root.map().replicas {
-            0 => regions.root().status().members.list.len(),
+            0 => regions.root().members().list.len(),
             replicas => replicas as usize,
         };
         let planned = root.map().regions_per_node as usize * copies;

@@ -8,6 +8,7 @@
 //! | wait for an element | [`Region::wait`] | `wait` |
 //! | know how it is doing | [`Region::status`] and its kin | `status` |
 //! | know its slots | [`Region::shard`] | `shard` |
+//! | know the cluster's members and settings | [`Root`] | `root` |
 //! | steer it | [`Region::checkpoint`] and its kin | `control` |
 //!
 //! All of these act on this Store. [`crate::route`] finds the Store that has to act.
@@ -35,6 +36,7 @@ pub mod outcome;
 mod pending;
 mod read;
 mod reader;
+mod root;
 mod script;
 mod script_in_multi;
 pub mod segment;
@@ -57,6 +59,7 @@ use crate::store::{Store, pause};
 pub use loading::Loads;
 pub use pending::Pending;
 pub use reader::{OnDisk, Reader};
+pub use root::Root;
 pub use shard::Progress;
 pub use wait::{Served, Wait};
 pub use write::header_of;

@@ -3,7 +3,6 @@
 use std::sync::Arc;
 use std::time::Duration;
 
-use machine::backlog::Backlog;
 use machine::{LongRun, Notices, Outstanding};
 use parking_lot::RwLockReadGuard;
 use raftstore::{Leadership, Status};
@@ -11,7 +10,7 @@ use storage::dataset::Dataset;
 use storage::ids::{LogIndex, StoreId};
 use storage::level::Level;
 use storage::proto::command::RaftCmdResponse;
-use storage::proto::store::{ClusterSettings, LinkState, Primary};
+use storage::proto::store::{LinkState, Primary};
 use tokio::sync::watch;
 
 use super::Region;
@@ -92,11 +91,6 @@ impl Region {
         self.machine.has_primary()
     }
 
-    /// Ready when it does. For one task only.
-    pub async fn until_primary(&self) {
-        self.machine.until_primary().await;
-    }
-
     /// That server. It does not queue behind a writer, which may be waiting for a long script.
     pub fn primary(&self) -> Option<Primary> {
         let read = || self.machine.dataset().read_recursive().primary().cloned();
@@ -123,16 +117,6 @@ impl Region {
         self.machine.dataset().try_read_for(patience)
     }
 
-    /// The cluster's settings, as far as this Store has executed the log.
-    pub fn settings(&self) -> Arc<ClusterSettings> {
-        self.machine.settings()
-    }
-
-    /// Follows their changes.
-    pub fn subscribe_settings(&self) -> watch::Receiver<Arc<ClusterSettings>> {
-        self.machine.settings_changes()
-    }
-
     /// The numbers of blocked clients, and of the keys that they wait for.
     pub fn waiting(&self) -> (usize, usize) {
         (self.machine.waits().len(), self.machine.waits().keys())
@@ -156,11 +140,6 @@ impl Region {
     /// What subscribers are to hear of its entries.
     pub fn notices(&self) -> &Notices {
         self.machine.notices()
-    }
-
-    /// The stream for replicas of Redis.
-    pub fn backlog(&self) -> &Arc<Backlog> {
-        self.machine.backlog()
     }
 
     /// The writes that this Store has forwarded, and looks out for in the log.

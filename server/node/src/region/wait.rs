@@ -17,6 +17,7 @@ use transport::{ForwardError, ForwardReply};
 use super::outcome::{AGAIN, Failure};
 use super::segment::{Facts, Segment, response_of};
 use super::{Pending, Region, gather, header_of};
+use crate::rpc::marks::GIVE_UP;
 use crate::store::unreadable;
 
 /// The longest that a Store waits for another one's clients to be gone.
@@ -155,7 +156,7 @@ impl Region {
         self.store.background.spawn(async move {
             let gone = timeout(DISMISSAL_LIMIT, waits.dismiss(&origin)).await;
             reply(
-                gone.map(|()| RaftCmdResponse::default())
+                gone.map(|()| GIVE_UP.respond(()))
                     .map_err(|_| ForwardError::Busy),
             );
         });

@@ -46,9 +46,9 @@ use storage::ids::{FIRST_REGION, StoreId};
 use storage::level::Level;
 use storage::proto::command::{RaftCmdResponse, Request};
 
-use crate::region::Region;
 use crate::region::outcome::{self, AGAIN, Failure, Refusal};
 use crate::region::segment::{Segment, response_of};
+use crate::region::{Region, Root};
 use crate::store::{Store, unreadable};
 use driver::Sender;
 use sender::{Destination, Purpose};
@@ -68,7 +68,7 @@ const LOCK_PATIENCE: Duration = Duration::from_millis(10);
 #[derive(Clone)]
 pub struct Regions {
     store: Arc<Store>,
-    root: Arc<Region>,
+    root: Root,
     to_root: Target,
     table: Arc<table::Table>,
     lodgings: Arc<watch::Lodgings>,
@@ -82,7 +82,7 @@ impl Regions {
     pub fn new(store: &Arc<Store>, root: Arc<Region>) -> Self {
         let regions = Self {
             store: Arc::clone(store),
-            root: Arc::clone(&root),
+            root: Root::new(Arc::clone(&root)),
             to_root: Target::Replica(Arc::clone(&root)),
             table: Arc::default(),
             lodgings: Arc::default(),
@@ -96,7 +96,7 @@ impl Regions {
 
     /// Whether this Store was removed from the cluster, as it knows itself or was told.
     pub fn was_removed(&self) -> bool {
-        self.root.status().members.excludes(self.store.id)
+        self.root.members().excludes(self.store.id)
             || self.store.transport().is_some_and(|it| it.is_expelled())
     }
 

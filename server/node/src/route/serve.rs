@@ -16,6 +16,7 @@ use storage::proto::command::{RaftCmdResponse, Request};
 use transport::{ForwardError, ForwardReply};
 
 use super::Regions;
+use super::wait::still_waiting;
 use crate::region::outcome::{Failure, to_forward_error};
 use crate::region::segment::{Facts, Segment};
 use crate::region::{Region, Wait, header_of};
@@ -163,10 +164,7 @@ async fn serve_wait(
 ) -> Result<RaftCmdResponse, ForwardError> {
     match region.wait(segment, wait, std::future::pending()).await {
         Ok(Some(response)) => Ok(response),
-        Ok(None) => Ok(RaftCmdResponse {
-            still_waits: true,
-            ..RaftCmdResponse::default()
-        }),
+        Ok(None) => Ok(still_waiting()),
         Err(Failure::TryAgain { leader }) => Err(ForwardError::NotLeader { leader }),
         Err(Failure::Unknown) => Err(ForwardError::Unknown),
         Err(Failure::Elsewhere) => Err(ForwardError::Busy),

@@ -19,7 +19,7 @@ use tokio::sync::watch;
 
 use super::remote::Remote;
 use super::{Regions, Target};
-use crate::region::Region;
+use crate::region::{Region, Root};
 
 /// See the module's page.
 #[derive(Default)]
@@ -38,7 +38,7 @@ pub(super) struct Table {
 impl Regions {
     /// The Region whose log holds what concerns the whole cluster: members, level, map and catalog.
     #[inline]
-    pub fn root(&self) -> &Arc<Region> {
+    pub fn root(&self) -> &Root {
         &self.root
     }
 

@@ -149,7 +149,7 @@ async fn carry_out(
     let add_region = |is_founder: &dyn Fn(StoreId) -> bool| {
         let root = regions.root();
         let hash_seed = root.hash_seed().unwrap_or_else(unreadable);
-        Action::AddRegion(founded(&root.status().members, hash_seed, is_founder))
+        Action::AddRegion(founded(&root.members(), hash_seed, is_founder))
     };
     let (action, news) = match task {
         Task::Found(stores) => (add_region(&|it| stores.contains(&it)), None),

@@ -90,7 +90,7 @@ impl<'a> Cluster<'a> {
     pub(super) fn members(&self) -> Value {
         let was_removed = self.shared.regions.was_removed();
         let of_leader = self.root.leader.and_then(|it| self.reports.of(it));
-        let members = self.shared.regions.root().status().members;
+        let members = self.shared.regions.root().members();
         let rows = members.list.iter().map(|member| {
             let report = self.reports.of(member.store);
             let (role, state) = match report {

@@ -42,7 +42,7 @@ pub fn of_size(shared: &Shared) -> Option<Finding> {
 /// How many copies of Regions are on Stores that this one does not reach. The Root of a placed cluster has no slots, and does not count.
 pub fn missing_copies(shared: &Shared) -> usize {
     let root = shared.regions.root();
-    let (shard, members) = (root.shard(), root.status().members);
+    let (shard, members) = (root.shard(), root.members());
     let (map, is_away) = (shard.map(), |store: &StoreId| !shared.store.reaches(*store));
     if map.is_placed() {
         let taken = map.placements.values().flat_map(Placement::taken);

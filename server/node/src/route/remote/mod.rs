@@ -145,10 +145,7 @@ impl Regions {
         loop {
             tokio::select! {
                 answer = answers.next() => match answer {
-                    Some(Is::Executed(response)) => {
-                        remote.note_answer(&response);
-                        return Verdict::Executed(response);
-                    }
+                    Some(Is::Executed(response)) => return Verdict::Executed(response),
                     Some(Is::Lost(_)) => return Verdict::Lost,
                     Some(Is::Unknown(_)) => {}
                     None => return Verdict::Unknown,

@@ -25,6 +25,7 @@ use super::{Answer, Regions, Target};
 use crate::region::Served;
 use crate::region::outcome::{AGAIN, Failure, Refusal};
 use crate::region::segment::Segment;
+use crate::rpc::marks::GIVE_UP;
 
 /// The delay between two checks whether the outcome of an abandoned wait can still be learned.
 const END_POLL_INTERVAL: Duration = Duration::from_secs(1);
@@ -110,15 +111,12 @@ impl Regions {
 
     /// Asks the leader to take a blocked client out of its queue. True if it has.
     pub(super) async fn dismiss(&self, sent: &Sent<Target>) -> bool {
-        let dismissal = Request {
+        let dismissal = GIVE_UP.with(Request {
             origin: sent.origin.map(Box::new),
-            gives_up: true,
             region: sent.route.id().get(),
             ..Request::default()
-        };
-        if let Some(transport) = self.store.transport()
-            && transport.forward(sent.leader, dismissal).await.is_ok()
-        {
+        });
+        if dismissal.call(&self.store, sent.leader).await.is_ok() {
             return true;
         }
         // Another leader ends the wait too, and its announcement may be lost.

@@ -100,7 +100,7 @@ impl Vote {
 
 fn of_voters(shared: &Shared, version: u64, own: bool) -> Option<Outcome> {
     let (members, round) = (
-        shared.regions.root().status().members,
+        shared.regions.root().members(),
         shared.settings.round(version),
     );
     let is_voter = |store| members.get(store).is_some_and(|member| member.voter);

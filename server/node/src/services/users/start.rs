@@ -125,7 +125,7 @@ fn obey(
             }
         }
     }
-    let members = shared.regions.root().status().members;
+    let members = shared.regions.root().members();
     after.mark(shared.store.id, orders, |store| members.excludes(store));
     *users = after;
     Ok(lines)

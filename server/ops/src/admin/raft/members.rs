@@ -113,7 +113,7 @@ async fn add(call: &AdminCall, address: StoreAddress) -> CommandResult<bytes::By
     }
     introduce_this_node(call).await?;
     let store = change(call, MemberAction::AddLearner, address).await?;
-    let members = call.shared.regions.root().status().members;
+    let members = call.shared.regions.root().members();
     let cluster_id = cluster_id(call);
     let members = listed(&members);
     encode(call, |out| {
@@ -132,7 +132,7 @@ async fn add(call: &AdminCall, address: StoreAddress) -> CommandResult<bytes::By
 /// connection was made to.
 async fn introduce_this_node(call: &AdminCall) -> CommandResult {
     let own = call.shared.store.id;
-    let members = call.shared.regions.root().status().members;
+    let members = call.shared.regions.root().members();
     if members
         .get(own)
         .is_none_or(|member| !member.host.is_empty())
@@ -213,7 +213,7 @@ async fn leaves_all_regions(shared: &Shared, store: StoreId) -> CommandResult<bo
     let (regions, root) = (&shared.regions, shared.regions.root());
     // This node may not have heard of RAFT.SHARD ON yet. Without a leader, the next step waits for one.
     let _ = timeout(shared.store.election_hold(), root.barrier()).await;
-    if !regions.is_sharded() || root.status().members.excludes(store) {
+    if !regions.is_sharded() || root.members().excludes(store) {
         return Ok(false);
     }
     outlook::check_removal(shared, store)?;
@@ -257,7 +257,7 @@ async fn leaves_all_regions(shared: &Shared, store: StoreId) -> CommandResult<bo
 fn is_gone(shared: &Shared, store: StoreId) -> bool {
     match store == shared.store.id {
         true => shared.regions.was_removed(),
-        false => shared.regions.root().status().members.get(store).is_none(),
+        false => shared.regions.root().members().get(store).is_none(),
     }
 }
 
@@ -312,7 +312,7 @@ async fn join_another(call: &AdminCall, addresses: Vec<String>) -> CommandResult
     if addresses.is_empty() {
         return Err(CommandError::reply("ERR write RAFT.CLUSTER JOIN host:port"));
     }
-    if call.shared.regions.root().status().members.list.len() > 1 {
+    if call.shared.regions.root().members().list.len() > 1 {
         return Err(CommandError::reply("ERR Already cluster member"));
     }
     let keys: u64 = call
@@ -347,7 +347,7 @@ fn cluster_id(call: &AdminCall) -> String {
 }
 
 fn init(call: &AdminCall, wanted: Option<&[u8]>) -> CommandResult<bytes::BytesMut> {
-    if call.shared.regions.root().status().members.list.len() > 1 {
+    if call.shared.regions.root().members().list.len() > 1 {
         return Err(CommandError::reply("ERR Already cluster member"));
     }
     let id = cluster_id(call);

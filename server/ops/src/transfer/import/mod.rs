@@ -266,7 +266,7 @@ async fn load_keys(
     importing.begin(size);
     settled(shared).await;
     // The other Stores of a cluster may have served clients meanwhile, whose keys are not to be replaced unasked.
-    let goes_on = order.again && shared.regions.root().status().members.list.len() <= 1;
+    let goes_on = order.again && shared.regions.root().members().list.len() <= 1;
     let replace = order.replace || goes_on;
     let is_empty = count_keys(shared) == 0 && !has_keys_elsewhere(shared).await?;
     if !replace && !is_empty {
@@ -279,7 +279,7 @@ async fn load_keys(
     let unix_now_ms = shared.store.time.unix_now_ms();
     // Nobody else writes to a Store that is alone and serves no clients yet.
     let is_alone =
-        order.trigger == Trigger::AtStart && shared.regions.root().status().members.list.len() <= 1;
+        order.trigger == Trigger::AtStart && shared.regions.root().members().list.len() <= 1;
     let others = match replace {
         _ if is_alone && is_empty => Others::None,
         true => Others::Replaced,

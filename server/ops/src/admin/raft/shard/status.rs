@@ -288,7 +288,7 @@ fn nodes(shared: &Shared, map: &Map, reports: &Reports) -> Vec<String> {
             human(seated().map(|it| it.disk_bytes).sum())
         )
     };
-    let members = shared.regions.root().status().members;
+    let members = shared.regions.root().members();
     let stores = members.list.iter().filter(|_| map.is_placed());
     stores
         .map(|it| row(it.store))
