@@ -2,9 +2,9 @@
 //!
 //! A wait is never just dropped, because an element may be on its way to the client.
 //!
-//! | what happens | an element that was taken meanwhile |
+//! | event | an element that was popped meanwhile |
 //! |---|---|
-//! | the Store stops | is answered before the connection closes |
+//! | the node stops | is answered before the connection closes |
 //! | the client hangs up, is killed, or loses its user | is put back |
 
 use std::cell::Cell;
@@ -36,19 +36,19 @@ use crate::region::outcome::{self, Failure};
 use crate::region::segment::Segment;
 use crate::services::{Shared, users};
 
-/// The part of its time after which a client is told that nothing has come. Client libraries give up after the time itself: redis-py after
-/// 5 s, which is what Django Channels asks for.
+/// The fraction of its timeout after which a client gets the null reply. Client libraries give up at the full timeout: redis-py after 5 s,
+/// which is the timeout that Django Channels asks for.
 const PUNCTUALITY: f64 = 0.999;
 
 /// How long a client that has closed its end gets to refuse a reply: more than a round trip within one part of the world.
 const RESET_PATIENCE: Duration = Duration::from_millis(100);
 
-/// Why a wait ends before its time.
+/// Why a wait ends before its timeout.
 #[derive(Clone, Copy, PartialEq, Eq)]
 enum Ending {
-    /// The Store stops, or the client has closed its end. It may still read a reply.
+    /// The node stops, or the client has closed its end. It may still read a reply.
     Gently,
-    /// The connection is closed from here.
+    /// This node closes the connection.
     Abruptly,
 }
 
@@ -117,11 +117,11 @@ type Outcome = Result<Option<RaftCmdResponse>, Failure>;
 
 /// What is left to do when a wait is over.
 enum Settled {
-    /// The client is to be told this.
+    /// Send this outcome to the client.
     Answer(Outcome),
     /// A reply of this many bytes was sent.
     Sent(usize),
-    /// Nothing stays taken for the client, and its connection ends without a reply.
+    /// Close the connection without a reply. No element stays popped for the client.
     Close,
 }
 
@@ -133,8 +133,8 @@ struct WaitingConnection<'w> {
 }
 
 impl WaitingConnection<'_> {
-    /// Waits for the outcome, and looks after the connection meanwhile. If that ends, the client leaves the queue, and the outcome is
-    /// still waited for: something may be on its way.
+    /// Waits for the outcome, and serves the connection meanwhile. If the connection ends, the client leaves the queue. The outcome is
+    /// still awaited, because an element may be on its way.
     async fn wait_beside(&self, stream: &mut dyn ClientStream, first: &Passed<'_, '_>) -> Outcome {
         let client = &self.session.client;
         let mut outcome = pin!(self.wait(first));
@@ -164,8 +164,8 @@ impl WaitingConnection<'_> {
         outcome.await
     }
 
-    /// False if the newest users end the connection. A change of users waits until the client has left the queue, or notes here that it
-    /// may stay.
+    /// Returns false if the newest users require closing the connection. A change of users waits until the client has left the queue, or
+    /// has recorded here that it may stay.
     fn follow_users(&self, first: &Passed<'_, '_>) -> bool {
         let users = &self.shared.store.users;
         let version = users.version();
@@ -176,7 +176,7 @@ impl WaitingConnection<'_> {
         stays_open
     }
 
-    /// Keeps what the client sends behind its command, until it hangs up or has sent too much.
+    /// Buffers the client's further input, until the client hangs up or has sent too much.
     async fn read_to_end(&self, stream: &mut dyn ClientStream) -> Ending {
         if let InputEnd::HungUp = poll_fn(|context| stream.poll_end(context)).await {
             return Ending::Gently;
@@ -191,7 +191,7 @@ impl WaitingConnection<'_> {
         Ending::Abruptly
     }
 
-    /// Finds out whether the client can still get what was taken for it, and puts that back if not.
+    /// Checks whether the client can still receive its popped element. If not, puts the element back.
     async fn settle(
         &self,
         stream: &mut dyn ClientStream,
@@ -214,7 +214,7 @@ impl WaitingConnection<'_> {
         if !is_closed && (!is_only_copy || !has_hung_up(stream.socket())) {
             return Settled::Answer(Ok(Some(response)));
         }
-        // `echo BLPOP … | nc` closes its sending half, and reads what is there already. For Redis, one that has to wait is gone.
+        // `echo BLPOP … | nc` closes its sending half, but still reads an immediate reply. If it has to wait, Redis treats it as gone.
         let may_read = !is_closed && response.at_once && self.session.reply == ReplyMode::On;
         if may_read && self.is_accepted(stream, &response.replies).await {
             return Settled::Sent(response.replies.len());
@@ -262,7 +262,7 @@ impl WaitingConnection<'_> {
         let mut ids = Vec::new();
         let mut args: RequestArgs<'_> = first.args.iter().copied().collect();
         if !first.command.handler.writes(&args) {
-            // What it waits for comes after what is there now.
+            // The command waits for entries after the current last one.
             ids = self.last_ids(first, &args).await?;
         }
         let (of_last, of_next): (Vec<_>, Vec<_>) =
@@ -299,7 +299,7 @@ impl WaitingConnection<'_> {
         if found.is_none() || !segment.reads_only() || !segment.request.keeps_copies {
             return Ok(found);
         }
-        // The leader's queue has answered, and this Store remembers only what it has read itself.
+        // The leader's queue has answered. Read again, because this node tracks only the keys that it has read itself.
         let response = shared.regions.run(&segment, self.session.reads()).await?;
         Ok(Some(response))
     }
@@ -339,7 +339,7 @@ impl WaitingConnection<'_> {
     }
 }
 
-/// The id that XINFO STREAM tells; that of an empty stream if there is none.
+/// The last id in a reply of XINFO STREAM, or `0-0` if the reply has no id.
 fn last_id(told: &[u8]) -> Vec<u8> {
     let mut lines = told.split(|byte| *byte == b'\n').map(<[u8]>::trim_ascii);
     lines.find(|line| *line == b"last-generated-id");

@@ -13,7 +13,7 @@ pub fn is_http(args: &[&[u8]]) -> bool {
 
 static CLOSED: Recurring = Recurring::new();
 
-/// Tells the log that `client` is closed for it.
+/// Logs that `client` is closed because it sent HTTP.
 pub fn warn(client: &Client) {
     CLOSED.warn(
         "Possible SECURITY ATTACK detected: a client sends POST or Host: as commands, as a web page does that makes its \

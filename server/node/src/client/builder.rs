@@ -1,4 +1,4 @@
-//! Gathers consecutive data commands of a pipeline into a segment.
+//! Gathers consecutive data commands of a pipeline into a batch.
 
 use std::cell::RefCell;
 use std::time::Duration;
@@ -20,21 +20,21 @@ use crate::region::segment::{Facts, MAX_SEGMENT_BYTES, Segment, may_name_databas
 use crate::route::Regions;
 use crate::services::{Shared, good_replicas};
 
-/// Room that is made for a segment at once, at most: the commands of a pipeline are nearly always alike.
+/// The most bytes reserved for a batch in advance. The estimate uses the first command: those of a pipeline are nearly always alike.
 const ROOM_BYTES: usize = 16 << 10;
 
-/// Scripts that a Store which is alone executes without a change of thread. More of them are executed beside the thread that parses.
+/// The most scripts that a single node executes without a change of thread. More scripts run in parallel with the parsing thread.
 const QUICK_SCRIPTS: usize = 4;
 
-/// The short segments of a thread share buffers of this size. A blocked client keeps the whole of one alive.
+/// The short batches of a thread share buffers of this size. A blocked client keeps the whole of one alive.
 const SHARED_BYTES: usize = 2 << 10;
 
 thread_local! {
-    /// What is left of the newest shared buffer.
+    /// The unused rest of the newest shared buffer.
     static SPARE: RefCell<BytesMut> = RefCell::default();
 }
 
-/// An empty buffer for a segment of about this size.
+/// An empty buffer for a batch of about this size.
 fn room(bytes: usize) -> BytesMut {
     if bytes > SHARED_BYTES / 4 {
         return BytesMut::with_capacity(bytes);
@@ -48,10 +48,10 @@ fn room(bytes: usize) -> BytesMut {
     })
 }
 
-/// Gathers a segment.
+/// Gathers a batch.
 pub(super) struct Builder {
     framed: BytesMut,
-    /// That may come.
+    /// The most commands that may be added.
     expected: usize,
     facts: Facts,
     arguments: usize,
@@ -69,8 +69,8 @@ pub(super) struct Builder {
 }
 
 impl Builder {
-    /// For this many commands, or fewer. Where a Store is alone, nobody else waits for the thread that executes a script, which as a rule is
-    /// over in a moment.
+    /// A builder for up to `commands` commands. On a single node (`is_alone`), no other node waits for the thread that executes a script,
+    /// and most scripts are quick.
     pub(super) fn expecting(commands: usize, is_alone: bool) -> Self {
         Self {
             framed: BytesMut::new(),
@@ -89,7 +89,7 @@ impl Builder {
         }
     }
 
-    /// For a segment with up to `commands` commands, on this Store as it is now.
+    /// A builder for up to `commands` commands, with this node's current state.
     pub(super) fn on(shared: &Shared, commands: usize) -> Self {
         Self {
             may_be_cold: shared.regions.any(Region::may_be_cold),
@@ -120,7 +120,7 @@ impl Builder {
         self.needs_level = self.needs_level.max(command.needs_level(args));
     }
 
-    /// Another command of these arguments would make it too large.
+    /// Whether another command with these arguments would make the batch too large.
     pub(super) fn is_full_for(&self, args: &[&[u8]]) -> bool {
         let is_too_slow =
             self.may_be_cold && self.arguments + args.len() > batch::MAX_COLD_ARGUMENTS;
@@ -128,13 +128,13 @@ impl Builder {
         self.facts.commands > 0 && (is_too_slow || is_too_long)
     }
 
-    /// An entry stops when its writes have answered much. But with several Regions, the connection may need all replies before it can send any.
+    /// An entry stops when its writes' replies are large. But with several Regions, the connection may need all replies before sending any.
     #[inline]
     fn counts_for_window(&self, call: Call<'_>) -> bool {
         !call.writes() || (self.is_sharded && !call.command.spec.flags.has(Flags::DENYOOM))
     }
 
-    /// With this command it would write, and exceed the window.
+    /// Whether the batch, with `next` added, would write and exceed the window.
     #[inline]
     pub(super) fn exceeds(&self, window: Window, next: Call<'_>) -> bool {
         self.in_window >= window.get()
@@ -142,7 +142,7 @@ impl Builder {
             && (self.in_window > window.get() || self.counts_for_window(next))
     }
 
-    /// The segment, as this connection asks for it.
+    /// Returns the batch, marked with this connection's settings.
     pub(super) fn finish(self, session: &Session) -> Segment {
         let mut request = Request {
             commands: self.framed.freeze(),
@@ -170,7 +170,7 @@ impl Builder {
     }
 }
 
-/// Refuses a huge write before it enters the log, which holds its arguments even if it fails. Such a segment is one command or transaction.
+/// Refuses a huge write before it enters the log, which holds its arguments even if it fails. Such a batch is one command or transaction.
 #[inline]
 pub(super) fn check_size(shared: &Shared, segment: &Segment) -> CommandResult {
     /// The request is in the connection's buffer, in its entry, and in the log's engine.
@@ -191,24 +191,24 @@ pub(super) fn check_size(shared: &Shared, segment: &Segment) -> CommandResult {
         .check(COPIES * commands.len() + stored)
 }
 
-/// Keeps the commands that run without the lock apart from the writes of their pipeline. A long read would run in their entry, and the
-/// rehearsal of a command that stores would not see them.
+/// Separates the commands that run without the lock from the writes of their pipeline. Otherwise a long read would run in the writes'
+/// entry, and the speculative execution of a command that stores would miss the writes.
 pub(super) struct LongFinder {
     is_on: bool,
 }
 
-/// Where a segment ends, seen from its next command.
+/// The batch boundary, relative to the next command.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) enum Cut {
     /// Not here.
     Later,
     /// Before the command.
     Before,
-    /// Right behind it.
+    /// Right after the command.
     Behind,
 }
 
-/// How long it waits for the lock, once. A follower may be executing a long entry, which its clients need not wait for.
+/// How long the finder waits for the lock, once. A follower may be executing a long entry, and its clients need not wait for that.
 const FINDER_PATIENCE: Duration = Duration::from_millis(10);
 
 impl LongFinder {
@@ -218,7 +218,7 @@ impl LongFinder {
         Self { is_on }
     }
 
-    /// Where the segment ends if `next` follows, as far as this Store's memory tells.
+    /// Where the batch ends if `next` follows, judging by this node's memory.
     #[inline]
     pub(super) fn cut(
         &mut self,
@@ -245,7 +245,7 @@ impl LongFinder {
     }
 
     fn is_long(&mut self, regions: &Regions, db: DbIndex, call: Call<'_>) -> bool {
-        // Removals are frequent and seldom long. They are looked at only once, before they are proposed.
+        // Removals are frequent and seldom long. They are checked only once, before they are proposed.
         let is_removal = call.writes() && call.command.traits.overwrites.is_none();
         let region = (self.is_on && !is_removal)
             .then(|| regions.of_call(call))

@@ -9,10 +9,10 @@ use base::session::Client;
 
 use crate::services::Shared;
 
-/// After so many seconds without a request a client's buffers are given back, as in Redis.
+/// Seconds without a request after which a client's buffers are freed, as in Redis.
 const REST_SECONDS: u64 = 2;
 
-/// Looks at all clients. To be called now and then, for what happens while a client does nothing.
+/// Checks all clients for idleness and memory use. Call it periodically: both can change while a client sends nothing.
 pub fn look(shared: &Shared) {
     let settings = shared.store.config.load();
     for client in shared.clients.all() {
@@ -34,7 +34,7 @@ fn look_at_idle(shared: &Shared, client: &Client, limit_seconds: u64) {
             // It does not read its replies.
             shared.clients.kill(client);
         } else {
-            // What it sends at this very moment is still answered.
+            // A request that arrives right now is still answered.
             client.finish();
         }
     } else if idle_seconds >= REST_SECONDS && buffers.query == 0 && buffers.query_free > 0 {
@@ -42,7 +42,7 @@ fn look_at_idle(shared: &Shared, client: &Client, limit_seconds: u64) {
     }
 }
 
-/// Notes what a client takes now, and closes clients if that is too much.
+/// Records a client's current memory use, and closes clients if the total is too high.
 #[inline]
 pub fn heed_memory(shared: &Shared, settings: &Settings, client: &Client) {
     if let Some(limit) = settings.clients_limit_bytes()

@@ -13,7 +13,7 @@ use crate::region::outcome::{Failure, Refusal};
 use crate::services::registry::{Entry, Found, Registry, Runs, Verb};
 use crate::services::{Shared, good_replicas, link};
 
-/// Longest part of a client's own words that an error repeats.
+/// The most bytes of a client's input that an error quotes.
 const MAX_QUOTED: usize = 128;
 
 /// The command that these arguments ask for, if this session may run it now, and the position of its first argument.
@@ -114,7 +114,7 @@ fn involves(
     }
 }
 
-/// What a sharded cluster cannot execute as a part of a transaction discards it at once, as in Redis Cluster.
+/// In a sharded cluster, a command that cannot be part of a transaction discards the transaction at once, as in Redis Cluster.
 #[inline]
 fn one_step(
     entry: &Entry,
@@ -168,8 +168,8 @@ fn replicated(entry: &Entry, shared: &Shared, session: &Session) -> CommandResul
     }
 }
 
-/// The Sentinels of a server that is copied take the copy for one of their replicas. After a failover there, they may point it to the new
-/// primary. But they may not end the copy. Nor may they begin it again after the switch, which would replace all that was written since.
+/// Restricts REPLICAOF from Redis Sentinels. While this cluster copies a server, that server's Sentinels see it as a replica, and may point
+/// it to a new primary. They may not end the copy, or restart it after the switch: that would replace all data written since.
 ///
 /// A refusal here also discards the rest of their transaction, which disconnects all clients.
 #[inline]
@@ -224,7 +224,7 @@ fn writable(entry: &Entry, shared: &Shared) -> CommandResult {
     }
 }
 
-/// A Store that was removed reaches no subscriber of the cluster.
+/// A node that was removed reaches no subscriber of the cluster.
 #[inline]
 fn heard(entry: &Entry, shared: &Shared) -> CommandResult {
     let publishes = matches!(entry.runs, Runs::Admin(command) if command.traits.publishes);
@@ -247,7 +247,7 @@ fn subscribed(entry: &Entry, session: &Session) -> CommandResult {
     )))
 }
 
-/// Nobody sees a part of the data with which a node is to start.
+/// Clients must not see partial data while a node imports its initial data.
 #[inline]
 fn loading(entry: &Entry, shared: &Shared) -> CommandResult {
     match shared.imports.progress() {
@@ -258,7 +258,7 @@ fn loading(entry: &Entry, shared: &Shared) -> CommandResult {
     }
 }
 
-/// Others are told when a script has been running for long.
+/// Refuses commands while a script has been running for too long.
 fn busy(entry: &Entry, shared: &Shared) -> CommandResult {
     if entry.spec.flags.has(Flags::ALLOW_BUSY) {
         return Ok(());
@@ -285,7 +285,7 @@ fn disk(entry: &Entry, shared: &Shared) -> CommandResult {
     }
 }
 
-/// As much as an error repeats; Redis's own strings end at a zero byte.
+/// The part of `text` that an error quotes. It ends at a zero byte, as in Redis.
 fn quote(text: &[u8], limit: usize) -> &[u8] {
     let text = &text[..text.len().min(limit)];
     text.split(|byte| *byte == 0).next().unwrap_or_default()

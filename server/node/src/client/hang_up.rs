@@ -15,10 +15,10 @@ use parking_lot::Mutex;
 use rustix::event::epoll::{self, CreateFlags, Event, EventData, EventFlags};
 use rustix::event::{PollFd, PollFlags, Timespec, poll};
 
-/// Closes that are taken notice of at once.
+/// The most events that one epoll call returns.
 const EVENTS: usize = 256;
 
-/// A connection that wants to know.
+/// A connection that waits for its client's hang-up.
 #[derive(Default)]
 struct Watched {
     waker: Option<Waker>,
@@ -30,14 +30,14 @@ struct Watcher {
     watched: Mutex<Numbered>,
 }
 
-/// Numbers are never given twice: a late event is nobody else's.
+/// Numbers are never reused, so a late event cannot reach another connection.
 #[derive(Default)]
 struct Numbered {
     last: u64,
     by_number: HashMap<u64, Watched>,
 }
 
-/// The process's watcher; made, with its thread, for the first who asks.
+/// The process's watcher. The first call creates it and starts its thread.
 fn watcher() -> io::Result<&'static Watcher> {
     static WATCHER: OnceLock<Watcher> = OnceLock::new();
     if let Some(watcher) = WATCHER.get() {
@@ -149,7 +149,7 @@ pub(super) fn has_hung_up(socket: BorrowedFd<'_>) -> bool {
     shows(socket, PollFlags::RDHUP)
 }
 
-/// Whether the client has refused bytes that were sent to it. One that has closed only its sending half does not.
+/// Whether the client has reset the connection on receiving bytes. A client that has closed only its sending half does not reset it.
 pub(super) fn was_reset(socket: BorrowedFd<'_>) -> bool {
     shows(socket, PollFlags::ERR)
 }

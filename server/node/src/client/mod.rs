@@ -1,18 +1,18 @@
 //! Runs the commands of a connection.
 //!
-//! A *round* takes everything that has arrived. Each command passes the [`gates`]. Leading reads run at once, under the leader's lease.
-//! From the first write on, consecutive data commands form one segment, which [`crate::route`] runs. One socket write sends all replies.
+//! The pipeline runner takes all requests that have arrived. Each passes the [`gates`]. Leading reads run at once, under the leader's
+//! lease. From the first write on, consecutive data commands form a batch, which [`crate::route`] runs. One socket write sends all replies.
 //!
 //! | file | what it does |
 //! |---|---|
-//! | `pipeline`, `read_ahead`, `hang_up` | the requests that have arrived; reading on while a command waits; noticing that the client has gone |
-//! | `round`, `reads`, `builder` | runs a pipeline; its reads under the lease; gathers its segments |
+//! | `pipeline`, `read_ahead`, `hang_up` | the parsed requests; reads input while a command waits; detects that the client has gone |
+//! | `round`, `reads`, `builder` | the pipeline runner; runs the leading reads under the lease; builds the batches |
 //! | [`gates`], `permissions`, `redirect`, `browser`, `pause` | the checks before every command |
 //! | `transaction`, `plan` | MULTI and EXEC; the request that they become |
-//! | `blocking`, `publish`, `upload` | commands that wait; messages; large strings, sent in parts |
+//! | `blocking`, `publish`, `upload` | blocking commands; Pub/Sub messages; large strings, sent in parts |
 //! | [`commands`] | the commands that touch only their connection |
 //! | `tally`, `monitored` | counts the commands that have run; shows them to monitors |
-//! | [`closing`] | clients that are idle, or take too much memory |
+//! | [`closing`] | closes clients that are idle, or use too much memory |
 
 mod blocking;
 pub mod browser;

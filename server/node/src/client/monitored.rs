@@ -1,4 +1,4 @@
-//! What monitors see of a connection's commands.
+//! Shows a connection's commands to MONITOR clients.
 
 use std::ops::Range;
 
@@ -9,7 +9,7 @@ use super::round::Round;
 use crate::services::registry::{Entry, Found};
 
 impl Round<'_> {
-    /// Shows a command that was executed. Those for operators are not shown, as in Redis: they may have secrets in them.
+    /// Shows a command that was executed. Admin commands are not shown, as in Redis: they may contain secrets.
     #[inline]
     pub(super) fn show(&self, entry: &Entry, args: &[&[u8]]) {
         if self.shared.store.called.monitors().is_any() && !entry.spec.flags.has(Flags::ADMIN) {

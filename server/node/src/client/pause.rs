@@ -14,8 +14,8 @@ use crate::services::registry::{Entry, Runs, Verb};
 use crate::store::pause::Mode;
 
 impl Round<'_> {
-    /// Notes that these requests of the pipeline begin to write. False if a pause has begun since they passed the gates, and one of them
-    /// waits: then they have to pass again.
+    /// Records that these requests of the pipeline begin to write. Returns false if a pause has begun since they passed the gates, and
+    /// blocks one of them. They must then pass the gates again.
     pub(super) fn begin_write(&self, mut requests: Range<usize>) -> bool {
         self.has_written.set(true);
         self.session.client.note_writing(true);
@@ -43,7 +43,7 @@ impl Round<'_> {
             () = self.shared.store.pause.over(mode) => {}
             () = hang_up(self.stream.socket()) => self.session.closing = true,
         }
-        // Only a connection that ends leaves the wait in another way.
+        // The wait is cancelled only when the connection ends, so no guard is needed.
         self.session.client.is_held.store(false, Ordering::Relaxed);
     }
 }

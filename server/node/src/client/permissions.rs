@@ -1,4 +1,4 @@
-//! A connection while users change: before a command, at EXEC, and while it waits. The check itself is one of the gates.
+//! Applies changes of users to a connection: before a command, at EXEC, and while it waits. The permission check itself is a gate.
 
 use std::future::poll_fn;
 use std::task::Poll;
@@ -13,7 +13,7 @@ use super::round::{Next, Passed, Round};
 use crate::services::registry::{Entry, Found, Runs};
 use crate::services::{Shared, users};
 
-/// Ready when the users have changed. To be polled beside `Client::until_done`, which has the task woken.
+/// Ready when the users have changed. Poll it together with `Client::until_done`, which wakes the task.
 pub async fn until_outdated(shared: &Shared, session: &Session) {
     until(|| session.login.is_outdated(&shared.store.users)).await;
 }
@@ -53,7 +53,7 @@ pub(crate) fn revoked(
 }
 
 impl Round<'_> {
-    /// Whether a command must wait until this Store's users are current. It does if it would wait for a leader anyway.
+    /// Whether a command must wait until this node's users are current. It does if it would wait for a leader anyway.
     pub(crate) fn needs_current_users(&self, next: &Next<'_, '_>) -> bool {
         matches!(next, Next::Data(data) if self.needs_leader(data.entry, &data.args))
             && matches!(self.session.multi, Multi::No)
@@ -92,7 +92,7 @@ impl Round<'_> {
         Ok(())
     }
 
-    /// Notes a refused request in ACL LOG, if permissions were the reason. Gates note nothing: a request may pass them several times.
+    /// Records a refused request in ACL LOG, if permissions were the reason. Gates log nothing: a request may pass them several times.
     pub(crate) fn log_if_denied(&self, args: &[&[u8]]) {
         if let Found::Command(entry, _) = self.shared.registry.find(args)
             && self.session.authenticated

@@ -1,4 +1,4 @@
-//! What has arrived on a connection, parsed in place: requests are spans of one buffer.
+//! A connection's input, parsed in place: requests are spans of one buffer. A *round* is the requests that are parsed and run together.
 
 use std::io;
 
@@ -11,25 +11,25 @@ use tokio::io::{AsyncRead, AsyncReadExt};
 /// and for how long one connection keeps its thread.
 const MAX_REQUESTS_PER_ROUND: usize = 1024;
 
-/// Room that a read finds at least.
+/// The minimum free space for a read.
 const READ_BYTES: usize = 16 << 10;
 
-/// The first bytes after a long silence, read without a buffer. Most requests are shorter.
+/// Bytes that an idle connection reads before it allocates a buffer. Most requests are shorter.
 const FIRST_BYTES: usize = 64;
 
 /// Most room that is reserved at once for a large argument, whatever length it announces.
 const MAX_RESERVE_BYTES: usize = 1 << 20;
 
-/// Parsed requests kept for the next round; a longer pipeline gives the memory of further ones back.
+/// The most parsed requests whose memory is reused in the next round. The rest is freed.
 const KEEP_REQUESTS: usize = 256;
 
-/// Requests that took no more than this together hold little memory of their own.
+/// After a round of more bytes than this, the memory of its parsed requests is freed.
 const GIANT_BYTES: usize = 64 << 10;
 
-/// Where an argument begins and its length.
+/// The size of an argument's span: its start and its length.
 const SPAN_BYTES: usize = 2 * size_of::<usize>();
 
-/// A buffer larger than this is given back when it is empty.
+/// A buffer larger than this is freed when it is empty.
 const KEEP_BYTES: usize = 64 << 10;
 
 /// The arguments of one request, in the buffer that they arrived in.
@@ -43,14 +43,14 @@ pub struct Pipeline {
     requests: Vec<(usize, Request)>,
     count: usize,
     consumed: usize,
-    /// The most that the buffer had room for: what was consumed it does not tell any more, and keeps.
+    /// The buffer's largest capacity so far. The buffer keeps the memory of consumed bytes, but no longer reports it.
     held_bytes: usize,
     /// The connection is idle, and holds no buffer until something arrives.
     is_idle: bool,
 }
 
 impl Pipeline {
-    /// An empty one, which refuses requests beyond `limits`.
+    /// An empty pipeline, which refuses requests beyond `limits`.
     pub fn new(limits: Limits) -> Self {
         Self {
             buffer: BytesMut::new(),
@@ -75,7 +75,7 @@ impl Pipeline {
         Ok(received)
     }
 
-    /// Gives an empty buffer back until something arrives.
+    /// Frees an empty buffer until more input arrives.
     pub fn trim_buffers(&mut self) {
         if self.buffer.is_empty() {
             self.buffer = BytesMut::new();
@@ -90,7 +90,7 @@ impl Pipeline {
         self.parser.limits_mut()
     }
 
-    /// Where to read into.
+    /// The buffer to read into, with room reserved.
     pub fn space(&mut self) -> &mut BytesMut {
         let needed = self.parser.needed(self.buffer.len());
         // A buffer grows to twice its size: the end of a large request gets no more room than it needs.
@@ -123,7 +123,7 @@ impl Pipeline {
         arguments * SPAN_BYTES
     }
 
-    /// Parses up to `most` requests. An error stands after the requests that were found before it.
+    /// Parses up to `most` requests. After an error, the requests before it are still available.
     pub fn parse(&mut self, most: usize) -> Result<(), ProtocolError> {
         debug_assert_eq!(
             (self.count, self.consumed),
@@ -177,7 +177,7 @@ impl Pipeline {
             done.for_each(|(_, request)| request.clear());
         }
         if !self.buffer.is_empty() && self.count < self.requests.len() {
-            // Of a request whose rest has not arrived the parser has already put arguments here; it goes on with it first.
+            // The parser has put the first arguments of an incomplete request here. It continues with that request next.
             self.requests.swap(0, self.count);
         }
         self.requests.truncate(KEEP_REQUESTS);

@@ -1,7 +1,7 @@
 //! MULTI, EXEC and WATCH, as far as they concern data.
 //!
-//! The session queues the commands between MULTI and EXEC. EXEC combines the data commands into one request. The request is executed as one
-//! step ([`machine::transaction`]), or read under one lock if no command writes. [`crate::route::watch`] explains WATCH.
+//! The session queues the commands between MULTI and EXEC. EXEC combines the data commands into one request. The request is executed
+//! atomically ([`machine::transaction`]), or read under one lock if no command writes. [`crate::route::watch`] explains WATCH.
 
 use base::session::{Queue, Session};
 use bytes::Bytes;
@@ -21,9 +21,9 @@ use crate::route::Regions;
 use crate::services::Shared;
 use crate::services::registry::{Entry, Runs};
 
-/// The data commands of a session's queue as one step, whose reply is EXEC's of these commands alone. `None` if nothing needs data. If the
-/// queue is all data, and nothing is watched, `follow` may add the next whole transaction of the connection, and answers the number of its
-/// commands.
+/// Combines the data commands of a session's queue into one atomic unit. Its reply is EXEC's reply for these commands alone. Returns `None`
+/// if no command needs data. If the queue has only data commands, and no key is watched, `follow` may add the connection's next whole
+/// transaction. `follow` returns the number of commands that it has added.
 pub(super) fn plan(
     shared: &Shared,
     session: &Session,
@@ -96,7 +96,7 @@ pub(super) fn selects(shared: &Shared, entry: &Entry, args: &[&[u8]]) -> Option<
         .then(|| db_index(&mut Args::new(args)).ok())?
 }
 
-/// Refuses a transaction that needs what there is none of.
+/// Refuses a transaction that needs memory or disk space when that is full.
 pub(super) fn check_room(regions: &Regions, segment: &Segment) -> Result<(), CommandError> {
     let is_full = |call: Call<'_>| {
         call.command.spec.flags.has(Flags::DENYOOM) && regions.is_out_of_memory_for(call)

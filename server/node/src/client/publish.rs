@@ -1,5 +1,5 @@
-//! Pub/Sub in pipelines and transactions. Messages that follow each other go to the other Stores together, and subscriptions that follow
-//! each other ask the leader once.
+//! Pub/Sub in pipelines and transactions. Consecutive messages go to the other nodes together, and consecutive subscriptions ask the leader
+//! only once.
 
 use base::insight::BatchKind;
 use base::notify::pubsub::{Message, Said, Space};
@@ -14,13 +14,13 @@ use super::round::{Next, Round, gate};
 use crate::services::pubsub;
 use crate::services::registry::{Entry, Runs, Verb};
 
-/// Bytes of messages from which on no more are sent together.
+/// A group of messages that are sent together is closed at this many bytes.
 const ROW_BYTES: usize = 256 << 10;
 
 /// Most messages that are sent together.
 const ROW_MESSAGES: usize = 128;
 
-/// Bytes of messages that the entry of a transaction takes at most. Larger ones are published behind it.
+/// The most bytes of messages in a transaction's entry. Larger messages are published after the entry.
 const ENTRY_BYTES: usize = 1 << 20;
 
 impl Round<'_> {
@@ -47,8 +47,8 @@ impl Round<'_> {
         }
     }
 
-    /// Whether the messages of a transaction have to be part of its entry. They are published behind it otherwise, which is too late if a
-    /// later command has something for subscribers.
+    /// Whether a transaction's messages must be part of its entry. Otherwise they are published after the entry, which is too late if a
+    /// later command also notifies subscribers.
     fn publishes_in_entry(&self, queue: &Queue) -> bool {
         let (region, entries) = (self.shared.regions.root(), self.shared.registry.entries());
         let (mut bytes, mut is_overtaken) = (0, false);
@@ -67,7 +67,7 @@ impl Round<'_> {
         is_overtaken && bytes <= ENTRY_BYTES && region.level() >= PUBLISHING_TRANSACTIONS
     }
 
-    /// Publishes the message of `args`, which is at `at` in the pipeline, and those behind it; answers where to go on.
+    /// Publishes the message of `args`, which is at `at` in the pipeline, and the messages after it. Returns the next position.
     pub(super) async fn run_publish(
         &mut self,
         entry: &Entry,
@@ -77,7 +77,7 @@ impl Round<'_> {
         let mut ids: SmallVec<[usize; 1]> = smallvec![entry.id];
         let mut messages: SmallVec<[Message<'_>; 1]> = smallvec![message(entry, args)];
         let mut bytes = args[2].len();
-        // A reply that is not sent must be told apart from the next one's, and who has subscribed here gets each message behind the reply.
+        // A suppressed reply must be kept apart from the next one. And a client that is subscribed gets each message after its reply.
         let is_alone =
             self.session.reply != ReplyMode::On || !self.session.subscriptions.is_empty();
         let most = if is_alone { 1 } else { ROW_MESSAGES };

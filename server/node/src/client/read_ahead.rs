@@ -1,9 +1,9 @@
 //! A client's stream that goes on reading while a write waits.
 //!
 //! Many client libraries send a whole pipeline before they read a reply. If the server stopped reading while its replies wait, each side
-//! would wait for the other for ever. So a write that the socket does not take reads what arrives into a *backlog*, and later reads take
-//! from there first. Every writer of a connection gets this from the stream: replies, messages, MONITOR's lines, TLS's flushes. A blocking
-//! command reads in the same way while it waits.
+//! would wait for the other for ever. So while a socket write is blocked, new input goes into a *backlog*, and later reads take from there
+//! first. This applies to all writes of a connection: replies, messages, MONITOR's lines, TLS's flushes. A blocking command reads in the
+//! same way while it waits.
 //!
 //! The backlog is not parsed or executed before its turn, so replies do not pile up. It counts as the client's query buffer, in CLIENT LIST
 //! and for `maxmemory-clients`. Beyond `client-query-buffer-limit` nothing more is read. A client that takes its replies is then only
@@ -43,12 +43,12 @@ pub(crate) const CLOSE_AFTER: Duration = Duration::from_secs(1);
 /// The limit of the backlog before a client has authenticated.
 const UNAUTHENTICATED_BYTES: u64 = 1 << 20;
 
-/// How far a write has come that the socket does not take.
+/// The stage of a blocked socket write.
 enum Stall {
-    /// See [`READ_AFTER`].
+    /// Reading begins when this timer ends ([`READ_AFTER`]).
     Begun(Pin<Box<Sleep>>),
     Reading,
-    /// See [`CLOSE_AFTER`].
+    /// The backlog is full. The client is closed when this timer ends ([`CLOSE_AFTER`]).
     Full(Pin<Box<Sleep>>),
 }
 
@@ -60,7 +60,7 @@ pub enum InputEnd {
     Full,
 }
 
-/// See the module's page. One task must do all its reads and writes.
+/// A client's stream with its backlog. One task must do all its reads and writes.
 pub struct ReadAhead<S> {
     stream: S,
     shared: Arc<Shared>,
@@ -87,12 +87,12 @@ impl<S> ReadAhead<S> {
         }
     }
 
-    /// The stream below.
+    /// The underlying stream.
     pub(crate) fn inner(&self) -> &S {
         &self.stream
     }
 
-    /// The stream below; the backlog is dropped.
+    /// Returns the underlying stream, and drops the backlog.
     pub fn into_inner(self) -> S {
         self.stream
     }
@@ -104,8 +104,8 @@ impl<S> ReadAhead<S> {
 }
 
 impl<S: AsyncRead + Unpin> ReadAhead<S> {
-    /// Reads into the backlog while the client is blocked in a command, until nothing more can be read. The client's close would not
-    /// arrive behind input that nobody reads.
+    /// Reads into the backlog while the client is blocked in a command, until nothing more can be read. Unread input would keep the
+    /// client's close from arriving.
     pub(crate) fn poll_end(&mut self, context: &mut Context<'_>) -> Poll<InputEnd> {
         if self.end.is_some() {
             return Poll::Ready(InputEnd::HungUp);
@@ -115,7 +115,7 @@ impl<S: AsyncRead + Unpin> ReadAhead<S> {
         self.poll_fill(context).map(|()| InputEnd::Full)
     }
 
-    /// Passes on the result of a write or a flush, and reads while there is none.
+    /// Passes on the result of a write or a flush, and reads while it is pending.
     #[inline]
     fn read_while_pending<T>(
         &mut self,
@@ -293,9 +293,9 @@ impl Drop for Backlog {
     }
 }
 
-/// What a connection is made of.
+/// A connection's byte stream: TCP, TLS or a Unix socket.
 pub trait Socket: AsyncRead + AsyncWrite + Unpin {
-    /// The system's socket below.
+    /// The underlying socket of the operating system.
     fn socket(&self) -> BorrowedFd<'_>;
 }
 

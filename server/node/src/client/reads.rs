@@ -17,19 +17,19 @@ use crate::store::unreadable;
 /// Commands that run under one acquisition of the shared lock.
 const READS_PER_LOCK: usize = 32;
 
-/// How far [`Round::run_reads`] has come.
+/// The result of [`Round::run_reads`].
 pub(super) struct Done<'r, 'p> {
-    /// This many were answered.
+    /// The number of reads that were answered.
     pub(super) reads: usize,
     /// Left for `run_segment`: all of them if the lease has failed, or else those from the first real write on.
     pub(super) rest: Row<'r, 'p>,
-    /// The next one needs all of a large collection which is only on disk.
+    /// The next command needs all of this large collection, which is only on disk.
     pub(super) cold: Option<Box<UnreadKey>>,
-    /// The first of `rest` reads for long.
+    /// The first command of `rest` is a long read.
     pub(super) takes_long: bool,
 }
 
-/// What running reads left besides their replies.
+/// The result of running reads, besides their replies.
 #[derive(Default)]
 struct RanReads {
     count: usize,
@@ -37,9 +37,9 @@ struct RanReads {
     met_write: bool,
     /// The next one takes long.
     takes_long: bool,
-    /// Which of them were answered with an error, and the error.
+    /// The position and text of each error reply.
     errors: Vec<(usize, Vec<u8>)>,
-    /// Why the next one waits.
+    /// The collection on disk that the next command needs.
     cold: Option<Box<UnreadKey>>,
 }
 
@@ -95,9 +95,9 @@ impl<'c> Round<'c> {
         }
     }
 
-    /// Adds the reads behind the one at `from`, as many as run under one lock; writes among them that may change nothing.
+    /// Adds the reads after the one at `from`, as many as run under one lock. This includes writes that may turn out to change nothing.
     fn add_reads<'r>(&self, shared: &'r Shared, reads: &mut Row<'r, 'c>, from: usize) {
-        // A reply that is not sent must be told apart from the next one's. Nor is a choice of CLIENT CACHING about the next one.
+        // A suppressed reply must be kept apart from the next one. And CLIENT CACHING applies to one command only.
         if !matches!(self.session.reply, ReplyMode::On | ReplyMode::Off)
             || self.session.tracks.has_chosen
         {
@@ -109,7 +109,7 @@ impl<'c> Round<'c> {
             let Next::Data(next) = gate(shared, self.session, self.pipeline.args(at)) else {
                 break;
             };
-            // What counts keys is not run together with reads that may meet expired ones.
+            // A command that counts keys does not run together with reads, which may meet expired keys.
             if next.must_write() || next.counts_keys() || next.timeout_ms().is_some() {
                 break;
             }
@@ -147,7 +147,7 @@ impl<'c> Round<'c> {
                 break;
             }
             if dataset.shard().is_sharded() {
-                // A script has to be tried as a read in its own Region, and the caller sees to that for the first one.
+                // A script must be tried as a read in its own Region. The caller ensures that only for the first command.
                 if nth > 0 && read.call().runs_script() {
                     break;
                 }
@@ -156,7 +156,7 @@ impl<'c> Round<'c> {
                     break;
                 }
             }
-            // Those behind it come after what was executed meanwhile.
+            // Only the first read may see data as of the fetch. Later reads must see the writes since then.
             reader.on_disk.as_of_fetch = nth == 0
                 && !reader.on_disk.fetched.is_empty()
                 && read.command.has_one_key(&read.args);
@@ -187,8 +187,8 @@ impl<'c> Round<'c> {
         ran
     }
 
-    /// Whether a script ends or begins to write within a moment, which is tried if it is not known. What it would find behind the commands
-    /// before it does not matter here.
+    /// Whether a script quickly ends or begins to write. An unknown script is tried. The effects of the commands before it do not matter
+    /// here.
     pub(super) fn is_quick(&self, shared: &Shared, script: &Passed<'_, '_>) -> bool {
         let name = script.args[1];
         if shared.known_scripts.has(name) {

@@ -6,7 +6,7 @@
 //! | state of a connection | when its slot gets another master |
 //! |---|---|
 //! | a watch | stays, and commands for its slot are forwarded. A client that followed MOVED would run its transaction unwatched |
-//! | a subscription to a shard channel | ends with `sunsubscribe`, unless this Store counts as a replica of that master |
+//! | a subscription to a shard channel | ends with `sunsubscribe`, unless this node counts as a replica of that master |
 
 use std::sync::Arc;
 
@@ -22,7 +22,7 @@ use crate::route::Target;
 use crate::services::registry::{Entry, Runs, Verb};
 use crate::services::{Shared, members};
 
-/// Refuses a command that this Store does not run for this client, with the place that does.
+/// Refuses a command that this node does not run for this client. The error names the node that does.
 pub(super) fn check(
     entry: &Entry,
     shared: &Shared,
@@ -81,19 +81,19 @@ pub(super) fn moved_channels(shared: &Shared, session: &Session) -> Vec<Vec<u8>>
     names
 }
 
-/// Whether clients see this Store as the only master, or as its replica.
+/// Whether clients see this node as the only master, or as its replica.
 fn has_all_slots(shared: &Shared) -> bool {
     !shared.regions.is_sharded() && !shared.regions.was_removed()
 }
 
-/// The Store that clients are sent to for a slot, if it is not this one.
+/// The node that clients are sent to for a slot, if it is not this one.
 fn other_master(shared: &Shared, slot: Slot) -> Option<StoreId> {
     let regions = &shared.regions;
     match regions.of(slot).and_then(|it| regions.master_of(&it)) {
         Some(leader) if leader == shared.store.id => None,
-        // The Stores learn of a move one after the other, and would send the client back and forth.
+        // The nodes learn of a move one after the other, and would send the client back and forth.
         Some(leader) if !regions.is_moving(slot) => Some(leader),
-        // It will never hear of a leader again. Any member knows more.
+        // A removed node never learns of a new leader. Any member knows more.
         _ if regions.was_removed() => {
             let mut others = members::voters(&Target::Replica(Arc::clone(regions.root())));
             others.retain(|store| *store != shared.store.id);
@@ -112,7 +112,7 @@ fn reads_here(session: &Session, command: &DataCommand, args: &[&[u8]]) -> bool 
     session.reads.are_local() && !command.handler.writes(args)
 }
 
-/// Refuses what no node of a Redis Cluster runs.
+/// Refuses the commands that Redis Cluster does not allow.
 fn exists_in_cluster(shared: &Shared, command: &DataCommand, args: &[&[u8]]) -> CommandResult {
     if let Some(text) = command.spec.databases.in_cluster.and_then(|ask| ask(args)) {
         return Err(CommandError::reply(text));
@@ -126,7 +126,7 @@ fn exists_in_cluster(shared: &Shared, command: &DataCommand, args: &[&[u8]]) -> 
     Ok(())
 }
 
-/// The slot of all keys; none without keys.
+/// The slot of all keys; `None` without keys.
 fn one_slot(entry: &Entry, args: &[&[u8]]) -> CommandResult<Option<Slot>> {
     let mut positions = entry.spec.keys.positions(args);
     let Some(first) = positions.next() else {
@@ -142,7 +142,7 @@ fn one_slot(entry: &Entry, args: &[&[u8]]) -> CommandResult<Option<Slot>> {
 fn redirect(shared: &Shared, session: &Session, leader: StoreId, prefix: &str) -> CommandError {
     match members::address(shared, leader, session.client.address.is_tls) {
         Some(address) => CommandError::reply(format!("{prefix} {address}")),
-        // Nobody is sent to an address that is not known; the client asks again.
+        // A redirect needs a known address. The client retries.
         None => CommandError::reply("TRYAGAIN The leader's address is not known yet"),
     }
 }

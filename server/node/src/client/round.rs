@@ -1,4 +1,4 @@
-//! One round of a connection: the requests of a pipeline, run in order.
+//! The pipeline runner: runs the requests that have arrived on a connection, in order.
 
 use std::cell::Cell;
 use std::sync::Arc;
@@ -37,16 +37,16 @@ use crate::services::{AdminCall, AdminCommand, SessionCommand, Shared, users};
 use crate::store::pause::Mode;
 use crate::store::unreadable;
 
-/// Replies beyond this are sent before the round goes on, so that a slow reader is waited for instead of filling memory.
+/// Replies are sent once they reach this size, before more commands run. So a slow reader is waited for, and cannot fill memory.
 pub(crate) const FLUSH_BYTES: usize = 256 << 10;
 
-/// Commands of a pipeline, from which on writes to keys on disk are not probed.
+/// From this pipeline length on, writes to keys on disk are not probed.
 const LONG_PIPELINE: usize = 8;
 
-/// An admin command is over by then, as a rule.
+/// A client's hang-up cancels an admin command only after this time. Most admin commands are quicker.
 const GRACE: Duration = Duration::from_millis(250);
 
-/// A connection's part of a round.
+/// Runs the parsed requests of one connection, and collects their replies.
 pub struct Round<'c> {
     pub(crate) shared: &'c Arc<Shared>,
     pub(crate) session: &'c mut Session,
@@ -59,7 +59,7 @@ pub struct Round<'c> {
 }
 
 impl<'c> Round<'c> {
-    /// Of a connection whose `pipeline` has requests. Their replies go to `out`.
+    /// A runner for the requests in `pipeline`. Their replies go to `out`.
     #[inline]
     pub fn new(
         shared: &'c Arc<Shared>,
@@ -103,7 +103,7 @@ impl Passed<'_, '_> {
         !self.call().may_only_read()
     }
 
-    /// For how many milliseconds it may wait, 0 for ever; `None` if it does not.
+    /// The command's timeout in milliseconds, 0 for ever. `None` if it does not block.
     #[inline]
     pub(crate) fn timeout_ms(&self) -> Option<u64> {
         self.command.timeout_ms(&self.args)
@@ -114,10 +114,10 @@ impl Passed<'_, '_> {
     }
 }
 
-/// Data commands that follow each other: nearly always one, or those of a pipeline.
+/// Consecutive data commands: nearly always one, or those of a pipeline.
 pub(super) type Row<'r, 'p> = SmallVec<[Passed<'r, 'p>; 1]>;
 
-/// Where a request leads.
+/// A request after the gates, by the way in which it runs.
 pub(crate) enum Next<'r, 'p> {
     Data(Passed<'r, 'p>),
     Session(&'r Entry, &'static SessionCommand, usize, RequestArgs<'p>),
@@ -129,7 +129,7 @@ pub(crate) enum Next<'r, 'p> {
 }
 
 impl Next<'_, '_> {
-    /// CLIENT, in whatever form.
+    /// Whether this is CLIENT, with any subcommand.
     fn is_about_client(&self) -> bool {
         matches!(
             self,
@@ -139,12 +139,12 @@ impl Next<'_, '_> {
 }
 
 impl<'c> Round<'c> {
-    /// Runs requests from `at` on until all are done, the replies should be sent, or the connection closes; answers where
-    /// to go on.
+    /// Runs requests from `at` on, until all are done, the replies should be sent, or the connection closes. Returns the position of the
+    /// next request.
     pub async fn run(&mut self, mut at: usize) -> usize {
-        // For the next command.
+        // The collections that were loaded for the next command.
         let mut loads = Loads::default();
-        // The command that CLIENT CACHING was about.
+        // The command that CLIENT CACHING applies to.
         let mut chosen = None;
         // The last command that subscribed.
         let mut subscribed = None;
@@ -177,7 +177,7 @@ impl<'c> Round<'c> {
             }
             if let Next::Paused(entry, mode) = next {
                 if mark > 0 {
-                    // What is answered already does not wait.
+                    // Send the finished replies before waiting.
                     break;
                 }
                 Box::pin(self.wait_for_pause(entry, mode)).await;
@@ -199,7 +199,7 @@ impl<'c> Round<'c> {
             match next {
                 Next::Data(first) if first.timeout_ms().is_some() => {
                     if !self.out.is_empty() {
-                        // What was asked before is answered before.
+                        // Send the earlier replies before blocking.
                         break;
                     }
                     Box::pin(self.run_blocking(shared, at, first)).await;
@@ -233,7 +233,7 @@ impl<'c> Round<'c> {
                         continue;
                     }
                     if takes_long && at > from {
-                        // What is answered already does not wait.
+                        // Send the finished replies before the long read.
                         break;
                     } else if takes_long {
                         at = Box::pin(self.run_long(shared, at, rest)).await;
@@ -299,7 +299,7 @@ impl<'c> Round<'c> {
     async fn take_own_invalidations(&mut self) {
         let targets = self.shared.regions.targets();
         feeds::until_own_writes_are_told(self.shared, &targets).await;
-        // Without a leader they come when this Store has executed the writes.
+        // On a follower, the invalidations come when this node has executed the writes.
         join_all(
             targets
                 .iter()
@@ -311,8 +311,8 @@ impl<'c> Round<'c> {
         self.take_messages();
     }
 
-    /// Whether a write goes to the log without the question whether it would change anything. The answer may take a read of the disk,
-    /// which stops this thread, and a long pipeline shares an entry anyway.
+    /// Whether a write goes to the log without a check whether it would change anything. The check may read the disk, which blocks this
+    /// thread, and a long pipeline shares an entry anyway.
     #[inline]
     fn skips_probe(&self, first: &Passed<'_, '_>, at: usize) -> bool {
         let (regions, call) = (&self.shared.regions, first.call());
@@ -327,7 +327,7 @@ impl<'c> Round<'c> {
         call.probe().is_some() && call.keys().any(is_cold)
     }
 
-    /// Forgets the choice of CLIENT CACHING behind the command, or transaction, that it was about.
+    /// Resets CLIENT CACHING after the command or transaction that it applies to.
     #[inline]
     fn settle_choice(&mut self, chosen: &mut Option<usize>, at: usize) {
         if chosen.is_some_and(|chosen| at > chosen) && matches!(self.session.multi, Multi::No) {
@@ -336,15 +336,15 @@ impl<'c> Round<'c> {
         }
     }
 
-    /// Writes messages between replies, for a subscriber that keeps the connection busy. A large one waits until it does not, and is
-    /// sent without a copy.
+    /// Writes messages between replies, for a subscriber that keeps the connection busy. A large message waits until the connection is
+    /// idle, and is sent without a copy.
     fn take_messages(&mut self) {
         let (protocol, subscriptions) = (self.session.protocol, &self.session.subscriptions);
         subscriptions.take_small(protocol, self.out, FLUSH_BYTES);
     }
 
-    /// Sends consecutive data commands as one segment, wherever it must run; answers where to go on. The first of them have
-    /// passed the gates already.
+    /// Runs consecutive data commands as one batch, on whichever node must run it. Returns the next position. The first commands, `passed`,
+    /// have passed the gates already.
     async fn run_segment(
         &mut self,
         shared: &Shared,
@@ -388,7 +388,7 @@ impl<'c> Round<'c> {
         next
     }
 
-    /// Runs the command at `at` by itself, with its large argument `value` sent in parts; answers where to go on.
+    /// Runs the command at `at` by itself, with its large argument `value` sent in parts. Returns the next position.
     async fn run_upload(&mut self, at: usize, command: &Passed<'_, 'c>, value: usize) -> usize {
         if !self.begin_write(at..at + 1) {
             return at;
@@ -398,7 +398,7 @@ impl<'c> Round<'c> {
         self.finish_segment(ran, &[command.entry.id], false, at)
     }
 
-    /// Answers and counts the commands with these ids, from `from` on; answers where to go on.
+    /// Answers and counts the commands with these ids, from `from` on. Returns the next position.
     #[inline]
     fn finish_segment(
         &mut self,
@@ -440,11 +440,11 @@ impl<'c> Round<'c> {
         let batch = self.tally.lap_of_segment(reads_only, response.times);
         self.count_from(&batch, from);
         self.settle_reply(mark);
-        // If the segment has stopped early, the next one begins with the rest.
+        // If the batch has stopped early, the next one begins with the rest.
         from + answered
     }
 
-    /// On a follower, tries the script of a tracking client as a read, so that this Store records its keys.
+    /// On a follower, tries the script of a tracking client as a read, so that this node records its keys.
     async fn read_script(&self, segment: &Segment) -> Option<Bytes> {
         if !segment.request.keeps_copies || segment.reads_only() || !segment.is_one_script() {
             return None;
@@ -452,7 +452,7 @@ impl<'c> Round<'c> {
         Box::pin(self.shared.regions.read_script_here(segment)).await
     }
 
-    /// Runs the first of these, which reads for long; answers where to go on.
+    /// Runs the first command of `passed`, which is a long read. Returns the next position.
     async fn run_long(
         &mut self,
         shared: &Arc<Shared>,
@@ -473,7 +473,7 @@ impl<'c> Round<'c> {
             return self.finish_segment(ran, &[id], true, at);
         }
         let Some(reply) = shared.regions.read_long_script(&segment).await else {
-            // It has something to write; or this Store leads no more.
+            // The script has something to write, or this node no longer leads.
             return self.run_segment(shared, at, &passed).await;
         };
         self.show_requests(at..at + 1);
@@ -485,7 +485,7 @@ impl<'c> Round<'c> {
         at + 1
     }
 
-    /// The commands from `from` on that go into one segment. Their ids are added to `ids`.
+    /// The commands from `from` on that go into one batch. Their ids are added to `ids`.
     fn segment(
         &self,
         shared: &Shared,
@@ -494,7 +494,7 @@ impl<'c> Round<'c> {
         ids: &mut SmallVec<[usize; WARM_KEYS]>,
     ) -> Builder {
         let mut builder = Builder::on(shared, self.pipeline.len() - from);
-        // SCRIPT and FUNCTION decide what the scripts behind them are.
+        // SCRIPT and FUNCTION can change which code the later scripts name.
         let mut names_change = false;
         let mut long = LongFinder::new(&shared.regions, self.pipeline.len() - from);
         for at in from..self.pipeline.len() {
@@ -507,24 +507,24 @@ impl<'c> Round<'c> {
                     next
                 }
             };
-            // A reply that is not sent must be told apart from the next one's.
+            // A suppressed reply must be kept apart from the next one.
             let mut alone = self.session.reply == ReplyMode::Skip && at > from;
-            // What CLIENT CACHING has chosen is about the first one.
+            // CLIENT CACHING applies only to the first command.
             alone |= self.session.tracks.has_chosen && at > from;
-            // One that never ends must not go into the log with others.
+            // A script that may never end must not enter the log with other commands.
             alone |= next.call().runs_script()
                 && at > from
                 && (names_change || !self.is_quick(shared, next));
-            // A command before it may make the room that it needs.
+            // An earlier command may free the memory that the script needs.
             alone |= at > from
                 && next.call().runs_script()
                 && shared.regions.any(Region::is_out_of_memory);
-            // Behind a stale read, the users may not be current.
+            // After a stale read, the users may not be current.
             alone |= at > from
                 && matches!(self.session.reads(), Reads::Stale(_))
                 && next.call().writes()
                 && !users::are_current(self.shared);
-            // One that waits is run by itself.
+            // A blocking command runs alone.
             alone |= at > from && next.timeout_ms().is_some();
             if alone
                 || builder.is_full_for(&next.args)
@@ -589,7 +589,7 @@ impl<'c> Round<'c> {
         let result = tokio::select! {
             biased;
             result = (command.handler)(call) => result,
-            // Who has sent all that he had to say may still listen for a moment.
+            // A client that has closed its sending half may still read for a moment.
             () = async { sleep(GRACE).await; hang_up(self.stream.socket()).await } => {
                 self.session.closing = true;
                 return;
@@ -674,7 +674,7 @@ pub(crate) fn gate<'r, 'p>(
     match entry.runs {
         Runs::Data(command) => {
             if shared.registry.has_renamed() {
-                // The log and other Stores know it by its own name only.
+                // The log and other nodes know it by its own name only.
                 let name = command.spec.name.split('|').next();
                 args[0] = name.unwrap_or_default().as_bytes();
             }

@@ -1,4 +1,4 @@
-//! Measures a connection's commands, batch by batch, and tells [`base::insight`].
+//! Measures a connection's commands, batch by batch, and reports them to [`base::insight`].
 
 use std::cmp::Reverse;
 use std::time::Duration;
@@ -13,10 +13,10 @@ use super::pipeline::RequestArgs;
 use super::round::Round;
 use crate::services::registry::{Entry, Runs};
 
-/// Commands of one batch that enter the slow log, unless it wants all commands.
+/// The most commands of one batch that enter the slow log, unless it logs all commands.
 const MAX_SUSPECTS: usize = 4;
 
-/// Further keys of one command are not counted as hot.
+/// The most keys of one command that are counted for hot keys.
 const MAX_KEYS: usize = 16;
 
 /// The arguments of a batch's command, by its position.
@@ -35,12 +35,12 @@ pub struct Tally {
     /// A batch begins where the last one ended, so waiting for a leader or for the disk counts.
     pub(crate) started_ns: u64,
     commands: Vec<Executed>,
-    /// Of all their replies.
+    /// The total size of their replies.
     reply_bytes: usize,
 }
 
 impl Tally {
-    /// The time until now belongs to no command.
+    /// Restarts the clock. The time until now counts for no command.
     #[inline]
     pub(crate) fn restart(&mut self) {
         self.started_ns = monotonic_ns();
@@ -53,7 +53,7 @@ impl Tally {
         self.reply_bytes += reply_bytes;
     }
 
-    /// Takes the commands back: they will run again.
+    /// Forgets the batch's commands, for example because they will run again.
     pub(crate) fn clear(&mut self) {
         self.commands.clear();
         self.reply_bytes = 0;
@@ -71,7 +71,7 @@ impl Tally {
         }
     }
 
-    /// The same for a segment, with the times from its response.
+    /// Stops the clock for a batch of data commands, and adds the times from its response.
     #[inline]
     pub(crate) fn lap_of_segment(&mut self, reads_only: bool, times: Option<WriteTimes>) -> Batch {
         let started_ns = self.started_ns;
@@ -86,7 +86,7 @@ impl Tally {
         batch
     }
 
-    /// The same for a command that waits on purpose. Only the write that ended its wait counts.
+    /// Stops the clock for a blocking command. Only the write that ended its wait counts.
     pub(crate) fn lap_of_wait(&mut self, times: Option<WriteTimes>) -> Batch {
         let mut batch = Batch {
             took_ns: 0,
@@ -159,7 +159,7 @@ impl Round<'_> {
         &self.shared.registry.entries()[self.tally.commands[nth].id]
     }
 
-    /// Of a command and its reply, in RESP.
+    /// The size of a command and its reply, in RESP.
     fn bytes(&self, nth: usize, args: &[&[u8]]) -> usize {
         request_bytes(args) + self.tally.commands[nth].reply_bytes
     }
@@ -199,7 +199,7 @@ impl Round<'_> {
         }
     }
 
-    /// What the connections of one program have in common.
+    /// Identifies the client program by user, client name and host.
     fn program(&self) -> String {
         let client = &self.session.client;
         let host = client.address.host();
@@ -263,7 +263,8 @@ impl Round<'_> {
         }
     }
 
-    /// Only a whole batch is timed. Its suspects are the largest call of each command that can take long, or else its largest call.
+    /// Guesses the slow commands, as only whole batches are timed: the largest call of each command that can take long, else the largest
+    /// call.
     fn suspects(&self, positions: &[usize], args_of: ArgsOf<'_, '_>) -> Vec<usize> {
         let weigh = |&nth: &usize| {
             let args = args_of(nth);

@@ -20,14 +20,14 @@ use crate::route::{replies, watch};
 use crate::services::registry::{Entry, Runs, Verb};
 use crate::services::{Shared, users};
 
-/// What became of the data commands of a transaction.
+/// The outcome of a transaction's data commands.
 enum Sent {
     /// EXEC's replies, of all transactions that were sent; empty if none needed data.
     Answered(Bytes, Batch),
     /// A watched key has changed.
     Off,
     Failed(Failure),
-    /// There is no room for it.
+    /// The transaction is too large, or memory or disk is full.
     Refused(CommandError),
 }
 
@@ -36,7 +36,7 @@ async fn come_into_force(shared: &Shared) -> Result<(), Failure> {
 }
 
 impl Round<'_> {
-    /// Runs MULTI, EXEC, DISCARD, WATCH or UNWATCH, which is at `at` in the pipeline; answers where to go on.
+    /// Runs MULTI, EXEC, DISCARD, WATCH or UNWATCH, which is at `at` in the pipeline. Returns the next position.
     pub(super) async fn run_transaction(
         &mut self,
         entry: &Entry,
@@ -52,7 +52,7 @@ impl Round<'_> {
         self.session.client.note_command(entry.id);
         let result = match verb {
             Verb::Multi => self.multi().await,
-            // Apart, so that the future of every connection stays small.
+            // Boxed, so that the future of every connection stays small.
             Verb::Exec => Box::pin(self.exec(&mut next)).await,
             Verb::Discard => self.discard(),
             Verb::Watch => Box::pin(self.watch(&args[1..])).await,
@@ -73,7 +73,7 @@ impl Round<'_> {
         next
     }
 
-    /// What happens to a command behind MULTI, which is at `at` in the pipeline; answers where to go on.
+    /// Handles a command after MULTI, which is at `at` in the pipeline. Returns the next position.
     pub(super) async fn in_multi(&mut self, next: Next<'_, '_>, at: usize) -> usize {
         let refused = matches!(self.session.multi, Multi::Refused);
         let (entry, first, args) = match next {
@@ -90,7 +90,7 @@ impl Round<'_> {
                 self.refuse_at_gate(&args, error);
                 return at + 1;
             }
-            // Who calls this waits first.
+            // The caller waits for the pause first.
             Next::Paused(..) => return at,
             Next::Data(data) => (data.entry, data.first, data.args),
             Next::Session(entry, _, first, args) => (entry, first, args),
@@ -132,7 +132,7 @@ impl Round<'_> {
         at + 1
     }
 
-    /// Refuses a command. Behind MULTI that breaks the transaction, and a refused EXEC discards it.
+    /// Refuses a command. After MULTI this breaks the transaction, and a refused EXEC discards it.
     pub(super) fn refuse_at_gate(&mut self, args: &[&[u8]], error: CommandError) {
         let ends = self.shared.registry.by_name(args[0]).is_some_and(|entry| {
             matches!(entry.runs, Runs::Transaction(command) if command.handler == Verb::Exec)
@@ -150,7 +150,7 @@ impl Round<'_> {
         self.refuse(self.shared, args, &error);
     }
 
-    /// Forgets the queue and what is watched.
+    /// Forgets the queue and the watched keys.
     fn leave(&mut self) -> Multi {
         self.session.watch = None;
         self.session.client.note_queue(None);
@@ -205,7 +205,7 @@ impl Round<'_> {
         self.ok()
     }
 
-    /// Executes the queue. Whole transactions behind it in the pipeline share its entry: `next` is where to go on.
+    /// Executes the queue. Whole transactions after it in the pipeline share its entry. `next` is set to the position after them.
     async fn exec(&mut self, next: &mut usize) -> CommandResult {
         let watch = self.session.watch.take();
         let mut queue = match self.leave() {
@@ -222,7 +222,7 @@ impl Round<'_> {
         if let Sent::Failed(Failure::Refused(_)) | Sent::Refused(_) = &sent
             && !others.is_empty()
         {
-            // Nothing was executed, perhaps for the sake of one of them.
+            // Nothing was executed, perhaps because of another transaction. Send this one alone.
             others.clear();
             *next = behind;
             sent = self.send(&queue, None, next, None).await;
@@ -245,7 +245,7 @@ impl Round<'_> {
             Sent::Refused(error) => return Err(error),
             Sent::Answered(replies, batch) => (replies, batch),
         };
-        // Nothing that follows changes data, and CLIENT PAUSE waits for those who do.
+        // The rest changes no data, so CLIENT PAUSE need not wait for this client.
         self.session.client.note_writing(false);
         let mut replies = replies::iter(&replies);
         let own = replies.next().unwrap_or_default();
@@ -265,7 +265,7 @@ impl Round<'_> {
         Ok(())
     }
 
-    /// Sends what needs data, with the ids of whole transactions behind it if they may be `others`.
+    /// Sends the queue's data commands. With `others`, it adds the whole transactions that follow, and stores their command ids there.
     async fn send(
         &mut self,
         queue: &Queue,
@@ -312,8 +312,8 @@ impl Round<'_> {
         }
     }
 
-    /// Adds the transaction that begins at `at` in the pipeline, if it is there from MULTI to EXEC and has data commands only; answers their
-    /// ids.
+    /// Adds the transaction that begins at `at` in the pipeline, if it is complete from MULTI to EXEC and has only data commands. Returns
+    /// the ids of these commands.
     fn whole_transaction(&self, at: usize, builder: &mut Builder) -> Option<Vec<usize>> {
         let is = |at: usize, verb: Verb| {
             at < self.pipeline.len()
@@ -324,7 +324,7 @@ impl Round<'_> {
         };
         let is_short = self.shared.regions.any(Region::is_out_of_memory)
             || self.shared.regions.any(Region::is_low_on_disk);
-        // A choice of CLIENT CACHING is about the first transaction.
+        // CLIENT CACHING applies only to the first transaction.
         let is_alone = self.session.reply != ReplyMode::On || self.session.tracks.has_chosen;
         if is_short || is_alone || !is(at, Verb::Multi) || !users::are_current(self.shared) {
             return None;
@@ -360,7 +360,7 @@ impl Round<'_> {
         None
     }
 
-    /// Answers such a transaction, from MULTI to EXEC, and adds all its commands to the batch.
+    /// Writes the replies of a whole transaction, from MULTI to EXEC, and adds all its commands to the tally.
     fn answer_whole(&mut self, ids: &[usize], reply: &[u8]) {
         let mut out = Writer::new(self.out, self.session.protocol);
         out.ok();
@@ -396,7 +396,7 @@ impl Round<'_> {
         self.count(batch, queue.memory_bytes(), &|nth| all[nth].args[..].into());
     }
 
-    /// Answers EXEC with the replies of the data commands, and runs the others where theirs belong.
+    /// Writes EXEC's reply. Data commands take theirs from `replies`, and the other commands run now, in queue order.
     async fn merge(&mut self, queue: &Queue, replies: &[u8]) {
         let shared = self.shared;
         let mut replies = replies::of_array(replies);
@@ -423,7 +423,7 @@ impl Round<'_> {
                     self.run_session(entry, command, queued.first, &queued.args);
                 }
                 Runs::Admin(command) => self.run_admin(entry, command, &queued.args).await,
-                // UNWATCH alone waits, and there is nothing left to forget.
+                // Only UNWATCH can be queued, and EXEC has already ended the watch.
                 Runs::Transaction(_) => Writer::new(self.out, self.session.protocol).ok(),
             }
         }

@@ -1,4 +1,4 @@
-//! Sends the large value of SET and its kin through the log in parts, so that other writes get in between.
+//! Sends the large value of SET and similar commands through the log in parts, so that other writes get in between.
 //!
 //! Nothing is visible until the last request, which is the command itself without its value. If the parts are lost on the way, by a flush
 //! for example, the command is sent whole.
@@ -13,7 +13,7 @@ use crate::region::outcome::Failure;
 use crate::region::segment::Segment;
 use crate::services::Shared;
 
-/// A whole number of pieces. Other writes wait for one part at most.
+/// The size of a part: a whole number of chunks. Other writes wait for one part at most.
 const PART_BYTES: usize = 2 << 20;
 
 /// Smaller values are sent whole: each part takes a round trip.

@@ -21,7 +21,7 @@ const BEFORE_AUTH: Flags = ANY_TIME
     .with(Flags::NO_AUTH)
     .with(Flags::ALLOW_BUSY);
 
-/// The family.
+/// The command table of this file.
 pub static COMMANDS: &[SessionCommand] = &[
     SessionCommand::new("ping", -1, Group::Connection, ping)
         .flags(Flags::FAST)

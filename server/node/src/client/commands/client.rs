@@ -22,7 +22,7 @@ use crate::services::{SessionCommand, SessionHandler, Shared};
 const ANY_TIME: Flags = Flags::LOADING.with(Flags::STALE);
 const OWN: Flags = ANY_TIME.with(Flags::NOSCRIPT);
 
-/// The family.
+/// The command table of this file.
 pub static COMMANDS: &[SessionCommand] = &[row("client", -2, help).subcommands(&[
     row("client|caching", 3, tracking::caching).flags(OWN),
     row("client|capa", -3, capa).flags(OWN),
@@ -48,7 +48,7 @@ const fn row(name: &'static str, arity: i32, handler: SessionHandler) -> Session
     SessionCommand::new(name, arity, Group::Connection, handler)
 }
 
-/// CLIENT CAPA capability [capability ...], as Valkey has it: capabilities that are not known are passed over.
+/// CLIENT CAPA capability [capability ...], as in Valkey. Unknown capabilities are ignored.
 fn capa(
     session: &mut Session,
     _: &Shared,
@@ -66,8 +66,8 @@ fn capa(
     Ok(())
 }
 
-/// CLIENT STALENESS milliseconds | OFF: reads come from this Store's own memory, which must have been shown within so
-/// many milliseconds to reflect everything acknowledged by then; else they are refused.
+/// CLIENT STALENESS milliseconds | OFF: reads use this node's own memory. They are refused unless the memory is proven to have every write
+/// that was acknowledged more than `milliseconds` ago.
 fn staleness(
     session: &mut Session,
     _: &Shared,
@@ -201,7 +201,7 @@ fn setinfo(
     Ok(())
 }
 
-/// CLIENT SETNAME name; an empty name takes it away.
+/// CLIENT SETNAME name; an empty name removes the name.
 fn setname(
     session: &mut Session,
     _: &Shared,
@@ -221,7 +221,7 @@ pub(super) fn name(name: &[u8]) -> CommandResult<String> {
     ))
 }
 
-/// What CLIENT LIST can show without its lines falling apart.
+/// The text, if CLIENT LIST can show it without breaking its line format.
 fn word(text: &[u8]) -> Option<String> {
     let allowed = text.iter().all(|byte| (b'!'..=b'~').contains(byte));
     allowed.then(|| String::from_utf8_lossy(text).into_owned())

@@ -10,7 +10,7 @@ use resp::Writer;
 
 use crate::services::{SessionCommand, SessionHandler, Shared};
 
-/// The family.
+/// The command table of this file.
 pub static COMMANDS: &[SessionCommand] = &[
     row("readonly", readonly).flags(Flags::LOADING.with(Flags::STALE).with(Flags::FAST)),
     row("readwrite", readwrite).flags(Flags::LOADING.with(Flags::STALE).with(Flags::FAST)),
@@ -21,10 +21,10 @@ const fn row(name: &'static str, handler: SessionHandler) -> SessionCommand {
     SessionCommand::new(name, 1, Group::Cluster, handler)
 }
 
-/// What a server that is no part of a Redis Cluster says to its commands.
+/// The error for cluster commands on a server that is not in cluster mode.
 pub const CLUSTER_DISABLED: &str = "ERR This instance has cluster support disabled";
 
-/// READONLY: in every mode, because every Store can read.
+/// READONLY: in every mode, because every node can read.
 fn readonly(
     session: &mut Session,
     _: &Shared,
@@ -50,7 +50,7 @@ fn readwrite(
     Ok(())
 }
 
-/// ASKING: no slot is ever on its way to another Store, so the next command is treated as any other.
+/// ASKING: no slot is ever on its way to another node, so the next command is treated as any other.
 fn asking(
     _: &mut Session,
     shared: &Shared,

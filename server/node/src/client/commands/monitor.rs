@@ -12,7 +12,7 @@ use resp::Writer;
 
 use crate::services::{SessionCommand, Shared};
 
-/// The family.
+/// The command table of this file.
 pub static COMMANDS: &[SessionCommand] =
     &[
         SessionCommand::new("monitor", 1, Group::Server, monitor).flags(

@@ -13,7 +13,7 @@ use crate::client::redirect;
 use crate::services::registry::Runs;
 use crate::services::{SessionCommand, SessionHandler, Shared};
 
-/// The family.
+/// The command table of this file.
 pub static COMMANDS: &[SessionCommand] = &[
     row("subscribe", -2, |session, shared, args, out| {
         subscribe(Space::Channels, session, shared, args, out)
@@ -90,7 +90,7 @@ fn unsubscribe(
 
 /// Ends the subscriptions to shard channels that have another master, and tells the client as Redis Cluster does.
 ///
-/// redis-py ignores that, and would hear nothing after any change of leader. So a connection that only listens is closed as well.
+/// redis-py ignores the notification, and would get no messages after a leader change. So a connection that only listens is also closed.
 pub fn leave_moved_channels(shared: &Shared, session: &mut Session, out: &mut BytesMut) {
     let names = redirect::moved_channels(shared, session);
     if names.is_empty() {

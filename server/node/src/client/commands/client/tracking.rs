@@ -96,7 +96,7 @@ impl<'a> Options<'a> {
         Ok(options)
     }
 
-    /// What the client wants to hear of. It cannot change its mind without a break: it would keep copies that nobody knows of.
+    /// The tracking mode. A client must turn tracking off to change it: otherwise it would keep copies that the server does not track.
     fn mode(&self, present: Option<Mode>) -> CommandResult<Mode> {
         let refuse = |text: &str| Err(CommandError::reply(format!("ERR {text}")));
         if !self.broadcast && !self.prefixes.is_empty() {
@@ -128,7 +128,7 @@ impl<'a> Options<'a> {
         })
     }
 
-    /// The prefixes that are new, none of which may begin like another one, or like one that is `known`.
+    /// The new prefixes. They must not overlap each other, or a `known` prefix.
     fn prefixes(&self, mode: Mode, known: &[Box<[u8]>]) -> CommandResult<Vec<Box<[u8]>>> {
         if mode != Mode::Prefixes {
             return Ok(Vec::new());
@@ -160,7 +160,7 @@ impl<'a> Options<'a> {
     }
 }
 
-/// The client that is told in this one's place.
+/// The client that receives the invalidations instead of this one.
 fn redirect_to(shared: &Shared, id: i64) -> CommandResult<Redirect> {
     let id = u64::try_from(id).unwrap_or_default();
     let Some(target) = shared.clients.get(id) else {
@@ -214,7 +214,7 @@ pub(super) fn caching(
     Ok(())
 }
 
-/// As GETREDIR tells it: -1 without tracking, 0 if the client is told itself.
+/// The reply of GETREDIR: -1 without tracking, 0 without redirection.
 fn redirect(session: &Session, shared: &Shared) -> i64 {
     let wishes = shared.store.tracking.wishes(session.client.id);
     wishes.map_or(-1, |(wishes, _)| {
