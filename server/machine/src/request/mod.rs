@@ -1,4 +1,4 @@
-//! `Request` has a field for each kind, because its format is frozen. Code matches on [`RequestKind`] instead.
+//! The kinds of requests. `Request` has a field for each kind, because its format is frozen. Code matches on [`RequestKind`] instead.
 
 pub mod batch;
 pub(crate) mod kept_replies;
@@ -12,20 +12,20 @@ use storage::proto::command::{
 };
 use storage::proto::shard::Step;
 
-/// What a request in the log, or from another Store, asks for.
+/// The kind of a request in the log, or from another node.
 #[derive(Clone, Copy, Debug)]
 pub enum RequestKind<'r> {
-    /// Data commands, each for itself. There may be none.
+    /// Zero or more independent data commands.
     Commands,
-    /// Data commands as one step, or WATCH.
+    /// Data commands that run atomically, or WATCH.
     Transaction(&'r Transaction),
-    /// One data command that is executed when it finds something.
+    /// One blocking command, which is executed when it finds data.
     Waiting(Waiting),
     /// A part of a large string, or the command that completes it.
     Upload(&'r Upload),
     /// The leader removes keys that have expired, or are evicted.
     Removal,
-    /// A step of REPLICAOF.
+    /// A replication entry of REPLICAOF.
     Primary(&'r PrimaryStep),
     /// The users are replaced.
     Users(&'r UsersMessage),
@@ -33,41 +33,41 @@ pub enum RequestKind<'r> {
     Settings(&'r [SettingChange]),
     /// A pause begins or ends.
     Pause(PauseChange),
-    /// A step of sharding.
+    /// A shard command.
     Shard(&'r Step),
     /// The members change. It becomes an entry of its own kind.
     Membership(&'r MembershipChange),
-    /// For the Store that gets it. It never enters the log.
+    /// A message for the receiving node. It never enters the log.
     Question(Question<'r>),
 }
 
-/// What one Store asks or tells another beside the log.
+/// A question or notification from one node to another, outside the log.
 #[derive(Clone, Copy, Debug)]
 pub enum Question<'r> {
     /// Fetches or announces users.
     Users(&'r UsersMessage),
-    /// For the values of its directives.
+    /// Asks for the values of the receiver's directives.
     Settings,
-    /// For its load and health.
+    /// Asks for the receiver's load and health.
     Report,
-    /// Messages for its subscribers, or questions about them.
+    /// Messages for the receiver's subscribers, or questions about them.
     PubSub,
-    /// About its clients.
+    /// Concerns the receiver's clients.
     Clients,
-    /// Reports keys that were read on another Store, for eviction.
+    /// Reports keys that were read on another node, for eviction.
     Uses,
-    /// About the script that runs.
+    /// Concerns the running script.
     Script,
-    /// Where the leader's log ends, for a backup.
+    /// Asks where the leader's log ends, for a backup.
     Cut,
-    /// About a Region that has seats.
+    /// Concerns a placed Region.
     Region,
-    /// A blocked client waits no more.
+    /// A blocked client stops waiting.
     GivesUp,
 }
 
 impl<'r> RequestKind<'r> {
-    /// The order of the checks is part of the log's format.
+    /// Classifies a request. The order of the checks is part of the log's format.
     #[inline]
     pub fn of(request: &'r Request) -> Self {
         // Without `..`, so that the compiler asks what a new field means.

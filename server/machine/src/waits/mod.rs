@@ -1,22 +1,22 @@
 //! The leader's queue of clients that are blocked on keys, in order of arrival.
 //!
-//! A blocking command is an ordinary request with [`Request::waiting`]. It is proposed only when there may be something for it. All
-//! replicas then execute it, or find that another client was faster and leave it waiting. There are three ways into the log:
+//! A blocking command is an ordinary request with [`Request::waiting`]. It is proposed only when it may find data. All replicas then
+//! execute it, or find that another client was faster and leave it waiting. There are three ways into the log:
 //!
 //! 1. Behind the request that names its key, in the same entry ([`Waits::behind`], `crate::waits::takers`). One fsync serves both.
-//! 2. After an entry has touched its key ([`Waits::look`]). This finds what the first way cannot foresee. The request that brought the
-//!    element is answered only when the client is served ([`Waits::hold`]).
+//! 2. After an entry has touched its key ([`Waits::look`]). This covers the cases that the first way cannot foresee. The request that
+//!    pushed the element is answered only when the blocked client is served ([`Waits::hold`]).
 //! 3. When a pending entry of a stream becomes idle enough for it (`alarms`).
 //!
 //! The work for a write grows with the clients that it serves, not with the clients that wait.
 //!
 //! The queue is not replicated:
 //!
-//! | what goes | what becomes of the wait |
+//! | what is lost | what happens to the wait |
 //! |---|---|
-//! | the client | it leaves ([`Waiting::leave`], [`Waits::dismiss`]) |
-//! | its Store, or the link from there | it is sent back ([`Waits::send_back`]); a Store that lives brings it again |
-//! | this Store's leadership | its Store brings it to the next leader, with the time that it has waited |
+//! | the client | the client leaves the queue ([`Waiting::leave`], [`Waits::dismiss`]) |
+//! | the client's node, or its link | the wait ends ([`Waits::send_back`]); if that node is alive, it resends the request |
+//! | this node's leadership | the client's node resends the request to the next leader, with the time already waited |
 //!
 //! A client whose request is on its way into the log leaves only when the outcome is known.
 
@@ -45,53 +45,53 @@ pub use queue::Answer;
 pub(crate) use wish::{Wish, ready_in};
 pub use wish::{is_nothing, ready};
 
-/// After this time the distance to an alarm is measured again, because the Region's time may jump.
+/// The longest sleep before the time to an alarm is computed again, because the Region's time may jump.
 const LONGEST_SLEEP: Duration = Duration::from_secs(1);
 
 /// How a client's wait has ended.
 #[derive(Debug, PartialEq)]
 pub enum Waited {
-    /// With this answer.
+    /// The client was served with this response.
     Served(RaftCmdResponse),
-    /// It left, and has got nothing.
+    /// The client left the queue without an element.
     Left,
-    /// Nothing was executed for it, and nothing will be: it may come again.
+    /// The request was not executed, and never will be. It may be sent again.
     Lost,
-    /// It may have been served.
+    /// The client may have been served.
     Unknown,
 }
 
-/// A client's place in the queue: who has waited longest comes first. Its start on the monotonic clock in milliseconds, and a running number.
+/// A client's place in the queue, longest wait first: the start of its wait in monotonic milliseconds, and a sequence number.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub struct Turn(i64, u64);
 
-/// A request that is to be proposed now. [`Waits::ended`] must be told what became of it.
+/// A blocked client's pop, to be proposed now. The caller must report its outcome to [`Waits::ended`].
 pub struct Take {
-    /// Whose it is.
+    /// The client's place in the queue.
     pub turn: Turn,
-    /// To what it is bound.
+    /// The Region, epoch and term that the request is bound to.
     pub header: Option<Box<RequestHeader>>,
-    /// To be proposed.
+    /// The request to propose.
     pub request: Request,
 }
 
 /// The queue of one Region.
 #[derive(Default)]
 pub struct Waits {
-    /// Zero as a rule: then nobody looks further.
+    /// The number of blocked clients. Usually zero, and then callers skip the queue.
     count: AtomicUsize,
     has_readers: AtomicBool,
     holds_answers: AtomicBool,
     queue: Mutex<Queue>,
-    /// Somebody is due, or a key has to be looked at again.
+    /// Signals that a client can be served, or that a key must be checked again.
     work: Notify,
-    /// Somebody waits no more.
+    /// Signals that a client has left the queue.
     gone: Notify,
 }
 
 impl Waits {
-    /// Lets a client wait for its request. It has been waiting since `since_ms` on this node's monotonic clock. The caller holds the Region's lock since it has
-    /// looked ([`ready`]): no change can come in between. If there is something already, the request is the caller's to propose.
+    /// Adds a client that has waited since `since_ms` on this node's monotonic clock. The caller must hold the Region's lock from its check
+    /// ([`ready`]) until now, so that no change comes in between. With `is_ready`, also returns the pop for the caller to propose.
     pub fn enter(
         self: &Arc<Self>,
         dataset: &Dataset,
@@ -114,29 +114,29 @@ impl Waits {
         (waiting, take)
     }
 
-    /// How many wait.
+    /// The number of blocked clients.
     pub fn len(&self) -> usize {
         self.count.load(Ordering::Relaxed)
     }
 
-    /// For how many different keys.
+    /// The number of distinct keys that clients wait for.
     pub fn keys(&self) -> usize {
         self.queue.lock().count_keys()
     }
 
-    /// Whether nobody does.
+    /// Whether no client is blocked.
     #[inline]
     pub fn is_empty(&self) -> bool {
         self.len() == 0
     }
 
-    /// Whether one of them only reads.
+    /// Whether any blocked client only reads.
     #[inline]
     pub(crate) fn has_readers(&self) -> bool {
         self.has_readers.load(Ordering::Relaxed)
     }
 
-    /// The clients that wait for what a request may bring.
+    /// The blocked clients that a request may bring data for.
     #[inline]
     pub fn behind(&self, request: &Request) -> Behind {
         match self.is_empty() {
@@ -145,14 +145,14 @@ impl Waits {
         }
     }
 
-    /// To be called before an entry is executed.
+    /// Makes the dataset record touched keys if any client is blocked. Call it before an entry is executed.
     #[inline]
     pub fn prepare(&self, dataset: &mut Dataset) {
         dataset.record_touches(!self.is_empty());
     }
 
-    /// Holds back an answer of the entry that is being executed. It is given when the clients that [`Self::look`] then calls are served:
-    /// the next command of the pusher comes after them.
+    /// Holds back a response of the entry being executed, until the clients that [`Self::look`] finds next are served. So the pusher's next
+    /// command comes after their pops.
     pub fn hold(&self, answer: Answer) {
         self.change(|queue| queue.held.push(answer));
     }
@@ -167,7 +167,7 @@ impl Waits {
         self.change(|queue| queue.serve_readers(touches, dataset, now_ms))
     }
 
-    /// Calls the clients for which there is something. To be called after an entry is executed.
+    /// Finds the clients that can be served now. Call it after an entry is executed.
     #[inline]
     pub fn look(&self, dataset: &mut Dataset) -> storage::Result<()> {
         if self.is_empty() && !self.holds_answers.load(Ordering::Relaxed) {
@@ -180,8 +180,7 @@ impl Waits {
         })
     }
 
-    /// The requests of clients for which there is something, when there are any. `lock` gives the Region's memory, and `now_ms`
-    /// its time.
+    /// Waits until some clients can be served, and returns their pops. `lock` returns the Region's memory, and `now_ms` the Region's time.
     pub async fn take_due<D: std::ops::Deref<Target = Dataset>>(
         &self,
         lock: impl Fn() -> D,
@@ -206,12 +205,12 @@ impl Waits {
         }
     }
 
-    /// A proposed request has come to its end.
+    /// Records the outcome of a proposed pop.
     pub fn ended(&self, turn: Turn, verdict: Verdict) {
         self.change(|queue| queue.ended(turn, verdict));
     }
 
-    /// The client of another Store goes away. Returns when nothing is on its way to it any more.
+    /// Removes another node's client from the queue. Returns when no element is on its way to that client.
     pub async fn dismiss(&self, origin: &Origin) {
         loop {
             let gone = self.gone.notified();
@@ -226,7 +225,7 @@ impl Waits {
         }
     }
 
-    /// Ends the waits of all clients of another Store, which may not hear an answer.
+    /// Ends the waits of all clients of another node, because a response might not reach that node.
     pub fn send_back(&self, store: StoreId) {
         self.change(|queue| {
             for turn in queue.turns_of(store) {
@@ -235,7 +234,7 @@ impl Waits {
         });
     }
 
-    /// Changes the queue, and then tells whoever has to know.
+    /// Changes the queue, then updates the counters and wakes the waiting tasks.
     fn change<T>(&self, change: impl FnOnce(&mut Queue) -> T) -> T {
         let mut queue = self.queue.lock();
         let alarm_ms = queue.alarms.first_ms();
@@ -269,19 +268,19 @@ pub struct Waiting {
 }
 
 impl Waiting {
-    /// Leaves, unless something is on its way: [`Self::ended`] tells.
+    /// Leaves the queue, unless a pop is under way. [`Self::ended`] returns the outcome.
     pub fn leave(&self) {
         self.waits
             .change(|queue| queue.leave(self.turn, Waited::Left));
     }
 
-    /// The same for a client that may come again, as this Store leads no more.
+    /// Like [`Self::leave`], but the request may be sent again. Used when this node no longer leads.
     pub fn lose(&self) {
         self.waits
             .change(|queue| queue.leave(self.turn, Waited::Lost));
     }
 
-    /// How it ended, when it has.
+    /// Waits until the wait has ended, and returns its outcome.
     pub async fn ended(&mut self) -> Waited {
         (&mut self.answer).await.unwrap_or(Waited::Unknown)
     }
