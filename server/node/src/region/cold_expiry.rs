@@ -15,23 +15,23 @@ use storage::dataset::{SweepCursor, UnreadKey};
 use super::Region;
 use crate::store::unreadable;
 
-/// How often a slice begins.
+/// The interval between two slices of the scan.
 const INTERVAL: Duration = Duration::from_millis(100);
 
-/// Longest slice: it reads from the disk all that time.
+/// The longest duration of a slice. It reads from the disk all that time.
 const SLICE_TIME: Duration = Duration::from_millis(25);
 
-/// Records looked at under one acquisition of the shared lock, for which a write may wait.
+/// Records checked under one acquisition of the shared lock. A write may have to wait that long.
 const RECORDS_PER_LOCK: usize = 256;
 
-/// Between two removals of fields of one hash, and how many it gets before others have their turn.
+/// The delay between two removals of one hash's fields, and the most removals before other hashes get their turn.
 const FIELDS_INTERVAL: Duration = Duration::from_millis(50);
 const REMOVALS_PER_HASH: usize = 100;
 
-/// A slice goes on while at least one in so many records has expired.
+/// A slice continues while at least one in `WORTH_ONE_IN` records has expired.
 const WORTH_ONE_IN: usize = 10;
 
-/// Sweeps round and round, for as long as it is polled.
+/// Scans the records again and again, for as long as it is polled.
 pub async fn sweep(region: &Arc<Region>) -> Infallible {
     let mut from = SweepCursor::default();
     loop {
@@ -50,7 +50,7 @@ pub async fn sweep(region: &Arc<Region>) -> Infallible {
             continue;
         }
         let region = Arc::clone(region);
-        // It blocks on the disk, for which the threads of runtimes are too good.
+        // The scan blocks on the disk, so it must not run on a runtime's thread.
         let swept = Arc::clone(&region);
         let done = tokio::task::spawn_blocking(move || slice(&swept, from)).await;
         let (next, partly) = done.unwrap_or_default();
@@ -61,7 +61,7 @@ pub async fn sweep(region: &Arc<Region>) -> Infallible {
     }
 }
 
-/// Has fields of a large hash on disk removed that have expired, until there are none.
+/// Proposes the removal of the expired fields of a large hash on disk, in up to `REMOVALS_PER_HASH` requests.
 async fn remove_fields(region: &Arc<Region>, key: UnreadKey) {
     for _ in 0..REMOVALS_PER_HASH {
         region.lazy_expiry.settled().await;
@@ -83,8 +83,7 @@ async fn remove_fields(region: &Arc<Region>, key: UnreadKey) {
     }
 }
 
-/// One slice; answers where the next one goes on, none from the beginning, and the hashes that may have lost only some of the fields
-/// that have expired.
+/// Scans one slice. Returns the cursor for the next slice (`None` to start over), and the hashes that may still have expired fields.
 fn slice(region: &Arc<Region>, from: SweepCursor) -> (Option<SweepCursor>, Vec<UnreadKey>) {
     let started = Instant::now();
     let (mut from, mut partly) = (from, Vec::new());

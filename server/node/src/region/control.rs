@@ -1,4 +1,4 @@
-//! What operators, backups and a stopping Store have a Region do.
+//! The operations on a Region for operators, backups and a stopping node.
 
 use commands::error::CommandResult;
 use raftstore::{Error, LogHold};
@@ -10,7 +10,7 @@ use storage::snapshot::SnapshotSource;
 use super::{Pending, Region};
 
 impl Region {
-    /// Makes everything applied so far durable in the kv engine. Answers the index that is.
+    /// Makes everything applied so far durable in the kv engine. Returns the index of the checkpoint.
     pub fn checkpoint(&self) -> Pending<LogIndex> {
         Pending::of(Error::Stopped, |done| self.router.checkpoint(done))
     }
@@ -34,7 +34,7 @@ impl Region {
         self.router.log_hold()
     }
 
-    /// Has logs that are not on disks up to `index` synced, here and on the other Stores. [`Self::status`] tells when they are.
+    /// Asks all replicas to sync their logs up to `index`. [`Self::status`] shows when they have.
     pub fn want_synced(&self, index: LogIndex) {
         self.router.want_synced(index);
     }
@@ -44,8 +44,8 @@ impl Region {
         self.router.transfer_leader(to);
     }
 
-    /// Changes what is this Store's own in the memory: its limit, its statistics, which keys it holds. Only entries change the data.
-    /// While a script runs for long, this is an error: the caller's thread must stay free to hear SCRIPT KILL.
+    /// Changes this node's local state of the memory: its limit, its statistics, which keys it holds. Only entries change the data. Fails
+    /// while a long script runs, because the caller's thread must stay free to receive SCRIPT KILL.
     pub fn tune<T>(&self, change: impl FnOnce(&mut Dataset) -> T) -> CommandResult<T> {
         let mut dataset = self.machine.change_unless_busy()?;
         let result = change(&mut dataset);
@@ -56,7 +56,7 @@ impl Region {
         Ok(result)
     }
 
-    /// This Store takes no new clients any more: the others stop offering it.
+    /// Reports that this node takes no new clients, so the other nodes stop advertising it.
     pub fn begin_to_stop(&self) {
         self.router.report_stopping();
         // A script that never ends would hold up all that follows.

@@ -4,7 +4,7 @@
 //! lags behind ([`Region::until_room`]), so the excess stays small. When no key may be evicted, commands that may need memory are refused
 //! ([`Region::is_out_of_memory`]).
 //!
-//! With seats, a follower's Store may have more data than the leader's. It then tells the leader its excess.
+//! In a placed Region, a follower's node may have more data than the leader's. It then reports its excess to the leader.
 
 use std::sync::atomic::Ordering;
 use std::time::{Duration, Instant};
@@ -22,13 +22,13 @@ use crate::store::stats::Stats;
 /// Samples whose victims go in one entry.
 const SAMPLES_PER_ENTRY: usize = 64;
 
-/// For so long a look waits for a writer that holds the lock.
+/// How long a check waits for a writer that holds the lock.
 const LOCK_PATIENCE: Duration = Duration::from_millis(5);
 
-/// Longest wait of a write for deletions. A disk that stalls holds them up too, and has its own refusals.
+/// The longest that a write waits for evictions. A stalled disk delays them too, and causes its own refusals.
 const WRITE_PATIENCE: Duration = Duration::from_secs(1);
 
-/// What the leader keeps from one eviction to the next.
+/// The leader's state between evictions.
 #[derive(Default)]
 pub struct Evictor {
     is_over: bool,
@@ -38,12 +38,12 @@ pub struct Evictor {
 /// For how long memory has exceeded its limit.
 #[derive(Default)]
 pub struct Exceeded {
-    /// The last look, if it did then.
+    /// The time of the last check, if memory exceeded its limit then.
     last: Option<Instant>,
 }
 
 impl Exceeded {
-    /// Counts the time since the last look, if memory exceeded its limit then and does so now.
+    /// Counts the time since the last check, if memory exceeded its limit then and does so now.
     pub fn look(&mut self, over: bool, now: Instant, stats: &Stats) {
         if let (true, Some(last)) = (over, self.last) {
             let us = now.duration_since(last).as_micros() as u64;
@@ -55,15 +55,15 @@ impl Exceeded {
 
 /// Whether the data is a cache, and why.
 pub struct Stand {
-    /// As the limit and the policy say.
+    /// The limit and the policy configure a cache.
     pub is_meant_as_cache: bool,
     /// Its keys may be evicted.
     pub is_cache: bool,
-    /// It is taken for a cache, though the log does not say so.
+    /// It is presumed to be a cache, though the log does not say so.
     pub is_presumed: bool,
     /// Its data on disk keeps it from becoming a cache.
     pub is_kept: bool,
-    /// Keys are only on disk.
+    /// Some keys are only on disk.
     pub has_cold_keys: bool,
     /// The log can say whether it is a cache.
     pub may_declare: bool,
@@ -83,10 +83,10 @@ impl Stand {
 }
 
 impl Region {
-    /// Lets a write that needs memory wait until keys have been deleted for those before it.
+    /// Makes a write that needs memory wait until eviction has caught up with earlier writes.
     pub async fn until_room(&self) {
         if self.machine.pressure().is_high() && self.is_in_office() {
-            // After that it goes on as it is.
+            // After the timeout, the write proceeds anyway.
             let _ = tokio::time::timeout(WRITE_PATIENCE, self.machine.pressure().relieved()).await;
         }
     }
@@ -96,12 +96,12 @@ impl Region {
         self.machine.pressure().risen().await;
     }
 
-    /// Whether the data of this Store is a cache's, and exceeds the limit.
+    /// Whether this node's data is a cache, and exceeds the limit.
     pub fn is_over_limit(&self) -> bool {
         self.machine.pressure().is_over()
     }
 
-    /// What this follower's leader is to evict for this Store.
+    /// The bytes that the leader should evict for this follower.
     pub fn excess(&self) -> Option<Excess> {
         let (executed, pressure) = (self.notices().executed().get(), self.machine.pressure());
         let bytes = pressure.bytes_to_evict();
@@ -109,7 +109,7 @@ impl Region {
             .then_some(Excess { bytes, executed })
     }
 
-    /// A follower has told its [`Self::excess`].
+    /// Handles the [`Self::excess`] that a follower has reported.
     pub fn heed_excess(&self, excess: Excess) {
         let mut asked = self.machine.pressure().asked();
         if LogIndex(excess.executed) >= asked.evicted_at {
@@ -140,12 +140,12 @@ impl Region {
         }
     }
 
-    /// The limit or the policy may have changed.
+    /// Wakes eviction, because the limit or the policy may have changed.
     pub fn rouse_eviction(&self) {
         self.machine.pressure().rouse();
     }
 
-    /// Tells the data set whether this Store chooses what goes, and whether others dispute its policy. `None` while others hold the lock.
+    /// Sets whether this node chooses the keys to evict, and whether other nodes dispute its policy. `None` if the lock is busy.
     pub fn choose_victims(&self, leads: bool, is_disputed: Option<bool>) -> Option<Stand> {
         let dataset = self.machine.dataset().try_read_for(LOCK_PATIENCE)?;
         let stand = Stand::of(&dataset);
@@ -171,12 +171,12 @@ impl Region {
 }
 
 impl Evictor {
-    /// Whether memory exceeded its limit at the last look.
+    /// Whether memory exceeded its limit at the last check.
     pub fn is_over(&self) -> bool {
         self.is_over
     }
 
-    /// This Store does not lead: nobody waits for its evictions.
+    /// Stops evicting because this node does not lead, and releases the writes that wait.
     pub fn give_up(&mut self, region: &Region) {
         region.machine.pressure().give_up();
         region.machine.pressure().asked().bytes = 0;
@@ -186,7 +186,7 @@ impl Evictor {
     /// Deletes some keys if memory is full; false if it is not, or nothing may be deleted.
     pub async fn make_room(&mut self, region: &Region) -> bool {
         if region.store.pause.mode().is_some() {
-            // Writes of other Stores' clients do not wait for it.
+            // Writes of other nodes' clients do not wait for it.
             region.machine.pressure().give_up();
             return false;
         }
@@ -204,7 +204,7 @@ impl Evictor {
             evicted: victims,
             ..Request::default()
         };
-        // Refused, the keys stay, and are chosen again or not.
+        // After a refusal the keys stay, and may be chosen again.
         let is_done = region.propose(request).await.is_ok();
         let mut asked = asked();
         if is_done && asked.bytes > 0 {
@@ -214,7 +214,7 @@ impl Evictor {
         is_done
     }
 
-    /// Whether memory is full, keys to be deleted then, and their bytes. None while a writer holds the lock: the next look will do.
+    /// Returns whether memory is full, the keys to evict, and their bytes. `None` while a writer holds the lock: the next check retries.
     fn victims(&mut self, region: &Region) -> Option<(bool, Vec<EvictedKey>, u64)> {
         let dataset = || region.machine.dataset().try_read_for(LOCK_PATIENCE);
         let pressure = region.machine.pressure();
@@ -233,7 +233,7 @@ impl Evictor {
             }
             let dataset = match dataset() {
                 Some(dataset) => dataset,
-                // Nothing was looked at: that does not mean that nothing may go.
+                // No key was sampled. An empty result would wrongly mean that no key may be evicted.
                 None if victims.is_empty() => return None,
                 None => break,
             };

@@ -1,6 +1,6 @@
-//! Tracks how stale this Store's memory may be, to bound stale reads.
+//! Tracks how stale this node's memory may be, to bound stale reads.
 //!
-//! A completed ReadIndex round proves that memory has every write that any Store acknowledged before the round began. So memory is never
+//! A completed ReadIndex round proves that memory has every write that any node acknowledged before the round began. So memory is never
 //! older than the start of the last successful round. A read with a staleness bound starts a round when half of the bound has passed. It
 //! waits only when the whole bound has passed.
 
@@ -13,10 +13,10 @@ use tokio::sync::Notify;
 
 use super::Region;
 
-/// See the module's page.
+/// The state of the ReadIndex rounds that bound the memory's age.
 #[derive(Debug, Default)]
 pub(super) struct Freshness {
-    /// When the last successful round began; 0: none did.
+    /// When the last successful round began; 0 before the first.
     proven_ns: AtomicU64,
     /// A round is under way.
     asking: AtomicBool,
@@ -54,14 +54,14 @@ pub(super) async fn within(region: &Region, bound: Duration) -> bool {
         loop {
             let ended = freshness.ended.notified();
             tokio::pin!(ended);
-            // Listens before it looks, so that an end in between is not missed.
+            // Registers before the check, so that an end in between is not missed.
             ended.as_mut().enable();
             if freshness.is_within(bound) {
                 return;
             }
             ask(region);
             ended.await;
-            // A round that fails at once, for want of a leader, is not asked again without a pause.
+            // A round fails at once if there is no leader, so pause before the next one.
             if !freshness.is_within(bound) {
                 tokio::time::sleep(RETRY_INTERVAL).await;
             }
@@ -70,7 +70,7 @@ pub(super) async fn within(region: &Region, bound: Duration) -> bool {
     tokio::time::timeout(bound, shown).await.is_ok()
 }
 
-/// Between two rounds while none succeeds.
+/// The delay after a failed round.
 const RETRY_INTERVAL: Duration = Duration::from_millis(5);
 
 /// Starts a round unless one is under way.

@@ -19,17 +19,17 @@ use raftstore::{Proposal, RaftRouter};
 use storage::proto::command::{ExpiredKey, Request};
 use tokio::sync::Notify;
 
-/// Keys whose removal is under way at once. Further ones are left to the next read or to the leader's search.
+/// The most keys whose removal is under way at once. Further keys are left to the next read or to the leader's search.
 const MAX_KEYS: usize = 16 << 10;
 
-/// Longest wait of what counts keys: without a majority nothing is removed, and counting must still answer.
+/// The longest wait of a command that counts keys. Without a majority nothing is removed, but the command must still reply.
 const SETTLE_LIMIT: Duration = Duration::from_secs(1);
 
 /// Removals under way.
 #[derive(Default)]
 pub(super) struct LazyExpiry {
     under_way: Mutex<UnderWay>,
-    /// Their number, to be looked at without the lock.
+    /// Their number, readable without the lock.
     count: AtomicUsize,
     finished: Notify,
 }
@@ -41,7 +41,7 @@ struct UnderWay {
     keys: BTreeSet<(u32, Bytes)>,
 }
 
-/// One proposal; its end is noted however it ends.
+/// One proposed removal. Dropping it records its end, whatever the outcome.
 struct Removal {
     lazy_expiry: Arc<LazyExpiry>,
     number: u64,
@@ -63,7 +63,7 @@ impl Drop for Removal {
 }
 
 impl LazyExpiry {
-    /// Proposes the removal of keys that a read met, but for those whose removal is under way. Does not wait.
+    /// Proposes the removal of keys that a read met, except keys whose removal is under way. Does not wait.
     pub(super) fn remove(self: &Arc<Self>, router: &RaftRouter, met: Vec<ExpiredKey>) {
         if met.is_empty() {
             return;
@@ -74,7 +74,7 @@ impl LazyExpiry {
                 expired,
                 ..Request::default()
             };
-            // Refused, the key stays: it is met again, or found.
+            // After a refusal the key stays, until a read or the leader's search finds it again.
             let callback = Box::new(move |_| drop(removal));
             router.propose(Proposal::new(None, request, callback));
         }
@@ -122,7 +122,7 @@ impl LazyExpiry {
             loop {
                 let finished = self.finished.notified();
                 tokio::pin!(finished);
-                // Listens before it looks, so that an end in between is not missed.
+                // Registers before the check, so that an end in between is not missed.
                 finished.as_mut().enable();
                 if self
                     .under_way

@@ -1,6 +1,5 @@
-//! Large collections that are only on disk are loaded before a command runs that needs all of one. Reading a million elements
-//! takes about a second: under the Region's lock, which the command holds, nobody else would be served meanwhile. Only the client
-//! that asked waits, and whoever needs the same collection.
+//! Loads a large collection from disk before a command that needs all of it. Reading a million elements takes about a second. Under the
+//! Region's lock, that would block all clients. This way, only the clients that need the collection wait.
 
 use std::collections::BTreeMap;
 
@@ -17,30 +16,30 @@ use tokio::sync::Mutex;
 use super::{OnDisk, Region};
 use crate::store::unreadable;
 
-/// A collection may be gone or changed too much when it was read; after so many tries the command loads it itself, under the lock.
+/// A collection may vanish or change too much during a load. After this many tries, the command loads it under the lock.
 const TRIES: usize = 3;
 
-/// And so does a read after so many loads: memory may not have room for all that it needs at once.
+/// After this many loads, a read also loads under the lock: memory may be too small for all its collections at once.
 const MAX_PER_READ: usize = 8;
 
-/// Collections that are loaded for one segment; further ones are loaded under the lock.
+/// Collections that are loaded for one batch; further ones are loaded under the lock.
 const MAX_PER_SEGMENT: usize = 64;
 
-/// Keys on disk that a connection reads on its own thread. Changing the thread costs about as much as one read.
+/// The most keys on disk that a connection reads on its own thread. Changing the thread costs about as much as one read.
 const KEYS_READ_HERE: usize = 4;
 
-/// Lets one collection be loaded at a time: those who need the same one find it in memory then.
+/// Allows one load at a time. Other clients that need the same collection then find it in memory.
 #[derive(Default)]
 pub(super) struct LoadTurn(Mutex<()>);
 
-/// What has become of a collection that a read needs.
+/// The result of loading a collection that a read needs.
 #[derive(Default)]
 struct ReadAhead {
-    /// A part that was read for this one alone, where memory has no room for the whole.
+    /// A part that was fetched for this read alone, because memory has no room for the whole.
     fetched: Option<Fetched>,
     /// Room for a reply that holds all that was read.
     headroom: Option<Headroom>,
-    /// It was only measured.
+    /// The collection's size in memory, if it was only measured.
     footprint: Option<u64>,
     /// It changes too often, or cannot be read: the read loads it itself.
     gave_up: bool,
@@ -55,15 +54,15 @@ impl ReadAhead {
     }
 }
 
-/// What has been loaded for the tries of a read.
+/// The collections and parts that were loaded for the tries of one read.
 #[derive(Default)]
 pub struct Loads {
     tries: usize,
     gave_up: bool,
     fetched: Vec<Fetched>,
-    /// Of the collections that were measured.
+    /// The sizes of the collections that were measured.
     footprints: Vec<(UnreadKey, u64)>,
-    /// Kept for the replies.
+    /// Memory that is reserved for the replies.
     headroom: Option<Headroom>,
 }
 
@@ -79,7 +78,7 @@ impl Loads {
         }
     }
 
-    /// Reads what a try has not found in memory, unless somebody else has.
+    /// Loads a collection that a try has missed in memory, unless another client has loaded it.
     pub async fn load(&mut self, region: &Region, unread: &UnreadKey) {
         let _turn = region.load_turn.0.lock().await;
         let measured = self.footprints.iter().find(|(it, _)| it == unread);
@@ -101,7 +100,7 @@ impl Loads {
         self.tries += 1;
     }
 
-    /// Another read follows, which must not see what was fetched for this one.
+    /// Resets the state for the next read, which must not see the parts fetched for this one.
     #[inline]
     pub fn next_read(&mut self) {
         (self.tries, self.gave_up) = (0, false);
@@ -110,8 +109,8 @@ impl Loads {
     }
 }
 
-/// Loads what the commands of a request need all of, before they go into the log: the leader would execute them, and load it,
-/// under the exclusive lock. Refuses the request if memory cannot hold what one command needs.
+/// Loads the collections that a request needs whole, before it enters the log. Otherwise the leader would load them under the exclusive
+/// lock. Refuses the request if memory cannot hold the collections of one command.
 pub(super) async fn settle(region: &Region, request: &Request) -> raftstore::Result<()> {
     if !region.may_be_cold() || !may_load(region, request).await {
         return Ok(());
@@ -124,7 +123,7 @@ pub(super) async fn settle(region: &Region, request: &Request) -> raftstore::Res
             return Ok(());
         }
         let _turn = region.load_turn.0.lock().await;
-        // Somebody else may have loaded it meanwhile.
+        // Another client may have loaded it meanwhile.
         let Some(Needed {
             key,
             command,
@@ -157,8 +156,8 @@ pub(super) async fn settle(region: &Region, request: &Request) -> raftstore::Res
     Ok(())
 }
 
-/// The memory that a collection on disk would take, or more than `most_bytes`. Its record does not tell that, and no command is refused
-/// for a guess.
+/// Measures the memory that a collection on disk would take, and stops beyond `most_bytes`. Its record does not hold that size, and no
+/// command is refused on a guess.
 fn footprint(machine: &Machine, db: DbIndex, key: &[u8], most_bytes: u64) -> storage::Result<u64> {
     let Some(load) = machine.change().begin_load(db, key)? else {
         return Ok(0);
@@ -194,7 +193,7 @@ fn read_ahead(
     }
 }
 
-/// False if nothing is to be loaded for a request. Reads many keys on another thread and without the lock, so that other clients go on.
+/// False if a request needs no load. Many keys are read on another thread and without the lock, so that other clients go on.
 async fn may_load(region: &Region, request: &Request) -> bool {
     let db = DbIndex(request.db as u8);
     let (cold, found) = {
@@ -206,7 +205,7 @@ async fn may_load(region: &Region, request: &Request) -> bool {
         });
         (cold, found)
     };
-    // After an error the caller looks again, and meets it.
+    // After an error the caller checks again, and meets the same error.
     match (found, cold.count()) {
         (Ok(None), 0) => false,
         (Ok(None), count) if count > KEYS_READ_HERE => {
@@ -217,7 +216,7 @@ async fn may_load(region: &Region, request: &Request) -> bool {
     }
 }
 
-/// If the disk is at fault, the command itself will find out.
+/// Turns a failed load into giving up. If the disk is at fault, the command itself meets the error.
 fn settled(read: Result<storage::Result<ReadAhead>, tokio::task::JoinError>) -> ReadAhead {
     match read {
         Ok(Ok(read)) => read,
@@ -247,7 +246,7 @@ fn fetch(machine: &Machine, unread: &UnreadKey) -> storage::Result<Option<ReadAh
     }))
 }
 
-/// Takes a collection into memory, from which others are dropped in time.
+/// Loads a collection into memory. Other values are dropped in time to make room.
 fn load(machine: &Machine, db: DbIndex, key: &[u8]) -> storage::Result<ReadAhead> {
     for _ in 0..TRIES {
         if let Some(loaded) = try_load(machine, db, key, u64::MAX)? {
@@ -257,7 +256,7 @@ fn load(machine: &Machine, db: DbIndex, key: &[u8]) -> storage::Result<ReadAhead
     Ok(ReadAhead::given_up())
 }
 
-/// One try of that. `None` if the collection has changed too much meanwhile, or takes more than `most_bytes`.
+/// Tries one load. `None` if the collection has changed too much meanwhile, or takes more than `most_bytes`.
 fn try_load(
     machine: &Machine,
     db: DbIndex,
@@ -278,7 +277,7 @@ fn try_load(
 struct Needed {
     key: Box<[u8]>,
     command: &'static DataCommand,
-    /// All keys of which that command may need all.
+    /// All keys that the command may need whole.
     sources: Vec<Box<[u8]>>,
 }
 
@@ -288,7 +287,7 @@ fn needed_by(dataset: &Dataset, request: &Request) -> storage::Result<Option<Nee
     find_key(request, |key, need| dataset.is_to_be_loaded(db, key, need))
 }
 
-/// The first key that `is_it` accepts, among those of which a command may need all. It is told the part that the command names.
+/// The first key that `is_it` accepts, among the keys that a command may need whole. `is_it` also gets the part that the command names.
 fn find_key(
     request: &Request,
     mut is_it: impl FnMut(&[u8], Option<&KeyNeed<'_>>) -> storage::Result<bool>,
@@ -298,7 +297,7 @@ fn find_key(
         let Some(Call { command, .. }) = Call::find(&args) else {
             continue;
         };
-        // The limits tell at most how far a list is looked into.
+        // The limits affect only how far into a list a command reads.
         let sources = command.whole_sources(&args, &Limits::default());
         for (key, need) in &sources {
             if is_it(key, need.as_ref())? {

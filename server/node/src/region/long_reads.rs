@@ -1,4 +1,4 @@
-//! Runs a read that goes through many elements on an excerpt of its keys, on a thread of its own. Only its client waits for it. See
+//! Runs a read of many elements on a read snapshot of its keys, on a thread of its own. Only its client waits for it. See
 //! [`storage::dataset::Excerpt`].
 
 use std::sync::Arc;
@@ -43,7 +43,7 @@ impl Region {
         self.machine.large_slots().is_any()
     }
 
-    /// False if this one cannot. Takes no lock.
+    /// False if this command cannot take long. Takes no lock.
     pub fn may_be_long(&self, call: Call<'_>) -> bool {
         call.may_be_long(&self.machine)
     }
@@ -69,7 +69,7 @@ pub(super) async fn run(
     ran.await.unwrap_or(Some(Err(NoReply::NeedsLock)))
 }
 
-/// Whether the keys of a request are all that it looks at.
+/// Whether a request reads only the keys that it names.
 fn fits_an_excerpt(request: &Request) -> bool {
     let asked = request.transaction.as_ref();
     asked.is_none_or(|asked| asked.watched.is_empty() && asked.selected.is_empty())
@@ -88,12 +88,12 @@ fn read(region: &Region, request: &Request) -> storage::Result<Result<Bytes, NoR
         return Ok(Err(NoReply::NeedsLock));
     }
     let mut reader = Reader::of(region, request, OnDisk::REFUSED);
-    // Uses of keys in the excerpt do not reach the memory.
+    // Uses of keys in the read snapshot do not reach the memory.
     reader.notes_used = true;
     let Some(excerpt) = dataset.excerpt(machine::database(request.db)?, &keys)? else {
         return Ok(Err(NoReply::NotLoaded));
     };
-    // Still under the lock: the client's copies are out of date with the next change, not only when the reply is ready.
+    // Track the keys while still under the lock: the next change invalidates the client's copies, even before the reply is ready.
     let keeper = std::mem::take(&mut reader.effects.keeper);
     if keeper.is_any() {
         keeper.has_read(keys.iter().copied());

@@ -1,7 +1,7 @@
 //! The leader's part in preparing long writes ([`machine::preparation`]).
 //!
-//! A rehearsal is void if a source changes before its entry. So other writes that name a source wait meanwhile, and the rehearsal begins
-//! when those on their way are executed. Reads go on, and so do writes to all other keys.
+//! A speculative result is void if a source key changes before its entry. So other writes that name a source wait, and speculative
+//! execution begins after the writes under way are executed. Reads go on, and so do writes to all other keys.
 
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
@@ -18,13 +18,13 @@ use tokio::sync::OwnedMutexGuard;
 use super::Region;
 use crate::store::unreadable;
 
-/// A script or a client that waited may change a source all the same. After this many rehearsals the entry executes the command itself.
+/// A script or a blocked client may still change a source. After this many speculative executions, the entry executes the command itself.
 const TRIES: usize = 2;
 
 /// The long writes of a Region.
 #[derive(Default)]
 pub(super) struct LongWrites {
-    /// One request is rehearsed at a time, so none waits for the sources of another while it holds its own.
+    /// One request executes speculatively at a time. So no request waits for another's sources while it holds its own.
     turn: Arc<tokio::sync::Mutex<()>>,
     held: Arc<HeldKeys>,
 }
@@ -67,7 +67,7 @@ impl Drop for Hold {
     }
 }
 
-/// What was prepared for a request. The caller keeps it until the request is answered.
+/// The prepared results of a request. The caller keeps them until the request is answered.
 pub(super) struct Preparations {
     prepared: Prepared,
     seed: u64,
@@ -77,7 +77,7 @@ pub(super) struct Preparations {
 }
 
 impl Preparations {
-    /// Gives the entry what the rehearsals depend on: their time, and their seed if they have drawn numbers.
+    /// Gives the entry the inputs of the speculative executions: their time, and their seed if they have drawn random numbers.
     pub(super) fn mark(&self, request: &mut Request, header: &mut Option<Box<RequestHeader>>) {
         request.began_ms = self.began_ms;
         if self.prepared.needs_seed() {
@@ -100,7 +100,7 @@ pub(super) fn may_wait(region: &Region, request: &Request) -> bool {
     region.machine.may_prepare(request) || region.long_writes.held.are_named_by(request)
 }
 
-/// Prepares the long writes of a request, or waits for the rehearsal that holds its keys. The request is to be proposed at once then.
+/// Prepares the long writes of a request, or waits for the speculative execution that holds its keys. Propose the request right after.
 pub(super) async fn prepare(region: &Region, request: &Request) -> Option<Preparations> {
     let LongWrites { turn, held } = &region.long_writes;
     let mut sources = Sources::default();
@@ -114,7 +114,7 @@ pub(super) async fn prepare(region: &Region, request: &Request) -> Option<Prepar
         held.set(sources);
         let held = Arc::clone(held);
         hold = Some(Hold { held, _turn });
-        // An entry without commands, behind all that was proposed so far. It fails if this Store leads no more.
+        // An empty entry waits for all earlier proposals. It fails if this node no longer leads.
         region.propose(Request::default()).await.ok()?;
     }
     let seed = random::next(&mut region.store.random());

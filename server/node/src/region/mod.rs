@@ -1,27 +1,27 @@
-//! A Region as this Store has it: the one door to its memory, its log and its engines.
+//! A Region's replica on this node. All access to its memory, its log and its engines goes through [`Region`].
 //!
 //! | to | call | file |
 //! |---|---|---|
-//! | read | [`Region::read`] and its kin, or [`Region::under_lease`] with a [`Reader`] | `read`: the checks that make a read linearizable |
+//! | read | [`Region::read`] and its variants, or [`Region::under_lease`] with a [`Reader`] | `read`: the checks for linearizable reads |
 //! | try a script as a read | [`Region::read_script`] | `script` |
 //! | write | [`Region::write`]; [`Region::submit`] from any thread; [`Region::propose`] for the server itself | `write`: the only admission |
 //! | wait for an element | [`Region::wait`] | `wait` |
-//! | know how it is doing | [`Region::status`] and its kin | `status` |
+//! | get its status | [`Region::status`] and related methods | `status` |
 //! | know its slots | [`Region::shard`] | `shard` |
 //! | know the cluster's members and settings | [`Root`] | `root` |
-//! | steer it | [`Region::checkpoint`] and its kin | `control` |
+//! | control it | [`Region::checkpoint`] and related methods | `control` |
 //!
-//! All of these act on this Store. [`crate::route`] finds the Store that has to act.
+//! All of these act on this node. [`crate::route`] finds the node that has to act.
 //!
 //! | file | what it does |
 //! |---|---|
-//! | [`segment`], [`outcome`] | what goes in; the only place where an error of the Raft core or of forwarding becomes a reply |
-//! | `reader`, `freshness` | how reads see the memory; how old it may be |
+//! | [`segment`], [`outcome`] | a batch of commands; the only place where an error of the Raft core or of forwarding becomes a reply |
+//! | `reader`, `freshness` | runs reads on the memory; bounds the memory's age for stale reads |
 //! | `loading` | large collections that are only on disk, loaded without the lock |
 //! | `long_reads`, `long_writes` | commands that go through many elements, run without the lock |
 //! | `script`, `script_in_multi` | scripts, tried as reads |
-//! | [`gather`], `pending` | proposals of one I/O thread, handed over together; answers for other callers |
-//! | `lazy_expiry`, [`cold_expiry`], [`eviction`], `uses` | removal of keys that have expired, or do not fit |
+//! | [`gather`], `pending` | proposals of one I/O thread, handed over together; results that other callers await |
+//! | `lazy_expiry`, [`cold_expiry`], [`eviction`], `uses` | removal of expired keys; eviction, and the key uses that guide it |
 
 pub mod cold_expiry;
 mod control;
@@ -64,7 +64,7 @@ pub use shard::Progress;
 pub use wait::{Served, Wait};
 pub use write::header_of;
 
-/// See the module's page.
+/// A Region's replica on this node. It owns the router, the state machine and the engines.
 pub struct Region {
     id: RegionId,
     store: Arc<Store>,
@@ -83,7 +83,7 @@ pub struct Region {
 }
 
 impl Region {
-    /// The Region whose Peer `router` reaches. Its upkeep runs on the Store's main thread from now on.
+    /// The Region whose Peer `router` reaches. Its upkeep runs on the node's main thread from now on.
     pub fn start(
         store: &Arc<Store>,
         router: RaftRouter,

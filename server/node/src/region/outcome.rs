@@ -12,12 +12,12 @@ use resp::Writer;
 use storage::ids::StoreId;
 use transport::ForwardError;
 
-/// Why a segment was not answered by the place that it was sent to.
+/// Why a batch got no replies from the Region that it was sent to.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum Failure {
     /// Nothing was appended: it may be sent again, to `leader` if one is named.
     TryAgain {
-        /// Who leads, as the refusing Store knows.
+        /// The leader, as far as the refusing node knows.
         leader: Option<StoreId>,
     },
     /// Nothing was executed: the Region does not serve all slots now, or does not exist any more. It is to be routed anew.
@@ -32,7 +32,7 @@ pub enum Failure {
 pub const AGAIN: Failure = Failure::TryAgain { leader: None };
 
 impl Failure {
-    /// Whether a segment that ended so may be run again in the same Region: nothing of it was done, or it changes nothing.
+    /// Whether the failed batch may run again in the same Region: it was not executed, or it only reads.
     pub fn may_run_again(&self, reads_only: bool) -> bool {
         match self {
             Self::TryAgain { .. } => true,
@@ -47,30 +47,30 @@ impl Failure {
 pub enum Refusal {
     /// No leader was found in time.
     NoLeader(Duration),
-    /// This Store was removed from the cluster.
+    /// This node was removed from the cluster.
     NoMember,
     /// The disk is nearly full.
     DiskFull,
     /// Memory is full at the leader, and nothing may be deleted.
     OutOfMemory,
-    /// This Store's memory is older than the reads accept.
+    /// This node's memory is older than the reads accept.
     TooStale(Duration),
-    /// So many bytes fit no entry of the log.
+    /// A request of this many bytes fits no log entry.
     TooLong(usize),
-    /// This Store is stopping.
+    /// This node is stopping.
     Stopping,
-    /// Too much waits.
+    /// Too many commands are waiting.
     Busy,
     /// A sharded cluster does not allow it: see [`machine::Reach`].
     Sharded(&'static str),
-    /// A command needs all of collections that do not fit into the leader's memory.
+    /// A command needs whole collections that do not fit into the leader's memory.
     TooLargeToLoad,
-    /// The other Store gave this reason.
+    /// The other node gave this reason.
     Remote(String),
 }
 
 impl Refusal {
-    /// Most reasons travel between Stores as text.
+    /// Most reasons travel between nodes as text.
     fn of_reason(reason: String) -> Self {
         match reason == TOO_LARGE_TO_LOAD {
             true => Self::TooLargeToLoad,
@@ -116,7 +116,7 @@ impl From<ForwardError> for Failure {
     }
 }
 
-/// What the Store that forwarded is told of a final refusal.
+/// Converts a final refusal for the node that forwarded the request.
 impl From<Refusal> for ForwardError {
     fn from(refusal: Refusal) -> Self {
         match refusal {
@@ -134,7 +134,7 @@ impl From<Refusal> for ForwardError {
     }
 }
 
-/// What the Store that forwarded is told of an error of the Raft core.
+/// Converts an error of the Raft core for the node that forwarded the request.
 pub fn to_forward_error(error: raftstore::Error) -> ForwardError {
     use raftstore::Error;
     match error {
@@ -151,7 +151,7 @@ pub fn to_forward_error(error: raftstore::Error) -> ForwardError {
     }
 }
 
-/// Answers every command of a segment that got no other answer.
+/// Writes the failure's error reply once for each command of a batch.
 pub fn write(failure: &Failure, commands: usize, out: &mut Writer<'_>) {
     let text = text(failure);
     for _ in 0..commands {
@@ -159,7 +159,7 @@ pub fn write(failure: &Failure, commands: usize, out: &mut Writer<'_>) {
     }
 }
 
-/// The error that a command is answered with.
+/// The text of the error reply for a failure.
 pub fn text(failure: &Failure) -> String {
     match failure {
         Failure::TryAgain { .. } => "TRYAGAIN The leader changed while the command waited; it was not executed".to_owned(),

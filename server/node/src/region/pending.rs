@@ -1,4 +1,4 @@
-//! An answer of the store thread or of the apply worker that is still to come.
+//! A future result from the store thread or the apply worker.
 
 use std::pin::Pin;
 use std::task::{Context, Poll};
@@ -6,23 +6,23 @@ use std::task::{Context, Poll};
 use raftstore::{Error, Result};
 use tokio::sync::oneshot;
 
-/// What was asked goes on whether or not this is awaited.
+/// The result of an operation that is under way. The operation runs whether or not this is awaited.
 #[must_use]
 pub struct Pending<T> {
     answer: oneshot::Receiver<Result<T>>,
-    /// The answer if the thread that had to answer is gone.
+    /// The error to return if the responding thread is gone.
     lost: Error,
 }
 
 impl<T: Send + 'static> Pending<T> {
-    /// `ask` is given the callback that answers.
+    /// Starts an operation. `ask` gets the callback that delivers the result.
     pub(super) fn of(lost: Error, ask: impl FnOnce(Box<dyn FnOnce(Result<T>) + Send>)) -> Self {
         let (done, answer) = oneshot::channel();
         ask(Box::new(move |result| drop(done.send(result))));
         Self { answer, lost }
     }
 
-    /// For a thread without a runtime.
+    /// Blocks until the result arrives. For a thread without a runtime.
     pub fn wait(self) -> Result<T> {
         self.answer.blocking_recv().unwrap_or(Err(self.lost))
     }

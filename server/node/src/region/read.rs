@@ -1,4 +1,4 @@
-//! Reads on this Store's memory.
+//! Reads on this node's memory.
 //!
 //! A read is linearizable if the leader's lease holds while it runs ([`Region::under_lease`]), or if it follows a [`Region::barrier`].
 
@@ -23,27 +23,28 @@ use super::segment::{ENOUGH_REPLY_BYTES, Segment};
 use super::{Loads, OnDisk, Pending, Reader, Region, freshness};
 use crate::store::unreadable;
 
-/// How often stale reads are tried whose memory has become too old while they ran.
+/// The most tries of a stale read, if the memory becomes too old while it runs.
 const STALE_TRIES: usize = 3;
 
-/// What shows that the memory is new enough for a read.
+/// The proof that the memory is new enough for a read.
 #[derive(Clone, Copy)]
 pub(super) enum Proof {
     /// The lease, if it holds.
     Lease,
-    /// The caller has seen to it.
+    /// The caller has already ensured it.
     Given,
 }
 
 impl Region {
-    /// Runs `read` while no other Store can have acknowledged a write. `None` if that is not certain: then whatever it has done is void.
+    /// Runs `read` under the lease, so no other node can have acknowledged a write. `None` if that is not certain: discard `read`'s
+    /// effects.
     #[inline(always)]
     pub fn under_lease<T>(&self, read: impl FnOnce() -> T) -> Option<T> {
         if !self.has_lease() {
             return None;
         }
         let result = read();
-        // Again: this thread may have been stopped for any time since.
+        // Check again: this thread may have been suspended for any length of time.
         self.has_lease().then_some(result)
     }
 
@@ -52,7 +53,7 @@ impl Region {
         Pending::of(Error::Stopped, |done| self.router.read_index(done))
     }
 
-    /// Runs `read` under the lease, or else behind a barrier. It may run twice.
+    /// Runs `read` under the lease, or else after a barrier. It may run twice.
     pub async fn linearizably<T>(&self, read: impl Fn() -> T) -> Result<T> {
         if let Some(result) = self.under_lease(&read) {
             return Ok(result);
@@ -61,7 +62,7 @@ impl Region {
         Ok(read())
     }
 
-    /// Answers a segment of reads, linearizably.
+    /// Answers a batch of reads, linearizably.
     pub async fn read(self: &Arc<Self>, segment: &Segment) -> Result<Bytes> {
         let (request, may_be_older) = (&segment.request, segment.facts.is_of_one_key);
         if segment.facts.counts_keys {
@@ -75,7 +76,8 @@ impl Region {
         replies.unwrap_or(Ok(Bytes::new()))
     }
 
-    /// The same if that takes only a moment: the reads are quick, what they need is in memory, and nobody changes it now.
+    /// Like [`Self::read`], but without waiting. `None` unless the lease holds, the reads are quick, and their data is in memory and
+    /// unlocked.
     pub fn read_at_once(&self, Segment { request, facts }: &Segment) -> Option<Bytes> {
         if request.takes_long
             || self.may_be_cold()
@@ -95,7 +97,7 @@ impl Region {
         self.under_lease(read)?.unwrap_or_else(unreadable)?.ok()
     }
 
-    /// Answers reads from a memory that is `bound` old at most. `None` if that could not be shown.
+    /// Runs reads on memory that is at most `bound` old. `None` if that could not be proven.
     pub async fn read_stale(
         self: &Arc<Self>,
         request: &Request,
@@ -180,7 +182,7 @@ pub(super) enum Unanswered {
 /// The replies to reads.
 type Replies = std::result::Result<Bytes, Unanswered>;
 
-/// Whether the further reads of a request are left to its sender, who asks for them again.
+/// Whether the replies are large enough to stop early. The sender then resends the remaining reads.
 #[inline]
 fn has_enough(request: &Request, replies: &[u8]) -> bool {
     replies.len() >= ENOUGH_REPLY_BYTES && request.may_stop_early
@@ -202,7 +204,7 @@ fn run_one(
     })
 }
 
-/// Runs the reads of a request on what `lock` gives, with an empty buffer for the replies. `None` if that gives nothing.
+/// Runs the reads of a request on the dataset that `lock` returns. `replies` must be empty. `None` if `lock` returns `None`.
 pub(super) fn run<D: Deref<Target = Dataset>>(
     lock: impl Fn() -> Option<D>,
     request: &Request,

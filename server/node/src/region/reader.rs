@@ -17,16 +17,16 @@ use super::Region;
 pub struct OnDisk<'l> {
     /// A read that needs all of such a collection is not answered: see [`Ran::Needs`].
     pub refuse: bool,
-    /// What was read for them already.
+    /// The parts that were already fetched for the reads.
     pub fetched: &'l [Fetched],
-    /// The memory that some of them would take.
+    /// The memory that the measured collections would take.
     pub footprints: &'l [(UnreadKey, u64)],
-    /// A read of one key may see that as it was then.
+    /// A read of one key may see a fetched part as of its fetch.
     pub as_of_fetch: bool,
 }
 
 impl OnDisk<'_> {
-    /// They are refused, and nothing was read.
+    /// Refuses such reads, and has no fetched parts.
     pub const REFUSED: Self = Self {
         refuse: true,
         fetched: &[],
@@ -37,15 +37,15 @@ impl OnDisk<'_> {
 
 /// Runs commands that change nothing, at one moment, in one database.
 pub struct Reader<'l> {
-    /// The moment.
+    /// The time at which the commands run.
     pub now_ms: u64,
     /// The database.
     pub db: DbIndex,
-    /// May change from command to command.
+    /// How to treat collections on disk. It may change from command to command.
     pub on_disk: OnDisk<'l>,
-    /// What is to be done when the lock is free: see [`Self::finish`].
+    /// The work to do after the lock is released: see [`Self::finish`].
     pub effects: ReadEffects,
-    /// The leader does not see the uses of keys in the memory that is read: see `uses`.
+    /// Whether to record the keys used, because the leader does not see reads of this memory: see `uses`.
     pub notes_used: bool,
     region: &'l Region,
     skew: ClockSkew,
@@ -53,7 +53,7 @@ pub struct Reader<'l> {
 }
 
 impl<'l> Reader<'l> {
-    /// For the commands of a request, which run now.
+    /// A reader for the commands of a request, which run now.
     pub fn of(region: &'l Region, request: &Request, on_disk: OnDisk<'l>) -> Self {
         let db = DbIndex(request.db as u8);
         let mut reader = Self::new(region, db, request.no_touch, on_disk);
@@ -68,7 +68,7 @@ impl<'l> Reader<'l> {
         reader
     }
 
-    /// For commands that run now; with `no_touch` they are no uses of keys.
+    /// A reader for commands that run now. With `no_touch` they do not count as uses of keys.
     pub fn new(region: &'l Region, db: DbIndex, no_touch: bool, on_disk: OnDisk<'l>) -> Self {
         let now_ms = region.store.time.now_ms();
         Self {
@@ -132,7 +132,7 @@ impl<'l> Reader<'l> {
         )
     }
 
-    /// Runs one.
+    /// Runs one command.
     // Inlined for the same reason as what it calls.
     #[inline(always)]
     pub fn run(
@@ -171,7 +171,7 @@ impl<'l> Reader<'l> {
         !call.runs_script() && bytes > dataset.read_load_max_bytes()
     }
 
-    /// Does what the reads have left to be done.
+    /// Carries out the reads' deferred effects, such as removing the expired keys that they met.
     #[inline]
     pub fn finish(self) {
         let (region, effects) = (self.region, self.effects);

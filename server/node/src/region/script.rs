@@ -23,12 +23,12 @@ impl Region {
         match self.linearizably(|| run(self, request, None)).await? {
             (Ran::Answered, replies) => Ok(Some(replies)),
             (Ran::TakesLong, _) => self.read_long_script(request).await,
-            // A collection is loaded on its way into the log.
+            // The write path loads the collection.
             (Ran::MustWrite | Ran::Needs(_), _) => Ok(None),
         }
     }
 
-    /// The same for a script that is known to take long.
+    /// Like [`Self::read_script`], for a script that is known to take long.
     pub async fn read_long_script(self: &Arc<Self>, request: &Request) -> Result<Option<Bytes>> {
         self.barrier().await?;
         let (region, request) = (Arc::clone(self), request.clone());
@@ -46,7 +46,7 @@ pub(super) const LOADING: OnDisk<'static> = OnDisk {
     ..OnDisk::REFUSED
 };
 
-/// For a script that reads until it ends or is killed. It may take the lock, so it is called without it.
+/// The limits for a script that reads until it ends or is killed. This may take the lock, so the caller must not hold it.
 pub(super) fn patience(region: &Region) -> Patience<'_> {
     let work_ms = region.store.config.load().limits.script_max_work_ms;
     Patience {
@@ -78,7 +78,7 @@ fn run(region: &Region, request: &Request, patience: Option<Patience<'_>>) -> (R
     let _run = patience.map(|it| it.long_run.read(function_name(call), &args));
     let dataset = region.memory();
     if !dataset.shard().accepts(request) {
-        // It is refused on its way into the log.
+        // The write path refuses the request.
         return (Ran::MustWrite, Bytes::new());
     }
     let on_disk = patience.map_or(OnDisk::REFUSED, |_| LOADING);

@@ -6,7 +6,7 @@
 //! | the transaction | its long script |
 //! |---|---|
 //! | writes nothing | runs until it ends or is killed. That run answers EXEC |
-//! | writes behind the script | the same, but the entry runs it again unless it was killed |
+//! | writes after the script | runs until it ends or is killed. The entry runs it again unless it was killed |
 //! | writes before the script | may be waiting for that write, so it is tried only up to `script-max-work-ms` |
 //!
 //! The entry names the scripts that were killed. Every replica answers them with an error and executes the other commands, as Redis
@@ -33,7 +33,7 @@ pub(super) fn applies_to(region: &Region, facts: Facts, request: &Request) -> bo
     request.transaction.is_some() && facts.runs_script && region.machine.level() >= SCRIPT_WORK
 }
 
-/// Tries such a request. Returns its replies if that has answered it; otherwise it is ready for the log.
+/// Tries a transaction with scripts. Returns its replies if the trial has answered it; otherwise it is ready for the log.
 pub(super) async fn try_first(
     region: &Arc<Region>,
     request: &mut Request,
@@ -93,7 +93,7 @@ struct Trial<'t, 'r> {
     protocol: resp::Protocol,
     /// A command so far has something to write: the replies are void, and later commands see data without that write.
     must_write: bool,
-    /// Of the next command.
+    /// The position of the next command.
     position: u32,
     killed: Vec<u32>,
 }
@@ -107,7 +107,7 @@ impl Trial<'_, '_> {
             .check_transaction(self.replies.len())
             .is_err()
         {
-            // The entry tells which commands are refused.
+            // The entry decides which commands are refused.
             self.must_write = true;
             self.replies.clear();
         }
@@ -160,7 +160,7 @@ fn run_apart(region: &Region, request: &Request) -> storage::Result<Tried> {
         Writer::new(&mut trial.replies, trial.protocol).array(commands);
     };
     transaction::run(request, asked, &mut trial, head, Trial::command)?;
-    // Only the Store of the client remembers what it keeps copies of, and learns that from the entry. Messages need one too.
+    // Only the client's node tracks its keys, and it learns them from the entry. Published messages need an entry too.
     if trial.must_write || request.keeps_copies || transaction::publishes(request) {
         return Ok(Tried::MustWrite {
             killed: trial.killed,

@@ -8,26 +8,26 @@ use storage::level::{self, Level};
 use storage::proto::command::{Lack, RaftCmdResponse, Request};
 use storage::rdb;
 
-/// Bytes of commands beyond which a segment is closed: the next command starts another. One entry, and one exclusive lock,
-/// should not take longer than this many bytes need.
+/// The most bytes of commands in a batch; the next command starts another. This bounds the duration of one entry, and of one exclusive
+/// lock.
 pub const MAX_SEGMENT_BYTES: usize = 256 << 10;
 
-/// Bytes of replies from which on a segment that `may_stop_early` runs no further reads. Its client has to take these first.
+/// At this many bytes of replies, a batch that `may_stop_early` runs no further reads. Its client must receive these replies first.
 pub const ENOUGH_REPLY_BYTES: usize = 2 << 20;
 
-/// How a leader ends its refusal of a command that its version does not know.
+/// The end of a leader's refusal of a command that its version does not know.
 pub const NO_DATA_COMMAND: &str = " is not a data command";
 
 /// Commands of one connection in one database, in order.
 #[derive(Clone, Debug)]
 pub struct Segment {
-    /// As it is proposed or forwarded.
+    /// The request, as it is proposed or forwarded.
     pub request: Request,
-    /// What follows from its commands.
+    /// The properties of its commands.
     pub facts: Facts,
 }
 
-/// What routing and admission need to know of a request's commands. It is found out once on each Store.
+/// The properties of a request's commands that routing and admission need. Each node computes them once.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub struct Facts {
     /// How many data commands there are.
@@ -47,7 +47,7 @@ pub struct Facts {
 }
 
 impl Facts {
-    /// Of a request for the log that has no data commands.
+    /// The facts of a request for the log that has no data commands.
     pub const STEP: Self = Self {
         commands: 0,
         writes: true,
@@ -58,7 +58,7 @@ impl Facts {
         is_of_one_key: false,
     };
 
-    /// Of a request that another Store has made. Anything that is not a data command is refused, with this reason.
+    /// The facts of another node's request. Returns the reason for a refusal if it holds anything but data commands.
     pub fn of(request: &Request) -> std::result::Result<Self, String> {
         let mut facts = Self {
             writes: transaction::publishes(request),
@@ -72,7 +72,7 @@ impl Facts {
         Ok(facts)
     }
 
-    /// The commands of `more` follow.
+    /// Adds the facts of further commands.
     pub fn extend(&mut self, more: Self) {
         *self = Self {
             commands: self.commands + more.commands,
@@ -85,7 +85,7 @@ impl Facts {
         };
     }
 
-    /// Another command follows.
+    /// Adds the facts of one command.
     #[inline]
     pub fn add(&mut self, call: Call<'_>) {
         self.commands += 1;
@@ -100,13 +100,13 @@ impl Facts {
 }
 
 impl Segment {
-    /// Of data commands that the server has made itself.
+    /// A batch of data commands that the server has made itself.
     pub fn own(request: Request) -> Self {
         let facts = Facts::of(&request).expect("the server knows its own commands");
         Self { request, facts }
     }
 
-    /// Of a request for the log that has no data commands.
+    /// Wraps a request for the log that has no data commands.
     pub fn step(request: Request) -> Self {
         Self {
             request,
@@ -120,12 +120,12 @@ impl Segment {
         !self.facts.writes
     }
 
-    /// Whether it is one script, and nothing else: that may turn out to read only.
+    /// Whether the batch is a single script, which may turn out to only read.
     pub fn is_one_script(&self) -> bool {
         self.facts.commands == 1 && self.facts.runs_script && self.request.transaction.is_none()
     }
 
-    /// One of its commands alone.
+    /// A batch with only the command `args`, and this batch's settings.
     pub fn only(&self, args: &[&[u8]]) -> Self {
         let (mut commands, request) = (BytesMut::new(), &self.request);
         batch::push(&mut commands, args);

@@ -20,18 +20,18 @@ use tokio::sync::watch;
 
 use super::Region;
 
-/// The keys by which the size of a slot is estimated: at first, and if the estimates miss the Region's bytes by one part in `MISS_PARTS`.
-/// Writers wait while a slot is looked at.
+/// The keys sampled to estimate a slot's size. The second number applies if the first estimates miss the Region's bytes by more than
+/// 1/`MISS_PARTS`. Writers wait while a slot is sampled.
 const SAMPLES: [usize; 2] = [32, 65_536];
 const MISS_PARTS: u64 = 16;
-/// Slots whose sizes are told.
+/// How many of the largest slots are reported with their sizes.
 const LARGEST_SLOTS: usize = 256;
 
-/// A move has this many keys or this many slots, whatever the average says: one large value, or deleted keys on disk, distort that.
+/// A move has at least this many keys or slots, whatever the average key size: one large value, or deleted keys on disk, distort it.
 const LEAST_KEYS: u64 = 1000;
 const LEAST_SLOTS: usize = 64;
 
-/// How far a move is, on the Store that copies it.
+/// How far a move is, on the node that copies it.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub struct Progress {
     /// The move.
@@ -40,13 +40,13 @@ pub struct Progress {
     pub copied_keys: u64,
     /// The keys of its slots when it began.
     pub keys: u64,
-    /// All that was sent.
+    /// The bytes sent so far.
     pub bytes: u64,
-    /// Writes to its slots wait for this long, because they come faster than the target takes them.
+    /// The throttle: writes to the moving slots wait this long, because they come faster than the target takes them.
     pub brake: Duration,
 }
 
-/// The move that this Store copies.
+/// The move that this node copies.
 #[derive(Default)]
 pub(super) struct Outgoing {
     progress: Mutex<Option<Progress>>,
@@ -59,18 +59,18 @@ impl Region {
         self.id
     }
 
-    /// Whether the rules of a sharded cluster hold, as far as this Store has executed the log.
+    /// Whether the rules of a sharded cluster hold, as far as this node has executed the log.
     #[inline]
     pub fn is_sharded(&self) -> bool {
         self.machine.is_sharded()
     }
 
-    /// Its slots, as far as this Store has executed the log. Does not take the lock.
+    /// Its slots, as far as this node has executed the log. Does not take the lock.
     pub fn shard(&self) -> Arc<Shard> {
         self.machine.shard()
     }
 
-    /// Follows their changes. Borrow from it only briefly.
+    /// Subscribes to changes of its slots. Borrow from the receiver only briefly.
     pub fn subscribe_shard(&self) -> watch::Receiver<Arc<Shard>> {
         self.machine.shard_changes()
     }
@@ -81,7 +81,7 @@ impl Region {
         (request.region == 0 && !self.is_sharded()) || self.shard().accepts(request)
     }
 
-    /// Whether only some Stores have it.
+    /// Whether the Region is placed: only some nodes have a replica.
     pub fn has_seats(&self) -> bool {
         self.notices().history().is_some()
     }
@@ -150,7 +150,7 @@ impl Region {
         Ok(shard)
     }
 
-    /// What this replica could go on with. `None` if it has no data yet, or cannot read its log.
+    /// The state of this replica, for recovering its Region. `None` if it has no data yet, or cannot read its log.
     pub async fn remains(self: Arc<Self>) -> Option<Remains> {
         let look = move || {
             let status = self.status();
@@ -177,17 +177,17 @@ impl Region {
         Ok(bootstrap::region(&self.engines, self.id)?.hash_seed)
     }
 
-    /// For the mover, which reads the keys of moving slots.
+    /// The state machine. The mover uses it to read the keys of moving slots.
     pub fn machine(&self) -> &Machine {
         &self.machine
     }
 
-    /// Of its outgoing move, if this Store copies one.
+    /// The progress of the outgoing move, if this node copies one.
     pub fn progress(&self) -> Option<Progress> {
         *self.outgoing.progress.lock()
     }
 
-    /// See [`Self::progress`].
+    /// Sets the progress of the outgoing move, and its throttle.
     pub fn set_progress(&self, progress: Option<Progress>) {
         *self.outgoing.progress.lock() = progress;
         self.outgoing.brake_ms.store(
@@ -207,7 +207,7 @@ impl Region {
             .then(|| Duration::from_millis(ms))
     }
 
-    /// The Region is removed from this Store: its tasks end.
+    /// Marks the Region as removed from this node, which ends its tasks.
     pub fn end(&self) {
         self.has_ended.send_replace(true);
         self.outstanding().forget();
@@ -218,9 +218,9 @@ impl Region {
         *self.has_ended.borrow()
     }
 
-    /// Ready when it is.
+    /// Ready when the Region is removed.
     pub async fn ended(&self) {
-        // The sender is this one's own.
+        // This cannot fail: `self` owns the sender.
         let _ = self
             .has_ended
             .subscribe()

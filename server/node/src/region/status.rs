@@ -1,4 +1,4 @@
-//! How a Region is doing, as this Store knows. Nothing here changes the data, or waits for another Store.
+//! A Region's status, as this node knows it. Nothing here changes the data, or waits for another node.
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -16,17 +16,17 @@ use tokio::sync::watch;
 use super::Region;
 
 impl Region {
-    /// What the store thread published last, at most one tick old.
+    /// The status that the store thread published last, at most one tick old.
     pub fn status(&self) -> Status {
         self.router.status()
     }
 
-    /// The part of it that tells who leads.
+    /// The leader, with its term and epoch.
     pub fn leadership(&self) -> Leadership {
         self.router.leadership()
     }
 
-    /// The Store of the leader, if one is known.
+    /// The node of the leader, if one is known.
     pub fn leader(&self) -> Option<StoreId> {
         self.router.leader()
     }
@@ -36,7 +36,7 @@ impl Region {
         self.router.subscribe_leader()
     }
 
-    /// Whether this Store takes itself for the leader.
+    /// Whether this node believes that it leads.
     pub fn leads(&self) -> bool {
         self.leader() == Some(self.store.id)
     }
@@ -52,28 +52,28 @@ impl Region {
         self.router.lease().is_in_office()
     }
 
-    /// Whether there is no other Store that counts on hearing from this one.
+    /// Whether no other node expects messages from this one.
     pub fn is_alone(&self) -> bool {
         self.lease_left_ns() == u64::MAX
     }
 
-    /// What is left of the lease; `u64::MAX` if it never ends.
+    /// The remaining time of the lease; `u64::MAX` if it never ends.
     pub fn lease_left_ns(&self) -> u64 {
         self.router.lease().left_ns()
     }
 
-    /// What entries may ask for: see [`storage::level`].
+    /// The level that entries may use: see [`storage::level`].
     pub fn level(&self) -> Level {
         self.machine.level()
     }
 
-    /// Whether this Store leads, and its disk or those of a majority are so full that only what deletes may be proposed.
+    /// Whether this node leads, and its disk or a majority's disks are so full that only deletions may be proposed.
     #[inline]
     pub fn is_low_on_disk(&self) -> bool {
         self.router.is_low_on_disk()
     }
 
-    /// Whether this Store leads, its memory is full and nothing may be deleted. Only the leader's memory counts.
+    /// Whether this node leads, its memory is full and nothing may be deleted. Only the leader's memory counts.
     #[inline]
     pub fn is_out_of_memory(&self) -> bool {
         self.machine.pressure().is_full() && self.leads()
@@ -91,13 +91,13 @@ impl Region {
         self.machine.has_primary()
     }
 
-    /// That server. It does not queue behind a writer, which may be waiting for a long script.
+    /// The Redis server that the Region copies. This does not queue behind a writer, which may be waiting for a long script.
     pub fn primary(&self) -> Option<Primary> {
         let read = || self.machine.dataset().read_recursive().primary().cloned();
         self.has_primary().then(read)?
     }
 
-    /// The same, in which the link of an earlier leader counts as down.
+    /// Like [`Self::primary`], but the link of an earlier leader counts as down.
     pub fn link(&self) -> Option<Primary> {
         let (mut primary, known) = (self.primary()?, self.leadership());
         if primary.term < known.term.get() || known.leader.is_none() {
@@ -106,13 +106,13 @@ impl Region {
         Some(primary)
     }
 
-    /// The memory as it stands, under the shared lock. It may lack writes that another Store has acknowledged.
+    /// The memory as it stands, under the shared lock. It may lack writes that another node has acknowledged.
     #[inline]
     pub fn memory(&self) -> RwLockReadGuard<'_, Dataset> {
         self.machine.dataset().read()
     }
 
-    /// The same if a writer lets go within `patience`.
+    /// Like [`Self::memory`], but returns `None` if a writer holds the lock for longer than the timeout.
     pub fn try_memory(&self, patience: Duration) -> Option<RwLockReadGuard<'_, Dataset>> {
         self.machine.dataset().try_read_for(patience)
     }
@@ -127,27 +127,27 @@ impl Region {
         (self.engines.kv.disk_bytes(), self.engines.raft.disk_bytes())
     }
 
-    /// Unix time in milliseconds of the last checkpoint; of the Store's start before the first one.
+    /// Unix time in milliseconds of the last checkpoint; of the node's start before the first one.
     pub fn last_checkpoint_ms(&self) -> u64 {
         self.router.last_checkpoint_ms()
     }
 
-    /// The script that runs for long now.
+    /// The state of the long-running script, if there is one.
     pub fn long_run(&self) -> &LongRun {
         self.machine.long_run()
     }
 
-    /// What subscribers are to hear of its entries.
+    /// The events of its entries, for subscribers.
     pub fn notices(&self) -> &Notices {
         self.machine.notices()
     }
 
-    /// The writes that this Store has forwarded, and looks out for in the log.
+    /// The pending requests: writes that this node has forwarded, and watches for in the log.
     pub fn outstanding(&self) -> &Arc<Outstanding> {
         self.machine.outstanding()
     }
 
-    /// The leader has answered a write of this Store's client.
+    /// Records the leader's response to a write of this node's client.
     #[inline]
     pub fn note_answer(&self, response: &RaftCmdResponse) {
         if response.notices_index > 0 {

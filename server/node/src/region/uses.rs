@@ -1,10 +1,10 @@
-//! Tells the leader which keys were read elsewhere. The leader chooses the keys to evict, and must not take those for unused.
+//! Reports to the leader which keys were read elsewhere. The leader chooses the keys to evict, and must not treat these keys as unused.
 //!
-//! A read counts as a use in the memory that it runs on. That is another Store's with CLIENT TRACKING, READONLY and CLIENT STALENESS, and an
-//! excerpt for a long read. Such reads note their keys here. They are sent ten times a second, each key once with its number of uses.
-//! A follower notes them only if its own `maxmemory-policy` or the leader's evicts keys.
+//! A read counts as a use only in the memory that it runs on. With CLIENT TRACKING, READONLY and CLIENT STALENESS that is a follower's
+//! memory, and for a long read a read snapshot. Such reads record their keys here. The keys are sent ten times a second, each once with its
+//! number of uses. A follower records them only if its own `maxmemory-policy` or the leader's evicts keys.
 //!
-//! Uses are statistics, and are not sent twice. Those of one interval are lost when this Store or the leader goes. A new leader knows
+//! Uses are statistics, and are not sent twice. Those of one interval are lost when this node or the leader goes. A new leader knows
 //! all writes, and the reads of its own clients.
 
 use std::collections::HashMap;
@@ -27,13 +27,13 @@ use crate::rpc::marks::REPORT_USES;
 /// How long uses are gathered. The time of a key's last use is kept in seconds.
 const INTERVAL: Duration = Duration::from_millis(100);
 
-/// Between two questions to a leader that evicts nothing: its policy may change.
+/// The interval for polling a leader that evicts nothing: its policy may change.
 const IDLE_INTERVAL: Duration = Duration::from_secs(1);
 
-/// How long the leader's answer is waited for.
+/// The timeout for the leader's response.
 const PATIENCE: Duration = Duration::from_secs(1);
 
-/// Gathered bytes that are sent at once.
+/// At this many gathered bytes, the uses are sent without waiting for the interval.
 const SEND_BYTES: usize = 256 << 10;
 
 /// Gathered bytes at most. Beyond it further keys are dropped, and the log says so.
@@ -53,7 +53,7 @@ static DROPPED: Recurring = Recurring::new();
 /// A key in its database.
 pub(super) type UsedKey = (DbIndex, Box<[u8]>);
 
-/// See the module.
+/// The key uses that are not yet reported to the leader.
 #[derive(Debug, Default)]
 pub(super) struct Uses {
     are_wanted: AtomicBool,
@@ -69,7 +69,7 @@ struct Gathered {
 }
 
 impl Uses {
-    /// Whether reads on this Store's memory are to note their keys.
+    /// Whether reads on this node's memory are to note their keys.
     #[inline]
     pub(super) fn are_wanted(&self) -> bool {
         self.are_wanted.load(Ordering::Relaxed)
@@ -111,7 +111,7 @@ pub(super) async fn serve(region: Arc<Region>) {
             Ok(()) = leaders.changed() => {}
         }
         if leader.is_none() || region.router.leader() != leader {
-            // They wait for the next one.
+            // The uses wait for the next leader.
             continue;
         }
         let gathered = std::mem::take(&mut *uses.gathered.lock());
@@ -121,7 +121,7 @@ pub(super) async fn serve(region: Arc<Region>) {
                 format!("{} reads", gathered.dropped),
             );
         }
-        // A Root without slots has all Stores as followers, and no keys.
+        // A Root without slots has all nodes as followers, and no keys.
         let asks_policy = !may_evict && !region.shard().slots().is_empty();
         match other {
             Some(leader) if asks_policy || !gathered.times.is_empty() => {
@@ -161,7 +161,7 @@ fn request(gathered: &Gathered) -> Request {
 }
 
 impl Region {
-    /// Counts the uses that another Store sends, and answers whether this one wants more.
+    /// Counts the uses that another node sends. Returns whether this node wants more.
     pub async fn count_uses(self: Arc<Self>, request: Request) -> bool {
         count(&self, request.commands).await;
         evicts(&self)

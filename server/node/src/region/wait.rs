@@ -1,4 +1,4 @@
-//! The leader's end: clients of any Store wait in this Store's queue.
+//! The leader's side of blocking commands: the clients of all nodes wait in this node's queue.
 
 use std::pin::pin;
 use std::sync::Arc;
@@ -20,7 +20,7 @@ use super::{Pending, Region, gather, header_of};
 use crate::rpc::marks::GIVE_UP;
 use crate::store::unreadable;
 
-/// The longest that a Store waits for another one's clients to be gone.
+/// The longest wait for another node's client to leave the queue.
 const DISMISSAL_LIMIT: Duration = Duration::from_secs(5);
 
 /// How a wait ends: with the response, or `None` if nothing was found.
@@ -43,7 +43,7 @@ impl Wait {
         (now_ns / 1_000_000) as i64 - self.waited.as_millis() as i64
     }
 
-    /// As it is forwarded.
+    /// Converts the times for forwarding.
     pub fn to_message(self) -> Waiting {
         let whole_ms = |time: Duration| time.as_millis() as u64;
         Waiting {
@@ -54,7 +54,7 @@ impl Wait {
         }
     }
 
-    /// As it has arrived.
+    /// The times of a forwarded request.
     pub fn of_message(message: &Waiting) -> Self {
         Self {
             waited: Duration::from_millis(message.waited_ms),
@@ -65,8 +65,8 @@ impl Wait {
 }
 
 impl Region {
-    /// Waits in the queue of this Store, which should lead, until the only command of a segment finds something, its time is over, or the
-    /// client is `released`. The future must be polled to its end: what is taken for a future that was dropped is lost.
+    /// Waits in the queue of this node, which should lead, until the batch's only command finds data, times out, or the client is
+    /// `released`. The future must be polled to its end: an element that is popped for a dropped future is lost.
     pub async fn wait(
         self: &Arc<Self>,
         Segment { mut request, facts }: Segment,
@@ -86,7 +86,7 @@ impl Region {
             }
             let ready = waits::ready(&dataset, self.store.time.now_ms(), &request)
                 .unwrap_or_else(unreadable);
-            // An error is for who has just come; and what is only read needs no place in the log.
+            // Only a newly arrived client gets an error. And a read needs no log entry.
             let runs_now = is_refused
                 || (ready == Ready::Wrong && !wait.goes_on)
                 || (ready != Ready::Nothing && !facts.writes);
@@ -105,7 +105,7 @@ impl Region {
         };
         let Some((mut waiting, take)) = entered else {
             let response = self.run_now(Segment { request, facts }, header).await?;
-            // Somebody was quicker, or the level has risen just now.
+            // If nothing was found, another client was faster, or the level has just risen.
             let found = !waits::is_nothing(&response.replies);
             return found.then_some(Some(response)).ok_or(AGAIN);
         };
@@ -118,7 +118,7 @@ impl Region {
             let mut shards = self.subscribe_shard();
             tokio::select! {
                 _ = leaders.wait_for(|leader| *leader != Some(self.store.id)) => {}
-                // Its next attempt is told where the slot goes.
+                // The next attempt learns where the slot goes.
                 _ = shards.wait_for(|shard| !shard.accepts(&request)) => {}
             }
         };
@@ -149,10 +149,10 @@ impl Region {
         }
     }
 
-    /// Answers when a client of another Store has left the queue.
+    /// Removes another node's client from the queue, and calls `reply` when it has left.
     pub fn dismiss(&self, origin: Origin, reply: ForwardReply) {
         let waits = Arc::clone(self.machine.waits());
-        // Behind the requests that have arrived, and enter the queue on the same thread.
+        // Runs after the requests that have already arrived, which enter the queue on the same thread.
         self.store.background.spawn(async move {
             let gone = timeout(DISMISSAL_LIMIT, waits.dismiss(&origin)).await;
             reply(
@@ -162,10 +162,10 @@ impl Region {
         });
     }
 
-    /// Ends the waits of another Store's clients: an element that was taken for them now might never arrive.
+    /// Ends the waits of another node's clients: an element that was popped for them now might never arrive.
     pub fn send_back(&self, store: StoreId) {
         let waits = Arc::clone(self.machine.waits());
-        // In the same order.
+        // Runs after the requests that have already arrived, as in `dismiss`.
         self.store
             .background
             .spawn(async move { waits.send_back(store) });
@@ -186,11 +186,11 @@ impl Region {
         Pending::of(Error::StaleCommand, submit).await
     }
 
-    /// The client is in the queue meanwhile, and cannot leave.
+    /// Proposes a blocked client's pop. The client stays in the queue meanwhile, and cannot leave.
     fn propose_take(self: &Arc<Self>, facts: Facts, take: Take) {
         let proposal = Proposal::of_take(take, self.machine.waits());
         if proposal.header.is_none() && !self.may_delay(facts, &proposal.request) {
-            // Of a client of this thread: it shares an entry with others.
+            // The client belongs to this thread, so its pop shares an entry with other writes.
             gather::propose(&self.router, proposal, 1);
         } else {
             self.submit(facts, proposal);
@@ -206,9 +206,9 @@ async fn at(deadline: Option<Instant>) {
     }
 }
 
-/// Proposes the requests of clients for whom entries have brought something. Runs as long as the Store.
+/// Proposes the pops of blocked clients for which entries have brought data. Runs as long as the Region.
 ///
-/// They follow their entry at once, without admission, because the answer to its write waits for them.
+/// The pops follow their entry at once, without admission, because the reply to its write waits for them.
 pub(super) async fn serve_due(region: Arc<Region>) {
     let waits = region.machine.waits();
     loop {

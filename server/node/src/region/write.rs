@@ -1,7 +1,7 @@
-//! Writes on their way into the log of a Region that this Store leads.
+//! Writes on their way into the log of a Region that this node leads.
 //!
-//! The writes of all clients pass one *admission*, whether they are local, forwarded or blocked. It does ahead, without the lock, what
-//! would make others wait during the entry. As a rule there is nothing to do. Only pops that an entry has made due skip it.
+//! Every client write passes one *admission*, whether it is local, forwarded or blocked. Admission does slow work ahead, without the lock,
+//! so that the entry delays no other client. Usually there is nothing to do. Only the pops that an entry triggers skip it.
 
 use std::rc::Rc;
 use std::sync::Arc;
@@ -16,7 +16,7 @@ use super::segment::{self, Facts, Segment, response_of};
 use super::{Pending, Region, gather, loading, script_in_multi};
 
 thread_local! {
-    /// If the thread that had to answer is gone, nobody knows what became of the proposal.
+    /// If the responding thread is gone, the proposal's outcome is unknown.
     static ANSWERS: Rc<Mailbox<Result<RaftCmdResponse>>> = Mailbox::open(|| Err(Error::StaleCommand));
 }
 
@@ -24,7 +24,7 @@ thread_local! {
 enum Admitted {
     /// Propose it now, and keep the preparations until the answer.
     Ready(Option<Preparations>),
-    /// It has turned out to write nothing.
+    /// The request turned out to write nothing. These are its replies.
     Answered(Bytes),
 }
 
@@ -37,13 +37,13 @@ impl Region {
         self.write_at_once(segment.clone()).await
     }
 
-    /// Whether a segment writes, this Store leads, and the admission has nothing to do.
+    /// Whether a batch writes, this node leads, and the admission has nothing to do.
     #[inline]
     pub fn takes_at_once(&self, segment: &Segment) -> bool {
         !segment.reads_only() && self.leads() && !self.may_delay(segment.facts, &segment.request)
     }
 
-    /// [`Self::write`] for a segment that it [takes at once](Self::takes_at_once). It is on its way before it is awaited.
+    /// [`Self::write`] for a batch that it [takes at once](Self::takes_at_once). It is on its way before it is awaited.
     #[inline]
     pub fn write_at_once(
         &self,
@@ -79,7 +79,7 @@ impl Region {
         answer
     }
 
-    /// The same from any thread, without waiting. The callback is told the outcome, even if the client has gone.
+    /// Admits and proposes a write from any thread, without waiting. The callback gets the outcome, even if the client has gone.
     pub fn submit(self: &Arc<Self>, facts: Facts, mut proposal: Proposal) {
         if !self.may_delay(facts, &proposal.request) {
             self.note_lack(facts, &mut proposal.request);
@@ -108,7 +108,7 @@ impl Region {
         });
     }
 
-    /// Proposes the server's own request, behind those before it and without admission.
+    /// Proposes the server's own request, after earlier proposals and without admission.
     pub fn propose(&self, mut request: Request) -> Pending<RaftCmdResponse> {
         let header = header_of(&mut request);
         Pending::of(Error::StaleCommand, |callback| {
@@ -179,8 +179,8 @@ fn of_client(mut request: Request) -> Request {
     request
 }
 
-/// Takes the Region, epoch and term that a forwarded request is bound to. In any other it is refused, and sent again. So its origin
-/// knows that it is appended in the term that it was sent in, or never.
+/// Takes the Region, epoch and term that a forwarded request is bound to. If they do not match, the request is refused and sent again. So
+/// its origin knows that it is appended in the term that it was sent in, or never.
 pub fn header_of(request: &mut Request) -> Option<Box<RequestHeader>> {
     let mut header = request.made_for.take();
     if let Some(origin) = request.origin.as_mut() {
