@@ -1,6 +1,6 @@
-//! Brings every Region what its entries need besides keys: the Root's catalog, and scripts that EVAL has run elsewhere.
+//! Copies to every Region the state that its entries need besides keys: the Root's catalog, and scripts that EVAL has run elsewhere.
 //!
-//! A change of the catalog is acknowledged when all Regions have it. If its Store dies before, the balancer passes it on.
+//! A change of the catalog is acknowledged when all Regions have it. If its node dies before, the balancer passes it on.
 //!
 //! EVAL makes only its own Region keep the script. But client libraries count on EVALSHA after EVAL, for any key, also in a transaction. So
 //! a Region gets such a script from another one when it is first needed there. The Root gets it for SCRIPT EXISTS.
@@ -28,13 +28,13 @@ use crate::region::outcome::Failure;
 use crate::region::segment::Segment;
 use crate::rpc::remote::{get_scripts, sync_catalog};
 
-/// [`KeptScripts`] begins anew beyond this number.
+/// [`KeptScripts`] is cleared when it reaches this size.
 const MOST_KEPT: usize = 16 << 10;
 
 /// A script that a Region was seen to have, with the version of the catalog.
 type Mark = (RegionId, u64, Digest);
 
-/// It saves EVALSHA the Region's lock, or a question to its leader.
+/// A cache of the scripts that Regions have. It saves EVALSHA the Region's lock, or a question to its leader.
 pub(super) type KeptScripts = RwLock<HashSet<Mark>>;
 
 impl Regions {
@@ -53,7 +53,7 @@ impl Regions {
         Ok(response)
     }
 
-    /// The Root has executed the change, so no failure but an unknown outcome would be true.
+    /// Spreads a change of the catalog. The Root has executed it already, so any failure is reported as an unknown outcome.
     pub(super) async fn pass_change_on(&self) -> Result<(), Failure> {
         self.spread_catalog().await.map_err(|_| Failure::Unknown)
     }
@@ -67,16 +67,16 @@ impl Regions {
         self.send_catalog(&self.others_in_use().await?).await
     }
 
-    /// Whether a replica lags behind this Store's Root in the catalog or the level.
+    /// Whether a replica lags behind this node's Root in the catalog or the level.
     pub fn lacks_catalog(&self, region: &Region) -> bool {
         region.shard().catalog() < self.root.shard().catalog() || region.level() < self.root.level()
     }
 
-    /// Brings these Regions the catalog as this Store has it, or a newer one.
+    /// Sends these Regions this node's version of the catalog, or a newer one.
     pub async fn send_catalog(&self, regions: &[Target]) -> Result<(), Failure> {
         let whole = &self.root.memory().catalog();
         let name = name_of(whole);
-        // It syncs the Root's log, so no power cut takes this version back.
+        // This command syncs the Root's log, so a power cut cannot undo this version.
         self.step_surely(FIRST_REGION, Action::Look(Empty {}))
             .await?;
         let send = |target| async move {
@@ -87,13 +87,13 @@ impl Regions {
             }
         };
         let sent = join_all(regions.iter().map(|it| self.by_any_way(it.id(), send))).await;
-        // A Region that has ended needs none.
+        // A Region that has ended needs no catalog.
         sent.into_iter()
             .filter(|it| *it != Err(Failure::Elsewhere))
             .collect()
     }
 
-    /// Brings a replica the catalog that another Store has `synced`, or a newer one.
+    /// Brings a replica the catalog that another node has `synced`, or a newer one.
     pub(super) async fn take_catalog(
         &self,
         region: Arc<Region>,
@@ -107,7 +107,7 @@ impl Regions {
         if !self.lacks_catalog(&region) {
             Ok(())
         } else if name_of(&whole) == synced {
-            // No second sync: the leaders of all Regions are asked at once, and each entry of the Root goes to every Store.
+            // No second sync: the leaders of all Regions are asked at once, and each entry of the Root goes to every node.
             self.send_catalog_to(&region, &whole).await
         } else {
             self.send_catalog(&[Target::Replica(region)]).await
@@ -115,7 +115,7 @@ impl Regions {
     }
 
     async fn send_catalog_to(&self, region: &Arc<Region>, whole: &Catalog) -> Result<(), Failure> {
-        // Each round that does not count has met a higher version, which is still below this one.
+        // If the command has no effect, the Region had a higher version than expected, but still below this one. So the loop ends.
         loop {
             let lacking = region.memory().lacking_of(whole.clone());
             if self
@@ -129,7 +129,7 @@ impl Regions {
         }
     }
 
-    /// Whether this Store's replica of a Region has a script.
+    /// Whether this node's replica of a Region has a script.
     pub(super) fn has_script(&self, region: &Region, digest: Digest) -> bool {
         let mark = (region.id(), region.shard().catalog(), digest);
         if self.kept_scripts.read().contains(&mark) {
@@ -150,7 +150,7 @@ impl Regions {
         kept.insert(mark);
     }
 
-    /// Brings a Region the scripts of a request that only other Regions have.
+    /// Copies to a Region the scripts of a request that only other Regions have.
     pub(super) async fn bring_scripts(
         &self,
         target: &Target,
@@ -189,7 +189,7 @@ impl Regions {
         Ok(())
     }
 
-    /// Looks in the replicas here first. A Region that does not answer is passed over: clients answer NOSCRIPT with EVAL.
+    /// Finds a script's source, in local replicas first. A Region that does not respond is skipped: after NOSCRIPT, clients send EVAL.
     async fn find_script(&self, digest: Digest) -> Option<Bytes> {
         let (here, elsewhere): (Vec<_>, Vec<_>) = self
             .targets()
@@ -204,7 +204,7 @@ impl Regions {
         None
     }
 
-    /// See [`sources_in`].
+    /// Returns [`sources_in`] of a Region, from the local replica or from the leader.
     async fn sources(
         &self,
         target: &Target,
@@ -218,7 +218,7 @@ impl Regions {
         Ok(scripts.sources)
     }
 
-    /// Brings the Root the scripts of a Region that is about to end.
+    /// Copies to the Root the scripts of a Region that is about to end.
     pub async fn inherit_scripts(&self, id: RegionId) -> Result<(), Failure> {
         let kept = |target| async move { self.sources(&target, None).await };
         for source in self.by_any_way(id, kept).await? {

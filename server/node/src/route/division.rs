@@ -1,12 +1,13 @@
-//! Divides a segment among the Regions, and puts the replies back in order. Nothing here does I/O: the simulation drives it too.
+//! Divides a batch among the Regions, and puts the replies back in order. Nothing here does I/O: the simulation drives it too.
 //!
-//! A segment runs in *waves*. Consecutive commands with keys are a wave, in which every Region gets one part, and all parts run side by
-//! side. A command about all keys, or about the catalog, is a wave of its own. A wave begins when the one before it is answered.
+//! A batch runs as a series of *fan-outs*, one after the other. Consecutive commands with keys form one fan-out: each Region gets one part,
+//! and all parts run in parallel. A command about all keys, or about the catalog, is a fan-out of its own.
 //!
 //! A part is executed as a whole, or refused as a whole. Refused commands are divided anew only when all parts are answered. Commands of one
 //! slot are always in one part, so none overtakes another.
 //!
-//! A Region may stop early in its part. The commands without a reply come again too, unless the segment can end before the first of them.
+//! A Region may stop early in its part. The commands without a reply are also sent again, unless the batch can end before the first of
+//! them.
 
 use std::ops::Range;
 use std::time::Duration;
@@ -29,13 +30,13 @@ use crate::region::outcome::{self, Failure, Refusal};
 use crate::region::segment::ENOUGH_REPLY_BYTES;
 use crate::region::segment::{Facts, Segment};
 
-/// What is to be done next for a segment.
+/// The caller's next action for a batch.
 pub enum Next {
-    /// Run these side by side, and tell [`Division::answer`] of each.
+    /// Run these parts in parallel, and pass each result to [`Division::answer`].
     Parts(Vec<Part>),
-    /// Run this command in all Regions, and tell the same.
+    /// Run this command in all Regions, and pass the result to [`Division::answer`].
     Everywhere(Cover, Part),
-    /// Run this command in the Root, pass the catalog on, and tell the same.
+    /// Run this command in the Root, spread the catalog, and pass the result to [`Division::answer`].
     Catalog(Part),
     /// A Region has refused a part. Wait until the owners of the slots change, but no longer than this.
     WaitForOwners(Duration),
@@ -43,55 +44,55 @@ pub enum Next {
     Done(RaftCmdResponse),
 }
 
-/// What one Region gets of a wave.
+/// One Region's part of a fan-out.
 pub struct Part {
     /// The Region.
     pub region: RegionId,
-    /// It names the Region and its slots.
+    /// The part's commands. Their request names the Region and its slots.
     pub segment: Segment,
-    /// Which items of the wave it holds.
+    /// The items of the fan-out that this part holds.
     pub items: Items,
 }
 
-/// Places among the commands of a wave.
+/// Positions among the items of a fan-out.
 pub type Items = SmallVec<[usize; 8]>;
 
-/// A command or transaction of the present wave, or one key of a command that is divided.
+/// A command or transaction of the current fan-out, or one key of a divided command.
 struct Item {
     unit: usize,
-    /// Which of its keys.
+    /// The key's position among the command's keys.
     key: usize,
     slot: Option<Slot>,
-    /// That of its unit, which has left the processor's cache when the replies come.
+    /// A copy of the command's `join`: the command has left the processor's cache when the replies come.
     join: Option<Join>,
-    /// Which of [`Division::answers`], and where in it. A `Bytes` of its own would cost each command two atomic operations.
+    /// An index into [`Division::answers`], and a range in that buffer. A `Bytes` of its own would cost each command two atomic operations.
     reply: Option<(usize, Range<usize>)>,
 }
 
-/// See the module's page.
+/// The state machine that divides one batch among the Regions, and joins the replies.
 pub struct Division {
-    /// Without its commands.
+    /// The batch's request, without its commands.
     request: Request,
     commands: Bytes,
     units: Vec<Unit>,
-    /// The units of the present wave.
+    /// The commands of the current fan-out.
     wave: Range<usize>,
     items: Vec<Item>,
     /// One Region at a time (`ordered-pipelines`).
     is_ordered: bool,
-    /// A leader has refused several transactions together, perhaps for the sake of one.
+    /// A leader has refused several transactions together, perhaps because of only one.
     is_one_by_one: bool,
     /// A Region has refused the slots of a part since the last call of [`Self::next`].
     was_refused: bool,
     retry: SlotRetry,
-    /// The replies of the present wave, as they have come.
+    /// The replies of the current fan-out, in order of arrival.
     answers: SmallVec<[Bytes; 4]>,
     replies: BytesMut,
     response: RaftCmdResponse,
 }
 
 impl Division {
-    /// Before the first wave.
+    /// The state before the first fan-out.
     pub fn new(segment: &Segment, is_ordered: bool, node: &impl NodeView) -> Self {
         let mut request = segment.request.clone();
         Self {
@@ -110,7 +111,7 @@ impl Division {
         }
     }
 
-    /// What is to be done next. No part of the last call may be under way.
+    /// Returns the next action. No part from the last call may still be under way.
     pub fn next(&mut self, node: &impl NodeView) -> Next {
         if std::mem::take(&mut self.was_refused) {
             match self.retry.refused(node) {
@@ -153,7 +154,7 @@ impl Division {
         })
     }
 
-    /// If the replies are long enough: how many items the segment ends with. Later reads are repeated, but no write may be.
+    /// The number of items after which the batch ends early, if the replies are long enough. Later reads may be repeated, but no write.
     fn early_end(&self) -> Option<usize> {
         let bytes = self.replies.len() + self.answers.iter().map(Bytes::len).sum::<usize>();
         if bytes < ENOUGH_REPLY_BYTES || !self.request.may_stop_early {
@@ -165,7 +166,7 @@ impl Division {
         (open > 0 && !self.items[answered..].iter().any(has_written)).then_some(answered)
     }
 
-    /// Takes what became of the part with these items. Without an answer, or after [`Failure::Elsewhere`], its commands come again.
+    /// Records the result of the part with these items. Without a result, or after [`Failure::Elsewhere`], its commands are sent again.
     pub fn answer(&mut self, items: &Items, answer: Answer) {
         let are_transactions = self.request.transaction.is_some() && items.len() > 1;
         match answer {
@@ -186,7 +187,7 @@ impl Division {
         }
     }
 
-    /// Answers the refused commands of the wave with an error, because their slots are not found in time.
+    /// Answers the refused commands of the fan-out with an error, because their slots were not found in time.
     pub fn give_up(&mut self, failure: &Failure) {
         let error = self.error(failure);
         for item in &mut self.items {
@@ -194,17 +195,17 @@ impl Division {
         }
     }
 
-    /// Of the wave's first unit.
+    /// The reach of the fan-out's first command.
     fn reach(&self) -> Reach {
         self.units[self.wave.start].reach
     }
 
-    /// The framed commands of a unit.
+    /// The framed bytes of a command or transaction.
     fn commands(&self, unit: usize) -> &[u8] {
         &self.commands[self.units[unit].bytes.clone()]
     }
 
-    /// The arguments of a unit's only command.
+    /// The arguments of a single command.
     fn args(&self, unit: usize) -> batch::Arguments<'_> {
         batch::iter(self.commands(unit))
             .flatten()
@@ -366,7 +367,7 @@ impl Division {
         self.answers.clear();
     }
 
-    /// Adds an error to the answers, and tells its place.
+    /// Adds an error to the answers, and returns its position.
     fn error(&mut self, failure: &Failure) -> (usize, Range<usize>) {
         let mut error = BytesMut::new();
         outcome::write(
@@ -389,7 +390,7 @@ pub(super) fn write_joined<'r>(
 ) {
     let may_be_done = |reply: &[u8]| !replies::is_error(reply) || reply.starts_with(b"-UNCERTAIN");
     match (parts.clone().find(|reply| replies::is_error(reply)), join) {
-        // Its own code would tell the client that nothing was written.
+        // The Region's own error code would tell the client that nothing was written.
         (Some(error), _) if writes && parts.clone().any(may_be_done) => {
             let start = b"UNCERTAIN the command may have been executed for only some of its keys. One Region answered: ";
             out.error_bytes(&[start, error[1..].trim_ascii_end()].concat());

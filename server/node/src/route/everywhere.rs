@@ -1,6 +1,6 @@
-//! Commands about all keys of a sharded cluster. Each covers every slot once, but not as one step.
+//! Commands about all keys of a sharded cluster. Each covers every slot once, but not atomically.
 //!
-//! With `cluster-enabled` the reads cover this Store's [share](super::share).
+//! With `cluster-enabled` the reads cover this node's [share](super::share).
 
 use std::collections::BTreeMap;
 
@@ -37,7 +37,7 @@ impl From<Failure> for Stop {
     }
 }
 
-/// One such command on its way through the Regions.
+/// The broadcast of one command to the Regions.
 struct Tour<'t> {
     regions: &'t Regions,
     segment: &'t Segment,
@@ -127,7 +127,7 @@ impl Tour<'_> {
         Ok(())
     }
 
-    /// Goes through one stretch of slots after the other, so a cursor means the same wherever the slots are.
+    /// Scans the slot ranges in order, so a cursor means the same whichever Regions have the slots.
     async fn scan(&mut self, out: &mut Writer<'_>) -> Result<(), Stop> {
         let args = batch::iter(&self.segment.request.commands)
             .flatten()
@@ -315,12 +315,12 @@ pub(super) fn by_region(owners: &Owners, slots: &Slots) -> BTreeMap<RegionId, Sl
     regions
 }
 
-/// The encoded keys of an array that belong to these slots. A Region answers for all of its own.
+/// The encoded keys of an array that belong to these slots. A Region returns the keys of all its slots.
 fn keys_among<'r>(array: &'r [u8], slots: &Slots) -> impl Iterator<Item = &'r [u8]> {
     replies::of_array(array).filter(|key| slots.has(slot_of(replies::bulk(key))))
 }
 
-/// A Region, with the chance of its share of the keys.
+/// Draws a Region at random, weighted by its number of keys.
 fn draw(sizes: &BTreeMap<RegionId, usize>, mut seed: u64) -> Option<RegionId> {
     let nth = (random::next(&mut seed) as usize).checked_rem(sizes.values().sum())?;
     let mut passed = 0;

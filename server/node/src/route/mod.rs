@@ -57,14 +57,14 @@ pub use remote::Remote;
 pub use steps::step_request;
 pub use target::Target;
 
-/// The response has one reply for each command, in order. If the request `may_stop_early`, the last commands may have none, and
-/// no effect.
+/// The result of a batch. The response has one reply for each command, in order. If the request `may_stop_early`, the last commands may
+/// have no reply. They then have had no effect.
 pub type Answer = Result<RaftCmdResponse, Failure>;
 
-/// For so long a look at a Region's data waits for a writer.
+/// How long a check of a Region's data waits for a writer.
 const LOCK_PATIENCE: Duration = Duration::from_millis(10);
 
-/// The Regions of a Store. Clones share them.
+/// The Regions of a node. Clones share them.
 #[derive(Clone)]
 pub struct Regions {
     store: Arc<Store>,
@@ -78,7 +78,7 @@ pub struct Regions {
 }
 
 impl Regions {
-    /// Of a Store that has only the Root so far.
+    /// The Regions of a node that has only the Root so far.
     pub fn new(store: &Arc<Store>, root: Arc<Region>) -> Self {
         let regions = Self {
             store: Arc::clone(store),
@@ -94,7 +94,7 @@ impl Regions {
         regions
     }
 
-    /// Whether this Store was removed from the cluster, as it knows itself or was told.
+    /// Whether this node was removed from the cluster, as it knows itself or was told.
     pub fn was_removed(&self) -> bool {
         self.root.members().excludes(self.store.id)
             || self.store.transport().is_some_and(|it| it.is_expelled())
@@ -118,7 +118,7 @@ impl Regions {
         Box::pin(self.run_sharded(segment, reads)).await
     }
 
-    /// The result of a write that its Region took at once. `None` if it has had no effect, and another attempt may have one.
+    /// The result of a write that its Region took at once. `None` if the write had no effect, and another attempt may succeed.
     #[inline]
     fn if_final(&self, outcome: raftstore::Result<RaftCmdResponse>) -> Option<Answer> {
         match outcome.map_err(Failure::from) {
@@ -148,7 +148,7 @@ impl Regions {
         }
     }
 
-    /// Puts a request without data commands into the Root's log, from any Store. A change of users or settings reaches all Regions.
+    /// Puts a request without data commands into the Root's log, from any node. A change of users or settings reaches all Regions.
     pub async fn log(&self, request: Request) -> Answer {
         let changes_catalog = matches!(
             RequestKind::of(&request),
@@ -171,7 +171,7 @@ impl Regions {
         Ok(transport.forward(leader, request).await?)
     }
 
-    /// Ready when this Store's memory reflects everything that was acknowledged anywhere before this call.
+    /// Ready when this node's memory reflects everything that was acknowledged anywhere before this call.
     pub async fn catch_up(&self) -> Result<(), Failure> {
         self.catch_up_in(&self.root).await?;
         if !self.is_sharded() {
@@ -185,21 +185,21 @@ impl Regions {
                 .map(|region| self.catch_up_in(region)),
         )
         .await;
-        // A replica that has ended or leaves has nothing to tell.
+        // Ignore a replica that has ended or is leaving.
         caught_up
             .into_iter()
             .filter(|it| *it != Err(Failure::Elsewhere))
             .collect()
     }
 
-    /// The same for one Region.
+    /// Like [`Self::catch_up`], for one Region.
     pub async fn catch_up_in(&self, region: &Arc<Region>) -> Result<(), Failure> {
         let target = Target::Replica(Arc::clone(region));
         self.held_in(&target, true, |_| async { Ok(region.barrier().await?) })
             .await
     }
 
-    /// Whether all keys of this Store are in memory, and take no more than `limit` bytes. False also if a Region is busy.
+    /// Whether all keys of this node are in memory, and take no more than `limit` bytes. False also if a Region is busy.
     pub async fn data_fits(&self, limit: u64) -> bool {
         let bytes = |region: &Arc<Region>| {
             let dataset = region
@@ -218,11 +218,11 @@ impl Regions {
                 .sum::<Option<u64>>()
                 .is_some_and(|all| all <= limit)
         };
-        // This Store may lag in the Regions that it does not lead.
+        // This node may lag in the Regions that it does not lead.
         fits() && self.catch_up().await.is_ok() && fits()
     }
 
-    /// The Regions besides the Root, without those that have no slots, expect none, and have no leader: they are about to begin or end.
+    /// The Regions besides the Root. Skips a Region with no slots, no incoming slots and no leader: it is about to begin or end.
     async fn others_in_use(&self) -> Result<Vec<Target>, Failure> {
         let (mut others, root) = (self.all_listed().await?.split_off(1), self.root.shard());
         others.retain(|it| {
@@ -233,7 +233,7 @@ impl Regions {
         Ok(others)
     }
 
-    /// The Regions that the Root lists, once this Store has a way to each.
+    /// The Regions that the Root lists, once this node has a route to each.
     async fn all_listed(&self) -> Result<Vec<Target>, Failure> {
         let (mut changes, hold) = (self.subscribe(), self.store.election_hold());
         loop {
@@ -253,12 +253,12 @@ impl Regions {
         }
     }
 
-    /// Makes sure that all members execute what needs this level, such as transactions. Refuses it, with the nodes that hold it up, until then.
+    /// Ensures that all members support `level`, for a feature such as transactions. Until then, the refusal names the nodes that lag.
     pub async fn require(&self, level: Level, what: &str) -> Result<(), Failure> {
         if self.root.level() >= level {
             return Ok(());
         }
-        // An empty one: the leader lets it into its log, or says why not.
+        // An empty transaction: the leader logs it, or returns the reason why not.
         let request = Request {
             needs_level: level.0,
             transaction: Some(Box::default()),
@@ -269,13 +269,13 @@ impl Regions {
         if self.root.level() >= level {
             return Ok(());
         }
-        // A leader of the first release has run it as a segment without commands.
+        // A leader of the first release has run it as a batch without commands.
         Err(Failure::Refused(Refusal::Remote(format!(
             "{what} need a version that the leader does not run yet: update all nodes"
         ))))
     }
 
-    /// Runs the commands of a segment one after the other; each gets its own outcome.
+    /// Runs the commands of a batch one after the other; each gets its own outcome.
     async fn run_each(&self, segment: &Segment) -> Bytes {
         let mut replies = BytesMut::new();
         for args in batch::iter(&segment.request.commands) {
@@ -296,7 +296,7 @@ impl Regions {
     }
 }
 
-/// Whether a segment may have been refused for some of its commands, while others can be executed.
+/// Whether a batch may have been refused for some of its commands, while others can be executed.
 fn is_of_some_commands(refusal: &Refusal, Segment { request, facts }: &Segment) -> bool {
     let is_divisible = facts.commands > 1 && request.transaction.is_none();
     match refusal {

@@ -1,6 +1,6 @@
 //! Finds where each reply ends in a sequence of encoded replies.
 
-/// The replies in `encoded`, which this process or another Store has written. What is cut short is one reply.
+/// The replies in `encoded`, which this process or another node has written. A truncated rest counts as one reply.
 pub(crate) fn iter(encoded: &[u8]) -> impl Iterator<Item = &[u8]> {
     let mut rest = encoded;
     std::iter::from_fn(move || {
@@ -64,7 +64,7 @@ fn first_len(encoded: &[u8]) -> Option<usize> {
     (at <= encoded.len()).then_some(at)
 }
 
-/// A length; none for RESP2's -1, which is null.
+/// Parses a length. `None` for RESP2's -1, which is null.
 fn length(digits: &[u8]) -> Option<usize> {
     let mut length = 0_usize;
     for digit in digits {

@@ -1,7 +1,7 @@
-//! A long-running script: the errors that other clients get, and how to kill it through any Store.
+//! A long-running script: the errors that other clients get, and how to kill it through any node.
 //!
 //! A read-only script normally runs at the leader. So the leader answers SCRIPT KILL, FUNCTION KILL and FUNCTION STATS for the clients
-//! of all Stores. Meanwhile it refuses forwarded requests just as it refuses local ones.
+//! of all nodes. Meanwhile it refuses forwarded requests just as it refuses local ones.
 
 use std::collections::BTreeSet;
 use std::sync::Arc;
@@ -20,7 +20,7 @@ use crate::region::Region;
 use crate::rpc;
 use crate::rpc::marks::RUNNING_SCRIPT;
 
-/// For so long a leader is asked, before this Store answers for itself.
+/// The timeout for asking a leader. After it, this node answers by itself.
 const PATIENCE: Duration = Duration::from_secs(1);
 
 impl Regions {
@@ -36,7 +36,7 @@ impl Regions {
             .try_for_each(|region| region.long_run().check(Duration::from_millis(patience_ms)))
     }
 
-    /// The Region in which a script runs for long on this Store. One that can be killed comes first.
+    /// The Region in which a script runs for long on this node. One that can be killed comes first.
     fn with_long_script(&self) -> Option<Arc<Region>> {
         let running = self
             .each()
@@ -45,7 +45,7 @@ impl Regions {
         running.max_by_key(|region| region.long_run().reads())
     }
 
-    /// Answers SCRIPT KILL and its kin: here if a script runs here, else at the leader where one does.
+    /// Answers SCRIPT KILL and related commands: locally if a script runs here, else through the leader that runs one.
     pub async fn ask_about_script(&self, protocol: u32, args: &[&[u8]]) -> BytesMut {
         let mut request = rpc::commands(&[args]);
         request.protocol = protocol;
@@ -66,14 +66,14 @@ impl Regions {
         without_script
     }
 
-    /// Answers it for a client of another Store. It may wait for the lock.
+    /// Answers SCRIPT KILL and related commands for another node's client. It may wait for the lock.
     pub fn serve_script_question(&self, request: &Request) -> Bytes {
         let region = self.with_long_script();
         answer_here(region.as_ref().unwrap_or(&self.root), request).freeze()
     }
 }
 
-/// Answers it for this Store.
+/// Answers SCRIPT KILL and related commands from this node's state.
 fn answer_here(region: &Region, request: &Request) -> BytesMut {
     let mut reply = BytesMut::new();
     let mut out = Writer::new(&mut reply, machine::protocol(request.protocol));

@@ -1,4 +1,4 @@
-//! The leader's end of forwarding: runs a request from another Store's connection, or names the leader.
+//! The leader's end of forwarding: runs a request from another node's connection, or names the leader.
 //!
 //! Nothing here blocks, because heartbeats wait for this thread. A request is never forwarded a second time.
 
@@ -21,7 +21,7 @@ use crate::region::outcome::{Failure, to_forward_error};
 use crate::region::segment::{Facts, Segment};
 use crate::region::{Region, Wait, header_of};
 
-/// How long a write is held back during a pause, before it is sent again. The other Store waits longer for an answer, and gives up after
+/// How long a write is held back during a pause, before it is sent again. The other node waits longer for an answer, and gives up after
 /// tries that are shorter than its `election-hold-ms`.
 const HOLD_BACK_LIMIT: Duration = Duration::from_secs(5);
 
@@ -44,7 +44,7 @@ impl Regions {
             // If the Region has ended, the Root knows where its slots are.
             return reply(Ok(refusal(&self.root, &request)));
         };
-        // Where a later check refuses it, the other Store is told to try again, and is answered here.
+        // If a later check refuses the slots, the other node retries, and then gets the refusal here.
         if !region.accepts(&request) && region.leads() {
             return reply(Ok(refusal(region, &request)));
         }
@@ -59,7 +59,7 @@ impl Regions {
         if let Some(replies) = self.refuse_if_busy(&request) {
             return reply(Ok(response(replies, db)));
         }
-        // A Store that does not know of a pause which is not logged.
+        // Hold back the writes of a node that is unaware of a pause, because the pause is not logged.
         let origin = request.origin.as_ref().filter(|_| facts.writes);
         if let Some(mode) = origin.and_then(|it| self.store.pause.holds_back(StoreId(it.store_id)))
         {
@@ -78,10 +78,10 @@ impl Regions {
             self.store.background.spawn(served);
             return;
         }
-        // What nobody may ask for yet is refused on its way into the log.
+        // A request above the current level takes the write path, which refuses it.
         facts.writes |= Level(request.needs_level) > region.level();
         let segment = Segment { request, facts };
-        // The Store of a client that keeps copies learns from the entry what the script has read.
+        // A tracking client's script needs an entry: the client's node learns from it which keys the script has read.
         let may_only_read =
             facts.writes && segment.is_one_script() && !segment.request.keeps_copies;
         if region.is_out_of_memory() && is_refused_when_full(&segment) {
@@ -130,8 +130,8 @@ impl Regions {
     }
 }
 
-/// Whether a full leader refuses it. Its Store then sends the commands, or transactions, one by one. That is also needed for scripts in a
-/// pipeline: a command before them may make room.
+/// Whether a leader with full memory refuses the batch. The sender then sends the commands, or transactions, one by one. Scripts in a
+/// pipeline need that too, because an earlier command may free memory.
 fn is_refused_when_full(Segment { request, facts }: &Segment) -> bool {
     let has_several = match &request.transaction {
         Some(transaction) => !transaction.next.is_empty(),
@@ -148,7 +148,7 @@ fn submit(
 ) {
     let callback = Box::new(move |mut result: raftstore::Result<RaftCmdResponse>| {
         if let Some(times) = result.as_mut().ok().and_then(|it| it.times.as_mut()) {
-            // This clock means nothing to the other Store.
+            // This clock means nothing to the other node.
             times.proposed_ns = times.proposed_ns.saturating_sub(arrived_ns);
         }
         reply(result.map_err(to_forward_error));

@@ -45,7 +45,7 @@ impl Regions {
         (!lacks_script).then_some(region)
     }
 
-    /// Whether this Store leads the Region of a command, and has no room there. Any other leader decides for itself.
+    /// Whether this node leads the Region of a command, and has no room there. Any other leader decides for itself.
     #[inline]
     pub fn is_out_of_memory_for(&self, call: Call<'_>) -> bool {
         let is_remote = || match Reach::of(call) {
@@ -58,7 +58,7 @@ impl Regions {
                 .map_or_else(|| !is_remote(), |region| region.is_out_of_memory())
     }
 
-    /// Whether this Store knows of a move of a slot that is not over.
+    /// Whether this node knows of a move of a slot that is not over.
     pub fn is_moving(&self, slot: Slot) -> bool {
         self.any(|region| {
             let shard = region.shard();
@@ -72,7 +72,7 @@ impl Regions {
         })
     }
 
-    /// Tries the only script of a segment as a read, if this Store is a follower. `None` if it has to go through [`Self::run`].
+    /// Tries the only script of a batch as a read, if this node is a follower. `None` if it has to go through [`Self::run`].
     pub async fn read_script_here(&self, segment: &Segment) -> Option<Bytes> {
         let read = async |target: &Target, segment: &Segment| {
             let Some(region) = target.replica().filter(|it| !it.leads()) else {
@@ -86,7 +86,7 @@ impl Regions {
         self.read_in_owner(segment, read).await.ok()?
     }
 
-    /// The same on any Store, for a script that is known to take long.
+    /// Tries the only script of a batch as a long read, on a leader or a follower. `None` if it has to go through [`Self::run`].
     pub async fn read_long_script(&self, segment: &Segment) -> Option<Bytes> {
         let read = async |target: &Target, segment: &Segment| match target {
             Target::Replica(region) => Ok(region.read_long_script(&segment.request).await?),
@@ -223,7 +223,7 @@ impl Regions {
         parts.iter().map(of).collect()
     }
 
-    /// Tries each part once, without a copy and without a future of its own. The division brings up again what has had no effect.
+    /// Tries each part once, without a copy and without a future of its own. The division retries the parts that had no effect.
     async fn write_parts_at_once(
         &self,
         division: &mut Division,

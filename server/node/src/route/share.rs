@@ -1,22 +1,22 @@
-//! A Store's *share*: the slots that it leads. Clients of Redis Cluster ask every master, and expect each to answer for its share.
+//! A node's *share*: the slots that it leads. Clients of Redis Cluster ask every master, and expect each to answer for its share.
 //!
 //! # Scans
 //!
-//! A client scans the masters at different times. A slot that changes its master meanwhile may go to a Store that the client has finished,
+//! A client scans the masters at different times. A slot that changes its master meanwhile may go to a node that the client has finished,
 //! or does not know. So a cursor of a share holds only until any master changes. The scan then begins again, and covers all slots as for
 //! a plain client. It returns keys twice, which SCAN may do, and it ends however much moves.
 //!
-//! A slot may also change its master between the last page of one Store and the first page of the next. So a scan covers all slots from
-//! the start if its Store has just lost slots: any while the client was connected, or some with keys. A restart counts as such a loss.
+//! A slot may also change its master between the last page of one node and the first page of the next. So a scan covers all slots from
+//! the start if its node has just lost slots: any while the client was connected, or some with keys. A restart counts as such a loss.
 //!
 //! | cursor | the scan covers |
 //! |---|---|
 //! | 0 | the share |
 //! | below 2^46 | all slots, from this position on |
 //! | [`ALL_SLOTS`] | all slots, from the start |
-//! | above it | the share, from the position that this Store has kept under that number. If it has none: all slots, from the start |
+//! | above it | the share, from the position that this node has kept under that number. If it has none: all slots, from the start |
 //!
-//! The numbers begin at random, so those of another Store or an earlier process are unknown. They stay below 2^53, because some clients
+//! The numbers begin at random, so those of another node or an earlier process are unknown. They stay below 2^53, because some clients
 //! keep them in a double.
 
 use std::collections::{BTreeSet, VecDeque};
@@ -37,31 +37,31 @@ use crate::region::outcome::Failure;
 pub(super) const ALL_SLOTS: u64 = 1 << 46;
 const ALL_SLOTS_TEXT: &[u8] = b"70368744177664";
 
-/// The first number of a position is drawn from this many.
+/// The size of the random range from which the first cursor number is drawn.
 const FIRST_NUMBERS: u64 = 1 << 52;
 
-/// The positions that are kept. A client whose position is forgotten gets all slots.
+/// The most positions kept. A scan whose position is forgotten restarts, and covers all slots.
 const MOST_POSITIONS: usize = 1 << 17;
 
-/// The longest pause of a client between the scans of two masters that is allowed for.
+/// The longest supported pause of a client between the scans of two masters.
 const LONGEST_PAUSE: Duration = Duration::from_secs(300);
 
 /// After this long without the Region's lock, lost slots count as having keys.
 const LOCK_TIMEOUT: Duration = Duration::from_millis(10);
 
-/// What a Store remembers of the shares.
+/// A node's state for the scans of its share.
 #[derive(Default)]
 pub(super) struct Shares {
     seen: Mutex<Seen>,
-    /// When this Store has last lost slots, and when some with keys.
+    /// When this node last lost slots, and when it last lost slots with keys.
     lost_at: Mutex<Option<Instant>>,
     lost_keys_at: Mutex<Option<Instant>>,
 }
 
-/// All shares at the last call of [`Regions::share`], and the scans since they are so.
+/// All shares at the last call of [`Regions::share`], and the scan positions since they last changed.
 #[derive(Default)]
 struct Seen {
-    /// The term tells of a leader that has gone and come back.
+    /// The term reveals a leader that has gone and come back.
     masters: Vec<(Owner, Option<(StoreId, Term)>)>,
     /// Counts the changes of the masters.
     version: u64,
@@ -71,7 +71,7 @@ struct Seen {
 }
 
 impl Shares {
-    /// This Store has led these slots of a Region until now.
+    /// Records that this node no longer leads these slots of a Region.
     pub(super) fn note_loss(&self, region: &Region, slots: &[SlotRange]) {
         *self.lost_at.lock() = Some(Instant::now());
         // The keys of a move may be purged already.
@@ -105,7 +105,7 @@ impl Shares {
     }
 }
 
-/// This Store's share at one moment.
+/// This node's share at one moment.
 pub(super) struct Share {
     pub(super) slots: Slots,
     pub(super) version: u64,
@@ -117,7 +117,7 @@ fn is_of_share(cursor: u64) -> bool {
 }
 
 impl Regions {
-    /// The ways to the Regions that have slots.
+    /// The routes to the Regions that have slots.
     pub fn serving(&self) -> Vec<Target> {
         let owners = self.owners();
         let ids: BTreeSet<_> = owners.ranges().iter().map(|it| it.region).collect();
@@ -135,7 +135,7 @@ impl Regions {
         })
     }
 
-    /// Whether this Store has a link to the Root's leader, or is that leader.
+    /// Whether this node has a link to the Root's leader, or is that leader.
     pub fn reaches_root(&self) -> bool {
         self.root.leader().is_some_and(|it| self.store.reaches(it))
     }
@@ -155,7 +155,7 @@ impl Regions {
         }
     }
 
-    /// An error if a Region has no leader: its keys would be in nobody's answer.
+    /// This node's share, after all leaders are confirmed. Fails if a Region has no leader: no node would return its keys.
     pub(super) async fn confirmed_share(&self) -> Result<Share, Failure> {
         let serving = self.serving();
         try_join_all(serving.iter().map(|it| self.confirm_leader(it.id()))).await?;
@@ -192,7 +192,7 @@ impl Regions {
             return Ok((cursor, None));
         }
         if cursor == 0 {
-            // First: a Store that was frozen learns of its loss here.
+            // Confirm first: a node that was frozen learns of its lost slots here.
             let share = self.confirmed_share().await?;
             let lost_at = *self.shares.lost_keys_at.lock();
             let may_have_missed = lost_at.is_some_and(|at| at.elapsed() < LONGEST_PAUSE);
@@ -203,12 +203,12 @@ impl Regions {
         Ok(position.map_or((0, None), |position| (position, Some(share))))
     }
 
-    /// An earlier process of this Store may have led any slot.
+    /// Counts a restart as a loss of slots: an earlier process of this node may have led any slot.
     pub fn note_restart(&self) {
         *self.shares.lost_keys_at.lock() = Some(Instant::now());
     }
 
-    /// The cursor with which SCAN runs for a cluster client that has sent `text`, and has `connected` then.
+    /// The cursor that SCAN uses for a cluster client that has sent the cursor `text`, and connected at `connected`.
     pub fn cursor_for<'a>(&self, text: &'a [u8], connected: Instant) -> &'a [u8] {
         let may_have_missed = || {
             let lost_at = *self.shares.lost_at.lock();

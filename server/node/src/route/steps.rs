@@ -1,4 +1,4 @@
-//! Sends steps of sharding to their Regions, from any Store.
+//! Sends shard commands to their Regions, from any node.
 
 use std::sync::Arc;
 
@@ -17,14 +17,14 @@ use crate::region::Region;
 use crate::region::outcome::{AGAIN, Failure, Refusal};
 use crate::rpc::remote::{fit_slots, get_link};
 
-/// How many leaders may be lost while a step is on its way.
+/// The most leaders that may be lost while a shard command is on its way.
 const MOST_TRIES: usize = 4;
 
-/// The request for a step. The balancer's steps count only at the `revision` of the map.
+/// The request for a shard command. The balancer's commands take effect only at this `revision` of the map.
 pub fn step_request(region: RegionId, action: Action, revision: u64) -> Request {
-    // Any other Region exists only from that level on, and gets its own level by a step.
+    // A Region other than the Root exists only from the sharding level on, and gets its own level by a shard command.
     let level = match action {
-        // The other steps about seats follow this one.
+        // The other shard commands about placement come after this one.
         Action::Replicas(_) => PLACEMENT,
         Action::Follow(_) => CLUSTER_COPIES,
         Action::Recover(_) => HEIRS,
@@ -44,12 +44,12 @@ pub fn step_request(region: RegionId, action: Action, revision: u64) -> Request 
 }
 
 impl Regions {
-    /// Puts a step into the log of a Region. [`Failure::Elsewhere`] if this Store knows no such Region.
+    /// Puts a shard command into the log of a Region. [`Failure::Elsewhere`] if this node knows no such Region.
     pub async fn step(&self, region: RegionId, action: Action) -> Result<StepOutcome, Failure> {
         self.step_at(region, action, 0).await
     }
 
-    /// The same for a step that may be executed twice. So it is sent again while its outcome is unknown, or its leader has a successor.
+    /// Logs a shard command that may safely run twice. Resends it if its outcome is unknown, or its leader has a successor.
     pub async fn step_surely(
         &self,
         region: RegionId,
@@ -73,7 +73,7 @@ impl Regions {
         Err(AGAIN)
     }
 
-    /// The same for a step that counts only at this revision of the map.
+    /// Logs a shard command that takes effect only at this revision of the map.
     pub async fn step_at(
         &self,
         region: RegionId,
@@ -106,7 +106,7 @@ impl Regions {
         self.by_any_way(source, fit).await
     }
 
-    /// The [link](Region::link) of any Region, as this Store's replica or the leader has it.
+    /// The [link](Region::link) of any Region, as this node's replica or the leader has it.
     pub async fn link_of(&self, region: RegionId) -> Result<Option<Primary>, Failure> {
         let ask = |target| async move {
             if let Target::Replica(region) = target {
@@ -118,7 +118,7 @@ impl Regions {
         self.by_any_way(region, ask).await
     }
 
-    /// On another thread, because it waits for the lock.
+    /// The first slots of a batch that fit one move. Runs on another thread, because it waits for the lock.
     pub(super) async fn fit(
         &self,
         source: Arc<Region>,

@@ -1,7 +1,7 @@
-//! The Regions of this Store, and which of them has each slot.
+//! The Regions of this node, and which of them has each slot.
 //!
-//! The owners are a hint: a Region refuses what is not its own. They come from this Store's replicas, and from such refusals, so a Store
-//! whose replicas lag still finds the way.
+//! The slot owners are only a hint: a Region refuses slots that it does not own. The hints come from this node's replicas and from such
+//! refusals, so a node whose replicas lag still finds the right Region.
 
 use std::collections::BTreeMap;
 use std::convert::Infallible;
@@ -21,34 +21,34 @@ use super::remote::Remote;
 use super::{Regions, Target};
 use crate::region::{Region, Root};
 
-/// See the module's page.
+/// The routing table: local replicas, placed Regions and slot owners.
 #[derive(Default)]
 pub(super) struct Table {
     /// Ascending, so the Root is the first.
     regions: ArcSwap<Vec<Arc<Region>>>,
-    /// All Regions that have seats, whether this Store has one or not.
+    /// All placed Regions, whether or not this node has a replica.
     remotes: ArcSwap<BTreeMap<RegionId, Arc<Remote>>>,
     owners: ArcSwap<Owners>,
-    /// Tells when a Region comes, goes, executes a step or has another leader. Its lock lets one thread at a time change the table.
+    /// Signals when a Region comes, goes, executes a shard command or changes its leader. Its lock serializes changes of the table.
     changes: watch::Sender<()>,
-    /// See [`Regions::doubt`].
+    /// Whether a question of [`Regions::doubt`] is under way.
     is_doubting: AtomicBool,
 }
 
 impl Regions {
-    /// The Region whose log holds what concerns the whole cluster: members, level, map and catalog.
+    /// The Region whose log holds the cluster-wide state: members, level, map and catalog.
     #[inline]
     pub fn root(&self) -> &Root {
         &self.root
     }
 
-    /// Whether the cluster is sharded, as far as this Store knows.
+    /// Whether the cluster is sharded, as far as this node knows.
     #[inline]
     pub fn is_sharded(&self) -> bool {
         self.root.is_sharded()
     }
 
-    /// A Region, if this Store has it.
+    /// A Region, if this node has it.
     pub fn get(&self, id: RegionId) -> Option<Arc<Region>> {
         let regions = self.table.regions.load();
         regions
@@ -57,22 +57,22 @@ impl Regions {
             .map(|at| Arc::clone(&regions[at]))
     }
 
-    /// A Region that has seats, as any Store knows it.
+    /// A placed Region, as any node knows it.
     pub fn remote(&self, id: RegionId) -> Option<Arc<Remote>> {
         self.table.remotes.load().get(&id).cloned()
     }
 
-    /// Whether the cluster gives its Regions seats, as far as this Store knows.
+    /// Whether the cluster places its Regions on chosen nodes, as far as this node knows.
     pub fn is_placed(&self) -> bool {
         self.is_sharded() && self.root.shard().map().is_placed()
     }
 
-    /// All Regions of this Store, the Root first.
+    /// All Regions of this node, the Root first.
     pub fn each(&self) -> Vec<Arc<Region>> {
         Vec::clone(&self.table.regions.load())
     }
 
-    /// Whether a Region of this Store passes `test`. Where there is only the Root, it costs no more than the test.
+    /// Whether a Region of this node passes `test`. Where there is only the Root, it costs no more than the test.
     #[inline]
     pub fn any(&self, test: impl Fn(&Region) -> bool) -> bool {
         match self.is_sharded() {
@@ -81,12 +81,12 @@ impl Regions {
         }
     }
 
-    /// The way to the Region that is thought to serve a slot.
+    /// The route to the Region that is thought to serve a slot.
     pub fn of(&self, slot: Slot) -> Option<Target> {
         self.target(RegionId(self.table.owners.load().of(slot).region))
     }
 
-    /// The Region for which another Store has made a request.
+    /// The Region for which another node has made a request.
     pub fn named_by(&self, request: &Request) -> Option<Arc<Region>> {
         match request.region {
             0 => Some(Arc::clone(&self.root)),
@@ -94,22 +94,22 @@ impl Regions {
         }
     }
 
-    /// The newest that this Store knows of all slots.
+    /// The newest known owners of all slots.
     pub fn owners(&self) -> Arc<Owners> {
         self.table.owners.load_full()
     }
 
-    /// Tells when a Region comes, goes, or changes its [`Region::shard`] or its leader.
+    /// Signals when a Region comes, goes, or changes its [`Region::shard`] or its leader.
     pub fn subscribe(&self) -> watch::Receiver<()> {
         self.table.changes.subscribe()
     }
 
-    /// Wakes those who [subscribe](Self::subscribe).
+    /// Wakes the [subscribers](Self::subscribe).
     pub(super) fn note_change(&self) {
         self.table.changes.send_replace(());
     }
 
-    /// This Store has another Region.
+    /// Adds a replica to this node's table, and follows its slots and its leader.
     pub fn add(&self, region: Arc<Region>) {
         self.change_regions(|regions| {
             regions.insert(
@@ -158,7 +158,7 @@ impl Regions {
         ended.values().for_each(|remote| remote.end());
     }
 
-    /// This Store has a Region no more. Its tasks end, and requests for it are routed anew.
+    /// Removes a replica from this node's table. Its tasks end, and requests for it are routed anew.
     pub fn remove(&self, id: RegionId) -> Option<Arc<Region>> {
         let region = self.get(id)?;
         self.change_regions(|regions| regions.retain(|it| it.id() != id));
@@ -166,13 +166,13 @@ impl Regions {
         Some(region)
     }
 
-    /// Runs `work` for every replica of this Store, also for later ones, until it is done or the replica is removed.
+    /// Runs `work` for every replica of this node, also for later ones, until it is done or the replica is removed.
     pub async fn for_each_region<F: Future>(&self, work: impl Fn(Arc<Region>) -> F) -> Infallible {
         let until_ended = |region: Arc<Region>| Arc::clone(&region).until_ended(work(region));
         self.for_each(|| self.each(), until_ended).await
     }
 
-    /// Runs `work` for every Region that has seats, also for later ones.
+    /// Runs `work` for every placed Region, also for later ones.
     pub async fn for_each_remote<F: Future>(&self, work: impl Fn(Arc<Remote>) -> F) -> Infallible {
         let all = || self.table.remotes.load().values().cloned().collect();
         self.for_each(all, work).await
@@ -184,7 +184,7 @@ impl Regions {
         work: impl Fn(Arc<T>) -> F,
     ) -> Infallible {
         let (mut changes, mut running) = (self.subscribe(), FuturesUnordered::new());
-        // By address, because a Store may get a Region again. The weak pointer keeps the address from being used again.
+        // By address, because a node may get a Region again. The weak pointer keeps the address from being used again.
         let mut begun = BTreeMap::<usize, Weak<T>>::new();
         loop {
             begun.retain(|_, it| it.strong_count() > 0);
@@ -203,7 +203,7 @@ impl Regions {
         }
     }
 
-    /// Asks the leader of a Region for its slots, in the background. A Store that redirects its clients gets no refusals to learn from.
+    /// Asks the leader of a Region for its slots, in the background. A node that redirects its clients gets no refusals to learn from.
     pub fn doubt(&self, target: Target) {
         self.look_for_leader(&target);
         if let Target::Replica(region) = target
@@ -218,7 +218,7 @@ impl Regions {
         }
     }
 
-    /// Asks each new leader for its slots. After a restart, this tells where they are long before the log does.
+    /// Asks each new leader for its slots. After a restart, this finds the owners long before the log does.
     async fn follow_leaders(self, region: Arc<Region>) {
         let (mut leaders, mut has_led) = (region.subscribe_leader(), region.leads());
         while leaders.changed().await.is_ok() {
@@ -236,7 +236,7 @@ impl Regions {
         }
     }
 
-    /// Sends a request without commands. Its refusal tells all that the leader knows.
+    /// Sends a request without commands. A refusal lists the owners that the leader knows.
     async fn ask_leader(&self, region: &Region) {
         let request = Request {
             region: region.id().get(),
@@ -252,7 +252,7 @@ impl Regions {
         }
     }
 
-    /// Takes over what is newer.
+    /// Adopts the reported owners that are newer than the known ones.
     pub(super) fn learn(&self, told: &[Owner]) {
         if self.table.owners.load().lacks(told) {
             self.table.changes.send_modify(|()| {

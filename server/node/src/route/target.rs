@@ -1,4 +1,4 @@
-//! The two ways in which a Store reaches a Region.
+//! The two ways in which a node reaches a Region.
 
 use std::sync::Arc;
 
@@ -13,12 +13,12 @@ use super::sender::{NodeView, Route};
 use crate::region::Region;
 use crate::region::outcome::{AGAIN, Failure};
 
-/// Where this Store's requests for a Region begin.
+/// This node's route to a Region.
 #[derive(Clone)]
 pub enum Target {
-    /// Its own replica, which follows the log.
+    /// Through the local replica, which follows the log.
     Replica(Arc<Region>),
-    /// It has no replica, or one that joins or leaves.
+    /// Through other nodes: this node has no replica, or its replica is joining or leaving.
     Remote(Arc<Remote>),
 }
 
@@ -31,7 +31,7 @@ impl Target {
         }
     }
 
-    /// The replica, if that is the way.
+    /// The local replica, if the route uses it.
     #[inline]
     pub fn replica(&self) -> Option<&Arc<Region>> {
         match self {
@@ -40,7 +40,7 @@ impl Target {
         }
     }
 
-    /// The Store of the leader, if one is known.
+    /// The node of the leader, if one is known.
     #[inline]
     pub fn leader(&self) -> Option<StoreId> {
         match self {
@@ -57,7 +57,7 @@ impl Target {
         }
     }
 
-    /// Ready when the leader that is known is not this one.
+    /// Ready when the known leader differs from `leader`.
     pub async fn until_other_leader(&self, leader: Option<StoreId>) {
         match self {
             Self::Replica(region) => {
@@ -71,7 +71,7 @@ impl Target {
         }
     }
 
-    /// Ready when another Store is known to lead. A `leader` that is frozen or cut off says nothing, and its link breaks seconds later.
+    /// Ready when another node is known to lead. A `leader` that is frozen or cut off says nothing, and its link breaks seconds later.
     pub(super) async fn until_successor(&self, leader: StoreId) {
         let is_other = |now: &Option<StoreId>| now.is_some_and(|it| it != leader);
         match self {
@@ -85,7 +85,7 @@ impl Target {
         }
     }
 
-    /// The answer of `leader` to a question that changes nothing. If it has a successor first, that one is to be asked.
+    /// Awaits the response of `leader` to a question that changes nothing. If a successor appears first, the caller must try again.
     pub async fn answer_of<T, E: Into<Failure>>(
         &self,
         leader: StoreId,
@@ -147,7 +147,7 @@ impl Route for Target {
 }
 
 impl Regions {
-    /// The way to a Region. `None` if it has ended, or this Store does not know it yet.
+    /// The route to a Region. `None` if it has ended, or this node does not know it yet.
     pub fn target(&self, id: RegionId) -> Option<Target> {
         match (self.get(id), self.remote(id)) {
             (Some(region), Some(remote)) if remote.is_taken_here() || region.leads() => {
@@ -158,12 +158,12 @@ impl Regions {
         }
     }
 
-    /// This Store's replica of a Region, if that is the way to it.
+    /// This node's replica of a Region, if the route uses it.
     pub fn replica(&self, id: RegionId) -> Option<Arc<Region>> {
         self.target(id)?.replica().cloned()
     }
 
-    /// The ways to all Regions that this Store knows, the Root first.
+    /// The routes to all Regions that this node knows, the Root first.
     pub fn targets(&self) -> Vec<Target> {
         let root = self.root.shard();
         root.map()
@@ -172,7 +172,7 @@ impl Regions {
             .collect()
     }
 
-    /// Runs `work` on the way to a Region, and again if that way changes. [`Failure::Elsewhere`] if there is none.
+    /// Runs `work` with the route to a Region, and again if the route changes. [`Failure::Elsewhere`] if there is no route.
     pub(super) async fn by_any_way<T, F: Future<Output = Result<T, Failure>>>(
         &self,
         id: RegionId,

@@ -1,4 +1,4 @@
-//! The units of a segment: each command or transaction, with the slot that it needs.
+//! Splits a batch into its commands or transactions, each with the slot that it needs.
 
 use std::ops::Range;
 
@@ -15,9 +15,9 @@ use crate::region::outcome::{Failure, Refusal};
 use crate::region::segment::{Facts, Segment};
 use crate::store::unreadable;
 
-/// What has one reply.
+/// A command or a transaction. It has one reply.
 pub(super) struct Unit {
-    /// Its place among the segment's framed commands.
+    /// Its place among the batch's framed commands.
     pub(super) bytes: Range<usize>,
     pub(super) facts: Facts,
     pub(super) reach: Reach,
@@ -67,7 +67,7 @@ impl Unit {
     }
 }
 
-/// The reach of both as one step.
+/// The reach of two commands that run atomically.
 fn together(one: Reach, other: Reach) -> Reach {
     match one.within(None).and_then(|slot| other.within(slot)) {
         Ok(slot) => slot.map_or(Reach::Anywhere, Reach::Slot),
@@ -75,7 +75,7 @@ fn together(one: Reach, other: Reach) -> Reach {
     }
 }
 
-/// The only unit of a segment, if it has no more.
+/// The only command or transaction of a batch. `None` if the batch has several.
 pub(super) fn only(Segment { request, facts }: &Segment) -> Option<Unit> {
     let transaction = request.transaction.as_deref();
     if transaction.map_or(facts.commands > 1, |it| !it.next.is_empty()) {
@@ -102,7 +102,7 @@ pub(super) fn slot_of_only(segment: &Segment) -> Result<Option<Slot>, Failure> {
         .map_err(|text| Failure::Refused(Refusal::Sharded(text)))
 }
 
-/// All units of a segment.
+/// All commands or transactions of a batch.
 pub(super) fn all(segment: &Segment) -> Vec<Unit> {
     if let Some(unit) = only(segment) {
         return vec![unit];
@@ -120,14 +120,14 @@ pub(super) fn all(segment: &Segment) -> Vec<Unit> {
     units
 }
 
-/// How many of these units may run side by side; at least the first. If the pipeline `is_ordered`, a divided command runs alone.
+/// How many leading commands may run in parallel; at least one. If the pipeline `is_ordered`, a divided command runs alone.
 pub(super) fn wave_len(units: &[Unit], is_ordered: bool) -> usize {
     let has_keys = |unit: &Unit| {
         matches!(unit.reach, Reach::Slot(_)) || (unit.join().is_some() && !is_ordered)
     };
     let mut has_new_script = false;
     let joins = |unit: &&Unit| {
-        // Its Region can get the script only when another one has it.
+        // EVALSHA waits for an earlier EVAL: its Region can get the script only after another Region has it.
         let waits = unit.needs_script && has_new_script;
         has_new_script |= unit.brings_script;
         !waits
@@ -139,7 +139,7 @@ pub(super) fn wave_len(units: &[Unit], is_ordered: bool) -> usize {
     units.iter().take_while(joins).count().max(1)
 }
 
-/// The Region of a slot. What needs none runs in the Root.
+/// The Region of a slot. A command without a slot runs in the Root.
 pub(super) fn region_of(slot: Option<Slot>, owners: &Owners) -> RegionId {
     slot.map_or(FIRST_REGION, |slot| RegionId(owners.of(slot).region))
 }

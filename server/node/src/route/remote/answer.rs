@@ -1,4 +1,4 @@
-//! Answers the questions of other Stores about a Region with seats.
+//! Answers the questions of other nodes about a placed Region.
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -16,12 +16,12 @@ use crate::region::outcome::{AGAIN, Failure};
 use crate::route::{Regions, catalog};
 use crate::rpc::remote::RegionCall;
 
-/// How long a question for an outcome waits here, and the time between two looks. The other Store then asks again.
+/// How long a query for an outcome waits here, and the poll interval. After the timeout the other node asks again.
 const OUTCOME_PATIENCE: Duration = Duration::from_millis(500);
 const LOOK_INTERVAL: Duration = Duration::from_millis(5);
 
 impl Regions {
-    /// The encoded answer to a question of the Store `from`. After a failure that Store asks again, or another one.
+    /// The encoded answer to a question of the node `from`. After a failure that node asks again, or another one.
     pub async fn answer(
         &self,
         from: StoreId,
@@ -73,7 +73,7 @@ impl Regions {
         })
     }
 
-    /// This Store's replica, once it has everything that was acknowledged.
+    /// This node's replica, once it has everything that was acknowledged.
     async fn current(&self, id: RegionId) -> Result<Arc<Region>, Failure> {
         let region = self.replica(id).ok_or(AGAIN)?;
         if !region.has_lease() {
@@ -108,7 +108,7 @@ async fn verdict(region: &Region, outcome: Outcome) -> Result<pb::Verdict, Failu
         region.barrier().await?;
     }
     loop {
-        // Before the look: the entries of the request's term are all kept by then.
+        // Read this before the kept replies: by then, all entries of the request's term are kept.
         let is_over = outcome.is_dismissed || region.outstanding().has_passed(Term(origin.term));
         let kept = region.machine().kept_replies();
         let is =

@@ -1,15 +1,15 @@
 //! Reaches a Region without a replica of it.
 //!
-//! Requests go to the leader, as from a follower. What a follower knows from its log, this Store asks the Stores that have seats:
+//! Requests go to the leader, as from a follower. A follower learns the following from its log; this node asks the replicas instead:
 //!
-//! | what | how | if the Store that is asked goes |
+//! | information | source | if the node that is asked fails |
 //! |---|---|---|
-//! | the leader | a new one announces itself. After a refusal, all seats are asked | the others answer |
+//! | the leader | a new leader announces itself. After a refusal, all replicas are asked | the others answer |
 //! | the outcome of a write whose leader does not answer | all replicas keep the response (`machine::request::kept_replies`) | the others answer |
-//! | whether a watched key has changed | the watch lodges at one replica (`route::watch`) | EXEC answers null |
+//! | whether a watched key has changed | a remote watch at one replica (`route::watch`) | EXEC answers null |
 //! | messages, key events and invalidations | a feed from the leader (`services::feeds`) | the next leader goes on |
 //!
-//! An idle Store asks nothing. `answer` is the other end.
+//! An idle node asks nothing. `state` holds this node's knowledge of the Region, and `answer` is the replicas' side.
 
 mod answer;
 mod state;
@@ -33,10 +33,10 @@ use crate::rpc::remote::{announce_leader, get_leader, get_outcome};
 
 pub use state::Remote;
 
-/// Between two questions for an outcome to a Store that does not answer.
+/// The delay between two queries for an outcome to a node that does not respond.
 const RETRY_INTERVAL: Duration = Duration::from_millis(50);
 
-/// A leader that takes longer to tell of its disks may be frozen.
+/// The timeout for asking a leader about its disks. A slower leader may be frozen.
 const LOOK_PATIENCE: Duration = Duration::from_millis(250);
 
 fn sight_of(region: &Region) -> Sight {
@@ -67,8 +67,8 @@ impl Regions {
         self.held_in(target, true, attempt).await
     }
 
-    /// An entry behind everything that was acknowledged in a Region. Its leader is known afterwards. With `syncs`, all replicas are
-    /// asked to sync their logs up to there.
+    /// Returns an index that covers every write acknowledged in a Region. Its leader is known afterwards. With `syncs`, all replicas are
+    /// asked to sync their logs up to that index.
     pub async fn confirm(&self, remote: &Arc<Remote>, syncs: bool) -> Result<LogIndex, Failure> {
         let (target, confirms) = (Target::Remote(Arc::clone(remote)), true);
         let look = Look { confirms, syncs };
@@ -77,7 +77,7 @@ impl Regions {
         Ok(LogIndex(sight.executed))
     }
 
-    /// Whether a Region's disks are too full to take slots. Without seats, all Regions share the disks. False if nobody tells.
+    /// Whether a Region's disks are too full to take slots. Without placement, all Regions share the disks. False if no leader responds.
     pub async fn lacks_room_for_slots(&self, id: RegionId) -> bool {
         let Some(target) = self.target(id).filter(|_| self.remote(id).is_some()) else {
             return self.any(Region::is_low_on_disk);
@@ -94,7 +94,7 @@ impl Regions {
         }
     }
 
-    /// Asks all seats for the leader, in the background. A replica needs no help.
+    /// Asks all replicas for the leader, in the background. Does nothing if the route is a local replica.
     pub fn look_for_leader(&self, target: &Target) {
         let Target::Remote(remote) = target else {
             return;
@@ -113,18 +113,18 @@ impl Regions {
         }
     }
 
-    /// Tells all Stores that this one leads a Region. Otherwise they would go on sending requests to a leader that is frozen.
+    /// Tells all nodes that this one leads a Region. Otherwise they would go on sending requests to a leader that is frozen.
     pub(super) fn announce(&self, region: &Region) {
         let (id, sight) = (region.id(), sight_of(region));
         for store in self.store.others() {
             let own = Arc::clone(&self.store);
-            // Who misses it asks.
+            // A node that misses the announcement asks later.
             let tell = async move { announce_leader(id, sight).call(&own, store).await };
             self.store.background.spawn(tell);
         }
     }
 
-    /// What the replicas say of a request. It takes until one is certain, or all say that they never will be.
+    /// Asks the replicas for a request's outcome. Waits until one is certain, or all report that they never will be.
     pub(super) async fn ask_for_verdict(&self, remote: &Remote, outcome: Outcome) -> Verdict {
         let question = &get_outcome(remote.id, outcome);
         let ask = |store| async move {

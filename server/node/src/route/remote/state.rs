@@ -14,17 +14,17 @@ use storage::proto::remote::Sight;
 use storage::proto::shard::Placement;
 use tokio::sync::watch;
 
-/// A Region with seats, as any Store knows it.
+/// A placed Region, as any node knows it.
 pub struct Remote {
     pub(super) id: RegionId,
-    /// As this Store's Root tells it.
+    /// The placement according to this node's replica of the Root.
     placement: ArcSwap<Placement>,
     is_taken_here: AtomicBool,
-    /// The newest that was heard.
+    /// The newest known leadership.
     leadership: watch::Sender<Leadership>,
     /// An entry that a replica has executed.
     executed: AtomicU64,
-    /// The Stores that are being asked for the leader.
+    /// The nodes that are being asked for the leader.
     pub(super) asked: Mutex<BTreeSet<StoreId>>,
     outstanding: Arc<Outstanding>,
     notices: Notices,
@@ -52,12 +52,12 @@ impl Remote {
         self.id
     }
 
-    /// Its seats.
+    /// The nodes that have its replicas.
     pub fn placement(&self) -> Arc<Placement> {
         self.placement.load_full()
     }
 
-    /// Takes over what the Root tells the Store `own`.
+    /// Adopts the placement from the Root. `own` is this node.
     pub(in crate::route) fn follow(&self, placement: &Placement, own: StoreId) {
         if **self.placement.load() != *placement {
             self.placement.store(Arc::new(placement.clone()));
@@ -76,7 +76,7 @@ impl Remote {
     }
 
     pub(in crate::route) async fn until(&self, is_so: impl Fn(&Leadership) -> bool) {
-        // The sender is this one's own.
+        // This cannot fail: `self` owns the sender.
         let _ = self.leadership.subscribe().wait_for(is_so).await;
     }
 
@@ -85,7 +85,7 @@ impl Remote {
         &self.outstanding
     }
 
-    /// An entry that is as new as all writes that were answered to this Store. Later requests can only be behind it.
+    /// An index that covers all writes acknowledged to this node. Later requests get higher indexes.
     pub fn executed(&self) -> LogIndex {
         LogIndex(self.executed.load(Ordering::Relaxed))
     }
@@ -98,7 +98,7 @@ impl Remote {
         }
     }
 
-    /// Only a later leader takes the place of a known one. A candidate's term means nothing: it may be cut off.
+    /// Records leader info. Only a later leader replaces a known one. A candidate's term is ignored: the candidate may be cut off.
     pub fn learn(&self, sight: &Sight) {
         self.executed.fetch_max(sight.executed, Ordering::Relaxed);
         let told = leadership_of(self.id, sight);
@@ -118,7 +118,7 @@ impl Remote {
 
     /// Ready when the Region has ended.
     pub async fn ended(&self) {
-        // The sender is this one's own.
+        // This cannot fail: `self` owns the sender.
         let _ = self.has_ended.subscribe().wait_for(|it| *it).await;
     }
 }

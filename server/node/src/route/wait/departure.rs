@@ -1,6 +1,6 @@
-//! A Store without seats takes its blocked clients out of all queues before it is removed.
+//! Before a node without placed replicas is removed, it takes its blocked clients out of all queues.
 //!
-//! Its links end with the removal, and no replica here could tell it what was taken for them. So the Root's leader waits for this.
+//! The removal ends its links, and no local replica could show which elements were popped for them. So the Root's leader waits for this.
 
 use std::sync::atomic::{AtomicUsize, Ordering};
 use std::time::Duration;
@@ -9,14 +9,14 @@ use tokio::time::sleep;
 
 use crate::route::Regions;
 
-/// Between two looks whether the removal is done, or given up.
+/// The poll interval while the removal is neither done nor given up.
 const LOOK_INTERVAL: Duration = Duration::from_millis(10);
 
-/// The clients that may be in the queue of a Region that this Store lacks.
+/// Counts the remote waiters: clients that may be in the queue of a Region that this node lacks.
 #[derive(Default)]
 pub(in crate::route) struct Abroad(AtomicUsize);
 
-/// One of them.
+/// Counts one remote waiter until it is dropped.
 pub(super) struct Permit<'a>(&'a Abroad);
 
 impl Drop for Permit<'_> {
@@ -26,7 +26,7 @@ impl Drop for Permit<'_> {
 }
 
 impl Regions {
-    /// Whether only the Root is left to remove this Store.
+    /// Whether only the Root is left to remove this node.
     pub(super) fn departs(&self) -> bool {
         let (shard, own) = (self.root.shard(), self.store.id);
         let map = shard.map();
@@ -34,15 +34,15 @@ impl Regions {
             && map.placements.values().all(|it| it.seat_of(own).is_none())
     }
 
-    /// Whether this Store knows that it departs, and no job can be on its way to it.
+    /// Whether this node knows that it departs, and no element can be on its way to it.
     pub fn is_ready_to_depart(&self) -> bool {
         self.departs() && self.abroad.0.load(Ordering::SeqCst) == 0
     }
 
-    /// Ready when a client may enter such a queue. `None` once this Store is removed.
+    /// Ready when a client may enter a remote queue. `None` once this node is removed.
     pub(super) async fn permit(&self) -> Option<Permit<'_>> {
         while !self.was_removed() {
-            // Before the look, so that `is_ready_to_depart` cannot miss it.
+            // Count before the check, so that `is_ready_to_depart` cannot miss this client.
             self.abroad.0.fetch_add(1, Ordering::SeqCst);
             let permit = Permit(&self.abroad);
             if !self.departs() {

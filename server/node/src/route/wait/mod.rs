@@ -1,11 +1,11 @@
 //! Blocking commands: BLPOP and related commands, XREAD and XREADGROUP with BLOCK.
 //!
-//! The clients of all Stores wait in one queue at the leader ([`machine::waits`]). So they are served in order of arrival, and a
-//! client's command usually shares a log entry with the write that supplied its data. After a leader change, the client's Store resends
+//! The clients of all nodes wait in one queue at the leader ([`machine::waits`]). So they are served in order of arrival, and a
+//! client's command usually shares a log entry with the write that supplied its data. After a leader change, the client's node resends
 //! the request with the time already waited. If the leader does not answer, the log shows the outcome, as for any forwarded write.
 //!
-//! No element is taken twice. One that was taken for a client that cannot get it any more is put back by the client's Store. Only that
-//! Store knows whether the client has got it. So if the Store dies, the elements that were on their way to it are lost.
+//! No element is popped twice. If a client can no longer receive its element, the client's node puts it back (`put_back`). Only that node
+//! knows whether the client has received it. So if the node dies, the elements that were on their way to it are lost.
 
 mod departure;
 mod put_back;

@@ -1,4 +1,4 @@
-//! Puts back what was taken for a client that cannot get it.
+//! Puts back the elements that were popped for a client that cannot receive them.
 //!
 //! This is an ordinary write, with the usual events: a push to the end from which the elements came, or a ZADD. Other clients may see the
 //! key without the elements for a moment.
@@ -16,10 +16,10 @@ use crate::region::outcome::{self, Failure, Refusal};
 use crate::region::segment::Segment;
 use crate::route::Regions;
 
-/// How long the write is tried while there is no leader, or no room. Then the log tells what is lost.
+/// How long the write is retried while there is no leader, or no room. Then a warning in the log reports the loss.
 const PATIENCE: Duration = Duration::from_secs(60);
 
-/// Between two tries.
+/// The delay between two tries.
 const RETRY_INTERVAL: Duration = Duration::from_millis(100);
 
 impl Regions {
@@ -35,7 +35,7 @@ impl Regions {
             db: taker.db,
             protocol: 2,
             commands: commands.freeze(),
-            // The element exists nowhere else, and this Store may stop before the pause ends.
+            // The element exists nowhere else, and this node may stop before the pause ends.
             heeds_pause: Some(false),
             ..Request::default()
         });
@@ -70,7 +70,7 @@ async fn write(regions: &Regions, segment: &Segment) -> Result<(), String> {
             }
             Err(failure) => failure,
         };
-        // After an unknown outcome a second try might make two jobs of one.
+        // After an unknown outcome, a second try might duplicate the element.
         let is_final = matches!(
             failure,
             Failure::Unknown | Failure::Refused(Refusal::NoMember)

@@ -1,11 +1,11 @@
-//! Watches in a Region that the client's Store lacks. They *lodge* at the Store that leads at the first WATCH, and stay there.
+//! Remote watches: watches in a Region that the client's node lacks. The leader at the first WATCH becomes their *host*, and stays so.
 //!
 //! That host follows the keys as it does for its own clients. It is asked only when a transaction has answered null.
 //!
-//! | what goes | the watch |
+//! | what is lost | the watch |
 //! |---|---|
 //! | the client | is ended at the host |
-//! | the client's Store, or its link to the host | is dropped by the host, and counts as changed |
+//! | the client's node, or its link to the host | is dropped by the host, and counts as changed |
 //! | the host, or its replica | counts as changed, unless the recent changes decide the transaction |
 //! | the host's leadership | holds |
 
@@ -24,7 +24,7 @@ use crate::region::Region;
 use crate::route::{Regions, Target};
 use crate::rpc::remote::{add_watch, check_watch, end_watch};
 
-/// The watches that this Store hosts, by the Store of the client and their id.
+/// The watches that this node hosts, by the node of the client and their id.
 #[derive(Default)]
 pub(in crate::route) struct Lodgings(Mutex<BTreeMap<(StoreId, u64), dataset::Watch>>);
 
@@ -66,7 +66,7 @@ impl Lodgings {
 }
 
 impl Regions {
-    /// Whether the keys of a watch that this Store hosts are unchanged, after all entries that any Store has executed so far.
+    /// Whether the keys of a watch that this node hosts are unchanged, after all entries that any node has executed so far.
     pub(in crate::route) async fn check_lodged(&self, from: StoreId, id: u64) -> WatchState {
         let check = async {
             let region = self.lodgings.0.lock().get(&(from, id))?.region();
@@ -81,10 +81,10 @@ impl Regions {
         }
     }
 
-    /// Drops the watches of another Store's clients, whose ends may never arrive.
+    /// Drops the watches of another node's clients, because the messages that end them may never arrive.
     pub fn end_watches_of(&self, store: StoreId) {
         let regions = self.clone();
-        // Behind the questions that have arrived.
+        // Runs after the questions that have already arrived.
         self.store.background.spawn(async move {
             regions
                 .lodgings
@@ -95,7 +95,7 @@ impl Regions {
     }
 }
 
-/// A watch without keys, which is to lodge at the leader that has `told` of the first ones.
+/// A remote watch without keys. Its host is the leader that has reported the state of the first keys.
 pub(super) fn new(regions: &Regions, target: &Target, told: &Transaction) -> Box<Lodged> {
     let (region, id) = (target.id(), regions.store.random());
     let host = target.leader().unwrap_or(regions.store.id);
@@ -116,7 +116,7 @@ pub(super) fn new(regions: &Regions, target: &Target, told: &Transaction) -> Box
     })
 }
 
-/// Adds the keys of which a leader has `told`. False if that is to be done again, with what a leader tells then.
+/// Adds the keys whose state a leader has reported. Returns false if the caller must ask a leader again, and retry.
 pub(super) async fn add(regions: &Regions, watch: &mut Lodged, told: &Transaction) -> bool {
     let goes_on = !watch.keys.is_empty();
     let lodge = Lodge {

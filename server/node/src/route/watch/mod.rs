@@ -1,16 +1,16 @@
 //! WATCH, and transactions that depend on watched keys. `storage::dataset::watch` explains how changes are noted.
 //!
-//! The client's Store knows exactly whether a watched key has changed, up to the entry that it has executed. For later entries the leader
-//! and the replicas have a short list of changes, which a large write overflows. They then execute nothing and answer null. So a null is
-//! passed on only when this Store confirms it. Otherwise the transaction is sent again:
+//! The client's node knows exactly whether a watched key has changed, up to the entry that it has executed. For later entries the replicas
+//! have a short list of changes. If a large write overflows that list, they execute nothing and answer null. So the client gets a null only
+//! when its node confirms the change. Otherwise the transaction is sent again:
 //!
-//! - One that writes has pinned its keys by its first entry, and the pins decide the second.
-//! - One that only reads runs without the check, and this Store checks afterwards.
+//! - A transaction that writes has pinned its keys with its first entry, and the pins decide the second entry.
+//! - A transaction that only reads runs without the check, and this node checks afterwards.
 //!
 //! A watch ends with its connection, and so with its node. It survives a change of leader. It counts as changed when its node installs a
 //! snapshot, or cannot catch up in time to check a null. It also counts as changed when its slot moves, or its replica leaves.
 //!
-//! Without a replica, the client's Store leaves all this to another one (`lodged`).
+//! Without a replica, the client's node leaves all this to another node, as a remote watch (`lodged`).
 
 mod lodged;
 
@@ -37,10 +37,10 @@ pub(super) use lodged::Lodgings;
 /// How often a transaction that writes is sent; then EXEC answers null. Two tries are enough, unless a member is too old for pins.
 const MOST_TRIES: usize = 16;
 
-/// The longest wait for a Store that lags; then EXEC answers null, or WATCH an error. A single huge write may take seconds.
+/// The longest wait for a node that lags; then EXEC answers null, or WATCH an error. A single huge write may take seconds.
 const LAG_LIMIT: Duration = Duration::from_secs(30);
 
-/// Between two questions to a leader that has executed less than this Store.
+/// The poll interval for a leader that has executed less than this node.
 const ASK_INTERVAL: Duration = Duration::from_millis(5);
 
 /// Adds keys to `watch`: EXEC will do nothing if one of them changes from now on.
@@ -100,7 +100,7 @@ fn keep(place: &mut Option<Watch>, (watch, outcome): Begun) -> Result<(), Failur
     outcome
 }
 
-/// Watches keys in this Store's replica of their Region, from the entry on that its leader has `told`.
+/// Watches keys in this node's replica of their Region, from the entry that the leader has reported.
 async fn begin_here(
     regions: &Regions,
     target: &Target,
@@ -118,7 +118,7 @@ async fn begin_here(
     let since = {
         let (dataset, mut since) = (region.memory(), looked_at);
         if !dataset.remembers_changes_since(looked_at) {
-            // Too much has changed since the leader looked. WATCH is not answered yet, so it may as well begin here.
+            // Too much has changed since the leader read the keys. WATCH is not answered yet, so the watch may begin now instead.
             let look = |key: &&[u8]| dataset.watched(db, key, dataset.now_ms());
             let found: storage::Result<_> = keys.iter().map(look).collect();
             watched = found.unwrap_or_else(unreadable);
@@ -226,7 +226,7 @@ async fn send(
     Ok((!is_null).then_some(response))
 }
 
-/// The entry up to which this Store knows the keys to be unchanged. `None` if one has changed, expired or moved.
+/// The entry up to which this node knows the keys to be unchanged. `None` if one has changed, expired or moved.
 fn unchanged_up_to(regions: &Regions, watch: &Watch) -> Option<LogIndex> {
     match watch {
         Watch::Here(watch) => unchanged_in(&regions.get(watch.region())?.memory(), watch),
@@ -234,13 +234,13 @@ fn unchanged_up_to(regions: &Regions, watch: &Watch) -> Option<LogIndex> {
     }
 }
 
-/// The same as one replica knows it.
+/// The entry up to which one replica knows the keys to be unchanged.
 fn unchanged_in(dataset: &Dataset, watch: &dataset::Watch) -> Option<LogIndex> {
     let known = dataset.unchanged_up_to(watch);
     known.filter(|_| !watch.has_expired(dataset.now_ms()) && !watch.has_moved(dataset.shard()))
 }
 
-/// The same after all entries that any node has executed so far. `None` also if that is not known by `deadline`.
+/// Like `unchanged_up_to`, after all entries that any node has executed so far. `None` also if that is not known by `deadline`.
 async fn unchanged_now(regions: &Regions, watch: &Watch, deadline: Instant) -> Option<LogIndex> {
     // A known change needs no question.
     unchanged_up_to(regions, watch)?;
