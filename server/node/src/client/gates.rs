@@ -168,8 +168,8 @@ fn replicated(entry: &Entry, shared: &Shared, session: &Session) -> CommandResul
     }
 }
 
-/// Restricts REPLICAOF from Redis Sentinels. While this cluster copies a server, that server's Sentinels see it as a replica, and may point
-/// it to a new primary. They may not end the copy, or restart it after the switch: that would replace all data written since.
+/// While this cluster copies a server, that server's Sentinels see it as a replica. After a failover they may point it to the new primary.
+/// They may not end the copy, or restart it after the switch: that would replace all data written since.
 ///
 /// A refusal here also discards the rest of their transaction, which disconnects all clients.
 #[inline]

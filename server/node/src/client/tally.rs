@@ -263,8 +263,7 @@ impl Round<'_> {
         }
     }
 
-    /// Guesses the slow commands, as only whole batches are timed: the largest call of each command that can take long, else the largest
-    /// call.
+    /// Only a whole batch is timed. The suspects are the largest call of each command that can take long, or else the largest call.
     fn suspects(&self, positions: &[usize], args_of: ArgsOf<'_, '_>) -> Vec<usize> {
         let weigh = |&nth: &usize| {
             let args = args_of(nth);

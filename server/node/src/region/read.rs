@@ -36,8 +36,7 @@ pub(super) enum Proof {
 }
 
 impl Region {
-    /// Runs `read` under the lease, so no other node can have acknowledged a write. `None` if that is not certain: discard `read`'s
-    /// effects.
+    /// Runs `read` under the lease, so no other node can have acknowledged a write. `None` if the lease fails: the read is then void.
     #[inline(always)]
     pub fn under_lease<T>(&self, read: impl FnOnce() -> T) -> Option<T> {
         if !self.has_lease() {
@@ -76,8 +75,7 @@ impl Region {
         replies.unwrap_or(Ok(Bytes::new()))
     }
 
-    /// Like [`Self::read`], but without waiting. `None` unless the lease holds, the reads are quick, and their data is in memory and
-    /// unlocked.
+    /// Like [`Self::read`], without waiting. `None` unless the lease holds, the lock is free, and the reads are quick and in memory.
     pub fn read_at_once(&self, Segment { request, facts }: &Segment) -> Option<Bytes> {
         if request.takes_long
             || self.may_be_cold()

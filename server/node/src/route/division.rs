@@ -3,11 +3,10 @@
 //! A batch runs as a series of *fan-outs*, one after the other. Consecutive commands with keys form one fan-out: each Region gets one part,
 //! and all parts run in parallel. A command about all keys, or about the catalog, is a fan-out of its own.
 //!
-//! A part is executed as a whole, or refused as a whole. Refused commands are divided anew only when all parts are answered. Commands of one
-//! slot are always in one part, so none overtakes another.
+//! A part is executed as a whole, or refused as a whole. Refused commands are divided anew only when all parts are answered. Commands of
+//! one slot are always in one part, so none overtakes another.
 //!
-//! A Region may stop early in its part. The commands without a reply are also sent again, unless the batch can end before the first of
-//! them.
+//! A Region may stop early in its part. Commands without a reply are resent too, unless the batch can end before the first of them.
 
 use std::ops::Range;
 use std::time::Duration;
