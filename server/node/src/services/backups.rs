@@ -1,4 +1,4 @@
-//! How backups are doing, for INFO, metrics and the status page.
+//! The status of backups, for INFO, metrics and the status page.
 
 use std::fmt;
 
@@ -7,29 +7,29 @@ use storage::proto::backup::{Cut, Lineage};
 
 use super::Shared;
 
-/// The log is late after three intervals and this.
+/// The saved log counts as late after three intervals plus this time.
 const GRACE_SECONDS: u64 = 30;
 
-/// For how long an operator is told of a loss that nobody can undo.
+/// How long a warning about a permanent loss is shown.
 const REMINDER_MS: u64 = 24 * 3_600_000;
 
 /// Shared by the threads of `ops::transfer::backup`.
 #[derive(Default)]
 pub struct Backups {
-    /// What they have found.
+    /// The status that these threads have recorded.
     pub state: Mutex<BackupState>,
-    /// Held while this Store makes a backup.
+    /// Held while this node makes a backup.
     pub turn: Mutex<()>,
-    /// Which series are this cluster's, as far as this Store knows.
+    /// Which series are this cluster's, as far as this node knows.
     pub lineage: Mutex<Lineage>,
 }
 
-/// Something that an operator has to know, though backups go on.
+/// A problem that an operator must know about, although backups continue.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Warning {
-    /// Whole sentences on one line.
+    /// The problem, in whole sentences on one line.
     pub problem: String,
-    /// The same.
+    /// What to do, in whole sentences on one line.
     pub advice: String,
     /// Unix time of a loss, which is shown for a day. `None`: it is shown until its cause is gone.
     pub since_ms: Option<u64>,
@@ -41,20 +41,20 @@ impl fmt::Display for Warning {
     }
 }
 
-/// What the last look at all series below `backup-url` has found.
+/// The result of the last scan of all series below `backup-url`.
 #[derive(Clone, Debug, Default)]
 pub struct Survey {
     /// Spans of time between this cluster's series, which cannot be restored.
     pub gaps: usize,
     /// Series that this cluster cannot prove to be its own, and never deletes.
     pub other_series: usize,
-    /// Of backups that this cluster should perhaps have been restored from.
+    /// A warning about backups that this cluster should perhaps have been restored from.
     pub lost_cluster: Option<Warning>,
-    /// Of the newest gap.
+    /// A warning about the newest gap.
     pub last_gap: Option<Warning>,
 }
 
-/// Every Store reads the times from the backups themselves. Errors are its own.
+/// The status of backups. Every node reads the times from the backups themselves. The errors are this node's own.
 #[derive(Clone, Debug, Default)]
 pub struct BackupState {
     /// The cluster's newest series.
@@ -63,17 +63,17 @@ pub struct BackupState {
     pub last_ms: u64,
     /// Unix time up to which its log is saved.
     pub log_until_ms: u64,
-    /// The same by the log's objects, which may be ahead of the head. 0 unless the series is known to be this cluster's.
+    /// Like `log_until_ms`, but from the log's objects, which may be ahead of the head. 0 unless the series is known to be this cluster's.
     pub saved_ms: u64,
-    /// A backup waits until `saved_ms` is this.
+    /// A backup waits until `saved_ms` reaches this time.
     pub wanted_ms: u64,
     /// The newest cut that is saved. Empty if the series has had only one Region.
     pub cut: Cut,
-    /// Why this Store's last cut does not count.
+    /// Why this node's last cut does not count.
     pub cut_error: Option<String>,
-    /// See [`Survey`].
+    /// The result of the last scan of all series.
     pub survey: Survey,
-    /// Of objects that could not be read.
+    /// A warning about objects that could not be read.
     pub damage: Option<Warning>,
     /// Why old objects were not deleted.
     pub not_pruned: Option<Warning>,
@@ -81,27 +81,27 @@ pub struct BackupState {
     pub error: Option<String>,
     /// Why the log was not saved.
     pub log_error: Option<String>,
-    /// Of both kinds, since the start.
+    /// Failed backups and failed saves of the log, since the start.
     pub failures: u64,
 }
 
-/// The state with a verdict.
+/// The state of backups, with the status and warnings that follow from it.
 #[derive(Clone, Debug, Default)]
 pub struct BackupFacts {
-    /// See [`BackupState`].
+    /// The recorded state.
     pub state: BackupState,
-    /// This Store makes one now.
+    /// Whether this node is making a backup now.
     pub is_running: bool,
     /// `off`, `starting`, `ok`, `late` or `err`.
     pub status: &'static str,
-    /// For the last two.
+    /// The reason, if the status is `late` or `err`.
     pub problem: Option<String>,
-    /// With any status, the gravest first.
+    /// Warnings, the most serious first. They can occur with any status.
     pub warnings: Vec<Warning>,
 }
 
 impl BackupFacts {
-    /// As of now.
+    /// Returns the current facts.
     pub fn of(shared: &Shared) -> Self {
         let (settings, state) = (
             &shared.store.config.load().backup,

@@ -1,12 +1,12 @@
-//! The replicas that count for `min-replicas-to-write`: the members besides the leader, and this Store's replicas of Redis.
+//! The replicas that count for `min-replicas-to-write`: the members other than the leader, and this node's Redis replicas.
 //!
-//! Every Store counts for its own clients, by the roster that the leader sends (`raftstore::membership::roster`). So the count outlasts a change of
-//! leader. A process starts at zero, until it hears a leader.
+//! Every node counts for its own clients, from the live members that the leader reports (`raftstore::membership::roster`). So the count
+//! survives a change of leader. A process starts at zero, until it hears from a leader.
 //!
 //! | a member | counts |
 //! |---|---|
-//! | is on the roster of every Region that has no seats | yes; with seats, the Region that has the fewest such members decides |
-//! | is silent, or needs a snapshot | for `min-replicas-max-lag` after it has left the roster |
+//! | is a live member of every Region that is not placed | yes; among placed Regions, the one with the fewest such members decides |
+//! | is silent, or needs a snapshot | for `min-replicas-max-lag` after it was last a live member |
 //! | is killed, stopped or removed | no, like a replica of Redis whose connection has closed |
 
 use std::collections::{BTreeMap, BTreeSet};
@@ -20,28 +20,28 @@ use storage::ids::StoreId;
 use super::Shared;
 use super::members::is_linked;
 
-/// A member whose link breaks this soon after it has left the roster has ended. The link to a silent one lasts longer.
+/// A member has ended if its link breaks this soon after it left the live members. The link to a silent member lasts longer.
 const ENDED_WITHIN: Duration = Duration::from_secs(1);
 
-/// See the module's page.
+/// This node's count of good replicas.
 #[derive(Debug, Default)]
 pub struct GoodReplicas {
-    /// 0: the directive is off.
+    /// The number that is required. 0: the directive is off.
     wanted: AtomicU64,
-    /// At the last count.
+    /// The result of the last count.
     counted: AtomicU64,
-    /// When each member that still counts was last seen on the roster.
+    /// When each member that still counts was last seen among the live members.
     seen: Mutex<BTreeMap<StoreId, Instant>>,
 }
 
 impl GoodReplicas {
-    /// False if [`are_too_few`] certainly is. It costs next to nothing.
+    /// A very cheap check. If it returns false, [`are_too_few`] is false too.
     #[inline]
     pub fn may_be_too_few(&self) -> bool {
         self.counted.load(Ordering::Relaxed) < self.wanted.load(Ordering::Relaxed)
     }
 
-    /// Takes the directives.
+    /// Applies the directives.
     pub fn heed(&self, settings: &Settings) {
         let wanted = settings.replication.wanted_replicas();
         self.counted.store(0, Ordering::Relaxed);
@@ -49,7 +49,7 @@ impl GoodReplicas {
     }
 }
 
-/// Whether writes are refused. It counts again before it says so. The copy of a Redis server needs no replicas.
+/// Whether writes are refused. Counts again before it returns true. A cluster that copies a Redis server needs no replicas.
 #[inline]
 pub fn are_too_few(shared: &Shared) -> bool {
     shared.good_replicas.may_be_too_few()
@@ -57,12 +57,12 @@ pub fn are_too_few(shared: &Shared) -> bool {
         && count_too_few(shared)
 }
 
-/// Counts anew, and tells whether that is fewer than `min-replicas-to-write`.
+/// Counts again, and returns whether the count is below `min-replicas-to-write`.
 pub fn count_too_few(shared: &Shared) -> bool {
     count(shared).is_some() && shared.good_replicas.may_be_too_few()
 }
 
-/// The members that are on the rosters of all Regions. A new Region has no roster until its first leader tells one.
+/// The members that are live in all Regions that are not placed. A new Region counts only once its first leader reports live members.
 fn roster(shared: &Shared) -> BTreeSet<StoreId> {
     let rosters = shared
         .regions
@@ -76,7 +76,7 @@ fn roster(shared: &Shared) -> BTreeSet<StoreId> {
         .unwrap_or_default()
 }
 
-/// Counts anew; `None` while the directive is off. It must be called several times a second.
+/// Counts again; returns `None` while the directive is off. It must be called several times a second.
 pub fn count(shared: &Shared) -> Option<u64> {
     let good = &shared.good_replicas;
     if good.wanted.load(Ordering::Relaxed) == 0 {

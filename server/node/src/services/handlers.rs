@@ -15,7 +15,7 @@ use storage::ids::DbIndex;
 
 use super::Shared;
 
-/// Runs on the connection: its state, and nothing that waits.
+/// The handler of a session command. It works on the connection's state and never waits.
 pub type SessionHandler =
     fn(&mut Session, &Shared, &mut Args<'_>, &mut Writer<'_>) -> CommandResult;
 
@@ -24,7 +24,7 @@ pub type SessionCommand = Command<SessionHandler>;
 
 /// One call of an admin command.
 pub struct AdminCall {
-    /// Everything shared.
+    /// The node's shared state.
     pub shared: Arc<Shared>,
     /// The arguments, the command's name first.
     pub args: Vec<Vec<u8>>,
@@ -36,16 +36,16 @@ pub struct AdminCall {
     pub user: Bytes,
     /// Its selected database.
     pub db: DbIndex,
-    /// The client is on this machine: loopback or Unix socket.
+    /// Whether the client is on this machine: loopback or Unix socket.
     pub is_local: bool,
-    /// It uses TLS.
+    /// Whether the client uses TLS.
     pub is_tls: bool,
-    /// It is part of a transaction whose entry has published the messages.
+    /// Whether the call is part of a transaction whose entry has already published the messages.
     pub is_published: bool,
 }
 
 impl AdminCall {
-    /// Of a connection.
+    /// Creates a call from a connection's session and arguments.
     pub fn of(shared: &Arc<Shared>, session: &Session, args: &[&[u8]]) -> Self {
         let client = &session.client;
         Self {
@@ -67,10 +67,10 @@ impl AdminCall {
     }
 }
 
-/// The encoded reply, when it is there. Runs on the connection's own thread.
+/// A future of the encoded reply. It runs on the connection's own thread.
 pub type AdminFuture = Pin<Box<dyn Future<Output = CommandResult<BytesMut>>>>;
 
-/// May wait, and may touch everything shared; the connection waits for it.
+/// The handler of an admin command. It may wait, and may use all shared state. The connection waits for it.
 pub type AdminHandler = fn(AdminCall) -> AdminFuture;
 
 /// An admin command.

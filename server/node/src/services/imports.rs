@@ -1,11 +1,11 @@
-//! The status of this Store's RDB imports through the log. One import runs at a time.
+//! The status of this node's RDB imports through the log. One import runs at a time.
 
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
 
 use parking_lot::Mutex;
 
-/// See the module's page.
+/// The status of this node's imports.
 #[derive(Debug, Default)]
 pub struct Imports {
     facts: Mutex<ImportsFacts>,
@@ -13,49 +13,49 @@ pub struct Imports {
     holds_clients: AtomicBool,
 }
 
-/// What INFO tells.
+/// The status of imports, for INFO.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct ImportsFacts {
     /// The import under way.
     pub current: Option<Progress>,
-    /// What came of the last one; none before the first one.
+    /// The result of the last import; `None` before the first one.
     pub last: Option<Result<Totals, String>>,
 }
 
-/// How far an import is.
+/// The progress of an import.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct Progress {
     /// The file.
     pub file: String,
     /// Bytes of the file.
     pub total_bytes: u64,
-    /// Bytes of the file whose keys are there.
+    /// Bytes of the file whose keys are imported.
     pub loaded_bytes: u64,
-    /// Keys that are there.
+    /// Keys imported so far.
     pub commands: u64,
 }
 
-/// What came of a file.
+/// The result of importing a file.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub struct Totals {
-    /// Keys that are there now.
+    /// Keys that were imported.
     pub keys: u64,
     /// Keys that had expired, and were left out.
     pub expired: u64,
-    /// What modules wrote besides keys, which has no place here.
+    /// Data that modules wrote besides keys. It is not imported.
     pub skipped: u64,
     /// Keys that could not be read, and were left out on request.
     pub unreadable: u64,
 }
 
-/// An import under way. Dropped without [`Importing::end`] it has failed.
+/// An import under way. If it is dropped without [`Importing::end`], it has failed.
 #[derive(Debug)]
 pub struct Importing {
     imports: Arc<Imports>,
 }
 
 impl Imports {
-    /// Begins an import; none while another one is under way.
+    /// Begins an import. Returns `None` while another one is under way.
     pub fn begin(self: &Arc<Self>, file: &str) -> Option<Importing> {
         let mut facts = self.facts.lock();
         if facts.current.is_some() {
@@ -70,12 +70,12 @@ impl Imports {
         })
     }
 
-    /// Whether clients are told to wait for the import under way: see [`Self::progress`].
+    /// Sets whether clients must wait for the import under way: see [`Self::progress`].
     pub fn hold_clients(&self, held: bool) {
         self.holds_clients.store(held, Ordering::Relaxed);
     }
 
-    /// What clients are told who wait for an import; `None` if none has to.
+    /// The message for clients that must wait for an import; `None` if they need not wait.
     #[inline]
     pub fn progress(&self) -> Option<String> {
         let is_held = self.holds_clients.load(Ordering::Relaxed);
@@ -86,21 +86,21 @@ impl Imports {
         })
     }
 
-    /// The facts of this moment.
+    /// Returns the current status.
     pub fn facts(&self) -> ImportsFacts {
         self.facts.lock().clone()
     }
 }
 
 impl Importing {
-    /// The file has so many bytes.
+    /// Records the size of the file.
     pub fn begin(&self, total_bytes: u64) {
         if let Some(progress) = &mut self.imports.facts.lock().current {
             progress.total_bytes = total_bytes;
         }
     }
 
-    /// Everything up to this byte of the file is there; it has so many keys more. Answers how many are there.
+    /// Records that the file is imported up to `loaded_bytes`, with `commands` more keys. Returns the total number of keys.
     pub fn advance(&self, loaded_bytes: u64, commands: u64) -> u64 {
         match &mut self.imports.facts.lock().current {
             Some(progress) => {
@@ -112,7 +112,7 @@ impl Importing {
         }
     }
 
-    /// Notes what came of it.
+    /// Records the result.
     pub fn end(self, result: &anyhow::Result<Totals>) {
         let result = result.as_ref();
         self.note(result.copied().map_err(|error| format!("{error:#}")));

@@ -5,11 +5,11 @@ use std::sync::atomic::{AtomicU64, Ordering};
 
 use siphasher::sip::SipHasher13;
 
-/// Scripts that have been seen to write, or to end, within a moment: only these share an entry with other commands of their pipeline. One
-/// that never ends must be found out first.
+/// Scripts that were seen to write, or to finish, quickly. Only these share an entry with other commands of their pipeline, because a
+/// script that never ends must be detected first.
 pub struct Known([AtomicU64; KNOWN]);
 
-/// So many, by their hashes; one that has lost its place is tried again.
+/// The size of the table, which is indexed by hash. A script that has lost its slot is tried again.
 const KNOWN: usize = 1024;
 
 impl Default for Known {
@@ -19,7 +19,7 @@ impl Default for Known {
 }
 
 impl Known {
-    /// The place and the mark of a script, or function, by what names it.
+    /// Returns the table slot and the hash for the name of a script or function.
     fn mark(&self, name: &[u8]) -> (&AtomicU64, u64) {
         let mut hasher = SipHasher13::new();
         hasher.write(name);
@@ -27,20 +27,20 @@ impl Known {
         (&self.0[(hash >> 32) as usize % KNOWN], hash)
     }
 
-    /// Notes one.
+    /// Records a script as known.
     pub fn note(&self, name: &[u8]) {
         let (place, hash) = self.mark(name);
         place.store(hash, Ordering::Relaxed);
     }
 
-    /// Forgets all: functions of the same names may be others from now on.
+    /// Forgets all scripts, because the same function names may now mean other code.
     pub fn forget(&self) {
         self.0
             .iter()
             .for_each(|place| place.store(0, Ordering::Relaxed));
     }
 
-    /// Whether it is one.
+    /// Whether a script is known.
     pub fn has(&self, name: &[u8]) -> bool {
         let (place, hash) = self.mark(name);
         place.load(Ordering::Relaxed) == hash

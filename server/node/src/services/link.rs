@@ -1,7 +1,7 @@
-//! The state of REPLICAOF as this Store saw it last. Findings read it without a Region's lock.
+//! The state of REPLICAOF as this node saw it last. Findings read it without a Region's lock.
 //!
-//! It is only a copy of replicated state: a Store that starts or catches up has it again after one look. Operators change that
-//! state by [`take_step`].
+//! It is only a copy of replicated state: a node that starts or catches up has it again after one check. Operators change that state
+//! through [`take_step`].
 
 use std::collections::BTreeMap;
 use std::convert::Infallible;
@@ -19,27 +19,27 @@ use super::Shared;
 use crate::region::Region;
 use crate::region::outcome::Failure;
 
-/// Between two questions for the links of the Regions that this Store lacks, and the longest wait for an answer.
+/// The time between two queries for the links of Regions that this node lacks, and the timeout of a query.
 const ASK_INTERVAL: Duration = Duration::from_millis(200);
 const ASK_PATIENCE: Duration = Duration::from_secs(1);
 
-/// See the module's page.
+/// This node's copy of each Region's REPLICAOF state.
 #[derive(Default)]
 pub struct Link {
     seen: Mutex<BTreeMap<RegionId, Seen>>,
 }
 
-/// The result of one look.
+/// The state of one Region's link at the last check.
 #[derive(Clone)]
 pub struct Seen {
     /// The replicated record.
     pub primary: Primary,
-    /// When this Store first saw the record's handover.
+    /// When this node first saw the record's handover.
     handover_since: Instant,
 }
 
 impl Seen {
-    /// Whether a RAFT.SWITCH has neither ended nor been taken back in its time.
+    /// Whether a RAFT.SWITCH has passed its time limit without being finished or undone.
     pub fn has_broken_switch(&self) -> bool {
         let limit_ms = self.primary.handover.map(|handover| handover.limit_ms);
         limit_ms.is_some_and(|ms| self.handover_since.elapsed() >= Duration::from_millis(ms))
@@ -47,25 +47,25 @@ impl Seen {
 }
 
 impl Link {
-    /// `None` without REPLICAOF.
+    /// The last seen state of a Region's link; `None` without REPLICAOF.
     pub fn seen(&self, region: RegionId) -> Option<Seen> {
         self.seen.lock().get(&region).cloned()
     }
 
     /// Copies the record unless the Region's lock is taken.
     pub fn look(&self, region: &Region) {
-        // Its lock is shared with the next one.
+        // The next call shares this lock.
         if let Some(_free) = region.try_memory(Duration::ZERO) {
             self.note(region.id(), region.link());
         }
     }
 
-    /// REPLICAOF has ended.
+    /// Clears the state, because REPLICAOF has ended.
     pub fn forget(&self) {
         self.seen.lock().clear();
     }
 
-    /// Logs a new stop.
+    /// Saves a Region's record. Logs an error if the link has newly stopped.
     fn note(&self, region: RegionId, primary: Option<Primary>) {
         let mut seen = self.seen.lock();
         let (before, Some(primary)) = (seen.remove(&region), primary) else {
@@ -86,7 +86,7 @@ impl Link {
         seen.insert(region, now);
     }
 
-    /// Nobody tells of this Region's link.
+    /// Marks a Region's link as down, because no node reports its state.
     fn doubt(&self, region: RegionId) {
         if let Some(seen) = self.seen.lock().get_mut(&region) {
             seen.primary.set_state(LinkState::Down);
@@ -94,7 +94,7 @@ impl Link {
     }
 }
 
-/// Asks for the links of the Regions that this Store lacks, for as long as it is polled.
+/// Asks for the links of the Regions that this node lacks, for as long as it is polled.
 pub async fn ask_others(shared: &Shared) -> Infallible {
     let ask =
         async |id: RegionId| match tokio::time::timeout(ASK_PATIENCE, shared.regions.link_of(id))
@@ -112,8 +112,8 @@ pub async fn ask_others(shared: &Shared) -> Infallible {
     }
 }
 
-/// The server that the cluster copies, as operators see it. The links to the masters of a Redis Cluster count as one: it has the
-/// address and the state of the worst, and the sums of their figures.
+/// The server that the cluster copies, as operators see it. The links to the masters of a Redis Cluster count as one link. It has the
+/// address and state of the worst link, and the sums of their figures.
 pub fn primary(shared: &Shared) -> Option<Primary> {
     let root = shared.regions.root().link()?;
     let links: Vec<_> = masters(shared).into_iter().map(|(_, link)| link).collect();
@@ -164,7 +164,7 @@ fn together(links: &[Primary]) -> Option<Primary> {
 /// Why a link is stopped.
 pub fn cause_of_stop(primary: &Primary) -> String {
     match primary.error.as_str() {
-        // A leader of an older version goes on behind a failed command, and records no error.
+        // A leader of an older version continues after a failed command, and records no error.
         "" => format!(
             "{} commands of the primary have failed here; the leader's log names them",
             primary.failed_commands
@@ -203,7 +203,7 @@ pub fn describe_stop(primary: &Primary) -> String {
     format!("the link is stopped: {cause}. {advice}")
 }
 
-/// Puts a step that needs `level` into the log, from any Store. True if it has changed the record.
+/// Logs a replication entry that needs `level`, from any node. Returns true if it changed the record.
 pub async fn take_step(shared: &Shared, step: PrimaryStep, level: Level) -> Result<bool, Failure> {
     let request = Request {
         needs_level: level.0,

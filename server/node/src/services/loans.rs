@@ -1,6 +1,6 @@
-//! Lends the log and the checkpoints of a Region with seats to the Store that makes backups, which may lack that Region.
+//! Serves the log and the checkpoints of a placed Region to the node that makes backups, which may lack that Region.
 //!
-//! A checkpoint is kept until the borrower closes it, or its link ends. That Store then begins its backup anew.
+//! A checkpoint is kept as a remote snapshot until that node closes it, or until its link ends. Then that node restarts its backup.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -24,24 +24,24 @@ use crate::rpc::remote::{BackupCall, save_logs};
 /// An answer ends with the entry or record that exceeds this size.
 const PAGE_BYTES: usize = 1 << 20;
 
-/// How long a replica that leaves waits for its log to be saved. Then it goes, and the backups may have a gap.
+/// How long a leaving replica waits for its log to be saved. Then it leaves anyway, and the backups may have a gap.
 const SAVE_LIMIT: Duration = Duration::from_secs(30);
-/// How long one question for that waits, and the time between two looks.
+/// The timeout of one request to save the logs, and the time between two checks.
 const SAVE_PATIENCE: Duration = Duration::from_secs(2);
 const LOOK_INTERVAL: Duration = Duration::from_millis(20);
 
-/// The checkpoints that are lent, by the borrower and their id.
+/// The open remote snapshots, by the reading node and their id.
 #[derive(Default)]
 pub struct Loans(Mutex<BTreeMap<(StoreId, u64), SnapshotSource>>);
 
 impl Loans {
-    /// The link from a Store has ended.
+    /// Closes all remote snapshots of a node whose link has ended.
     pub fn end_all_of(&self, store: StoreId) {
         self.0.lock().retain(|(borrower, _), _| *borrower != store);
     }
 }
 
-/// How far a replica's log is. Takes the lock.
+/// Returns a replica's log status. Takes the Region's lock.
 pub fn stand(region: &Region) -> Stand {
     let (status, dataset) = (region.status(), region.memory());
     let applied = dataset.apply_state();
@@ -55,7 +55,7 @@ pub fn stand(region: &Region) -> Stand {
     }
 }
 
-/// The first entries of a span, as far as they are executed here. None if the log does not have the first one.
+/// Returns the first entries of a span, as far as they are executed here. The result is empty if the log lacks the first one.
 pub fn entries(region: &Region, span: Span) -> storage::Result<Entries> {
     let last = span.last.min(region.memory().apply_state().applied_index);
     let stored = region.entries(LogIndex(span.first), LogIndex(span.first.max(last + 1)));
@@ -94,7 +94,7 @@ fn records(source: &SnapshotSource, from_key: Bytes) -> storage::Result<Records>
     })
 }
 
-/// The first items, with about [`PAGE_BYTES`].
+/// Collects the first items, up to about [`PAGE_BYTES`].
 fn page<T>(
     items: impl Iterator<Item = storage::Result<T>>,
     size: impl Fn(&T) -> usize,
@@ -111,7 +111,7 @@ fn page<T>(
     Ok(page)
 }
 
-/// The encoded answer to a question of the Store `from`.
+/// Returns the encoded response to a request of the node `from`.
 pub async fn answer(
     shared: &Arc<Shared>,
     from: StoreId,
@@ -154,7 +154,7 @@ pub async fn answer(
     })
 }
 
-/// On another thread, because it waits for the lock or the disk.
+/// Runs `read` on another thread, because it waits for the lock or the disk.
 async fn read<A: Send + 'static>(
     read: impl FnOnce() -> storage::Result<A> + Send + 'static,
 ) -> Result<A, Failure> {
@@ -165,7 +165,7 @@ async fn read<A: Send + 'static>(
     })
 }
 
-/// Has this Store save all logs up to now, if it makes backups.
+/// Makes this node save all logs up to now, if it makes backups.
 async fn save_now(shared: &Shared) -> Result<(), Failure> {
     let (now_ms, deadline) = (
         shared.store.time.unix_now_ms(),
@@ -188,7 +188,7 @@ async fn save_now(shared: &Shared) -> Result<(), Failure> {
     Ok(())
 }
 
-/// Ready when backups have all entries so far. A replica that leaves may be the last one with some of them.
+/// Waits until backups have all entries so far. A leaving replica may be the last one that has some of them.
 pub async fn until_log_is_saved(shared: &Shared) {
     let save = save_logs(FIRST_REGION, Empty {});
     let is_saved = async || match shared.regions.root().leader() {

@@ -1,9 +1,9 @@
-//! The Stores of the cluster as clients see them: their addresses, the leader, and their names in Redis's dialects.
+//! The nodes of the cluster as clients see them: their addresses, the leader, and their names in Redis's dialects.
 //!
 //! Redirects, CLUSTER, ROLE, INFO and the Sentinel port all get these facts from here.
 //!
-//! The leader decides who is lost, and tells the others with its heartbeats (`raftstore::membership::roster`). A Store without a leader, or with one of
-//! an older version, goes by its own links.
+//! The leader decides which nodes are lost, and reports that in its heartbeats (`raftstore::membership::roster`). A node without a leader,
+//! or with a leader of an older version, goes by its own links.
 
 use std::collections::BTreeSet;
 use std::fmt::Write as _;
@@ -19,28 +19,28 @@ use super::Shared;
 use crate::region::Region;
 use crate::route::Target;
 
-/// Between two questions for the leader while none answers.
+/// The time between two queries for the leader while none answers.
 const RETRY_INTERVAL: Duration = Duration::from_millis(5);
 
-/// One Store.
+/// One node.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Member {
     /// Its id.
     pub store: StoreId,
-    /// Forty hexadecimal digits, for good: Redis Cluster's node id, Sentinel's run id.
+    /// Forty hexadecimal digits that never change: Redis Cluster's node id, Sentinel's run id.
     pub name: String,
-    /// For clients, without brackets. Empty while it is not known: clients then take the address that they have
-    /// connected to, as they do with Redis.
+    /// The host for clients, without brackets. Empty while it is unknown: clients then use the address that they connected to, as they do
+    /// with Redis.
     pub host: String,
     /// Its `cluster-announce-hostname`; empty: none.
     pub hostname: String,
-    /// For clients: without TLS where that is served, unless [`Topology::seen_by`] says otherwise.
+    /// The port for clients: the one without TLS if there is one, unless [`Topology::seen_by`] has changed it.
     pub port: u16,
-    /// For clients that use TLS; 0: nowhere.
+    /// The port for clients that use TLS; 0 if there is none.
     pub tls_port: u16,
-    /// For other Stores.
+    /// The port for other nodes.
     pub bus_port: u16,
-    /// Whether it is this Store.
+    /// Whether it is this node.
     pub is_own: bool,
     /// Whether clients must not be sent there: it does not answer, stops, or waits for a snapshot.
     pub is_lost: bool,
@@ -49,7 +49,7 @@ pub struct Member {
 }
 
 impl Member {
-    /// Where a client is sent that uses TLS, or does not.
+    /// Returns the port for a client with or without TLS.
     pub fn port_for(&self, is_tls: bool) -> u16 {
         match self.tls_port {
             tls_port if is_tls && tls_port != 0 => tls_port,
@@ -57,7 +57,7 @@ impl Member {
         }
     }
 
-    /// Where clients without TLS are served; 0: nowhere.
+    /// The port for clients without TLS; 0 if there is none.
     pub fn plain_port(&self) -> u16 {
         if self.port == self.tls_port {
             0
@@ -67,7 +67,7 @@ impl Member {
     }
 }
 
-/// All Stores and who leads them, at one moment.
+/// All nodes and their leader, at one moment.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Topology {
     /// In order of id.
@@ -76,12 +76,12 @@ pub struct Topology {
     pub leader: Option<StoreId>,
     /// The term in which it leads.
     pub term: u64,
-    /// Where this Store sends clients of Redis Cluster.
+    /// Where this node sends clients of Redis Cluster.
     pub endpoint_type: EndpointType,
 }
 
 impl Topology {
-    /// As this Store knows them now.
+    /// Returns the topology as this node knows it now.
     pub fn of(shared: &Shared) -> Self {
         let status = shared.regions.root().status();
         let settings = shared.store.config.load();
@@ -116,15 +116,15 @@ impl Topology {
         }
     }
 
-    /// The same when a leader has confirmed that it leads, or when a request would have waited long enough for that
-    /// (`election-hold-ms`): nobody is sent to a leader that is lost while the others have not noticed it yet. The
-    /// confirmation takes a round of heartbeats, which brings the leader's roster here.
+    /// Returns the topology once a leader has confirmed that it leads, or after `election-hold-ms`. So no client is sent to a lost leader
+    /// before the other nodes notice the loss. The confirmation takes a round of heartbeats, which also brings the leader's list of live
+    /// members here.
     pub async fn with_leader(shared: &Shared) -> Self {
         until_confirmed(shared, shared.regions.root()).await;
         Self::of(shared)
     }
 
-    /// As a client is to see them: one that uses TLS is sent to ports for TLS.
+    /// Returns the topology for one client. A client that uses TLS gets the TLS ports.
     pub fn seen_by(mut self, is_tls: bool) -> Self {
         for member in &mut self.all {
             member.port = member.port_for(is_tls);
@@ -132,7 +132,7 @@ impl Topology {
         self
     }
 
-    /// The host to which clients of Redis Cluster are sent; `None`: the one that they have connected to.
+    /// The host to which clients of Redis Cluster are sent; `None` means the host that they connected to.
     pub fn endpoint<'m>(&self, member: &'m Member) -> Option<&'m str> {
         self.endpoint_type.choose(&member.host, &member.hostname)
     }
@@ -144,24 +144,24 @@ impl Topology {
             .find(|member| Some(member.store) == self.leader)
     }
 
-    /// All others.
+    /// All members except the leader.
     pub fn replicas(&self) -> impl Iterator<Item = &Member> {
         self.all
             .iter()
             .filter(|member| Some(member.store) != self.leader)
     }
 
-    /// This Store's row.
+    /// This node's row.
     pub fn own(&self) -> Option<&Member> {
         self.all.iter().find(|member| member.is_own)
     }
 }
 
-/// The Stores that are lost, and have no link to this one. Either sign alone may be out of date.
+/// The nodes that are lost, and have no link to this one. Either sign alone may be out of date.
 pub struct Absent(BTreeSet<StoreId>);
 
 impl Absent {
-    /// As this Store knows them now.
+    /// Returns the absent nodes as this node knows them now.
     pub fn of(shared: &Shared) -> Self {
         let status = shared.regions.root().status();
         let stores = status.members.list.iter().map(|member| member.store);
@@ -170,12 +170,12 @@ impl Absent {
         Self(stores.filter(is_absent).collect())
     }
 
-    /// Whether a Store is one of them.
+    /// Whether a node is absent.
     pub fn has(&self, store: StoreId) -> bool {
         self.0.contains(&store)
     }
 
-    /// Whether they leave a Region without a majority, so that no election is worth waiting for.
+    /// Whether the absent nodes leave a Region without a majority, so that no election is worth waiting for.
     pub fn stop(&self, region: &Target) -> bool {
         let voters = voters(region);
         let absent = voters.iter().filter(|store| self.has(**store)).count();
@@ -183,7 +183,7 @@ impl Absent {
     }
 }
 
-/// The Stores that vote in a Region.
+/// The nodes that vote in a Region.
 pub fn voters(region: &Target) -> Vec<StoreId> {
     match region {
         Target::Replica(region) => {
@@ -195,7 +195,7 @@ pub fn voters(region: &Target) -> Vec<StoreId> {
     }
 }
 
-/// This Store's own row. The cluster learns of a change only later, and a single Store tells nobody where it is.
+/// This node's own row, from its configuration. The cluster learns of a change only later, and a single node announces no address.
 fn as_configured(known: &raftstore::Member, settings: &Settings) -> raftstore::Member {
     raftstore::Member {
         port: settings.announced_port(),
@@ -220,7 +220,7 @@ async fn until_confirmed(shared: &Shared, region: &Region) {
             tokio::time::sleep(RETRY_INTERVAL).await;
         }
     };
-    // Not confirmed in time, the answer is what this Store knows.
+    // After a timeout, the caller uses what this node knows.
     let _ = tokio::time::timeout(shared.store.election_hold(), confirmed).await;
 }
 
@@ -240,19 +240,19 @@ pub(super) fn is_linked(shared: &Shared, store: StoreId) -> bool {
     links.any(|link| link.store == store && link.connected)
 }
 
-/// How far a Store's log is.
+/// A node's log index, as far as this node can estimate it.
 fn offset(status: &Status, store: StoreId, is_own: bool) -> u64 {
     let index = match status.peers.iter().find(|peer| peer.store == store) {
         _ if is_own => status.applied_index,
         Some(peer) => peer.matched,
-        // What is committed is on the leader.
+        // The leader has every committed entry.
         None if status.leader == Some(store) => status.commit_index,
         None => status.applied_index,
     };
     index.get()
 }
 
-/// Forty hexadecimal digits that name something of this cluster, the same on every Store and for good.
+/// Returns a permanent name for an object of this cluster: forty hexadecimal digits, the same on every node.
 pub fn name(shared: &Shared, kind: &str, id: u64) -> String {
     let mut hash = Sha256::new();
     hash.update(shared.store.cluster_id);
@@ -268,7 +268,7 @@ pub fn name(shared: &Shared, kind: &str, id: u64) -> String {
         })
 }
 
-/// `host:port` of a Store for clients, as redirects have it: no brackets around an IPv6 address.
+/// `host:port` of a node for clients, as redirects have it: no brackets around an IPv6 address.
 pub fn address(shared: &Shared, store: StoreId, is_tls: bool) -> Option<String> {
     let status = shared.regions.root().status();
     let member = status.members.get(store)?;

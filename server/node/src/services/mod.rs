@@ -1,17 +1,17 @@
-//! What all connections of a Store share besides the data, and how it is kept in step with the other Stores.
+//! The state that all connections of a node share besides the data, and how it is kept in sync with the other nodes.
 //!
 //! | file | what it holds |
 //! |---|---|
 //! | [`registry`], `handlers` | every command by name; the kinds of handlers |
-//! | [`users`], [`settings`] | changes of users and of the cluster's settings, on all Stores |
-//! | [`pubsub`], [`notices`] | messages to subscribers on all Stores; keyspace notifications |
-//! | [`feeds`] | keyspace notifications and invalidations from Regions with seats |
-//! | [`loans`] | the logs and checkpoints of such Regions, for the Store that makes backups |
-//! | [`clients`] | CLIENT LIST, KILL, UNBLOCK and PAUSE, among the clients of all Stores |
-//! | [`members`], [`good_replicas`] | the Stores as clients know them; those that count for `min-replicas-to-write` |
+//! | [`users`], [`settings`] | changes of users and of the cluster's settings, on all nodes |
+//! | [`pubsub`], [`notices`] | messages to subscribers on all nodes; keyspace notifications |
+//! | [`feeds`] | keyspace notifications and invalidations from placed Regions |
+//! | [`loans`] | the logs and checkpoints of such Regions, for the node that makes backups |
+//! | [`clients`] | CLIENT LIST, KILL, UNBLOCK and PAUSE, among the clients of all nodes |
+//! | [`members`], [`good_replicas`] | the nodes as clients know them; the replicas that count for `min-replicas-to-write` |
 //! | [`cache`] | whether keys may be evicted |
 //! | [`known_scripts`] | scripts that may share an entry |
-//! | [`imports`], [`saves`], [`backups`], [`link`] | how far imports, RDB files, backups and REPLICAOF are |
+//! | [`imports`], [`saves`], [`backups`], [`link`] | the status of imports, RDB files, backups and REPLICAOF |
 
 pub mod backups;
 pub mod cache;
@@ -43,31 +43,31 @@ pub use handlers::{
     AdminCall, AdminCommand, AdminFuture, AdminHandler, SessionCommand, SessionHandler,
 };
 
-/// What every connection and every admin command sees.
+/// The state that every connection and every admin command sees.
 pub struct Shared {
-    /// This Store.
+    /// This node.
     pub store: Arc<Store>,
     /// The data.
     pub regions: Regions,
     /// Every command.
     pub registry: registry::Registry,
-    /// The commit that the program is made from, for INFO.
+    /// The commit that the program was built from, for INFO.
     pub commit: &'static str,
     /// Every connection.
     pub clients: ClientRegistry,
-    /// Other Stores that do not know of a pause yet, or of its end.
+    /// Other nodes that do not know of a pause yet, or of its end.
     pub late: clients::Late,
-    /// Who has subscribed to what.
+    /// The subscriptions, and the state of Pub/Sub between nodes.
     pub pubsub: pubsub::PubSub,
-    /// What they hear of Regions with seats.
+    /// The feeds that bring listeners the events of placed Regions.
     pub feeds: feeds::Feeds,
     /// The leader may not evict, though the data exceeds the limit.
     pub eviction_is_held_back: AtomicBool,
-    /// The settings of all Stores.
+    /// The settings of all nodes.
     pub settings: settings::Comparison,
     /// For `min-replicas-to-write`.
     pub good_replicas: good_replicas::GoodReplicas,
-    /// Until when the users that this Store knows are current.
+    /// Until when the users that this node knows are current.
     pub users_lease: users::UsersLease,
     /// Scripts that may share an entry.
     pub known_scripts: known_scripts::Known,
@@ -75,7 +75,7 @@ pub struct Shared {
     pub saves: Arc<saves::Saves>,
     /// How backups are doing.
     pub backups: backups::Backups,
-    /// The checkpoints that other Stores read for a backup.
+    /// The checkpoints that other nodes read for a backup.
     pub loans: loans::Loans,
     /// How REPLICAOF is doing.
     pub link: link::Link,
@@ -86,7 +86,7 @@ pub struct Shared {
 }
 
 impl Shared {
-    /// Of a Store that has no clients yet.
+    /// Creates the state of a node that has no clients yet.
     pub fn new(
         store: Arc<Store>,
         regions: Regions,
@@ -116,15 +116,15 @@ impl Shared {
         }
     }
 
-    /// Whether this Store calls itself a replica: clients of Redis Cluster and of Sentinel look for one master. Without
-    /// such a dialect every Store forwards and is as good as a master, and says so.
+    /// Whether this node calls itself a replica, because clients of Redis Cluster and of Sentinel look for one master. Without such a
+    /// dialect every node forwards commands, and calls itself a master.
     pub fn says_replica(&self) -> bool {
         self.store.config.load().speaks_dialect()
             && !self.regions.root().leads()
             && !self.is_one_of_masters()
     }
 
-    /// Whether clients of Redis Cluster see this Store as the master of the slots that it leads, and every other Store alike.
+    /// Whether clients of Redis Cluster see each node as the master of the slots that it leads.
     pub fn is_one_of_masters(&self) -> bool {
         self.store.cluster_enabled && self.regions.is_sharded()
     }

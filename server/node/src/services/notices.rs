@@ -1,11 +1,11 @@
-//! Keyspace notifications, and messages that entries publish. Every Store notifies its own subscribers as it executes entries. So
-//! subscribers on every node get them after the commit, without any message between nodes. For a Region with seats, a feed
+//! Keyspace notifications, and messages that entries publish. Every node notifies its own subscribers as it executes entries. So
+//! subscribers on every node get them after the commit, without any message between nodes. For a placed Region, a feed
 //! brings them from its leader instead ([`feeds`]).
 //!
-//! Only the Store that answers a read knows that a key was missed. It publishes that event to all.
+//! Only the node that answers a read knows that a key was missed. It publishes that event to all.
 //!
-//! Clients of Redis Cluster subscribe at every master. So a Store that is one of several tells only its own misses, and the events of the
-//! entries that it has proposed. Each entry has one proposer, so no change of leader loses or repeats an event.
+//! Clients of Redis Cluster subscribe at every master. So a node that is one of several masters publishes only its own misses, and the
+//! events of entries that it proposed. Each entry has one proposer, so no change of leader loses or repeats an event.
 
 use std::sync::Arc;
 use std::time::Instant;
@@ -22,16 +22,16 @@ use super::pubsub::{self, Teller};
 use super::{Shared, feeds};
 use crate::region::Region;
 
-/// Misses that wait for the other Stores at most. Beyond it they are dropped, and those Stores disconnect their subscribers.
+/// The most key misses that wait for the other nodes. Further ones are dropped, and those nodes disconnect their subscribers.
 const MOST_MISSES: usize = 1 << 20;
 
-/// Misses that are sent together at most.
+/// The most key misses that are sent together.
 const MISSES_AT_ONCE: usize = 4096;
 
-/// The way of misses to the other Stores.
+/// The queue of key misses for the other nodes.
 type Misses = mpsc::Sender<EventMessage>;
 
-/// A message that tells of an event.
+/// A Pub/Sub message about a key event.
 pub(super) struct EventMessage {
     pub(super) channel: Vec<u8>,
     pub(super) text: Vec<u8>,
@@ -49,13 +49,13 @@ impl EventMessage {
     }
 }
 
-/// Publishes messages, and events of keys as `notify-keyspace-events` says. Runs as long as the Store.
+/// Publishes messages, and events of keys as `notify-keyspace-events` says. Runs as long as the node.
 pub async fn serve(shared: Arc<Shared>) {
     let (misses, to_send) = mpsc::channel(MOST_MISSES);
-    // Apart: a Store that does not answer must not hold up this one's subscribers.
+    // In its own task: a node that does not answer must not delay this node's subscribers.
     tokio::spawn(send_misses(Arc::clone(&shared), to_send));
     tokio::spawn(pubsub::close_starts(Arc::clone(&shared)));
-    // A task of its own, because it tells the last notices after the end of its Region.
+    // In its own task, because it delivers the last events after its Region has ended.
     let begin = async |region| {
         drop(tokio::spawn(serve_region(
             Arc::clone(&shared),
@@ -72,7 +72,7 @@ pub async fn serve(shared: Arc<Shared>) {
 }
 
 async fn serve_region(shared: Arc<Shared>, region: Arc<Region>, misses: Misses) {
-    // With seats, only the misses come this way.
+    // For a placed Region, only key misses come this way.
     let teller = (!region.has_seats()).then(|| Teller::begin(&shared, region.id()));
     if let Some(teller) = &teller {
         region.notices().await_entry(teller.awaited());
@@ -95,7 +95,7 @@ async fn serve_region(shared: Arc<Shared>, region: Arc<Region>, misses: Misses) 
             region.notices().end();
             return teller.map_or((), Teller::end);
         }
-        // Others of this thread come in between.
+        // Let other tasks of this thread run.
         tokio::task::yield_now().await;
         has_ended = tokio::select! {
             () = region.notices().arrived() => false,
@@ -104,7 +104,7 @@ async fn serve_region(shared: Arc<Shared>, region: Arc<Region>, misses: Misses) 
     }
 }
 
-/// Tells this Store's subscribers the notices of a Region, in order.
+/// Delivers a Region's events to this node's subscribers, in order.
 pub(super) async fn tell_all(
     shared: &Arc<Shared>,
     teller: &Teller<'_>,
@@ -123,7 +123,7 @@ pub(super) async fn tell_all(
     }
 }
 
-/// Tells this Store's subscribers, and adds what the other Stores have to hear to `misses`.
+/// Delivers a key event to this node's subscribers. A key miss is also added to `misses`, for the other nodes.
 fn tell_event(shared: &Arc<Shared>, event: &Event, said: Said, misses: Option<&Misses>) {
     let misses = misses.filter(|_| {
         event.kind == MISSED && shared.store.transport().is_some() && !shared.is_one_of_masters()
@@ -184,7 +184,7 @@ async fn send_misses(shared: Arc<Shared>, mut misses: Receiver<EventMessage>) {
     }
 }
 
-/// The messages that tell of an event, in Redis's order.
+/// Returns the messages for a key event, in Redis's order.
 pub(super) fn messages(
     wanted: KeyEvents,
     event: &Event,

@@ -1,4 +1,4 @@
-//! Every command by name: data, session and admin commands in one look-up, whatever their case, without allocation.
+//! Finds every command by name: data, session and admin commands in one lookup, in any letter case, without allocation.
 
 use base::acl::Profile;
 use commands::FAMILIES;
@@ -10,22 +10,22 @@ use super::{AdminCommand, SessionCommand};
 /// Longest name of a command; a longer one is unknown.
 const MAX_NAME_LEN: usize = 32;
 
-/// A command that begins, ends or guards a transaction. Whoever runs connections executes it.
+/// A command that begins, ends or guards a transaction. The pipeline runner executes it.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Verb {
-    /// Commands wait from now on.
+    /// Queues the following commands.
     Multi,
-    /// Executes those that wait.
+    /// Executes the queued commands.
     Exec,
-    /// Forgets those that wait.
+    /// Discards the queued commands.
     Discard,
     /// EXEC does nothing if one of these keys changes.
     Watch,
-    /// Forgets the keys.
+    /// Forgets the watched keys.
     Unwatch,
 }
 
-/// See [`Verb`].
+/// The table row of a transaction command.
 pub type TransactionCommand = Command<Verb>;
 
 const ANY_TIME: Flags = Flags::NOSCRIPT
@@ -34,7 +34,7 @@ const ANY_TIME: Flags = Flags::NOSCRIPT
     .with(Flags::FAST)
     .with(Flags::ALLOW_BUSY);
 
-/// The family.
+/// All transaction commands.
 pub static TRANSACTION_COMMANDS: &[TransactionCommand] = &[
     TransactionCommand::new("multi", 1, Group::Transactions, Verb::Multi).flags(ANY_TIME),
     TransactionCommand::new("exec", 1, Group::Transactions, Verb::Exec).flags(
@@ -50,21 +50,21 @@ pub static TRANSACTION_COMMANDS: &[TransactionCommand] = &[
     TransactionCommand::new("unwatch", 1, Group::Transactions, Verb::Unwatch).flags(ANY_TIME),
 ];
 
-/// What runs a command.
+/// The kind of a command, with its table row.
 #[derive(Clone, Copy)]
 pub enum Runs {
-    /// On the Region's memory.
+    /// Runs on the Region's memory.
     Data(&'static DataCommand),
-    /// On the connection.
+    /// Runs on the connection.
     Session(&'static SessionCommand),
-    /// On everything shared.
+    /// Runs on the node's shared state.
     Admin(&'static AdminCommand),
-    /// On the commands that a connection sends.
+    /// Controls the connection's transaction.
     Transaction(&'static TransactionCommand),
 }
 
 impl Runs {
-    /// What is known of the command.
+    /// The command's specification.
     pub fn spec(self) -> &'static Spec {
         match self {
             Self::Data(command) => &command.spec,
@@ -77,19 +77,19 @@ impl Runs {
 
 /// A command or subcommand.
 pub struct Entry {
-    /// What is known of it.
+    /// Its specification.
     pub spec: &'static Spec,
-    /// What permissions need to know of it.
+    /// The facts that permission checks need.
     pub profile: Profile,
-    /// What runs it.
+    /// Its kind and handler.
     pub runs: Runs,
     /// Its position among all entries, for statistics.
     pub id: usize,
-    /// Of a container: the ids of its subcommands.
+    /// The ids of its subcommands, if it is a container.
     pub subcommands: std::ops::Range<usize>,
 }
 
-/// What a look-up found.
+/// The result of a lookup.
 #[derive(Clone, Copy)]
 pub enum Found<'r> {
     /// The command or subcommand, and the position of its first argument.
@@ -105,18 +105,18 @@ pub struct Registry {
     entries: Vec<Entry>,
     /// Open addressing into `entries` (containers and plain commands only), at most a quarter full.
     slots: Vec<Option<u32>>,
-    /// `rename-command`: ids of commands that their own names do not find, and the names that do instead.
+    /// `rename-command`: the ids of renamed commands, each with its new name. `None` disables the command.
     renamed: Vec<(usize, Option<String>)>,
 }
 
-/// Why a command keeps its name.
+/// The error of a rename: another command has the new name.
 #[derive(Debug, PartialEq, Eq, thiserror::Error)]
 #[error("there is a command of this name already")]
 pub struct NameTaken;
 
 impl Registry {
-    /// All data commands, those of transactions, and the rows of these tables. A row of `admin` may be a
-    /// subcommand of another kind of command. Two of one name are a mistake of the programmer, and panic.
+    /// Registers all data and transaction commands, and the rows of these tables. A row of `admin` may be a subcommand of another kind of
+    /// command. Panics if two commands have the same name.
     pub fn new(session: &[&'static [SessionCommand]], admin: &[&'static [AdminCommand]]) -> Self {
         let mut registry = Self {
             entries: Vec::new(),
@@ -164,7 +164,7 @@ impl Registry {
         }
     }
 
-    /// Adds those of `admin` that are subcommands of `container`, which was added last.
+    /// Adds the rows of `admin` that are subcommands of `container`, which was added last.
     fn attach_all(&mut self, container: &str, admin: &[&'static [AdminCommand]]) {
         for row in admin.iter().flat_map(|family| family.iter()) {
             let place = row.spec.name.split_once('|');
@@ -210,7 +210,7 @@ impl Registry {
         }
     }
 
-    /// Gives a command another name, or with an empty one none. A command that is unknown here stays so.
+    /// Renames a command. An empty name disables it. An unknown command only causes a warning.
     pub fn rename(&mut self, command: &str, name: &str) -> Result<(), NameTaken> {
         let Some(id) = self.by_name(command.as_bytes()).map(|entry| entry.id) else {
             tracing::warn!("rename-command {command}: there is no such command");
@@ -226,7 +226,7 @@ impl Registry {
         Ok(())
     }
 
-    /// Whether some commands have other names than their own.
+    /// Whether any command is renamed.
     pub fn has_renamed(&self) -> bool {
         !self.renamed.is_empty()
     }
@@ -290,12 +290,12 @@ impl Registry {
             .find(|sub| sub.spec.last_name().as_bytes().eq_ignore_ascii_case(name))
     }
 
-    /// The subcommands of a container; none for a plain command.
+    /// The subcommands of a container. Empty for a plain command.
     pub fn subcommands(&self, container: &Entry) -> impl Iterator<Item = &Entry> {
         self.entries[container.subcommands.clone()].iter()
     }
 
-    /// What these arguments ask for.
+    /// Finds the command or subcommand that these arguments name.
     pub fn find(&self, args: &[&[u8]]) -> Found<'_> {
         let Some(entry) = args.first().and_then(|name| self.by_name(name)) else {
             return Found::Unknown;
@@ -314,7 +314,7 @@ impl Registry {
         &self.entries
     }
 
-    /// Commands without subcommands; those that `rename-command` hides are not told.
+    /// The top-level commands, except the ones that `rename-command` hides.
     pub fn commands(&self) -> impl Iterator<Item = &Entry> {
         self.entries.iter().filter(|entry| {
             !entry.spec.name.contains('|') && self.renamed.iter().all(|(id, _)| *id != entry.id)

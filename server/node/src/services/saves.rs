@@ -1,45 +1,45 @@
-//! The status of this Store's RDB saves. One save runs at a time.
+//! The status of this node's RDB saves. One save runs at a time.
 
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
 use std::time::{SystemTime, UNIX_EPOCH};
 
-/// Seconds when nothing was saved yet.
+/// The value of `last_seconds` before the first save.
 const NEVER: u64 = u64::MAX;
 
-/// See the module's page.
+/// The status of this node's RDB saves.
 #[derive(Debug)]
 pub struct Saves {
-    /// Unix time in milliseconds when the save under way began; 0: none is.
+    /// Unix time in milliseconds when the current save began; 0 if no save is running.
     began_ms: AtomicU64,
-    /// Unix time in milliseconds of the last file; of the start before the first one.
+    /// Unix time in milliseconds of the last file. Before the first file, the time of the start.
     last_ms: AtomicU64,
     failed: AtomicBool,
     last_seconds: AtomicU64,
     count: AtomicU64,
-    /// Of all changes of keys since the start, those that the last file has.
+    /// How many of the key changes since the start are in the last file.
     changes: AtomicU64,
 }
 
-/// A save under way. Dropped without [`Saving::succeeded`] it has failed.
+/// A save under way. If it is dropped without [`Saving::succeeded`], it has failed.
 pub struct Saving {
     saves: Arc<Saves>,
 }
 
-/// What INFO tells.
+/// The status of saves, for INFO.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub struct SavesFacts {
-    /// Seconds that the save under way has taken so far; none: none is.
+    /// Seconds that the current save has taken so far; `None` if no save is running.
     pub current_seconds: Option<u64>,
-    /// Unix time in seconds of the last file; of the start before the first one.
+    /// Unix time in seconds of the last file. Before the first file, the time of the start.
     pub last_time_seconds: u64,
-    /// How long the last one took; none before the first one.
+    /// How long the last save took; `None` before the first one.
     pub last_seconds: Option<u64>,
-    /// The last one failed.
+    /// Whether the last save failed.
     pub failed: bool,
     /// Files written since the start.
     pub count: u64,
-    /// Of all changes of keys since the start, those that the last file has.
+    /// How many of the key changes since the start are in the last file.
     pub changes: u64,
 }
 
@@ -62,7 +62,7 @@ fn unix_ms() -> u64 {
 }
 
 impl Saves {
-    /// Begins a save; none while another one is under way.
+    /// Begins a save. Returns `None` while another one is under way.
     pub fn begin(self: &Arc<Self>) -> Option<Saving> {
         let free =
             self.began_ms
@@ -72,7 +72,7 @@ impl Saves {
         })
     }
 
-    /// The facts of this moment.
+    /// Returns the current status.
     pub fn facts(&self) -> SavesFacts {
         let began_ms = self.began_ms.load(Ordering::Acquire);
         let last_seconds = self.last_seconds.load(Ordering::Relaxed);
@@ -88,7 +88,7 @@ impl Saves {
 }
 
 impl Saving {
-    /// The file is complete and durable, and has the first so many changes since the start.
+    /// Records that the file is complete and durable, and holds the first `changes` changes since the start.
     pub fn succeeded(self, changes: u64) {
         let saves = &self.saves;
         saves.changes.store(changes, Ordering::Relaxed);

@@ -1,11 +1,11 @@
-//! How the settings of the cluster reach all Stores, and how Stores find out that they differ.
+//! How the settings of the cluster reach all nodes, and how nodes find out that they differ.
 //!
-//! **A change** is an entry of the log, so a Store that restarts, lags or joins gets it with the data. Each Store then adopts it as its
-//! configuration ([`follow`]). The change is acknowledged when every Store has done so, or has been silent for `PATIENCE`.
+//! **A change** is an entry of the log, so a node that restarts, lags or joins gets it with the data. Each node then adopts it as its
+//! configuration ([`follow`]). The change is acknowledged when every node has done so, or has been silent for `PATIENCE`.
 //!
-//! **A comparison** is made by each Store: it asks the others for their values ([`compare`]). Only the last round counts, so a Store that
-//! is silent, behind or of an older version differs in nothing. A Store whose own values are new says so when it asks, and the others ask
-//! in return. So while nothing changes, rounds can be rare.
+//! **A comparison** is made by each node: it asks the others for their values ([`compare`]). Only the last round counts, so a node that is
+//! silent, behind or of an older version shows no difference. A node with new values says so when it asks, and the others ask in return. So
+//! while nothing changes, rounds can be rare.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -29,40 +29,40 @@ use crate::region::outcome::Failure;
 use crate::rpc::marks::GET_SETTINGS;
 use crate::rpc::{self, Fallback, NoAnswer, Rpc};
 
-/// A Store that takes longer to adopt the settings and answer is left out.
+/// A node that takes longer to adopt the settings and answer is left out.
 const PATIENCE: Duration = Duration::from_secs(1);
 
-/// Between two looks at whether a comparison is due.
+/// The time between two checks whether a comparison is due.
 const LOOK_INTERVAL: Duration = Duration::from_secs(1);
 
-/// After this many looks it is due without a reason.
+/// After this many checks a comparison is due anyway.
 const MOST_LOOKS: usize = 5;
 
-/// Between two tries to adopt the settings while a long script holds the lock.
+/// The time between two attempts to adopt the settings while a long script holds the lock.
 const RETRY_INTERVAL: Duration = Duration::from_millis(20);
 
-/// The only command of a question. Its argument is the version that the Store is to adopt first.
+/// The only command of a question. Its argument is the version that the node is to adopt first.
 const QUESTION: &[u8] = b"settings";
 
-/// A further argument: the Store that asks has new values.
+/// A further argument: the node that asks has new values.
 const CHANGED: &[u8] = b"changed";
 
-/// What this Store knows of its own settings and those of the others.
+/// What this node knows of its own settings and those of the others.
 #[derive(Default)]
 pub struct Comparison {
     /// The version that is in force here.
     adopted: watch::Sender<u64>,
     last: Mutex<Round>,
-    /// Another Store has new values since the last round began.
+    /// Another node has new values since the last round began.
     is_outdated: AtomicBool,
 }
 
-/// The other Stores that have answered for one version of the settings.
+/// The other nodes that have answered for one version of the settings.
 #[derive(Clone, Default)]
 pub(super) struct Round {
     version: u64,
     pub(super) answers: Vec<(StoreId, StoreSettings)>,
-    /// Those whose version cannot tell its settings.
+    /// The nodes whose version cannot report its settings.
     pub(super) older: Vec<StoreId>,
 }
 
@@ -88,7 +88,7 @@ impl Comparison {
     }
 }
 
-/// Changes the settings of the cluster, all or none.
+/// Changes the settings of the cluster, atomically.
 pub async fn change(shared: &Shared, changes: Vec<SettingChange>) -> Result<(), Failure> {
     shared
         .regions
@@ -111,7 +111,7 @@ pub async fn change(shared: &Shared, changes: Vec<SettingChange>) -> Result<(), 
     Ok(())
 }
 
-/// What goes into the log for these changes.
+/// Builds the request that logs these changes.
 pub(super) fn request(changes: Vec<SettingChange>) -> Request {
     Request {
         settings: changes,
@@ -120,7 +120,7 @@ pub(super) fn request(changes: Vec<SettingChange>) -> Request {
     }
 }
 
-/// Brings the settings that this Store's data holds into force. False while a long script holds the lock.
+/// Applies the settings that are stored in this node's data. Returns false while a long script holds the lock.
 pub fn adopt(shared: &Shared) -> bool {
     let settings = shared.regions.root().settings();
     if shared.store.config.adopt(&settings).is_err() {
@@ -144,12 +144,12 @@ pub async fn follow(shared: Arc<Shared>) {
     }
 }
 
-/// Asks the other Stores for their values: at intervals, and at once after a change of the settings or of the leader.
+/// Asks the other nodes for their values: at intervals, and at once after a change of the settings or of the leader.
 pub async fn compare(shared: Arc<Shared>) {
     let mut leaders = shared.regions.root().subscribe_leader();
     let mut adopted = shared.settings.adopted.subscribe();
     let (comparison, config) = (&shared.settings, &shared.store.config);
-    // This Store's settings, as of the last round that all have answered.
+    // This node's settings, as of the last round that all have answered.
     let mut told = None;
     loop {
         let (version, own) = (*adopted.borrow_and_update(), config.snapshot());
@@ -201,7 +201,7 @@ async fn ask(shared: &Shared, version: u64, has_changed: bool) -> Round {
     round
 }
 
-/// Answers another Store.
+/// Answers another node.
 pub async fn answer(shared: &Shared, question: &Request) -> StoreSettings {
     let args = batch::iter(&question.commands).flatten().next();
     let arg = |at: usize| args.as_ref()?.get(at).copied();
@@ -215,15 +215,15 @@ pub async fn answer(shared: &Shared, question: &Request) -> StoreSettings {
 
 /// A directive that does not have the same value everywhere.
 pub struct Difference {
-    /// Its row.
+    /// The directive's row.
     pub row: &'static Directive,
-    /// Each value in force, and the Stores that have it.
+    /// Each value in force, and the nodes that have it.
     pub values: BTreeMap<String, Vec<StoreId>>,
     /// The value that is set for the cluster.
     pub of_cluster: Option<String>,
 }
 
-/// Where the Stores differ from each other, or from the settings of the cluster.
+/// Returns the directives on which the nodes differ from each other, or from the settings of the cluster.
 pub fn differences(shared: &Shared) -> Vec<Difference> {
     let own = shared.store.config.cluster_wide();
     let cluster = shared.regions.root().settings();

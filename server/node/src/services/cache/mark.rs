@@ -9,12 +9,12 @@ use std::path::Path;
 const FILE: &str = "cache";
 const TEXT: &str = "The data here is a cache's: with a maxmemory-policy that deletes keys, it is cut down to maxmemory without asking.\n";
 
-/// Whether the mark is there.
+/// Whether the marker file exists.
 pub fn is_set(dir: &Path) -> bool {
     dir.join(FILE).exists()
 }
 
-/// Makes the mark, or removes it, durably.
+/// Creates or removes the marker file, durably.
 pub fn set(dir: &Path, is_cache: bool) -> io::Result<()> {
     if is_set(dir) == is_cache {
         return Ok(());

@@ -1,9 +1,9 @@
 //! Whether the cluster is a cache, and the task that evicts its keys ([`crate::region::eviction`]).
 //!
-//! A store's data is evicted only if the operator agrees. The log says whether the data is a cache's (`vote`). Until it
-//! does, [`storage::dataset`] may presume it, and a marker file keeps that over a restart ([`mark`]).
+//! A store's data is evicted only if the operator agrees. The log records whether the cluster is a cache (`vote`). Until it does,
+//! [`storage::dataset`] may presume so, and a marker file keeps that presumption across a restart ([`mark`]).
 //!
-//! In a sharded cluster the Root's leader decides it, by the data of all Regions. The leader of each Region evicts.
+//! In a sharded cluster the Root's leader decides, based on the data of all Regions. The leader of each Region evicts.
 
 pub mod mark;
 mod vote;
@@ -26,10 +26,10 @@ use crate::region::eviction::{Evictor, Exceeded, Stand};
 use crate::rpc::remote::{data_fits, report_excess};
 use vote::Vote;
 
-/// Between two looks while memory is full, or it is open whether keys may be deleted: a new leader has to decide before much is written.
+/// The poll interval while memory is full, or eviction is undecided. A new leader must decide before much is written.
 const INTERVAL: Duration = Duration::from_millis(10);
 
-/// Otherwise. An entry that exceeds the limit, and a new limit, are reasons to look at once.
+/// The poll interval otherwise. An entry that exceeds the limit, or a new limit, triggers a check at once.
 const SETTLED_INTERVAL: Duration = Duration::from_millis(100);
 
 /// Keeps memory within its limit, for as long as it is polled.
@@ -44,7 +44,7 @@ async fn keep_room_in(shared: &Shared, region: &Region) -> Infallible {
     let (mut keeper, mut evictor) = (Keeper::default(), Evictor::default());
     let mut leads = false;
     loop {
-        // Also while its lease lapses. It would drop keys from memory as a follower does, and those do not count for the limit.
+        // Still a leader while its lease lapses. A follower would drop keys from memory, and dropped keys do not count for the limit.
         leads = region.is_in_office() || (leads && region.leads());
         let is_known = match region.id() {
             FIRST_REGION => keeper.take_stand(shared, leads).await,
@@ -72,31 +72,31 @@ async fn keep_room_in(shared: &Shared, region: &Region) -> Infallible {
 async fn tell_excess(shared: &Shared, region: &Region) {
     if let Some((excess, leader)) = region.excess().zip(region.leader()) {
         let report = report_excess(region.id(), excess);
-        // It is told again at the next look.
+        // After a failure, the next check reports it again.
         let _ = tokio::time::timeout(SETTLED_INTERVAL, report.call(&shared.store, leader)).await;
     }
 }
 
-/// What is kept from one look to the next.
+/// The state that is kept between checks.
 #[derive(Default)]
 struct Keeper {
-    /// Either no key is ever deleted, or this Store chooses which.
+    /// Either no key is ever evicted, or this node chooses the keys to evict.
     is_settled: bool,
-    /// Neither this Store nor the log speaks of a cache.
+    /// Neither this node's policy nor the log asks for a cache.
     is_plain_store: bool,
-    /// What the mark in the directory says.
+    /// Whether the marker file is set.
     marked: Option<bool>,
     exceeded: Exceeded,
 }
 
 impl Keeper {
-    /// For another Region than the Root. False if its keys may not be evicted.
+    /// Makes a Region follow the Root's limit and decision. Returns false if its keys may not be evicted.
     fn follow_root(&mut self, shared: &Shared, region: &Region, leads: bool) -> bool {
         let root = shared.regions.root();
         region.follow_limit_of(root);
         self.is_settled = region.choose_victims(leads, None).is_some();
         self.is_plain_store = !shared.store.config.load().maxmemory_policy.evicts();
-        // The Region's own copy of them may be older.
+        // Use the Root's settings: the Region's own copy may be older.
         let settings = root.settings();
         shared.settings.adopted() == settings.version && settings.values.contains_key(CACHE_SETTING)
     }
@@ -138,7 +138,7 @@ impl Keeper {
     }
 }
 
-/// Whether the cluster is sharded, and the operator agrees to evict or nothing that a store has taken in is lost.
+/// Whether the cluster is sharded, and either the operator agrees to evict or no data that was written to the store would be lost.
 async fn may_become_sharded_cache(shared: &Shared) -> bool {
     let (regions, settings) = (&shared.regions, shared.store.config.snapshot());
     let limit = settings.maxmemory_bytes;
@@ -147,7 +147,7 @@ async fn may_become_sharded_cache(shared: &Shared) -> bool {
             || (regions.data_fits(limit).await && fits_on_all_others(shared, limit).await))
 }
 
-/// Without seats, all Stores have the same data.
+/// Whether the data fits on all other nodes. Without placed Regions, all nodes have the same data, so none is asked.
 async fn fits_on_all_others(shared: &Shared, limit: u64) -> bool {
     if !shared.regions.is_placed() {
         return true;
@@ -162,7 +162,7 @@ async fn fits_on_all_others(shared: &Shared, limit: u64) -> bool {
     fits
 }
 
-/// Notes for the findings whether this Store leads, and may not evict data that exceeds its limit.
+/// Records for the findings whether this node leads and may not evict data that exceeds its limit.
 fn note_held_back(shared: &Shared, stand: &Stand) {
     let leads = shared.regions.root().leads();
     let was = shared.eviction_is_held_back.load(Ordering::Relaxed);
@@ -179,7 +179,7 @@ fn note_held_back(shared: &Shared, stand: &Stand) {
     }
 }
 
-/// Writes into the log whether the data is a cache's. If that fails, the next look or the next leader does it.
+/// Logs whether the cluster is a cache. If that fails, the next check or the next leader tries again.
 async fn declare(shared: &Shared, change: SettingChange) {
     let news = match change.value {
         Some(_) => "a cache: keys above maxmemory are evicted",
@@ -196,7 +196,7 @@ async fn declare(shared: &Shared, change: SettingChange) {
     }
 }
 
-/// Notes in the data directory whether what is there is a cache's.
+/// Records in the data directory whether its data belongs to a cache.
 async fn set_mark(shared: &Shared, is_cache: bool) {
     let dir = shared.store.config.load().dir.clone();
     let marked = tokio::task::spawn_blocking(move || mark::set(&dir, is_cache)).await;
@@ -205,7 +205,7 @@ async fn set_mark(shared: &Shared, is_cache: bool) {
     }
 }
 
-/// The problem and the advice when the leader has the limit and the policy of a cache, and more data than that which it may not evict.
+/// Returns the problem and the advice for a leader that is configured as a cache, exceeds its limit, and may not evict.
 pub fn why_held_back(settings: &Settings) -> (String, String) {
     let limit = format_memory(settings.maxmemory_bytes);
     let policy = settings.maxmemory_policy.name();

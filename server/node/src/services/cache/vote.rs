@@ -1,4 +1,4 @@
-//! Whether the operator wants a cache or a store, and what the leader makes of that.
+//! Determines whether the operator wants a cache or a store, and what the leader must log about it.
 //!
 //! The cluster's `maxmemory-policy` decides, if it is set. Otherwise each voter votes with its own policy, so that one mistyped file
 //! decides nothing. The leader writes the result into the log ([`CACHE_SETTING`]), where it outlasts elections, snapshots and restores.
@@ -11,11 +11,11 @@ use crate::services::Shared;
 
 const POLICY: &str = "maxmemory-policy";
 
-/// The votes, as this Store knows them.
+/// The votes, as this node knows them.
 pub(super) struct Vote {
-    /// The log says that the data is a cache's.
+    /// The log says that the cluster is a cache.
     pub(super) is_declared: bool,
-    /// This Store's own policy evicts.
+    /// This node's own policy evicts.
     evicts: bool,
     /// `None` while a majority is silent.
     outcome: Option<Outcome>,
@@ -23,9 +23,9 @@ pub(super) struct Vote {
 
 #[derive(Clone, Copy, PartialEq, Eq)]
 enum Outcome {
-    /// A majority evicts.
+    /// A majority has a policy that evicts.
     Cache,
-    /// A majority does not.
+    /// A majority has a policy that does not evict.
     Store,
     /// No majority, and a voter does not evict.
     Split,
@@ -34,7 +34,7 @@ enum Outcome {
 }
 
 impl Outcome {
-    /// `votes` says of each voter that has answered whether it evicts.
+    /// `votes` has one item for each voter that has answered: whether its policy evicts.
     fn of(votes: &[bool], older: usize, voters: usize) -> Option<Self> {
         let is_majority = |count: usize| 2 * count > voters;
         let for_cache = votes.iter().filter(|evicts| **evicts).count();
@@ -52,7 +52,7 @@ fn evicts(policy: &str) -> bool {
 }
 
 impl Vote {
-    /// `None` until this Store has adopted the settings in its log: its limit and policy may be out of date.
+    /// Counts the votes. Returns `None` until this node has adopted the settings in its log: its limit and policy may be out of date.
     pub(super) fn count(shared: &Shared) -> Option<Self> {
         let settings = shared.regions.root().settings();
         if shared.settings.adopted() != settings.version {
@@ -72,21 +72,21 @@ impl Vote {
         })
     }
 
-    /// Whether it is known if this Store may evict.
+    /// Whether it is known if this node may evict.
     pub(super) fn is_known(&self) -> bool {
         self.is_declared || self.outcome.is_some()
     }
 
-    /// Whether others contradict this Store's policy; `None` while a majority is silent. CONFIG SET on the leader is an order for that
-    /// node, and holds while it leads.
+    /// Whether other voters contradict this node's policy; `None` while a majority is silent. CONFIG SET on the leader overrides the vote
+    /// for that node, as long as it leads.
     pub(super) fn disputes(&self, shared: &Shared) -> Option<bool> {
         let leads = shared.regions.root().leads();
         let is_opposed = matches!(self.outcome?, Outcome::Store | Outcome::Split);
         Some(self.evicts && is_opposed && !(leads && shared.store.config.is_set_here(POLICY)))
     }
 
-    /// What the leader has to write into the log. Before the data becomes a cache's, the caller checks that nothing is lost that a store
-    /// has taken in. It becomes a store's only under a leader that takes data in as a store.
+    /// Returns the change that the leader must log. Before a store becomes a cache, the caller checks that none of its data is lost. A
+    /// cache becomes a store only under a leader whose own policy does not evict.
     pub(super) fn declaration(&self) -> Option<SettingChange> {
         let value = match self.outcome? {
             Outcome::Cache if !self.is_declared => Some(String::new()),

@@ -1,4 +1,4 @@
-//! A parsed command about clients, and its execution on this Store's own clients.
+//! A parsed command about clients, and its execution on this node's own clients.
 
 use std::fmt::Write;
 use std::sync::Arc;
@@ -21,10 +21,10 @@ use crate::rpc::marks::{CLIENTS, LIST_CLIENTS};
 use crate::services::Shared;
 use crate::store::pause::{self, ANY_VERSION, Mode};
 
-/// See [`Errand::HoldBack`].
+/// The subcommand of [`Errand::HoldBack`].
 pub(super) const HOLD_BACK: &[u8] = b"hold-back";
 
-/// See [`Errand::Learn`].
+/// The subcommand of [`Errand::Learn`].
 pub(super) const LEARN: &[u8] = b"learn";
 
 /// A command about clients.
@@ -36,24 +36,24 @@ pub enum Errand {
     Kill(Filter),
     /// CLIENT UNBLOCK client-id [TIMEOUT | ERROR]
     Unblock {
-        /// Of the connection.
+        /// The connection's id.
         id: u64,
-        /// As if something had gone wrong, instead of its time being over.
+        /// Unblock with an error instead of a timeout.
         with_error: bool,
     },
     /// CLIENT PAUSE timeout [WRITE | ALL]
     Pause(Mode, Duration),
     /// CLIENT UNPAUSE
     Unpause,
-    /// `CLIENT hold-back timeout WRITE|ALL node-id [node-id ...]`, which Stores say to each other and clients cannot: a pause has not reached
-    /// these Stores. The answer is 1 if the one that was asked leads.
+    /// `CLIENT hold-back timeout WRITE|ALL node-id [node-id ...]`: a pause has not reached these nodes. Only nodes can send it, not
+    /// clients. The response is 1 if the receiver leads.
     HoldBack(Mode, Duration, Vec<StoreId>),
-    /// `CLIENT learn`, which only Stores say, too. It only brings the pause that travels with every command.
+    /// `CLIENT learn`, also only between nodes. It only delivers the pause state that travels with every command.
     Learn,
 }
 
 impl Errand {
-    /// Reads a command, with its name and that of the subcommand.
+    /// Parses a command. `args` begins with its name and the subcommand's name.
     pub fn parse(args: &[&[u8]]) -> CommandResult<Self> {
         let name = args.get(1).copied().unwrap_or_default();
         let mut args = Args::of_subcommand(args);
@@ -81,7 +81,7 @@ fn unblocks(args: &mut Args<'_>) -> CommandResult<Errand> {
         ));
     }
     Ok(Errand::Unblock {
-        // Nobody has the id 0.
+        // No client has the id 0.
         id: u64::try_from(id).unwrap_or(0),
         with_error,
     })
@@ -117,7 +117,7 @@ fn holds_back(args: &mut Args<'_>) -> CommandResult<Errand> {
     Ok(Errand::HoldBack(mode, length, untold))
 }
 
-/// A time from now on whose end is a Unix time.
+/// Parses the length of a pause. Its end must fit in a Unix time.
 fn length(milliseconds: &[u8]) -> CommandResult<Duration> {
     let length_ms = parse_i64(milliseconds).ok_or(CommandError::reply(
         "ERR timeout is not an integer or out of range",
@@ -142,7 +142,7 @@ pub(super) fn list(shared: &Shared, filter: &Filter, asked_by: Option<u64>) -> S
     lines
 }
 
-/// Closes connections; how many. The asking one, if it is among them, gets its reply first.
+/// Closes the matching connections and returns their number. If the caller's connection matches, it gets its reply first.
 pub(super) fn kill(shared: &Shared, filter: &Filter, asked_by: Option<u64>) -> u64 {
     let mut closed = 0;
     for client in filter.choose(shared, asked_by) {
@@ -162,7 +162,7 @@ pub(super) fn unblock(shared: &Shared, id: u64, with_error: bool) -> bool {
     client.is_some_and(|client| client.release(with_error))
 }
 
-/// Another Store sends a command of its client. What this one does not understand is of a newer version.
+/// Handles a client command from another node. A command that does not parse comes from a newer version, and is refused.
 pub fn arrived(shared: &Arc<Shared>, request: Request, reply: ForwardReply) {
     let mut commands = batch::iter(&request.commands);
     let errand = match commands.next() {
@@ -194,12 +194,12 @@ pub fn arrived(shared: &Arc<Shared>, request: Request, reply: ForwardReply) {
         Errand::List(_) | Errand::Kill(_) | Errand::Unblock { .. } | Errand::Learn => {}
     }
     let own = Arc::clone(shared);
-    // The thread that hears it must not wait.
+    // The thread that receives the request must not wait.
     let answer = async move { reply(Ok(finish(&own, errand).await)) };
     shared.store.background.spawn(answer);
 }
 
-/// Does what is left of an errand, and answers it.
+/// Does the rest of a client command, and returns the response.
 async fn finish(shared: &Shared, errand: Errand) -> RaftCmdResponse {
     CLIENTS.respond(match errand {
         Errand::List(filter) => return LIST_CLIENTS.respond(list(shared, &filter, None)),

@@ -13,26 +13,26 @@ use storage::ids::{DB_COUNT, StoreId};
 use super::line;
 use crate::services::Shared;
 
-/// The letters that Valkey takes behind FLAGS. Some stand for states that no client has here.
+/// The letters that Valkey accepts after FLAGS. Some stand for states that no client has here.
 const FLAGS: &str = "ABEIMNOPRSTUbcdeirtux";
 
-/// The letters behind CAPA.
+/// The letters that are accepted after CAPA.
 const CAPABILITIES: &str = "r";
 
 /// The filters of CLIENT KILL that every version knows.
 const OF_REDIS: [&str; 7] = ["ID", "TYPE", "USER", "ADDR", "LADDR", "SKIPME", "MAXAGE"];
 
-/// Those for which everything that is given holds.
+/// Selects the connections that satisfy all given conditions.
 #[derive(Debug, Default, PartialEq, Eq)]
 pub struct Filter {
-    /// In this order.
+    /// The ids to select, in the order of the output.
     ids: Option<Vec<u64>>,
     excluded_ids: Vec<u64>,
-    /// Each with the outcome that it must have: false after `NOT-`.
+    /// Each test with its required result: false after `NOT-`.
     tests: Vec<(Test, bool)>,
-    /// Not the connection that asks.
+    /// Excludes the caller's connection.
     spares_asker: bool,
-    /// Stores from before [`storage::level::REDIS_8`] would refuse it.
+    /// It uses Valkey's syntax, which nodes from before [`storage::level::REDIS_8`] refuse.
     pub is_of_valkey: bool,
 }
 
@@ -54,7 +54,7 @@ impl Filter {
             if ids.is_empty() || args.remaining() == 1 {
                 return Err(CommandError::reply("ERR Invalid client ID"));
             }
-            // No connection has a negative one.
+            // No connection has a negative id.
             let ids = ids.into_iter().filter_map(|id| u64::try_from(id).ok());
             filter.ids.get_or_insert_default().extend(ids);
         }
@@ -105,7 +105,7 @@ impl Filter {
         Ok(())
     }
 
-    /// The names of users in it.
+    /// The user names that the filter mentions.
     pub fn users(&self) -> impl Iterator<Item = &[u8]> {
         self.tests.iter().filter_map(|(test, _)| match test {
             Test::User(name) => Some(&name[..]),
@@ -113,13 +113,13 @@ impl Filter {
         })
     }
 
-    /// Whether connections of this Store may be among them.
+    /// Whether the filter may match connections of the node `store`.
     pub(super) fn may_choose_of(&self, store: StoreId) -> bool {
         let ids = self.ids.as_ref();
         ids.is_none_or(|all| all.iter().any(|id| ids::may_be_of(*id, store)))
     }
 
-    /// Those among the connections of this Store. `asked_by` is `None` for a client of another Store.
+    /// Returns this node's matching connections. `asked_by` is `None` for a client of another node.
     pub(super) fn choose(&self, shared: &Shared, asked_by: Option<u64>) -> Vec<Arc<Client>> {
         let mut chosen = match &self.ids {
             Some(ids) => ids
@@ -138,7 +138,7 @@ impl Filter {
         chosen
     }
 
-    /// Puts the lines of several Stores into the order that was asked for.
+    /// Puts the lines of several nodes into the order that was asked for.
     pub(super) fn arrange(&self, lines: String) -> String {
         let Some(ids) = &self.ids else {
             return lines;
@@ -181,7 +181,7 @@ fn positive_ids(args: &mut Args<'_>) -> CommandResult<Vec<u64>> {
     Ok(ids.into_iter().map(i64::unsigned_abs).collect())
 }
 
-/// What a filter asks of a connection.
+/// One condition on a connection.
 #[derive(Debug, PartialEq, Eq)]
 enum Test {
     Class(Class),
@@ -193,9 +193,9 @@ enum Test {
     Library(String),
     LibraryVersion(String),
     Db(u8),
-    /// It has all of these.
+    /// The connection has all of these flags.
     Flags(String),
-    /// It has all of these.
+    /// The connection has all of these capabilities.
     Capabilities(String),
     MinAgeSeconds(u64),
     MinIdleSeconds(u64),
@@ -257,7 +257,7 @@ fn seconds(name: &str, value: &[u8]) -> CommandResult<u64> {
     }
 }
 
-/// Any number that some Store may have, whatever `databases` says here.
+/// Parses a database number. Accepts any that some node may have, whatever `databases` says here.
 fn database(name: &str, value: &[u8]) -> CommandResult<u8> {
     let last = DB_COUNT - 1;
     match u8::try_from(integer(name, value)?) {
@@ -338,7 +338,7 @@ mod tests {
         assert!(!ids(&[b"-1"]).may_choose_of(StoreId(1)));
     }
 
-    /// Whatever is not marked must mean the same to every version.
+    /// A filter that is not marked as Valkey's must mean the same to every version.
     #[test]
     fn filters_that_older_stores_do_not_know_are_marked() {
         for (line, is_of_valkey) in [

@@ -1,4 +1,4 @@
-//! Resends the current pause state to Stores that missed the start or the end of a pause that is not logged. Otherwise a Store that was
+//! Resends the current pause state to nodes that missed the start or the end of a pause that is not logged. Otherwise a node that was
 //! briefly unreachable would pause its clients for the full timeout, long after CLIENT UNPAUSE.
 
 use std::collections::BTreeMap;
@@ -15,14 +15,14 @@ use crate::rpc::marks::CLIENTS;
 use crate::services::Shared;
 use crate::store::pause::Mode;
 
-/// Between two attempts.
+/// The time between two attempts.
 const RETRY_INTERVAL: Duration = Duration::from_millis(500);
 
-/// Whom this Store is to tell, and the end of the longest pause that was named: there is nothing to tell from then on.
+/// The nodes that are still to be notified, each with the end of the longest pause that it missed. After that end it needs no notice.
 #[derive(Debug, Default)]
 pub struct Late(Mutex<BTreeMap<StoreId, Instant>>);
 
-/// Tells a Store as soon as it answers, before `until`.
+/// Notifies a node as soon as it answers, unless `until` passes first.
 pub(super) fn tell(shared: &Arc<Shared>, store: StoreId, until: Instant) {
     let known = {
         let mut late = shared.late.0.lock();
@@ -43,7 +43,7 @@ pub(super) fn tell(shared: &Arc<Shared>, store: StoreId, until: Instant) {
     }
 }
 
-/// Whether there is nothing to tell a Store any more; then it is forgotten.
+/// Whether a node needs no notice any more. If so, removes it from the list.
 fn has_ended(shared: &Shared, store: StoreId) -> bool {
     let is_member = shared.store.others().contains(&store);
     let mut late = shared.late.0.lock();
@@ -56,14 +56,14 @@ fn has_ended(shared: &Shared, store: StoreId) -> bool {
     !is_member || !is_left
 }
 
-/// Tries to tell a Store whether clients wait now. False if it does not answer.
+/// Tries to send a node the current pause state. Returns false if it does not answer.
 async fn is_told(shared: &Shared, store: StoreId) -> bool {
     loop {
         let paused = shared.store.pause.present();
         if !say(shared, store, paused).await {
             return false;
         }
-        // What has changed meanwhile may have been said to it before this: then it is said again.
+        // If the state has changed meanwhile, the change may have arrived before this message. Then the state is sent again.
         if shared.store.pause.present() == paused {
             let what = if paused.is_some() { "wait" } else { "go on" };
             tracing::info!("node {store} answers again, and was told that clients {what}");

@@ -1,20 +1,20 @@
-//! CLIENT LIST, KILL, UNBLOCK, PAUSE and UNPAUSE reach the clients of all Stores, through any Store.
+//! CLIENT LIST, KILL, UNBLOCK, PAUSE and UNPAUSE reach the clients of all nodes, through any node.
 //!
-//! A Store runs the command on its own clients and sends it to the other Stores, which do the same. Only a pause enters the Raft log. A
-//! client id identifies its Store ([`base::session::ids`]), so a command with an id goes only to that Store.
+//! A node runs the command on its own clients and sends it to the other nodes, which do the same. Only a pause enters the Raft log. A
+//! client id identifies its node ([`base::session::ids`]), so a command with an id goes only to that node.
 //!
-//! A Store that does not answer in time is skipped, and this is logged. With `cluster-enabled`, each Store handles only its own clients, as
+//! A node that does not answer in time is skipped, and this is logged. With `cluster-enabled`, each node handles only its own clients, as
 //! in Redis Cluster, whose clients ask every node.
 //!
 //! | file | what it holds |
 //! |---|---|
-//! | this one | a command on its way to all Stores |
-//! | `errand` | what a command says, and doing it among a Store's own clients |
-//! | `filter` | which connections are meant |
+//! | this one | a command on its way to all nodes |
+//! | `errand` | a parsed command, and its execution on a node's own clients |
+//! | `filter` | which connections a command selects |
 //! | `line` | the line of a connection |
-//! | `pause` | a pause that holds for all Stores, also for those that cannot be told |
-//! | `unlogged` | the same without the log, while a member runs an older version |
-//! | `late` | telling Stores of such a pause when they answer again |
+//! | `pause` | a pause that holds for all nodes, even unreachable ones |
+//! | `unlogged` | a pause without the log, while a member runs an older version |
+//! | `late` | notifies nodes of an unlogged pause when they answer again |
 
 pub mod line;
 
@@ -40,23 +40,23 @@ pub use filter::Filter;
 pub use late::Late;
 pub use pause::{pause, unpause};
 
-/// A living Store looks through its clients within this time.
+/// A live node scans its clients within this time.
 const PATIENCE: Duration = Duration::from_secs(1);
 
 static LEFT_OUT: Recurring = Recurring::new();
 
-/// A command of a client about clients.
+/// A client's command about clients.
 #[derive(Clone, Copy)]
 pub struct ClientsCommand<'a> {
-    /// The Store that was asked.
+    /// The node that received the command.
     pub shared: &'a Arc<Shared>,
-    /// The connection that asks.
+    /// The id of the connection that sent it.
     pub by: u64,
-    /// The command under its own name, which comes first.
+    /// The arguments. The first is the command's original name.
     pub args: &'a [&'a [u8]],
 }
 
-/// The lines of the connections that a filter chooses, in the order of their ids unless the filter has another one.
+/// Returns the lines of the matching connections. They are ordered by id, unless the filter gives another order.
 pub async fn list(asked: ClientsCommand<'_>, filter: &Filter) -> String {
     let own = errand::list(asked.shared, filter, Some(asked.by));
     let mut lists = vec![(asked.shared.store.id, own)];
@@ -68,14 +68,14 @@ pub async fn list(asked: ClientsCommand<'_>, filter: &Filter) -> String {
     filter.arrange(lists.into_iter().map(|(_, lines)| lines).collect())
 }
 
-/// Closes the connections that a filter chooses; how many.
+/// Closes the matching connections and returns their number.
 pub async fn kill(asked: ClientsCommand<'_>, filter: &Filter) -> u64 {
     let closed = errand::kill(asked.shared, filter, Some(asked.by));
     let others = asked.others(|store| filter.may_choose_of(store));
     closed + asked.count(&others).await
 }
 
-/// Releases a client from a command in which it waits. False if there is none that waits.
+/// Unblocks a blocked client. Returns false if no such client is blocked.
 pub async fn unblock(asked: ClientsCommand<'_>, id: u64, with_error: bool) -> bool {
     if errand::unblock(asked.shared, id, with_error) {
         return true;
@@ -85,7 +85,7 @@ pub async fn unblock(asked: ClientsCommand<'_>, id: u64, with_error: bool) -> bo
 }
 
 impl ClientsCommand<'_> {
-    /// Those of the other Stores that `may_matter`.
+    /// The other nodes for which `may_matter` is true.
     fn others(&self, may_matter: impl Fn(StoreId) -> bool) -> Vec<StoreId> {
         if self.shared.store.cluster_enabled {
             return Vec::new();
@@ -94,7 +94,7 @@ impl ClientsCommand<'_> {
         others.filter(|store| may_matter(*store)).collect()
     }
 
-    /// Sends the command to Stores, and tells the log whom it has not reached.
+    /// Sends the command to `stores`, and logs a warning for each node that it has not reached.
     async fn ask<R>(
         &self,
         method: Method<R>,
@@ -118,14 +118,14 @@ impl ClientsCommand<'_> {
         answers
     }
 
-    /// The sum of the numbers that Stores answer.
+    /// Returns the sum of the numbers that `stores` respond with.
     async fn count(&self, stores: &[StoreId]) -> u64 {
         let answers = self.ask(CLIENTS, stores, PATIENCE).await.into_iter();
         answers.filter_map(|(_, answer)| answer.ok()?).sum()
     }
 }
 
-/// The command, and then the newest pause of the log that this Store knows. An older version reads only the command.
+/// Builds a request: the command, then the newest logged pause that this node knows. An older version reads only the command.
 fn command<R>(shared: &Shared, method: Method<R>, args: &[&[u8]]) -> Rpc<R> {
     let known = shared.store.pause.known().encode_to_vec();
     method.with(rpc::commands(&[args, &[&known]]))

@@ -1,19 +1,19 @@
-//! A pause that holds for all Stores: once CLIENT PAUSE is answered, no client changes anything.
+//! A pause that holds for all nodes: once CLIENT PAUSE is answered, no client changes anything.
 //!
-//! 1. All Stores are told. Their clients wait from then on, and writes that have begun come to their end.
+//! 1. All nodes are notified. Their clients wait from then on, and writes that have begun finish.
 //! 2. The pause enters the log. From that entry on no replica executes a client's write (`machine::admin::pause`).
-//! 3. All Stores are told of the entry. One that does not answer asks the leader before its next data command ([`super::super::users`]).
+//! 3. All nodes are sent the entry. A node that does not answer asks the leader before its next data command ([`super::super::users`]).
 //!
 //! | event | the pause |
 //! |---|---|
-//! | its client goes | holds |
-//! | a Store restarts, joins, or was frozen or cut off | holds there, and so does its end. A write that was under way there waits |
+//! | its client disconnects | holds |
+//! | a node restarts, joins, or was frozen or cut off | holds there, and so does its end. A write that was under way there waits |
 //! | the leader changes | holds |
-//! | all Stores restart, or the only one | holds. Stores that start during a pause of all commands let CLIENT UNPAUSE through |
-//! | there is no leader | holds on the Stores that answer, until they restart; the reply is an error |
+//! | all nodes restart, or the only one | holds. Nodes that start during a pause of all commands let CLIENT UNPAUSE through |
+//! | there is no leader | holds on the nodes that answer, until they restart; the reply is an error |
 //! | a backup is restored | ends |
 //!
-//! With `cluster-enabled` a pause is one Store's own, and ends with its process.
+//! With `cluster-enabled` a pause is one node's own, and ends with its process.
 
 use std::sync::Arc;
 use std::sync::atomic::{Ordering, fence};
@@ -36,27 +36,27 @@ use crate::store::pause::{self, ANY_VERSION, Mode};
 /// Longest wait of CLIENT PAUSE for writes that have begun: without a majority they may take long.
 pub(super) const SETTLE_LIMIT: Duration = Duration::from_secs(1);
 
-/// Between two looks at such a write.
+/// The time between two checks of such a write.
 const SETTLE_INTERVAL: Duration = Duration::from_millis(1);
 
-/// How long a Store is waited for that can learn of the pause from the log.
+/// How long to wait for a node that can also learn of the pause from the log.
 const BRIEF_PATIENCE: Duration = Duration::from_millis(500);
 
 /// How long the entry may take. A leader without a majority does not answer.
 const LOG_PATIENCE: Duration = Duration::from_secs(3);
 
-/// Between two tries of the entry.
+/// The time between two attempts to log the entry.
 const RETRY_INTERVAL: Duration = Duration::from_millis(10);
 
 /// Why a change is not known to be in the log.
 enum NotLogged {
     /// A member's version does not execute it.
     Older,
-    /// With this error of a write.
+    /// The write failed with this error.
     Failed(String),
 }
 
-/// Lets the clients of all Stores wait. An error if some may not.
+/// Pauses the clients of all nodes. Returns an error if some clients may not be paused.
 pub async fn pause(asked: ClientsCommand<'_>, mode: Mode, length: Duration) -> CommandResult {
     let (shared, begun) = (asked.shared, Instant::now());
     pause::begin(&shared.store, mode, length, &[], ANY_VERSION);
@@ -92,7 +92,7 @@ pub async fn pause(asked: ClientsCommand<'_>, mode: Mode, length: Duration) -> C
     )))
 }
 
-/// Ends the pause of all Stores. An error if it may go on.
+/// Ends the pause on all nodes. Returns an error if the pause may continue.
 pub async fn unpause(asked: ClientsCommand<'_>) -> CommandResult {
     let (shared, ended) = (asked.shared, asked.shared.store.pause.present());
     shared.store.pause.end();
@@ -123,12 +123,12 @@ async fn log(shared: &Shared, change: PauseChange) -> Result<(), NotLogged> {
         needs_level: PAUSES.0,
         ..Request::default()
     };
-    // A change may be made twice. So it goes to a new leader at once, whatever the last one has done with it.
+    // Repeating a change is harmless. So it goes to a new leader at once, whatever the last leader did with it.
     let tries = async {
         let mut leaders = shared.regions.root().subscribe_leader();
         loop {
             let leader = *leaders.borrow_and_update();
-            // Bound to this term, a try that was given up cannot follow a later change.
+            // The attempt is bound to this term, so an abandoned attempt cannot be logged after a later change.
             let made_for = Some(Box::new(shared.regions.root().leadership().made_for(false)));
             tokio::select! {
                 biased;
@@ -144,7 +144,7 @@ async fn log(shared: &Shared, change: PauseChange) -> Result<(), NotLogged> {
     };
     let late = |_| NotLogged::Failed("no majority answers".to_owned());
     let response = timeout(LOG_PATIENCE, tries).await.map_err(late)??;
-    // A leader of the first release has run it as a segment without commands.
+    // A leader of the first release runs it as a batch without commands, and returns no pause.
     pause::learn(&shared.store, &*response.pause.ok_or(NotLogged::Older)?);
     shared
         .regions

@@ -1,10 +1,10 @@
 //! A pause that cannot enter the log, because a member runs a version that does not execute it.
 //!
-//! Each Store pauses its own clients. A Store misses the pause if it does not answer. But its clients' writes still go through the leader.
-//! So the other Stores learn which Stores missed the pause, and the leader holds back their requests. A Store is notified as soon as it
+//! Each node pauses its own clients. A node misses the pause if it does not answer. But its clients' writes still go through the leader.
+//! So the other nodes learn which nodes missed the pause, and the leader holds back their requests. A node is notified as soon as it
 //! answers again (`late`).
 //!
-//! If the leader itself misses the pause, its clients may continue, and the command's reply says so. A Store that was told forgets the pause
+//! If the leader itself misses the pause, its clients may continue, and the command's reply says so. A notified node forgets the pause
 //! when it restarts.
 
 use std::sync::Arc;
@@ -21,7 +21,7 @@ use crate::rpc::{Answer, NoAnswer};
 use crate::services::Shared;
 use crate::store::pause::{self, ANY_VERSION, Mode};
 
-/// Makes the `left` time of a pause hold for the Stores that have not answered it. False if the leader's clients may write.
+/// Enforces the `left` time of a pause for the nodes that have not answered. Returns false if the leader's clients may write.
 pub(super) async fn cover(
     shared: &Shared,
     answers: &[(StoreId, Answer<Option<u64>>)],
@@ -33,7 +33,7 @@ pub(super) async fn cover(
     untold.is_empty() || left.is_zero() || hold_all_back(shared, mode, left, &untold).await
 }
 
-/// Has those told that did not answer, as long as a pause would have lasted.
+/// Arranges to notify the nodes that did not answer, until the pause would have ended.
 pub(super) fn tell_later(
     shared: &Arc<Shared>,
     answers: &[(StoreId, Answer<Option<u64>>)],
@@ -49,10 +49,10 @@ pub(super) fn tell_later(
     }
 }
 
-/// Has whoever leads hold back the writes of these Stores. False if no leader says that it does.
+/// Makes the leader hold back the writes of the `untold` nodes. Returns false if no leader confirms that.
 async fn hold_all_back(shared: &Shared, mode: Mode, length: Duration, untold: &[StoreId]) -> bool {
     let is_told = |store: &StoreId| !untold.contains(store);
-    // If it is the leader that was lost, another one is found. Without one the answers will tell.
+    // If the unreachable node was the leader, wait for a new one. If none is elected, the responses will show it.
     let mut leaders = shared.regions.root().subscribe_leader();
     let found = leaders.wait_for(|leader| leader.as_ref().is_some_and(is_told));
     let _ = tokio::time::timeout(PATIENCE, found).await;
@@ -69,9 +69,9 @@ async fn hold_all_back(shared: &Shared, mode: Mode, length: Duration, untold: &[
     leads_here || answers.iter().any(|(_, answer)| *answer == Ok(Some(1)))
 }
 
-/// Whether this Store leads. What was written before is executed then, and not only in the log.
+/// Whether this node leads. If so, all earlier writes have been executed, not only logged.
 pub(super) async fn leads(shared: &Shared) -> bool {
-    // An entry that changes nothing. The leader executes it behind all others; nobody else can have it executed.
+    // An entry that changes nothing. The leader executes it after all others. On any other node the proposal fails.
     let executed = shared.regions.root().propose(Request::default());
     matches!(
         tokio::time::timeout(SETTLE_LIMIT, executed).await,

@@ -14,10 +14,10 @@ use storage::proto::remote::{Changes, Item, Moved, News, Places, Poll, Published
 use crate::region::outcome::{AGAIN, Failure};
 use crate::services::{Shared, notices};
 
-/// A poll waits for this long at most. So the feed's place keeps up with a log that has nothing to tell.
+/// The longest wait of a poll. So the feed's position keeps up with a log that has no events.
 pub(super) const LONGEST_WAIT: Duration = Duration::from_millis(500);
 
-/// Only a leader lets a poll wait.
+/// Answers a poll. Only a leader lets a poll wait.
 pub async fn answer(shared: &Shared, id: RegionId, poll: Poll) -> Result<News, Failure> {
     let region = shared.regions.get(id).ok_or(AGAIN)?;
     let history = region.notices().history().ok_or(AGAIN)?;
@@ -66,7 +66,7 @@ pub async fn answer(shared: &Shared, id: RegionId, poll: Poll) -> Result<News, F
     })
 }
 
-/// A key event travels as the messages that the other Store's configuration asks for.
+/// Converts a record to items. A key event travels as the messages that the polling node's configuration asks for.
 fn told_of(record: Record, key_events: KeyEvents, poll: &Poll) -> Vec<Is> {
     let published = |space, channel: Bytes, text: Bytes| {
         Is::Message(Published {
@@ -102,7 +102,7 @@ fn told_of(record: Record, key_events: KeyEvents, poll: &Poll) -> Vec<Is> {
         Record::Changes(writer, changes) if poll.wants_changes => {
             vec![Is::Changes(encode(writer, changes))]
         }
-        // A history tells its gaps by its indexes.
+        // A history reports its gaps through its indexes.
         Record::Changes(..) | Record::Notice(Notice::Gap(_)) => Vec::new(),
     }
 }

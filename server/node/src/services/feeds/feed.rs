@@ -1,4 +1,4 @@
-//! The listening Store's end of the feed of one Region.
+//! The listening node's end of the feed of one Region.
 
 use std::convert::Infallible;
 use std::sync::Arc;
@@ -23,9 +23,9 @@ use crate::rpc::remote::poll_feed;
 use crate::services::pubsub::{self, Teller};
 use crate::services::{Shared, notices};
 
-/// Between two polls while no leader answers.
+/// The time between two polls while no leader answers.
 const RETRY_INTERVAL: Duration = Duration::from_millis(10);
-/// Tracking clients drop their copies when no leader has answered for this long: one that cannot be reached may take writes.
+/// Tracking clients drop their copies when no leader has answered for this long: an unreachable leader may accept writes.
 const SILENCE_LIMIT: Duration = Duration::from_secs(3);
 
 /// Runs until the Region has ended.
@@ -55,15 +55,15 @@ struct Feed<'f> {
     shared: &'f Arc<Shared>,
     remote: &'f Remote,
     teller: Teller<'f>,
-    /// Listeners have all up to this entry.
+    /// Listeners have received everything up to this entry.
     position: LogIndex,
-    /// What the last answer has covered; `None` while nobody listens.
+    /// The needs that the last response covered; `None` while no client listens.
     met: Option<Needs>,
-    /// When a leader has answered last, or the feed has begun.
+    /// When a leader last answered, or when the feed began.
     heard_at: Instant,
-    /// When, for what, and of which replicas it has wished last.
+    /// The last request to keep records: its time, its needs, and the replicas that it went to.
     wished: Option<(Instant, Needs, Arc<Placement>)>,
-    /// Since the last answer with changes, a replica here has told them. When it ends, it may be behind `position`.
+    /// Since the last response with changes, a local replica has reported them. When that replica ends, it may be behind `position`.
     relied_on_replica: bool,
 }
 
@@ -88,7 +88,7 @@ impl Feed<'_> {
             };
             self.wish(needs);
             match self.next_news(&target, demand, needs).await {
-                // It was made for other needs.
+                // The response was made for needs that have changed since.
                 Ok(Some(_)) if review(self.shared) != demand => {}
                 Ok(Some(news)) if news.leads => {
                     self.tell(news, needs).await;
@@ -97,7 +97,7 @@ impl Feed<'_> {
                 }
                 Ok(None) => {}
                 other => {
-                    // A former leader has entries that a new replica may lack. Its gaps do not count: the leader may have none.
+                    // A former leader has entries that a new replica may lack. Its gaps do not count: the leader may have no gaps.
                     if let Ok(Some(news)) = other
                         && self.met == Some(needs)
                         && self.gaps(&news, needs) == (None, false)
@@ -128,7 +128,7 @@ impl Feed<'_> {
         }
     }
 
-    /// Has all replicas keep what is needed here, in time before their last wish ends.
+    /// Asks all replicas to keep the records that this node needs. Renews the request well before it expires.
     fn wish(&mut self, needs: Needs) {
         let placement = self.remote.placement();
         let holds = |(at, wished, seats): &(Instant, Needs, Arc<Placement>)| {
@@ -150,7 +150,7 @@ impl Feed<'_> {
         self.wished = Some((Instant::now(), needs, placement));
     }
 
-    /// Polls the leader. `None` if there is a reason to poll in another way.
+    /// Polls the leader. Returns `None` if the poll must be repeated with another leader or other parameters.
     async fn next_news(
         &self,
         target: &Target,
@@ -180,11 +180,11 @@ impl Feed<'_> {
 
     /// The last entry whose messages are lost to subscribers, and whether changes are lost.
     fn gaps(&self, news: &News, needs: Needs) -> (Option<LogIndex>, bool) {
-        // A Region that never had slots has nothing to tell.
+        // A Region that never had slots has no events.
         if !news.has_had_slots && news.items.is_empty() {
             return (None, false);
         }
-        // Nobody expects the events from before they were turned on.
+        // No subscriber expects key events from before they were turned on.
         let expects_events =
             self.met.unwrap_or(needs).key_events.is_any() && needs.key_events.is_any();
         let lost =
@@ -243,7 +243,7 @@ impl Feed<'_> {
         notices::tell_all(shared, &self.teller, told, None).await;
         (self.position, self.met) = (self.position.max(LogIndex(news.up_to)), Some(needs));
         self.teller.has_told(self.position, news.last_commit);
-        // Others of this thread come in between.
+        // Let other tasks of this thread run.
         tokio::task::yield_now().await;
     }
 }

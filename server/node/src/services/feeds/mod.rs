@@ -1,16 +1,16 @@
-//! Brings this Store's subscribers and tracking clients what the entries of Regions with seats have for them.
+//! Delivers messages, key events and invalidations from placed Regions to this node's subscribers and tracking clients.
 //!
-//! While anybody listens here, a *feed* for each such Region polls the leader's [history](machine::History) behind the last entry
-//! that it has. It also tells the other replicas what it wishes for. So they keep the same, and the next leader goes on without a gap.
+//! While any client listens here, a *feed* for each placed Region polls the leader's [history](machine::History) for new entries. It also
+//! sends its needs to the other replicas. So they keep the same records, and the next leader continues without a gap.
 //!
 //! | event | subscribers | tracking clients |
 //! |---|---|---|
 //! | the leader changes or is killed | notice nothing | notice nothing |
 //! | the leader lacks the entries: the feed is too slow, or that replica is too new | are disconnected | drop all copies |
-//! | no leader answers for some seconds | hear the messages later | drop all copies |
-//! | this Store loses its replica | notice nothing | drop all copies |
+//! | no leader answers for some seconds | get the messages later | drop all copies |
+//! | this node loses its replica | notice nothing | drop all copies |
 //!
-//! A Store with a replica needs no changes from the feed, because that replica tells its tracking clients.
+//! A node with a replica needs no changes from the feed, because that replica notifies its tracking clients.
 
 mod answer;
 mod feed;
@@ -32,7 +32,7 @@ use crate::route::Target;
 pub use answer::answer;
 pub(super) use feed::follow;
 
-/// How long a client waits for the feeds: longer than an election takes. Later, a gap tells it what it has missed.
+/// How long a client waits for the feeds: longer than an election takes. If it then misses something, that counts as a gap.
 const PATIENCE: Duration = Duration::from_secs(1);
 
 /// A client that is about to listen.
@@ -44,27 +44,27 @@ pub enum Listener {
     Tracker,
 }
 
-/// What this Store's listeners need besides messages.
+/// What this node's listeners need besides messages.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 struct Needs {
     key_events: KeyEvents,
     changes: bool,
 }
 
-/// The needs, or `None` while nobody listens, with the number of their changes so far.
+/// The current needs, or `None` while no client listens. `number` counts how often they have changed.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 struct Demand {
     number: u64,
     needs: Option<Needs>,
 }
 
-/// See the module's page.
+/// The state that this node's feeds share.
 #[derive(Debug, Default)]
 pub struct Feeds {
     demand: watch::Sender<Demand>,
     /// The number of the last demand that each feed meets, or has given up waiting for.
     met: watch::Sender<BTreeMap<RegionId, u64>>,
-    /// When such a client came last. It counts for a while, because it does not listen yet.
+    /// When a client of each kind last prepared to listen. It counts as a listener for a while, because it is not registered yet.
     expected: Mutex<BTreeMap<Listener, Instant>>,
 }
 
@@ -97,7 +97,7 @@ fn review(shared: &Shared) -> Demand {
     current
 }
 
-/// Ready when the feeds miss nothing that a new listener, and the present configuration, ask for.
+/// Waits until the feeds cover everything that a new listener and the current configuration need.
 pub async fn prepare(shared: &Shared, listener: Option<Listener>) {
     if !shared.regions.is_placed() {
         return;
@@ -115,7 +115,7 @@ pub async fn prepare(shared: &Shared, listener: Option<Listener>) {
     .await;
 }
 
-/// Ready when tracking clients were told of all writes that this Store has sent to Regions that it lacks.
+/// Waits until tracking clients have the invalidations for all writes that this node has sent to Regions that it lacks.
 pub async fn until_own_writes_are_told(shared: &Shared, targets: &[Target]) {
     let told = targets.iter().filter_map(|target| match target {
         Target::Remote(remote) => Some(pubsub::until_told(shared, remote.id(), remote.executed())),

@@ -1,4 +1,4 @@
-//! Requests from other Stores. The thread that receives them also answers heartbeats. So requests that may be slow run on another thread,
+//! Requests from other nodes. The thread that receives them also answers heartbeats. So requests that may be slow run on another thread,
 //! in order of arrival.
 
 use std::sync::atomic::{AtomicUsize, Ordering};
@@ -12,13 +12,13 @@ use transport::ForwardReply;
 use super::{starts, wire};
 use crate::services::Shared;
 
-/// With up to so many clients, messages are in all mailboxes within a moment.
+/// With at most this many clients, delivery to all mailboxes is quick enough for the receiving thread.
 const BRIEF_UP_TO_CLIENTS: usize = 256;
 
-/// Requests on their way to the other thread. Links bound how many there are: a Store that has asked too much gets no more answers.
+/// Requests on their way to the other thread. Links bound how many there are: a node that has asked too much gets no more answers.
 #[derive(Debug, Default)]
 pub(super) struct Arrivals {
-    /// Those that are not done.
+    /// The number of unfinished requests.
     waiting: AtomicUsize,
     queue: OnceLock<UnboundedSender<Arrival>>,
 }
@@ -32,7 +32,7 @@ pub fn arrived(shared: &Arc<Shared>, request: Request, reply: ForwardReply) {
         return starts::answer(shared, &request, reply);
     }
     let (arrivals, now) = (&shared.pubsub.arrivals, Instant::now());
-    // None may overtake another.
+    // No request may overtake another.
     let is_idle = arrivals.waiting.load(Ordering::Acquire) == 0 && !shared.pubsub.order.holds();
     if is_idle && shared.clients.len() <= BRIEF_UP_TO_CLIENTS {
         return reply(Ok(wire::run_here(shared, &request, now)));
@@ -44,7 +44,7 @@ pub fn arrived(shared: &Arc<Shared>, request: Request, reply: ForwardReply) {
         shared.store.background.spawn(serve(own, requests));
         queue
     });
-    // It fails when the process ends. Then the other Store learns that nobody knows what became of its request.
+    // Sending fails when the process ends. The other node then learns that the outcome of its request is unknown.
     let _ = queue.send((request, now, reply));
 }
 

@@ -1,20 +1,20 @@
-//! A Store that misses messages disconnects its subscribers. A subscriber that receives nothing assumes that nothing was published. A
+//! A node that misses messages disconnects its subscribers. A subscriber that receives nothing assumes that nothing was published. A
 //! disconnected subscriber subscribes again, and knows that it may have missed messages.
 //!
 //! Both ends notice it.
 //!
-//! - **The publisher's Store** gets no answer to a message. It stops sending to that Store, and tries to send a notice that messages were
+//! - **The publisher's node** gets no answer to a message. It stops sending to that node, and tries to send a notice that messages were
 //!   missed. Sending resumes with that attempt, behind the notice. If the notice or a message again gets no answer, another attempt
-//!   follows. Publishers wait only until the other end would notice by itself: the notice is lost if this Store dies before that.
-//! - **The subscriber's Store** hears nothing from another Store until the link times out. Its clients may have missed messages and would
-//!   miss more. By reconnecting they may find a Store that is not cut off. Later subscribers stay until the silence ends. If the same
-//!   process returns, it tells what they have missed. Any other end disconnects them, because that notice is lost (`hearing`).
+//!   follows. Publishers wait only until the other end would notice by itself: the notice is lost if this node dies before that.
+//! - **The subscriber's node** hears nothing from another node until the link times out. Its clients may have missed messages and would
+//!   miss more. By reconnecting they may find a node that is not cut off. Later subscribers stay until the silence ends. If the same
+//!   process returns, it reports whether they missed messages. Otherwise they are disconnected, as that notice is lost (`hearing`).
 //!
-//! A message that arrives right behind a silence is refused, and so counts as missed. Its publisher may have gone on without it. It would
-//! then come behind later messages of scripts, or reach clients that have subscribed since.
+//! A message that arrives right after a silence is refused, and so counts as missed. Its publisher may have continued without it. It would
+//! then arrive after later messages of scripts, or reach clients that have subscribed since.
 //!
-//! When a process ends, its host refuses connections. No message counts as missed then, because publishers on that Store get no reply. So
-//! restarts and crashes of other Stores disturb no subscriber. A Store without peers never disconnects subscribers in this way.
+//! When a process ends, its host refuses connections. No message counts as missed then, because publishers on that node get no reply. So
+//! restarts and crashes of other nodes disturb no subscriber. A node without peers never disconnects subscribers in this way.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -33,49 +33,49 @@ use crate::region::Region;
 use crate::rpc::{NoAnswer, SILENCE_LIMIT};
 use crate::services::Shared;
 
-/// Between two attempts to tell a Store what it has missed.
+/// The time between two attempts to notify a node that it has missed messages.
 const RETRY_INTERVAL: Duration = Duration::from_millis(100);
 
-/// Between two looks of a publisher that waits.
+/// The time between two checks by a waiting publisher.
 const LOOK_INTERVAL: Duration = Duration::from_millis(2);
 
-/// A Store whose version lacks [`SHORT_WAITS`] notices a silence only when its link times out.
+/// A node whose version lacks [`SHORT_WAITS`] notices a silence only when its link times out.
 const LINK_TIMEOUT: Duration = Duration::from_millis(3_500);
 
-// A Store that publishers give up must have noticed the silence itself.
+// By the time publishers give up on a node, that node must have noticed the silence itself.
 const _: () = assert!(SILENCE_LIMIT.as_millis() > RETURN_LIMIT.as_millis());
 
-/// See the module.
+/// Tracks the liveness of the other nodes, and which of them have missed messages.
 #[derive(Debug, Default)]
 pub(super) struct Contact {
-    /// Stores that have missed messages of this one's clients, and do not know it yet.
+    /// Nodes that have missed messages from this node's clients, and do not know it yet.
     behind: Mutex<BTreeMap<StoreId, Behind>>,
-    /// Those of them that publishers wait for, with the time of the first message that they have missed.
+    /// The nodes in `behind` that publishers wait for, each with the time of the first message that it missed.
     unaware: Mutex<BTreeMap<StoreId, Instant>>,
-    /// Whether the other Stores are heard.
+    /// The liveness of each other node.
     hearing: Mutex<BTreeMap<StoreId, Hearing>>,
 }
 
-/// A Store that has missed messages.
+/// A node that has missed messages.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 enum Behind {
-    /// It is not sent any.
+    /// It gets no messages.
     Unreached,
-    /// It is being told, and is sent those behind the notice.
+    /// The notice is on its way, and new messages follow it.
     Told,
 }
 
 impl Contact {
-    /// Those of `others` that messages are sent to.
+    /// Returns the nodes in `others` that messages are sent to.
     pub(super) fn reached(&self, mut others: SmallVec<[StoreId; 4]>) -> SmallVec<[StoreId; 4]> {
         let behind = self.behind.lock();
         others.retain(|store| behind.get(store) != Some(&Behind::Unreached));
         others
     }
 
-    /// Ready when the Stores that have missed messages know it, are gone, or have had the time to notice.
+    /// Waits until each node that has missed messages knows it, is gone, or has had time to notice.
     pub(super) async fn until_all_are_aware(&self, root: &Region) {
-        // Only when a Store is unaware: the level may need the Region's lock.
+        // Only when a node is unaware: the level may need the Region's lock.
         let limit = || match root.level() >= SHORT_WAITS {
             true => SILENCE_LIMIT,
             false => LINK_TIMEOUT,
@@ -95,7 +95,7 @@ impl Contact {
     }
 }
 
-/// A message that was `sent` then may not have reached a Store: it will be told.
+/// Records that a message, sent at `sent`, may not have reached a node. The node will be notified.
 pub(super) fn missed(shared: &Arc<Shared>, store: StoreId, sent: Instant) {
     let known = shared
         .pubsub
@@ -112,7 +112,7 @@ pub(super) fn missed(shared: &Arc<Shared>, store: StoreId, sent: Instant) {
     }
 }
 
-/// Tells a Store that its clients have missed messages, until it knows it or is no member any more.
+/// Notifies a node that its clients have missed messages. Retries until the node knows it or is no longer a member.
 async fn tell(shared: Arc<Shared>, store: StoreId) {
     let behind = &shared.pubsub.contact.behind;
     loop {
@@ -135,27 +135,27 @@ async fn tell(shared: Arc<Shared>, store: StoreId) {
         if is_silent {
             behind.insert(store, Behind::Unreached);
         } else if behind.get(&store) == Some(&Behind::Told) {
-            // No message has gone without an answer meanwhile.
+            // Every message sent meanwhile was answered.
             behind.remove(&store);
             return;
         }
     }
 }
 
-/// Messages were not sent to any other Store: all will be told.
+/// Records that messages were sent to no other node. All of them will be notified.
 pub fn others_have_missed(shared: &Arc<Shared>) {
     for store in shared.store.others() {
         missed(shared, store, Instant::now());
     }
 }
 
-/// Messages up to `said` are lost to this Store's subscribers.
+/// Disconnects this node's subscribers, because the messages up to `said` are lost to them.
 pub fn have_missed(shared: &Shared, said: Said, reason: &str) {
     let now = Instant::now();
     disconnect(shared, shared.pubsub.broker.clients(said), now, reason);
 }
 
-/// Disconnects the subscribers if a sign of another Store shows that they may have missed its messages.
+/// Disconnects the subscribers if a link event shows that they may have missed another node's messages.
 pub fn heed(shared: &Arc<Shared>, store: StoreId, sign: Sign) {
     let now = Instant::now();
     let verdict = (shared.pubsub.contact.hearing.lock().entry(store))
@@ -185,12 +185,12 @@ async fn await_return(shared: Arc<Shared>, store: StoreId, since: Instant, parte
     tokio::time::sleep(RETURN_LIMIT).await;
     let hearing = &shared.pubsub.contact.hearing;
     if hearing.lock().get(&store).and_then(Hearing::silent_since) == Some(since) {
-        // Who has come since then knows no better Store, and is told when the silence ends.
+        // Clients that connected later know no better node. They are dealt with when the silence ends.
         disconnect_all(&shared, parted, &format!("node {store} cannot be heard"));
     }
 }
 
-/// A removal ends the links at both ends. The Store that was removed may learn a moment later that it is the one.
+/// A removal ends the links at both ends. This node may learn only a moment later that it is the removed one.
 async fn await_own_removal(shared: Arc<Shared>) {
     tokio::time::sleep(RETURN_LIMIT).await;
     if shared.regions.was_removed() {
@@ -202,14 +202,14 @@ async fn await_own_removal(shared: Arc<Shared>) {
     }
 }
 
-/// Who keeps copies would not hear of changes either.
+/// Disconnects subscribers and also tracking clients, which would miss invalidations.
 fn disconnect_all(shared: &Shared, before: Instant, reason: &str) {
     let mut listeners = shared.pubsub.broker.clients(Said::Now);
     listeners.extend(shared.store.tracking.all());
     disconnect(shared, listeners, before, reason);
 }
 
-/// Closes the connections of those among `listeners` that connected before a moment.
+/// Closes the connections in `listeners` that were opened before `before`.
 pub(super) fn disconnect(shared: &Shared, listeners: Vec<u64>, before: Instant, reason: &str) {
     let listeners = listeners.into_iter();
     let listeners: Vec<_> = listeners

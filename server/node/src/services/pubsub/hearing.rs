@@ -1,33 +1,33 @@
-//! Decides from the signs of another Store whether its messages may have been missed. It does no I/O and reads no clock.
+//! Decides from link events whether another node's messages may have been missed. It does no I/O and reads no clock.
 //!
-//! A Store is *silent* while it has no link to this one, and its process is not known to be gone. In a long silence it may acknowledge
+//! A node is *silent* while it has no link to this one, and its process is not known to be gone. In a long silence it may acknowledge
 //! messages that never arrive. Only the memory of that process knows of them.
 
 use std::time::{Duration, Instant};
 
 use transport::{Process, Sign};
 
-/// How long a silence may last before messages may be missed. Publishers wait for longer before they go on without a Store.
+/// How long a silence may last before messages may be missed. Publishers wait longer before they continue without a node.
 pub(super) const RETURN_LIMIT: Duration = Duration::from_secs(1);
 
-/// What is known of one other Store.
+/// The liveness of one other node.
 #[derive(Debug, Default)]
 pub(super) struct Hearing {
     is_linked: bool,
-    /// The process of the newest link, if it has told it.
+    /// The process behind the newest link, if it has identified itself.
     process: Option<Process>,
     silent_since: Option<Instant>,
-    /// When its host last refused a connection, unless it was met since.
+    /// When its host last refused a connection; `None` if a link was made since.
     refused_at: Option<Instant>,
 }
 
-/// What a sign means for this Store's subscribers.
+/// What a link event means for this node's subscribers.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) enum Verdict {
     NothingMissed,
-    /// A link has ended, and the Store may live.
+    /// A link has ended, and the node may still be alive.
     SilentSince(Instant),
-    /// A long silence has ended, and nobody is left to tell what was said in it.
+    /// A long silence has ended, and no process is left to report the messages that were published during it.
     MayHaveMissed,
 }
 
@@ -45,7 +45,7 @@ impl Hearing {
         match sign {
             Sign::Met(process) => {
                 let is_same = process.is_some() && process == self.process;
-                // The end of the former process has not come through, so its last messages may not have either.
+                // The former process's link has not been seen to end, so its last messages may be lost too.
                 let was_cut_off = self.is_linked && process != self.process;
                 (self.is_linked, self.process, self.refused_at) = (true, process, None);
                 let verdict = self.end_silence(now);
@@ -103,7 +103,7 @@ mod tests {
         Sign::Met(Some(Process::draw().expect("randomness")))
     }
 
-    /// Whether any of these signs, each at its millisecond, disconnects the subscribers.
+    /// Whether any of these link events, each at its millisecond, disconnects the subscribers.
     fn disconnects(signs: &[(u64, Sign)]) -> bool {
         let (start, mut hearing) = (Instant::now() + Duration::from_secs(60), Hearing::default());
         let mut note = |&(ms, sign)| hearing.note(sign, start + Duration::from_millis(ms));

@@ -1,17 +1,17 @@
-//! Pub/Sub across the cluster: a message reaches subscribers on every Store.
+//! Pub/Sub across the cluster: a message reaches subscribers on every node.
 //!
-//! PUBLISH puts a message into the mailboxes of this Store's subscribers (see [`base::notify::pubsub`]) and sends it to every other Store. It
-//! replies once these Stores have reported their numbers of receivers. Nothing enters the Raft log.
+//! PUBLISH puts a message into the mailboxes of this node's subscribers (see [`base::notify::pubsub`]) and sends it to every other node. It
+//! replies once these nodes have reported their numbers of receivers. Nothing enters the Raft log.
 //!
 //! | file | what it does |
 //! |---|---|
-//! | this one | messages and questions to all Stores |
-//! | `wire` | what they consist of; [`crate::rpc`] sends them |
-//! | `arrivals` | where requests of other Stores run |
+//! | this one | messages and questions to all nodes |
+//! | `wire` | their encoding; [`crate::rpc`] sends them |
+//! | `arrivals` | where requests of other nodes run |
 //! | `starts` | where in the log a subscription begins |
-//! | `order` | messages that wait for those of earlier entries |
-//! | `teller` | notices of one Region that wait for those of another |
-//! | `contact`, `hearing` | what happens when a Store misses messages; when it may have |
+//! | `order` | messages that wait for the messages of earlier entries |
+//! | `teller` | the event sequencer: events of one Region that wait for another Region's |
+//! | `contact`, `hearing` | what happens when a node misses messages; detecting that it may have missed some |
 //!
 //! # Order
 //!
@@ -19,9 +19,9 @@
 //!   everywhere, and a link keeps the order of messages that are sent together. Messages of its scripts and transactions keep their
 //!   place among them (`order`), whichever Regions execute them (`teller`). Only the scripts of one pipeline run side by side.
 //! - The events of one key keep their order when its slot moves. Events of keys in different slots have no order in a sharded cluster.
-//! - Nobody hears a message or key event that was answered before it subscribed (`starts`).
+//! - A subscriber gets no message or key event whose command was answered before it subscribed (`starts`).
 //! - A subscriber that gets a message sees the publisher's earlier writes. These writes are acknowledged when a majority has them, and the
-//!   message leaves after that. Reads are linearizable, so a read that starts after the message arrived finds the writes on any Store.
+//!   message leaves after that. Reads are linearizable, so a read that starts after the message arrived finds the writes on any node.
 //!
 //! # Failures
 //!
@@ -29,13 +29,13 @@
 //!
 //! | event | subscribers |
 //! |---|---|
-//! | their Store is killed, stopped or restarted | lose their connections. New ones hear nothing of what the Store catches up with |
-//! | another Store is killed, stopped, restarted or joins; the leader changes | notice nothing |
-//! | a Store is frozen or cut off | are disconnected on both sides (`contact`) |
-//! | their Store lags | hear messages later, in order. They are disconnected if it needs a snapshot, or 64 MB of messages wait |
-//! | their Store lags in a Region that ends, or keeps other Regions waiting for a minute | are disconnected |
-//! | a Region has seats | see [`super::feeds`] |
-//! | a Store is removed | are disconnected on both sides: its clients may publish before it knows. New ones there are, too |
+//! | their node is killed, stopped or restarted | lose their connections. New ones get nothing from entries that the node catches up on |
+//! | another node is killed, stopped, restarted or joins; the leader changes | notice nothing |
+//! | a node is frozen or cut off | are disconnected on both sides (`contact`) |
+//! | their node lags | get messages later, in order. They are disconnected if it needs a snapshot, or 64 MB of messages wait |
+//! | their node lags in a Region that ends, or keeps other Regions waiting for a minute | are disconnected |
+//! | a Region is placed | see [`super::feeds`] |
+//! | a node is removed | are disconnected on both sides: its clients may publish before it knows. New ones there are, too |
 
 mod arrivals;
 mod contact;
@@ -63,13 +63,13 @@ pub use starts::{close_starts, start};
 pub use teller::{Teller, follow_ends};
 pub use wire::has_messages;
 
-/// After so many deliveries a publisher lets the subscribers on its thread write, before their mailboxes grow further.
+/// After this many deliveries a publisher yields, so that subscribers on its thread can write before their mailboxes grow further.
 const DELIVERIES_AT_ONCE: u64 = 1 << 18;
 
-/// What a Store knows of subscribers, its own and others'.
+/// A node's Pub/Sub state: its own subscribers, and its view of the other nodes.
 #[derive(Debug, Default)]
 pub struct PubSub {
-    /// This Store's.
+    /// This node's subscriptions.
     pub broker: Arc<Broker>,
     contact: contact::Contact,
     arrivals: arrivals::Arrivals,
@@ -77,7 +77,7 @@ pub struct PubSub {
     starts: starts::Starts,
 }
 
-/// Publishes messages in their order, behind those of earlier entries; answers how many clients of all Stores each reaches.
+/// Publishes messages in order, after the messages of earlier entries. Returns how many clients each reaches on all nodes.
 pub async fn publish(shared: &Arc<Shared>, messages: &[Message<'_>]) -> Numbers {
     let behind = order::place(shared).await;
     let mut reached = Numbers::new();
@@ -95,12 +95,12 @@ pub async fn publish(shared: &Arc<Shared>, messages: &[Message<'_>]) -> Numbers 
     reached
 }
 
-/// Publishes messages to the clients of the other Stores alone.
+/// Publishes messages to the clients of the other nodes alone.
 pub async fn publish_elsewhere(shared: &Arc<Shared>, messages: &[Message<'_>]) {
     send(shared, messages, &Behind::default(), &mut Numbers::new()).await;
 }
 
-/// Sends messages to the other Stores, and adds how many clients they reach there.
+/// Sends messages to the other nodes, and adds how many clients they reach there.
 async fn send(
     shared: &Arc<Shared>,
     messages: &[Message<'_>],
@@ -119,7 +119,7 @@ async fn send(
     shared.pubsub.contact.until_all_are_aware(root).await;
 }
 
-/// How many clients of all Stores a message would reach.
+/// How many clients of all nodes a message would reach.
 pub async fn receivers(shared: &Arc<Shared>, message: &Message<'_>) -> u64 {
     let mut receivers = Numbers::from([shared.pubsub.broker.receivers(message)]);
     let answers = ask_others(shared, || wire::ask_for_receivers(message)).await;
@@ -127,7 +127,7 @@ pub async fn receivers(shared: &Arc<Shared>, message: &Message<'_>) -> u64 {
     receivers[0]
 }
 
-/// How many clients of all Stores have subscribed to each of these names.
+/// How many clients of all nodes have subscribed to each of these names.
 pub async fn subscribers(shared: &Arc<Shared>, space: Space, names: &[&[u8]]) -> Numbers {
     let broker = &shared.pubsub.broker;
     let here = names.iter().map(|name| broker.subscribers(space, name));
@@ -137,7 +137,7 @@ pub async fn subscribers(shared: &Arc<Shared>, space: Space, names: &[&[u8]]) ->
     subscribers
 }
 
-/// The names that clients of any Store have subscribed to, and that match a pattern if there is one; ascending.
+/// The names that clients of any node have subscribed to, and that match a pattern if there is one; ascending.
 pub async fn names(shared: &Arc<Shared>, space: Space, pattern: Option<&[u8]>) -> Vec<Vec<u8>> {
     let mut all = shared.pubsub.broker.names(space, pattern);
     for (_, answer) in ask_others(shared, || wire::ask_for_names(space, pattern)).await {
@@ -148,7 +148,7 @@ pub async fn names(shared: &Arc<Shared>, space: Space, pattern: Option<&[u8]>) -
     all
 }
 
-/// Puts a message into the mailboxes of this Store's subscribers; answers how many. Those who take messages too slowly are disconnected.
+/// Puts a message into the mailboxes of this node's subscribers, and returns their number. Disconnects subscribers that are too slow.
 pub fn deliver(shared: &Shared, message: &Message<'_>) -> u64 {
     let limit = shared.store.config.load().client_output_buffer_limit.pubsub;
     let delivery = shared.pubsub.broker.publish(message, limit);
@@ -169,7 +169,7 @@ pub fn deliver(shared: &Shared, message: &Message<'_>) -> u64 {
     delivery.receivers
 }
 
-/// Adds what other Stores have answered; which of them have not.
+/// Adds the other nodes' responses to `numbers`. Returns the nodes that did not answer.
 fn add(numbers: &mut Numbers, answers: Vec<(StoreId, Answer<Numbers>)>) -> Vec<StoreId> {
     let mut silent = Vec::new();
     for (store, answer) in answers {
@@ -184,7 +184,7 @@ fn add(numbers: &mut Numbers, answers: Vec<(StoreId, Answer<Numbers>)>) -> Vec<S
     silent
 }
 
-/// Asks all other Stores at the same time, but for those that are known not to be reached.
+/// Asks all other nodes at the same time, except nodes that are known to be unreachable.
 async fn ask_others<R>(
     shared: &Arc<Shared>,
     question: impl FnOnce() -> Rpc<R>,

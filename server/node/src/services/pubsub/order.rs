@@ -1,13 +1,13 @@
-//! Keeps messages of PUBLISH behind those of earlier entries.
+//! Delivers the messages of PUBLISH after the messages of earlier entries.
 //!
-//! A script's message reaches a Store when that Store executes the script. The next PUBLISH of the same client may be there sooner. So a
-//! message names the last entry that had something for subscribers when it was published. A Store that has not told that entry yet holds
-//! the message, and all that come behind it. The publisher does not wait for that. Its next script is a later entry, and follows.
+//! A script's message reaches a node when that node executes the script. The same client's next PUBLISH may arrive sooner. So a message
+//! names the last entry that had events when it was published. A node that has not delivered that entry's events holds the message, and all
+//! later ones. The publisher does not wait for that. Its next script is a later entry, so it stays in order.
 //!
-//! In a sharded cluster a message names an entry of each Region. Each Store's messages then have their own queue: another Store's may
+//! In a sharded cluster a message names an entry of each Region. Each node's messages then have their own queue: another node's may
 //! wait for a Region that the publisher's next script does not wait for.
 //!
-//! Where no entry tells anything, nothing is held.
+//! If no entry has events, nothing is held.
 
 use std::collections::{BTreeMap, VecDeque};
 use std::sync::atomic::{AtomicBool, Ordering};
@@ -21,7 +21,7 @@ use tokio::sync::watch;
 use super::{contact, deliver};
 use crate::services::Shared;
 
-/// Bytes of held messages at most. Beyond it they are dropped, and subscribers are disconnected.
+/// The most bytes of held messages. Beyond it they are dropped, and subscribers are disconnected.
 const MOST_HELD_BYTES: usize = 64 << 20;
 
 /// Why subscribers are disconnected.
@@ -32,35 +32,35 @@ pub(super) const HAS_ENDED: &str = "a Region has ended before this node had all 
 #[derive(Debug, Default)]
 pub(super) struct Behind {
     pub(super) entries: Places,
-    /// The publisher's Store, in a sharded cluster.
+    /// The publisher's node, in a sharded cluster.
     pub(super) origin: Option<StoreId>,
 }
 
-/// How far subscribers have the notices of one Region.
+/// How far one Region's events have been delivered to subscribers.
 #[derive(Clone, Copy, Debug, Default)]
 pub(super) struct Told {
     pub(super) index: LogIndex,
-    /// The newest move among them.
+    /// The newest move among these events.
     pub(super) last_commit: u64,
-    /// More may follow.
+    /// Whether more events may follow.
     pub(super) goes_on: bool,
-    /// Somebody waits for this entry of a Region that is not here yet, or has seats.
+    /// An entry that a task waits for, in a Region that is placed or not on this node yet.
     pub(super) awaited: LogIndex,
 }
 
-/// See the module.
+/// The held messages, and the progress of each Region's events.
 #[derive(Debug, Default)]
 pub(super) struct Order {
-    /// Indexes change only under the lock of `held`. Regions that have ended stay, for the notices that depend on them.
+    /// Indexes change only under the lock of `held`. Regions that have ended stay, for the events that depend on them.
     pub(super) told: watch::Sender<BTreeMap<RegionId, Told>>,
     held: Mutex<Held>,
-    /// Whether any message is held, to be looked at without the lock.
+    /// Whether any message is held. It can be read without the lock.
     holds: AtomicBool,
 }
 
 #[derive(Debug, Default)]
 struct Held {
-    /// By [`Behind::origin`]. None is empty.
+    /// The queues, by [`Behind::origin`]. Empty queues are removed.
     queues: BTreeMap<Option<StoreId>, VecDeque<HeldMessage>>,
     bytes: usize,
 }
@@ -112,7 +112,7 @@ impl Order {
         self.told.borrow().get(&region).copied().unwrap_or_default()
     }
 
-    /// Changes what is known of a Region, and wakes those who wait.
+    /// Changes a Region's progress, and wakes the waiting tasks.
     pub(super) fn change(&self, region: RegionId, change: impl FnOnce(&mut Told)) {
         self.told
             .send_modify(|all| change(all.entry(region).or_default()));
@@ -141,12 +141,12 @@ impl Held {
     }
 }
 
-/// What the next message of this Store's clients stands behind. First waits for the notices that this Store has already.
+/// Returns the entries that this node's next message must follow. First waits for the delivery of events that this node already has.
 pub(super) async fn place(shared: &Shared) -> Behind {
     let notices = shared.regions.root().notices();
     let entries = notices.newest_of_all();
     let origin = (shared.regions.root().shard().map().last_region > 0).then_some(shared.store.id);
-    // Not with several Regions: their notices may wait for one that lags.
+    // Not with several Regions: their events may wait for a Region that lags.
     if !shared.regions.is_sharded() {
         until_told(
             shared,
@@ -158,7 +158,7 @@ pub(super) async fn place(shared: &Shared) -> Behind {
     Behind { entries, origin }
 }
 
-/// Ready when subscribers have the notices of an entry. False if they never will.
+/// Waits until subscribers have the events of an entry. Returns false if they never will.
 pub async fn until_told(shared: &Shared, region: RegionId, index: LogIndex) -> bool {
     if shared.pubsub.order.told(region).index >= index {
         return true;
@@ -167,7 +167,7 @@ pub async fn until_told(shared: &Shared, region: RegionId, index: LogIndex) -> b
     Box::pin(until(shared, region, |told| told.index >= index)).await
 }
 
-/// Ready when a Region's notices have come far enough. False if it has ended before.
+/// Waits until a Region's progress satisfies `is_enough`. Returns false if the Region ends first.
 pub(super) async fn until(
     shared: &Shared,
     region: RegionId,
@@ -176,13 +176,13 @@ pub(super) async fn until(
     let order = &shared.pubsub.order;
     let mut changes = order.told.subscribe();
     while !is_enough(order.told(region)) && !is_over(shared, region) {
-        // The sender is part of `shared`, and is there.
+        // This cannot fail: the sender is part of `shared`.
         let _ = changes.changed().await;
     }
     is_enough(order.told(region))
 }
 
-/// Whether a Region has ended, and this Store tells nothing more of it.
+/// Whether a Region has ended, and this node will deliver no more of its events.
 pub(super) fn is_over(shared: &Shared, region: RegionId) -> bool {
     if region == FIRST_REGION || shared.pubsub.order.told(region).goes_on {
         return false;
@@ -190,7 +190,7 @@ pub(super) fn is_over(shared: &Shared, region: RegionId) -> bool {
     shared.regions.root().shard().map().has_ended(region)
 }
 
-/// Has [`told_up_to`] called when an entry is executed, even if it has no notices.
+/// Arranges for [`told_up_to`] to be called when an entry is executed, even if it has no events.
 fn await_entry(shared: &Shared, id: RegionId, index: LogIndex) {
     let replica = || shared.regions.get(id).filter(|it| !it.has_seats());
     let region = replica().or_else(|| {
@@ -198,7 +198,7 @@ fn await_entry(shared: &Shared, id: RegionId, index: LogIndex) {
             .pubsub
             .order
             .change(id, |told| told.awaited = told.awaited.max(index));
-        // It may have come meanwhile.
+        // The replica may have been opened meanwhile.
         replica()
     });
     if let Some(region) = region {
@@ -206,7 +206,7 @@ fn await_entry(shared: &Shared, id: RegionId, index: LogIndex) {
     }
 }
 
-/// Delivers a message behind the notices of some entries, now or later. Answers how many clients it reaches.
+/// Delivers a message now or later, after the events of the entries in `behind`. Returns how many clients it reaches.
 pub(super) fn offer(shared: &Shared, message: &Message<'_>, behind: &Behind) -> u64 {
     let (order, broker) = (&shared.pubsub.order, &shared.pubsub.broker);
     broker.note_message_behind(&behind.entries);
@@ -224,7 +224,7 @@ pub(super) fn offer(shared: &Shared, message: &Message<'_>, behind: &Behind) -> 
     if receivers == 0 {
         return 0;
     }
-    // Who has subscribed behind an entry does not wait for a Store that catches up.
+    // A client that subscribed after an entry need not wait until this node has caught up to it.
     let mut awaited = Places::default();
     for (region, index) in untold() {
         if is_over(shared, region) {
@@ -256,14 +256,14 @@ pub(super) fn offer(shared: &Shared, message: &Message<'_>, behind: &Behind) -> 
     receivers
 }
 
-/// Subscribers have the notices of a Region's entries up to `index`: delivers the messages that wait for nothing more.
+/// Records that subscribers have a Region's events up to `index`. Delivers the held messages that are now due.
 pub(super) fn told_up_to(shared: &Shared, region: RegionId, index: LogIndex) {
     let order = &shared.pubsub.order;
     let is_untold = |&(of, entry): &(RegionId, LogIndex)| {
         (of != region || index < entry) && order.told(of).index < entry
     };
     loop {
-        // For one message at a time: publishers wait for the lock.
+        // Lock for one message at a time, because publishers wait for this lock.
         let mut held = order.held.lock();
         let Some(next) = held.take(|it| {
             it.behind

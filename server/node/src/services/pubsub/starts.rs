@@ -1,13 +1,13 @@
 //! Finds where in the log a subscription begins.
 //!
-//! This Store may lag, so it asks the leader for the newest entry before it confirms a subscription. Entries up to that one are old to
+//! This node may lag, so it asks the leader for the newest entry before it confirms a subscription. Entries up to that one are old to
 //! the subscriber. Everything that a client sends after the confirmation becomes a later entry.
 //!
-//! Without a leader the subscription is confirmed all the same, because PUBLISH needs none. The leader is asked when there is one again.
-//! An entry in between may be older or newer than the subscription. If it has a message for the subscriber, that is disconnected.
+//! Without a leader the subscription is still confirmed, because PUBLISH needs no leader. The next leader is asked later. An entry in
+//! between may be older or newer than the subscription. If it has a message for the subscriber, the subscriber is disconnected.
 //!
-//! In a sharded cluster the Root's leader also tells which Regions there are, because this Store may not know all yet. Then each of their
-//! leaders is asked.
+//! In a sharded cluster the Root's leader also lists the Regions, because this node may not know all of them yet. Then each Region's leader
+//! is asked.
 
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
@@ -30,23 +30,23 @@ use crate::services::feeds::{self, Listener};
 /// How long a subscription waits for a leader: longer than an election takes.
 const PATIENCE: Duration = Duration::from_secs(1);
 
-/// Between two tries for the subscriptions that were confirmed without one.
+/// The time between two attempts for the subscriptions that were confirmed without a leader.
 const RETRY_INTERVAL: Duration = Duration::from_millis(10);
 
-/// See the module.
+/// The state of the search for where subscriptions begin.
 #[derive(Debug, Default)]
 pub(super) struct Starts {
     /// The last start was left open. Further subscriptions do not wait for Regions whose leader is not known.
     is_unanswered: AtomicBool,
 }
 
-/// What a Region's leader tells. On the wire its numbers stand in this order; a cluster that never was sharded has only the first.
+/// The response of a Region's leader. Its numbers are sent in this order. A cluster that was never sharded sends only the first.
 struct Newest {
-    /// An entry that is as new as all that were answered before the question.
+    /// An entry at least as new as every entry that was answered before the question.
     entry: LogIndex,
-    /// The last one that may have had notices.
+    /// The last entry that may have had events.
     with_notices: LogIndex,
-    /// Of the Root: the greatest id of a Region, and the other Regions that have not ended.
+    /// Only from the Root: the greatest Region id, and the other Regions that have not ended.
     last_region: RegionId,
     regions: Vec<RegionId>,
 }
@@ -134,7 +134,7 @@ pub async fn start(shared: &Shared) -> Start {
     start
 }
 
-/// Asks the leaders about subscriptions that were confirmed without one. Runs as long as the Store.
+/// Asks the leaders about subscriptions that were confirmed without a leader. Runs as long as the node.
 pub async fn close_starts(shared: Arc<Shared>) {
     let broker = &shared.pubsub.broker;
     loop {
@@ -178,8 +178,8 @@ async fn find(shared: &Shared, id: RegionId, is_patient: bool) -> Option<Newest>
         }
     };
     let newest = timeout_at(deadline, asked).await.ok()??;
-    // The leaders answer at different moments. So a client's message may be new to the subscriber, and its next one old. Once that one is
-    // told, both are gone, and there is no hole. A Store that lags keeps no subscriber waiting for long.
+    // The leaders answer at different moments. So a client's message may count as new for the subscriber, and its next one as old. Wait
+    // until the old one is delivered: then both are past, and there is no gap. The deadline limits the wait on a node that lags.
     let _ = timeout_at(deadline, order::until_told(shared, id, newest.with_notices)).await;
     Some(newest)
 }
@@ -198,7 +198,7 @@ async fn ask(shared: &Shared, target: &Target, leader: StoreId) -> Result<Newest
     };
     match told {
         Some(newest) => Ok(newest),
-        // This Store leads, or the leader's version does not know the question.
+        // This node leads, or the leader's version does not know the question.
         None => Ok(catch_up(replica.ok_or(AGAIN)?).await?),
     }
 }
@@ -207,7 +207,7 @@ async fn catch_up(region: &Region) -> Result<Newest, raftstore::Error> {
     region.linearizably(|| Newest::of(region)).await
 }
 
-/// Answers another Store's question for the newest entry.
+/// Answers another node's question for the newest entry.
 pub(super) fn answer(shared: &Shared, question: &Request, reply: ForwardReply) {
     let Some(region) = shared.regions.named_by(question) else {
         return reply(Err(ForwardError::NotLeader { leader: None }));

@@ -1,9 +1,9 @@
-//! Keeps the notices of one Region behind those of another, where clients can tell which came first.
+//! The event sequencer: delivers one Region's events after another's, where clients can see which came first.
 //!
-//! A Store executes its Regions independently, so it may lag in one of them. The notices of another one then wait in two cases:
+//! A node executes its Regions independently, so it may lag in one of them. Another Region's events then wait in two cases:
 //!
-//! - **Slots have come from there.** Their new events wait until the source has told its commit.
-//! - **A script or a transaction publishes.** Its request names the last entries with notices, as PUBLISH does (`order`).
+//! - **Slots have moved from the lagging Region.** Their new events wait until the source's events up to the commit are delivered.
+//! - **A script or a transaction publishes.** Its request names the last entries with events, as PUBLISH does (`order`).
 //!
 //! An entry waits only for entries that were committed before it was proposed, so no two wait for each other. Execution never waits.
 //! If the other Region ends first, or takes too long, subscribers are disconnected and tracking clients drop all copies.
@@ -19,17 +19,17 @@ use super::contact::have_missed;
 use super::order::{self, HAS_ENDED, TOO_FAR_BEHIND};
 use crate::services::Shared;
 
-/// How long notices wait for another Region.
+/// How long events wait for another Region.
 const PATIENCE: Duration = Duration::from_secs(60);
 
-/// Belongs to the task that tells the notices of a Region.
+/// The event sequencer of one Region. It belongs to the task that delivers the Region's events.
 pub struct Teller<'s> {
     shared: &'s Shared,
     region: RegionId,
 }
 
 impl<'s> Teller<'s> {
-    /// Of a Region that this Store has come to know.
+    /// Starts the sequencer for a Region that is new to this node.
     pub fn begin(shared: &'s Shared, region: RegionId) -> Self {
         shared
             .pubsub
@@ -38,17 +38,17 @@ impl<'s> Teller<'s> {
         Self { shared, region }
     }
 
-    /// The newest entry for which somebody waits, and of which no replica here was told.
+    /// The newest entry that a task waits for and that was not passed to a local replica.
     pub fn awaited(&self) -> LogIndex {
         self.shared.pubsub.order.told(self.region).awaited
     }
 
-    /// Ready when that is behind `index`.
+    /// Waits until [`Self::awaited`] is greater than `index`.
     pub async fn until_awaited_beyond(&self, index: LogIndex) {
         order::until(self.shared, self.region, |told| told.awaited > index).await;
     }
 
-    /// Subscribers have the notices of the entries up to `index`, and of the moves up to `last_commit`.
+    /// Records that subscribers have the events of the entries up to `index`, and of the moves up to `last_commit`.
     pub fn has_told(&self, index: LogIndex, last_commit: u64) {
         order::told_up_to(self.shared, self.region, index);
         self.has_told_move(last_commit);
@@ -61,7 +61,7 @@ impl<'s> Teller<'s> {
         }
     }
 
-    /// Waits for the notices of these entries.
+    /// Waits until the events of these entries are delivered.
     pub async fn follow_entries(&self, entries: &Places) {
         let shared = self.shared;
         for (region, index) in entries.iter().filter(|(region, _)| *region != self.region) {
@@ -74,7 +74,7 @@ impl<'s> Teller<'s> {
         }
     }
 
-    /// Waits for the notices that the source of a move has for its slots. The move has ended here at `said`.
+    /// Waits until the source of a move has delivered its events for the moved slots. The move ended here at `said`.
     pub async fn follow_move(&self, said: Said, id: u64, source: RegionId) {
         let shared = self.shared;
         if source != self.region
@@ -88,7 +88,7 @@ impl<'s> Teller<'s> {
         self.has_told_move(id);
     }
 
-    /// The Region has ended, and all that this Store has executed of it is told.
+    /// Records that the Region has ended, and that the events of all its entries executed here are delivered.
     pub fn end(self) {
         self.shared
             .pubsub
@@ -98,7 +98,7 @@ impl<'s> Teller<'s> {
     }
 }
 
-/// The error tells why the notices have not come.
+/// Waits for `told`, with a timeout. The error says why the events have not come.
 async fn patiently(told: impl Future<Output = bool>) -> Result<(), &'static str> {
     match timeout(PATIENCE, told).await {
         Ok(true) => Ok(()),
@@ -107,7 +107,7 @@ async fn patiently(told: impl Future<Output = bool>) -> Result<(), &'static str>
     }
 }
 
-/// Ends the waits for Regions that the Root removes before this Store has opened them.
+/// Ends the waits for Regions that the Root removes before this node has opened them.
 pub async fn follow_ends(shared: &Shared) -> Infallible {
     let mut changes = shared.regions.root().subscribe_shard();
     while changes.changed().await.is_ok() {

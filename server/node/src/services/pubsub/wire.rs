@@ -1,16 +1,16 @@
-//! Messages and questions between Stores, in the framing of data commands.
+//! Messages and questions between nodes, in the framing of data commands.
 //!
 //! | command | answer |
 //! |---|---|
 //! | `publish`, `spublish` channel text | how many clients it has reached |
-//! | `behind` index \[region\] | nothing: the messages that follow stand behind those of this entry, by default the Root's |
-//! | `from` store | nothing: they come from this Store of a sharded cluster |
+//! | `behind` index \[region\] | nothing: the following messages are delivered after this entry's; by default an entry of the Root |
+//! | `from` store | nothing: they come from this node of a sharded cluster |
 //! | `age` microseconds | nothing: the next message was published this long ago |
 //! | `receivers` space channel | how many clients a message would reach |
-//! | `newest` | the index of an entry that is as new as all that were answered, in the request's Region; more in a sharded cluster (`starts`) |
+//! | `newest` | the index of an entry at least as new as all answered ones, in the request's Region; more in a sharded cluster (`starts`) |
 //! | `subscribers` space [name …] | for each name the number of subscribers |
 //! | `names` space [pattern] | names with subscribers |
-//! | `missed` | nothing: the clients of this Store have missed messages of the sender |
+//! | `missed` | nothing: the clients of this node have missed messages of the sender |
 //!
 //! Numbers are `u64`, little endian. A space is a byte.
 
@@ -85,7 +85,7 @@ pub(super) fn ask_for_newest(region: RegionId) -> Rpc<Numbers> {
     PUBSUB.with(request)
 }
 
-/// Whether a request of another Store brings messages for subscribers.
+/// Whether a request of another node brings messages for subscribers.
 pub fn has_messages(request: &Request) -> bool {
     matches!(
         RequestKind::of(request),
@@ -119,14 +119,14 @@ fn space(byte: &[u8]) -> Option<Space> {
     all.find(|space| byte == [*space as u8])
 }
 
-/// What a request has told of its next message.
+/// What a request has said so far about its next message.
 struct Told {
     arrived: Instant,
     age: Duration,
     behind: Behind,
 }
 
-/// Does what another Store asks for.
+/// Runs another node's request.
 pub(super) fn run_here(
     shared: &Arc<Shared>,
     request: &Request,
@@ -151,7 +151,7 @@ pub(super) fn run_here(
     PUBSUB.respond(answer)
 }
 
-/// What is not known is of a newer version, and has no answer.
+/// Runs one command. An unknown command comes from a newer version, and gets no answer.
 fn run(shared: &Arc<Shared>, args: &[&[u8]], told: &mut Told, answer: &mut Numbers) {
     let broker = &shared.pubsub.broker;
     let number = |mut bytes: &[u8]| bytes.try_get_u64_le().unwrap_or_default();

@@ -1,15 +1,15 @@
-//! How a change of users reaches all Stores before it is acknowledged.
+//! How a change of users reaches all nodes before it is acknowledged.
 //!
-//! **A change** is made by the client's Store: it edits the newest users, and proposes the result on the condition that their version is
-//! still the same. So only hashes of passwords enter the log. It then announces the result to all other Stores.
+//! **A change** is made by the client's node: it edits the newest users, and proposes the result on the condition that their version is
+//! still the same. So only hashes of passwords enter the log. It then announces the result to all other nodes.
 //!
-//! **A lease** covers the Stores that do not answer. A Store trusts its users for half a second after it has asked the leader for them, and
-//! the change waits that long. A Store without the lease asks again before it runs a data command. It fetches the users themselves, so a
-//! Store that is far behind in the log still serves its clients. The answer tells the pause, too ([`crate::store::pause`]).
+//! **A lease** covers the nodes that do not answer. A node trusts its users for half a second after it has asked the leader for them, and
+//! the change waits that long. A node without the lease asks again before it runs a data command. It fetches the users themselves, so a
+//! node that is far behind in the log still serves its clients. The response also carries the pause ([`crate::store::pause`]).
 //!
-//! **While the Root has no leader, or a slow one,** any Region that has slots renews the lease: a change is acknowledged only when all of them have it.
+//! **If the Root's leader is missing or slow,** any Region with slots renews the lease: a change is acknowledged only once all have it.
 //!
-//! **Without any leader**, commands that need none run with the last known users. An operator can always reach a node that is cut off.
+//! **Without any leader**, commands that need no leader use the last known users. An operator can always reach a node that is cut off.
 
 mod start;
 
@@ -39,34 +39,34 @@ use base::session::{Client, Session};
 use commands::error::{CommandError, CommandResult};
 use raftstore::clock::monotonic_ns;
 
-/// How long a Store trusts the leader's answer.
+/// How long a node trusts the leader's answer.
 const LEASE_NS: u64 = 500_000_000;
-/// The same on a Store whose version lacks [`SHORT_WAITS`].
+/// The lease of a node whose version lacks [`SHORT_WAITS`].
 const LONG_LEASE_NS: u64 = 1_000_000_000;
-/// After the leader has not answered, commands that need none do not ask it for this long.
+/// After the leader has failed to answer, commands that need no leader do not ask it for this long.
 const GIVEN_UP_NS: u64 = 1_000_000_000;
-/// How long a change waits for a blocked client to follow it.
+/// How long a change waits for a blocked client to apply it.
 const BLOCKED_PATIENCE: Duration = Duration::from_millis(1_100);
-/// How long only the Root's leader is asked for the users, a command that needs no leader waits for them, and a change for idle connections.
+/// Limits three waits: for the Root's leader alone, for the users in a command that needs no leader, and for idle connections in a change.
 const PATIENCE: Duration = Duration::from_millis(250);
-/// Between two checks of those connections.
+/// The time between two checks of the connections that a change waits for.
 const FOLLOW_INTERVAL: Duration = Duration::from_millis(1);
-/// How often a change is made again because another Store's came first. Then it is refused.
+/// The most attempts of a change when other nodes' changes come first. Then it is refused.
 const MAX_TRIES: usize = 64;
 
-/// This Store's lease on its users. Times are readings of the monotonic clock.
+/// This node's lease on its users. Times are readings of the monotonic clock.
 #[derive(Debug, Default)]
 pub struct UsersLease {
     until_ns: AtomicU64,
-    /// From when on the next command renews it in the background.
+    /// From this time on, the next command renews the lease in the background.
     renew_ns: AtomicU64,
-    /// The leader did not answer: until then, commands that need none do not wait for it again.
+    /// The leader did not answer. Until this time, commands that need no leader do not wait for it again.
     given_up_until_ns: AtomicU64,
-    /// Lets this Store make one change at a time.
+    /// Lets this node make one change at a time.
     changing: tokio::sync::Mutex<()>,
 }
 
-/// Whether this Store knows every acknowledged change.
+/// Whether this node knows every acknowledged change.
 #[inline]
 pub fn are_current(shared: &Arc<Shared>) -> bool {
     shared.regions.root().has_lease() || has_lease(shared)
@@ -115,7 +115,7 @@ pub async fn try_confirm(shared: &Shared) -> bool {
 
 async fn fetch(shared: &Shared, leader: Option<StoreId>) -> Result<(), Failure> {
     let root = Target::Replica(Arc::clone(shared.regions.root()));
-    // A frozen leader of the Root must not stop all Regions. One that is only slow must not make every Store ask every other.
+    // A frozen leader of the Root must not stop all Regions. A leader that is only slow must not make every node ask every other.
     let of_own_regions = async {
         sleep(PATIENCE).await;
         fetch_from_any(shared, |it| it.replica().is_some()).await
@@ -131,7 +131,7 @@ async fn fetch(shared: &Shared, leader: Option<StoreId>) -> Result<(), Failure> 
     }
 }
 
-/// Asks these Regions besides the Root. False if none renews the lease.
+/// Asks the Regions other than the Root for which `is_asked` is true. Returns false if none of them renews the lease.
 async fn fetch_from_any(shared: &Shared, is_asked: impl Fn(&Target) -> bool) -> bool {
     let targets = shared.regions.targets();
     let others = targets
@@ -147,7 +147,7 @@ async fn fetch_from_any(shared: &Shared, is_asked: impl Fn(&Target) -> bool) -> 
         .await
 }
 
-/// Ready when this Store has all acknowledged changes, by its replica of a Region.
+/// Waits until this node has all acknowledged changes, using its replica of a Region.
 async fn catch_up_by(shared: &Shared, id: RegionId) -> Result<(), raftstore::Error> {
     let region = shared
         .regions
@@ -156,7 +156,7 @@ async fn catch_up_by(shared: &Shared, id: RegionId) -> Result<(), raftstore::Err
     if !region.has_lease() {
         region.barrier().await?;
     }
-    // A Region without slots may be passed over by a change.
+    // A change may skip a Region without slots.
     match id == FIRST_REGION || !region.shard().slots().is_empty() {
         true => Ok(()),
         false => Err(raftstore::Error::RegionNotFound),
@@ -217,7 +217,7 @@ fn request(action: UsersAction, StoredUsers { version, table }: StoredUsers) -> 
     }
 }
 
-/// Answers another Store's Fetch or Announce.
+/// Answers another node's Fetch or Announce.
 pub async fn answer(
     shared: &Shared,
     message: &UsersMessage,
@@ -236,7 +236,7 @@ pub async fn answer(
     Ok((Some(shared.store.pause.known()), newer))
 }
 
-/// Changes the users. When this returns, the change holds on every Store. `edit` may run several times.
+/// Changes the users. When this returns, the change holds on every node. `edit` may run several times.
 pub async fn change<T>(
     shared: &Shared,
     edit: impl Fn(&mut Users) -> CommandResult<T>,
@@ -260,11 +260,11 @@ pub(super) fn lease(shared: &Shared) -> Fallback {
     Fallback::Lease(Duration::from_nanos(lease_ns + lease_ns / 10))
 }
 
-/// Waits for the connections that a change concerns without their next command. Blocked clients leave the leader's queue if they have
-/// lost their rights, so that a later write gives them nothing. Idle ones close, so that CLIENT LIST and PUBSUB no longer count them.
+/// Waits for the connections that must apply a change before their next command. Blocked clients that have lost their rights leave the
+/// leader's queue, so a later write gives them nothing. Idle ones close, so CLIENT LIST and PUBSUB no longer count them.
 async fn until_connections_follow(shared: &Shared) {
     let (version, begun) = (shared.store.users.version(), Instant::now());
-    // A client that does not read its replies can stay behind for good.
+    // A client that does not read its replies may never apply the change.
     let patience = |client: &Client| match (client.blocked.is(), client.is_busy()) {
         (true, _) => BLOCKED_PATIENCE,
         (false, false) => PATIENCE,
@@ -316,7 +316,7 @@ async fn commit<T>(
     ))
 }
 
-/// Whether these users come from this Store's configuration.
+/// Whether these users come from this node's configuration.
 fn is_unreplicated(users: &Users) -> bool {
     users.version() == 0 && *users != Users::default()
 }
@@ -329,7 +329,7 @@ pub async fn wake_at_changes(shared: Arc<Shared>) {
     }
 }
 
-/// The users as whom a connection may log in, and the `requirepass` that counts for it. A Sentinel port with a login of its own has only
+/// Returns the users that a connection may log in as, and the `requirepass` that applies to it. A Sentinel port with its own login has only
 /// the user `default`.
 pub fn logins(shared: &Shared, is_sentinel: bool) -> (Arc<Users>, Secret) {
     let settings = shared.store.config.load();
@@ -339,7 +339,7 @@ pub fn logins(shared: &Shared, is_sentinel: bool) -> (Arc<Users>, Secret) {
     (shared.store.users.newest(), settings.requirepass.clone())
 }
 
-/// Brings the user of a connection up to date. `are_current` was found out before this call.
+/// Brings the user of a connection up to date. The caller must determine `are_current` before this call.
 #[inline]
 pub fn follow(shared: &Shared, session: &mut Session, are_current: bool) {
     let directory = &shared.store.users;
@@ -351,7 +351,7 @@ pub fn follow(shared: &Shared, session: &mut Session, are_current: bool) {
     }
 }
 
-/// Notes in ACL LOG what a connection was refused.
+/// Records a connection's refusal in ACL LOG.
 pub fn log(shared: &Shared, session: &Session, refusal: Refusal) {
     let client = clients::line::of(&session.client, shared);
     shared.store.users.log.add(refusal, client);

@@ -1,6 +1,6 @@
-//! What a Store does about the users when it starts: it gives a cluster its first users, and carries out the operator's [`Order`]s.
+//! What a node does about the users when it starts: it gives a cluster its first users, and carries out the operator's [`Order`]s.
 //!
-//! Both wait for a leader. A Store that ends before that does the same at its next start.
+//! Both wait for a leader. A node that ends before that does the same at its next start.
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -12,10 +12,10 @@ use tokio::time::sleep;
 use super::{change, is_unreplicated};
 use crate::services::Shared;
 
-/// Between two tries to change the users.
+/// The time between two attempts to change the users.
 const RETRY_INTERVAL: Duration = Duration::from_millis(500);
 
-/// See the module's page. It may never end.
+/// Replicates the first users and carries out the operator's orders. It may never return.
 pub async fn seed(shared: Arc<Shared>) {
     let (directory, settings) = (&shared.store.users, shared.store.config.snapshot());
     let orders = orders(&settings);
@@ -24,7 +24,7 @@ pub async fn seed(shared: Arc<Shared>) {
     }
     report(&directory.newest(), &settings);
     if orders.is_empty() {
-        // The mark of an earlier start may still be in the log, or with the leader.
+        // The mark of an earlier start may still be in the log, or only on the leader.
         let mut known = directory.subscribe();
         let is_marked = known
             .wait_for(|users| users.has_mark_of(shared.store.id))
@@ -91,7 +91,7 @@ async fn replicate(shared: &Shared, orders: &[Order<'_>], settings: &Settings) {
     }
 }
 
-/// Changes `users`, and answers what the log says once that is replicated. After an error they are unchanged.
+/// Applies the orders to `users`, and returns the lines to log once that is replicated. After an error the users are unchanged.
 fn obey(
     shared: &Shared,
     users: &mut Users,
@@ -112,7 +112,7 @@ fn obey(
             "{directive} has acted, and will not act again: remove it"
         ));
         match order {
-            // Ahead of the change, because this process may not hear how that ends.
+            // Logged before the change, because this process may never learn its outcome.
             Order::Replace { .. } => tracing::warn!("{directive} {}", users.changes_to(&after)),
             Order::ResetPassword { user, .. } => {
                 tracing::warn!("{directive} replaces the passwords of the user {user}");
@@ -131,7 +131,7 @@ fn obey(
     Ok(lines)
 }
 
-/// Says in the log which users count.
+/// Logs which users are in force.
 fn report(users: &Users, settings: &Settings) {
     const ADVICE: &str = "change them with ACL SETUSER or ACL LOAD";
     let requirepass = settings.requirepass.expose();
