@@ -1,4 +1,4 @@
-//! On which Stores a Region has its copies, and how each copy is doing: for the status page and RAFT.SHARD STATUS.
+//! On which nodes a Region has its copies, and how each copy is doing: for the status page and RAFT.SHARD STATUS.
 
 use storage::ids::{FIRST_REGION, RegionId, StoreId};
 use storage::proto::shard::seat;
@@ -6,7 +6,7 @@ use storage::proto::shard::seat;
 use super::report::Reports;
 use crate::services::Shared;
 
-/// A follower that keeps up lacks a few entries.
+/// A follower counts as behind if it lacks this many entries. Even one that keeps up lacks a few.
 pub(super) const FAR_BEHIND_ENTRIES: u64 = 1_000;
 
 /// How a copy is doing. Greater is worse.
@@ -14,11 +14,11 @@ pub(super) const FAR_BEHIND_ENTRIES: u64 = 1_000;
 pub enum State {
     /// It keeps up with its leader, or leads.
     Current,
-    /// Its Store answers, but its Region has no leader to compare it with.
+    /// Its node answers, but its Region has no leader to compare it with.
     Leaderless,
-    /// It is being made, or catches up.
+    /// It is being created, or is catching up.
     Behind,
-    /// Its Store does not answer.
+    /// Its node does not answer.
     Missing,
 }
 
@@ -26,12 +26,12 @@ pub enum State {
 pub struct Copies {
     /// `None` unless the leader and a majority of the voters answer.
     pub leader: Option<StoreId>,
-    /// In the order of the Stores' ids.
+    /// In the order of the nodes' ids.
     pub all: Vec<(StoreId, State)>,
 }
 
 impl Copies {
-    /// As this Store and the reports tell it.
+    /// Returns the copies of a Region, from this node's state and the reports.
     pub fn of(shared: &Shared, reports: &Reports, id: RegionId) -> Self {
         let root = shared.regions.root();
         let (shard, status) = (root.shard(), root.status());
@@ -55,11 +55,11 @@ impl Copies {
                     shared.regions.get(id).and_then(|region| region.leader()),
                 )
             };
-        // Until the others have noticed, they name a leader that is gone, or that is left alone.
+        // Until the other nodes notice, they still name a leader that is gone or has lost its majority.
         let answering = voters.iter().filter(|store| reports.has_answered(**store));
         let has_majority = 2 * answering.count() > voters.len();
         let leader = leader.filter(|store| has_majority && reports.has_answered(*store));
-        // A follower that waits for a snapshot is not on the roster, however few entries it lacks.
+        // A follower that waits for a snapshot is not among the live members, however few entries it lacks.
         let has_roster = id == FIRST_REGION && !status.roster.is_empty();
         let state = |store: StoreId| match leader {
             _ if !reports.has_answered(store) => State::Missing,
@@ -78,7 +78,7 @@ impl Copies {
         }
     }
 
-    /// The Stores whose copies are missing.
+    /// The nodes whose copies are missing.
     pub fn missing(&self) -> impl Iterator<Item = StoreId> {
         let missing = self.all.iter().filter(|(_, it)| *it == State::Missing);
         missing.map(|(store, _)| *store)

@@ -1,4 +1,4 @@
-//! How the Stores are doing, and what an operator has to act on.
+//! How the nodes are doing, and what an operator has to act on.
 
 pub mod copies;
 pub mod findings;

@@ -1,4 +1,4 @@
-//! Load and health of the whole cluster. Each Store measures its own clients, and the Store that an operator asks collects the reports.
+//! Load and health of the whole cluster. Each node measures its own clients, and the node that an operator asks collects the reports.
 //!
 //! A report does not wait for a Region's lock, and needs no leader: it is wanted most when something hangs.
 
@@ -17,22 +17,22 @@ use crate::rpc::marks::GET_REPORT;
 use crate::rpc::{self, NoAnswer};
 use crate::services::Shared;
 
-/// A Store that takes longer is left out.
+/// A node that takes longer is left out.
 pub const PATIENCE: Duration = Duration::from_millis(500);
 
-/// The newest entries of the slow log that a report holds.
+/// The most slow log entries in a report. It holds the newest ones.
 const MAX_SLOW_COMMANDS: usize = 128;
 
-/// What a report is to hold. A Store of an older version always answers with [`Self::Health`].
+/// What a report is to hold. A node of an older version always answers with [`Self::Health`].
 #[derive(Clone, Copy, PartialEq, Eq)]
 pub enum Topic {
-    /// Only how far the Store is, and what it is busy with. It is cheap enough to poll.
+    /// Only the node's progress and current work. It is cheap enough to poll.
     State,
     /// Also load and findings.
     Health,
     /// Also what sharding would do to the commands of the next [`survey::DURATION`].
     Survey,
-    /// The state, the load, and the sizes of the slots that the Store leads.
+    /// The state, the load, and the sizes of the slots that the node leads.
     Weights,
 }
 
@@ -60,28 +60,28 @@ impl Topic {
     }
 }
 
-/// What all Stores have said.
+/// The reports of all nodes.
 pub struct Reports {
-    /// In the order of their ids, this Store included.
+    /// In the order of their ids, this node included.
     pub answered: Vec<Report>,
-    /// The others.
+    /// The nodes that sent no report, with the reason.
     pub missing: Vec<(StoreId, NoAnswer)>,
 }
 
 impl Reports {
-    /// Asks all Stores for their health.
+    /// Asks all nodes for their health.
     pub async fn collect(shared: &Shared) -> Self {
         Self::on(Topic::Health, shared).await
     }
 
-    /// Asks all Stores.
+    /// Asks all nodes.
     pub async fn on(topic: Topic, shared: &Shared) -> Self {
         Self::within(PATIENCE, topic, shared).await
     }
 
-    /// The same with another patience.
+    /// Asks all nodes, with the given timeout.
     pub async fn within(patience: Duration, topic: Topic, shared: &Shared) -> Self {
-        // The members do not answer a Store that was removed, and that is not their fault.
+        // The members do not answer a node that was removed, and that is not their fault.
         let others = match shared.regions.was_removed() {
             true => Default::default(),
             false => shared.store.others(),
@@ -101,17 +101,17 @@ impl Reports {
         Self { answered, missing }
     }
 
-    /// The report of one Store.
+    /// The report of one node.
     pub fn of(&self, store: StoreId) -> Option<&Report> {
         self.answered.iter().find(|it| it.store_id == store.get())
     }
 
-    /// Whether a Store has answered, even if its version is too old for a report.
+    /// Whether a node has answered, even if its version is too old for a report.
     pub fn has_answered(&self, store: StoreId) -> bool {
         self.of(store).is_some() || self.missing.contains(&(store, NoAnswer::Older))
     }
 
-    /// The Store that says that it leads a Region of a sharded cluster, and what it tells of it. Of two, one is deposed and behind.
+    /// The node that claims to lead a Region of a sharded cluster, with its report. If two claim it, the one that is behind is deposed.
     pub fn leader_of(&self, region: RegionId) -> Option<(StoreId, &RegionReport)> {
         let leaders = self.answered.iter().filter_map(|report| {
             let mut regions = report.regions.iter();
@@ -121,7 +121,7 @@ impl Reports {
         leaders.max_by_key(|(_, led)| led.commit_index)
     }
 
-    /// The heaviest keys and clients of all Stores.
+    /// The heaviest keys and clients of all nodes.
     pub fn hot_spots(&self) -> HotSpots {
         hot::merge(
             self.answered
@@ -131,7 +131,7 @@ impl Reports {
         )
     }
 
-    /// The slow commands of all Stores, the newest first.
+    /// The slow commands of all nodes, the newest first.
     pub fn slow_commands(&self) -> Vec<(StoreId, &SlowCommand)> {
         let mut all = Vec::new();
         for report in &self.answered {

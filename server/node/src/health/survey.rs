@@ -1,4 +1,4 @@
-//! Which commands of this Store's clients a sharded cluster would refuse or change.
+//! Which commands of this node's clients a sharded cluster would refuse or change.
 //!
 //! A survey sees what a monitor sees, so it costs nothing while none is taken. It ends by itself, and keeps no keys or values.
 
@@ -16,7 +16,7 @@ use storage::proto::insight::{Affected, Survey};
 
 use crate::services::Shared;
 
-/// Of one survey. A longer look takes several, because a link does not wait long for an answer.
+/// The length of one survey. A longer observation takes several, because a link does not wait long for a response.
 pub const DURATION: Duration = Duration::from_secs(1);
 
 /// Beyond this many kinds of affected calls, further ones are counted without their sender.
@@ -92,11 +92,11 @@ enum Sender {
 struct Seen {
     commands: u64,
     affected: BTreeMap<(Effect, String, Sender), u64>,
-    /// By the address of their client.
+    /// The open transactions, by their client's address.
     transactions: HashMap<String, Transaction>,
 }
 
-/// From WATCH or MULTI on.
+/// A transaction, from WATCH or MULTI on.
 #[derive(Debug, Default)]
 struct Transaction {
     is_queueing: bool,
@@ -115,7 +115,7 @@ impl Transaction {
     }
 }
 
-/// Why a command cannot be part of one step.
+/// Why a command cannot be part of an atomic unit.
 fn refusal(reach: Reach) -> Effect {
     match reach {
         Reach::Everywhere(_) | Reach::Catalog => Effect::NotOneStep,

@@ -1,4 +1,4 @@
-//! Findings about backups that are written in the clear, though this Store has `backup-key-file`.
+//! Findings about backups that are written in the clear, though this node has `backup-key-file`.
 
 use std::time::{Duration, Instant};
 
@@ -8,7 +8,7 @@ use storage::proto::insight::Finding;
 use super::finding;
 use crate::services::Shared;
 
-/// The finding lasts for two rounds of saving the log, and this.
+/// The finding lasts for two intervals of saving the log, plus this time.
 const GRACE: Duration = Duration::from_secs(5);
 
 /// Who has written an unencrypted object.
@@ -20,7 +20,7 @@ pub enum ClearWriter {
     AnotherNode,
 }
 
-/// The last such write. It belongs to the process, because a repository is also opened where there is no Store.
+/// The last unencrypted write. It is global, because a repository is also opened without a running node.
 static LAST: Mutex<Option<(ClearWriter, Instant)>> = Mutex::new(None);
 
 impl ClearWriter {

@@ -8,10 +8,10 @@ use storage::proto::insight::Finding;
 use super::{finding, is_nearly};
 use crate::services::{Shared, cache};
 
-/// Buffers of clients are worth a word from here on.
+/// Client buffers of at least this total size cause a finding.
 const LARGE_BUFFERS_BYTES: u64 = 256 << 20;
 
-/// Of this Store's memory.
+/// Returns the findings about this node's memory.
 pub fn of_memory(shared: &Shared) -> Vec<Finding> {
     let mut found = Vec::new();
     if shared.regions.any(|region| region.is_out_of_memory()) {

@@ -21,10 +21,10 @@ use super::report::Reports;
 use crate::rpc::NoAnswer;
 use crate::services::Shared;
 
-/// Looks at this Store. It avoids the Region's lock, because findings are wanted most when something hangs.
+/// Checks this node. It avoids the Region's lock, because findings are needed most when something hangs.
 type Look = fn(&Shared) -> Vec<Finding>;
 
-/// What an operator has to act on, the gravest first.
+/// The subjects of findings, each with its check, the most serious first.
 pub const SUBJECTS: &[(&str, Look)] = &[
     ("replication", replication::of_replication),
     ("safeguards", safeguards::of_safeguards),
@@ -45,7 +45,7 @@ fn finding(problem: impl Into<String>, advice: &str) -> Finding {
     }
 }
 
-/// As text for redis-cli.
+/// Formats findings as text for redis-cli.
 pub fn describe(found: &[Finding]) -> String {
     if found.is_empty() {
         return "No problem was found.\n".to_owned();
@@ -56,7 +56,7 @@ pub fn describe(found: &[Finding]) -> String {
     paragraphs.collect::<Vec<_>>().join("\n")
 }
 
-/// Of the cluster as a whole, and then of each Store.
+/// Returns the findings about the whole cluster, and then about each node.
 pub fn of_cluster(shared: &Shared, reports: &Reports) -> Vec<Finding> {
     let missing = reports.missing.iter().map(|(store, why)| match why {
         NoAnswer::Silent => finding(
@@ -78,7 +78,7 @@ pub fn of_cluster(shared: &Shared, reports: &Reports) -> Vec<Finding> {
     missing.chain(of_placement).chain(reported).collect()
 }
 
-/// Of this Store, the gravest first.
+/// Returns this node's findings, the most serious first.
 pub(super) fn of_store(shared: &Shared, slow: &[SlowCommand]) -> Vec<Finding> {
     let found = SUBJECTS.iter().flat_map(|(_, look)| look(shared));
     found.chain(slow::of_slow_log(shared, slow)).collect()

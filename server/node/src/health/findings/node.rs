@@ -1,4 +1,4 @@
-//! Findings about this Store's disk and clients.
+//! Findings about this node's disk and clients.
 
 use storage::proto::insight::Finding;
 

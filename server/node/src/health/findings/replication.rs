@@ -13,7 +13,7 @@ const CLOCKS_APART_MS: u64 = 1_000;
 
 pub(super) fn of_replication(shared: &Shared) -> Vec<Finding> {
     if shared.regions.was_removed() {
-        // What it last knew of the others is out of date.
+        // Its knowledge of the other nodes is out of date.
         let advice = "Stop it, and delete its data directory. To use the machine again, let it join with --join.";
         return vec![finding(
             "This node was removed from the cluster, and serves nobody.",
@@ -68,7 +68,7 @@ pub(super) fn of_replication(shared: &Shared) -> Vec<Finding> {
     found
 }
 
-/// Of the members that are behind, as their leader sees them.
+/// Returns the findings about members that are behind, as their leader sees them.
 fn of_lag(status: &Status) -> Vec<Finding> {
     let slowed = status.slowed_to.map(|rate| {
         finding(

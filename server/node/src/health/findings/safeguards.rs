@@ -1,4 +1,4 @@
-//! Findings about protections: those that refuse clients, and those that do not hold.
+//! Findings about safeguards that refuse clients, or that are not in effect.
 
 use std::collections::BTreeSet;
 use std::time::Duration;
@@ -9,7 +9,7 @@ use storage::proto::insight::Finding;
 use super::finding;
 use crate::services::{Shared, good_replicas};
 
-/// How long a look waits for the Region's lock. Then it finds nothing.
+/// How long a check waits for the Region's lock. After that it reports nothing.
 const LOCK_PATIENCE: Duration = Duration::from_millis(20);
 
 pub(super) fn of_safeguards(shared: &Shared) -> Vec<Finding> {

@@ -1,4 +1,4 @@
-//! Findings about settings that are not the same on all Stores.
+//! Findings about settings that are not the same on all nodes.
 
 use base::config::directives::Directive;
 use base::config::kind::{Kind, format_memory};
@@ -9,7 +9,7 @@ use super::finding;
 use crate::services::Shared;
 use crate::services::settings::{Difference, differences};
 
-/// All Stores know the same differences, so only the leader reports them.
+/// All nodes know the same differences, so only the leader reports them.
 pub(super) fn of_settings(shared: &Shared) -> Vec<Finding> {
     if !shared.regions.root().leads() {
         return Vec::new();

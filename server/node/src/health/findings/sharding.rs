@@ -13,10 +13,10 @@ use crate::services::Shared;
 /// An election or a flush aborts a move now and then. This many aborts in a row are a problem.
 const MANY_FAILURES: u32 = 3;
 
-/// Five copies outlast two failures, so five nodes with all data may be meant. More are seldom added for that.
+/// Five copies survive two failures, so five nodes with all data may be intended. More nodes are seldom added for that reason.
 const MOST_FULL_COPIES: usize = 5;
 
-/// All Stores know the same map, so only the Root's leader reports this.
+/// All nodes know the same map, so only the Root's leader reports this.
 pub(super) fn of_sharding(shared: &Shared) -> Vec<Finding> {
     if shared.regions.root().leads() {
         of_moves(shared, MANY_FAILURES)
@@ -25,7 +25,7 @@ pub(super) fn of_sharding(shared: &Shared) -> Vec<Finding> {
     }
 }
 
-/// Advice for a cluster that has grown without `shard-replicas`. Nothing is broken, so neither the status page nor an alert tells it.
+/// Advice for a cluster that has grown without `shard-replicas`. Nothing is broken, so neither the status page nor an alert shows it.
 pub fn of_size(shared: &Shared) -> Option<Finding> {
     let root = shared.regions.root();
     let (shard, nodes) = (root.shard(), root.status().nodes);
@@ -39,7 +39,7 @@ pub fn of_size(shared: &Shared) -> Option<Finding> {
     })
 }
 
-/// How many copies of Regions are on Stores that this one does not reach. The Root of a placed cluster has no slots, and does not count.
+/// How many copies of Regions are on nodes that this one does not reach. The Root of a placed cluster has no slots, and does not count.
 pub fn missing_copies(shared: &Shared) -> usize {
     let root = shared.regions.root();
     let (shard, members) = (root.shard(), root.members());
@@ -88,7 +88,7 @@ pub fn of_placement(shared: &Shared, reports: &Reports) -> Vec<Finding> {
             ));
         }
     }
-    // Not by the reports: a node that is only busy must not look lost.
+    // Go by the links, not the reports: a node that is only busy must not look lost.
     let answers = |store: &StoreId| shared.store.reaches(*store);
     for (region, placement) in &map.placements {
         if placement.taken().filter(answers).count() <= placement.taken().count() / 2 {
@@ -103,7 +103,7 @@ pub fn of_placement(shared: &Shared, reports: &Reports) -> Vec<Finding> {
     found
 }
 
-/// What holds moves up, as the map tells it. A Region's aborted moves are named from `least_failures` on.
+/// Returns what delays moves, according to the map. A Region is listed once `least_failures` of its moves in a row were aborted.
 pub fn of_moves(shared: &Shared, least_failures: u32) -> Vec<Finding> {
     let shard = shared.regions.root().shard();
     let (map, mut found) = (shard.map(), Vec::new());

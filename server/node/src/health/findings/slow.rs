@@ -8,7 +8,7 @@ use super::finding;
 use crate::services::Shared;
 use crate::services::registry::Runs;
 
-/// Older slow commands are no finding any more.
+/// Older slow commands cause no finding.
 const RECENT_MS: u64 = 60_000;
 
 pub(super) fn of_slow_log(shared: &Shared, slow: &[SlowCommand]) -> Option<Finding> {
