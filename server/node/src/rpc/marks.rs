@@ -15,10 +15,10 @@ use transport::ForwardError;
 
 use super::Method;
 
-/// The first byte of a framed answer. An older version may refuse a question with a reply for clients, which never begins with it.
+/// The first byte of a framed answer. An older version may refuse a question with a RESP reply, which never begins with this byte.
 const ANSWER: u8 = 1;
 
-/// Each is a `u64`, little endian.
+/// The numbers in an answer. Each is sent as a `u64`, little endian.
 pub type Numbers = SmallVec<[u64; 1]>;
 
 /// Fetches or announces users. Returns the newest pause of the log, and the users if they are newer than the caller's.
@@ -52,7 +52,7 @@ pub const GET_REPORT: Method<Report> = Method {
     decode: |response| Report::decode(open(response)?).map_err(malformed),
 };
 
-/// Brings messages for a node's subscribers, or counts them.
+/// Delivers messages to a node's subscribers, or counts the subscribers.
 pub const PUBSUB: Method<Numbers> = Method {
     mark: |request, _| request.about_pubsub = true,
     encode: |numbers| framed(|out| numbers.iter().for_each(|it| out.put_u64_le(*it))),
@@ -76,7 +76,7 @@ pub const PUBSUB_NAMES: Method<Vec<Vec<u8>>> = Method {
     },
 };
 
-/// Runs a command among a node's clients. Returns a number, if the command has one.
+/// Runs a command on a node's clients. Returns a number, if the command has one.
 pub const CLIENTS: Method<Option<u64>> = Method {
     mark: |request, _| request.about_clients = true,
     encode: |number| PUBSUB.respond(number.into_iter().collect()),
@@ -104,7 +104,7 @@ pub const RUNNING_SCRIPT: Method<Bytes> = Method {
     decode: |response| Ok(response.replies),
 };
 
-/// The blocked client of the request's `origin` waits no more. Returns when it has left the queue of the request's `region`.
+/// Cancels the wait of the blocked client in the request's `origin`. Returns once it has left the queue of the request's `region`.
 pub const GIVE_UP: Method<()> = Method {
     mark: |request, _| request.gives_up = true,
     encode: |()| RaftCmdResponse::default(),

@@ -24,7 +24,7 @@ use crate::store::Store;
 /// How long a call without a timeout waits for a node that gives no sign of life.
 pub const SILENCE_LIMIT: Duration = Duration::from_millis(1_100);
 
-/// Between two checks of its link after that.
+/// The time between two checks of that node's link, after [`SILENCE_LIMIT`].
 const CHECK_INTERVAL: Duration = Duration::from_millis(20);
 
 /// Why a node has not answered.
@@ -36,10 +36,10 @@ pub enum NoAnswer {
     Older,
 }
 
-/// What one of several nodes has answered.
+/// The answer of one of several nodes.
 pub type Answer<R> = Result<R, NoAnswer>;
 
-/// What covers a node that does not confirm a change.
+/// How a change still reaches a node that does not confirm it.
 #[derive(Clone, Copy)]
 pub enum Fallback {
     /// Its lease ends within this time, and the change waits for that. Then the node asks the leader before its next data command.
@@ -50,7 +50,7 @@ pub enum Fallback {
 
 /// A kind of question, whose answer is an `R`.
 pub struct Method<R> {
-    /// Marks a request of the given node.
+    /// Marks a request as this kind, sent by the given node.
     mark: fn(&mut Request, StoreId),
     encode: fn(R) -> RaftCmdResponse,
     decode: fn(RaftCmdResponse) -> Result<R, ForwardError>,
@@ -84,7 +84,7 @@ impl<R> Rpc<R> {
         (self.method.decode)(transport.forward(to, self.request(store.id)).await?)
     }
 
-    /// Asks these nodes at the same time. One that exceeds `timeout` is silent. Without a timeout, one that is only slow is waited for.
+    /// Asks these nodes at the same time. A node that exceeds `timeout` counts as silent. Without a timeout, waits for slow but live nodes.
     pub async fn call_each(
         &self,
         store: &Store,
@@ -101,7 +101,7 @@ impl<R> Rpc<R> {
         join_all(to.iter().copied().map(call)).await
     }
 
-    /// Announces a committed change, which a node answers once it is in force there. Ready when each has, or `fallback` covers it.
+    /// Announces a committed change. A node answers once it is in force there. Waits until each has answered or `fallback` covers it.
     pub async fn until_all_have(&self, store: &Store, fallback: Fallback) {
         let (Fallback::Lease(timeout) | Fallback::Log(timeout)) = fallback;
         let deadline = Instant::now() + timeout;
@@ -119,7 +119,7 @@ impl<R> Rpc<R> {
     }
 }
 
-/// A request with these commands. The first must be no data command, so that a version which does not know the mark refuses it.
+/// Builds a request with these commands. The first must not be a data command, so that a version without the mark refuses it.
 pub fn commands(commands: &[&[&[u8]]]) -> Request {
     let mut out = BytesMut::new();
     commands.iter().for_each(|args| batch::push(&mut out, args));

@@ -69,7 +69,7 @@ questions!(BackupCall from Of in |of| About::Loan(pb::Loan { of: Some(of) }), {
 });
 
 impl RegionCall {
-    /// `None` if the question is of a newer version.
+    /// Decodes a question. Returns `None` if it comes from a newer version.
     pub fn decode(commands: Bytes) -> Option<Self> {
         Some(Question::decode(commands).ok()?.about?.into())
     }
