@@ -1,4 +1,4 @@
-//! What belongs to the Store, and to none of its Regions: identity, configuration, clock, disk, and the links to other Stores.
+//! The state of the node as a whole, outside its Regions: identity, configuration, clock, disk, and the links to other nodes.
 
 pub mod pause;
 pub mod stats;
@@ -23,16 +23,16 @@ use tokio::runtime::Handle;
 use tokio::sync::watch;
 use transport::Transport;
 
-/// How the Store is to stop.
+/// How the node is to stop.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Stop {
-    /// Not at all.
+    /// Keep running.
     No,
     /// With a last checkpoint.
     Checkpoint,
     /// With a last checkpoint; then the process starts again.
     Restart,
-    /// At once: the log has everything.
+    /// At once, without a checkpoint: the log has everything.
     Now,
 }
 
@@ -40,9 +40,9 @@ pub enum Stop {
 pub struct Store {
     /// Its id in the cluster.
     pub id: StoreId,
-    /// The cluster.
+    /// The cluster's id.
     pub cluster_id: [u8; 16],
-    /// The number drawn when the data directory was made. This Store's files carry it.
+    /// The number drawn when the data directory was made. This node's files carry it.
     pub birth: u64,
     /// Forty hexadecimal digits, new at every start.
     pub run_id: String,
@@ -54,7 +54,7 @@ pub struct Store {
     pub cluster_enabled: bool,
     /// The databases that its clients may use (`databases`).
     pub databases: DbCount,
-    /// What TLS connections begin with.
+    /// The TLS configuration for new connections.
     pub tls: Arc<Tls>,
     /// The time by which keys expire.
     pub time: Arc<LogicalTime>,
@@ -62,11 +62,11 @@ pub struct Store {
     pub reserve: Arc<Reserve>,
     /// The users that it knows.
     pub users: Arc<Directory>,
-    /// Copies that its clients keep.
+    /// The keys that its tracking clients cache.
     pub tracking: Arc<Tracking>,
-    /// What it measures of itself.
+    /// Its latencies, slow log and hot keys.
     pub insight: Arc<Insight>,
-    /// What scripts have called, and who monitors commands.
+    /// The commands that scripts have called, and the clients that run MONITOR.
     pub called: Arc<AllCalled>,
     /// Counters for INFO.
     pub stats: stats::Stats,
@@ -76,16 +76,16 @@ pub struct Store {
     pub active_expire: Arc<AtomicBool>,
     /// Tells the process to stop.
     pub stop: watch::Sender<Stop>,
-    /// The main thread's runtime, for what the threads of clients and links shall not wait for.
+    /// The main thread's runtime, for work that must not delay the I/O threads or the links' thread.
     pub background: Handle,
-    /// See [`Self::transport`].
+    /// The links to other nodes, set once they are started. Read it through [`Self::transport`].
     pub transport: OnceLock<Arc<Transport>>,
-    /// See [`Self::random`].
+    /// The state of the generator behind [`Self::random`].
     pub random: AtomicU64,
 }
 
 impl Store {
-    /// The links to other Stores; `None` for a single Store, and until they are started.
+    /// The links to other nodes; `None` for a single node, and until they are started.
     pub fn transport(&self) -> Option<&Arc<Transport>> {
         self.transport.get()
     }
@@ -95,7 +95,7 @@ impl Store {
         self.transport().map(|it| it.others()).unwrap_or_default()
     }
 
-    /// Whether that is this Store, or one to which it has a link just now.
+    /// Whether `store` is this node, or has a link to it right now.
     pub fn reaches(&self, store: StoreId) -> bool {
         store == self.id || self.transport().is_some_and(|it| it.is_connected(store))
     }
@@ -116,7 +116,7 @@ impl Store {
     }
 }
 
-/// Stops the process: the engine has failed under a read, and serving on could answer from what is not there.
+/// Stops the process after the engine has failed in a read. If it continued, it could answer from missing data.
 pub fn unreadable<T>(error: impl Borrow<storage::Error>) -> T {
     raftstore::fatal("cannot read the kv engine", error.borrow())
 }

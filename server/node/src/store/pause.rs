@@ -1,12 +1,12 @@
-//! The pause as one Store knows it: its clients' commands wait, and nothing here expires or is evicted meanwhile. CLIENT PAUSE pauses all
-//! Stores ([`crate::services::clients`]).
+//! The pause as one node knows it: its clients' commands wait, and nothing here expires or is evicted meanwhile. CLIENT PAUSE pauses all
+//! nodes ([`crate::services::clients`]).
 //!
-//! A Store knows of a pause in two ways. It is *told* at once by the Store that was asked. Then the pause is *logged*, and the Store
-//! [`learn`]s of it from the entry, from a snapshot, or sooner from another Store. Each change in the log has a version, and replaces all
-//! that a Store was told before.
+//! A node learns of a pause in two ways. First, the node that received the command notifies it directly. Then the pause is logged, and the
+//! node [`learn`]s of it from the entry, from a snapshot, or sooner from another node. Each logged change has a version, and replaces all
+//! earlier direct notifications.
 //!
 //! The pause check comes after the gates, so a refused command gets its error at once. A write that began before the pause continues, and
-//! CLIENT PAUSE waits for it. Once CLIENT PAUSE has replied, this Store's clients change nothing. To ensure this, a connection first
+//! CLIENT PAUSE waits for it. Once CLIENT PAUSE has replied, this node's clients change nothing. To ensure this, a connection first
 //! registers as a writer and then checks for a pause. A pause first takes effect and then checks for writers.
 
 use std::collections::BTreeSet;
@@ -23,17 +23,17 @@ use super::Store;
 /// Longest single sleep; a pause may be longer.
 const LONGEST_SLEEP: Duration = Duration::from_secs(24 * 3600);
 
-/// For [`Pause::begin`]: whatever the log says.
+/// A version for [`Pause::begin`] that no logged change overrides.
 pub const ANY_VERSION: u64 = u64::MAX;
 
 /// Which commands wait.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub enum Mode {
-    /// Those that may change data.
+    /// Commands that may change data.
     Write,
-    /// Those that read or change data: a pause of all, on a Store that has started since. So a restart lets CLIENT UNPAUSE through.
+    /// Commands that read or change data. An ALL pause becomes this on a node that started during it, so that CLIENT UNPAUSE gets through.
     Data,
-    /// All.
+    /// All commands.
     All,
 }
 
@@ -51,16 +51,16 @@ impl Mode {
 struct Told {
     mode: Mode,
     until: Instant,
-    /// Stores that do not know of it.
+    /// The nodes that do not know of this pause.
     untold: BTreeSet<StoreId>,
 }
 
 #[derive(Debug, Default)]
 struct State {
     told: Option<Told>,
-    /// The newest change in the log that this Store knows.
+    /// The newest change in the log that this node knows.
     known: Logged,
-    /// The same by this Store's clock, while it lasts.
+    /// The pause in `known`, with its end on this node's clock, while it lasts.
     logged: Option<(Mode, Instant)>,
 }
 
@@ -79,15 +79,15 @@ impl State {
     }
 }
 
-/// The pause of a Store's clients, if there is one.
+/// The pause of a node's clients, if there is one.
 #[derive(Default)]
 pub struct Pause {
-    /// Looked at before every command. It may still be set when the time is over.
+    /// Checked before every command. It may still be set after the pause has expired.
     is_on: AtomicBool,
     state: watch::Sender<State>,
 }
 
-/// The end of a pause that begins now. What the clock cannot tell is as good as for ever.
+/// The end of a pause that begins now. An end that overflows the clock is treated as practically for ever.
 fn end_of(length: Duration) -> Instant {
     let now = Instant::now();
     let end = now.checked_add(length);
@@ -95,8 +95,8 @@ fn end_of(length: Duration) -> Instant {
 }
 
 impl Pause {
-    /// Begins a pause that this Store is told of, and `untold` Stores are not. Of two, the later end and the stricter mode count. The teller
-    /// knew the log's changes up to `version`: if there is a newer one, its word is outdated.
+    /// Begins a pause that this node was notified of, and the `untold` nodes were not. Of two pauses, the later end and the stricter mode
+    /// count. The sender knew the logged changes up to `version`. If this node knows a newer one, the call does nothing.
     pub fn begin(&self, mode: Mode, length: Duration, untold: &[StoreId], version: u64) {
         let until = end_of(length);
         self.change(|state| {
@@ -114,12 +114,12 @@ impl Pause {
         });
     }
 
-    /// Ends the pause that this Store was told of. Only the log ends a logged one.
+    /// Ends the pause that this node was notified of directly. Only the log ends a logged pause.
     pub fn end(&self) {
         self.change(|state| state.told = None);
     }
 
-    /// Takes over a change in the log, unless it knows a newer one.
+    /// Applies a logged change, unless this node knows a newer one.
     fn learn(&self, logged: &Logged, mode: Mode, left: Duration) {
         self.change(|state| {
             if logged.version > state.known.version {
@@ -132,7 +132,7 @@ impl Pause {
         });
     }
 
-    /// The newest change in the log that this Store knows.
+    /// The newest change in the log that this node knows.
     pub fn known(&self) -> Logged {
         self.state.borrow().known
     }
@@ -146,7 +146,7 @@ impl Pause {
         });
     }
 
-    /// What waits now.
+    /// The mode of the current pause; `None` if there is no pause.
     #[inline]
     pub fn mode(&self) -> Option<Mode> {
         if self.is_on.load(Ordering::Acquire) {
@@ -164,12 +164,12 @@ impl Pause {
         present.map(|(mode, _)| mode)
     }
 
-    /// What waits now, and until when.
+    /// The mode and the end of the current pause.
     pub fn present(&self) -> Option<(Mode, Instant)> {
         self.state.borrow().present()
     }
 
-    /// Whether what this Store forwards must wait, because its clients do not.
+    /// Returns the pause mode for requests that the node `store` forwards, if that node missed the pause; otherwise `None`.
     pub fn holds_back(&self, store: StoreId) -> Option<Mode> {
         let mode = self.mode()?;
         let state = self.state.borrow();
@@ -177,7 +177,7 @@ impl Pause {
         is_untold.then_some(mode)
     }
 
-    /// Ready when this mode is no longer in force.
+    /// Waits until this mode is no longer in force.
     pub async fn over(&self, mode: Mode) {
         let mut news = self.state.subscribe();
         loop {
@@ -186,12 +186,12 @@ impl Pause {
                 return;
             };
             let left = until.saturating_duration_since(Instant::now());
-            // Either way it looks again. The sender is this pause itself, and is there.
+            // Check again, whatever the result. The sender is part of `self`, so it is not dropped.
             let _ = tokio::time::timeout(left.min(LONGEST_SLEEP), news.changed()).await;
         }
     }
 
-    /// Ready when no mode is.
+    /// Waits until no pause is in force.
     pub async fn all_over(&self) {
         while let Some(mode) = self.mode() {
             self.over(mode).await;
@@ -199,13 +199,13 @@ impl Pause {
     }
 }
 
-/// Begins a pause that this Store is told of: see [`Pause::begin`]. Writes that `untold` Stores forward wait, too.
+/// Begins a pause that this node was notified of: see [`Pause::begin`]. Writes that the `untold` nodes forward wait, too.
 pub fn begin(store: &Arc<Store>, mode: Mode, length: Duration, untold: &[StoreId], version: u64) {
     store.pause.begin(mode, length, untold, version);
     stop_expiry(store);
 }
 
-/// Takes over a change in the log, unless this Store knows it or a newer one.
+/// Applies a logged change, unless this node knows it or a newer one.
 pub fn learn(store: &Arc<Store>, logged: &Logged) {
     if logged.version <= store.pause.known().version {
         return;
@@ -238,7 +238,7 @@ fn stop_expiry(store: &Arc<Store>) {
         loop {
             pause.all_over().await;
             active_expire.store(true, Ordering::Relaxed);
-            // Another one may have begun just now, and found the search switched off.
+            // Another pause may have begun just now, and found the search switched off.
             if pause.mode().is_none() || !active_expire.swap(false, Ordering::Relaxed) {
                 return;
             }

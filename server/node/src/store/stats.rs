@@ -18,7 +18,7 @@ pub struct CommandStats {
 /// Shortest time over which [`Rates`] are taken.
 const MIN_RATE_TIME: Duration = Duration::from_millis(100);
 
-/// Figures per second, since they were asked for last.
+/// Rates per second, since the last query.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub struct Rates {
     /// Commands executed.
@@ -29,7 +29,7 @@ pub struct Rates {
     pub output_bytes: u64,
 }
 
-/// The last time that [`Rates`] were taken.
+/// The last sample of [`Rates`].
 #[derive(Debug)]
 struct Sample {
     at: Instant,
@@ -37,7 +37,7 @@ struct Sample {
     rates: Rates,
 }
 
-/// Codes of errors that are counted one by one; further ones are counted as `OTHER`, so that nobody can fill the memory.
+/// The most error codes that are counted separately. Further ones count as `OTHER`, so that clients cannot fill the memory.
 const MAX_ERROR_CODES: usize = 128;
 
 /// Counters of this process since its start, or since CONFIG RESETSTAT.
@@ -46,17 +46,17 @@ pub struct Stats {
     commands: Vec<CommandStats>,
     errors: Mutex<BTreeMap<String, u64>>,
     sample: Mutex<Option<Sample>>,
-    /// What Regions had counted when they ended. It is locked while one ends, so that sums never go back.
+    /// The final counters of Regions that have ended. It is locked while a Region ends, so that sums never decrease.
     pub ended_regions: Mutex<DatasetStats>,
     /// Connections accepted.
     pub connections_received: AtomicU64,
     /// Connections refused because of maxclients.
     pub rejected_connections: AtomicU64,
-    /// Copies sent to replicas of Redis.
+    /// Full copies sent to Redis replicas.
     pub full_syncs: AtomicU64,
-    /// Replicas that went on where they were.
+    /// Partial resynchronizations that were accepted.
     pub partial_syncs: AtomicU64,
-    /// Replicas that asked for that in vain.
+    /// Partial resynchronizations that were refused.
     pub refused_partial_syncs: AtomicU64,
     /// Connections closed because of maxmemory-clients.
     pub evicted_clients: AtomicU64,
@@ -70,14 +70,14 @@ pub struct Stats {
     pub net_output_bytes: AtomicU64,
     /// Error replies.
     pub error_replies: AtomicU64,
-    /// Microseconds for which memory was seen to exceed its limit while keys were to make room.
+    /// Microseconds for which memory was seen above its limit while eviction was due.
     pub eviction_exceeded_us: AtomicU64,
     /// The most memory that the data set and clients were seen to take together; CONFIG RESETSTAT leaves it.
     pub memory_peak_bytes: AtomicU64,
 }
 
 impl Stats {
-    /// Counters for so many commands.
+    /// Creates counters for `commands` commands.
     pub fn new(commands: usize) -> Self {
         Self {
             commands: (0..commands).map(|_| CommandStats::default()).collect(),
@@ -85,7 +85,7 @@ impl Stats {
         }
     }
 
-    /// Counts an error reply: of an execution, or (`rejected`) instead of one. `reply` is the encoded error.
+    /// Counts an error reply. `rejected` means that the command was not executed. `reply` is the encoded error.
     pub fn add_error(&self, id: Option<usize>, rejected: bool, reply: &[u8]) {
         self.error_replies.fetch_add(1, Ordering::Relaxed);
         if let Some(command) = id.and_then(|id| self.commands.get(id)) {
@@ -132,7 +132,7 @@ impl Stats {
         self.errors.lock().clone()
     }
 
-    /// Figures per second since the last call that was long enough ago; zero at the first. `commands` were executed so far.
+    /// Returns the rates since the last sample, or zeros at the first call. `commands` is the total executed so far.
     pub fn rates(&self, now: Instant, commands: u64) -> Rates {
         let totals = Rates {
             commands,
