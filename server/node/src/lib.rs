@@ -1,4 +1,4 @@
-//! The way of a request: a connection's pipeline, routing, Regions, and what the connections of a node share.
+//! The path of a request: a connection's pipeline, routing, Regions, and the state that a node's connections share.
 
 pub mod client;
 pub mod health;
