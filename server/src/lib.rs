@@ -5,6 +5,6 @@
 pub mod net;
 pub mod server;
 
-/// The commit that the program is made from, as redis-server tells it: `3f418a7f:0`, with 1 instead of 0 if the sources had changes.
-/// Zeros if it is not known. It stands in this crate, so that a new commit compiles no other.
+/// The commit that the program was built from, in redis-server's format: `3f418a7f:0`, with 1 instead of 0 if the sources had changes.
+/// Zeros if it is unknown. It is defined in this crate, so that a new commit recompiles no other crate.
 pub const COMMIT: &str = env!("TINYKV_COMMIT");

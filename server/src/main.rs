@@ -112,7 +112,7 @@ fn serve(config: Config) -> ExitCode {
     }
 }
 
-/// Becomes a new process with the same arguments; returns why it could not.
+/// Replaces this process by a new one with the same arguments. Returns only on failure, with the reason.
 fn start_again() -> String {
     let error = same_command().map_or_else(|error| error, |mut command| command.exec());
     format!("cannot start again by itself: {error}. Start it, and it goes on")
@@ -122,7 +122,7 @@ fn same_command() -> io::Result<Command> {
     let mut command = Command::new(std::env::current_exe()?);
     command.args(std::env::args_os().skip(1));
     if let Some(directives) = source::STANDARD_INPUT.get() {
-        // Not on a disk: they may hold passwords.
+        // Keep the directives off the disk: they may hold passwords.
         let input = File::from(memfd_create("directives", MemfdFlags::CLOEXEC)?);
         input.write_all_at(directives, 0)?;
         command.stdin(input);
@@ -130,7 +130,7 @@ fn same_command() -> io::Result<Command> {
     Ok(command)
 }
 
-/// Says why on the terminal, wherever the log goes.
+/// Prints the reason on the terminal, wherever the log goes, and returns failure.
 fn refuse(reason: &str) -> ExitCode {
     eprintln!("tinykv-server: {reason}");
     ExitCode::FAILURE

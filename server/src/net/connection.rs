@@ -27,14 +27,14 @@ use tokio::time::Instant;
 use super::registered::Registered;
 use super::replica;
 
-/// A buffer of replies larger than this is given back when it has been sent.
+/// A reply buffer larger than this is freed after it is sent.
 const KEEP_BYTES: usize = 64 << 10;
 
-/// How long a connection that was closed from here still reads, and drops what it reads: a socket that is closed with
-/// unread input is reset, and the reset overtakes the last replies.
+/// How long a connection that the server closes still reads and discards input. A socket that is closed with unread input is reset, and the
+/// reset overtakes the last replies.
 const LINGER: Duration = Duration::from_millis(500);
 
-/// How many bytes it drops at most.
+/// The most bytes that are discarded in that time.
 const LINGER_BYTES: usize = 16 << 20;
 
 /// Serves a connection until either side closes it.
@@ -57,7 +57,7 @@ pub(super) async fn serve<S: Socket>(client: Registered, stream: S) {
 /// Who ended a connection.
 enum End {
     ByClient,
-    /// This side, with nothing to say and nothing to hear.
+    /// The server, with nothing left to send or to read.
     Idle,
     ByServer,
 }
@@ -159,7 +159,7 @@ impl<S: Socket> Connection<S> {
                 let more = self.pipeline.finish();
                 self.note_buffers()?;
                 if !ran || !more {
-                    // What is left, if anything, is the beginning of a request whose rest has not arrived.
+                    // Any remaining input is the beginning of an incomplete request.
                     break;
                 }
             }
@@ -181,7 +181,7 @@ impl<S: Socket> Connection<S> {
         limits.max_bulk_len = config.proto_max_bulk_len_bytes as usize;
         limits.query_buffer_limit = config.client_query_buffer_limit_bytes as usize;
         limits.authenticated = self.session.authenticated;
-        // These limits depend on whether a password was given: before that, one request at a time.
+        // The limits depend on authentication. Until then, parse one request at a time.
         let most = if self.session.authenticated {
             usize::MAX
         } else {
@@ -222,7 +222,7 @@ impl<S: Socket> Connection<S> {
         Ok(())
     }
 
-    /// Until the replica is done or killed, or its user is deleted.
+    /// Serves a Redis replica until it is done or killed, or its user is deleted.
     async fn serve_replica(&mut self) -> io::Result<()> {
         let client = Arc::clone(&self.session.client);
         let mut serving = std::pin::pin!(replica::serve(&self.shared, &client, &mut self.stream));
@@ -251,7 +251,7 @@ impl<S: Socket> Connection<S> {
         }
     }
 
-    /// Sends messages that have arrived. Those that come meanwhile are left for the next time, so that requests are heard too.
+    /// Sends the messages that have arrived. Messages that arrive meanwhile wait for the next call, so that requests are read too.
     async fn deliver(&mut self) -> io::Result<()> {
         let (protocol, subscriptions) = (self.session.protocol, &self.session.subscriptions);
         if subscriptions.has_lost_messages() {
@@ -285,7 +285,7 @@ impl<S: Socket> Connection<S> {
         Ok(())
     }
 
-    /// Sends bytes. A client that is killed, or that lets too much wait, is not waited for.
+    /// Sends bytes. Gives up if the client is killed, or exceeds its output buffer limit.
     async fn send(&mut self, out: &[u8]) -> io::Result<()> {
         let limits = self.settings.load().client_output_buffer_limit;
         let (client, subscriptions) = (&self.session.client, &self.session.subscriptions);
@@ -339,7 +339,7 @@ impl<S: Socket> Connection<S> {
         io::Error::other("client-output-buffer-limit")
     }
 
-    /// Notes the memory of the connection; an error if it is closed because that is too much.
+    /// Records the connection's memory. Returns an error if the connection is closed for using too much.
     fn note_buffers(&mut self) -> io::Result<()> {
         let client = &self.session.client;
         client.note_input(
@@ -356,7 +356,7 @@ impl<S: Socket> Connection<S> {
     }
 }
 
-/// See [`LINGER`].
+/// Shuts the connection down, and discards its input for up to [`LINGER`].
 async fn linger(mut stream: impl Socket) {
     let drained = async {
         stream.shutdown().await?;
@@ -379,7 +379,7 @@ fn killed() -> io::Error {
     io::Error::new(io::ErrorKind::ConnectionAborted, "killed")
 }
 
-/// Ready when there is something for a monitor to see.
+/// Waits until a monitor has lines to send.
 async fn lines_arrived(session: &Session) {
     match &session.monitor {
         Some(feed) => feed.arrived().await,
@@ -387,7 +387,7 @@ async fn lines_arrived(session: &Session) {
     }
 }
 
-/// Ready when the soft limit has been exceeded for too long.
+/// Waits until the soft limit has been exceeded for too long.
 async fn soft_limit(over_since: Option<Instant>, limit: Limit) {
     match over_since {
         Some(since) => {

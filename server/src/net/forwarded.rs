@@ -1,4 +1,4 @@
-//! Hands each request of another Store to the module that answers it.
+//! Hands each request of another node to the module that answers it.
 
 use std::sync::Arc;
 
@@ -14,7 +14,7 @@ use storage::ids::{RegionId, StoreId};
 use storage::proto::command::Request;
 use transport::{ForwardError, ForwardReply, ForwardResult};
 
-/// Does not block; `reply` is called when the request is done, or at once with a refusal.
+/// Dispatches a request without blocking. `reply` is called when the request is done, or at once with a refusal.
 pub fn run(shared: &Arc<Shared>, request: Request, reply: ForwardReply) {
     let regions = &shared.regions;
     match RequestKind::of(&request) {
@@ -94,6 +94,6 @@ async fn about_region(shared: Arc<Shared>, request: Request) -> ForwardResult {
         RegionCall::Loan(loan) => loans::answer(&shared, from, region, loan).await,
         call => shared.regions.answer(from, region, call).await,
     };
-    // Whatever has failed, the other Store looks for the leader and asks again.
+    // Whatever has failed, the other node looks for the leader and asks again.
     answer.map_err(|_| ForwardError::NotLeader { leader: None })
 }

@@ -32,39 +32,39 @@ use super::http::{HttpServer, Node};
 use super::registered::Registered;
 use super::sentinel::Sentinel;
 
-/// Connections that may wait for one I/O thread to begin with them.
+/// The most connections that may wait for one I/O thread to take them over.
 const MAX_HANDOVERS: usize = 1024;
 
-/// How often a thread wakes that has nothing to do.
+/// How often an idle thread wakes.
 const WAKE_INTERVAL: Duration = Duration::from_secs(1);
 
-/// How long connections may go on with what they were sent when the Store stops.
+/// How long connections may work on received requests when the node stops.
 const FINISH_LIMIT: Duration = Duration::from_secs(1);
 
-/// The same while a write is under way, or a blocked client may be getting an element: the reply may hold the only copy of a job.
+/// The limit instead while a write is under way, or a blocked client may be getting an element: the reply may hold a job's only copy.
 const WRITES_LIMIT: Duration = Duration::from_secs(5);
 
 /// How long a client may take for its TLS handshake.
 const TLS_HANDSHAKE_LIMIT: Duration = Duration::from_secs(10);
 
-/// So many probes without an answer end a connection.
+/// This many unanswered probes end a connection.
 const KEEPALIVE_PROBES: u32 = 3;
 
-/// Linux accepts no more.
+/// The largest value that Linux accepts.
 const MAX_KEEPALIVE_SECONDS: u64 = 32767;
 
-/// Connections that clients do not get.
+/// Warnings about refused connections.
 static REFUSED: Recurring = Recurring::new();
 
-/// The sockets that clients connect to, bound before anything is promised.
+/// The sockets that clients connect to. They are bound before the engines are opened.
 pub struct Listeners {
     tcp: Vec<std::net::TcpListener>,
-    /// See [`base::os::tls`].
+    /// The listeners for TLS ([`base::os::tls`]).
     tls: Vec<std::net::TcpListener>,
-    /// See [`super::sentinel`].
+    /// The listeners of the Sentinel port ([`super::sentinel`]).
     sentinel: Vec<std::net::TcpListener>,
     unix: Option<std::os::unix::net::UnixListener>,
-    /// See [`super::http`].
+    /// The listeners of `metrics-port` ([`super::http`]).
     http: Option<HttpServer>,
 }
 
@@ -90,8 +90,7 @@ impl Listeners {
         })
     }
 
-    /// Begins to answer at `metrics-port`, before clients are served: who watches over the process shall not take a long start for
-    /// a failure.
+    /// Begins to answer at `metrics-port` before clients are served, so that a supervisor does not mistake a long start for a failure.
     pub fn answer_watchers(&mut self, shared: &Arc<Shared>) -> io::Result<()> {
         let http = self.http.take();
         http.map_or(Ok(()), |http| {
@@ -115,7 +114,7 @@ impl Listeners {
     }
 }
 
-/// Listens at a port on every address of `bind`; `option` is what to change when that fails. Port 0 is none.
+/// Listens at a port on every address of `bind`. The error names `option` as the one to change. Port 0 binds nothing.
 fn bind_all(
     port: u16,
     option: &str,
@@ -207,14 +206,14 @@ enum Stream {
     Unix(std::os::unix::net::UnixStream),
 }
 
-/// A thread without connections looks too whether it was asked to give memory back.
+/// Wakes the thread regularly, so that it checks for requests to release memory even without connections.
 async fn wake_now_and_then() {
     loop {
         beat::next(WAKE_INTERVAL).await;
     }
 }
 
-/// While it lives, connections of clients are accepted.
+/// While this guard lives, client connections are accepted.
 struct Open<'a>(&'a Shared);
 
 impl<'a> Open<'a> {
@@ -237,7 +236,7 @@ pub struct IoThreads {
 }
 
 impl IoThreads {
-    /// Starts them.
+    /// Starts `count` I/O threads, at least one.
     pub fn start(shared: &Arc<Shared>, count: usize) -> io::Result<Self> {
         let mut io_threads = Self {
             senders: Vec::new(),
@@ -307,8 +306,8 @@ impl IoThreads {
     }
 }
 
-/// One I/O thread: serves what it is given until the Store stops. Then connections end when they have answered what they were
-/// sent, and what is left after a while is dropped.
+/// Runs one I/O thread: serves its connections until the node stops. Each connection then ends once it has answered the requests that it
+/// has received. Connections that remain after a time limit are dropped.
 async fn serve_all(shared: Arc<Shared>, mut accepted: mpsc::Receiver<Accepted>) {
     let mut stop = shared.store.stop.subscribe();
     let mut connections = JoinSet::new();
@@ -377,8 +376,8 @@ fn tcp_stream(client: &Registered, stream: std::net::TcpStream) -> io::Result<Tc
     Ok(stream)
 }
 
-/// `tcp-keepalive`, as Redis has it: a silent peer is asked after that time, and gone when it leaves three probes, a third of it
-/// apart, unanswered. The system's own would take eleven minutes more.
+/// `tcp-keepalive` as in Redis: a silent peer is probed after `seconds`. It is dropped after three unanswered probes, a third of that time
+/// apart. The system's defaults would take eleven minutes more.
 fn keepalive(seconds: u64) -> TcpKeepalive {
     let seconds = seconds.min(MAX_KEEPALIVE_SECONDS);
     TcpKeepalive::new()
@@ -387,7 +386,7 @@ fn keepalive(seconds: u64) -> TcpKeepalive {
         .with_retries(KEEPALIVE_PROBES)
 }
 
-/// Does the handshake; none if that fails, or nobody waits for it any more.
+/// Does the TLS handshake. Returns `None` if it fails, or if the connection is ended meanwhile.
 pub(super) async fn tls_stream(
     client: &Registered,
     stream: TcpStream,
@@ -399,7 +398,7 @@ pub(super) async fn tls_stream(
     };
     match accepted {
         Ok(Ok(stream)) => Some(stream),
-        // It looked whether somebody listens, as load balancers do.
+        // The peer only checked that the port is open, as load balancers do.
         Ok(Err(error)) if error.kind() == io::ErrorKind::UnexpectedEof => {
             tracing::debug!("{address} went away within the TLS handshake");
             None
@@ -428,7 +427,7 @@ async fn accept_tcp(
     loop {
         match listener.accept().await {
             Ok((stream, address)) => {
-                // Who expects TLS cannot read why it is refused.
+                // A client that expects TLS cannot read the reason for a refusal.
                 let told = !is_tls;
                 if let Some((stream, socket)) =
                     admit(&shared, stream, Some(address.ip()), told).await
@@ -442,7 +441,7 @@ async fn accept_tcp(
     }
 }
 
-/// From here on the client is listed.
+/// Registers an accepted connection. From here on the client is listed.
 fn accepted_tcp(
     shared: &Arc<Shared>,
     stream: TcpStream,
@@ -516,8 +515,8 @@ async fn hand_over(senders: &[mpsc::Sender<Accepted>], turn: &mut usize, accepte
     }
 }
 
-/// Lets a connection in, and counts it for `maxclients`; or refuses it and, if it can be `told`, says why. `from` is `None` for
-/// the Unix socket.
+/// Admits a connection and counts it for `maxclients`, or refuses it. If `told` is true, a refused client is sent the reason. `from` is
+/// `None` for the Unix socket.
 pub(super) async fn admit<S: tokio::io::AsyncWrite + Unpin>(
     shared: &Shared,
     mut stream: S,
@@ -553,22 +552,22 @@ pub(super) async fn admit<S: tokio::io::AsyncWrite + Unpin>(
     None
 }
 
-/// What a connection beyond `maxclients` is told.
+/// The reply to a connection beyond `maxclients`.
 const TOO_MANY: &str = "-ERR max number of clients reached\r\n";
 
-/// What a connection is told that protected mode refuses.
+/// The reply to a connection that protected mode refuses.
 const PROTECTED: &str = "-DENIED TinyKV is running in protected mode because protected mode is enabled and no password is set. In this \
      mode connections are only accepted from the loopback interface. To accept others, set a password with requirepass, or \
      disable protected mode with CONFIG SET protected-mode no from a loopback connection or with --protected-mode no, if the \
      network is trusted.\r\n";
 
-/// Whether protected mode lets in who comes from there.
+/// Whether protected mode admits a client from this address.
 fn is_admitted(settings: &Settings, users: &Users, from: Option<IpAddr>) -> bool {
     let is_foreign = from.is_some_and(|address| !is_loopback(address));
     !(settings.protected_mode && users.is_open(settings.requirepass.expose()) && is_foreign)
 }
 
-/// accept fails when no file descriptor is left: others must close first. The connection keeps waiting in the backlog.
+/// Waits after accept has failed for lack of file descriptors: others must close first. The connection stays in the backlog.
 pub(super) async fn out_of_files(error: &io::Error) {
     REFUSED.warn("cannot accept connections", error);
     tokio::time::sleep(Duration::from_millis(50)).await;

@@ -1,4 +1,4 @@
-//! Sockets: where the requests of clients and of other Stores arrive. [`node::client`] runs a connection's commands.
+//! Sockets: where the requests of clients and of other nodes arrive. [`node::client`] runs a connection's commands.
 //!
 //! A few I/O threads (`io-threads`) each run their own single-threaded runtime. A connection stays on its first I/O thread. So its state
 //! never crosses threads, and there is no work stealing.

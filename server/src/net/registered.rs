@@ -1,4 +1,4 @@
-//! A connection's place in the registry, given back however the connection ends.
+//! A connection's entry in the client registry. It is removed however the connection ends.
 
 use std::sync::Arc;
 
@@ -26,7 +26,7 @@ impl Registered {
         &self.shared
     }
 
-    /// To be held until the socket is closed, if that is later.
+    /// Returns a guard to hold until the socket is closed, if the socket outlives the registration.
     pub(super) fn socket(&self) -> Arc<OpenSocket> {
         Arc::clone(&self.socket)
     }

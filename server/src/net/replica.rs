@@ -17,7 +17,7 @@ use resp::{Limits, Request, RequestParser};
 use tokio::io::{AsyncRead, AsyncReadExt, AsyncWrite, AsyncWriteExt};
 use tokio::time::timeout;
 
-/// Between two signs of life while the copy is written.
+/// The time between two keep-alives while the copy is written.
 const KEEPALIVE: Duration = Duration::from_secs(1);
 
 const BUFFER_BYTES: usize = 64 << 10;

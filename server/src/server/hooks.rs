@@ -1,4 +1,4 @@
-//! Lets CONFIG SET take effect in the running Store.
+//! Lets CONFIG SET take effect in the running node.
 
 use std::sync::Arc;
 
@@ -63,7 +63,7 @@ pub(super) fn install(shared: &Arc<Shared>, limits: SharedLimits, priority: Shar
         let limit = |region: &Region| region.tune(|dataset| limit_memory(dataset, new));
         limit(shared.regions.root()).map_err(|busy| busy.to_string())?;
         for region in &shared.regions.each()[1..] {
-            // A busy one follows the Root later.
+            // A busy Region takes the limit from the Root later.
             let _ = limit(region);
         }
         Ok(())
@@ -76,7 +76,7 @@ pub(super) fn install(shared: &Arc<Shared>, limits: SharedLimits, priority: Shar
     });
 }
 
-/// How uses of keys are counted.
+/// Sets how key accesses are counted for LFU.
 pub(super) fn set_counting(settings: &Settings) {
     storage::dataset::set_counting(settings.lfu_log_factor, settings.lfu_decay_minutes);
 }
@@ -108,7 +108,7 @@ fn on_set(
     hook: impl Fn(&Shared, &Settings) -> Result<(), String> + Clone + Send + Sync + 'static,
 ) {
     for name in names {
-        // Weak, because the Store owns the configuration, and that owns its hooks.
+        // Weak, because the node owns the configuration, and that owns its hooks.
         let (weak, hook) = (Arc::downgrade(shared), hook.clone());
         let hook = move |new: &Settings| weak.upgrade().map_or(Ok(()), |shared| hook(&shared, new));
         shared.store.config.on_set(name, hook);

@@ -1,4 +1,4 @@
-//! Joins the transport to the rest of a Store: what the store thread sends, and what other Stores send.
+//! Joins the transport to the rest of a node: what the store thread sends, and what other nodes send.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -24,17 +24,17 @@ use transport::{ForwardReply, Sign, Transport, TransportConfig, TransportOptions
 use super::{current_thread_runtime, reload};
 use crate::net::forwarded;
 
-/// The thread on which links to other Stores live. Nothing there waits for the data or for the disk: heartbeats come and go,
-/// whatever clients have the Store do.
+/// The thread that runs the links to other nodes. Nothing on it waits for the data or the disk, so heartbeats flow whatever clients make
+/// the node do.
 pub(super) struct LinkThread {
     runtime: Handle,
-    /// Dropped, the thread ends.
+    /// Dropping it ends the thread.
     stop: Option<oneshot::Sender<()>>,
     thread: Option<JoinHandle<()>>,
 }
 
 impl LinkThread {
-    /// None for a Store that has no others.
+    /// Starts the thread. Returns `None` for a node that is configured to run alone.
     pub(super) fn start_for(settings: &Settings) -> std::io::Result<Option<Self>> {
         if !settings.has_cluster_secret() && settings.cluster_peers.len() <= 1 {
             return Ok(None);
@@ -45,7 +45,7 @@ impl LinkThread {
         let thread = std::thread::Builder::new()
             .name("links".to_owned())
             .spawn(move || {
-                // The sender says nothing; it goes.
+                // The sender never sends; it is dropped.
                 let _ = runtime.block_on(stopped);
             })?;
         Ok(Some(Self {
@@ -81,7 +81,7 @@ impl LinkThread {
             configured: settings.cluster_peers.clone(),
             own: settings.advertised(identity.store),
         });
-        // They may have changed in between.
+        // The members may have changed meanwhile.
         links.set_members(&router.status().members);
         shared.store.transport.get_or_init(|| transport);
         Ok(())
@@ -120,8 +120,8 @@ fn transport_config(
     })
 }
 
-/// Where the members' peer links may be: as the configuration of this Store says, and as the cluster knows. Either may be older: one
-/// node was moved alone, or all at once. A Store that has joined and knows no members yet has the addresses that it was told.
+/// Returns the members' possible bus addresses: from this node's configuration, and from the cluster. Either may be outdated: one node may
+/// have moved alone, or all at once. A node that has joined and knows no members yet uses the addresses that it was given.
 fn bus_addresses(members: &Members, configured: &[PeerAddress]) -> Vec<(StoreId, String)> {
     let of_configuration = |store: StoreId| {
         let peer = configured.iter().find(|peer| peer.store_id == store);
@@ -141,11 +141,11 @@ fn bus_address(address: &StoreAddress) -> String {
     peers::host_port(&address.host, u16::try_from(address.bus_port).unwrap_or(0))
 }
 
-/// The store thread's way to the transport, which starts after it. Until then messages are lost, as Raft tolerates.
+/// The store thread's handle to the transport, which starts later. Until then messages are lost, which Raft tolerates.
 #[derive(Default)]
 pub(super) struct Links {
     standing: std::sync::OnceLock<Standing>,
-    /// The way back. A message for a Region that is not here, or not yet, is lost.
+    /// The routers for incoming messages. A message for a Region that is not here, or not yet, is lost.
     routers: RwLock<BTreeMap<RegionId, RaftRouter>>,
 }
 
@@ -169,17 +169,17 @@ impl Links {
     }
 }
 
-/// The transport, and what this Store's configuration says of addresses.
+/// The transport, and what this node's configuration says of addresses.
 struct Standing {
     transport: Arc<Transport>,
-    /// Where others may be.
+    /// The configured addresses of the other nodes.
     configured: Vec<PeerAddress>,
-    /// Where this Store is.
+    /// This node's address.
     own: Option<StoreAddress>,
 }
 
-/// Whether the receiver of a message is told where its sender is: of a leader's heartbeats, and of what a Store sends that has
-/// found no leader, perhaps because it was moved and the others do not find it.
+/// Whether a message carries its sender's address. A leader's heartbeats do. So do the messages of a node that has found no leader: it may
+/// have moved, so that the others cannot find it.
 fn introduces(message: &RaftMessage) -> bool {
     let asks = message.message.as_ref().is_some_and(|inner| {
         let votes = [MessageType::MsgRequestPreVote, MessageType::MsgRequestVote];
@@ -231,7 +231,7 @@ impl StoreTransport for Links {
     }
 }
 
-/// What other Stores send, on its way to the store thread.
+/// Passes messages from other nodes on to the store thread.
 struct Arrivals {
     shared: Arc<Shared>,
     links: Arc<Links>,
@@ -307,8 +307,8 @@ impl transport::Handler for Arrivals {
         fatal("cannot read the data for a snapshot", error);
     }
 
-    /// The first node of a cluster that others have joined, started again without its disk, would serve an empty cluster of its own
-    /// under the address and id of a member. Nothing tells it so but the others. A node that is being added has another id there.
+    /// If a cluster's first node restarts without its disk after others have joined, it would serve an empty cluster under a member's
+    /// address and id. Only the other nodes can reveal that. A node that is being added has another id in their cluster.
     fn mistaken(&self, by: StoreId, taken_for: StoreId) {
         if self.is_new_and_alone && taken_for == self.shared.store.id {
             refuse_to_serve(&format!(
@@ -320,8 +320,8 @@ impl transport::Handler for Arrivals {
         }
     }
 
-    /// This machine was given the id of another one, or its directory is a copy of another's, or that was moved here and still runs
-    /// there. From now on the other one acknowledges what is not here, so the directory must not be used when that one rests.
+    /// Another process runs with this node's id: the id was given twice, or the directory was copied or moved while its node still runs.
+    /// That process acknowledges writes that this directory lacks, so the directory must not be used even after it stops.
     fn twin(&self, by: StoreId, address: &str) {
         let (own, dir) = (
             self.shared.store.id,

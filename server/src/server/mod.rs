@@ -1,4 +1,4 @@
-//! Puts a Store together: opens its engines, starts its threads, and takes it down again.
+//! Assembles a node: opens its engines, starts its threads, and shuts it down again.
 
 mod hooks;
 mod links;
@@ -50,16 +50,16 @@ use links::LinkThread;
 use open::{Opener, first_dataset, open_dataset, open_engines, open_reserve, open_storage};
 use regions::Keeper;
 
-/// How long a stopping Store waits for its last checkpoint; the log has everything anyway.
+/// How long a stopping node waits for its last checkpoint; the log has everything anyway.
 const LAST_CHECKPOINT: Duration = Duration::from_secs(10);
 
-/// How long a stopping leader waits for another one.
+/// How long a stopping leader waits for a successor.
 const HAND_OVER: Duration = Duration::from_secs(1);
 
-/// How a Store has ended.
+/// How a node has ended.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum End {
-    /// As it was told to.
+    /// It stopped on request.
     Stopped,
     /// The process is to start again: a command has noted what the next start is to do.
     Restart,
@@ -179,7 +179,7 @@ pub fn run(config: Config) -> anyhow::Result<End> {
         .await
     })?;
     tracing::info!("stopping");
-    // What clients were promised may still go over links.
+    // Replies that clients still wait for may need the links.
     let stopped = runtime.spawn_blocking(move || io_threads.stop());
     runtime.block_on(stopped)?;
     if let Some(backups) = backups {
@@ -212,7 +212,7 @@ fn current_thread_runtime() -> std::io::Result<Runtime> {
         .build()
 }
 
-/// Starts the tasks of the main thread that go on while the Store stops.
+/// Starts the tasks of the main thread that go on while the node stops.
 fn begin_upkeep(shared: &Arc<Shared>) {
     tokio::spawn(reload::at_hangup(Arc::clone(shared)));
     tokio::spawn(notices::serve(Arc::clone(shared)));
@@ -222,7 +222,7 @@ fn begin_upkeep(shared: &Arc<Shared>) {
     tokio::spawn(users::wake_at_changes(Arc::clone(shared)));
 }
 
-/// Everything else that runs on the main thread, until the Store is to stop.
+/// Everything else that runs on the main thread, until the node is to stop.
 async fn serve(
     shared: &Arc<Shared>,
     settings: &Settings,
@@ -235,7 +235,7 @@ async fn serve(
         tracing::warn!(
             "RAFT.IMPORT of {file} was broken off when this node ended: a part of its keys is there. Send it again, with REPLACE"
         );
-        // INFO tells it, as of an import that has failed.
+        // INFO reports it as a failed import.
         drop(shared.imports.begin(file));
     }
     let addresses = listeners.addresses();
@@ -315,7 +315,7 @@ async fn until_level_is_in_force(shared: &Shared) {
     let _ = tokio::time::timeout(LIMIT, raised).await;
 }
 
-/// Imports what was asked for, while clients are told to wait, and says that the node is ready. Never ends without an error.
+/// Runs the configured import while clients must wait, then announces that the node is ready. Returns only with an error.
 async fn become_ready(
     shared: &Arc<Shared>,
     settings: &Settings,

@@ -1,4 +1,4 @@
-//! Opens the engines and the data of a Store, and starts its Peers.
+//! Opens the engines and the data of a node, and starts its Peers.
 
 use std::path::Path;
 use std::sync::Arc;
@@ -32,23 +32,23 @@ const TICK_MS: u64 = 10;
 /// Entries kept in memory for followers that are a little behind.
 const LOG_CACHE_BYTES: usize = 4 << 20;
 
-/// With `maxmemory`, the cache for blocks of data takes one part in so many of it at most: what is not in memory is found by its blocks.
+/// With `maxmemory`, the block cache takes at most `maxmemory` divided by this. Cold keys are read through that cache.
 const BLOCK_CACHE_PARTS: u64 = 8;
-/// And the cache for entries of the log.
+/// The divisor of `maxmemory` for the cache of log entries.
 const LOG_CACHE_PARTS: u64 = 32;
-/// But neither takes less.
+/// `maxmemory` shrinks neither cache below this size.
 const MIN_CACHE_BYTES: u64 = 1 << 20;
 
-/// The log's engine has few tables; it may hold open one part in so many of all.
+/// The log's engine has few tables. It may hold open the total number of tables divided by this.
 const LOG_PART_OF_TABLES: usize = 8;
 
-/// A collection of so many elements is read before the command that needs all of it runs, and not under the lock: it takes milliseconds.
+/// A collection with at least this many elements takes milliseconds to load. So it is loaded before its command, without the lock.
 const PRELOAD_FROM_ELEMENTS: u64 = 4096;
 
-/// A command that goes through more small elements than these runs without the lock. So many take about 10 ms.
+/// A command that visits more small elements than this runs without the lock. This many take about 10 ms.
 const LONGEST_WORK: u64 = 50_000;
 
-/// What a cache of so many bytes may take when memory is small: one part of it in `parts`.
+/// Limits a cache of `bytes` to `maxmemory` divided by `parts`, if `maxmemory` is set.
 fn part_of_memory(settings: &Settings, bytes: u64, parts: u64) -> u64 {
     match settings.maxmemory_bytes / parts {
         0 => bytes,
@@ -56,7 +56,7 @@ fn part_of_memory(settings: &Settings, bytes: u64, parts: u64) -> u64 {
     }
 }
 
-/// Makes the data directory if needed, and keeps space there.
+/// Creates the data directory if needed, and reserves disk space there.
 pub(super) fn open_reserve(settings: &Settings) -> anyhow::Result<Arc<Reserve>> {
     let dir = &settings.dir;
     privacy::make_directories(settings)
@@ -111,7 +111,7 @@ impl KvEngines {
         }
     }
 
-    /// Opens the engine of a Region's records. The Store is going to have at least `planned` Regions.
+    /// Opens the engine of a Region's records. The node is going to have at least `planned` Regions.
     pub(super) fn open(
         &self,
         settings: &Settings,
@@ -243,7 +243,7 @@ impl Opener {
         })
     }
 
-    /// Starts a Region's Peer, which has this seat. The messages of other Stores reach it from now on.
+    /// Starts a Region's Peer, with `seat` as its replica id. Messages from other nodes reach it from now on.
     pub(super) fn start_peer(
         &self,
         settings: &Settings,

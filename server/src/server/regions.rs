@@ -1,4 +1,4 @@
-//! Keeps the Regions that the Root's map lists for this Store: makes them, opens them at a start, ends them and deletes them.
+//! Manages the Regions that the Root's map lists for this node: creates them, opens them at a start, ends them and deletes them.
 //! [`storage::peer_storage::life`] makes each step safe against a crash.
 
 use std::collections::BTreeMap;
@@ -26,12 +26,12 @@ use storage::snapshot;
 
 use super::open::{KvEngines, Opener, first_dataset, open_dataset, open_storage};
 
-/// Between two attempts while a step fails, as on a full disk, or while an ended Region is still in use.
+/// The time between two attempts while an operation fails, as on a full disk, or while an ended Region is still in use.
 const RETRY_INTERVAL: Duration = Duration::from_millis(250);
 
 static FAILED: Recurring = Recurring::new();
 
-/// See the module's page. Clones share it. It is empty once the Store has stopped.
+/// Manages this node's Regions other than the Root. Clones share the state, which is empty once the node has stopped.
 #[derive(Clone)]
 pub(super) struct Keeper(Arc<Mutex<Option<Kept>>>);
 
@@ -40,10 +40,10 @@ struct Kept {
     opener: Opener,
     kv: KvEngines,
     raft: Arc<dyn Engine>,
-    /// As on disk.
+    /// The life record of each Region, as on disk.
     lives: BTreeMap<RegionId, Record>,
     running: BTreeMap<RegionId, RegionThreads>,
-    /// The kv engines that are open. That of an ended Region stays until its last user has let go.
+    /// The open kv engines. An ended Region's engine stays until its last user has dropped it.
     engines: BTreeMap<RegionId, Arc<dyn Engine>>,
 }
 
@@ -78,7 +78,7 @@ impl Keeper {
                 shared.store.id
             );
         }
-        // Until then it may be given other founders, and none of its Peers takes part.
+        // Until it is admitted, the node may be given other initial members, and none of its Peers takes part.
         let is_admitted = !vacant::is_new_founder(&root)?;
         for id in listed {
             let record = kept.lives.get(&id);
@@ -137,20 +137,20 @@ impl Keeper {
 }
 
 impl Kept {
-    /// Does what the map asks for. False if something is left to do.
+    /// Creates and ends Regions as the map asks. Returns false if work is left.
     fn adjust(&mut self) -> bool {
         let (shard, mut is_done) = (self.shared.regions.root().shard(), true);
         let map = shard.map();
         let mut over = self.lives.clone();
         over.retain(|id, record| map.is_over(*id, record.seat));
         for listed in &map.regions {
-            // The lost Region ends only when its heir is made.
+            // The lost Region ends only after the recovered Region is created.
             if let Some(legacy) = self.due_legacy(map, listed) {
                 over.remove(&RegionId(legacy.region));
                 is_done = false;
             }
         }
-        // Those of which something is left afterwards.
+        // Keep the Regions that could not be deleted completely.
         over.retain(|id, record| {
             !self.end(*id, record.seat).unwrap_or_else(|error| {
                 FAILED.warn(
@@ -176,7 +176,7 @@ impl Kept {
         is_done && over.is_empty()
     }
 
-    /// The legacy of a Region that this Store is yet to found.
+    /// The recovery source of a Region that this node has yet to bootstrap.
     fn due_legacy<'m>(&self, map: &'m Map, listed: &pb::Region) -> Option<&'m Legacy> {
         let (id, founder) = (RegionId(listed.id), listed.peers.first()?);
         let is_due = map.seat_id(id, self.shared.store.id) == Some(founder.seat)
@@ -222,7 +222,7 @@ impl Kept {
         Ok(())
     }
 
-    /// Fills the folder of an heir.
+    /// Fills the folder of a recovered Region.
     fn inherit(&mut self, id: RegionId, legacy: &Legacy) -> anyhow::Result<()> {
         let _named = region_span(id).entered();
         let (lost, settings) = (RegionId(legacy.region), self.shared.store.config.snapshot());
@@ -289,7 +289,7 @@ impl Kept {
         Ok(())
     }
 
-    /// Stops this Store's replica of a Region, if it runs.
+    /// Stops this node's replica of a Region, if it runs.
     fn halt(&mut self, id: RegionId) {
         if let Some(threads) = self.running.remove(&id) {
             let mut ended = self.shared.store.stats.ended_regions.lock();
@@ -307,7 +307,7 @@ impl Kept {
         }
     }
 
-    /// Ends this Store's replica of a Region, and deletes what is left of it. False while its engine is in use.
+    /// Ends this node's replica of a Region, and deletes its remains. Returns false while its engine is in use.
     fn end(&mut self, id: RegionId, seat: u64) -> anyhow::Result<bool> {
         self.halt(id);
         if self.lives.get(&id).is_none_or(|it| it.life != Life::Ended) {
@@ -323,7 +323,7 @@ impl Kept {
         }
         self.engines.remove(&id);
         let dir = self.shared.store.config.load().dir.clone();
-        // The folder goes last, so it tells whether anything is left.
+        // The folder is deleted last, so it shows whether anything is left.
         if folders::of_region(&dir, id).exists() {
             life::delete_log(self.raft.as_ref(), id)?;
             snapshot::clean(&identity::snapshot_dir(&dir), id)?;
@@ -334,7 +334,7 @@ impl Kept {
     }
 }
 
-/// What the Peer of a restored Region begins with: its own founders if it has seats, and else the Root's.
+/// The first descriptor of a restored Region's Peer: its own initial members if it is placed, otherwise the Root's.
 fn restored_descriptor(
     shared: &Shared,
     root: &Engines,

@@ -8,7 +8,7 @@ use base::os::logging;
 use node::services::Shared;
 use tokio::signal::unix::{SignalKind, signal};
 
-/// Heeds the signal as often as it comes.
+/// Reloads on every SIGHUP.
 pub(super) async fn at_hangup(shared: Arc<Shared>) {
     let mut hangups = match signal(SignalKind::hangup()) {
         Ok(hangups) => hangups,

@@ -1,4 +1,4 @@
-//! What the status page tells of the cluster: its state in a sentence, its members and its Regions.
+//! The cluster on the status page: its state in a sentence, its members and its Regions.
 
 use base::config::peers::host_port;
 use base::insight::History;
@@ -11,7 +11,7 @@ use serde_json::{Value, json};
 use storage::ids::{FIRST_REGION, StoreId};
 use storage::shard::Slots;
 
-/// The cluster at one moment, as this Store sees it.
+/// The cluster at one moment, as this node sees it.
 pub(super) struct Cluster<'a> {
     shared: &'a Shared,
     reports: &'a Reports,
@@ -29,7 +29,7 @@ impl<'a> Cluster<'a> {
         }
     }
 
-    /// That of the Store's worst copy.
+    /// The state of the node's worst copy.
     fn state_of(&self, store: StoreId) -> State {
         let regions = self.overview.iter().flat_map(|it| &it.regions);
         let copies = regions.flat_map(|it| &it.copies.all).chain(&self.root.all);
@@ -37,7 +37,7 @@ impl<'a> Cluster<'a> {
         own.map(|(_, state)| *state).max().unwrap_or(State::Behind)
     }
 
-    /// Who is away, and whether the cluster goes on. The tone is a class of the style sheet.
+    /// Says which nodes are away, and whether the cluster still serves. The tone is a class of the style sheet.
     pub(super) fn headline(&self) -> Value {
         if self.shared.regions.was_removed() {
             return json!({"tone": "bad", "text": "This node was removed from the cluster."});
@@ -68,7 +68,7 @@ impl<'a> Cluster<'a> {
         json!({"tone": tone, "text": sentences.join(" ")})
     }
 
-    /// How all slots are served, or a sentence that says which are not.
+    /// Returns how all slots are served, or as the error a sentence that says which slots are not.
     fn service(&self) -> Result<String, String> {
         let Some(overview) = &self.overview else {
             let leads = self.root.leader.map(|it| format!("node {it} leads"));
@@ -98,7 +98,7 @@ impl<'a> Cluster<'a> {
                 None if was_removed => (None, "not known here"),
                 _ => (report.map(|it| &it.role), name(self.state_of(member.store))),
             };
-            // The history begins with the process, so it tells of a recent start.
+            // The history begins with the process, so a short one shows a recent start.
             let seconds = report.map(|it| it.history.len());
             json!({
                 "node": member.store.get(),

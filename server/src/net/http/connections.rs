@@ -1,7 +1,7 @@
 //! Accepts connections, and limits their number and their time. hyper speaks HTTP/1 on them.
 //!
-//! A connection stays open for further requests while there is room. When all places are taken, a new connection takes the place of the
-//! one that has been idle longest. Only probes may use the last places, so neither idle connections nor slow pages keep a probe waiting.
+//! A connection stays open for further requests while there is room. At the limit, a new connection replaces the one that has been idle
+//! longest. Only probes may use the last places, so neither idle connections nor slow pages keep a probe waiting.
 
 use std::net::SocketAddr;
 use std::sync::Arc;
@@ -40,13 +40,13 @@ const LEAST_IDLE_TIME: Duration = Duration::from_millis(20);
 /// Since when a connection is idle; `None` while a response is made.
 type IdleSince = Option<Instant>;
 
-/// The places on one listener.
+/// The limits on one listener's connections and pages.
 struct Places {
     connections: Arc<Semaphore>,
     pages: Semaphore,
 }
 
-/// A connection that has a place.
+/// A connection that is being served.
 struct Open {
     idle_since: watch::Receiver<IdleSince>,
     task: JoinHandle<()>,

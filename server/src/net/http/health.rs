@@ -12,18 +12,18 @@ use raftstore::{Member, Role};
 use storage::ids::{FIRST_REGION, RegionId};
 use tokio::time::timeout;
 
-/// How long a leader may take to show that a majority follows it, and a follower that it has all writes. Who asks often waits no longer than a second.
+/// The timeout for a leader to confirm its majority, or for a follower to catch up. Callers often wait only a second.
 const PROOF_LIMIT: Duration = Duration::from_millis(500);
 
-/// The answer to a question: yes or no, and why.
+/// The result of a probe: yes or no, with the reason.
 pub(super) type Answer = Result<String, String>;
 
-/// Whether `path` is that of a probe. `/healthz` needs no Store, so it is not answered here.
+/// Whether `path` is a probe's. `/healthz` needs no running node, so this module does not answer it.
 pub(super) fn is_probe(path: &str) -> bool {
     ["/healthz", "/readyz", "/leader"].contains(&path)
 }
 
-/// Answers the question at `path`; none if that is no question.
+/// Answers the probe at `path`. Returns `None` for any other path.
 pub(super) async fn answer(shared: &Shared, path: &[u8]) -> Option<Answer> {
     match path {
         b"/readyz" => Some(ready(shared).await),
@@ -50,7 +50,7 @@ async fn ready(shared: &Shared) -> Answer {
         placement.is_none_or(|it| it.taken().any(|store| store == shared.store.id))
     };
     let others = shard.map().regions.iter().map(|it| RegionId(it.id));
-    // A Region without slots is being made or ended, on all nodes at once. That must not take them all out of service.
+    // A Region without slots is being created or ended, on all nodes at once. That must not take them all out of service.
     let others: Vec<_> = others
         .filter(|id| votes(id) && !owners.slots_of(*id).is_empty())
         .collect();
@@ -89,7 +89,7 @@ async fn ready_in_other(shared: &Shared, id: RegionId) -> Answer {
         .map_err(|why| format!("Region {id}: {why}"))
 }
 
-/// The same of one Region.
+/// Checks this node's readiness in one Region.
 async fn ready_in(shared: &Shared, region: &Region) -> Answer {
     let Some(leader) = region.leader() else {
         return Err(
@@ -100,7 +100,7 @@ async fn ready_in(shared: &Shared, region: &Region) -> Answer {
     if leader == shared.store.id {
         return leads(region).await;
     }
-    // With seats, the snapshot may be that of a Region in which this node does not vote yet.
+    // With placed Regions, the snapshot may belong to a Region in which this node does not vote yet.
     if let Some(progress) = shared.store.transport().and_then(|links| links.receiving())
         && !shared.regions.is_placed()
     {

@@ -1,6 +1,6 @@
-//! Who may see the status page: a user with a password, who may ask for the same things by commands.
+//! Access to the status page. It needs a user with a password, who may run the commands that show the same data.
 //!
-//! A user without a password never may. `protected-mode` does not cover this port, and any web site can make a browser connect to it.
+//! A user without a password is refused. `protected-mode` does not cover this port, and any web site can make a browser connect to it.
 
 use std::net::SocketAddr;
 use std::sync::Arc;
@@ -10,7 +10,7 @@ use base64::prelude::{BASE64_STANDARD, Engine as _};
 use hyper::header::{AUTHORIZATION, HeaderMap};
 use node::services::{Shared, users};
 
-/// The commands that tell what the page shows.
+/// The commands that return the data on the page.
 const SHOWN: [&[&[u8]]; 3] = [&[b"info"], &[b"slowlog", b"stages"], &[b"hotkeys", b"get"]];
 
 const LOG_IN: &str = "This page shows keys and arguments. Log in as a user that has a password. To make one:\n\n    \

@@ -36,10 +36,10 @@ const CHALLENGE: &str = r#"Basic realm="TinyKV", charset="UTF-8""#;
 
 type Response = hyper::Response<String>;
 
-/// Who answers.
+/// The state of the node that answers.
 #[derive(Clone)]
 pub(super) enum Node {
-    /// There is no Store yet, for this reason.
+    /// The node is not running yet, for this reason.
     Starting(watch::Receiver<String>),
     Running(Arc<Shared>),
 }
@@ -81,7 +81,7 @@ async fn respond(request: &Parts, from: SocketAddr, node: &Node) -> Result<Respo
         Node::Running(shared) => shared,
     };
     if path == "/metrics" {
-        // It waits for locks, and probes must not wait with it.
+        // Rendering waits for locks, and must not delay probes.
         let shared = Arc::clone(shared);
         let text = tokio::task::spawn_blocking(move || admin::metrics::render(&shared)).await?;
         return Ok(document(PLAIN_TEXT, text));

@@ -1,4 +1,4 @@
-//! The status page: three files in the binary, and the figures that its script asks for. The form of the figures is the page's own affair.
+//! The status page: three files in the binary, and the figures that its script requests. The figures' format is private to the page.
 
 use base::insight::{Measure, STAGES};
 use node::health::findings;
@@ -13,12 +13,12 @@ use super::{Response, document};
 
 /// Rows of a table of keys or clients.
 const HOT_ROWS: usize = 8;
-/// A key or a client gets a row if it causes one part in this many of the load. Below that, the order is mostly chance.
+/// A key or a client gets a row if it causes at least 1/`HOT_PARTS` of the load. Below that, the order is mostly chance.
 const HOT_PARTS: u64 = 1000;
 /// Rows of the slow log.
 const SLOW_ROWS: usize = 20;
 
-/// Something that belongs to the page.
+/// A resource of the status page.
 pub(super) enum File {
     Fixed {
         content_type: &'static str,
@@ -122,7 +122,7 @@ fn slow_command((store, slow): (StoreId, &SlowCommand)) -> Value {
     })
 }
 
-/// Text as it is, and anything else with escapes.
+/// Returns printable text unchanged, and escapes anything else.
 fn readable(bytes: &[u8]) -> String {
     match std::str::from_utf8(bytes) {
         Ok(text) if !text.contains(char::is_control) => text.to_owned(),

@@ -1,4 +1,4 @@
-//! What a client may ask on the Sentinel port.
+//! The commands of the Sentinel port.
 
 use std::net::SocketAddr;
 use std::sync::atomic::Ordering;
@@ -18,10 +18,10 @@ use super::failover;
 use super::instances::{self, Fields};
 use super::subscriptions::{By, Subscriptions};
 
-/// Commands of the connection itself: the same as on the port of data.
+/// Commands about the connection itself. They work as on the data port.
 const OF_THE_CONNECTION: [&str; 6] = ["auth", "client", "hello", "ping", "quit", "reset"];
 
-/// The subcommands of CLIENT for a connection that is none of the cluster's users: they tell nothing of other clients or of keys.
+/// The CLIENT subcommands for a connection that is not one of the cluster's users. They reveal nothing about other clients or keys.
 const OF_ITSELF: [&str; 8] = [
     "client|capa",
     "client|getname",
@@ -33,7 +33,7 @@ const OF_ITSELF: [&str; 8] = [
     "client|setname",
 ];
 
-/// Those that a subscriber may say in RESP2.
+/// The commands that a subscriber may send in RESP2.
 const OF_SUBSCRIBERS: [&str; 7] = [
     "ping",
     "psubscribe",
@@ -113,7 +113,7 @@ async fn of_the_connection(
     }
     connection.session.client.note_command(entry.id);
     let Runs::Session(command) = entry.runs else {
-        // Of CLIENT, those that reach others.
+        // The CLIENT subcommands that reach other clients.
         let call = AdminCall::of(shared, &connection.session, args);
         let reply = clients::run(call).await?;
         connection.out.extend_from_slice(&reply);
@@ -156,11 +156,11 @@ fn subscribe(connection: &mut Connection, name: &str, rest: &[Vec<u8>]) -> Comma
     Ok(())
 }
 
-/// The members with a leader, if there is one in time, and the address of the master: the leader's, or the last one's.
+/// Returns the members, after waiting for a leader, and the master's address: that of the leader, or of the last leader.
 async fn master(connection: &Connection) -> (Topology, Option<(String, u16)>) {
     let is_tls = connection.session.client.address.is_tls;
     let members = Topology::with_leader(&connection.sentinel.shared).await;
-    // A node that this answer offers may be gone before the next look. Subscribers must hear that too.
+    // A node in this reply may be gone before the next check. Subscribers must be notified of that too.
     connection.sentinel.publish(&members);
     let members = members.seen_by(is_tls);
     let last = || {
@@ -174,7 +174,7 @@ async fn master(connection: &Connection) -> (Topology, Option<(String, u16)>) {
         .or_else(last);
     let address = known.map(|(host, port)| {
         if host.is_empty() {
-            // A single Store that was not told where it is: the client has found it, so that address will do.
+            // A single node with no configured address. The client has reached it, so that address will do.
             (own_ip(connection), port)
         } else {
             (host, port)
@@ -285,7 +285,7 @@ async fn sentinel(connection: &mut Connection, rest: &[Vec<u8>]) -> CommandResul
     }
 }
 
-/// The one master; none before the first leader is known.
+/// The fields of the only master; `None` before the first leader is known.
 fn master_fields(
     connection: &Connection,
     members: &Topology,
@@ -303,7 +303,7 @@ fn list(all: &[Fields], out: &mut Writer<'_>) {
     }
 }
 
-/// SENTINEL IS-MASTER-DOWN-BY-ADDR ip port epoch runid: nobody is voted for, Raft votes.
+/// SENTINEL IS-MASTER-DOWN-BY-ADDR ip port epoch runid. It never casts a vote, because Raft elects the leader.
 fn is_down(
     connection: &mut Connection,
     members: &Topology,

@@ -1,4 +1,4 @@
-//! One connection to the Sentinel port. There are few, and they say little: each is a task of the main thread.
+//! One connection to the Sentinel port. There are few, with little traffic, so each is a task of the main thread.
 
 use std::io;
 use std::sync::Arc;
@@ -54,7 +54,7 @@ pub(super) struct Connection {
     pub(super) sentinel: Arc<Sentinel>,
     pub(super) session: Session,
     stream: ReadAhead<Box<dyn Stream>>,
-    /// It is none of the cluster's users, and may affect only itself.
+    /// The connection is not one of the cluster's users, and may affect only itself.
     pub(super) has_own_login: bool,
     pipeline: Pipeline,
     pub(super) out: BytesMut,
@@ -98,7 +98,7 @@ impl Connection {
         Ok(())
     }
 
-    /// Runs everything that has arrived whole.
+    /// Runs all complete requests that have arrived.
     async fn run_requests(&mut self) -> io::Result<()> {
         loop {
             let limits = self.pipeline.limits_mut();
@@ -172,7 +172,7 @@ impl Connection {
         }
     }
 
-    /// In RESP2 a subscriber can say little else.
+    /// Whether this is a RESP2 subscriber, which may send only a few commands.
     pub(super) fn only_subscribes(&self) -> bool {
         self.session.protocol == Protocol::Resp2 && self.subscriptions.count() > 0
     }

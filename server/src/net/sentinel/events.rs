@@ -1,4 +1,4 @@
-//! What subscribers hear: the difference between two views of the cluster, in the words of Redis Sentinel.
+//! The events for subscribers: the difference between two views of the cluster, in the words of Redis Sentinel.
 //!
 //! | channel | when |
 //! |---|---|
@@ -24,7 +24,7 @@ pub(super) struct View {
     pub(super) master: Member,
     has_leader: bool,
     members: Vec<Member>,
-    /// From a node's port to that of its Sentinel.
+    /// The offset from a node's port to its Sentinel port.
     sentinel_distance: i32,
 }
 
@@ -48,7 +48,7 @@ impl View {
         self.members.iter().find(|other| is_same(member, other))
     }
 
-    /// What has happened between `before` and this view to the master `name`, for subscribers with or without TLS.
+    /// Returns the events of the master `name` between `before` and this view, for subscribers with or without TLS.
     pub(super) fn events_since(&self, before: &Self, name: &str, is_tls: bool) -> Vec<Event> {
         let mut news = News {
             view: self,
@@ -127,7 +127,7 @@ impl News<'_> {
         }
     }
 
-    /// Nothing for the master.
+    /// Adds an event about a replica, unless `member` is the master.
     fn of_replica(&mut self, channel: &'static str, member: &Member) {
         if !is_same(member, &self.view.master) {
             let (host, port) = (&member.host, member.port_for(self.is_tls));
@@ -135,7 +135,7 @@ impl News<'_> {
         }
     }
 
-    /// Nothing for this Store's own.
+    /// Adds an event about a Sentinel, unless it is this node's own.
     fn of_sentinel(&mut self, channel: &'static str, member: &Member) {
         if !member.is_own {
             let port = super::instances::sentinel_port(member, self.view.sentinel_distance);

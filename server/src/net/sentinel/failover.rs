@@ -9,10 +9,10 @@ use storage::ids::StoreId;
 
 use super::connection::Connection;
 
-/// Answers when another node leads. Redis Sentinel answers at once, and may fail later.
+/// Replies once another node leads. Redis Sentinel replies at once, and may fail later.
 pub(super) async fn run(connection: &mut Connection, members: &Topology) -> CommandResult {
     let sentinel = &connection.sentinel;
-    // It takes the permission of the command that it stands for.
+    // It needs the permission of the command that it stands for.
     gates::permission(
         &sentinel.shared,
         &connection.session,
@@ -30,8 +30,8 @@ pub(super) async fn run(connection: &mut Connection, members: &Topology) -> Comm
     Ok(())
 }
 
-/// Only the leader knows whose log is longest. Another Store names itself unless it has `replica-priority 0`, or else any
-/// voter that answers.
+/// Chooses the next leader. Only the leader knows whose log is longest. Any other node chooses itself, unless it has `replica-priority 0`.
+/// Otherwise it chooses any voter that answers.
 fn successor(shared: &Shared, members: &Topology) -> Option<StoreId> {
     let status = shared.regions.root().status();
     if members.leader? == shared.store.id {

@@ -7,13 +7,13 @@ use resp::Writer;
 /// Fields of one instance.
 pub(super) type Fields = Vec<(&'static str, String)>;
 
-/// From this Store's client port to its Sentinel port.
+/// The offset from this node's client port to its Sentinel port.
 pub(super) fn sentinel_distance(members: &Topology, settings: &Settings) -> i32 {
     let own = members.own().map_or(settings.port, |own| own.port);
     i32::from(settings.sentinel_port) - i32::from(own)
 }
 
-/// The port at which another member's Sentinel is: as far from its client port as ours is from ours.
+/// Another member's Sentinel port. It is assumed to have the same offset from the client port as on this node.
 pub(super) fn sentinel_port(member: &Member, distance: i32) -> u16 {
     u16::try_from(i32::from(member.port) + distance).unwrap_or_default()
 }

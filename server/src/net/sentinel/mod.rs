@@ -1,19 +1,19 @@
 //! A port that speaks as Redis Sentinel does (`sentinel-port`), for clients that ask Sentinels where the master is.
 //!
-//! Every Store acts as a Sentinel for the others. It reports the leader as the master `sentinel-master-name`, and the other members as its
-//! replicas. This module only reports Raft's decisions and the leader's roster ([`node::services::members`]). A query waits for a leader as
-//! long as any request does (`election-hold-ms`). After that it returns the last known leader.
+//! Every node acts as a Sentinel for the others. It reports the leader as the master `sentinel-master-name`, and the other members as its
+//! replicas. This module only reports Raft's decisions and the leader's list of live members ([`node::services::members`]). A query waits
+//! for a leader as long as any request does (`election-hold-ms`). After that it returns the last known leader.
 //!
 //! Clients log in as on the other ports, unless this one has a password of its own or none. That login gives no right over other clients.
 //!
-//! Subscriptions end with their connection, and so with this Store's process. A subscriber that falls behind is disconnected. A Store that
-//! was frozen or cut off publishes what is different when it is back, not each step between.
+//! Subscriptions end with their connection, and so with this node's process. A subscriber that falls behind is disconnected. A node that
+//! was frozen or cut off publishes only the net difference when it is back, not each change in between.
 //!
 //! | file | what it holds |
 //! |---|---|
 //! | [`connection`] | one connection of a client |
-//! | [`commands`] | what it may ask |
-//! | [`events`] | what subscribers hear |
+//! | [`commands`] | the commands that it may send |
+//! | [`events`] | the events for subscribers |
 //! | [`failover`] | SENTINEL FAILOVER |
 //! | [`instances`] | masters, replicas and Sentinels as lists of fields |
 //! | [`subscriptions`] | channels and patterns of a connection |
@@ -42,13 +42,13 @@ use self::events::{Event, View};
 use super::listener;
 use super::registered::Registered;
 
-/// Changes of the cluster that a subscriber may be behind; one that is further behind is disconnected.
+/// The most cluster changes that a subscriber may lag by. Beyond it the subscriber is disconnected.
 const MAX_CHANGES: usize = 64;
 
-/// Between two looks at the members. A change of leader is seen at once.
+/// The time between two checks of the members. A change of leader is seen at once.
 const LOOK_INTERVAL: Duration = Duration::from_millis(100);
 
-/// How long a client may say nothing before it counts as one without TLS, which may stay silent.
+/// A client that sends nothing for this long counts as one without TLS, which may stay silent.
 const FIRST_BYTE_LIMIT: Duration = Duration::from_secs(10);
 
 /// The messages about one change of the cluster.
@@ -59,12 +59,12 @@ struct Change {
     tls: Vec<Event>,
 }
 
-/// What the connections share.
+/// The state that the Sentinel port's connections share.
 pub(super) struct Sentinel {
     shared: Arc<Shared>,
     /// Name of the one master.
     name: String,
-    /// What subscribers were told last.
+    /// The view that was last published to subscribers.
     told: RwLock<Option<View>>,
     changes: broadcast::Sender<Arc<Change>>,
     /// Held during SENTINEL FAILOVER.
@@ -82,14 +82,14 @@ impl Sentinel {
         }
     }
 
-    /// Publishes changes of the cluster, for as long as it is polled and the Store runs.
+    /// Publishes changes of the cluster, for as long as it is polled and the node runs.
     pub(super) async fn watch(self: Arc<Self>) {
         let mut leaders = self.shared.regions.root().subscribe_leader();
         loop {
             leaders.borrow_and_update();
             let view = self.view(&Topology::of(&self.shared));
             if view.is_some_and(|view| self.is_news(&view)) {
-                // Only what a leader confirms is told. A leader that wakes from a freeze would call all others lost.
+                // Publish only what a leader confirms. A leader that wakes from a freeze would report all others as lost.
                 self.publish(&Topology::with_leader(&self.shared).await);
             }
             if let Ok(Err(_)) = timeout(LOOK_INTERVAL, leaders.changed()).await {
@@ -109,7 +109,7 @@ impl Sentinel {
             .is_none_or(|told| !view.events_since(told, &self.name, false).is_empty())
     }
 
-    /// Tells subscribers what is new in `members`.
+    /// Publishes the changes in `members` to subscribers.
     fn publish(&self, members: &Topology) {
         let Some(view) = self.view(members) else {
             return;
@@ -125,7 +125,7 @@ impl Sentinel {
         for Event { channel, text } in &plain {
             tracing::debug!("{channel} {text}");
         }
-        // Nobody may be there to hear it.
+        // There may be no receiver.
         let _ = self.changes.send(Arc::new(Change { plain, tls }));
     }
 

@@ -5,17 +5,17 @@ use std::collections::BTreeSet;
 use commands::glob;
 use resp::{Protocol, Writer};
 
-/// Most of both together; a client has no use for more.
+/// The most channels and patterns together. A client has no use for more.
 const MAX_SUBSCRIPTIONS: usize = 1024;
 
-/// See the module's page.
+/// The channels and patterns of one connection.
 #[derive(Debug, Default)]
 pub(super) struct Subscriptions {
     channels: BTreeSet<Vec<u8>>,
     patterns: BTreeSet<Vec<u8>>,
 }
 
-/// Which of the two.
+/// The kind of a subscription.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) enum By {
     Channel,
@@ -35,7 +35,7 @@ impl Subscriptions {
         }
     }
 
-    /// Adds, and confirms each. What is too many is not added, which its confirmation shows.
+    /// Subscribes to `names`, and confirms each. A name beyond the limit is not added; the count in its confirmation shows that.
     pub(super) fn add(&mut self, by: By, names: &[Vec<u8>], out: &mut Writer<'_>) {
         let word = match by {
             By::Channel => "subscribe",
@@ -49,7 +49,7 @@ impl Subscriptions {
         }
     }
 
-    /// Removes these, or all without any, and confirms each.
+    /// Unsubscribes from `names`, or from all if `names` is empty, and confirms each.
     pub(super) fn remove(&mut self, by: By, names: &[Vec<u8>], out: &mut Writer<'_>) {
         let word = match by {
             By::Channel => "unsubscribe",
