@@ -1,7 +1,7 @@
-//! Announces this Store's configured address when the cluster knows a different one, as after a restart at a new address. While there is no
-//! leader, the Store sends its address to every member.
+//! Announces this node's configured address when the cluster knows a different one, as after a restart at a new address. While there is no
+//! leader, the node sends its address to every member.
 //!
-//! What only clients are told goes the same way, once all members can store it.
+//! The address for clients is announced in the same way, once all members can store it.
 
 use std::convert::Infallible;
 use std::sync::Arc;
@@ -14,10 +14,10 @@ use storage::level::ANNOUNCED_HOSTS;
 use storage::proto::command::{MemberAction, MemberStep, MembershipChange, RaftMessage, Request};
 use storage::proto::store::{Peer, StoreAddress};
 
-/// Between two looks.
+/// Time between two checks.
 const INTERVAL: Duration = Duration::from_secs(1);
 
-/// Looks again and again, because the leader may be unreachable and the change be lost.
+/// Checks the address periodically, because the leader may be unreachable and a change may be lost.
 pub async fn keep_address(shared: &Arc<Shared>) -> Infallible {
     loop {
         beat::next(INTERVAL).await;
@@ -36,8 +36,8 @@ pub async fn keep_address(shared: &Arc<Shared>) -> Infallible {
     }
 }
 
-/// Tells all members that this Store reaches where it is: a leader may look for it at its old address, and one that does not vote has
-/// no other reason to say a word.
+/// Sends this node's address to all members that it reaches. A leader may still use the old address, and a node that does not vote has no
+/// other reason to send a message.
 fn introduce(shared: &Shared) {
     let own = shared.store.config.load().advertised(shared.store.id);
     let (Some(transport), Some(own)) = (shared.store.transport(), own) else {
@@ -60,13 +60,13 @@ fn introduce(shared: &Shared) {
     }
 }
 
-/// Where this Store is, if the cluster knows another address of it. An address that nobody needs yet is not told.
+/// This node's address, if the cluster knows a different one. An address that is not needed yet is not announced.
 fn unknown_address(shared: &Shared) -> Option<StoreAddress> {
     shared.store.transport()?;
     let (settings, root) = (shared.store.config.load(), shared.regions.root());
     let status = root.status();
     let known = status.members.get(shared.store.id)?;
-    // A Store that listens everywhere stays where it was found when it joined.
+    // A node that listens on all interfaces keeps the host that it had when it joined.
     let mut own = settings
         .advertised(shared.store.id)
         .unwrap_or_else(|| StoreAddress {
@@ -86,7 +86,7 @@ fn unknown_address(shared: &Shared) -> Option<StoreAddress> {
     (!same && !known.host.is_empty()).then_some(own)
 }
 
-/// What becomes of it shows in the next look.
+/// Proposes the address. The next check shows whether that worked.
 async fn tell(shared: &Arc<Shared>, address: StoreAddress) {
     let step = MemberStep {
         seat: 0,

@@ -4,10 +4,10 @@
 //! leaves the Root last, because its links end with that, and a Region of two needs its vote to remove it. Meanwhile the map lists it as
 //! leaving. Nodes leave one at a time.
 //!
-//! A Region with seats follows these instead, and its leader reports each seat that is taken or vacated. The balancer moves the seats of a
-//! node that is leaving.
+//! A placed Region follows its placement instead, and its leader reports each replica that joins or leaves. The balancer moves the replicas
+//! of a leaving node.
 //!
-//! Each leader takes the next step from what the logs say, so another one goes on where it stopped.
+//! Each leader derives its next action from the logs, so a new leader continues where the last one stopped.
 
 use std::convert::Infallible;
 use std::sync::Arc;
@@ -27,27 +27,27 @@ use storage::proto::shard::step::Action;
 use storage::proto::shard::{Empty, Leaving, Placement};
 use storage::shard::Shard;
 
-/// Between two looks while members change.
+/// Time between two checks while members change.
 const BUSY_INTERVAL: Duration = Duration::from_millis(50);
 
 /// A removal is given up when it would have stopped writes for this long. It must not block the removal of the node that has failed.
 const GIVE_UP_AFTER: Duration = Duration::from_secs(5);
 
-/// The longest wait for a node without seats to take its blocked clients out of the queues. It may not reach every leader.
+/// The longest wait for a node without placed replicas to take its blocked clients out of the queues. It may not reach every leader.
 const DEPARTURE_LIMIT: Duration = Duration::from_secs(5);
 
 /// What a leader does next.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Next {
-    /// Add this Store as a learner, with its seat.
+    /// Add this node as a learner, with its replica id.
     Add(StoreId, u64),
-    /// The Peer with this seat votes.
+    /// Report that the Peer with this replica id votes.
     Seated(u64),
-    /// The Peer with this seat is no member.
+    /// Report that the Peer with this replica id is not a member.
     Unseated(u64),
     /// Remove this member.
     Remove(StoreId),
-    /// It is to leave itself.
+    /// The leader itself is to leave, so it transfers leadership.
     HandOver(StoreId),
     /// The node has left the Root.
     Finish(StoreId),
@@ -76,7 +76,7 @@ fn next_in_region(status: &Status, root: &Members, leaving: Option<StoreId>) -> 
     )
 }
 
-/// For the leader of a Region with seats.
+/// For the leader of a placed Region.
 fn next_by_seats(status: &Status, placement: &Placement) -> Option<Next> {
     let belongs = |member: &&Member| {
         let seat = placement.seat_of(member.store);
@@ -119,13 +119,13 @@ fn removal(status: &Status, store: StoreId) -> Option<Next> {
     }
 }
 
-/// The decision by what this Store knows now.
+/// The next action, from this node's current state.
 fn next(regions: &Regions, status: &Status) -> Option<Next> {
     let members_of = |id| regions.get(id).map(|region| region.status().members);
     next_step(&regions.root().shard(), status, members_of)
 }
 
-/// What the Peer with this `status` does next. `shard` is the Root's, and `members_of` tells the members of a replica of the same Store.
+/// The next action of the Peer with this `status`. `shard` is the Root's. `members_of` returns the members of a replica on the same node.
 pub fn next_step(
     shard: &Shard,
     status: &Status,
@@ -155,7 +155,7 @@ pub fn next_step(
     )
 }
 
-/// Does this Store's part, for as long as it is polled.
+/// Runs this node's part of the work, for as long as the future is polled.
 pub async fn run(shared: &Shared) -> Infallible {
     shared
         .regions
@@ -199,7 +199,7 @@ async fn lead(shared: &Shared, region: Arc<Region>) -> Infallible {
     }
 }
 
-/// Takes a step, if it is still right when this Store has caught up. It counts only for the members and the term of `status`.
+/// Executes `step`, if it is still right after this node has caught up. It is valid only for the members and the term of `status`.
 async fn take(
     shared: &Shared,
     region: &Region,
@@ -254,7 +254,7 @@ async fn take(
     Ok(region.propose(request).await.map(drop)?)
 }
 
-/// Also ready if the Store does not answer.
+/// Waits until the node is ready to leave, or does not answer.
 async fn until_ready_to_depart(shared: &Shared, store: StoreId) {
     loop {
         let reports = Reports::on(Topic::State, shared).await.answered;
@@ -268,14 +268,14 @@ async fn until_ready_to_depart(shared: &Shared, store: StoreId) {
     }
 }
 
-/// Tells the Root of a change of members, if that is still the newest, and will outlast a power cut.
+/// Reports a membership change to the Root, if the change is still the newest and will survive a power cut.
 async fn report(
     regions: &Regions,
     region: &Region,
     status: &Status,
     news: Action,
 ) -> Result<(), Failure> {
-    // A step is synced on a majority, and with it all entries before.
+    // A shard command is synced on a majority, and with it all earlier entries.
     let look = Request {
         made_for: Some(Box::new(status.leadership().made_for(true))),
         ..step_request(region.id(), Action::Look(Empty {}), 0)
@@ -371,7 +371,7 @@ mod tests {
             Some(Next::Remove(StoreId(2)))
         );
         assert_eq!(next(&[1], 2, State::Leaving), Some(Next::Unseated(2)));
-        // The member is a former Peer of that Store.
+        // The member is a former Peer of that node.
         assert_eq!(
             next(&[1, 2], 9, State::Joining),
             Some(Next::Remove(StoreId(2)))

@@ -21,18 +21,18 @@ use storage::proto::store::{Peer, Region, RegionEpoch, StoreIdent};
 use super::folders;
 use super::join::{self, Joined};
 
-/// Who this Store is.
+/// The identity of this node.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Identity {
-    /// The cluster.
+    /// The cluster's id.
     pub cluster_id: [u8; 16],
-    /// This Store.
+    /// This node's id.
     pub store: StoreId,
     /// The number drawn when the data directory was made; 0 in those of the first versions.
     pub birth: u64,
-    /// This start has made the data directory, for a Store that is a cluster of its own.
+    /// This start has created the data directory, for a single-node cluster.
     pub is_new_and_alone: bool,
-    /// The data directory holds nothing, and its Store has never taken part in a cluster.
+    /// The data directory holds nothing, and its node has never taken part in a cluster.
     pub is_vacant: bool,
     /// An earlier process has used the data directory.
     pub is_restarted: bool,
@@ -40,9 +40,9 @@ pub struct Identity {
 
 /// Reads the identity in the data directory, or makes one at the first start: from the configuration, or by joining a cluster.
 ///
-/// A single Store draws its cluster id and hash seed at random. The Stores of a cluster, which start for the first time
-/// without having spoken to each other, all derive theirs from the secret and the list of peers. Whether they may take part is
-/// found out later, by asking each other (`raftstore::membership::founding`).
+/// A single node draws its cluster id and hash seed at random. The initial members of a cluster start without having talked to each other,
+/// so they all derive both from the secret and the list of peers. Later they ask each other whether they may take part
+/// (`raftstore::membership::founding`).
 pub fn establish(settings: &Settings, tls: &Tls, engines: &Engines) -> anyhow::Result<Identity> {
     let store = settings.store_id();
     if let Some(ident) = PeerStorage::store_ident(engines)? {
@@ -132,7 +132,7 @@ fn known(settings: &Settings, engines: &Engines, ident: &StoreIdent) -> anyhow::
     }
     let configured: Vec<u64> = match settings.cluster_peers.as_slice() {
         [] => return Ok(identity),
-        // The snapshot that tells the members has not come yet.
+        // The snapshot with the members has not arrived yet.
         _ if members.is_empty() => return Ok(identity),
         peers => peers.iter().map(|peer| peer.store_id.get()).collect(),
     };
@@ -157,16 +157,16 @@ fn known(settings: &Settings, engines: &Engines, ident: &StoreIdent) -> anyhow::
     Ok(identity)
 }
 
-/// The id of the cluster that the nodes of `cluster-peers` found.
+/// The id of the cluster that the nodes of `cluster-peers` bootstrap.
 pub(crate) fn founded_id(settings: &Settings, engines: &Engines) -> anyhow::Result<[u8; 16]> {
     Ok(founded(settings, engines)?.0)
 }
 
-/// The id and the hash seed of the cluster that the nodes of `cluster-peers` found.
+/// The id and the hash seed of the cluster that the nodes of `cluster-peers` bootstrap.
 fn founded(settings: &Settings, engines: &Engines) -> anyhow::Result<([u8; 16], [u8; 16])> {
     let secrets = settings.cluster_secrets().map_err(anyhow::Error::msg)?;
     let secret = secrets.first().map_or("", Secret::expose);
-    // Only founders with the same data find each other, and members of the lost cluster find none of them.
+    // Only initial members with the same data find each other. Members of the lost cluster find none of them.
     if let Some(state) = restored(engines, FIRST_REGION)? {
         let purpose = format!(
             "restored {} {} {}",
@@ -180,7 +180,7 @@ fn founded(settings: &Settings, engines: &Engines) -> anyhow::Result<([u8; 16], 
     ))
 }
 
-/// A founder that has never taken part becomes one of the cluster that the configuration names now.
+/// Makes an initial member that has never taken part in a cluster a member of the cluster that the configuration now names.
 pub(crate) fn found_anew(settings: &Settings, engines: &Engines) -> anyhow::Result<()> {
     let ident = PeerStorage::any_ident(engines)?.context("the data directory is empty")?;
     let store = settings.store_id().get();
@@ -188,7 +188,7 @@ pub(crate) fn found_anew(settings: &Settings, engines: &Engines) -> anyhow::Resu
     let ident = StoreIdent {
         cluster_id: cluster_id.to_vec().into(),
         store_id: store,
-        // Others may know this directory's by the id that it had.
+        // Other nodes may know this directory's birth number under its old node id.
         birth: match ident.store_id == store {
             true => ident.birth,
             false => birth()?,
@@ -217,7 +217,7 @@ fn joined(settings: &Settings, tls: &Tls, engines: &Engines) -> anyhow::Result<I
     })
 }
 
-/// This Store, the only one of a majority that is lost, becomes a cluster of its own.
+/// Makes this node, the survivor of a lost majority, a single-node cluster.
 pub(crate) fn recover(settings: &Settings, engines: &Engines) -> anyhow::Result<()> {
     let options = PeerStorageOptions {
         durability: Durability::Synced,
@@ -257,7 +257,7 @@ pub fn snapshot_dir(dir: &Path) -> PathBuf {
     dir.join("snapshots")
 }
 
-/// An empty directory becomes that of a new member, which the cluster has given an id. Answers its birth.
+/// Initializes an empty directory for a new member that already has its id. Returns its birth number.
 pub(crate) fn become_member(
     settings: &Settings,
     engines: &Engines,
@@ -274,7 +274,7 @@ pub(crate) fn become_member(
         peers: Vec::new(),
         stores: joined.members,
         epoch: None,
-        // Of nothing: the cluster's comes with the snapshot.
+        // A placeholder: the cluster's hash seed comes with the snapshot.
         ..first_region(settings, &[0; 16])
     };
     PeerStorage::bootstrap(engines, &ident, &region)?;
@@ -285,13 +285,12 @@ pub(crate) fn become_member(
     Ok(ident.birth)
 }
 
-/// The seed of the hash tables whose order commands show; the same on every Store. Another one after a snapshot has made this
-/// Store a member.
+/// The seed of the hash tables whose order commands show. It is equal on all nodes, and changes when a snapshot makes this node a member.
 pub fn hash_seed(engines: &Engines) -> storage::Result<[u8; 16]> {
     hash_seed_of(engines, FIRST_REGION)
 }
 
-/// The same from the engines of any Region.
+/// Reads the hash seed from the engines of any Region.
 pub fn hash_seed_of(engines: &Engines, id: RegionId) -> storage::Result<[u8; 16]> {
     let region = storage::peer_storage::bootstrap::region(engines, id)?;
     sixteen(&region.hash_seed)
@@ -302,7 +301,7 @@ fn sixteen(bytes: &[u8]) -> Option<[u8; 16]> {
     bytes.try_into().ok()
 }
 
-/// One Region over all slots, every Store a voter.
+/// One Region with all slots, in which every node votes.
 fn first_region(settings: &Settings, hash_seed: &[u8; 16]) -> Region {
     let stores = match settings.cluster_peers.as_slice() {
         [] => vec![settings.store_id()],
@@ -331,7 +330,7 @@ fn first_region(settings: &Settings, hash_seed: &[u8; 16]) -> Region {
     }
 }
 
-/// Sixteen bytes that every Store of the cluster derives alike, and nobody without the secret.
+/// Sixteen bytes that are equal on all nodes of the cluster. Deriving them needs the secret.
 fn derive(purpose: &str, secret: &str, settings: &Settings) -> [u8; 16] {
     let mut peers: Vec<String> = settings
         .cluster_peers
@@ -355,7 +354,7 @@ fn random<const N: usize>() -> anyhow::Result<[u8; N]> {
     Ok(bytes)
 }
 
-/// A new Store's; 0 stands for those of versions that had none.
+/// Draws a new node's birth number. 0 is reserved for versions that had none.
 fn birth() -> anyhow::Result<u64> {
     Ok(random_u64()?.max(1))
 }

@@ -1,4 +1,4 @@
-//! This Store's place in its cluster: the identity of its data directory, joining, and its address.
+//! This node's place in its cluster: the identity of its data directory, joining, and its address.
 
 pub mod announce;
 pub mod folders;

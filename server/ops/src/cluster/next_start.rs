@@ -1,5 +1,5 @@
 //! A task that the next start must do first. A process records the task in the data directory and then ends. The task needs a restart
-//! because it affects the directory itself, which a running Store has open.
+//! because it affects the directory itself, which a running node has open.
 
 use std::fs::{self, File};
 use std::io::{self, Write};
@@ -21,25 +21,25 @@ const REFUSE: &[u8] = b"refuse ";
 const FOUND: &[u8] = b"found";
 const ANEW: &[u8] = b"anew";
 
-/// The directories of a Store's data.
+/// The directories of a node's data.
 const DATA: [&str; 4] = ["kv", "raft", "snapshots", super::folders::REGIONS];
 
-/// What is to be done.
+/// The task for the next start.
 pub enum NextStart {
     /// Become a cluster of its own: see [`storage::peer_storage::recover`].
     Recover,
-    /// Become an empty member of a cluster that has given this Store an id already.
+    /// Become an empty member of a cluster that has already given this node an id.
     Join(Joined),
     /// Belong to the cluster that the configuration names, having never taken part in another: see
     /// [`storage::peer_storage::vacant`].
     Found,
     /// Begin with an empty directory.
     Anew,
-    /// Refuse to serve, for this reason: the data has been overtaken by another process of this Store.
+    /// Refuse to serve, with this reason: another process of this node has newer data.
     Refuse(String),
 }
 
-/// Notes it, durably.
+/// Records the task durably.
 pub fn note(dir: &Path, what: &NextStart) -> io::Result<()> {
     let mut bytes = Vec::new();
     match what {
@@ -73,7 +73,7 @@ pub fn note(dir: &Path, what: &NextStart) -> io::Result<()> {
     File::open(dir)?.sync_all()
 }
 
-/// Reads what was noted.
+/// Reads the recorded task.
 pub fn read(dir: &Path) -> anyhow::Result<Option<NextStart>> {
     let bytes = match fs::read(path(dir)) {
         Ok(bytes) => bytes,
@@ -110,7 +110,7 @@ fn parse(bytes: &[u8]) -> Option<NextStart> {
     }))
 }
 
-/// Removes the data, where that is to be done, or says why it may not be used. Before the engines are opened. True if it is removed.
+/// Removes the data if the task demands it, and returns true then. Fails if the data must not be used. Call it before opening the engines.
 pub fn clear(dir: &Path, what: Option<&NextStart>) -> anyhow::Result<bool> {
     if let Some(NextStart::Refuse(reason)) = what {
         anyhow::bail!(
@@ -130,10 +130,10 @@ pub fn clear(dir: &Path, what: Option<&NextStart>) -> anyhow::Result<bool> {
     Ok(true)
 }
 
-/// Does it, and forgets it. Safe to repeat after a crash.
+/// Runs the task and deletes its record. Safe to repeat after a crash.
 pub fn run(settings: &Settings, engines: &Engines, what: Option<NextStart>) -> anyhow::Result<()> {
     match what {
-        // The last one has ended this start before.
+        // With `Refuse`, `clear` has already ended this start.
         None | Some(NextStart::Refuse(_)) => return Ok(()),
         Some(NextStart::Recover) => identity::recover(settings, engines)?,
         Some(NextStart::Found) => identity::found_anew(settings, engines)?,

@@ -19,11 +19,10 @@ use storage::peer_storage::vacant::{Holding, holding};
 use super::next_start::{self, NextStart};
 use super::{identity, join};
 
-/// Between two looks whether the members know this node.
+/// Time between two checks whether the members know this node.
 const LOOK_INTERVAL: Duration = Duration::from_millis(200);
 
-/// What the process is to start again with, if the configuration now says something else than at the first start and nothing is lost
-/// with that.
+/// The task to restart with, if the configuration has changed since the first start and following it loses no data.
 pub fn reconsider(
     settings: &Settings,
     tls: &Tls,
@@ -89,7 +88,7 @@ pub async fn when_removed(shared: &Arc<Shared>, is_vacant: bool) -> Infallible {
     std::future::pending().await
 }
 
-/// Waits until this node takes part, or a member says that it is none. Who takes part and is removed later stays removed.
+/// Waits until this node takes part (false) or a member rejects it (true). A node that takes part and is removed later stays removed.
 async fn is_turned_away(shared: &Shared) -> bool {
     loop {
         let Some(links) = shared.store.transport() else {
