@@ -1,7 +1,7 @@
-//! Decides which Regions there are, and which slots move next. It is a pure function of the Root's state, and comes to rest.
+//! Decides which Regions exist, and which slots move next. It is a pure function of the Root's state, and converges.
 //!
-//! Pinned and [heavy](weights) slots go to their Regions. The others fill them up: each keeps its lowest ones, so only a surplus moves.
-//! Once the cluster gives seats, only Regions with seats get slots. The Root and older Regions are emptied, because every Store has them.
+//! Pinned and [heavy](weights) slots go to their Regions. Other slots fill the Regions up. Each keeps its lowest, so only a surplus moves.
+//! Once the cluster places replicas, only placed Regions get slots. The Root and older Regions are emptied, because every node has them.
 
 use std::collections::BTreeMap;
 
@@ -11,15 +11,15 @@ use storage::shard::{Shard, Slots};
 
 use super::weights;
 
-/// The most Regions of a cluster. Each takes threads and files on every Store.
+/// The maximum number of Regions. Each takes threads and files on every node.
 pub const MOST_REGIONS: usize = 256;
-/// The same if they have seats. Each still has 16 slots.
+/// The maximum number of placed Regions. Each still has 16 slots.
 const MOST_PLACED_REGIONS: usize = 1024;
 
 /// What the Root's leader does next.
 #[derive(Clone, Debug, PartialEq)]
 pub enum Task {
-    /// Found an empty Region.
+    /// Create an empty Region.
     AddRegion,
     /// List these heavy slots instead of the present ones.
     Weigh(Vec<Heavy>),
@@ -31,7 +31,8 @@ pub enum Task {
     Settle,
 }
 
-/// How many Regions the cluster is to have: while it copies a Redis Cluster, one for each master. `configured` is `regions-per-node` on this Store.
+/// How many Regions the cluster should have: one per master while it copies a Redis Cluster. `configured` is this node's
+/// `regions-per-node`.
 pub fn wanted_regions(root: &Shard, nodes: usize, configured: u32) -> usize {
     let per_node = if configured > 0 {
         configured
@@ -50,7 +51,7 @@ pub fn wanted_regions(root: &Shard, nodes: usize, configured: u32) -> usize {
     }
 }
 
-/// The next task on the way to this number of `regions`. `batch` tells how many of these slots of a Region fit one move.
+/// The next task on the way to this number of `regions`. `batch` returns how many of the given slots of a Region fit one move.
 pub fn next_step(
     root: &Shard,
     regions: usize,
@@ -104,7 +105,7 @@ fn eligible(map: &Map) -> impl Iterator<Item = RegionId> {
         .filter(move |id| !needs_seats || map.placement(*id).is_some())
 }
 
-/// This number of `regions` that are to have the slots, ascending. Some may be yet to be made.
+/// The ids of the Regions that should have the slots, ascending. `regions` is their number. Some may not exist yet.
 pub fn wanted(map: &Map, regions: usize) -> Vec<RegionId> {
     let to_be_made = (map.last_region.max(1) + 1..).map(RegionId);
     eligible(map).chain(to_be_made).take(regions).collect()

@@ -28,17 +28,17 @@ use super::{LOOK_INTERVAL, leaders, until_sharded, voters};
 
 /// The size of a move, unless one slot is larger. Its keys exist twice for a while, and an abort wastes it.
 const BATCH_BYTES: u64 = 64 << 20;
-/// With `maxmemory`, a move takes at most one part in this many of it.
+/// A move takes at most `maxmemory` divided by this.
 const MEMORY_PARTS: u64 = 32;
-/// Regions end this long after the last move, so that no request is on its way to them, and all Stores have seen them emptied.
+/// Regions end this long after the last move, so that no request is on its way to them, and all nodes have seen them emptied.
 const GRACE: Duration = Duration::from_millis(500);
-/// The cluster counts as balanced after this time even if its leaders are not spread: a Store may be down.
+/// The cluster counts as balanced after this time even if its leaders are not spread: a node may be down.
 const LEADERS_PATIENCE: Duration = Duration::from_secs(5);
 
-/// Runs as long as the Store.
+/// Runs as long as the node.
 pub(super) async fn run(shared: &Arc<Shared>) -> Infallible {
     let (root, mut changes) = (shared.regions.root(), shared.regions.subscribe());
-    // The revision, the number of Regions and the Stores at which nothing was left to do.
+    // The revision, the number of Regions and the nodes for which nothing was left to do.
     let (mut at_rest, mut last_busy, mut watcher) = (None, Instant::now(), Watcher::default());
     let mut surveyor = Surveyor::default();
     loop {
@@ -116,11 +116,11 @@ async fn change_voters(root: &Region, status: &Status, nodes: &Nodes, most: usiz
     }
 }
 
-/// The Store that has changed the catalog may have died before it passed it on.
+/// Sends the catalog to Regions that lack it. The node that changed it may have died before passing it on.
 async fn repair_catalogs(shared: &Shared) {
     let regions = &shared.regions;
     let is_due = |it: &Arc<Region>| {
-        // Leaders of the versions before seats leave it to the Root's.
+        // Leaders of versions without placed Regions leave this to the Root's leader.
         let is_its_duty =
             it.leads() || (!it.has_seats() && it.leader().is_some() && regions.root().leads());
         is_its_duty && regions.lacks_catalog(it)
@@ -189,7 +189,7 @@ async fn carry_out(
     Ok(())
 }
 
-/// Logs a step for the map of `shard`. If it does not count, the next one waits for a moment.
+/// Proposes a shard command for the map of `shard`. If it has no effect, pauses before the next one.
 async fn log(shared: &Shared, shard: &Shard, action: Action) -> Result<bool, Failure> {
     let outcome = shared
         .regions
@@ -201,7 +201,7 @@ async fn log(shared: &Shared, shard: &Shard, action: Action) -> Result<bool, Fai
     Ok(outcome.has_counted)
 }
 
-/// The same plan with as many of its slots as fit one move.
+/// Cuts `plan` down to the slots that fit one move.
 async fn first_batch(shared: &Shared, map: &Map, plan: Move) -> Result<Move, Failure> {
     if map.failures.contains_key(&plan.source) {
         sleep(LOOK_INTERVAL).await;
@@ -221,7 +221,7 @@ async fn first_batch(shared: &Shared, map: &Map, plan: Move) -> Result<Move, Fai
     Ok(Move { slots, ..plan })
 }
 
-/// A change of seats, and its reason.
+/// Describes a replica move and its reason.
 pub fn describe(reseat: Reseat) -> String {
     let Reseat {
         region, from, to, ..
@@ -272,7 +272,7 @@ pub fn founded(
             .map(|member| Peer {
                 id: member.store.get(),
                 store_id: member.store.get(),
-                // The Root gives it.
+                // The Root assigns the replica id.
                 seat: 0,
             })
             .collect(),

@@ -1,8 +1,8 @@
-//! Spreads the leaders of the Regions over the Stores.
+//! Spreads the leaders of the Regions over the nodes.
 //!
-//! A Store hands a Region to one that leads at least two fewer, so the differences shrink to one. The Root stays where priorities put it,
-//! and both ends of a move are left alone. If Regions have seats, no Store knows all leaders. Then the map names the Store that is to lead
-//! each ([`super::placement`]).
+//! A node hands a Region to a node that leads at least two fewer, so the differences shrink to one. The Root stays where priorities put it,
+//! and both ends of a move are left alone. With placed Regions, no node knows all leaders. Then the map names the node that should lead
+//! each Region ([`super::placement`]).
 
 use std::convert::Infallible;
 use std::sync::Arc;
@@ -19,13 +19,13 @@ use storage::proto::store::LinkState;
 
 use super::{LOOK_INTERVAL, until_sharded};
 
-/// For so long after a transfer, a Region without the lease is left alone: its transfer is under way, or has just failed.
+/// For this time after a transfer, a Region without the lease is left alone: its transfer is under way, or has just failed.
 const RETRY_PAUSE: Duration = Duration::from_secs(5);
 
-/// The Store among `candidates` to which `own` hands a Region, if any. `leaders` has the leader of each Region.
+/// The node among `candidates` to which `own` hands a Region, if any. `leaders` has the leader of each Region.
 pub fn successor(own: StoreId, leaders: &[StoreId], candidates: &[StoreId]) -> Option<StoreId> {
     let count = |store: StoreId| leaders.iter().filter(|leader| **leader == store).count();
-    // Each Store begins behind itself, so that they do not all choose the same.
+    // Each node starts with the id after its own, so that they do not all choose the same successor.
     let best = candidates
         .iter()
         .copied()
@@ -33,13 +33,13 @@ pub fn successor(own: StoreId, leaders: &[StoreId], candidates: &[StoreId]) -> O
     (count(best) + 2 <= count(own)).then_some(best)
 }
 
-/// The Store to which the leader with this `status` hands a Region with seats, if any: the one that the map names.
+/// The node to which the leader with this `status` hands a placed Region, if any: the one that the map names.
 pub fn named_successor(map: &Map, status: &Status) -> Option<StoreId> {
     let named = StoreId(map.placement(status.region)?.leader);
     (status.leader != Some(named) && candidates(map, status).contains(&named)).then_some(named)
 }
 
-/// Runs as long as the Store.
+/// Runs as long as the node.
 pub(super) async fn run(shared: &Shared) -> Infallible {
     let mut last_transfer = Instant::now();
     loop {
@@ -83,7 +83,7 @@ pub(super) async fn run(shared: &Shared) -> Infallible {
     }
 }
 
-/// Whether no Store has a Region to hand over, as the Root's leader sees it.
+/// Whether no node has a Region to hand over, as the Root's leader sees it.
 pub(super) fn are_spread(shared: &Shared) -> bool {
     let root = shared.regions.root().shard();
     if root.map().is_placed() {
@@ -111,7 +111,7 @@ fn all_leaders(regions: &[Arc<Region>]) -> Option<Vec<StoreId>> {
     regions.iter().map(|region| region.leader()).collect()
 }
 
-/// The Stores that could lead a Region which this one leads.
+/// The nodes that could lead a Region that this node leads.
 fn candidates(map: &Map, status: &Status) -> Vec<StoreId> {
     let able = status.peers.iter().filter(|peer| peer.may_lead);
     able.map(|peer| peer.store)

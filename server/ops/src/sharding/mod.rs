@@ -1,15 +1,15 @@
-//! Spreads the slots over the Regions, and the Regions' leaders over the Stores. [`storage::shard`] has the steps in the logs.
+//! Spreads the slots over the Regions, and the Regions' leaders over the nodes. [`storage::shard`] has the shard commands.
 //!
 //! | who | decides, without I/O | acts |
 //! |---|---|---|
 //! | the Root's leader: makes and ends Regions, plans moves | [`balancer`] | `balancing` |
-//! | the same: chooses the Stores and the leader of each Region | [`placement`] | `balancing`, `nodes` |
-//! | the same: chooses the Root's voters | [`voters`] | `balancing` |
-//! | the same: gives room to large and hot slots | [`weights`] | `balancing`, `survey` |
+//! | the Root's leader: chooses the nodes and the leader of each Region | [`placement`] | `balancing`, `nodes` |
+//! | the Root's leader: chooses the Root's voters | [`voters`] | `balancing` |
+//! | the Root's leader: gives room to large and hot slots | [`weights`] | `balancing`, `survey` |
 //! | a Region's leader: carries out its moves, deletes what they leave behind | [`mover`], `pace` | `moving` |
-//! | every Store: hands Regions to the Stores that are to lead them | [`leaders`] | [`leaders`] |
+//! | every node: hands Regions to the nodes that should lead them | [`leaders`] | [`leaders`] |
 //!
-//! Whatever must outlast a Store is in the logs. A leader that finds a move of its predecessor open settles it: the move is aborted unless
+//! All state that must survive a node is in the logs. A new leader ends any move that its predecessor left open: the move is aborted unless
 //! it is committed, and the balancer plans another one.
 
 pub mod balancer;
@@ -32,10 +32,10 @@ use node::services::Shared;
 
 pub use balancing::{describe, founded};
 
-/// Between two looks for work, unless an entry brings some sooner.
+/// Time between two checks for work, unless an entry brings work sooner.
 const LOOK_INTERVAL: Duration = Duration::from_millis(250);
 
-/// Does this Store's part, for as long as it is polled.
+/// Runs this node's part of the work, for as long as the future is polled.
 pub async fn run(shared: &Arc<Shared>) -> Infallible {
     tokio::select! {
         never = balancing::run(shared) => never,

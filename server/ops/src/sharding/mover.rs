@@ -1,13 +1,13 @@
-//! The steps of one move, in their order. Nothing here waits or reads a clock: the server and the simulation both drive it.
+//! The shard commands of one move, in order. Nothing here waits or reads a clock: the server and the simulation both drive it.
 //!
 //! ```text
 //! source  begin ─────────────────────────► hold ───────────────► commit
-//! target        └► purge ► expect ► pieces ┘   └► the last piece ┘     └► release
+//! target        └► purge ► expect ► chunks ┘   └► the last chunk ┘     └► release
 //! Root                                                                           └► finish
 //! ```
 //!
-//! If a step before `release` does not count, the mover asks the source to abort. The answer is the decision, and the last two steps pass it
-//! on. Several movers may do that for one move at the same time, but only one gets past `begin`.
+//! If a command before `release` has no effect, the mover asks the source to abort. The response is the decision, and the last two commands
+//! pass it on. Several movers may do that for one move at the same time, but only one gets past `begin`.
 
 use std::time::Duration;
 
@@ -21,30 +21,30 @@ use storage::proto::shard::{Decision, Move, Piece, StepOutcome};
 
 use super::pace::Pace;
 
-/// The size of a piece: about 500 small keys. Clients of the target wait while one is executed.
+/// The size of a chunk: about 500 small keys. Clients of the target wait while one is executed.
 pub const PIECE_BYTES: usize = 128 << 10;
 /// The keys of one purge, for the same reason.
 pub const PURGE_KEYS: u32 = 512;
-/// Pieces are small only while fewer changes wait. Otherwise writers would outrun the copy.
+/// Chunks are small only while fewer changes than this wait. Otherwise writers would outrun the copy.
 const FEW_CHANGES: usize = 4096;
 /// How long slots may be held at the first try. Each aborted move doubles it, up to [`LONGEST_HOLD`].
 const FIRST_HOLD: Duration = Duration::from_millis(500);
 /// While the keys are copied for the first time, writers are slowed only beyond this many waiting changes.
 const MANY_CHANGES: usize = 256 << 10;
-/// The delay of a write to moving slots grows by this for each piece after which no fewer changes wait, up to the second.
+/// Each chunk that does not shrink the backlog of changes delays writes to moving slots by this much more, up to `LONGEST_BRAKE`.
 const BRAKE_STEP: Duration = Duration::from_millis(1);
 const LONGEST_BRAKE: Duration = Duration::from_millis(250);
 
 const ENDED: &str = "a flush or a change of leader has ended it";
 
-/// The step that is to be sent.
+/// The shard command to send next.
 #[derive(Clone, Debug, PartialEq)]
 enum Stage {
     Begin,
     /// An aborted move may have left keys at the target.
     Purge,
     Expect,
-    /// The piece is kept until it has counted.
+    /// The chunk is kept until it has taken effect.
     Copy(Option<Piece>),
     Hold,
     Commit,
@@ -54,19 +54,19 @@ enum Stage {
     Done(Decision),
 }
 
-/// See the module's page.
+/// The state machine of one move.
 pub struct Mover {
     plan: Move,
     piece_bytes: usize,
     pace: Pace,
-    /// When the last step was answered, by the monotonic clock.
+    /// When the last shard command was answered, by the monotonic clock.
     answered_ns: u64,
     stage: Stage,
     export: Option<Export>,
     pieces: u64,
-    /// Nothing was left to copy after the last piece.
+    /// Nothing was left to copy after the last chunk.
     is_close: bool,
-    /// The changes that waited then.
+    /// The number of changes that waited after the last chunk.
     changes: usize,
     /// When the hold is given up, by the monotonic clock.
     hold_end_ns: Option<u64>,
@@ -97,7 +97,7 @@ impl Mover {
         }
     }
 
-    /// The next step and its Region; `None` at the end. `source` is this Store's replica, of which it may read keys on disk.
+    /// The next shard command and its Region; `None` at the end. `source` is this node's replica. The call may read its keys from disk.
     pub fn next_step(&mut self, source: &Machine) -> storage::Result<Option<(RegionId, Action)>> {
         if self.reads_keys() {
             self.stage = match self.read_piece(source)? {
@@ -132,7 +132,7 @@ impl Mover {
         self.stage == Stage::Copy(None)
     }
 
-    /// The most records of a piece, if the clients of the source come first. They do until only changes are left to copy.
+    /// The most records in a chunk, while the source's clients have priority. They have it until only changes are left to copy.
     pub(super) fn record_limit(&self) -> Option<u32> {
         let has_passed = self.export.as_ref().is_some_and(Export::has_passed);
         self.pace
@@ -140,7 +140,7 @@ impl Mover {
             .filter(|_| self.changes < FEW_CHANGES && !has_passed)
     }
 
-    /// For how long the answer to the step is waited for. Only the target gets a limit, and only while clients wait.
+    /// The timeout for the current shard command. Only commands to the target have one, and only while clients wait.
     pub fn patience(&self, now_ns: u64) -> Option<Duration> {
         let end_ns = self
             .hold_end_ns
@@ -148,7 +148,7 @@ impl Mover {
         Some(Duration::from_nanos(end_ns.saturating_sub(now_ns)))
     }
 
-    /// Takes the outcome of the step. Without one, the step is sent again, unless the hold is over.
+    /// Takes the result of the shard command. With `None` the command is sent again, unless the hold is over.
     pub fn answer(&mut self, outcome: Option<&StepOutcome>, now_ns: u64) {
         self.answered_ns = now_ns;
         if let Some(outcome) = outcome {
@@ -174,12 +174,12 @@ impl Mover {
         }
     }
 
-    /// How far it is.
+    /// The progress of the move.
     pub fn progress(&self) -> Progress {
         self.progress
     }
 
-    /// At the end: why this mover has not brought the slots to the target, unless it has.
+    /// At the end: why this mover did not bring the slots to the target. `None` if it did.
     pub fn failure(&self) -> Option<&'static str> {
         (!matches!(self.stage, Stage::Done(decision) if decision.is_committed))
             .then_some(self.why_aborted)
@@ -221,7 +221,7 @@ impl Mover {
         }
     }
 
-    /// `None` if this replica cannot give it.
+    /// Reads the next chunk. `None` if this replica cannot provide it.
     fn read_piece(&mut self, source: &Machine) -> storage::Result<Option<Piece>> {
         if self.pieces == 0 {
             let mut dataset = source.change();

@@ -17,10 +17,10 @@ use super::mover::{Mover, PIECE_BYTES, PURGE_KEYS};
 use super::pace::{PAUSE, Pace};
 use super::{LOOK_INTERVAL, until_sharded};
 
-/// Between two tries of a step.
+/// Time between two tries of a shard command.
 const RETRY_INTERVAL: Duration = Duration::from_millis(10);
 
-/// Between two looks at the target's disks, which may take a round trip.
+/// Time between two checks of the target's disks. A check may take a round trip.
 const DISKS_INTERVAL: Duration = Duration::from_millis(20);
 
 /// Runs as long as the Region.
@@ -31,7 +31,7 @@ pub(super) async fn run(shared: &Shared, region: Arc<Region>) {
     loop {
         until_sharded(shared).await;
         let plan = planned(shared, &region, last_move).filter(|_| region.leads());
-        // Clients may be waiting for a move of the last leader. A new one waits until the last has made room.
+        // Clients may be waiting for a move that the last leader began. A new move waits until the last move's keys are purged.
         let is_urgent = plan
             .as_ref()
             .is_some_and(|plan| region.shard().has_begun(plan));
@@ -52,7 +52,7 @@ pub(super) async fn run(shared: &Shared, region: Arc<Region>) {
     }
 }
 
-/// The move out of a Region. Either replica may know of it first.
+/// The move out of a Region. The Region's replica or the Root's may know of it first.
 fn planned(shared: &Shared, region: &Region, last_move: u64) -> Option<Move> {
     let (own, root) = (region.shard(), shared.regions.root().shard());
     let mut plans = own.outgoing().into_iter().chain(&root.map().moves);
@@ -144,7 +144,7 @@ async fn send(shared: &Shared, region: RegionId, action: Action) -> Option<StepO
             it.shard().catalog() < plan.catalog || it.level() < regions.root().level()
         })
     {
-        // If that fails, the step does not count.
+        // If this fails, the shard command has no effect.
         let _ = regions.send_catalog(&[target]).await;
     }
     let outcome = regions.step(region, action).await;
@@ -155,7 +155,7 @@ async fn send(shared: &Shared, region: RegionId, action: Action) -> Option<StepO
     outcome.ok()
 }
 
-/// Whether the Root has heard of its end, perhaps from another Store.
+/// Whether the Root knows that the move has ended, perhaps from another node.
 fn is_finished(shared: &Shared, plan: &Move) -> bool {
     let root = shared.regions.root().shard();
     root.map().last_move >= plan.id && root.map().moves.iter().all(|listed| listed.id != plan.id)

@@ -1,6 +1,6 @@
-//! What the Root's leader knows of the Stores for [`placement`](super::placement): whether they answer, and their zones.
+//! What the Root's leader knows of the nodes for [`placement`](super::placement): whether they answer, and their zones.
 //!
-//! It is only in memory. A new leader begins anew, so a Store that stays away is replaced later after an election.
+//! This state is only in memory. A new leader starts from scratch, so an election delays the replacement of an absent node.
 
 use std::collections::BTreeMap;
 use std::time::{Duration, Instant};
@@ -13,10 +13,10 @@ use super::placement::{Health, Node, Nodes};
 
 /// Between two rounds of reports. A zone may change at any time.
 const ASK_INTERVAL: Duration = Duration::from_secs(5);
-/// See [`Health::LongAway`].
+/// A node that is silent for this time is [`Health::LongAway`].
 const LONG_AWAY: Duration = Duration::from_secs(30);
 
-/// See the module's page.
+/// Tracks the zone of each node, and since when it has been silent.
 #[derive(Default)]
 pub(super) struct Watcher {
     zones: BTreeMap<StoreId, String>,
@@ -25,7 +25,7 @@ pub(super) struct Watcher {
 }
 
 impl Watcher {
-    /// The Stores as of now.
+    /// The current state of the nodes.
     pub(super) async fn look(&mut self, shared: &Shared) -> Nodes {
         let mut joined = shared.regions.root().status().peers;
         joined.retain(|peer| peer.voter || peer.observer);

@@ -1,33 +1,33 @@
-//! How fast a move goes in a Region that clients use. They wait while a step is saved and executed, so the steps are then small.
+//! The speed of a move in a Region that clients use. Clients wait while a shard command is saved and executed, so these are then small.
 
 use std::time::Duration;
 
-/// Before each small step. Without it, nearly every command of a client would meet a step.
+/// The pause before each small shard command. Without it, nearly every client command would wait for one.
 pub(super) const PAUSE: Duration = Duration::from_millis(1);
-/// The records of the smallest step.
+/// The number of records in the smallest shard command.
 const LEAST_RECORDS: u64 = 64;
-/// Where steps take long, each has a record for every so many nanoseconds: 16,000 in a second.
+/// A slow shard command gets one record per this many nanoseconds: 16,000 per second.
 const RECORD_NS: u64 = 62_500;
-/// A Region counts as unused after this many looks that have found no new use. One step can be quicker than a client's next command.
+/// A Region counts as unused after this many checks without a new use. One shard command can be quicker than a client's next command.
 const QUIET_LOOKS: u32 = 8;
 
-/// See the module's page.
+/// Limits the size of shard commands by the clients' use of the Region.
 #[derive(Clone, Copy, Debug, Default)]
 pub(super) struct Pace {
-    /// The uses and the monotonic clock at the last look.
+    /// The use count and the monotonic clock at the last check.
     last_look: Option<(u64, u64)>,
-    /// Until the Region counts as unused.
+    /// Checks left until the Region counts as unused.
     looks_left: u32,
     records: u64,
 }
 
 impl Pace {
-    /// The most records for the next step; `None` while no client uses the Region.
+    /// The most records for the next shard command; `None` while no client uses the Region.
     pub(super) fn limit(self) -> Option<u32> {
         (self.looks_left > 0).then(|| self.records.try_into().unwrap_or(u32::MAX))
     }
 
-    /// Takes a look at [`storage::dataset::Dataset::uses`], between two steps.
+    /// Records [`storage::dataset::Dataset::uses`], between two shard commands.
     pub(super) fn note(&mut self, uses: u64, now_ns: u64) {
         let last_look = self.last_look.replace((uses, now_ns));
         let (new_uses, elapsed_ns) = last_look.map_or((uses.min(1), 0), |(before, then_ns)| {

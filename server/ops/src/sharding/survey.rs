@@ -1,6 +1,6 @@
 //! The Root's leader measures the slots of a placed cluster at rest, for [`weights`].
 //!
-//! What it has found is only in memory. A new leader begins anew, and the weights in the map hold meanwhile.
+//! The results are only in memory. A new leader starts from scratch, and the weights in the map stay valid meanwhile.
 
 use std::time::{Duration, Instant};
 
@@ -12,12 +12,12 @@ use storage::shard::Shard;
 
 use super::weights::{self, Amounts, Measured};
 
-/// So many surveys in a row must ask for moves. A burst of load is over before its slots would have moved.
+/// This many surveys in a row must ask for moves. A burst of load is over before its slots would have moved.
 const SURVEYS: u32 = 3;
-/// A Store may have to look at all its keys.
+/// The timeout for the reports. A node may have to scan all its keys.
 const PATIENCE: Duration = Duration::from_secs(10);
 
-/// See the module's page.
+/// Runs the periodic surveys.
 pub(super) struct Surveyor {
     last: Instant,
     /// The surveys in a row that have asked for moves.
@@ -34,7 +34,7 @@ impl Default for Surveyor {
 }
 
 impl Surveyor {
-    /// Other heavy slots for the map, if it is time for them.
+    /// A new list of heavy slots for the map, if one is due.
     pub(super) async fn look(
         &mut self,
         shared: &Shared,
@@ -61,7 +61,7 @@ impl Surveyor {
     }
 }
 
-/// `None` if a Store or a Region has not told its part.
+/// `None` if the report of a node or a Region is missing.
 fn measured(reports: &Reports, regions: &[RegionId]) -> Option<Measured> {
     let mut bytes = Amounts::default();
     for region in regions {

@@ -1,5 +1,5 @@
-//! Chooses the Stores that vote in the Root of a placed cluster, `root-voters` at most. The others observe it. It is a pure function, and
-//! comes to rest.
+//! Chooses the nodes that vote in the Root of a placed cluster, `root-voters` at most. The others are observers. It is a pure function, and
+//! converges.
 //!
 //! A new voter comes before an old one goes, so a change never costs the Root its majority. When the Root has slots again, its leader
 //! promotes all observers by itself.
@@ -14,7 +14,7 @@ use storage::shard::Shard;
 
 use super::placement::{Health, Node, Nodes};
 
-/// A Store that may vote.
+/// A node that may vote.
 #[derive(Clone, Copy)]
 struct Candidate<'c> {
     peer: &'c PeerProgress,
@@ -96,14 +96,14 @@ fn choose(mut others: Vec<Candidate<'_>>, most: usize) -> Option<(MemberAction, 
 mod tests {
     use super::*;
 
-    /// Store 1 leads.
+    /// Node 1 leads.
     struct Cluster {
         stores: Vec<(PeerProgress, Node)>,
         leaving: Vec<u64>,
     }
 
     impl Cluster {
-        /// One Store for each letter, which is its zone. All vote.
+        /// One node for each letter, which is its zone. All vote.
         fn new(zones: &str) -> Self {
             let store = |(id, zone): (u64, char)| {
                 let peer = PeerProgress {
@@ -124,7 +124,7 @@ mod tests {
             &mut self.stores[id as usize - 1]
         }
 
-        /// Makes all changes, and answers the voters. A majority of them answers after each change.
+        /// Makes all changes, and returns the voters. A majority of them answers after each change.
         fn settle(&mut self, most: usize) -> Vec<u64> {
             for _ in 0..2 * self.stores.len() {
                 let candidates = self.stores.iter().map(|(peer, node)| Candidate {

@@ -10,7 +10,7 @@ use storage::ids::{RegionId, SLOT_COUNT, Slot};
 use storage::proto::shard::{Heavy, Map};
 use storage::shard::Shard;
 
-/// Below these, nothing is worth a move: for all slots together, and for one.
+/// Amounts below these are not worth a move: for all slots together, and for one slot.
 const LEAST_BYTES: Least = Least {
     total: 32 << 20,
     slot: 1 << 20,
@@ -22,13 +22,13 @@ const LEAST_RATES: Least = Least {
 
 /// A heavy slot has at least this many times the average.
 const LEAST_WEIGHT: u64 = 4;
-/// It also has one part in this many of a Region's share. So many lighter slots even themselves out.
+/// A heavy slot also has at least a Region's share divided by this. Lighter slots are numerous enough to even themselves out.
 const SHARE_PARTS: u64 = 128;
-/// The ordinary slots count for one part in this many of the whole, however empty they are: the next keys go there.
+/// The ordinary slots count for at least the total divided by this, however empty they are: new keys go there.
 const ORDINARY_PARTS: u64 = 10;
-/// Slots move if that brings the heaviest and the lightest Region closer by one part in this many of the lightest.
+/// Slots move if that narrows the gap between the heaviest and the lightest Region by the lightest's weight divided by this.
 const GAIN_PARTS: u64 = 8;
-/// The map is written with each of its changes.
+/// The list is limited, because the whole map is written at each change.
 const MOST_HEAVY_SLOTS: usize = 4096;
 
 struct Least {
@@ -39,16 +39,16 @@ struct Least {
 /// Bytes, or requests in a second.
 #[derive(Clone, Debug, Default)]
 pub struct Amounts {
-    /// Of all slots.
+    /// The sum over all slots.
     pub total: u64,
-    /// Of those that stand out.
+    /// The amounts of the slots that stand out.
     pub of_slots: BTreeMap<u32, u64>,
 }
 
 /// What a survey has found.
 #[derive(Clone, Debug, Default)]
 pub struct Measured {
-    /// The data.
+    /// The size of the data.
     pub bytes: Amounts,
     /// The load.
     pub rates: Amounts,
@@ -77,7 +77,7 @@ impl Amounts {
     }
 }
 
-/// Other heavy slots for the map of a cluster at rest, if they are worth their moves.
+/// A new list of heavy slots for a balanced cluster, if it is worth its moves.
 pub fn improve(root: &Shard, regions: &[RegionId], measured: &Measured) -> Option<Vec<Heavy>> {
     let mut heavy = weigh(root, regions.len(), measured);
     let mut present = sums(&heavy, regions);
@@ -134,7 +134,7 @@ fn weigh(root: &Shard, regions: usize, measured: &Measured) -> Vec<Heavy> {
     heavy
 }
 
-/// The map's heavy slots with other Regions, if those that are wanted have changed.
+/// Assigns the map's heavy slots anew, if the set of wanted Regions has changed.
 pub(super) fn spread_anew(map: &Map, regions: &[RegionId]) -> Option<Vec<Heavy>> {
     let mut heavy = map.heavy.clone();
     let ordinary = usize::from(SLOT_COUNT) - map.pinned_slots() - heavy.len();

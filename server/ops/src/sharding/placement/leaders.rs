@@ -1,7 +1,7 @@
-//! Chooses the Store that is to lead each Region.
+//! Chooses the node that should lead each Region.
 //!
-//! A Store can lead only Regions in which it has a seat. So one that leads too many may share no Region with one that leads too few, and
-//! the lead is passed along a chain of Stores.
+//! A node can lead only Regions of which it has a replica. A node that leads too many may share no Region with one that leads too few, so
+//! leadership is passed along a chain of nodes.
 
 use std::cmp::Reverse;
 use std::collections::btree_map::Entry;
@@ -12,10 +12,10 @@ use storage::proto::shard::Leaders;
 
 use super::Cluster;
 
-/// The Regions that each Store is to lead.
+/// The Regions that each node should lead.
 type Led = BTreeMap<StoreId, Vec<u64>>;
 
-/// The leaders that are to change, so that the Stores differ as little as their seats allow.
+/// The leader changes that even out the nodes as far as their replicas allow.
 pub(super) fn choose(cluster: &Cluster<'_>) -> Option<Leaders> {
     let placements = &cluster.map.placements;
     let candidates = |region: u64| {
@@ -52,7 +52,7 @@ pub(super) fn choose(cluster: &Cluster<'_>) -> Option<Leaders> {
     (!stores.is_empty()).then_some(Leaders { stores })
 }
 
-/// Handovers that take a Region from one Store, and give one to a Store that leads at least two fewer.
+/// A chain of transfers that takes a Region from one node, and gives one to a node that leads at least two fewer.
 fn shortest_chain<C: Iterator<Item = StoreId>>(
     led: &Led,
     candidates: impl Fn(u64) -> C,
@@ -64,7 +64,7 @@ fn shortest_chain<C: Iterator<Item = StoreId>>(
         .collect();
     starts.sort_by_key(|store| Reverse(led[store].len()));
     starts.into_iter().find_map(|&start| {
-        // From which Store, and by which Region, each one was reached.
+        // For each node reached: from which node, and through which Region.
         let (mut reached, mut next) = (BTreeMap::from([(start, None)]), VecDeque::from([start]));
         while let Some(mut store) = next.pop_front() {
             if led[&store].len() + 2 <= led[&start].len() {

@@ -1,15 +1,15 @@
-//! Decides which Stores have each Region, and which of them leads it. It is a pure function of the Root's state and of the Stores.
+//! Decides which nodes have each Region, and which of them leads it. It is a pure function of the Root's state and of the nodes.
 //!
-//! The first of these that has anything to do is next:
+//! The next task comes from the first of these stages that has work:
 //!
-//! 1. **Repair.** Seats of Stores that are lost or being removed go elsewhere, and each Region gets its number of seats.
-//! 2. **New Regions,** on the Stores that have the fewest.
-//! 3. **Seats of small Regions** are evened out. That costs little before their slots arrive.
+//! 1. **Repair.** Replicas on nodes that are lost or being removed go elsewhere, and each Region gets its number of replicas.
+//! 2. **New Regions,** on the nodes that have the fewest.
+//! 3. **Replicas of small Regions** are evened out. That costs little before their slots arrive.
 //! 4. **Leaders** (`leaders`), and then the moves of slots ([`balancer`]).
-//! 5. **Seats of all Regions** are evened out.
+//! 5. **Replicas of all Regions** are evened out.
 //!
-//! It comes to rest: each change of seats lowers the number of seats that share a zone, or else the sum of the squares of the Stores'
-//! numbers of seats.
+//! It converges: each replica move lowers the number of replicas that share a zone, or else the sum of the squares of the nodes' replica
+//! counts.
 
 mod leaders;
 
@@ -23,41 +23,41 @@ use storage::shard::Shard;
 
 use super::balancer;
 
-/// Whether a Store answers the Root's leader.
+/// Whether a node answers the Root's leader.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub enum Health {
-    /// It does.
+    /// The node answers.
     Up,
-    /// It does not, and is waited for. It gets no new seats.
+    /// The node is silent, and the cluster waits for it. It gets no new replicas.
     Away,
-    /// It has not for some time, so the seats that it was about to take go elsewhere.
+    /// The node has been silent for some time, so the replicas that it was about to get go elsewhere.
     LongAway,
-    /// It has not for `shard-replace-after`.
+    /// The node has been silent for `shard-replace-after`.
     Lost,
 }
 
-/// A Store that has joined.
+/// A node that has joined.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Node {
-    /// Empty if it shares none.
+    /// Empty if the node shares no zone with others.
     pub zone: String,
     /// Whether it answers.
     pub health: Health,
 }
 
-/// All Stores that have joined.
+/// All nodes that have joined.
 pub type Nodes = BTreeMap<StoreId, Node>;
 
 /// What the Root's leader does next.
 #[derive(Clone, Debug, PartialEq)]
 pub enum Task {
-    /// Found an empty Region on these Stores.
+    /// Create an empty Region on these nodes.
     Found(Vec<StoreId>),
-    /// Change a Region's seats.
+    /// Add, remove or move a replica of a Region.
     Reseat(Reseat),
     /// Name other leaders.
     Lead(Leaders),
-    /// What the balancer says of slots. A plan has all slots that are to go that way.
+    /// The balancer's task for slots. A plan has all slots that must go from its source to its target.
     Slots(balancer::Task),
 }
 
@@ -93,16 +93,16 @@ pub fn next_step(root: &Shard, nodes: &Nodes, regions: usize, now_ms: u64) -> Op
         .or(of_slots.filter(|_| is_settled).map(Task::Slots))
 }
 
-/// The Stores and their seats, as they will be when all changes under way are done.
+/// The nodes and their replicas, as they will be when all changes under way are done.
 struct Cluster<'c> {
     map: &'c Map,
     nodes: &'c Nodes,
     seats: BTreeMap<StoreId, usize>,
     /// The size of each Region, in ordinary slots.
     slots: BTreeMap<u64, usize>,
-    /// The Stores that are taking a seat. Each takes one at a time, so that its snapshot is there soon.
+    /// The nodes that are receiving a replica. Each receives one at a time, so that its snapshot arrives soon.
     busy: BTreeSet<StoreId>,
-    /// The Stores that answer and stay, by zone and then by rank. So choosing one does not look at all of them.
+    /// The nodes that answer and stay, by zone and then by rank. So choosing one need not scan all of them.
     takers: BTreeMap<&'c str, Vec<StoreId>>,
 }
 
@@ -151,7 +151,7 @@ impl<'c> Cluster<'c> {
         self.map.leaving.contains(&store.get()) || !self.nodes.contains_key(&store)
     }
 
-    /// Whether a Store is to keep its seats.
+    /// Whether a node should keep its replicas.
     fn stays(&self, store: StoreId) -> bool {
         !self.is_removed(store) && self.health(store) != Health::Lost
     }
@@ -168,7 +168,7 @@ impl<'c> Cluster<'c> {
         up.count() > placement.taken().count() / 2
     }
 
-    /// How many of `others` are in the zone of a Store.
+    /// How many of `others` are in the zone of `store`.
     fn neighbours(&self, store: StoreId, others: &[StoreId]) -> usize {
         let zone = |store: StoreId| {
             self.nodes
@@ -182,19 +182,19 @@ impl<'c> Cluster<'c> {
         others.iter().filter(is_neighbour).count()
     }
 
-    /// The best Store for another seat beside `kept`, of those that answer and are none of `seated`.
+    /// The best node for another replica beside `kept`. It must answer, and must not be in `seated`.
     fn best(&self, kept: &[StoreId], seated: &[StoreId]) -> Option<StoreId> {
         let first = |zone: &Vec<StoreId>| zone.iter().copied().find(|it| !seated.contains(it));
         let firsts = self.takers.values().filter_map(first);
         firsts.min_by_key(|it| (self.neighbours(*it, kept), self.rank(*it)))
     }
 
-    /// Of two Stores in one zone, the one with the lower rank gets a seat first.
+    /// Of two nodes in one zone, the one with the lower rank gets a replica first.
     fn rank(&self, store: StoreId) -> (usize, bool, StoreId) {
         (self.seats(store), self.busy.contains(&store), store)
     }
 
-    /// The Stores of a new Region. `None` while too few answer.
+    /// The nodes of a new Region. `None` while too few answer.
     fn founders(&self) -> Option<Vec<StoreId>> {
         let staying = || self.nodes.keys().copied().filter(|it| self.stays(*it));
         let (mut founders, wanted) = (
@@ -203,7 +203,7 @@ impl<'c> Cluster<'c> {
         );
         while founders.len() < wanted {
             let best = self.best(&founders, &founders);
-            // A Store that is away begins when it is back, as long as the others are a majority.
+            // An absent node may be chosen if the others are a majority. It starts its replica when it is back.
             let away =
                 || staying().find(|it| founders.len() > wanted / 2 && !founders.contains(it));
             founders.push(best.or_else(away)?);
@@ -212,7 +212,7 @@ impl<'c> Cluster<'c> {
         Some(founders).filter(|it| !it.is_empty())
     }
 
-    /// Takes a seat from a Store that is no member. Only RAFT.RECOVER leaves such seats, and their Peers are no members either.
+    /// Removes the replica of a node that is not a member. Only RAFT.RECOVER leaves such replicas, and their Peers are not members either.
     fn vacate(&self) -> Option<Reseat> {
         self.map.placements.iter().find_map(|(region, placement)| {
             let is_member = |store: StoreId| self.nodes.contains_key(&store);
@@ -262,7 +262,7 @@ impl<'c> Cluster<'c> {
                     .keys()
                     .any(|it| self.stays(*it) && !seated.contains(it))
             };
-            // Without a successor, only a removal takes a copy away: a lost Store may return.
+            // Without a successor, only a removal takes a copy away: a lost node may return.
             let goes =
                 to.is_some() || kept.len() >= wanted || (self.is_removed(from) && !may_come());
             let leaves_majority = || {
@@ -292,7 +292,7 @@ impl<'c> Cluster<'c> {
         Some(reseat(region, None, Some(to?), Reason::Copies))
     }
 
-    /// The change that spreads the seats best, in a Region with at most `most_slots`. It waits if its Store is busy.
+    /// The change that spreads the replicas best, in a Region with at most `most_slots`. It waits if its node is busy.
     fn even_out(&self, most_slots: usize) -> Option<Reseat> {
         let is_up = |store: &StoreId| self.health(*store) == Health::Up && self.stays(*store);
         let fewest = self

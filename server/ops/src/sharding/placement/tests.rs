@@ -13,12 +13,12 @@ use crate::sharding::weights::{self, Amounts, Measured};
 struct World {
     root: Shard,
     nodes: Nodes,
-    /// In slots, once for each Store that has got them.
+    /// In slots, counted once for each node that received them.
     copied: usize,
 }
 
 impl World {
-    /// At rest, with three seats for each Region, and a Store in each of these zones.
+    /// A balanced cluster with three replicas per Region, and a node in each of these zones.
     fn new(zones: &[&str]) -> Self {
         let mut world = Self {
             root: Shard::new(FIRST_REGION),
@@ -130,7 +130,7 @@ impl World {
         }
     }
 
-    /// Reports the seats that join on a Store that answers, or leave. False if there are none.
+    /// Reports the replicas that join on a node that answers, or leave. False if there are none.
     fn finish_seats(&mut self) -> bool {
         let seats = self.root.map().placements.values().flat_map(|it| &it.seats);
         let reports: Vec<_> = seats
@@ -156,7 +156,7 @@ impl World {
             .count()
     }
 
-    /// By how much the Stores that answer differ in a figure.
+    /// By how much the nodes that answer differ in `figure`.
     fn spread(&self, figure: impl Fn(u64) -> usize) -> usize {
         let up = self
             .nodes
@@ -179,7 +179,7 @@ impl World {
         );
     }
 
-    /// The most seats that a Region has in one zone.
+    /// The most replicas that a Region has in one zone.
     fn most_in_a_zone(&self) -> usize {
         let in_zone = |it: &Placement, zone| {
             it.stores()
